@@ -2,7 +2,7 @@
 //! variable ones, byte strings behind their length. The reader never panics and never allocates
 //! more than its input is long.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 
 /// Input that breaks the rules of its format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -27,33 +27,33 @@ pub enum DecodeError {
 /// Writes fields into a growing buffer.
 #[derive(Debug, Default)]
 pub struct Writer {
-    out: BytesMut,
+    out: Vec<u8>,
 }
 
 impl Writer {
     /// An empty buffer with room for `capacity` bytes.
     #[must_use]
     pub fn with_capacity(capacity: usize) -> Self {
-        Self { out: BytesMut::with_capacity(capacity) }
+        Self { out: Vec::with_capacity(capacity) }
     }
 
     /// One byte.
     pub fn u8(&mut self, value: u8) {
-        self.out.put_u8(value);
+        self.out.push(value);
     }
 
     /// A 128-bit integer, big-endian.
     pub fn u128(&mut self, value: u128) {
-        self.out.put_u128(value);
+        self.raw(&value.to_be_bytes());
     }
 
     /// An unsigned integer in LEB128, one to ten bytes.
     pub fn varint(&mut self, mut value: u64) {
         while value >= 0x80 {
-            self.out.put_u8((value & 0x7f) as u8 | 0x80);
+            self.out.push((value & 0x7f) as u8 | 0x80);
             value >>= 7;
         }
-        self.out.put_u8(value as u8);
+        self.out.push(value as u8);
     }
 
     /// A count or length as a varint.
@@ -69,7 +69,16 @@ impl Writer {
 
     /// Bytes as they are.
     pub fn raw(&mut self, bytes: &[u8]) {
-        self.out.put_slice(bytes);
+        self.out.extend_from_slice(bytes);
+    }
+
+    /// Replaces bytes that were written at the offset `at`, for a field that was not known then.
+    ///
+    /// # Panics
+    /// If they were not written yet.
+    pub fn fill_in(&mut self, at: usize, bytes: &[u8]) {
+        let place = self.out.get_mut(at..at + bytes.len());
+        place.expect("the field was written before").copy_from_slice(bytes);
     }
 
     /// The bytes that were written so far.
@@ -81,7 +90,7 @@ impl Writer {
     /// The finished buffer.
     #[must_use]
     pub fn finish(self) -> Bytes {
-        self.out.freeze()
+        self.out.into()
     }
 }
 
@@ -103,8 +112,7 @@ impl Reader {
     /// # Errors
     /// [`DecodeError::Truncated`] at the end.
     pub fn u8(&mut self) -> Result<u8, DecodeError> {
-        let byte = self.raw(1)?;
-        byte.first().copied().ok_or(DecodeError::Truncated)
+        self.rest.try_get_u8().map_err(|_| DecodeError::Truncated)
     }
 
     /// A 32-bit integer, big-endian.
@@ -112,9 +120,7 @@ impl Reader {
     /// # Errors
     /// [`DecodeError::Truncated`] at the end.
     pub fn u32(&mut self) -> Result<u32, DecodeError> {
-        let bytes = self.raw(4)?;
-        let array = bytes.as_ref().try_into().map_err(|_| DecodeError::Truncated)?;
-        Ok(u32::from_be_bytes(array))
+        self.rest.try_get_u32().map_err(|_| DecodeError::Truncated)
     }
 
     /// A 128-bit integer, big-endian.
@@ -122,9 +128,7 @@ impl Reader {
     /// # Errors
     /// [`DecodeError::Truncated`] at the end.
     pub fn u128(&mut self) -> Result<u128, DecodeError> {
-        let bytes = self.raw(16)?;
-        let array = bytes.as_ref().try_into().map_err(|_| DecodeError::Truncated)?;
-        Ok(u128::from_be_bytes(array))
+        self.rest.try_get_u128().map_err(|_| DecodeError::Truncated)
     }
 
     /// A LEB128 integer in its shortest form.

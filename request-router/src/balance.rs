@@ -4,7 +4,7 @@
 //! Not here: the choice of a coordinator from these measurements
 //! ([`dynamo_core::requests::routing`]).
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ pub struct Balance {
 #[derive(Debug)]
 struct Inner {
     failures: FailureDetector,
-    traffic: HashMap<NodeId, Traffic>,
+    traffic: BTreeMap<NodeId, Traffic>,
     hedges: HedgeBudget,
     /// Nodes that were late. They will be pinged to find out if they are still up.
     doubted: BTreeSet<NodeId>,
@@ -70,7 +70,7 @@ impl Balance {
     pub fn new(now: Mono) -> Self {
         let inner = Inner {
             failures: FailureDetector::new(),
-            traffic: HashMap::new(),
+            traffic: BTreeMap::new(),
             hedges: HedgeBudget::new(now),
             doubted: BTreeSet::new(),
         };

@@ -90,7 +90,10 @@ pub fn decode_frame<H: DeserializeOwned>(mut message: Bytes) -> Result<(H, Parts
     if length > message.len() {
         return Err(FrameError::Truncated);
     }
-    let header = serde_json::from_slice(&message.split_to(length))?;
+    let json = message.split_to(length);
+    // One check of the whole text is cheaper than one for each of its strings.
+    let json = str::from_utf8(&json).map_err(<serde_json::Error as serde::de::Error>::custom)?;
+    let header = serde_json::from_str(json)?;
     Ok((header, Parts { rest: message }))
 }
 

@@ -97,13 +97,13 @@ fn versions(headers: &mut HeaderMap, versions: &VersionsView) {
     if versions.deleted {
         headers.insert(X_ATOLL_DELETED, HeaderValue::from_static("true"));
     }
-    headers.insert(X_ATOLL_SIBLINGS, HeaderValue::from(versions.sibling_count));
+    headers.insert(X_ATOLL_SIBLINGS, count(versions.sibling_count));
 }
 
 fn evidence(headers: &mut HeaderMap, evidence: &Evidence) {
     headers.insert(X_ATOLL_ACKS, ratio(evidence.acks, evidence.asked));
     headers.insert(X_ATOLL_PRIMARIES, ratio(evidence.primaries, evidence.n));
-    headers.insert(X_ATOLL_HINTED, HeaderValue::from(u16::from(evidence.hinted)));
+    headers.insert(X_ATOLL_HINTED, count(evidence.hinted.into()));
     if let Ok(node) = HeaderValue::try_from(evidence.coordinator.to_string()) {
         headers.insert(X_ATOLL_COORDINATOR, node);
     }
@@ -126,8 +126,18 @@ fn timing(headers: &mut HeaderMap, trip: Timing) {
     }
 }
 
-/// `got/asked`.
+/// A number. The usual ones need no allocation.
+fn count(number: usize) -> HeaderValue {
+    ["0", "1"].get(number).map_or_else(|| number.into(), |text| HeaderValue::from_static(text))
+}
+
+/// `got/asked`. The usual ones need no allocation.
 fn ratio(got: u8, asked: u8) -> HeaderValue {
+    match (got, asked) {
+        (2, 2) => return HeaderValue::from_static("2/2"),
+        (2, 3) => return HeaderValue::from_static("2/3"),
+        _ => {}
+    }
     // Digits and a slash are always a valid header value.
     HeaderValue::try_from(format!("{got}/{asked}")).unwrap_or(HeaderValue::from_static("0/0"))
 }

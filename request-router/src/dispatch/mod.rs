@@ -21,13 +21,25 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::requests::failure_detector::FailureKind;
 use dynamo_core::requests::routing::{ChoiceReason, Purpose};
 use dynamo_core::time::Mono;
-use http::HeaderMap;
+use dynamo_core::wire::frame::FRAME_CONTENT_TYPE;
+use dynamo_core::wire::headers::{REPEATED, RING_VERSION};
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderName, HeaderValue};
 use race::Race;
+use service_kit::http::request_id::{RequestId, X_REQUEST_ID};
 use service_kit::peer::{NotSentReason, PeerError, PeerResponse};
+use service_kit::telemetry::trace::propagate;
 
 use crate::balance::Balance;
 use crate::refused::Refused;
+use crate::ring_view::RingView;
 use crate::state::Router;
+
+const X_ATOLL_RING: HeaderName = HeaderName::from_static(RING_VERSION);
+const X_ATOLL_REPEATED: HeaderName = HeaderName::from_static(REPEATED);
+
+/// Room for the headers of a message, with those that the peer client adds.
+const HEADERS_USUAL: usize = 12;
 
 /// The options of one request to a coordinator.
 #[derive(Debug)]
@@ -51,10 +63,29 @@ pub struct Forward<'a> {
     pub purpose: Purpose,
     /// The coordinator's route.
     pub path: &'static str,
-    /// Headers that go with the message.
-    pub headers: HeaderMap,
+    /// The headers of the client's request.
+    pub client_headers: &'a HeaderMap,
+    /// The id of the client's request.
+    pub id: Option<&'a RequestId>,
     /// The message.
     pub message: Bytes,
+}
+
+impl Forward<'_> {
+    /// The headers of one attempt under `ring`. `is_repeated` if an earlier one may have arrived.
+    fn headers(&self, ring: &RingView, is_repeated: bool) -> HeaderMap {
+        let mut headers = HeaderMap::with_capacity(HEADERS_USUAL);
+        headers.insert(CONTENT_TYPE, const { HeaderValue::from_static(FRAME_CONTENT_TYPE) });
+        headers.insert(X_ATOLL_RING, ring.version.clone());
+        if let Some(id) = self.id {
+            headers.insert(X_REQUEST_ID, id.to_header());
+        }
+        propagate(self.client_headers, &mut headers);
+        if is_repeated || self.client_headers.contains_key(X_ATOLL_REPEATED) {
+            headers.insert(X_ATOLL_REPEATED, HeaderValue::from_static("true"));
+        }
+        headers
+    }
 }
 
 /// A coordinator's successful answer.

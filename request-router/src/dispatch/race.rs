@@ -11,9 +11,9 @@ use dynamo_core::id::NodeId;
 use dynamo_core::limits::PATIENCE_MS_MAX;
 use dynamo_core::requests::failure_detector::{FailureKind, PeerState};
 use dynamo_core::requests::routing::{ChoiceReason, Late, Purpose, when_late};
-use dynamo_core::time::Mono;
-use dynamo_core::wire::headers::{REPEATED, RING_VERSION, SENT};
-use http::{HeaderMap, HeaderValue, Method};
+use dynamo_core::time::{Mono, WallMs};
+use dynamo_core::wire::headers::{RING_VERSION, SENT};
+use http::{HeaderMap, HeaderName, Method};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::peer::{PeerError, PeerRequest, PeerResponse};
 
@@ -52,7 +52,7 @@ pub(super) struct Race<'r> {
     pub(super) reason: ChoiceReason,
     pub(super) started: Mono,
     /// The same by the wall clock. The coordinators compare it with their own clocks.
-    began: HeaderValue,
+    began: WallMs,
     running: Vec<Running<'r>>,
     /// Attempts that left this process.
     sent: usize,
@@ -87,7 +87,7 @@ impl<'r> Race<'r> {
             next: 0,
             reason,
             started,
-            began: HeaderValue::from(router.clock.wall().0),
+            began: router.clock.wall(),
             running: Vec::with_capacity(1),
             sent: 0,
             unknown: false,
@@ -225,13 +225,9 @@ impl<'r> Race<'r> {
         timeout: Duration,
     ) -> Pin<Box<dyn Future<Output = AttemptEnd> + Send + 'r>> {
         let (router, forward) = (self.router, self.forward);
-        let mut headers = forward.headers.clone();
-        headers.insert(RING_VERSION, self.ring.version.clone());
+        let mut headers = forward.headers(&self.ring, self.sent > 0);
         if forward.purpose == Purpose::Write {
-            headers.insert(SENT, self.began.clone());
-        }
-        if self.sent > 0 {
-            headers.insert(REPEATED, HeaderValue::from_static("true"));
+            headers.insert(const { HeaderName::from_static(SENT) }, self.began.0.into());
         }
         Box::pin(async move {
             let _counted = router.balance.sending(node);

@@ -14,7 +14,6 @@ use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::requests::routing::ChoiceReason;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::messages::watch::WATCH_ANSWER_MS;
-use dynamo_core::wire::headers::RING_VERSION;
 use http::{Method, StatusCode};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::peer::{PeerError, PeerRequest, PeerResponse};
@@ -117,8 +116,7 @@ impl Router {
         ring: &'r RingView,
         choice: &'r Choice,
     ) -> Pin<Box<dyn Future<Output = Result<PeerResponse, PeerError>> + Send + 'r>> {
-        let mut headers = forward.headers.clone();
-        headers.insert(RING_VERSION, ring.version.clone());
+        let headers = forward.headers(ring, false);
         let left = self.clock.remaining(forward.options.deadline);
         let request = PeerRequest {
             address: &choice.address,

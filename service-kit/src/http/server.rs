@@ -169,7 +169,20 @@ impl HttpServer {
     /// Serves until `shutdown` is requested. Then it stops accepting. For up to `drain` it answers
     /// requests in flight, and the next one of each connection, with `Connection: close`. Then it
     /// aborts the rest.
-    pub async fn serve(
+    ///
+    /// Boxed, so that the server is compiled here once, and not again in each service.
+    #[must_use]
+    pub fn serve(
+        self,
+        listener: BoundListener,
+        router: Router,
+        shutdown: Shutdown,
+        drain: Duration,
+    ) -> std::pin::Pin<Box<dyn Future<Output = DrainReport> + Send>> {
+        Box::pin(self.accept(listener, router, shutdown, drain))
+    }
+
+    async fn accept(
         self,
         listener: BoundListener,
         router: Router,

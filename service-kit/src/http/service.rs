@@ -3,8 +3,10 @@
 //!
 //! It is one function instead of a stack of layers: each layer would box a future per request.
 
+use std::future::poll_fn;
 use std::net::SocketAddr;
-use std::panic::AssertUnwindSafe;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Poll;
@@ -20,7 +22,7 @@ use http::{Method, Request, StatusCode};
 use hyper::body::{Body as _, Incoming};
 use hyper::upgrade::OnUpgrade;
 use tower::Service;
-use tracing::Instrument;
+use tracing::Span;
 
 use super::activity::Activity;
 use super::body::discard;
@@ -123,46 +125,39 @@ impl Way {
         problem.into_response()
     }
 
-    async fn route(&self, mut parts: Parts, body: Body, id: &RequestId) -> Response {
-        match trace::request_span(&parts.method, &mut parts.headers) {
-            Some(span) => {
-                // Boxed because it is rare: inline it would enlarge every request's future.
-                let answer = Box::pin(self.answer(parts, body, id));
-                let response = answer.instrument(span.clone()).await;
-                trace::end_request(&span, response.status(), id.as_str());
-                response
-            }
-            None => self.answer(parts, body, id).await,
+    /// Passes a request to its route. No `async fn`: that would keep a second copy of the request.
+    fn route(
+        &self,
+        mut parts: Parts,
+        body: Body,
+        id: &RequestId,
+    ) -> impl Future<Output = Response> {
+        let span = trace::request_span(&parts.method, &mut parts.headers);
+        parts.extensions.insert(id.clone());
+        parts.extensions.insert(ConnectInfo(self.client));
+        if let Some(peer) = &self.peer {
+            parts.extensions.insert(peer.clone());
         }
+        // The router is always ready; its error type is uninhabited.
+        let mut answer = self.router.clone().call(Request::from_parts(parts, body));
+        poll_fn(move |cx| {
+            let _entered = span.as_ref().map(Span::enter);
+            let response = match catch_unwind(AssertUnwindSafe(|| Pin::new(&mut answer).poll(cx))) {
+                Ok(Poll::Pending) => return Poll::Pending,
+                Ok(Poll::Ready(Ok(response))) => response,
+                Err(_) => self.panicked(id),
+            };
+            if let Some(span) = &span {
+                trace::end_request(span, response.status(), id.as_str());
+            }
+            Poll::Ready(response)
+        })
     }
 
-    async fn answer(&self, parts: Parts, body: Body, id: &RequestId) -> Response {
-        let mut request = Request::from_parts(parts, body);
-        request.extensions_mut().insert(id.clone());
-        request.extensions_mut().insert(ConnectInfo(self.client));
-        if let Some(peer) = &self.peer {
-            request.extensions_mut().insert(peer.clone());
-        }
-        let mut router = self.router.clone();
-        // The router is always ready; its error type is uninhabited.
-        let mut answer = std::pin::pin!(router.call(request));
-        let caught = std::future::poll_fn(|cx| {
-            match std::panic::catch_unwind(AssertUnwindSafe(|| answer.as_mut().poll(cx))) {
-                Ok(Poll::Ready(Ok(response))) => Poll::Ready(Some(response)),
-                Ok(Poll::Pending) => Poll::Pending,
-                Err(_) => Poll::Ready(None),
-            }
-        });
-        match caught.await {
-            Some(response) => response,
-            None => {
-                self.metrics.panicked();
-                tracing::error!(request_id = %id, "a handler panicked");
-                Problem::new(ErrorCode::Internal, "the server failed unexpectedly")
-                    .close()
-                    .into_response()
-            }
-        }
+    fn panicked(&self, id: &RequestId) -> Response {
+        self.metrics.panicked();
+        tracing::error!(request_id = %id, "a handler panicked");
+        Problem::new(ErrorCode::Internal, "the server failed unexpectedly").close().into_response()
     }
 }
 

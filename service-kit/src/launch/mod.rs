@@ -137,7 +137,7 @@ impl<C> ServiceContext<C> {
         let (clock, metrics) = (self.clock.clone(), self.peer_metrics.clone());
         let connector = self.connector.clone();
         let config = PeerConfig { pipes: true, ..PeerConfig::default() };
-        PeerClient::with_connector(config, identity, clock, metrics, connector)
+        PeerClient::over_tcp(config, identity, clock, metrics, connector)
     }
 
     /// The check of incoming messages for `identity`. It requires certificates if peers have them.

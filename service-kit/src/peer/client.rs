@@ -5,6 +5,7 @@
 //! byte of it. Every other error leaves the outcome unknown.
 
 use std::collections::HashMap;
+use std::pin::Pin;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -33,10 +34,6 @@ use crate::limits::{
 use crate::pipe::{self, Pipe, PipeError};
 use crate::time::Clock;
 use crate::tls::Tls;
-
-/// Room for the headers of the identity, the deadline and the host, so that the map grows only
-/// once.
-const HEADERS_ADDED: usize = 10;
 
 /// Bounds of a client. The reasons are with the constants in [`crate::limits`].
 #[derive(Debug, Clone)]
@@ -77,11 +74,15 @@ impl Default for PeerConfig {
 /// Calls peers. Clones share the pools.
 pub struct PeerClient<C: Connector = TcpConnector> {
     shared: Arc<Shared<C>>,
+    /// [`Self::measured`]. Behind a pointer it is compiled once, and not again in each service.
+    call: for<'a> fn(&'a Self, PeerRequest<'a>) -> Answering<'a>,
 }
+
+type Answering<'a> = Pin<Box<dyn Future<Output = Result<PeerResponse, PeerError>> + Send + 'a>>;
 
 impl<C: Connector> Clone for PeerClient<C> {
     fn clone(&self) -> Self {
-        Self { shared: Arc::clone(&self.shared) }
+        Self { shared: Arc::clone(&self.shared), call: self.call }
     }
 }
 
@@ -111,11 +112,31 @@ enum Stage {
     Sent,
 }
 
+/// One call on its way. Its attempts share one message.
+struct Outgoing<'a> {
+    request: &'a PeerRequest<'a>,
+    pool: Arc<Pool>,
+    message: Message,
+    hash: Option<BodyHash>,
+    started: Mono,
+    stage: &'a mut Stage,
+}
+
+impl Outgoing<'_> {
+    /// Tells the peer its deadline: the remaining time minus the share that this hop needs.
+    fn state_deadline(&mut self, now: Mono) {
+        let left = self.request.timeout.saturating_sub(now.since(self.started));
+        let ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
+        let stated = HeaderValue::from(ms.saturating_sub(DEADLINE_HOP_MS));
+        self.message.headers_mut().insert(X_ATOLL_DEADLINE_MS, stated);
+    }
+}
+
 /// Reason for the failure of one attempt.
 enum Attempt {
-    /// The pooled connection was dead. Has the request if it was provably not written.
+    /// The pooled connection was dead. `is_unsent` if the request was provably not written.
     Stale {
-        request: Option<Box<Message>>,
+        is_unsent: bool,
         error: String,
     },
     Failed(PeerError),
@@ -131,6 +152,18 @@ impl PeerClient<TcpConnector> {
         metrics: PeerMetrics,
     ) -> Self {
         let connector = TcpConnector::new(Tls::default(), metrics.clone());
+        Self::over_tcp(config, identity, clock, metrics, connector)
+    }
+
+    /// [`Self::with_connector`], compiled in this crate.
+    #[inline(never)]
+    pub(crate) fn over_tcp(
+        config: PeerConfig,
+        identity: PeerIdentity,
+        clock: Clock,
+        metrics: PeerMetrics,
+        connector: TcpConnector,
+    ) -> Self {
         Self::with_connector(config, identity, clock, metrics, connector)
     }
 }
@@ -145,7 +178,8 @@ impl<C: Connector> PeerClient<C> {
         connector: C,
     ) -> Self {
         let pools = RwLock::default();
-        Self { shared: Arc::new(Shared { config, identity, clock, metrics, connector, pools }) }
+        let shared = Arc::new(Shared { config, identity, clock, metrics, connector, pools });
+        Self { shared, call: |client, request| Box::pin(client.measured(request)) }
     }
 
     /// The same client for calls that wait for a change. It has its own connections, at most
@@ -160,7 +194,9 @@ impl<C: Connector> PeerClient<C> {
         let config = PeerConfig { connections_max, pipe_silence_max, ..shared.config.clone() };
         let (identity, clock) = (shared.identity.clone(), shared.clock.clone());
         let metrics = shared.metrics.without_durations();
-        Self::with_connector(config, identity, clock, metrics, shared.connector.clone())
+        let (connector, pools) = (shared.connector.clone(), RwLock::default());
+        let shared = Arc::new(Shared { config, identity, clock, metrics, connector, pools });
+        Self { shared, call: self.call }
     }
 
     /// The identity that calls carry.
@@ -190,12 +226,17 @@ impl<C: Connector> PeerClient<C> {
     ///
     /// # Errors
     /// The error; it tells the outcome too ([`PeerError::outcome`]).
-    pub async fn call(&self, request: PeerRequest<'_>) -> Result<PeerResponse, PeerError> {
+    pub fn call<'a>(&'a self, request: PeerRequest<'a>) -> Answering<'a> {
+        (self.call)(self, request)
+    }
+
+    /// Makes a call within its deadline, and counts its result.
+    async fn measured(&self, mut request: PeerRequest<'_>) -> Result<PeerResponse, PeerError> {
         let shared = &self.shared;
         let started = shared.clock.mono();
         let deadline = Instant::now() + request.timeout;
         let mut stage = Stage::Waiting;
-        let call = shared.call(request, started, &mut stage);
+        let call = shared.call(&mut request, started, &mut stage);
         let result = match tokio::time::timeout_at(deadline, call).await {
             Ok(result) => result,
             Err(_) => Err(match stage {
@@ -215,97 +256,111 @@ impl<C: Connector> PeerClient<C> {
 impl<C: Connector> Shared<C> {
     async fn call(
         self: &Arc<Self>,
-        request: PeerRequest<'_>,
+        request: &mut PeerRequest<'_>,
         started: Mono,
         stage: &mut Stage,
     ) -> Result<PeerResponse, PeerError> {
         let pool = self.pool(request.address)?;
+        let message = self.message(request, &pool)?;
         let hash = self.identity.auth().hash(&request.body);
-        let mut signed_for = pool.stream.receiver();
-        let mut response = self.exchange(&request, &pool, hash.as_ref(), started, stage).await?;
-        for _ in 0..SIGNED_ANEW_MAX {
-            if hash.is_none() || !self.identity.auth().learn(&pool.stream, signed_for, &response) {
-                break;
+        let mut call = Outgoing { request, pool, message, hash, started, stage };
+        let mut signed_anew = 0;
+        loop {
+            let signed_for = call.pool.stream.receiver();
+            let response = self.exchange(&mut call).await?;
+            if call.hash.is_none()
+                || signed_anew == SIGNED_ANEW_MAX
+                || !self.identity.auth().learn(&call.pool.stream, signed_for, &response)
+            {
+                return Ok(response);
             }
             // Refused unread, because the message had an old receiver number or time.
-            *stage = Stage::Waiting;
-            signed_for = pool.stream.receiver();
-            // Boxed because it is rare: inline it would enlarge every request's future.
-            response =
-                Box::pin(self.exchange(&request, &pool, hash.as_ref(), started, stage)).await?;
+            *call.stage = Stage::Waiting;
+            signed_anew += 1;
         }
-        Ok(response)
     }
 
+    /// Sends the message through the pipe if there is one, and else over a connection of its own.
     async fn exchange(
         self: &Arc<Self>,
-        request: &PeerRequest<'_>,
-        pool: &Arc<Pool>,
-        hash: Option<&BodyHash>,
-        started: Mono,
-        stage: &mut Stage,
+        call: &mut Outgoing<'_>,
     ) -> Result<PeerResponse, PeerError> {
-        let mut message = self.message(request, pool, started)?;
+        let (request, pool) = (call.request, Arc::clone(&call.pool));
         // Nobody has a handle that can close the semaphore.
         let _slot = pool.slots.acquire().await.map_err(|e| PeerError::Unknown(e.to_string()))?;
-        let mut maybe_sent = false;
-        if let Some(pipe) = self.pipe(request, pool, &message) {
-            *stage = Stage::Sent;
-            match self.ask(pool, &pipe, (message, &request.body), hash).await {
-                Ok(response) if is_no_answer(response.status) => {
-                    return Err(no_answer(response.status));
-                }
-                Ok(response) if !is_elsewhere(&response) => return Ok(response),
-                Ok(_) => self.leave(pool, request.address),
-                Err(PipeError::TooLarge) => {
-                    return Err(PeerError::TooLarge { limit: self.config.response_bytes_max });
-                }
-                Err(PipeError::Lost) if !request.idempotent => {
-                    return Err(PeerError::Unknown(ENDED.to_owned()));
-                }
-                Err(error) => {
-                    maybe_sent = error == PipeError::Lost;
-                    self.metrics.retries.inc();
-                }
+        call.state_deadline(self.clock.mono());
+        let Some(pipe) = self.pipe(request, &pool, &call.message) else {
+            // Boxed because it is rare under load: inline it would enlarge every request's future.
+            return Box::pin(self.over_idle(call)).await;
+        };
+        *call.stage = Stage::Sent;
+        let message = (&mut call.message, &request.body);
+        let maybe_sent = match self.ask(&pool, &pipe, message, call.hash.as_ref()).await {
+            Ok(response) if is_no_answer(response.status) => {
+                return Err(no_answer(response.status));
             }
-            message = self.message(request, pool, started)?;
-        } else if let Some(idle) = pool.take(&self.clock, &self.config) {
-            *stage = Stage::Sent;
-            match self.attempt(pool, idle, (message, hash), true).await {
+            Ok(response) if !is_elsewhere(&response) => return Ok(response),
+            Ok(_) => {
+                self.leave(&pool, request.address);
+                false
+            }
+            Err(PipeError::TooLarge) => {
+                return Err(PeerError::TooLarge { limit: self.config.response_bytes_max });
+            }
+            Err(PipeError::Lost) if !request.idempotent => {
+                return Err(PeerError::Unknown(ENDED.to_owned()));
+            }
+            Err(error) => {
+                self.metrics.retries.inc();
+                error == PipeError::Lost
+            }
+        };
+        Box::pin(self.over_new(call, maybe_sent)).await
+    }
+
+    /// Sends the message over an idle connection, or over a new one if that fails or there is none.
+    async fn over_idle(&self, call: &mut Outgoing<'_>) -> Result<PeerResponse, PeerError> {
+        let mut maybe_sent = false;
+        if let Some(idle) = call.pool.take(&self.clock, &self.config) {
+            *call.stage = Stage::Sent;
+            match self.attempt(call, idle, true).await {
                 Ok(response) if !is_elsewhere(&response) => return Ok(response),
-                Ok(_) => {
-                    self.leave(pool, request.address);
-                    message = self.message(request, pool, started)?;
-                }
+                Ok(_) => self.leave(&call.pool, call.request.address),
                 Err(Attempt::Failed(error)) => return Err(error),
-                Err(Attempt::Stale { request: unsent, error }) => {
-                    maybe_sent = unsent.is_none();
-                    message = match unsent {
-                        Some(unsent) => unsent,
-                        None if request.idempotent => self.message(request, pool, started)?,
-                        None => return Err(PeerError::Unknown(error)),
-                    };
+                Err(Attempt::Stale { is_unsent, error }) => {
+                    maybe_sent = !is_unsent;
+                    if maybe_sent && !call.request.idempotent {
+                        return Err(PeerError::Unknown(error));
+                    }
                     self.metrics.retries.inc();
                 }
             }
         }
+        self.over_new(call, maybe_sent).await
+    }
+
+    /// Sends the message over a new connection.
+    async fn over_new(
+        &self,
+        call: &mut Outgoing<'_>,
+        maybe_sent: bool,
+    ) -> Result<PeerResponse, PeerError> {
         // A message that is sent again may have had an effect already. If the new connection fails,
         // that does not make it "not sent", unless it provably never left.
         if !maybe_sent {
-            *stage = Stage::Connecting;
+            *call.stage = Stage::Connecting;
         }
         let not_sent = |error: PeerError| {
             if maybe_sent { PeerError::Unknown(error.to_string()) } else { error }
         };
         // Boxed because it is rare: inline it would enlarge every request's future.
-        let connection = Box::pin(self.connect(request.address)).await.map_err(not_sent)?;
-        *stage = Stage::Sent;
-        let left = request.timeout.saturating_sub(self.clock.mono().since(started));
-        message.headers_mut().insert(X_ATOLL_DEADLINE_MS, remaining(left));
-        match self.attempt(pool, connection, (message, hash), false).await {
+        let connection = Box::pin(self.connect(call.request.address)).await.map_err(not_sent)?;
+        *call.stage = Stage::Sent;
+        call.state_deadline(self.clock.mono());
+        match self.attempt(call, connection, false).await {
             Ok(response) if !is_elsewhere(&response) => Ok(response),
             Ok(_) => {
-                self.leave(pool, request.address);
+                self.leave(&call.pool, call.request.address);
                 let reason = NotSentReason::Connect(ELSEWHERE.to_owned());
                 Err(not_sent(PeerError::NotSent(reason)))
             }
@@ -341,28 +396,20 @@ impl<C: Connector> Shared<C> {
         self.connector.doubt_host(address);
     }
 
-    fn message(
-        &self,
-        request: &PeerRequest<'_>,
-        pool: &Pool,
-        started: Mono,
-    ) -> Result<Box<Message>, PeerError> {
+    /// The message of all attempts. It takes the headers out of `request`.
+    fn message(&self, request: &mut PeerRequest<'_>, pool: &Pool) -> Result<Message, PeerError> {
         let invalid = |text: String| PeerError::NotSent(NotSentReason::Invalid(text));
         let uri: Uri = request.path.parse().map_err(|_| invalid("path".to_owned()))?;
-        let mut message = Box::new(Request::new(Full::new(request.body.clone())));
+        let mut message = Request::new(Full::new(request.body.clone()));
         *message.method_mut() = request.method.clone();
         *message.uri_mut() = uri;
         let headers = message.headers_mut();
-        headers.reserve(request.headers.len() + HEADERS_ADDED);
-        // This function sets the framing headers of the message, even if other headers are passed
-        // on.
-        let frames = [CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING];
-        for (name, value) in request.headers.iter().filter(|(name, _)| !frames.contains(name)) {
-            headers.append(name.clone(), value.clone());
+        *headers = std::mem::take(&mut request.headers);
+        // The framing is that of this message, even if the headers of another are passed on.
+        for name in [CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING] {
+            headers.remove(name);
         }
         headers.insert(HOST, pool.host.clone());
-        let left = request.timeout.saturating_sub(self.clock.mono().since(started));
-        headers.insert(X_ATOLL_DEADLINE_MS, remaining(left));
         self.identity.stamp(headers);
         if let Some(node) = request.receiver {
             headers.insert(X_ATOLL_RECEIVER, identity::text(&node));
@@ -372,23 +419,22 @@ impl<C: Connector> Shared<C> {
 
     async fn attempt(
         &self,
-        pool: &Pool,
+        call: &Outgoing<'_>,
         connection: Connection,
-        (mut message, hash): (Box<Message>, Option<&BodyHash>),
         pooled: bool,
     ) -> Result<PeerResponse, Attempt> {
         if pooled && !connection.is_ready().await {
-            let (request, error) = (Some(message), ENDED.to_owned());
-            return Err(Attempt::Stale { request, error });
+            return Err(Attempt::Stale { is_unsent: true, error: ENDED.to_owned() });
         }
-        self.identity.auth().sign(&mut message, hash, &pool.stream);
+        let (pool, mut message) = (&call.pool, Box::new(call.message.clone()));
+        self.identity.auth().sign(&mut message, call.hash.as_ref(), &pool.stream);
         let response = match connection.send(message).await {
             Ok(response) => response,
             Err(SendFailure { unsent: request, error: cause }) => {
                 let error = cause.as_ref().map_or_else(|| ENDED.to_owned(), |cause| chain(cause));
                 // Never written, or written to a connection that the peer had already closed.
                 if pooled && (request.is_some() || cause.as_ref().is_some_and(is_closed)) {
-                    return Err(Attempt::Stale { request, error });
+                    return Err(Attempt::Stale { is_unsent: request.is_some(), error });
                 }
                 let error = match request {
                     Some(_) => PeerError::NotSent(NotSentReason::Connect(error)),
@@ -435,10 +481,4 @@ impl<C: Connector> Shared<C> {
             .or_insert_with(|| Arc::new(Pool::new(host, &self.config)));
         Ok(Arc::clone(pool))
     }
-}
-
-/// The deadline for the peer: the remaining time minus the share that this hop needs.
-fn remaining(left: Duration) -> HeaderValue {
-    let ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
-    HeaderValue::from(ms.saturating_sub(DEADLINE_HOP_MS))
 }

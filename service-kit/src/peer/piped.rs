@@ -145,12 +145,11 @@ impl<C: Connector> Shared<C> {
         &self,
         pool: &Pool,
         pipe: &Pipe,
-        (message, body): (Box<Message>, &Bytes),
+        (message, body): (&mut Message, &Bytes),
         hash: Option<&BodyHash>,
     ) -> Result<PeerResponse, PipeError> {
-        let mut message = Box::new(message.map(|_| body.clone()));
-        self.identity.auth().sign(&mut message, hash, &pool.stream);
-        let (parts, body) = pipe.ask(message, self.clock.mono()).await?.into_parts();
+        self.identity.auth().sign(message, hash, &pool.stream);
+        let (parts, body) = pipe.ask(message, body.clone(), self.clock.mono()).await?.into_parts();
         Ok(PeerResponse { status: parts.status, headers: parts.headers, body })
     }
 }

@@ -38,7 +38,7 @@ pub(crate) fn fits(headers: &HeaderMap, body: &Bytes) -> bool {
 type Reply = oneshot::Sender<Result<Response<Bytes>, PipeError>>;
 
 enum Order {
-    Ask { id: u32, request: Box<Request<Bytes>>, reply: Reply },
+    Ask { id: u32, head: BytesMut, body: Bytes, reply: Reply },
     Drop { id: u32 },
 }
 
@@ -104,14 +104,16 @@ impl Pipe {
     ///
     /// # Errors
     /// [`PipeError`].
-    pub(crate) async fn ask(
+    pub(crate) async fn ask<B>(
         &self,
-        request: Box<Request<Bytes>>,
+        request: &Request<B>,
+        body: Bytes,
         now: Mono,
     ) -> Result<Response<Bytes>, PipeError> {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let (reply, answer) = oneshot::channel();
-        self.orders.send(Order::Ask { id, request, reply }).map_err(|_| PipeError::Ended)?;
+        let head = frame::request_head(id, request, body.len());
+        self.orders.send(Order::Ask { id, head, body, reply }).map_err(|_| PipeError::Ended)?;
         // Fails if another request is waiting already.
         let at = now.0.max(1);
         self.asked_at.compare_exchange(0, at, Ordering::Relaxed, Ordering::Relaxed).ok();
@@ -184,8 +186,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Work<S> {
 
     fn take(&mut self, order: Order) {
         match order {
-            Order::Ask { id, request, reply } => {
-                self.wire.push(&Frame::Request { id, request: *request });
+            Order::Ask { id, head, body, reply } => {
+                self.wire.push_encoded(&head, &body);
                 self.waiting.insert(id, Waiting { reply, begun: None });
             }
             Order::Drop { id } => {

@@ -49,6 +49,9 @@ static NAMES: [HeaderName; 20] = [
 /// Bytes of length, kind and id.
 const START: usize = 9;
 
+/// Room for the head of a request before its buffer has to grow.
+const HEAD_BYTES_USUAL: usize = 448;
+
 /// One frame.
 #[derive(Debug)]
 pub(super) enum Frame {
@@ -91,13 +94,7 @@ pub(super) fn encode(frame: &Frame, out: &mut BytesMut) {
     out.put_u32(0);
     match frame {
         Frame::Request { id, request } => {
-            out.put_u8(1);
-            out.put_u32(*id);
-            let method = METHODS.iter().position(|method| method == request.method());
-            out.put_u8(number(method.unwrap_or(METHODS.len())));
-            let target = request.uri().path_and_query().map_or("/", |target| target.as_str());
-            put_value(target.as_bytes(), out);
-            put_headers(request.headers(), out);
+            put_request_head(*id, request, out);
             out.put_slice(request.body());
         }
         Frame::Answer { id, answer, is_whole } => {
@@ -123,7 +120,31 @@ pub(super) fn encode(frame: &Frame, out: &mut BytesMut) {
             out.put_u32(0);
         }
     }
-    let length = u32::try_from(out.len() - start - 4).unwrap_or(u32::MAX);
+    put_length(start, 0, out);
+}
+
+/// The frame of a request without its body, which has `body_bytes`. The request must fit ([`fits`]).
+pub(super) fn request_head<B>(id: u32, request: &Request<B>, body_bytes: usize) -> BytesMut {
+    let mut out = BytesMut::with_capacity(HEAD_BYTES_USUAL);
+    out.put_u32(0);
+    put_request_head(id, request, &mut out);
+    put_length(0, body_bytes, &mut out);
+    out
+}
+
+fn put_request_head<B>(id: u32, request: &Request<B>, out: &mut BytesMut) {
+    out.put_u8(1);
+    out.put_u32(id);
+    let method = METHODS.iter().position(|method| method == request.method());
+    out.put_u8(number(method.unwrap_or(METHODS.len())));
+    let target = request.uri().path_and_query().map_or("/", |target| target.as_str());
+    put_value(target.as_bytes(), out);
+    put_headers(request.headers(), out);
+}
+
+/// Fills in the length of the frame that begins at `start`, and ends `more` bytes after `out`.
+fn put_length(start: usize, more: usize, out: &mut BytesMut) {
+    let length = u32::try_from(out.len() + more - start - 4).unwrap_or(u32::MAX);
     if let Some(place) = out.get_mut(start..start + 4) {
         place.copy_from_slice(&length.to_be_bytes());
     }
@@ -238,8 +259,7 @@ impl Input {
 
     fn headers(&mut self) -> Result<HeaderMap, FrameError> {
         let count = usize::from(self.u8()?);
-        // Some room for those that the way adds.
-        let mut headers = HeaderMap::with_capacity(count + 4);
+        let mut headers = HeaderMap::with_capacity(count);
         for _ in 0..count {
             let name = match self.u8()? {
                 0 => {

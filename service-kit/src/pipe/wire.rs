@@ -38,6 +38,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         encode(frame, &mut self.output);
     }
 
+    /// As [`Self::push`], for a frame whose head is encoded already.
+    pub(super) fn push_encoded(&mut self, head: &[u8], body: &[u8]) {
+        self.output.extend_from_slice(head);
+        self.output.extend_from_slice(body);
+    }
+
     /// True if more frames may be added now.
     pub(super) fn has_room(&self) -> bool {
         self.output.len() < PIPE_UNWRITTEN_BYTES

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use bytes::Bytes;
 use dynamo_core::versions::messages::coordinate::{ContentDto, GetMessage, PutMessage};
 use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, FrameError, decode_frame, encode_frame};
@@ -119,5 +119,8 @@ pub(super) fn frame(header: &impl Serialize, values: &[Bytes]) -> Result<Respons
 
 /// Wraps a frame in a response.
 pub(super) fn frame_response(frame: Bytes) -> Response {
-    ([(CONTENT_TYPE, HeaderValue::from_static(FRAME_CONTENT_TYPE))], frame).into_response()
+    let mut response = Response::new(Body::from(frame));
+    let kind = const { HeaderValue::from_static(FRAME_CONTENT_TYPE) };
+    response.headers_mut().insert(CONTENT_TYPE, kind);
+    response
 }

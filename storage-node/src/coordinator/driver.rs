@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use dynamo_core::id::NodeId;
 use dynamo_core::time::Mono;
-use tokio::sync::mpsc;
 
+use super::mailbox::Mailbox;
 use crate::node::Node;
 
 /// A state machine, together with the code that performs its effects.
@@ -39,7 +39,7 @@ pub(super) trait Operation: Sized + Send + 'static {
 /// The state of a running operation that all kinds share.
 pub(super) struct Run<O: Operation> {
     node: Arc<Node>,
-    sender: mpsc::UnboundedSender<O::Event>,
+    events: Arc<Mailbox<O::Event>>,
     timer: Option<Mono>,
     ended: Option<Result<O::Outcome, O::Failure>>,
     done: bool,
@@ -53,8 +53,7 @@ impl<O: Operation> Run<O> {
 
     /// Adds an event. It is handled after the effects that are being performed.
     pub(super) fn raise(&self, event: O::Event) {
-        // The receiver lives as long as the operation runs.
-        self.sender.send(event).ok();
+        self.events.post(event);
     }
 
     /// Returns a callback that turns each report into an event.
@@ -62,11 +61,8 @@ impl<O: Operation> Run<O> {
         &self,
         event: impl Fn(T) -> O::Event + Send + 'static,
     ) -> impl Fn(T) + Send + 'static {
-        let sender = self.sender.clone();
-        move |report| {
-            // Fails if the operation is done and the channel is closed.
-            sender.send(event(report)).ok();
-        }
+        let events = Arc::clone(&self.events);
+        move |report| events.post(event(report))
     }
 
     /// Gives the client its answer.
@@ -97,11 +93,10 @@ pub(super) async fn drive<O: Operation>(
     operation: O,
     effects: Vec<O::Effect>,
 ) -> Result<O::Outcome, O::Failure> {
-    // The operation limits the number of events: a few of the own store, and one per asked replica.
-    let (sender, events) = mpsc::unbounded_channel();
-    let run = Run { node: Arc::clone(node), sender, timer: None, ended: None, done: false };
+    let events = Arc::new(Mailbox::new());
+    let run = Run { node: Arc::clone(node), events, timer: None, ended: None, done: false };
     // Boxed because it moves into the background task.
-    let mut driver = Box::new(Driver { operation, run, events });
+    let mut driver = Box::new(Driver { operation, run });
     driver.perform(effects).await;
     while driver.run.ended.is_none() && !driver.run.done {
         driver.step().await;
@@ -116,7 +111,6 @@ pub(super) async fn drive<O: Operation>(
 struct Driver<O: Operation> {
     operation: O,
     run: Run<O>,
-    events: mpsc::UnboundedReceiver<O::Event>,
 }
 
 impl<O: Operation> Driver<O> {
@@ -128,20 +122,18 @@ impl<O: Operation> Driver<O> {
 
     /// Waits for one event and performs its effects.
     async fn step(&mut self) {
-        let wait = self.run.timer.map(|at| self.run.node.clock.remaining(at));
-        let event = match wait {
-            None => self.events.recv().await,
-            Some(wait) => tokio::select! {
-                biased;
-                event = self.events.recv() => event,
-                () = tokio::time::sleep(wait) => {
-                    self.run.timer = None;
-                    Some(O::TIMER)
-                }
-            },
+        let Run { events, timer, node, .. } = &mut self.run;
+        let event = match (events.take(), *timer) {
+            (Some(event), _) => event,
+            (None, None) => events.next().await,
+            (None, Some(at)) => {
+                let event = tokio::time::timeout(node.clock.remaining(at), events.next()).await;
+                event.unwrap_or_else(|_| {
+                    *timer = None;
+                    O::TIMER
+                })
+            }
         };
-        // The sender lives in `self`, so the channel never ends.
-        let Some(event) = event else { return };
         let effects = self.operation.on_event(event, &self.run.node);
         self.perform(effects).await;
     }

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | [`request`] | the common part of all requests: ring, object, deadline |
 //! | `driver` | runs one operation: its events, its timer, its end, and its remaining work |
+//! | `mailbox`, `uncancelled` | the queue of its events; work that outlives its caller |
 //! | [`get`], [`put`] | perform the effects of the two state machines |
 //! | [`watch`] | a get that waits until there is something new |
 //! | [`mod@write`] | puts and deletes as clients send them: contexts, and reads before the write |
@@ -19,9 +20,11 @@
 pub mod condition;
 mod driver;
 pub mod get;
+mod mailbox;
 pub mod put;
 pub mod refusal;
 pub mod repeated;
 pub mod request;
+mod uncancelled;
 pub mod watch;
 pub mod write;

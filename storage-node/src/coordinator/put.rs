@@ -1,7 +1,5 @@
 //! Performs the effects of one put.
 
-use std::future::pending;
-use std::panic::resume_unwind;
 use std::sync::Arc;
 
 use dynamo_core::id::NodeId;
@@ -20,6 +18,7 @@ use tracing::Instrument;
 use super::driver::{Operation, Run, drive};
 use super::get::failure_of;
 use super::request::Request;
+use super::uncancelled::Uncancelled;
 use crate::freshness::Answers;
 use crate::limits::KEEP_HINT_TIME;
 use crate::node::{Node, store_code};
@@ -62,12 +61,7 @@ pub async fn write(
         let node = Arc::clone(node);
         async move { drive(&node, put, effects).await }
     };
-    match node.background.spawn(driven.in_current_span()).await {
-        Ok(result) => result,
-        Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
-        // Only the end of the runtime cancels the task, and that ends this one too.
-        Err(_) => pending().await,
-    }
+    Uncancelled::new(node.background.track_future(driven.in_current_span())).await
 }
 
 /// One running put.
@@ -112,7 +106,10 @@ impl Operation for Put {
             PutEffect::Send { node, hint_for, durability } => {
                 self.send(node, hint_for, durability, run);
             }
-            PutEffect::KeepHint { for_node } => self.keep_hint(for_node, run.node()).await,
+            // Boxed because it is rare: inline it would enlarge every request's future.
+            PutEffect::KeepHint { for_node } => {
+                Box::pin(self.keep_hint(for_node, run.node())).await
+            }
             PutEffect::Answer(outcome) => {
                 // The dot is minted before any acknowledgement.
                 let minted = self.minted.clone().expect("an acknowledged put has a dot");

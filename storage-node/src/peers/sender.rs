@@ -297,7 +297,7 @@ impl Inner {
             .node(node)
             .and_then(|info| info.addresses.storage.clone())
             .ok_or(SendError::NoAddress)?;
-        let mut headers = HeaderMap::with_capacity(16);
+        let mut headers = HeaderMap::with_capacity(12);
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(FRAME_CONTENT_TYPE));
         if let Ok(ring) = HeaderValue::try_from(view.version().to_string()) {
             headers.insert(X_ATOLL_RING, ring);

@@ -192,10 +192,10 @@ impl Record {
     /// coordinators may both have accepted one retried put; the smaller dot stands for it.)
     #[must_use]
     pub fn visible(&self, now: WallMs) -> Vec<&Sibling> {
-        let mut seen = BTreeSet::new();
+        let (is_alone, mut seen) = (self.siblings.len() == 1, BTreeSet::new());
         self.siblings
             .iter()
-            .filter(|sibling| sibling.is_live(now) && seen.insert(sibling.put_id))
+            .filter(|sibling| sibling.is_live(now) && (is_alone || seen.insert(sibling.put_id)))
             .collect()
     }
 

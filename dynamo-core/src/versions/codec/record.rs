@@ -27,22 +27,26 @@ use crate::versions::codec::clock::{NodeTable, actors, read_clock, write_clock};
 /// The version of the form that this build writes.
 pub const RECORD_FORMAT: u8 = 1;
 
+/// Room for all but the values before the buffer has to grow: one sibling, and three coordinators.
+const METADATA_BYTES_USUAL: usize = 192;
+
 /// Encodes `record` as stored under `key` (the whole key of the storage table).
 #[must_use]
 pub fn encode_record(key: &[u8], record: &Record) -> Bytes {
-    let mut payload = Writer::with_capacity(128 + record.payload_bytes());
+    let mut out = Writer::with_capacity(METADATA_BYTES_USUAL + record.payload_bytes());
+    out.u8(RECORD_FORMAT);
+    out.raw(&[0; size_of::<u32>()]);
+    let start = out.as_slice().len();
     let dots = record.siblings().map(|sibling| sibling.dot.actor);
     let table = NodeTable::of(actors(record.clock()).chain(dots));
-    table.write(&mut payload);
-    write_clock(record.clock(), &table, true, &mut payload);
-    payload.len(record.sibling_count());
+    table.write(&mut out);
+    write_clock(record.clock(), &table, true, &mut out);
+    out.len(record.sibling_count());
     for sibling in record.siblings() {
-        write_sibling(sibling, &table, &mut payload);
+        write_sibling(sibling, &table, &mut out);
     }
-    let mut out = Writer::with_capacity(payload.as_slice().len() + 5);
-    out.u8(RECORD_FORMAT);
-    out.raw(&checksum(key, payload.as_slice()).to_be_bytes());
-    out.raw(payload.as_slice());
+    let (_, payload) = out.as_slice().split_at(start);
+    out.fill_in(size_of_val(&RECORD_FORMAT), &checksum(key, payload).to_be_bytes());
     out.finish()
 }
 
@@ -65,7 +69,8 @@ pub fn decode_record(key: &[u8], stored: Bytes) -> Result<Record, DecodeError> {
     let table = NodeTable::read(&mut input)?;
     let clock = read_clock(&table, true, &mut input)?;
     let count = input.items("sibling count")?;
-    let mut siblings = Vec::new();
+    // There is nearly always one.
+    let mut siblings = Vec::with_capacity(1);
     for _ in 0..count {
         let sibling = read_sibling(&table, &mut input)?;
         if !clock.covers(&sibling.dot) {

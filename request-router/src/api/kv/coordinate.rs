@@ -5,15 +5,11 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::params::BucketProps;
 use dynamo_core::requests::routing::Purpose;
 use dynamo_core::versions::messages::coordinate::{Evidence, VersionsView};
-use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, FrameError, decode_frame, encode_frame};
-use dynamo_core::wire::headers::REPEATED;
-use http::header::{CONTENT_TYPE, HeaderValue};
-use http::{HeaderMap, Method};
+use dynamo_core::wire::frame::{FrameError, decode_frame, encode_frame};
+use http::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
-use service_kit::http::request_id::X_REQUEST_ID;
-use service_kit::telemetry::trace::propagate;
 
 use crate::answer::{Found, Timing};
 use crate::api::call::Call;
@@ -76,7 +72,8 @@ impl Call<'_> {
             options,
             purpose: M::PURPOSE,
             path: M::PATH,
-            headers: self.message_headers(),
+            client_headers: self.headers(),
+            id: self.id(),
             message,
         };
         let forwarded = self.app.forward(forward).await?;
@@ -102,19 +99,5 @@ impl Call<'_> {
             total: self.app.clock.mono().since(self.started()),
         };
         Ok((Found::read(versions, evidence, parts, trip)?, rest))
-    }
-
-    /// The headers of a message, with room for those that the peer client adds.
-    fn message_headers(&self) -> HeaderMap {
-        let mut headers = HeaderMap::with_capacity(16);
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static(FRAME_CONTENT_TYPE));
-        if let Some(id) = self.id() {
-            headers.insert(X_REQUEST_ID, id.to_header());
-        }
-        propagate(self.headers(), &mut headers);
-        if self.headers().contains_key(REPEATED) {
-            headers.insert(REPEATED, HeaderValue::from_static("true"));
-        }
-        headers
     }
 }
