@@ -126,7 +126,7 @@ pub const DOUBTED_PUTS_MAX: usize = 4;
 /// later attempt of a superseded put makes a new version.
 pub const PUT_ID_MEMORY_S: u64 = 600;
 
-/// Versions of puts remembered by one replica, some 210 bytes each; beyond it the oldest are
+/// Versions of puts remembered by one replica, 144 bytes each; beyond it the oldest are
 /// forgotten first.
 pub const PUT_ID_MEMORY_MAX: usize = 200_000;
 

@@ -60,6 +60,8 @@ use dynamo_core::repair::merkle::{Prefix, TreeDigest};
 use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::dedup_cache::DedupCache;
+use service_kit::rng::OsEntropy;
 use service_kit::time::Clock;
 use tokio::sync::{oneshot, watch};
 
@@ -138,7 +140,7 @@ impl Store {
             clock: clock.clone(),
             epochs: Arc::clone(&epochs),
             corrupt: CorruptKeys::default(),
-            puts: Mutex::default(),
+            puts: Mutex::new(DedupCache::new(&mut OsEntropy)),
             tree,
             names,
             watchers: Arc::default(),

@@ -80,7 +80,7 @@ impl ReplacementPolicy for RecordsReplacement {
         shared.life.fetch_add(1, Ordering::AcqRel);
         shared.corrupt.clear();
         shared.show_corrupt();
-        *shared.dedup_cache() = DedupCache::default();
+        *shared.dedup_cache() = DedupCache::new(&mut OsEntropy);
     }
 
     fn name(&mut self) -> Result<(), EngineError> {

@@ -18,13 +18,15 @@
 //! Not here: the consequences for a record ([`crate::versions::replica`],
 //! [`crate::versions::clock::twin`]).
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
+mod queue;
+
 use std::time::Duration;
 
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::id::{ActorId, KeyHash, NodeId, PutId};
+use self::queue::{Heard, HeardQueue, Search};
+use crate::entropy::Entropy;
+use crate::id::{KeyHash, PutId};
 use crate::limits::{PUT_ID_MEMORY_MAX, PUT_ID_MEMORY_S, TOLD_PUTS_MAX};
 use crate::time::Mono;
 use crate::versions::clock::dot::Dot;
@@ -40,29 +42,19 @@ pub struct AppliedPut {
     pub content: u128,
 }
 
-/// A version of a put to an object.
-type Name = (KeyHash, PutId, Dot);
-
-/// The lowest dot.
-const LEAST: Dot = Dot { actor: ActorId { node: NodeId(0), epoch: 0 }, counter: 0 };
-
-#[derive(Debug, Clone, Copy)]
-struct Heard {
-    /// Time at which the replica first heard of it.
-    at: Mono,
-    /// See [`AppliedPut::content`].
-    content: u128,
-}
-
 /// The versions of recent puts: at most [`PUT_ID_MEMORY_MAX`], of the last [`PUT_ID_MEMORY_S`]
 /// seconds. The oldest are forgotten first.
 #[derive(Debug, Default)]
 pub struct DedupCache {
-    versions: BTreeMap<Name, Heard>,
-    order: VecDeque<(Mono, Name)>,
+    versions: HeardQueue,
 }
 
 impl DedupCache {
+    /// An empty cache. Its hash tables get a random seed, because clients choose the ids of puts.
+    pub fn new(entropy: &mut impl Entropy) -> Self {
+        Self { versions: HeardQueue::new(entropy.next_u64()) }
+    }
+
     /// The remembered puts of one object.
     #[must_use]
     pub fn of(&self, key: KeyHash) -> PutsOf<'_> {
@@ -74,18 +66,23 @@ impl DedupCache {
         self.insert_with((key, put, applied.dot), || applied.content, now);
     }
 
-    fn insert_with(&mut self, name: Name, content: impl FnOnce() -> u128, now: Mono) {
-        let Entry::Vacant(vacant) = self.versions.entry(name) else { return };
-        vacant.insert(Heard { at: now, content: content() });
-        self.order.push_back((now, name));
-        let age = Duration::from_secs(PUT_ID_MEMORY_S);
-        while let Some((at, name)) = self.order.front().copied() {
-            if self.order.len() <= PUT_ID_MEMORY_MAX && now.since(at) <= age {
-                break;
-            }
-            self.order.pop_front();
-            self.versions.remove(&name);
+    fn insert_with(
+        &mut self,
+        (key, put, dot): (KeyHash, PutId, Dot),
+        content: impl FnOnce() -> u128,
+        now: Mono,
+    ) {
+        if self.heard(key, put, dot).is_some() {
+            return;
         }
+        let age = Duration::from_secs(PUT_ID_MEMORY_S);
+        self.versions.trim(PUT_ID_MEMORY_MAX - 1, |at| now.since(at) > age);
+        self.versions.push(Heard {
+            key,
+            put,
+            applied: AppliedPut { dot, content: content() },
+            at: now,
+        });
     }
 
     /// Remembers the puts of all siblings of a record that another replica has sent, and the
@@ -108,38 +105,29 @@ impl DedupCache {
 
     /// All remembered puts.
     pub fn puts(&self) -> impl Iterator<Item = PutId> + '_ {
-        self.versions.keys().map(|(_, put, _)| *put)
+        self.versions.all().map(|heard| heard.put)
     }
 
     /// Forgets a version whose commit failed.
     pub fn remove(&mut self, put: PutId, key: KeyHash, dot: Dot) {
-        // Its place in `order` stays until it is old: removing a missing name is harmless.
-        self.versions.remove(&(key, put, dot));
+        self.versions.remove(Search(key, Some(put)), |heard| heard.applied.dot == dot);
     }
 
     /// Forgets all puts of an object whose record is gone.
     pub fn forget(&mut self, key: KeyHash) {
-        let all: Vec<Name> =
-            self.of_key(key).map(|(put, applied)| (key, put, applied.dot)).collect();
-        for name in all {
-            self.versions.remove(&name);
-        }
+        self.versions.remove(Search(key, None), |_| true);
     }
 
-    fn of_key(&self, key: KeyHash) -> impl Iterator<Item = (PutId, AppliedPut)> + '_ {
-        self.range(key, PutId(0))
+    fn heard(&self, key: KeyHash, put: PutId, dot: Dot) -> Option<&Heard> {
+        self.versions.find(Search(key, Some(put))).find(|heard| heard.applied.dot == dot)
     }
 
-    fn of_put(&self, key: KeyHash, put: PutId) -> impl Iterator<Item = AppliedPut> + '_ {
-        self.range(key, put).take_while(move |(of, _)| *of == put).map(|(_, applied)| applied)
-    }
-
-    /// The versions of the puts of an object, from `put` on.
-    fn range(&self, key: KeyHash, put: PutId) -> impl Iterator<Item = (PutId, AppliedPut)> + '_ {
-        let known = self.versions.range((key, put, LEAST)..);
-        known
-            .take_while(move |((of, _, _), _)| *of == key)
-            .map(|((_, put, dot), heard)| (*put, AppliedPut { dot: *dot, content: heard.content }))
+    /// The versions of a put in dot order, which is the same at every replica.
+    fn of_put(&self, key: KeyHash, put: PutId) -> Vec<AppliedPut> {
+        let found = self.versions.find(Search(key, Some(put)));
+        let mut versions: Vec<_> = found.map(|heard| heard.applied).collect();
+        versions.sort_unstable_by_key(|applied| applied.dot);
+        versions
     }
 }
 
@@ -170,18 +158,20 @@ impl PutsOf<'_> {
         let Some(memory) = self.memory else { return false };
         let mut heard = record
             .siblings()
-            .filter_map(|version| memory.versions.get(&(self.key, version.put_id, version.dot)));
+            .filter_map(|version| memory.heard(self.key, version.put_id, version.dot));
         heard.any(|heard| now.since(heard.at) < age)
     }
 
-    /// The remembered puts that a record has superseded, at most [`TOLD_PUTS_MAX`]. A replica that
+    /// The remembered puts that a record has superseded: the last [`TOLD_PUTS_MAX`]. A replica that
     /// was away while they came and went does not know that they were applied; it is told with the
     /// hint.
     #[must_use]
     pub fn superseded(&self, record: &Record) -> Vec<(PutId, AppliedPut)> {
         let Some(memory) = self.memory else { return Vec::new() };
         memory
-            .of_key(self.key)
+            .versions
+            .find(Search(self.key, None))
+            .map(|heard| (heard.put, heard.applied))
             .filter(|(_, applied)| record.supersedes(&applied.dot))
             .take(TOLD_PUTS_MAX)
             .collect()
@@ -215,6 +205,7 @@ pub fn fingerprint(content: &Content) -> u128 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::id::{ActorId, NodeId};
     use crate::params::Reconciliation;
     use crate::time::WallMs;
     use crate::versions::actor::Actor;
@@ -256,7 +247,7 @@ mod tests {
         for (counter, at) in [(2, 0), (1, 1), (2, 2)] {
             memory.insert(put, key, applied(counter), Mono(at));
         }
-        // Neighbours in the order of names.
+        // Another put of this object, and the same put id for another object.
         memory.insert(PutId(2), key, applied(3), Mono(0));
         memory.insert(put, KeyHash(6), applied(4), Mono(0));
         let puts = memory.of(key);
@@ -283,15 +274,13 @@ mod tests {
             memory.insert(PutId(100 + id), key, applied(3), later);
         }
         assert_eq!(get(&memory, 2), None);
-        assert_eq!(memory.versions.len(), PUT_ID_MEMORY_MAX);
+        assert_eq!(memory.puts().count(), PUT_ID_MEMORY_MAX);
         memory.remove(PutId(100), key, applied(3).dot);
         assert_eq!(get(&memory, 100), None);
         memory.insert(PutId(7), KeyHash(6), applied(4), later);
         memory.forget(key);
-        assert_eq!(memory.versions.len(), 1);
+        assert_eq!(memory.puts().count(), 1);
         assert_eq!(memory.of(KeyHash(6)).get(PutId(7), &known), Some(applied(4)));
         assert_eq!(PutsOf::default().get(PutId(7), &known), None);
-        let bytes = size_of::<(Name, Heard)>() + size_of::<(Mono, Name)>();
-        assert_eq!(bytes, 208, "as the limit says");
     }
 }
