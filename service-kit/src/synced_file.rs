@@ -95,7 +95,12 @@ impl Unsynced {
     /// # Errors
     /// If it cannot be opened.
     pub fn database(&self, builder: &Builder, path: &Path) -> Result<Database, DatabaseError> {
-        builder.create_with_backend(self.open(path)?)
+        let file = open_private(path)?;
+        // Neighbours in the file are no neighbours in the tree, so reading ahead only keeps the disk
+        // busy. A file system that takes no advice works all the same.
+        #[cfg(target_os = "linux")]
+        rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::Random).ok();
+        builder.create_with_backend(self.guard(FileBackend::new(file)?)?)
     }
 
     fn kept(&self) -> MutexGuard<'_, Kept> {

@@ -195,7 +195,10 @@ pub async fn advertise(
     let (mut bytes, mut size_due) = (None, node.clock.mono());
     loop {
         if node.clock.mono() >= size_due {
-            bytes = node.store.estimated_bytes();
+            // The sample may be a hundred reads from the disk, so it runs apart from the requests.
+            let sampled = Arc::clone(&node);
+            let estimate = tokio::task::spawn_blocking(move || sampled.store.estimated_bytes());
+            bytes = estimate.await.unwrap_or(bytes);
             size_due = node.clock.deadline(SIZE_INTERVAL);
         }
         let file = node.epochs.file();

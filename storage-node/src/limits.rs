@@ -51,6 +51,13 @@ pub const LOG_BYTES_MIN: u64 = 256 * 1024;
 /// when values are refused already. On a small disk it is at most the size of the log.
 pub const CHECKPOINT_BYTES: u64 = 1024 * 1024;
 
+/// The same for a checkpoint that has at least [`CHECKPOINT_CALM_TIME`]. Writes are few then, so
+/// there is processor time for more commits, and each keeps the disk from requests for less long.
+pub const CHECKPOINT_CALM_BYTES: u64 = 256 * 1024;
+
+/// See [`CHECKPOINT_CALM_BYTES`]. With the default cache it means up to 400 commits a second.
+pub const CHECKPOINT_CALM_TIME: Duration = Duration::from_millis(2_500);
+
 /// Part of the time in which the log filled up that a checkpoint may take. So it ends well before
 /// the log is full again. If writes come faster, the checkpoint runs without pauses.
 pub const CHECKPOINT_PART_OF_TIME: u32 = 2;
@@ -58,6 +65,10 @@ pub const CHECKPOINT_PART_OF_TIME: u32 = 2;
 /// Longest time that a checkpoint takes if nothing waits for it. Until it ends, its changes are in
 /// memory, and a start after a crash reads them.
 pub const CHECKPOINT_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// Longest time for which one commit waits for a checkpoint that is behind, while the log has room.
+/// It is about one commit of the checkpoint, and well below the time at which a write looks late.
+pub const CHECKPOINT_WAIT_MAX: Duration = Duration::from_millis(25);
 
 /// Bytes of a page of the main file.
 pub const STORE_PAGE_BYTES: u64 = 4096;

@@ -29,6 +29,7 @@ pub(crate) mod test_disk;
 
 use std::fmt::Debug;
 use std::ops::Bound;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -110,6 +111,14 @@ pub trait Tables: Snapshot {
     /// # Errors
     /// As [`Snapshot::get`].
     fn put(&mut self, table: TableId, key: &[u8], value: &[u8]) -> Result<(), EngineError>;
+
+    /// As [`Self::put`]. Saves a copy if the engine keeps the value in memory.
+    ///
+    /// # Errors
+    /// As [`Snapshot::get`].
+    fn put_owned(&mut self, table: TableId, key: &[u8], value: Bytes) -> Result<(), EngineError> {
+        self.put(table, key, &value)
+    }
 
     /// Writes `value` under `key`, which must have no row yet. Saves the search for it.
     ///
@@ -206,6 +215,11 @@ pub trait Engine: Debug + Send + Sync {
     /// Bytes of the commit log that are not on their way into the file yet; 0 without a log.
     fn log_bytes(&self) -> u64 {
         0
+    }
+
+    /// Time for which the last commit waited for a checkpoint; `None` if none was behind.
+    fn checkpoint_wait(&self) -> Option<Duration> {
+        None
     }
 
     /// Closes the file; later calls return [`EngineError::Closed`].

@@ -10,6 +10,8 @@ use super::Make;
 pub struct FileMetrics {
     /// Time of one commit, the sync included.
     pub commit_seconds: Histogram,
+    /// Time for which a commit waited for a checkpoint that was behind.
+    pub checkpoint_wait_seconds: Histogram,
     /// Jobs in one commit.
     pub batch_jobs: Histogram,
     /// Time that the oldest job of a batch had waited for the writer.
@@ -35,6 +37,7 @@ pub struct FileMetrics {
 /// The metric families that are labelled by file.
 pub(super) struct FileFamilies {
     commit_seconds: HistogramVec,
+    checkpoint_wait_seconds: HistogramVec,
     batch_jobs: HistogramVec,
     queue_wait_seconds: HistogramVec,
     queue_depth: IntGaugeVec,
@@ -54,6 +57,12 @@ impl FileFamilies {
             commit_seconds: make.histograms(
                 "atoll_store_commit_seconds",
                 "Time of one group commit, the sync included.",
+                &LATENCY_BUCKETS,
+                FILE,
+            )?,
+            checkpoint_wait_seconds: make.histograms(
+                "atoll_store_checkpoint_wait_seconds",
+                "Time for which a commit waited for a checkpoint that was behind.",
                 &LATENCY_BUCKETS,
                 FILE,
             )?,
@@ -116,6 +125,7 @@ impl FileFamilies {
         let label = &[file];
         FileMetrics {
             commit_seconds: self.commit_seconds.with_label_values(label),
+            checkpoint_wait_seconds: self.checkpoint_wait_seconds.with_label_values(label),
             batch_jobs: self.batch_jobs.with_label_values(label),
             queue_wait_seconds: self.queue_wait_seconds.with_label_values(label),
             queue_depth: self.queue_depth.with_label_values(label),

@@ -103,7 +103,7 @@ impl MergeJob {
             shared.epochs.end(seen, "another replica shows a write of this node that it lost");
         }
         if merged.changed {
-            tables.put(RECORDS, &key, &encode_record(&key, &merged.record))?;
+            tables.put_owned(RECORDS, &key, encode_record(&key, &merged.record))?;
             let after = Some(Derived::of(&merged.record));
             shared.record_changed(&request.object, &key, before, after, tables)?;
             shared.corrupt.heal(&key);

@@ -67,6 +67,8 @@ pub(crate) struct PutJob {
     request: PutRequest,
     listener: PutListener,
     refused: Option<PutError>,
+    /// The new version, until the listener has it.
+    minted: Option<Box<Minted>>,
     /// The dot to remove from the deduplication cache if the commit fails.
     remembered: Option<Dot>,
 }
@@ -77,7 +79,7 @@ impl PutJob {
         request: PutRequest,
         listener: PutListener,
     ) -> Self {
-        Self { shared, request, listener, refused: None, remembered: None }
+        Self { shared, request, listener, refused: None, minted: None, remembered: None }
     }
 
     fn decide(&mut self, local: &Record) -> Result<Minted, PutError> {
@@ -167,16 +169,22 @@ impl WriteJob for PutJob {
             Err(error) => self.refused = Some(error),
             Ok(minted) => {
                 if !minted.replayed {
-                    tables.put(RECORDS, &key, &encode_record(&key, &minted.record))?;
+                    tables.put_owned(RECORDS, &key, encode_record(&key, &minted.record))?;
                     let (object, after) = (&self.request.object, Derived::of(&minted.record));
                     self.shared.record_changed(object, &key, before, Some(after), tables)?;
                     self.note_siblings(&local, &minted.record);
                     self.remember(&minted);
                 }
-                (self.listener)(PutProgress::Minted(Box::new(minted)));
+                self.minted = Some(Box::new(minted));
             }
         }
         Ok(())
+    }
+
+    fn applied(&mut self) {
+        if let Some(minted) = self.minted.take() {
+            (self.listener)(PutProgress::Minted(minted));
+        }
     }
 
     fn finish(mut self: Box<Self>, committed: Result<(), StoreError>) {

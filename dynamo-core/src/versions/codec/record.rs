@@ -27,13 +27,14 @@ use crate::versions::codec::clock::{NodeTable, actors, read_clock, write_clock};
 /// The version of the form that this build writes.
 pub const RECORD_FORMAT: u8 = 1;
 
-/// Room for all but the values before the buffer has to grow: one sibling, and three coordinators.
-const METADATA_BYTES_USUAL: usize = 192;
+/// Room for an entry of a clock, or for a sibling without its value, before the buffer has to grow.
+const ITEM_BYTES_USUAL: usize = 48;
 
 /// Encodes `record` as stored under `key` (the whole key of the storage table).
 #[must_use]
 pub fn encode_record(key: &[u8], record: &Record) -> Bytes {
-    let mut out = Writer::with_capacity(METADATA_BYTES_USUAL + record.payload_bytes());
+    let items = record.clock().len() + record.sibling_count();
+    let mut out = Writer::with_capacity(ITEM_BYTES_USUAL * items + record.payload_bytes());
     out.u8(RECORD_FORMAT);
     out.raw(&[0; size_of::<u32>()]);
     let start = out.as_slice().len();

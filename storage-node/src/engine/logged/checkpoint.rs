@@ -25,7 +25,7 @@ use super::super::error::EngineError;
 use super::super::redb_engine::RedbEngine;
 use super::memtable::Changes;
 use crate::engine::{Commit, Engine, TableId};
-use crate::limits::STORE_PAGE_BYTES;
+use crate::limits::{CHECKPOINT_CALM_BYTES, CHECKPOINT_CALM_TIME, STORE_PAGE_BYTES};
 
 /// The version of the form of a [`Position`].
 const POSITION_FORMAT: u8 = 1;
@@ -140,6 +140,9 @@ pub(super) struct Running {
     thread: JoinHandle<Result<(), EngineError>>,
     /// Dropped to end the pauses between commits.
     rests: Option<mpsc::Sender<Infallible>>,
+    /// The finished fraction after each commit, and the last one that was received.
+    progress: mpsc::Receiver<f64>,
+    done: f64,
 }
 
 impl Running {
@@ -147,22 +150,38 @@ impl Running {
     ///
     /// # Errors
     /// If the operating system cannot start a thread.
-    pub(super) fn start(work: Checkpoint, time: Duration) -> io::Result<Self> {
+    pub(super) fn start(mut work: Checkpoint, time: Duration) -> io::Result<Self> {
+        if time >= CHECKPOINT_CALM_TIME {
+            work.commit_bytes = work.commit_bytes.min(CHECKPOINT_CALM_BYTES);
+        }
         let (rests, hurry) = mpsc::channel();
+        let (report, progress) = mpsc::channel();
         let builder = std::thread::Builder::new().name("store-checkpoint".to_owned());
         let thread = builder.spawn(move || {
             let begun = Instant::now();
             work.run(|part| {
+                // Fails if nobody waits for this checkpoint any more.
+                report.send(part).ok();
                 let early = time.mul_f64(part).saturating_sub(begun.elapsed());
                 let Err(_) = hurry.recv_timeout(early);
             })
         })?;
-        Ok(Self { thread, rests: Some(rests) })
+        Ok(Self { thread, rests: Some(rests), progress, done: 0.0 })
     }
 
     /// Makes it continue without pauses.
     pub(super) fn hurry(&mut self) {
         self.rests = None;
+    }
+
+    /// Waits until the fraction `part` is written or the checkpoint has ended, at most for `time`.
+    pub(super) fn wait_for(&mut self, part: f64, time: Duration) {
+        let begun = Instant::now();
+        while self.done < part
+            && let Ok(done) = self.progress.recv_timeout(time.saturating_sub(begun.elapsed()))
+        {
+            self.done = done;
+        }
     }
 
     /// True if [`Self::end`] returns at once.
@@ -206,6 +225,37 @@ mod tests {
     fn a_checkpoint_pauses_between_commits_until_it_is_hurried_or_awaited() {
         for hurry in [true, false] {
             check_rests(hurry);
+        }
+    }
+
+    #[test]
+    fn a_wait_ends_with_its_part_or_its_time_or_the_checkpoint() {
+        let (work, hour) = (checkpoint(), Duration::from_secs(3600));
+        let base = Arc::clone(&work.base);
+        let rows = || base.rows(TableId(0)).unwrap();
+        let mut running = Running::start(work, 100 * hour).unwrap();
+        running.wait_for(1.0 / COMMITS as f64, hour);
+        assert_eq!(rows(), 1, "its part");
+        running.wait_for(0.5, Duration::from_millis(1));
+        assert_eq!(rows(), 1, "its time");
+        running.hurry();
+        running.wait_for(2.0, hour);
+        assert_eq!(rows(), COMMITS);
+        running.end().unwrap();
+    }
+
+    #[test]
+    fn a_checkpoint_with_much_time_makes_smaller_commits() {
+        for (time, commits) in [(Duration::ZERO, 1), (CHECKPOINT_CALM_TIME, COMMITS)] {
+            let mut work = Checkpoint { commit_bytes: u64::MAX, ..checkpoint() };
+            let value = Bytes::from(vec![0; CHECKPOINT_CALM_BYTES as usize]);
+            Arc::make_mut(&mut work.changes[0])
+                .values_mut()
+                .for_each(|to| *to = Some(value.clone()));
+            let mut running = Running::start(work, time).unwrap();
+            running.hurry();
+            assert_eq!(1 + running.progress.iter().count() as u64, commits);
+            running.end().unwrap();
         }
     }
 

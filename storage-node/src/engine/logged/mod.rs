@@ -33,6 +33,7 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
@@ -46,7 +47,8 @@ use super::error::EngineError;
 use super::redb_engine::RedbEngine;
 use crate::engine::{Commit, Engine, KeyRange, Look, Newest, Rows, Snapshot, TableId, Work};
 use crate::limits::{
-    CHECKPOINT_BYTES, CHECKPOINT_PART_OF_TIME, CHECKPOINT_TIME_MAX, COMMIT_BYTES_MAX,
+    CHECKPOINT_BYTES, CHECKPOINT_PART_OF_TIME, CHECKPOINT_TIME_MAX, CHECKPOINT_WAIT_MAX,
+    COMMIT_BYTES_MAX,
 };
 
 /// A redb file behind a commit log.
@@ -75,6 +77,8 @@ struct Journal {
     /// Changes that are not in the log yet: buffered ones, and those of the current transaction.
     frame: FrameBuffer,
     checkpoint: Option<Running>,
+    /// See [`Engine::checkpoint_wait`].
+    waited: Option<Duration>,
 }
 
 impl Journal {
@@ -99,8 +103,12 @@ impl LoggedEngine {
         open_segment: OpenSegment,
         log_bytes: u64,
     ) -> Result<Self, EngineError> {
-        let journal =
-            Journal { log: Err(EngineError::Closed), frame: FrameBuffer::new(), checkpoint: None };
+        let journal = Journal {
+            log: Err(EngineError::Closed),
+            frame: FrameBuffer::new(),
+            checkpoint: None,
+            waited: None,
+        };
         let engine = Self {
             base: Arc::new(base),
             open_segment,
@@ -181,7 +189,7 @@ impl LoggedEngine {
         let mut frame = FrameBuffer::new();
         let mut transaction = Transaction::new(&self.base, &memtable, &mut frame);
         for (table, key, to) in log.read()?.into_iter().flatten() {
-            transaction.set(table, &key, to.as_deref())?;
+            transaction.set(table, &key, to)?;
         }
         let Transaction { changes, rows, .. } = transaction;
         memtable.apply(changes, rows);
@@ -217,16 +225,25 @@ impl LoggedEngine {
         }
     }
 
+    /// Slows writes down if the previous checkpoint still runs, and the log is `excess` bytes beyond
+    /// its size. Many short waits let the checkpoint end at one and a half times that size. Only at
+    /// twice the size does a write wait for all the rest.
+    fn yield_to_checkpoint(&self, journal: &mut Journal, excess: u64) {
+        let Some(running) = &mut journal.checkpoint else { return };
+        let begun = Instant::now();
+        running.hurry();
+        running.wait_for(2.0 * excess as f64 / self.log_bytes as f64, CHECKPOINT_WAIT_MAX);
+        self.end_checkpoint(journal, excess >= self.log_bytes);
+        journal.waited = Some(begun.elapsed());
+    }
+
     /// Starts a checkpoint if the log is large enough. All changes must be in the log.
     fn begin_checkpoint(&self, journal: &mut Journal) {
         let written = journal.written();
         if written < self.log_bytes {
             return;
         }
-        // The previous checkpoint is slow, so it continues without pauses. Writes wait for it only
-        // when the log has reached twice its size.
-        journal.checkpoint.iter_mut().for_each(Running::hurry);
-        self.end_checkpoint(journal, written >= 2 * self.log_bytes);
+        self.yield_to_checkpoint(journal, written - self.log_bytes);
         let Journal { log: Ok(log), checkpoint: checkpoint @ None, .. } = journal else { return };
         let time = (log.age() / CHECKPOINT_PART_OF_TIME).min(CHECKPOINT_TIME_MAX);
         if let Err(error) = log.turn(2 * self.log_bytes) {
@@ -303,6 +320,7 @@ impl Engine for LoggedEngine {
         let mut guard = self.journal();
         self.end_checkpoint(&mut guard, false);
         let journal = &mut *guard;
+        journal.waited = None;
         let log = journal.log.as_mut().map_err(|error| error.clone())?;
         if self.is_in_doubt.swap(false, Ordering::AcqRel) {
             self.base.transact(Commit::Durable, &mut |_| Ok(()))?;
@@ -361,6 +379,10 @@ impl Engine for LoggedEngine {
 
     fn log_bytes(&self) -> u64 {
         self.journal().written()
+    }
+
+    fn checkpoint_wait(&self) -> Option<Duration> {
+        self.journal().waited
     }
 
     fn close(&self) {

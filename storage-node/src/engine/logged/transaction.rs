@@ -49,7 +49,7 @@ impl<'a> Transaction<'a> {
         &mut self,
         table: TableId,
         key: &[u8],
-        to: Option<&[u8]>,
+        to: Option<Bytes>,
     ) -> Result<(), EngineError> {
         let (key, was_there) = match self.seen.take() {
             Some((of, seen, was_there)) if of == table && seen.key == key => (seen, was_there),
@@ -68,15 +68,15 @@ impl<'a> Transaction<'a> {
         table: TableId,
         key: RowKey,
         was_there: bool,
-        to: Option<&[u8]>,
+        to: Option<Bytes>,
     ) -> Result<(), EngineError> {
-        self.frame.add(table, &key.key, to)?;
+        self.frame.add(table, &key.key, to.as_deref())?;
         if let Some(rows) = self.rows.get_mut(table.0) {
             // In a damaged file the number of rows may be wrong.
             *rows = (*rows + u64::from(to.is_some())).saturating_sub(u64::from(was_there));
         }
         if let Some(changes) = self.changes.get_mut(table.0) {
-            changes.insert(key, to.map(Bytes::copy_from_slice));
+            changes.insert(key, to);
         }
         Ok(())
     }
@@ -119,13 +119,17 @@ impl Over for Transaction<'_> {
 
 impl Tables for Transaction<'_> {
     fn put(&mut self, table: TableId, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
+        self.put_owned(table, key, Bytes::copy_from_slice(value))
+    }
+
+    fn put_owned(&mut self, table: TableId, key: &[u8], value: Bytes) -> Result<(), EngineError> {
         self.set(table, key, Some(value))
     }
 
     fn insert(&mut self, table: TableId, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
         // The row that was read last may be this one.
         self.seen.take();
-        self.write(table, RowKey::of(key), false, Some(value))
+        self.write(table, RowKey::of(key), false, Some(Bytes::copy_from_slice(value)))
     }
 
     fn remove(&mut self, table: TableId, key: &[u8]) -> Result<(), EngineError> {

@@ -150,12 +150,16 @@ impl Loop {
         let commit_hook = &mut self.commit_hook;
         let result = self.engine.transact(how, &mut |tables| {
             jobs.iter_mut().try_for_each(|job| job.apply(tables))?;
+            jobs.iter_mut().for_each(|job| job.applied());
             commit_hook.seal(tables)
         });
         commit_hook.end(result.is_ok());
         metrics.batch_jobs.observe(jobs.len() as f64);
         metrics.commit_seconds.observe(self.clock.mono().since(now).as_secs_f64());
         metrics.log_bytes.set(i64::try_from(self.engine.log_bytes()).unwrap_or(i64::MAX));
+        if let Some(wait) = self.engine.checkpoint_wait() {
+            metrics.checkpoint_wait_seconds.observe(wait.as_secs_f64());
+        }
         match result {
             Ok(()) => {
                 if durable {

@@ -69,6 +69,10 @@ pub(crate) trait WriteJob: Send {
     /// its own (a refusal, an unreadable record) for [`Self::finish`].
     fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError>;
 
+    /// Called when the whole batch is applied, before its sync. Tasks that are woken here run
+    /// together, so their operations share messages.
+    fn applied(&mut self) {}
+
     /// Answers the request, after the commit or instead of it.
     fn finish(self: Box<Self>, committed: Result<(), StoreError>);
 }
