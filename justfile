@@ -42,6 +42,7 @@ nightly: (sim "20000")
     tests/deploy/run crates
     tests/deploy/run clients
     tests/deploy/run proxies
+    tests/deploy/run performance
 
 # Hosts in network namespaces that are cut, wiped, rotten, full and resized. Needs root.
 chaos:
@@ -57,7 +58,7 @@ compat:
     tests/compat/run upgrade
     tests/compat/run names
 
-# What a request costs: `just cost ATOLL --beside OTHER --peers etcd,cassandra`. Takes minutes.
+# What a request costs: `just cost ATOLL --beside OTHER --peers etcd,cassandra`; the slowest ones: `just cost tail ATOLL`. Takes minutes.
 cost *ARGS:
     tests/cost/run {{ARGS}}
 

@@ -2,11 +2,13 @@
 the table would show those."""
 
 import collections
-import json
+import math
 import pathlib
+import re
 import subprocess
+import urllib.request
 
-from system import KEYS, VALUE_BYTES, Row, Seen, System, free_ports, ticks, until, wrk
+from system import VALUE_BYTES, Row, Seen, System, free_ports, ticks, until, wrk
 
 # Ports that one host takes, from its first on.
 PORTS = (0, 1, 10, 11, 20, 21, 30, 31)
@@ -28,6 +30,22 @@ function request()
     return wrk.format("PUT", "/v1/kv/cost/new" .. first .. "-" .. n .. "%(query)s", nil, value)
 end""",
 }
+
+# The keys of `atoll bench`. wrk has no limit of requests, so the script interrupts it.
+FILL = """
+local ffi, value, sent, answered = require("ffi"), string.rep("x", %(bytes)d), 0, 0
+ffi.cdef("int getpid(void); int kill(int, int);")
+function request()
+    sent = sent + 1
+    return wrk.format("PUT", string.format("/v1/kv/cost/key-%%09d", sent %% %(objects)d), nil, value)
+end
+function response()
+    answered = answered + 1
+    if answered == %(objects)d + 1 then ffi.C.kill(ffi.C.getpid(), 2) end
+end"""
+FILL_S_MAX = 3600
+# The bound of the histograms that is nearest to 100 ms.
+SLOW_S = 0.1024
 
 
 class Atoll(System):
@@ -79,6 +97,23 @@ class Atoll(System):
 
     def load(self, row: Row, seconds: float) -> Seen:
         """One load."""
-        script = SCRIPTS[row.operation] % {"keys": KEYS, "query": row.query}
+        script = SCRIPTS[row.operation] % {"keys": row.keys, "query": row.query}
         target = f"http://127.0.0.1:{self.port + 1}/livez" if row.operation == "bare" else self.url()
-        return wrk(self.folder, f"value = {json.dumps('x' * VALUE_BYTES)}\n{script}", [target], row, seconds)
+        return wrk(self.folder, f"value = string.rep('x', {row.value_bytes})\n{script}", [target], row, seconds)
+
+    def fill(self, objects: int) -> Seen:
+        """Writes so many new objects, as fast as 64 clients can."""
+        return wrk(self.folder, FILL % {"bytes": VALUE_BYTES, "objects": objects}, [self.url()], Row("new", 64), FILL_S_MAX)
+
+    def kill_host(self, host: int) -> None:
+        """Ends the processes of a host without warning."""
+        subprocess.run([self.binary, "dev", "stop", "--kill", str(host), "--data", self.folder / "data"], check=True, capture_output=True)
+
+    def slow(self, histogram: str) -> str:
+        """The events of a histogram of all storage nodes that took longer than SLOW_S, and their total."""
+        found: collections.Counter[float] = collections.Counter()
+        for host in range(3):
+            with urllib.request.urlopen(f"http://127.0.0.1:{self.port + PORTS_PER_HOST * host + 11}/metrics", timeout=10) as answer:
+                for bound, count in re.findall(histogram + r'_bucket{.*le="(.+)"} (\d+)', answer.read().decode()):
+                    found[round(float(bound), 4)] += int(count)
+        return f"{found[math.inf] - found[SLOW_S]:,} of {found[math.inf]:,}" if found else "not known to this build"

@@ -20,9 +20,9 @@ KEYS, VALUE_BYTES = 10_000, 1024
 REPORT = """
 function done(summary, latency)
     local e = summary.errors
-    print(string.format('{"requests":%d,"errors":%d,"p50_ms":%f,"p99_ms":%f,"p999_ms":%f}', summary.requests,
+    print(string.format('{"requests":%d,"errors":%d,"p50_ms":%f,"p99_ms":%f,"p999_ms":%f,"max_ms":%f}', summary.requests,
         e.status + e.connect + e.read + e.write + e.timeout,
-        latency:percentile(50) / 1000, latency:percentile(99) / 1000, latency:percentile(99.9) / 1000))
+        latency:percentile(50) / 1000, latency:percentile(99) / 1000, latency:percentile(99.9) / 1000, latency.max / 1000))
 end
 """
 
@@ -37,6 +37,9 @@ class Row:
     query: str = ""
     # Pause of a client before each request.
     pause_ms: int = 0
+    # Only Atoll has other values for these.
+    value_bytes: int = VALUE_BYTES
+    keys: int = KEYS
 
 
 @dataclasses.dataclass
@@ -48,6 +51,8 @@ class Seen:
     p50_ms: float
     p99_ms: float
     p999_ms: float
+    # Only wrk reports it.
+    max_ms: float = 0
 
 
 class System(abc.ABC):
@@ -103,6 +108,11 @@ class System(abc.ABC):
         lines = [line for pid in self.pids() for line in pathlib.Path(f"/proc/{pid}/status").read_text().splitlines()]
         return sum(int(line.split()[1]) for line in lines if line.startswith("RssAnon:")) / 1000
 
+    def written_bytes(self) -> int:
+        """Bytes that they have sent to disks."""
+        lines = [line for pid in self.pids() for line in pathlib.Path(f"/proc/{pid}/io").read_text().splitlines()]
+        return sum(int(line.split()[1]) for line in lines if line.startswith("write_bytes:"))
+
 
 def ticks(of: pathlib.Path) -> int:
     """Processor time of a process or a thread, in the unit of the kernel."""
@@ -118,7 +128,7 @@ def wrk(folder: pathlib.Path, script: str, urls: list[str], row: Row, seconds: f
     shares = [row.clients // len(urls) + (place < row.clients % len(urls)) for place in range(len(urls))]
     started = [
         subprocess.Popen(
-            ["wrk", "--threads=1", f"--connections={share}", f"--duration={max(1, round(seconds))}", f"--script={folder}/load.lua", url],
+            ["wrk", "--threads=1", "--timeout=30", f"--connections={share}", f"--duration={max(1, round(seconds))}", f"--script={folder}/load.lua", url],
             stdout=subprocess.PIPE,
             text=True,
         )
@@ -126,7 +136,7 @@ def wrk(folder: pathlib.Path, script: str, urls: list[str], row: Row, seconds: f
     ]
     parts = [Seen(**json.loads(one.communicate()[0].splitlines()[-1])) for one in started]
     requests = sum(part.requests for part in parts)
-    latencies = [max(getattr(part, field) for part in parts) for field in ("p50_ms", "p99_ms", "p999_ms")]
+    latencies = [max(getattr(part, field) for part in parts) for field in ("p50_ms", "p99_ms", "p999_ms", "max_ms")]
     return Seen(requests, sum(part.errors for part in parts), *latencies)
 
 
