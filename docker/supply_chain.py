@@ -12,18 +12,18 @@ import re
 import shutil
 import subprocess
 import sys
+import tomllib
+import urllib.parse
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 OUT = ROOT / "docker/rootfs/usr/share/doc/atoll"
 
-# The tool that writes the bill of materials; installed where it is missing or another version.
-CYCLONEDX = "0.5.9"
-
 # What the image is built for.
 TARGETS = ["x86_64-unknown-linux-gnu", "aarch64-unknown-linux-gnu"]
 
-# The package with every binary's code.
+# The package with every binary's code, and the features with which it is shipped.
 PACKAGE = "atoll-cli"
+FEATURES = ("--features", f"{PACKAGE}/jemalloc")
 
 # How the files of licences begin, anywhere in a crate: some bring the sources of others.
 NAMES = ("LICENSE", "LICENCE", "COPYING", "COPYRIGHT", "NOTICE", "UNLICENSE")
@@ -37,33 +37,61 @@ def cargo(*args: str) -> str:
 
 
 def dependencies() -> list[dict]:
-    """What is linked into the binaries, on any target, as packages of `cargo metadata`."""
-    packages = json.loads(cargo("metadata", "--locked", "--format-version", "1"))["packages"]
+    """The crates in the binaries, on any target, as packages of `cargo metadata`. `uses` has the URLs of their own dependencies."""
+    platforms = [arg for target in TARGETS for arg in ("--filter-platform", target)]
+    packages = json.loads(cargo("metadata", "--locked", "--format-version", "1", *FEATURES, *platforms))["packages"]
     by_name = {(p["name"], p["version"]): p for p in packages}
     targets = [arg for target in TARGETS for arg in ("--target", target)]
-    tree = cargo("tree", "--locked", "-e", "normal", "--prefix", "none", "-f", "{p}", "-p", PACKAGE, *targets)
-    found = {tuple(line.split()[:2]) for line in tree.splitlines() if line}
-    return [by_name[name, version.removeprefix("v")] for name, version in sorted(found)]
+    # The metadata also has the crates that only tests or other packages of the workspace need.
+    tree = cargo("tree", "--locked", "-e", "normal", "--prefix", "depth", "-f", " {p}", "-p", PACKAGE, *FEATURES, *targets)
+    found, path = {}, []
+    for depth, name, version in re.findall(r"^(\d+) (\S+) v(\S+)", tree, re.MULTILINE):
+        package = found.setdefault((name, version), {**by_name[name, version], "uses": set()})
+        del path[int(depth):]
+        if path:
+            path[-1]["uses"].add(url(package))
+        path.append(package)
+    return [found[key] for key in sorted(found)]
 
 
-def bill(out: pathlib.Path) -> None:
-    """Writes the bill of materials of the binary that has everything."""
-    installed = subprocess.run(["cargo", "cyclonedx", "--version"], capture_output=True, text=True, check=False)
-    if installed.stdout.split()[-1:] != [CYCLONEDX]:
-        # Compiled without optimization: it runs for a second.
-        subprocess.run(["cargo", "install", "cargo-cyclonedx", "--version", CYCLONEDX, "--locked", "--quiet", "--debug"], check=True)
-    name = "atoll-sbom"
-    try:
-        subprocess.run(["cargo", "cyclonedx", "-q", "--manifest-path", f"{PACKAGE}/Cargo.toml", "--format", "json",
-                        "--spec-version", "1.5", "--target", "all", "--no-build-deps", "--override-filename", name],
-                       cwd=ROOT, check=True)
-        text = (ROOT / PACKAGE / f"{name}.json").read_text()
-    finally:
-        # The tool writes one file beside each manifest of the workspace.
-        for path in ROOT.glob(f"*/{name}.json"):
-            path.unlink()
-    # Where it was made is nobody's business.
-    bom = json.loads(text.replace(ROOT.as_uri(), "file:///atoll"))
+def url(package: dict) -> str:
+    """The package URL, by which scanners find advisories. Our own crates are not those of the same name in the registry."""
+    origin = "" if package["source"] else f"?download_url=file://{pathlib.Path(package['manifest_path']).parent.name}"
+    return f"pkg:cargo/{package['name']}@{urllib.parse.quote(package['version'])}{origin}"
+
+
+def component(package: dict, checksum: str | None) -> dict:
+    """One crate in the bill of materials."""
+    links = {"documentation": package["documentation"], "website": package["homepage"], "vcs": package["repository"]}
+    fields = {
+        "type": "application" if package["name"] == PACKAGE else "library",
+        "bom-ref": url(package),
+        "author": ", ".join(package["authors"]),
+        **{name: package[name] for name in ("name", "version", "description")},
+        "scope": "required",
+        "hashes": checksum and [{"alg": "SHA-256", "content": checksum}],
+        # Old manifests have a slash for OR.
+        "licenses": [{"expression": re.sub(" ?/ ?", " OR ", package["license"])}],
+        "purl": url(package),
+        "externalReferences": [{"type": kind, "url": link} for kind, link in links.items() if link],
+    }
+    return {name: value for name, value in fields.items() if value}
+
+
+def bill(out: pathlib.Path, packages: list[dict]) -> None:
+    """Writes the bill of materials. It has no time and no serial number, so that packages can be reproduced.
+    cargo-cyclonedx would compile for minutes first, and lists crates that are not linked."""
+    locked = tomllib.loads((ROOT / "Cargo.lock").read_text())["package"]
+    checksums = {(p["name"], p["version"]): p.get("checksum") for p in locked}
+    components = [component(p, checksums[p["name"], p["version"]]) for p in packages]
+    bom = {
+        "bomFormat": "CycloneDX",
+        "specVersion": "1.5",
+        "version": 1,
+        "metadata": {"component": next(c for c in components if c["name"] == PACKAGE)},
+        "components": [c for c in components if c["name"] != PACKAGE],
+        "dependencies": [{"ref": url(p), "dependsOn": sorted(p["uses"])} for p in packages],
+    }
     (out / "atoll.cdx.json").write_text(json.dumps(bom, indent=1) + "\n")
 
 
@@ -79,14 +107,14 @@ def texts_of(package: dict) -> list[str]:
     return [text for text in texts if text]
 
 
-def licences(out: pathlib.Path) -> None:
+def licences(out: pathlib.Path, packages: list[dict]) -> None:
     """Writes whose work is in the binaries, and each text once."""
     listed = ["Atoll contains work of others. Each is named with its licence, and the numbers of the texts that it brings.", ""]
     numbers: dict[str, int] = {}
     name, where, licence = STANDARD_LIBRARY
     number = numbers.setdefault((ROOT / "LICENSE").read_text().strip(), 1)
     listed.append(f"{name} ({licence}) [{number}] {where}")
-    for package in dependencies():
+    for package in packages:
         if package["source"] is None:
             continue
         texts = texts_of(package)
@@ -106,8 +134,9 @@ def main() -> None:
     out.mkdir(parents=True, exist_ok=True)
     if not shutil.which("cargo"):
         sys.exit("cargo is needed")
-    licences(out)
-    bill(out)
+    packages = dependencies()
+    licences(out, packages)
+    bill(out, packages)
     print(f"{out}: atoll.cdx.json, THIRD-PARTY.txt")
 
 

@@ -8,6 +8,9 @@ import sys
 import tempfile
 import tomllib
 
+from cyclonedx.schema import SchemaVersion
+from cyclonedx.validation.json import JsonStrictValidator
+
 ROOT = pathlib.Path(sys.argv[1])
 sys.path.insert(0, str(ROOT / "docker"))
 import supply_chain
@@ -16,10 +19,26 @@ import supply_chain
 OWN = {"dynamo-core", "service-kit", "membership-svc", "storage-node", "request-router", "anti-entropy-worker",
        "atoll-client", "bench"}
 
+LOCKED = {(p["name"], p["version"]): p for p in tomllib.loads((ROOT / "Cargo.lock").read_text())["package"]}
+
+
+def graph(bom: dict) -> None:
+    """Something depends on each component, and the lock file has each such dependency."""
+    names = {c["bom-ref"]: (c["name"], c["version"]) for c in [bom["metadata"]["component"], *bom["components"]]}
+    edges = [(entry["ref"], used) for entry in bom["dependencies"] for used in entry["dependsOn"]]
+    assert {used for _, used in edges} == {c["bom-ref"] for c in bom["components"]}
+    for user, used in edges:
+        name, version = names[used]
+        assert {name, f"{name} {version}"} & set(LOCKED[names[user]]["dependencies"]), f"{user} does not use {used}"
+
 
 def bill(out: pathlib.Path, linked: set[tuple[str, str]]) -> int:
     text = (out / "atoll.cdx.json").read_text()
+    schema = JsonStrictValidator(SchemaVersion.V1_5)
+    assert schema.validate_str(text) is None, schema.validate_str(text)
+    assert schema.validate_str(text.replace('"SHA-256"', '"SHA-0"', 1)), "the schema takes anything"
     bom = json.loads(text)
+    graph(bom)
     assert (bom["bomFormat"], bom["specVersion"]) == ("CycloneDX", "1.5"), bom["specVersion"]
     assert bom["metadata"]["component"]["name"] == "atoll-cli"
     assert str(ROOT) not in text, "the bill tells where it was made"
@@ -58,15 +77,16 @@ def licences(out: pathlib.Path, linked: set[tuple[str, str]]) -> int:
 
 def main() -> None:
     linked = {(p["name"], p["version"]) for p in supply_chain.dependencies()}
-    lock = tomllib.loads((ROOT / "Cargo.lock").read_text())["package"]
-    assert linked <= {(p["name"], p["version"]) for p in lock}, "not what the lock file has"
+    assert linked <= set(LOCKED), "not what the lock file has"
+    assert "tikv-jemalloc-sys" in dict(linked), "the allocator of shipped binaries is missing"
     with tempfile.TemporaryDirectory() as folder:
-        subprocess.run([sys.executable, ROOT / "docker/supply_chain.py", folder], check=True, stdout=subprocess.DEVNULL)
-        out = pathlib.Path(folder)
+        out, again = pathlib.Path(folder, "first"), pathlib.Path(folder, "again")
+        for place in (out, again):
+            subprocess.run([sys.executable, ROOT / "docker/supply_chain.py", place], check=True, stdout=subprocess.DEVNULL)
+        for file in out.iterdir():
+            assert file.read_bytes() == (again / file.name).read_bytes(), f"{file.name} differs from run to run"
         print(f"ok   bill      {bill(out, linked)} components")
         print(f"ok   licences  {licences(out, linked)} works of others")
-    changed = subprocess.run(["git", "status", "--porcelain", "--", "*/atoll-sbom.json"], cwd=ROOT, capture_output=True, check=False)
-    assert not changed.stdout, changed.stdout
 
 
 main()
