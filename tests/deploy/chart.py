@@ -68,7 +68,7 @@ def lint(chart: Chart) -> str:
 def matrix(chart: Chart) -> str:
     """Both Helms render the same, for each version of Kubernetes; it validates, and every assertion holds."""
     sources = Sources(chart.root)
-    objects, custom = 0, []
+    objects, custom, seen = 0, [], set()
     for values in chart.values():
         args = ["-f", values, "--api-versions", MONITORING]
         for kube in KUBE_VERSIONS:
@@ -77,8 +77,11 @@ def matrix(chart: Chart) -> str:
                 raise Failed(f"{values.name}, {kube}: Helm 3 and 4 differ")
             for o in four.objects:
                 objects += 1
-                if o["apiVersion"] == MONITORING:
+                # Most objects are the same for most values.
+                case = (kube, json.dumps(o))
+                if o["apiVersion"] == MONITORING or case in seen:
                     continue
+                seen.add(case)
                 try:
                     kubernetes_validate.validate(o, kube, strict=True)
                 except Exception as error:

@@ -1,5 +1,7 @@
 """A client of a cluster, by default the composed one: single requests, and a load that remembers what was acknowledged."""
 
+import concurrent.futures
+import contextlib
 import http.client
 import json
 import pathlib
@@ -12,6 +14,9 @@ from typing import Self
 
 # The routers that the composition publishes.
 COMPOSED = {"h1": ("127.0.0.1", 7700), "h2": ("127.0.0.1", 7800), "h3": ("127.0.0.1", 7900)}
+
+# Connections to each host over which a load is read back.
+READERS = 4
 
 
 class Answer:
@@ -65,14 +70,15 @@ def ask(
 def until(what: str, seconds: float, condition) -> None:
     """Waits for a condition; what it last said or raised is in the complaint."""
     end, last = time.monotonic() + seconds, None
-    while time.monotonic() < end:
+    while (begun := time.monotonic()) < end:
         try:
             last = condition()
             if last is True:
                 return
         except (OSError, RuntimeError, KeyError, ValueError) as error:
             last = error
-        time.sleep(0.25)
+        # A costly question is asked less often: it takes the processor from what it waits for.
+        time.sleep(min(max(0.25, 3 * (time.monotonic() - begun)), 1.5))
     raise AssertionError(f"{what}: not within {seconds:.0f} s: {last}")
 
 
@@ -136,10 +142,17 @@ class Load:
 
 def lost(acked: dict[str, bytes], hosts: tuple[str, ...] = (), door: Door = OPEN) -> list[str]:
     """Acknowledged objects that some of these hosts does not return as they were written; all hosts, if none is named."""
-    missing = []
-    for key, value in acked.items():
-        for host in hosts or door.hosts:
-            answer = ask(host, "GET", f"/v1/kv/load/{key}", door=door)
-            if answer.status != 200 or answer.body != value:
-                missing.append(f"{key} through {host}: {answer.status}")
-    return missing
+
+    def read(host: str, keys: list[str]) -> list[str]:
+        missing = []
+        with contextlib.closing(door.connect(host, 5.0)) as connection:
+            for key in keys:
+                connection.request("GET", f"/v1/kv/load/{key}", headers=door.headers)
+                answer = Answer(connection.getresponse())
+                if answer.status != 200 or answer.body != acked[key]:
+                    missing.append(f"{key} through {host}: {answer.status}")
+        return missing
+
+    with concurrent.futures.ThreadPoolExecutor(READERS) as pool:
+        reads = [pool.submit(read, host, list(acked)[first::READERS]) for host in hosts or door.hosts for first in range(READERS)]
+        return [line for one in reads for line in one.result()]
