@@ -14,8 +14,9 @@ pub const STORE_QUEUE_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// the time of one commit.
 pub const COMMIT_JOBS_MAX: usize = 1024;
 
-/// Bytes of records in one commit. This limits the time of one commit, too.
-pub const COMMIT_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Bytes of records in one commit. This limits the time of one commit, too. It is a small part of
+/// the log: large values then wait for a checkpoint in many short steps, and not in one long step.
+pub const COMMIT_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Longest time for which the writer lets a batch grow before it syncs, while several jobs arrive
 /// at a time. It is a fraction of the time of a sync under load. It saves processor time. Under
