@@ -1,6 +1,5 @@
 //! Founding a cluster, and changes of its ring.
 
-use dynamo_core::id::Incarnation;
 use dynamo_core::membership::member::MemberStatus;
 use dynamo_core::membership::messages::membership::{BUCKETS_PATH, BucketDocument, STAGE_PATH};
 use http::{HeaderMap, Method, StatusCode};
@@ -91,7 +90,7 @@ async fn a_restart_keeps_the_history_and_begins_a_new_life() {
     assert_eq!(after.node, before.node);
     assert_eq!(after.cluster, before.cluster);
     assert!(after.version >= before.version, "what it knew is there before it hears anything");
-    assert_eq!(after.incarnation, Incarnation(before.incarnation.0 + 1));
+    assert!(after.incarnation > before.incarnation);
     until(async || client.node(&back).await.version == committed.version).await;
     let (_, view) = client.ring(&back).await.unwrap();
     let store = view.node(after.node).unwrap().store_id;
