@@ -14,9 +14,11 @@ pub const STORE_QUEUE_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// the time of one commit.
 pub const COMMIT_JOBS_MAX: usize = 1024;
 
-/// Bytes of records in one commit. This limits the time of one commit, too. It is a small part of
-/// the log: large values then wait for a checkpoint in many short steps, and not in one long step.
+/// Bytes of records in one commit. This limits the time of one commit, too. It is at most half of
+/// the default log: a commit that doubles the log waits for a whole checkpoint.
 pub const COMMIT_BYTES_MAX: usize = 4 * 1024 * 1024;
+const _: () =
+    assert!(2 * COMMIT_BYTES_MAX as u64 <= STORE_CACHE_BYTES_DEFAULT as u64 / LOG_PART_OF_CACHE);
 
 /// Longest time for which the writer lets a batch grow before it syncs, while several jobs arrive
 /// at a time. It is a fraction of the time of a sync under load. It saves processor time. Under
