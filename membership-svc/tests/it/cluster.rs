@@ -4,6 +4,7 @@ use dynamo_core::membership::member::MemberStatus;
 use dynamo_core::membership::messages::membership::{BUCKETS_PATH, BucketDocument, STAGE_PATH};
 use http::{HeaderMap, Method, StatusCode};
 use service_kit::http::error::ErrorCode;
+use service_kit::time::Clock;
 
 use crate::support::{Client, ring_of, start, three, until};
 
@@ -90,7 +91,9 @@ async fn a_restart_keeps_the_history_and_begins_a_new_life() {
     assert_eq!(after.node, before.node);
     assert_eq!(after.cluster, before.cluster);
     assert!(after.version >= before.version, "what it knew is there before it hears anything");
-    assert!(after.incarnation > before.incarnation);
+    // The next number, or the second of the start if that is later.
+    let (next, now) = (before.incarnation.0 + 1, Clock::system().wall().0 / 1000);
+    assert!((next..=next.max(now)).contains(&after.incarnation.0), "{:?}", after.incarnation);
     until(async || client.node(&back).await.version == committed.version).await;
     let (_, view) = client.ring(&back).await.unwrap();
     let store = view.node(after.node).unwrap().store_id;
