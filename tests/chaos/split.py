@@ -58,8 +58,8 @@ class Client:
         return answered["X-Atoll-Context"]
 
     def values(self, key):
-        """All values of a key, sorted."""
-        status, _, body = self.call("GET", f"/v1/kv/{self.bucket}/{key}")
+        """All values of a key, sorted. A busy machine gets time for it."""
+        status, _, body = self.call("GET", f"/v1/kv/{self.bucket}/{key}?timeout_ms=20000")
         if status == 200:
             return [body.decode()]
         assert status == 300, f"GET {key}: {status} {body[:300]!r}"

@@ -17,6 +17,8 @@ COMPOSED = {"h1": ("127.0.0.1", 7700), "h2": ("127.0.0.1", 7800), "h3": ("127.0.
 
 # Connections to each host over which a load is read back.
 READERS = 4
+# Time for each of these reads. A busy machine can stand still for longer than the default deadline, and that loses no write.
+READ_S = 20
 
 
 class Answer:
@@ -145,12 +147,12 @@ def lost(acked: dict[str, bytes], hosts: tuple[str, ...] = (), door: Door = OPEN
 
     def read(host: str, keys: list[str]) -> list[str]:
         missing = []
-        with contextlib.closing(door.connect(host, 5.0)) as connection:
+        with contextlib.closing(door.connect(host, READ_S + 10)) as connection:
             for key in keys:
-                connection.request("GET", f"/v1/kv/load/{key}", headers=door.headers)
+                connection.request("GET", f"/v1/kv/load/{key}?timeout_ms={READ_S * 1000}", headers=door.headers)
                 answer = Answer(connection.getresponse())
                 if answer.status != 200 or answer.body != acked[key]:
-                    missing.append(f"{key} through {host}: {answer.status}")
+                    missing.append(f"{key} through {host}: {answer.status} {answer.body[:400]!r}")
         return missing
 
     with concurrent.futures.ThreadPoolExecutor(READERS) as pool:

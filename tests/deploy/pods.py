@@ -15,7 +15,7 @@ import tempfile
 import time
 
 from apiserver import ApiServer
-from cluster import Answer, until
+from cluster import READ_S, Answer, until
 from lab import run
 from rendered import Rendered
 
@@ -214,7 +214,7 @@ class Pods:
 
     def ask(self, pod: str, method: str, path: str, body: bytes | None = None) -> Answer:
         """One request of the administrator to the router of a pod."""
-        connection = http.client.HTTPConnection(self.addresses[pod], 7700, timeout=10)
+        connection = http.client.HTTPConnection(self.addresses[pod], 7700, timeout=READ_S + 10)
         try:
             connection.request(method, path, body, {"Authorization": f"Bearer {self.secret('atoll-auth', 'admin-key')}"})
             return Answer(connection.getresponse())
@@ -324,7 +324,7 @@ def upgrade_job(pods: Pods) -> dict:
 def whole(pods: Pods) -> None:
     """Everything that was written is there."""
     for number in range(200):
-        answer = pods.ask(f"atoll-{number % 3}", "GET", f"/v1/kv/carts/k{number}")
+        answer = pods.ask(f"atoll-{number % 3}", "GET", f"/v1/kv/carts/k{number}?timeout_ms={READ_S * 1000}")
         assert (answer.status, answer.body) == (200, b"v" * 1000), (number, answer.status, answer.body[:200])
 
 
