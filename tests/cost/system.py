@@ -4,6 +4,7 @@ import abc
 import contextlib
 import dataclasses
 import json
+import math
 import os
 import pathlib
 import random
@@ -15,6 +16,7 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Self
 
+SECTOR_BYTES = 512
 KEYS, VALUE_BYTES = 10_000, 1024
 
 REPORT = """
@@ -109,9 +111,16 @@ class System(abc.ABC):
         return sum(int(line.split()[1]) for line in lines if line.startswith("RssAnon:")) / 1000
 
     def written_bytes(self) -> int:
-        """Bytes that they have sent to disks."""
+        """Bytes that the kernel charges them with. It counts a changed unit of its cache as a whole, and that may be megabytes."""
         lines = [line for pid in self.pids() for line in pathlib.Path(f"/proc/{pid}/io").read_text().splitlines()]
         return sum(int(line.split()[1]) for line in lines if line.startswith("write_bytes:"))
+
+    def disk_bytes(self) -> float:
+        """Bytes that the disk of their folder has taken, from whatever program; no number if the folder is on none."""
+        os.sync()
+        device = self.folder.stat().st_dev
+        counters = pathlib.Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")
+        return int(counters.read_text().split()[6]) * SECTOR_BYTES if counters.exists() else math.nan
 
 
 def ticks(of: pathlib.Path) -> int:

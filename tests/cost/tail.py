@@ -64,12 +64,13 @@ def many(cluster: Atoll, objects: int, seconds: int) -> None:
 def large(cluster: Atoll) -> None:
     """Writes large values, with one client and with 16."""
     for clients in (1, 16):
-        before = cluster.written_bytes()
+        disk, charged = cluster.disk_bytes(), cluster.written_bytes()
         seen = cluster.load(Row("put", clients, value_bytes=LARGE_BYTES, keys=100), LARGE_S)
         memory = cluster.memory_mb()
         time.sleep(SETTLE_S)
-        times = (cluster.written_bytes() - before) / (seen.requests * LARGE_BYTES * COPIES)
-        print(f"  1 MB, {clients} at once: {seen.requests / LARGE_S:.0f}/s, each copy written {times:.2f} times, {memory:.0f} MB; {seen.errors} errors")
+        copies = seen.requests * LARGE_BYTES * COPIES
+        times = f"{(cluster.disk_bytes() - disk) / copies:.2f} times (charged: {(cluster.written_bytes() - charged) / copies:.2f})"
+        print(f"  1 MB, {clients} at once: {seen.requests / LARGE_S:.0f}/s, each copy written {times}, {memory:.0f} MB; {seen.errors} errors")
     show_slow(cluster)
 
 
