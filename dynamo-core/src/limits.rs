@@ -319,6 +319,18 @@ pub const HINT_AGE_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 /// Below it the fastest reader is preferred, however few the others have.
 pub const COORDINATOR_HERD_MIN: u32 = 16;
 
+/// Time in which the requests of one burst arrive, in microseconds. It is about one wake-up of a
+/// busy process. No request waits for it: a later one begins the next burst.
+pub const BURST_US_MAX: u64 = 1_000;
+
+/// Requests in one burst. Further ones would save little, and wait at one node while others idle.
+/// They begin the next burst.
+pub const BURST_REQUESTS_MAX: u32 = 32;
+
+/// Factor by which the coordinator of a burst may be slower than a request's own choice. Beyond it
+/// the request keeps its choice, so that it does not follow others into a distant zone.
+pub const BURST_LATENCY_FACTOR_MAX: u64 = 2;
+
 /// Bits of a leaf of the Merkle tree: 65,536 leaves are a megabyte of sums, and a leaf of a node
 /// with thirty million keys lists some hundred of them. No partition is smaller than a leaf.
 pub const TREE_LEAF_BITS: u8 = 16;

@@ -14,7 +14,7 @@ use dynamo_core::requests::failure_detector::{
     FailureDetector, FailureKind, PeerState, patience_with_value,
 };
 use dynamo_core::requests::routing::{
-    CoordinatorOrder, NodeLoad, Purpose, aged_latency, coordinator_order,
+    Bursts, CoordinatorOrder, NodeLoad, Purpose, aged_latency, coordinator_order,
 };
 use dynamo_core::ring::ReplicaSets;
 use dynamo_core::time::Mono;
@@ -34,6 +34,7 @@ struct Inner {
     failures: FailureDetector,
     traffic: BTreeMap<NodeId, Traffic>,
     hedges: HedgeBudget,
+    bursts: Bursts,
     /// Nodes that were late. They will be pinged to find out if they are still up.
     doubted: BTreeSet<NodeId>,
 }
@@ -72,6 +73,7 @@ impl Balance {
             failures: FailureDetector::new(),
             traffic: BTreeMap::new(),
             hedges: HedgeBudget::new(now),
+            bursts: Bursts::default(),
             doubted: BTreeSet::new(),
         };
         Self { inner: Mutex::new(inner) }
@@ -89,8 +91,12 @@ impl Balance {
         if purpose != Purpose::Watch {
             inner.hedges.earn();
         }
+        let mut bursts = std::mem::take(&mut inner.bursts);
         let load = |node| inner.load(node, purpose, now);
-        coordinator_order(sets, purpose, preferred, load, &mut OsEntropy)
+        let mut order = coordinator_order(sets, purpose, preferred, load, &mut OsEntropy);
+        bursts.join(&mut order, sets, purpose, load, now);
+        inner.bursts = bursts;
+        order
     }
 
     /// The state of `node`.
@@ -247,5 +253,24 @@ fn report(change: Option<dynamo_core::requests::failure_detector::PeerChange>) {
         Some(change) if change.up => tracing::info!(node = %change.node, "storage node is back"),
         Some(change) => tracing::warn!(node = %change.node, "storage node does not answer"),
         None => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dynamo_core::limits::BURST_REQUESTS_MAX;
+
+    use super::*;
+
+    #[test]
+    fn requests_of_one_moment_share_a_coordinator_until_the_burst_is_full() {
+        let owners = vec![NodeId(1), NodeId(2), NodeId(3)];
+        let sets =
+            ReplicaSets { holders: owners.clone(), owners, pending: vec![], fallbacks: vec![] };
+        let balance = Balance::new(Mono(0));
+        let send = || balance.sending(balance.order(&sets, Purpose::Read, None, Mono(0)).nodes[0]);
+        let burst: Vec<_> = (0..BURST_REQUESTS_MAX).map(|_| send()).collect();
+        assert!(burst.iter().all(|request| request.node == burst[0].node));
+        assert_ne!(send().node, burst[0].node);
     }
 }

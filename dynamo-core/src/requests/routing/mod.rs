@@ -4,12 +4,16 @@
 //! A put is coordinated by a node of the key's active list, as it mints the version; a get by any
 //! of its replicas. The first choice is the fastest reader named by the client's context. If that
 //! is overloaded, it is the better of two picked at random, by requests in flight and latency.
-//! Otherwise all clients would crowd onto the fastest replica.
+//! Otherwise all clients would crowd onto the fastest replica. Requests that arrive together share
+//! that choice ([`Bursts`]).
 //!
 //! Not here: measuring reachability, requests in flight and latency; sending and retrying.
 
+mod burst;
+
 use std::time::Duration;
 
+pub use self::burst::Bursts;
 use crate::entropy::Entropy;
 use crate::id::NodeId;
 use crate::limits::COORDINATOR_HERD_MIN;
@@ -73,6 +77,8 @@ pub enum ChoiceReason {
     Fastest,
     /// It is the better of two.
     BetterOfTwo,
+    /// Requests that arrived just before went to it.
+    Burst,
     /// It is the only reachable primary.
     OnlyPrimary,
     /// No primary is reachable; it is a fallback.
@@ -83,8 +89,14 @@ pub enum ChoiceReason {
 
 impl ChoiceReason {
     /// Every reason, for metrics.
-    pub const ALL: [Self; 5] =
-        [Self::Fastest, Self::BetterOfTwo, Self::OnlyPrimary, Self::Fallback, Self::LastResort];
+    pub const ALL: [Self; 6] = [
+        Self::Fastest,
+        Self::BetterOfTwo,
+        Self::Burst,
+        Self::OnlyPrimary,
+        Self::Fallback,
+        Self::LastResort,
+    ];
 
     /// Its word in metrics and explanations.
     #[must_use]
@@ -92,6 +104,7 @@ impl ChoiceReason {
         match self {
             Self::Fastest => "fastest_reader",
             Self::BetterOfTwo => "better_of_two",
+            Self::Burst => "burst",
             Self::OnlyPrimary => "only_primary",
             Self::Fallback => "fallback",
             Self::LastResort => "last_resort",

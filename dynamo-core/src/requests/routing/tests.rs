@@ -2,6 +2,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
 use crate::entropy::SplitMix;
+use crate::limits::BURST_US_MAX;
+use crate::time::Mono;
 
 fn nodes(ids: &[u128]) -> Vec<NodeId> {
     ids.iter().map(|id| NodeId(*id)).collect()
@@ -278,5 +280,88 @@ fn the_assumed_latency_falls_while_a_node_is_not_asked() {
     for (silence_s, expected) in cases {
         let got = aged_latency(slow, Duration::from_secs(silence_s));
         assert_eq!(got, expected, "after {silence_s} s");
+    }
+}
+
+const BUSY: NodeLoad = NodeLoad { in_flight: 1, ..IDLE };
+
+/// A request that has chosen node 2, after one that went to node 1.
+#[derive(Debug)]
+struct Follower {
+    sets: ReplicaSets,
+    purpose: Purpose,
+    reason: ChoiceReason,
+    /// The load of node 1.
+    load: NodeLoad,
+    at: Mono,
+}
+
+impl Follower {
+    fn usual() -> Self {
+        let reason = ChoiceReason::BetterOfTwo;
+        Self { sets: settled(3, 3), purpose: Purpose::Write, reason, load: BUSY, at: Mono(0) }
+    }
+
+    fn order(&self) -> CoordinatorOrder {
+        let mut bursts = Bursts::default();
+        let mut first = CoordinatorOrder { nodes: nodes(&[1]), reason: ChoiceReason::BetterOfTwo };
+        bursts.join(&mut first, &settled(3, 3), Purpose::Read, |_| IDLE, Mono(0));
+        let mut order = CoordinatorOrder { nodes: nodes(&[2, 3, 1]), reason: self.reason };
+        let load = |node| if node == NodeId(1) { self.load } else { IDLE };
+        bursts.join(&mut order, &self.sets, self.purpose, load, self.at);
+        order
+    }
+}
+
+#[test]
+fn a_request_joins_a_burst_and_keeps_its_other_coordinators() {
+    let usual = Follower::usual;
+    for follower in [
+        usual(),
+        Follower { purpose: Purpose::Read, ..usual() },
+        Follower { at: Mono(BURST_US_MAX - 1), ..usual() },
+        Follower { load: NodeLoad { latency_us: 1_000, ..BUSY }, ..usual() },
+    ] {
+        let joined = CoordinatorOrder { nodes: nodes(&[1, 2, 3]), reason: ChoiceReason::Burst };
+        assert_eq!(follower.order(), joined, "{follower:?}");
+    }
+}
+
+#[test]
+fn a_request_keeps_its_choice_if_a_burst_is_of_no_use() {
+    let usual = Follower::usual;
+    let pending = ReplicaSets { pending: nodes(&[1]), holders: nodes(&[2, 3]), ..settled(3, 3) };
+    for follower in [
+        Follower { at: Mono(BURST_US_MAX), ..usual() },
+        Follower { purpose: Purpose::Watch, ..usual() },
+        Follower { reason: ChoiceReason::Fastest, ..usual() },
+        Follower { load: IDLE, ..usual() },
+        Follower { load: NodeLoad { slow: true, ..BUSY }, ..usual() },
+        Follower { load: NodeLoad { state: PeerState::Suspect, ..BUSY }, ..usual() },
+        Follower { load: NodeLoad { latency_us: 1_001, ..BUSY }, ..usual() },
+        Follower { sets: ReplicaSets { owners: nodes(&[2, 3]), ..settled(3, 3) }, ..usual() },
+        Follower { sets: pending.clone(), ..usual() },
+        Follower { sets: pending, purpose: Purpose::Read, ..usual() },
+    ] {
+        let own = CoordinatorOrder { nodes: nodes(&[2, 3, 1]), reason: follower.reason };
+        assert_eq!(follower.order(), own, "{follower:?}");
+    }
+}
+
+#[test]
+fn bursts_spread_over_the_nodes() {
+    for (count, seed) in [(3, 1), (5, 2), (20, 3)] {
+        let (mut bursts, mut dice) = (Bursts::default(), SplitMix::new(seed));
+        let mut sent: BTreeMap<_, _> = (0..count).map(|id| (NodeId(id), 0)).collect();
+        for _ in 0..2_000 * count {
+            let start = u128::from(dice.next_u64());
+            let owners = nodes(&[0, 1, 2].map(|place| (start + place) % count));
+            let sets = ReplicaSets { holders: owners.clone(), owners, ..settled(3, 3) };
+            let load = |node| NodeLoad { in_flight: sent[&node], ..IDLE };
+            let mut order = coordinator_order(&sets, Purpose::Read, None, load, &mut dice);
+            bursts.join(&mut order, &sets, Purpose::Read, load, Mono(0));
+            *sent.get_mut(&order.nodes[0]).unwrap() += 1;
+        }
+        assert!(sent.values().all(|got| (1_800..2_200).contains(got)), "seed {seed}: {sent:?}");
     }
 }
