@@ -14,21 +14,31 @@ const run = promisify(execFile);
 const OFFSETS = [0, 1, 10, 11, 20, 21, 30, 31];
 const STRIDE = 100;
 const WORKER = 30;
+// No host listens here. A test does, to reserve the ports of that host.
+const RESERVATION = 99;
 
-const free = (port) => new Promise((resolve) => {
-  const server = createServer();
-  server.once('error', () => resolve(false));
-  server.listen(port, '127.0.0.1', () => server.close(() => resolve(true)));
+// A listener that does not keep this process alive, or null if the port is taken.
+const listen = (port) => new Promise((resolve) => {
+  const server = createServer().unref();
+  server.once('error', () => resolve(null));
+  server.listen(port, '127.0.0.1', () => resolve(server));
 });
 
+async function free(port) {
+  const server = await listen(port);
+  return server !== null && new Promise((resolve) => server.close(() => resolve(true)));
+}
+
+// Reserves ports until this process ends: they look free before a host starts, and while it is stopped.
 async function freeBlock(hosts) {
-  // Somebody else may look for ports at the same time. From 32,768 on, Linux gives ports to outgoing
-  // connections, also those that a host would need later.
+  // From 32,768 on, Linux gives ports to outgoing connections, also those that a host would need later.
   const first = 16_000 + STRIDE * Math.floor(Math.random() * 140);
   for (let base = first; base + STRIDE * hosts <= 32_700; base += STRIDE * (hosts + 1)) {
-    const ports = Array.from({ length: hosts }, (_, host) => OFFSETS.map((offset) => base + host * STRIDE + offset)).flat();
-    const all = await Promise.all(ports.map(free));
-    if (all.every(Boolean)) return base;
+    const starts = Array.from({ length: hosts }, (_, host) => base + host * STRIDE);
+    const reserved = await Promise.all(starts.map((start) => listen(start + RESERVATION)));
+    const ports = starts.flatMap((start) => OFFSETS.map((offset) => start + offset));
+    if (reserved.every(Boolean) && (await Promise.all(ports.map(free))).every(Boolean)) return base;
+    for (const server of reserved) server?.close();
   }
   throw new Error('no free block of ports');
 }
@@ -121,8 +131,11 @@ export class Cluster {
     throw new Error(`not ${what} after ${patienceMs / 1000} s${last ? `: ${last.message}` : ''}`);
   }
 
-  log() {
-    return readFile(join(this.dir, 'dev.log'), 'utf8');
+  // The output of `atoll dev`, and the log that it refers to. Both are deleted with the cluster.
+  async log() {
+    const said = await readFile(join(this.dir, 'dev.log'), 'utf8');
+    const named = said.match(/; see (.+\.log)$/m);
+    return named ? said + await readFile(named[1], 'utf8') : said;
   }
 
   async stop() {
