@@ -3,6 +3,8 @@
 //!
 //! The first request of a burst chooses its coordinator by load, so bursts spread as single requests do.
 
+use std::time::Duration;
+
 use super::{ChoiceReason, CoordinatorOrder, NodeLoad, Purpose, first_choice};
 use crate::id::NodeId;
 use crate::limits::{BURST_LATENCY_FACTOR_MAX, BURST_REQUESTS_MAX, BURST_US_MAX};
@@ -23,7 +25,8 @@ struct Burst {
 
 impl Burst {
     fn is_open(&self, now: Mono) -> bool {
-        self.requests < BURST_REQUESTS_MAX && now.0.saturating_sub(self.begun.0) < BURST_US_MAX
+        self.requests < BURST_REQUESTS_MAX
+            && now.since(self.begun) < Duration::from_micros(BURST_US_MAX)
     }
 }
 
