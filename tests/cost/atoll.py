@@ -34,13 +34,15 @@ local ffi, value, sent, answered = require("ffi"), string.rep("x", %(bytes)d), 0
 ffi.cdef("int getpid(void); int kill(int, int);")
 function request()
     sent = sent + 1
-    return wrk.format("PUT", string.format("/v1/kv/cost/key-%%09d", sent %% %(objects)d), nil, value)
+    return wrk.format("PUT", string.format("/v1/kv/cost/key-%%09d%(query)s", sent %% %(objects)d), nil, value)
 end
 function response()
     answered = answered + 1
     if answered == %(objects)d + 1 then ffi.C.kill(ffi.C.getpid(), 2) end
 end"""
 FILL_S_MAX = 3600
+# A checkpoint that has begun ends within this time.
+SETTLE_S = 6
 # The bound of the histograms that is nearest to 100 ms.
 SLOW_S = 0.1024
 
@@ -66,6 +68,10 @@ class Atoll(System):
     def pids(self) -> list[int]:
         """All services. What starts them is none."""
         return self.dev.pids()
+
+    def data_files(self) -> list[pathlib.Path]:
+        """The main file of each storage node."""
+        return sorted(self.folder.glob("data/host-*/storage/records.redb"))
 
     def parts(self, row: Row) -> dict[str, float]:
         """Shares of the processor time of a load, by what takes it."""
@@ -96,9 +102,9 @@ class Atoll(System):
         target = f"http://127.0.0.1:{self.port + 1}/livez" if row.operation == "bare" else self.url()
         return wrk(self.folder, f"value = string.rep('x', {row.value_bytes})\n{script}", [target], row, seconds)
 
-    def fill(self, objects: int) -> Seen:
+    def fill(self, objects: int, query: str = "") -> Seen:
         """Writes so many new objects, as fast as 64 clients can."""
-        return wrk(self.folder, FILL % {"bytes": VALUE_BYTES, "objects": objects}, [self.url()], Row("new", 64), FILL_S_MAX)
+        return wrk(self.folder, FILL % {"bytes": VALUE_BYTES, "objects": objects, "query": query}, [self.url()], Row("new", 64), FILL_S_MAX)
 
     def kill_host(self, host: int) -> None:
         """Ends the processes of a host without warning."""

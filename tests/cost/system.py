@@ -11,6 +11,7 @@ import random
 import shutil
 import signal
 import subprocess
+import threading
 import time
 from typing import Self
 
@@ -110,10 +111,10 @@ class System(abc.ABC):
         lines = [line for pid in self.pids() for line in pathlib.Path(f"/proc/{pid}/status").read_text().splitlines()]
         return sum(int(line.split()[1]) for line in lines if line.startswith("RssAnon:")) / 1000
 
-    def written_bytes(self) -> int:
-        """Bytes that the kernel charges them with. It counts a changed unit of its cache as a whole, and that may be megabytes."""
+    def io_bytes(self, counter: str) -> int:
+        """A counter of /proc/PID/io. `write_bytes` counts a changed unit of the page cache as a whole, and that may be megabytes."""
         lines = [line for pid in self.pids() for line in pathlib.Path(f"/proc/{pid}/io").read_text().splitlines()]
-        return sum(int(line.split()[1]) for line in lines if line.startswith("write_bytes:"))
+        return sum(int(line.split()[1]) for line in lines if line.startswith(f"{counter}:"))
 
     def disk_bytes(self) -> float:
         """Bytes that the disk of their folder has taken, from whatever program; no number if the folder is on none."""
@@ -132,12 +133,14 @@ def ticks(of: pathlib.Path) -> int:
 def wrk(folder: pathlib.Path, script: str, urls: list[str], row: Row, seconds: float) -> Seen:
     """Loads servers of HTTP, each with its part of the clients."""
     pause = f"function delay() return {row.pause_ms} end\n" if row.pause_ms else ""
-    (folder / "load.lua").write_text(f"math.randomseed({random.randrange(2**31)})\n{script}\n{pause}{REPORT}")
+    # Loads may run beside each other.
+    file = folder / f"load-{threading.get_ident()}.lua"
+    file.write_text(f"math.randomseed({random.randrange(2**31)})\n{script}\n{pause}{REPORT}")
     urls = urls[: row.clients]
     shares = [row.clients // len(urls) + (place < row.clients % len(urls)) for place in range(len(urls))]
     started = [
         subprocess.Popen(
-            ["wrk", "--threads=1", "--timeout=30", f"--connections={share}", f"--duration={max(1, round(seconds))}", f"--script={folder}/load.lua", url],
+            ["wrk", "--threads=1", "--timeout=30", f"--connections={share}", f"--duration={max(1, round(seconds))}", f"--script={file}", url],
             stdout=subprocess.PIPE,
             text=True,
         )

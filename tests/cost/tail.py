@@ -10,15 +10,13 @@ import tempfile
 import threading
 import time
 
-from atoll import Atoll
+from atoll import SETTLE_S, Atoll
 from system import Row
 
 RATE = 500
 LARGE_BYTES = 1_000_000
 LARGE_S = 20
 COPIES = 3
-# A checkpoint that has begun ends within this time.
-SETTLE_S = 6
 
 
 def bench(cluster: Atoll, **options: object) -> dict:
@@ -64,12 +62,12 @@ def many(cluster: Atoll, objects: int, seconds: int) -> None:
 def large(cluster: Atoll) -> None:
     """Writes large values, with one client and with 16."""
     for clients in (1, 16):
-        disk, charged = cluster.disk_bytes(), cluster.written_bytes()
+        disk, charged = cluster.disk_bytes(), cluster.io_bytes("write_bytes")
         seen = cluster.load(Row("put", clients, value_bytes=LARGE_BYTES, keys=100), LARGE_S)
         memory = cluster.memory_mb()
         time.sleep(SETTLE_S)
         copies = seen.requests * LARGE_BYTES * COPIES
-        times = f"{(cluster.disk_bytes() - disk) / copies:.2f} times (charged: {(cluster.written_bytes() - charged) / copies:.2f})"
+        times = f"{(cluster.disk_bytes() - disk) / copies:.2f} times (charged: {(cluster.io_bytes('write_bytes') - charged) / copies:.2f})"
         print(f"  1 MB, {clients} at once: {seen.requests / LARGE_S:.0f}/s, each copy written {times}, {memory:.0f} MB; {seen.errors} errors")
     show_slow(cluster)
 
