@@ -25,6 +25,7 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::digest::Etag;
 use dynamo_core::versions::clock::dvv::Dvv;
+use dynamo_core::versions::clock::expired::KEPT_BYTES_MAX;
 use dynamo_core::versions::clock::record::Content;
 use dynamo_core::versions::messages::coordinate::Condition;
 use dynamo_core::versions::replica::PutCommand;
@@ -181,6 +182,7 @@ impl World {
             let host = self.clients[client].host;
             let life = 500 + self.rng.below(4_000);
             value.expires_at = Some(WallMs(self.wall(host).0 + life));
+            value.bytes = [&value.bytes[..], &[0; KEPT_BYTES_MAX]].concat().into();
             self.covered("value expired");
         }
         let entry = PutEntry { body, seen, expires, ..PutEntry::begun(client, key, self.now) };

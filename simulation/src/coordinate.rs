@@ -7,7 +7,7 @@ use crate::founding::object;
 use crate::mutant::Mutant;
 use crate::network::{Answer, Merge, Request};
 use crate::node::{Asker, GetRun, Node, Purpose, PutRun, Then, before};
-use crate::serve::{shown, versions_of};
+use crate::serve::shown;
 use crate::sizes::weightless;
 use crate::store::{Key, Ticket};
 use crate::world::{Event, World};
@@ -195,7 +195,7 @@ impl World {
             // A join is the version of no put.
             vec![(PutId(0), self.value_at(at, run.key, &outcome.record))]
         } else {
-            versions_of(&outcome.record)
+            self.versions_written(&outcome.record)
         };
         let answer = Answer::Got {
             versions,

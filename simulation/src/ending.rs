@@ -8,7 +8,6 @@ use crate::edit_check::check_edits;
 use crate::founding::{PARTITIONS, buckets};
 use crate::history::PutEnd;
 use crate::ring_audit::agree;
-use crate::serve::versions_of;
 use crate::store::Key;
 use crate::world::{World, index_of};
 use dynamo_core::limits::{HINT_BACKOFF_MS_MAX, PEER_RECOVERY_GAP_MS, RELEASE_GRACE_MS};
@@ -302,7 +301,8 @@ impl World {
         if let Some(record) = records.first().filter(|_| self.config.edits()) {
             self.history.values.insert(key, self.value_at(homes[0], key, record));
         }
-        self.history.last.insert(key, records.iter().map(versions_of).collect());
+        let last = records.iter().map(|record| self.versions_written(record)).collect();
+        self.history.last.insert(key, last);
     }
 
     /// Finds the writes that were acknowledged from memory and never reached a disk.

@@ -24,6 +24,7 @@
 //! | `listing`, `watching` | clients that list keys; clients that wait for changes |
 //! | `retrying`, `sizes` | writes that are sent again, deletes without a context, and large records |
 //! | `editing`, `cart`, [`edit_check`] | changes and touches, and their checks |
+//! | `shedding` | expired values that give up their bytes |
 //! | `clocks` | wrong clocks, and the time that a node uses |
 //! | `worker`, `compare`, `reaping`, `work` | the background worker of each storage node |
 //! | [`audit`], [`ring_audit`] | the rules that must hold after every step |
@@ -85,6 +86,7 @@ mod repeats;
 mod retrying;
 pub mod ring_audit;
 mod serve;
+mod shedding;
 mod sizes;
 mod store;
 pub mod strategy;
@@ -196,6 +198,7 @@ pub const MUST_COVER: &[&str] = &[
 /// Behaviours that every batch of reaping runs must reach.
 pub const REAPING_MUST_COVER: &[&str] = &[
     "dead record reaped everywhere",
+    "expired value shed",
     "hint refused at the cap",
     "older by its stamp than it is",
     "put made anew after the reap",

@@ -86,11 +86,13 @@ pub enum Mutant {
     TouchWithNewStamp,
     /// A fallback that keeps a tombstone for another node needs no confirmation of it.
     FallbackConfirmsDelete,
+    /// A host that has just started with a clock that is ahead sheds values by that clock alone.
+    ShedsByOwnClock,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 39] = [
+    pub const ALL: [Self; 40] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
@@ -130,6 +132,7 @@ impl Mutant {
         Self::JoinUnderOldDot,
         Self::TouchWithNewStamp,
         Self::FallbackConfirmsDelete,
+        Self::ShedsByOwnClock,
     ];
 
     /// The run of a seed in which the bug can show.
@@ -149,7 +152,7 @@ impl Mutant {
             | Self::LoweredCopiesStay
             | Self::ReleasesOnAdvertisement
             | Self::ReadersAloneConfirm => SimConfig::copies(seed),
-            Self::ReapWithoutEvidence => SimConfig::reaping(seed),
+            Self::ReapWithoutEvidence | Self::ShedsByOwnClock => SimConfig::reaping(seed),
             Self::LostLastWriteAcknowledged => SimConfig::last_write(seed),
             Self::OwnClockOnly => SimConfig { skew: true, ..SimConfig::reaping(seed) },
             Self::CacheTrustedAfterFailedSync => {

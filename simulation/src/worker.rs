@@ -78,6 +78,7 @@ impl World {
         self.move_on(at, VecDeque::new());
         self.begin_round(at);
         self.reap_alone(at);
+        self.shed_expired(at);
     }
 
     fn begin_round(&mut self, at: usize) {

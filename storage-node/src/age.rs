@@ -80,7 +80,7 @@ impl AgeKeeper {
             asked.spawn(horizon_of(self.client.clone(), peer, address));
         }
         while let (Some(check), Some(answer)) = (&mut self.check, asked.join_next().await) {
-            let Ok(Some((peer, horizon))) = answer else { continue };
+            let Ok(Some((peer, HorizonAnswer { horizon, .. }))) = answer else { continue };
             if check.on_horizon(peer, horizon, node.clock.wall()) {
                 self.check = None;
                 discard(&node, peer).await;
@@ -92,11 +92,11 @@ impl AgeKeeper {
 }
 
 /// The horizon of a node; `None` if it does not answer. An earlier release knows none.
-async fn horizon_of(
+pub(crate) async fn horizon_of(
     client: PeerClient,
     peer: NodeId,
     address: Option<String>,
-) -> Option<(NodeId, Option<WallMs>)> {
+) -> Option<(NodeId, HorizonAnswer)> {
     let request = PeerRequest {
         address: &address?,
         receiver: Some(peer),
@@ -109,10 +109,10 @@ async fn horizon_of(
     };
     let answer = client.call(request).await.ok()?;
     if answer.status == StatusCode::NOT_FOUND {
-        return Some((peer, None));
+        return Some((peer, HorizonAnswer { horizon: None, clock: None }));
     }
     let answer: HorizonAnswer = serde_json::from_slice(&answer.into_success().ok()?.body).ok()?;
-    Some((peer, answer.horizon))
+    Some((peer, answer))
 }
 
 /// Sets hints and records aside, and waits until both are empty. The hints go first: a start after

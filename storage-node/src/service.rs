@@ -319,6 +319,11 @@ fn spawn_tasks(
         stop.clone(),
     );
     tasks.spawn(async move { following.await.map_err(cluster_failure) });
+    let shedding = background::shed::run(Arc::clone(node), client.clone(), stop.clone());
+    tasks.spawn(async move {
+        shedding.await;
+        Ok(())
+    });
     let telling =
         advertise(Arc::clone(node), client, config.membership.clone(), changed, stop.clone());
     tasks.spawn(async move { telling.await.map_err(cluster_failure) });

@@ -10,6 +10,7 @@ use crate::id::PutId;
 use crate::limits::PUT_ID_MEMORY_S;
 use crate::params::Reconciliation;
 use crate::time::WallMs;
+use crate::versions::clock::expired::written_expiry;
 use crate::versions::clock::record::{Record, Sibling};
 use crate::versions::dedup_cache::{AppliedPut, PutsOf};
 use crate::versions::messages::coordinate::{ContentDto, PutMessage};
@@ -55,7 +56,8 @@ pub fn predates_memory(record: &Record, memory_age: Duration, now: WallMs) -> bo
 
 /// True if the put id of `sibling` is free for a new write at `now`: it is old, and dead.
 pub(crate) fn has_lapsed(sibling: &Sibling, now: WallMs) -> bool {
-    !sibling.is_live(now) && now.since(sibling.stamp.wall()) > MEMORY
+    let was_live = written_expiry(&sibling.content).is_some_and(|at| at > now);
+    !sibling.is_live(now) && !was_live && now.since(sibling.stamp.wall()) > MEMORY
 }
 
 /// The sibling that an earlier attempt of `put` has left in `record`.

@@ -54,7 +54,8 @@ pub async fn check(
 /// # Errors
 /// The store cannot be read.
 pub async fn horizon(State(api): State<Api>) -> Result<JsonAnswer<HorizonAnswer>, Problem> {
-    Ok(JsonAnswer(HorizonAnswer { horizon: api.node.store.horizon().map_err(store_problem)? }))
+    let horizon = api.node.store.horizon().map_err(store_problem)?;
+    Ok(JsonAnswer(HorizonAnswer { horizon, clock: Some(api.node.clock.own_wall()) }))
 }
 
 /// `POST /v1/reap`.

@@ -7,6 +7,7 @@
 //! | [`control`] | feeds the controller once a second |
 //! | [`load`] | number of recent operations |
 //! | [`scrub`] | compares tree and records, at a steady pace |
+//! | [`shed`] | replaces expired values by marks |
 //!
 //! This module only does the waiting. A permit is a value, and dropping it admits the next work.
 //!
@@ -15,6 +16,7 @@
 pub mod control;
 pub mod load;
 pub mod scrub;
+pub mod shed;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

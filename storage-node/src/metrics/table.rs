@@ -72,6 +72,8 @@ metrics! {
     pub struct StoreMetrics {
         pub corrupt_records: IntCounter = "atoll_corrupt_records_total",
             "Stored records that failed their checksum.";
+        pub shed_bytes: IntCounter = "atoll_store_expired_bytes_total",
+            "Bytes that expired values have given up.";
         pub corrupt_keys: IntGauge = "atoll_corrupt_keys",
             "Keys whose record is unreadable and not repaired yet.";
         pub read_failures: IntCounter = "atoll_store_read_failures_total",

@@ -8,6 +8,7 @@
 //! | [`hints`], [`hint_form`] | replicas kept for other nodes, in a file of their own |
 //! | [`tree`], [`keys`] | the Merkle tree over the records, and the keys of its leaves |
 //! | [`names`] | the index of names, for listings |
+//! | [`expiries`] | the index of expiries, by which expired values give up their bytes |
 //! | [`scrub`] | comparison of tree and records |
 //! | `corrupt`, `replacement` | records that failed their checksum; the file that replaces a damaged one |
 //! | [`partitions`], [`pages`] | partitions held, released and dropped; partitions read page by page |
@@ -24,6 +25,7 @@
 
 mod age;
 pub mod applied;
+pub mod expiries;
 pub mod hint_form;
 pub mod hints;
 pub mod keys;

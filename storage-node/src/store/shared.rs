@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use bytes::Bytes;
 use dynamo_core::id::KeyHash;
 use dynamo_core::key::ObjectKey;
+use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::digest::RecordDigest;
+use dynamo_core::versions::clock::expired::next_shed;
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::codec::record::decode_record;
 use dynamo_core::versions::dedup_cache::DedupCache;
@@ -15,6 +17,7 @@ use parking_lot::Mutex;
 use service_kit::time::Clock;
 
 use super::corrupt::CorruptKeys;
+use super::expiries;
 use super::names::NamesKeeper;
 use super::tree::{Suspicion, TreeKeeper, leaf_of};
 use super::watchers::Watchers;
@@ -51,16 +54,22 @@ pub(super) struct Derived {
     pub(super) digest: RecordDigest,
     /// For the index of names.
     pub(super) name: NameState,
+    /// For the index of expiries.
+    pub(super) shed_at: Option<WallMs>,
 }
 
 impl Derived {
     pub(super) fn of(record: &Record) -> Self {
-        Self { digest: RecordDigest::of(record), name: NameState::of(record) }
+        Self {
+            digest: RecordDigest::of(record),
+            name: NameState::of(record),
+            shed_at: next_shed(record),
+        }
     }
 }
 
 impl StoreShared {
-    /// Updates the tree and the index of names for a record that the current transaction changes.
+    /// Updates the tree and the indexes for a record that the current transaction changes.
     /// `None` stands for no record, and in `before` also for an unreadable one. `key` is the
     /// storage key of `object`.
     pub(super) fn record_changed(
@@ -73,6 +82,8 @@ impl StoreShared {
     ) -> Result<(), EngineError> {
         let digest = |derived: Option<Derived>| derived.map(|derived| derived.digest);
         self.tree.change(key, object.bucket().as_str(), digest(before), digest(after));
+        let shed_at = |derived: Option<Derived>| derived.and_then(|derived| derived.shed_at);
+        expiries::change(key, shed_at(before), shed_at(after), tables)?;
         let name = |derived: Option<Derived>| derived.map(|derived| derived.name);
         let is_new = before.is_none() && !self.corrupt.has(key);
         self.names.change(object, is_new, name(before), name(after), tables)

@@ -13,5 +13,8 @@ pub(crate) const TREE: TableId = TableId(2);
 /// The index of names, see [`names`](super::names).
 pub(crate) const NAMES: TableId = TableId(3);
 
+/// The index of expiries, see [`expiries`](super::expiries).
+pub(crate) const EXPIRIES: TableId = TableId(4);
+
 /// The version of the format that this build writes.
 pub(crate) const STORE_FORMAT: u8 = 2;

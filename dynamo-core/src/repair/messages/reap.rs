@@ -27,6 +27,10 @@ pub const REAP_HORIZON_PATH: &str = "/v1/reap/horizon";
 pub struct HorizonAnswer {
     /// The latest time at which a record died that the node has removed.
     pub horizon: Option<WallMs>,
+    /// The time on the clock of its host, not that of the cluster
+    /// ([`crate::versions::clock::expired::shed_horizon`]). Absent from older nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock: Option<WallMs>,
 }
 
 /// A message that breaks a limit or does not fit its question.

@@ -10,7 +10,8 @@ use crate::repair::merkle::KeyEntry;
 use crate::repair::messages::reap::ReapAction;
 use crate::time::WallMs;
 use crate::versions::clock::digest::RecordDigest;
-use crate::versions::clock::record::{Content, Record};
+use crate::versions::clock::expired::written_expiry;
+use crate::versions::clock::record::Record;
 use crate::versions::clock::truncate::truncatable;
 
 /// The reason why a record is a candidate.
@@ -90,9 +91,8 @@ pub fn dead_since(record: &Record, now: WallMs) -> Option<WallMs> {
     if !record.is_deleted(now) {
         return None;
     }
-    let ends = record.siblings().map(|sibling| match &sibling.content {
-        Content::Value(value) => value.expires_at.unwrap_or_default().max(sibling.stamp.wall()),
-        Content::Tombstone => sibling.stamp.wall(),
+    let ends = record.siblings().map(|sibling| {
+        written_expiry(&sibling.content).unwrap_or_default().max(sibling.stamp.wall())
     });
     ends.max()
 }

@@ -9,12 +9,14 @@
 //! | [`context`] | the opaque, authenticated token that clients carry |
 //! | [`digest`] | canonical digests of records and version sets |
 //! | [`truncate`] | keeping clocks short without losing causality |
+//! | [`expired`] | the mark that is left of an expired value |
 //! | [`twin`] | two versions of one put |
 
 pub mod context;
 pub mod digest;
 pub mod dot;
 pub mod dvv;
+pub mod expired;
 pub mod hlc;
 pub mod record;
 pub mod truncate;

@@ -15,7 +15,9 @@ use crate::limits::{CONTENT_TYPE_BYTES_MAX, META_BYTES_MAX, META_ENTRIES_MAX};
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
+use crate::versions::clock::expired::ExpiredMark;
 use crate::versions::clock::hlc::Hlc;
+use crate::versions::dedup_cache::fingerprint;
 use crate::versions::edit::touched_at;
 use crate::versions::state::stored::{has_several, is_state, joined};
 
@@ -40,6 +42,12 @@ impl Value {
         self.content_type.as_ref().is_none_or(|text| text.len() <= CONTENT_TYPE_BYTES_MAX)
             && self.meta.len() <= META_ENTRIES_MAX
             && meta <= META_BYTES_MAX
+    }
+
+    /// Bytes of the object, its content type and its metadata.
+    pub fn payload_bytes(&self) -> usize {
+        let meta: usize = self.meta.iter().map(|(name, text)| name.len() + text.len()).sum();
+        self.bytes.len() + meta + self.content_type.as_ref().map_or(0, String::len)
     }
 }
 
@@ -66,6 +74,9 @@ impl Content {
     pub fn is_same_object(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Tombstone, Self::Tombstone) => true,
+            _ if ExpiredMark::of(self).or_else(|| ExpiredMark::of(other)).is_some() => {
+                fingerprint(self) == fingerprint(other)
+            }
             (Self::Value(a), Self::Value(b)) => {
                 a.bytes == b.bytes && a.content_type == b.content_type && a.meta == b.meta
             }
@@ -228,10 +239,7 @@ impl Record {
     /// Bytes of all values and metadata, for budgets.
     pub fn payload_bytes(&self) -> usize {
         let of = |sibling: &Sibling| match &sibling.content {
-            Content::Value(value) => {
-                let meta: usize = value.meta.iter().map(|(k, v)| k.len() + v.len()).sum();
-                value.bytes.len() + meta + value.content_type.as_ref().map_or(0, String::len)
-            }
+            Content::Value(value) => value.payload_bytes(),
             Content::Tombstone => 0,
         };
         self.siblings.iter().map(of).sum()

@@ -30,6 +30,7 @@ use crate::limits::{PUT_ID_MEMORY_MAX, PUT_ID_MEMORY_S, TOLD_PUTS_MAX};
 use crate::time::Mono;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
+use crate::versions::clock::expired::ExpiredMark;
 use crate::versions::clock::record::{Content, Record};
 use crate::versions::state::stored::request_of;
 
@@ -210,6 +211,9 @@ impl PutsOf<'_> {
 pub fn fingerprint(content: &Content) -> u128 {
     if let Some(request) = request_of(content) {
         return request;
+    }
+    if let Some(mark) = ExpiredMark::of(content) {
+        return mark.fingerprint;
     }
     let mut hash = Xxh3::new();
     let mut part = |bytes: &[u8]| {

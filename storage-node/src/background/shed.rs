@@ -1,0 +1,72 @@
+//! Replaces expired values by marks, step by step, each with a permit. While nothing has expired it
+//! reads one row of the index now and then, and asks nobody.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use dynamo_core::entropy::Entropy;
+use dynamo_core::repair::admission::Kind;
+use dynamo_core::time::WallMs;
+use dynamo_core::versions::clock::expired::shed_horizon;
+use service_kit::peer::PeerClient;
+use service_kit::rng::OsEntropy;
+use service_kit::shutdown::Shutdown;
+use tokio::task::spawn_blocking;
+
+use crate::age::horizon_of;
+use crate::limits::SLICE_WAIT_MAX;
+use crate::node::Node;
+
+/// Pause between two passes. A pass that finds something asks for clocks.
+const PAUSE: Duration = Duration::from_secs(2);
+
+/// Hosts that a pass asks for their clocks. Two outvote an own clock that is behind.
+const CLOCKS_ASKED: usize = 2;
+
+/// Sheds expired values until the stop.
+pub async fn run(node: Arc<Node>, client: PeerClient, shutdown: Shutdown) {
+    let passes = async {
+        loop {
+            tokio::time::sleep(PAUSE).await;
+            if let Err(error) = pass(&node, &client).await {
+                tracing::debug!(%error, "expired values keep their bytes for now");
+            }
+        }
+    };
+    shutdown.unless_requested(passes).await;
+}
+
+async fn pass(node: &Arc<Node>, client: &PeerClient) -> Result<(), Box<dyn std::error::Error>> {
+    let (reading, now) = (Arc::clone(node), node.clock.wall());
+    if !spawn_blocking(move || reading.store.has_expired(now)).await?? {
+        return Ok(());
+    }
+    let until = horizon(node, client).await.ok_or("no other host has stated its clock")?;
+    let mut cursor = None;
+    loop {
+        let permit = node.slices.take(Kind::Scrub, SLICE_WAIT_MAX).await?;
+        let shedding = Arc::clone(node);
+        let step = spawn_blocking(move || {
+            let _permit = permit;
+            shedding.store.shed(until, cursor.as_ref())
+        });
+        cursor = step.await??;
+        if cursor.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+/// Asks other hosts for their clocks. Each pass picks them at random, as some may be away.
+async fn horizon(node: &Node, client: &PeerClient) -> Option<WallMs> {
+    let view = node.view.load_full()?;
+    let mut peers: Vec<_> =
+        view.nodes().filter(|peer| peer.id != node.me && peer.status.may_hold()).collect();
+    peers.sort_by_cached_key(|_| OsEntropy.next_u64());
+    let mut clocks = vec![node.clock.own_wall()];
+    for peer in peers.iter().take(CLOCKS_ASKED) {
+        let answer = horizon_of(client.clone(), peer.id, peer.addresses.storage.clone()).await;
+        clocks.extend(answer.and_then(|(_, answer)| answer.clock));
+    }
+    shed_horizon(node.clock.wall(), &clocks, peers.len() + 1)
+}

@@ -1,0 +1,158 @@
+//! The index of expiries, by which expired values give up their bytes
+//! ([`dynamo_core::versions::clock::expired`]). Finding them costs no scan of the records.
+//!
+//! | part of a row | bytes |
+//! |---|---|
+//! | key | a time in milliseconds, `u64` big-endian, then the storage key of a record |
+//! | value | version of this form |
+//!
+//! A row says when to look at its record, and only the record decides. So a row may be early, left
+//! over or damaged. A write that extends a life, as a touch does, leaves the row as it is: it moves
+//! when it is due. Earlier builds write no rows. Their values keep their bytes for the grace.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use dynamo_core::key::ObjectKey;
+use dynamo_core::time::WallMs;
+use dynamo_core::versions::clock::expired::shed;
+use dynamo_core::versions::codec::record::encode_record;
+use tokio::sync::oneshot;
+
+use super::Store;
+use super::shared::{Derived, StoreShared};
+use super::tables::{EXPIRIES, RECORDS};
+use crate::engine::error::{EngineError, StoreError};
+use crate::engine::writer::WriteJob;
+use crate::engine::{Rows, Tables};
+
+const FORMAT: u8 = 1;
+
+/// Records of one step. Requests wait in the writer's queue for about a millisecond behind it.
+const STEP_ROWS: usize = 128;
+
+/// Bytes of records after which a step ends, for the same reason.
+const STEP_BYTES: usize = 1024 * 1024;
+
+pub(super) fn row_key(at: WallMs, key: &[u8]) -> Vec<u8> {
+    [&at.0.to_be_bytes(), key].concat()
+}
+
+fn record_key(row: &[u8]) -> &[u8] {
+    row.get(size_of::<u64>()..).unwrap_or_default()
+}
+
+/// Updates the index for the record under `key`, whose next expiry was `before` and is `after`.
+pub(super) fn change(
+    key: &[u8],
+    before: Option<WallMs>,
+    after: Option<WallMs>,
+    tables: &mut dyn Tables,
+) -> Result<(), EngineError> {
+    if before.zip(after).is_some_and(|(before, after)| before <= after) {
+        return Ok(());
+    }
+    if let Some(before) = before {
+        tables.remove(EXPIRIES, &row_key(before, key))?;
+    }
+    after.map_or(Ok(()), |after| tables.put(EXPIRIES, &row_key(after, key), &[FORMAT]))
+}
+
+/// Sheds the records of some rows, and moves or removes these rows.
+struct ShedJob {
+    shared: Arc<StoreShared>,
+    rows: Vec<Bytes>,
+    until: WallMs,
+    freed: usize,
+    reply: oneshot::Sender<Result<(), StoreError>>,
+}
+
+impl ShedJob {
+    /// Returns the bytes that the record has given up.
+    fn apply_one(&self, row: &[u8], tables: &mut dyn Tables) -> Result<usize, EngineError> {
+        tables.remove(EXPIRIES, row)?;
+        let key = record_key(row);
+        let Ok(object) = ObjectKey::from_storage_key(key) else { return Ok(0) };
+        let Some(stored) = tables.get(RECORDS, key)? else { return Ok(0) };
+        let Ok(record) = self.shared.decode(key, stored) else { return Ok(0) };
+        let marked = shed(&record, self.until);
+        let (before, after) = (Derived::of(&record), Derived::of(&marked));
+        let freed = record.payload_bytes().saturating_sub(marked.payload_bytes());
+        if freed > 0 {
+            tables.put_owned(RECORDS, key, encode_record(key, &marked))?;
+            self.shared.record_changed(&object, key, Some(before), Some(after), tables)?;
+        }
+        change(key, None, after.shed_at, tables)?;
+        Ok(freed)
+    }
+}
+
+impl WriteJob for ShedJob {
+    fn bytes(&self) -> usize {
+        self.rows.iter().map(Bytes::len).sum()
+    }
+
+    fn is_durable(&self) -> bool {
+        false
+    }
+
+    fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
+        let freed = self.rows.iter().map(|row| self.apply_one(row, tables));
+        self.freed = freed.sum::<Result<_, _>>()?;
+        Ok(())
+    }
+
+    fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
+        if committed.is_ok() {
+            self.shared.metrics.shed_bytes.inc_by(self.freed as u64);
+        }
+        if self.reply.send(committed).is_err() {
+            tracing::trace!("nobody waits for these values to be shed any more");
+        }
+    }
+}
+
+impl Store {
+    fn due_rows(
+        &self,
+        after: Option<&Bytes>,
+        until: WallMs,
+        rows: usize,
+    ) -> Result<Rows, StoreError> {
+        let from = after.map_or(Bound::Unbounded, |row| Bound::Excluded(row.to_vec()));
+        let to = Bound::Excluded(row_key(WallMs(until.0.saturating_add(1)), &[]));
+        let rows = self.engine.page(EXPIRIES, (from, to), rows, STEP_BYTES);
+        rows.map_err(|error| self.read_failed(&error))
+    }
+
+    /// True if a value may have expired at `until` and still have its bytes. Blocks.
+    ///
+    /// # Errors
+    /// [`StoreError::Unavailable`].
+    pub fn has_expired(&self, until: WallMs) -> Result<bool, StoreError> {
+        Ok(!self.due_rows(None, until, 1)?.is_empty())
+    }
+
+    /// Replaces some values that have expired at `until` by marks. Returns the `cursor` of the next
+    /// step; `None` at the end. Blocks; not for the async runtime.
+    ///
+    /// # Errors
+    /// [`StoreError`]; the step may be repeated.
+    pub fn shed(&self, until: WallMs, cursor: Option<&Bytes>) -> Result<Option<Bytes>, StoreError> {
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        for (row, _) in self.due_rows(cursor, until, STEP_ROWS)? {
+            // This thread waits for the pages, so that the writer finds them in memory.
+            let stored = self.engine.get(RECORDS, record_key(&row));
+            bytes += stored.map_err(|error| self.read_failed(&error))?.map_or(0, |all| all.len());
+            rows.push(row);
+            if bytes >= STEP_BYTES {
+                break;
+            }
+        }
+        let Some(last) = rows.last().cloned() else { return Ok(None) };
+        let (shared, (reply, result)) = (Arc::clone(&self.shared), oneshot::channel());
+        self.writer.submit(Box::new(ShedJob { shared, rows, until, freed: 0, reply }));
+        result.blocking_recv().unwrap_or(Err(StoreError::Closed)).map(|()| Some(last))
+    }
+}

@@ -1,0 +1,78 @@
+//! Expired values give up their bytes, and the index that finds them follows the records.
+
+use dynamo_core::time::WallMs;
+use dynamo_core::versions::clock::digest::RecordDigest;
+
+use super::*;
+use crate::engine::memory::MemoryEngine;
+use crate::store::expiries::row_key;
+use crate::store::tables::EXPIRIES;
+
+const LARGE: usize = 200;
+const MARK: usize = 25;
+
+/// Replaces the value of `key` by one that expires at `at`.
+fn write(store: &Store, key: &str, id: u128, at: Option<u64>) {
+    let seen = store.read(&object(key)).unwrap().as_ref().map(context);
+    let (bytes, expires_at) = (vec![b'x'; LARGE].into(), at.map(WallMs));
+    let content = Content::Value(Value { bytes, expires_at, ..Value::default() });
+    let command = PutCommand { content, ..command(id, "", seen) };
+    put(store, key, command, Durability::Fsync).unwrap();
+}
+
+fn shed_all(store: &Store, until: u64) {
+    let mut cursor = None;
+    while let Some(next) = store.shed(WallMs(until), cursor.as_ref()).unwrap() {
+        cursor = Some(next);
+    }
+    assert!(!store.has_expired(WallMs(until)).unwrap());
+}
+
+#[test]
+fn the_row_is_the_golden_one() {
+    assert_eq!(row_key(WallMs(0x0102), b"key"), b"\0\0\0\0\0\0\x01\x02key");
+}
+
+#[test]
+fn a_value_is_shed_at_the_expiry_of_its_last_write() {
+    // Expiries of the writes, rows afterwards, and bytes after the passes at 100, 200 and 300.
+    type Case = (&'static [Option<u64>], u64, [usize; 3]);
+    let cases: [Case; 6] = [
+        (&[None], 0, [LARGE; 3]),
+        (&[Some(200)], 1, [LARGE, MARK, MARK]),
+        (&[Some(100), Some(200), Some(300)], 1, [LARGE, LARGE, MARK]),
+        (&[Some(300), Some(100)], 1, [MARK; 3]),
+        (&[Some(100), None], 0, [LARGE; 3]),
+        (&[Some(100), Some(200), None], 1, [LARGE; 3]),
+    ];
+    for (writes, rows, expected) in cases {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = Arc::new(MemoryEngine::new(MAIN_TABLES.len()));
+        let (store, _) = store(engine.clone(), dir.path(), Actor::resumed(ME, 1));
+        (1..).zip(writes).for_each(|(id, at)| write(&store, "k", id, *at));
+        assert_eq!(engine.rows(EXPIRIES), Ok(rows), "{writes:?}");
+        let read = || store.read(&object("k")).unwrap().unwrap();
+        let digest = RecordDigest::of(&read());
+        let bytes = [100, 200, 300].map(|until| {
+            shed_all(&store, until);
+            read().payload_bytes()
+        });
+        assert_eq!(bytes, expected, "{writes:?}");
+        assert_eq!((RecordDigest::of(&read()), engine.rows(EXPIRIES)), (digest, Ok(0)));
+    }
+}
+
+#[test]
+fn a_pass_takes_many_steps_and_drops_rows_without_a_record() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = Arc::new(MemoryEngine::new(MAIN_TABLES.len()));
+    let (store, metrics) = store(engine.clone(), dir.path(), Actor::resumed(ME, 1));
+    (0..300).for_each(|id| write(&store, &id.to_string(), id, Some(100)));
+    for stray in [vec![0], row_key(WallMs(5), &object("gone").storage_key())] {
+        let mut add = |tables: &mut dyn crate::engine::Tables| tables.put(EXPIRIES, &stray, &[1]);
+        engine.transact(crate::engine::Commit::Durable, &mut add).unwrap();
+    }
+    shed_all(&store, 100);
+    assert_eq!(metrics.store.shed_bytes.get(), 300 * (LARGE - MARK) as u64);
+    assert_eq!(engine.rows(EXPIRIES), Ok(0));
+}
