@@ -17,6 +17,7 @@ nightly: (sim "20000")
     ATOLL_CASES=20 PROPTEST_CASES=5000 cargo test --release --locked --workspace
     tests/chaos/run
     tests/chaos/run "hostile.py copies"
+    tests/chaos/run --release many.py
     tests/deploy/run reliability
     tests/compat/run upgrade
     tests/compat/run names
@@ -42,7 +43,7 @@ compat:
     tests/compat/run upgrade
     tests/compat/run names
 
-# What a request costs: `just cost ATOLL --beside OTHER --peers etcd,cassandra`; the slowest ones: `just cost tail ATOLL`. Takes minutes.
+# What a request costs: `just cost ATOLL --beside OTHER --peers etcd,cassandra`, or `just cost tail|changes|cold|hosts|large ATOLL`. Takes minutes.
 cost *ARGS:
     tests/cost/run {{ARGS}}
 

@@ -1,4 +1,4 @@
-"""Three hosts of Atoll, loaded with wrk. The bucket is last-write-wins: puts without a context would pile up siblings, and
+"""A cluster of Atoll, loaded with wrk. The bucket is last-write-wins: puts without a context would pile up siblings, and
 the table would show those."""
 
 import collections
@@ -8,7 +8,7 @@ import re
 import subprocess
 import urllib.request
 
-from harness import PORTS_PER_HOST, Dev, free_base
+from harness import PORTS_PER_HOST, Dev, eventually, free_base
 from system import VALUE_BYTES, Row, Seen, System, ticks, wrk
 
 SCRIPTS = {
@@ -41,6 +41,9 @@ function response()
     if answered == %(objects)d + 1 then ffi.C.kill(ffi.C.getpid(), 2) end
 end"""
 FILL_S_MAX = 3600
+RANDOM_KEYS = """
+local value = %(value)s
+function request() return wrk.format("%(method)s", string.format("/v1/kv/cost/key-%%09d", math.random(0, %(keys)d - 1)), nil, value) end"""
 # A checkpoint that has begun ends within this time.
 SETTLE_S = 6
 # The bound of the histograms that is nearest to 100 ms.
@@ -50,14 +53,14 @@ SLOW_S = 0.1024
 class Atoll(System):
     """A cluster of `atoll dev`."""
 
-    def __init__(self, binary: pathlib.Path, folder: pathlib.Path):
+    def __init__(self, binary: pathlib.Path, folder: pathlib.Path, hosts: int = 3):
         super().__init__(binary.name, folder)
-        self.binary = binary
+        self.binary, self.hosts = binary, hosts
 
     def start(self) -> None:
         """Starts it, and makes the bucket."""
-        self.port = free_base(3)
-        self.dev = Dev(self.binary, self.folder / "data", "--base-port", self.port).__enter__()
+        self.port = free_base(self.hosts)
+        self.dev = Dev(self.binary, self.folder / "data", "--hosts", self.hosts, "--base-port", self.port).__enter__()
         self.processes.append(self.dev.process)
         subprocess.run([self.binary, "bucket", "set", "cost", "--reconciliation", "lww", "--endpoint", self.url()], check=True, capture_output=True)
 
@@ -106,14 +109,33 @@ class Atoll(System):
         """Writes so many new objects, as fast as 64 clients can."""
         return wrk(self.folder, FILL % {"bytes": VALUE_BYTES, "objects": objects, "query": query}, [self.url()], Row("new", 64), FILL_S_MAX)
 
+    def preload(self, objects: int) -> None:
+        """`fill` where it is not what is measured: without syncs, and no put may fail."""
+        if errors := self.fill(objects, "?durability=buffered&timeout_ms=20000").errors:
+            raise SystemExit(f"{errors} of {objects:,} objects were not written")
+
+    def load_at_random(self, method: str, objects: int, seconds: float, clients: int = 64) -> Seen:
+        """`GET` or `PUT` of keys that are drawn evenly from those of `fill`."""
+        script = RANDOM_KEYS % {"method": method, "keys": objects, "value": f"string.rep('x', {VALUE_BYTES})" if method == "PUT" else "nil"}
+        return wrk(self.folder, script, [self.url()], Row(method, clients), seconds)
+
+    def wait_until_writable(self, patience_s: float) -> None:
+        """Waits for a put that succeeds."""
+        put = urllib.request.Request(f"{self.url()}/v1/kv/cost/probe", b"x", method="PUT")
+        eventually("a put succeeds", lambda: urllib.request.urlopen(put, timeout=30).close() is None, patience_s)
+
     def kill_host(self, host: int) -> None:
         """Ends the processes of a host without warning."""
-        subprocess.run([self.binary, "dev", "stop", "--kill", str(host), "--data", self.folder / "data"], check=True, capture_output=True)
+        self.command("stop", "--kill", str(host))
+
+    def command(self, *words: str) -> None:
+        """Runs a command of `atoll dev` on this cluster."""
+        subprocess.run([self.binary, "dev", *words, "--data", self.folder / "data"], check=True, capture_output=True)
 
     def slow(self, histogram: str) -> str:
         """The events of a histogram of all storage nodes that took longer than SLOW_S, and their total."""
         found: collections.Counter[float] = collections.Counter()
-        for host in range(3):
+        for host in range(self.hosts):
             with urllib.request.urlopen(f"http://127.0.0.1:{self.port + PORTS_PER_HOST * host + 11}/metrics", timeout=10) as answer:
                 for bound, count in re.findall(histogram + r'_bucket{.*le="(.+)"} (\d+)', answer.read().decode()):
                     found[round(float(bound), 4)] += int(count)

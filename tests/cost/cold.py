@@ -19,17 +19,12 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 from atoll import SETTLE_S, Atoll
-from system import Row, wrk
 
-OBJECTS, ROUNDS, CLIENTS = 300_000, 3, 64
+OBJECTS, ROUNDS = 300_000, 3
 MEMORY, SLOW, REAL = DISKS = ("in memory", "slow disk", "real disk")
 # Puts go on until checkpoints have to keep up with them.
 GET_S, PUT_S = 3, 10
 EVICT_PAUSE_S = 0.1
-# Of the keys that `Atoll.fill` writes.
-SCRIPT = """
-local value = %(value)s
-function request() return wrk.format("%(method)s", string.format("/v1/kv/cost/key-%%09d", math.random(0, %(keys)d - 1)), nil, value) end"""
 
 
 @dataclasses.dataclass
@@ -86,12 +81,10 @@ class ColdAtoll(Atoll):
 
     def turn(self, method: str, objects: int, seconds: int) -> Turn:
         """Loads it with random keys. One key is read beside gets."""
-        script = SCRIPT % {"method": method, "keys": objects, "value": "string.rep('x', 1024)" if method == "PUT" else "nil"}
-        one_key = SCRIPT % {"method": "GET", "keys": 1, "value": "nil"}
         reads, read_bytes = self.control[1], self.io_bytes("read_bytes")
         with ThreadPoolExecutor() as beside:
-            reading = beside.submit(wrk, self.folder, one_key, [self.url()], Row("get", 1), seconds) if method == "GET" else None
-            seen = wrk(self.folder, script, [self.url()], Row(method, CLIENTS), seconds)
+            reading = beside.submit(self.load_at_random, "GET", 1, seconds, clients=1) if method == "GET" else None
+            seen = self.load_at_random(method, objects, seconds)
         cached, requests = reading and reading.result(), max(1, seen.requests)
         return Turn(
             per_s=max(0, seen.requests - seen.errors) / seconds,
@@ -136,9 +129,7 @@ def measure(binary: pathlib.Path, objects: int = OBJECTS, rounds: int = ROUNDS, 
     gets: dict[str, list[Turn]] = {disk: [] for disk in DISKS}
     puts: dict[str, list[Turn]] = {disk: [] for disk in DISKS}
     with tempfile.TemporaryDirectory(prefix="atoll-cold-") as folder, ColdAtoll(binary, pathlib.Path(folder, "cluster")) as cluster:
-        filled = cluster.fill(objects, "?durability=buffered&timeout_ms=20000")
-        if filled.errors:
-            raise SystemExit(f"{filled.errors} of the {objects:,} objects were not written.")
+        cluster.preload(objects)
         time.sleep(SETTLE_S)
         print(f"{objects:,} objects, {sum(path.stat().st_blocks for path in cluster.data_files()) * 512 / 3e6:.0f} MB on each host", flush=True)
         for disk in DISKS * rounds:

@@ -12,6 +12,8 @@ import tempfile
 from collections.abc import Sequence
 
 import chart
+import cold
+import hosts
 from atoll import Atoll
 from cassandra import Cassandra
 from etcd import Etcd
@@ -101,6 +103,7 @@ def main() -> None:
     parser.add_argument("--rows", default="", metavar="WORD", help="only the rows that have this word")
     parser.add_argument("--json", action="store_true", help="print the tables as JSON")
     parser.add_argument("--chart", type=pathlib.Path, metavar="FILE", help="write a chart of the processor times, as SVG")
+    parser.add_argument("--short", action="store_true", help="leave out the slow disk and the larger clusters; so do --rows and --json")
     args = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="atoll-cost-") as name, contextlib.ExitStack() as running:
         folder = pathlib.Path(name)
@@ -120,6 +123,10 @@ def main() -> None:
         show(tables)
         for name, shares in parts.items():
             print(f"{name}: {', '.join(f'{share:.0%} {part}' for part, share in shares.items() if share >= 0.01)}")
+    if not (args.short or args.rows or args.json):
+        for part in (cold, hosts):
+            print(flush=True)
+            part.measure(first.binary)
 
 
 if __name__ == "__main__":
