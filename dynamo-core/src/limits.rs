@@ -35,6 +35,15 @@ pub const STATE_NAME_BYTES_MAX: usize = KEY_BYTES_MAX;
 /// that two coordinators took counts once, while no more than these are made unaware of it.
 pub const SHARE_INCREMENTS_MAX: usize = 16;
 
+/// Changes that a state remembers by name, so that a removal also takes an attempt that another
+/// coordinator took. After more, that attempt stays. These are increments and settings of registers.
+/// They are few, as each adds about 20 bytes to every read and write of a small object.
+pub const STATE_RECEIPTS_BRIEF_MAX: usize = SHARE_INCREMENTS_MAX;
+
+/// As [`STATE_RECEIPTS_BRIEF_MAX`], for changes that add members, came as a repetition, or were seen
+/// by a removal. They take about 1.3 kB.
+pub const STATE_RECEIPTS_LASTING_MAX: usize = 64;
+
 /// Siblings of one key. A put that would leave more is refused with 409 `too_many_siblings` and
 /// the context that resolves them: without a cap, blind writers grow one record without bound.
 pub const SIBLINGS_MAX: usize = 100;

@@ -63,7 +63,8 @@ pub struct Edit {
     pub effect: Effect,
     /// Coordinators that took this increment, and 16 more before they heard that another had too.
     pub recounts: u64,
-    /// The shown writes that have several versions, of which this removal has not seen all.
+    /// The shown writes with an attempt that this removal has not seen, and that the state cannot
+    /// know as one.
     pub half_seen: BTreeSet<PutId>,
     /// True for a delete whose coordinator found no state.
     pub is_tombstone: bool,

@@ -113,9 +113,8 @@ def run(hosts, faults, names, seconds, tag):
     """The row of some faults at once, and the violations of each workload that has any."""
     running = [workload(hosts, tag) for workload in (*workloads.ALL, *merging.ALL)]
     time.sleep(seconds / 8)
-    with next(workload for workload in running if isinstance(workload, merging.Members)).while_faults_begin():
-        for name in names:
-            getattr(faults, name)(True)
+    for name in names:
+        getattr(faults, name)(True)
     time.sleep(seconds)
     for name in reversed(names):
         getattr(faults, name)(False)

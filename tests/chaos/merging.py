@@ -4,15 +4,12 @@
 """
 
 import collections
-import contextlib
+import itertools
 import json
-import math
 import random
-import time
 import uuid
-from collections.abc import Iterator
 
-from workloads import KEYS, OK, REFUSED, UNKNOWN, Door, Verdict, Workload
+from workloads import OK, REFUSED, UNKNOWN, Door, Verdict, Workload
 
 ATTEMPTS = 3
 # So many acknowledged requests are repeated too, as if the response had been lost.
@@ -62,36 +59,25 @@ class Counters(Workload):
 class Members(Workload):
     """All clients add members to the same sets, each member once, and remove those whose add was acknowledged.
 
-    If two hosts took one add, a remove that has seen one of the two leaves the other. So a member is not removed if an attempt at
-    its add has an unknown outcome. Nor is one that was added as a fault began: a router then replaces a coordinator by itself."""
+    A remove also takes an attempt at the add that it has not seen, within 64 adds (docs/types.md). So the sets stay that small."""
 
     bucket = "members"
-    # Until a host has met the fault of its disk, and refuses writes.
-    ONSET_S = 1
+    # Up to three hosts take each add.
+    ADDS_PER_KEY = 64 // 3
 
     def __init__(self, hosts: object, tag: object):
         self.removable: collections.deque[tuple[str, str]] = collections.deque()
-        self.onset = (math.inf, math.inf)
+        self.adds = itertools.count()
         super().__init__(hosts, tag)
-
-    @contextlib.contextmanager
-    def while_faults_begin(self) -> Iterator[None]:
-        """Notes the time."""
-        began = time.monotonic()
-        self.onset = (began, math.inf)
-        yield
-        self.onset = (began, time.monotonic() + self.ONSET_S)
 
     def step(self, client: int, door: Door, turn: int) -> None:
         # One client removes, so that none finds the queue emptied by another.
         is_remove = client == 0 and turn % 2 == 1 and len(self.removable) > 0
-        key, member = self.removable.pop() if is_remove else (f"k{random.randrange(KEYS)}", f"{client}-{turn}")
+        key, member = self.removable.pop() if is_remove else (f"k{next(self.adds) // self.ADDS_PER_KEY}", f"{client}-{turn}")
         verb = "remove" if is_remove else "add"
-        began = time.monotonic()
         outcomes = attempts(door, "POST", self.path(key), {verb: [member]})
         self.history.append((key, verb, member, overall(outcomes)))
-        may_be_twice = UNKNOWN in outcomes or (self.onset[0] <= time.monotonic() and began <= self.onset[1])
-        if verb == "add" and OK in outcomes and not may_be_twice:
+        if verb == "add" and OK in outcomes:
             self.removable.append((key, member))
 
     @staticmethod

@@ -80,16 +80,21 @@ fn two_tabs(
     between(&first, &|host| change(cluster, host, name, "", &add(item)));
 }
 
-#[test]
-fn the_carts_of_two_tabs_are_right() {
-    let cluster = &scene(3);
-    set_lww(cluster, "last");
-    let rows = [
+/// What the first tab does, the item that the second adds, and the cart after both.
+fn rows() -> [(Tab, &'static str, Value); 4] {
+    [
         (Tab::AddsBook, "book", json!({"book": 3})),
         (Tab::ChecksOut, "pen", json!({"pen": 1})),
         (Tab::ChecksOut, "book", json!({"book": 1})),
         (Tab::DropsBook, "pen", json!({"pen": 1})),
-    ];
+    ]
+}
+
+#[test]
+fn the_carts_of_two_tabs_are_right() {
+    let cluster = &scene(3);
+    set_lww(cluster, "last");
+    let rows = rows();
     scope(|threads| {
         for (row, (tab, item, expected)) in rows.iter().enumerate() {
             threads.spawn(move || {
@@ -109,6 +114,37 @@ fn the_carts_of_two_tabs_are_right() {
                     );
                 }
             });
+        }
+    });
+}
+
+#[test]
+fn the_carts_of_two_tabs_are_right_with_the_client() {
+    let cluster = &scene(3);
+    let row = async |row: usize, (tab, item, expected): &(Tab, &str, Value)| {
+        let [first, second, third] = [1, 2, 3].map(|host| {
+            let builder = Client::builder().endpoints([cluster.router(host)]).timeout(PATIENCE);
+            builder.build().unwrap().bucket("carts")
+        });
+        let add = |item: &str| Change::update([(item, Change::increment(1))]);
+        for trial in 0..100 {
+            let key = format!("{row}-{trial}");
+            third.change(&key, add("book")).await.unwrap();
+            let context = first.get(&key).await.unwrap().context;
+            let write = match tab {
+                Tab::AddsBook => first.change(&key, add("book")),
+                Tab::ChecksOut => first.delete(&key).context(context),
+                Tab::DropsBook => first.change(&key, Change::drop(["book"])).context(context),
+            };
+            let (one, other) = tokio::join!(write, second.change(&key, add(item)));
+            one.and(other).unwrap();
+            let cart = third.get(&key).await.unwrap().versions;
+            assert_eq!(cart.only().unwrap().json::<Value>().unwrap(), *expected, "{key}");
+        }
+    };
+    scope(|threads| {
+        for (number, case) in rows().into_iter().enumerate() {
+            threads.spawn(move || cluster.http.parts().0.block_on(row(number, &case)));
         }
     });
 }

@@ -155,6 +155,17 @@ impl Change {
         }
     }
 
+    /// True if it adds to a set.
+    pub(super) fn adds_members(&self) -> bool {
+        match self {
+            Self::Counter(_) | Self::Register(_) => false,
+            Self::Set { add, .. } => add.is_some(),
+            Self::Map { update, .. } => {
+                update.iter().flat_map(BTreeMap::values).any(Self::adds_members)
+            }
+        }
+    }
+
     /// True if it removes members or fields, so that its effect depends on what was seen.
     pub fn removes(&self) -> bool {
         match self {

@@ -5,10 +5,12 @@
 //! both kinds, seen and unseen. Then the sum stays: nothing unseen is lost.
 //!
 //! If two coordinators have taken one write, two shares have an increment of that name. It is
-//! counted once, and the greater actor takes its own back with its next increment.
+//! counted once, and the greater actor takes its own back with its next increment. If one of the
+//! two is removed, anybody sets the other to 0, and a join keeps that.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::receipts::Twins;
 use super::{EditRefusal, Event, Side};
 use crate::id::ActorId;
 use crate::limits::SHARE_INCREMENTS_MAX;
@@ -66,6 +68,18 @@ impl Share {
         !self.recent.is_empty()
     }
 
+    /// Sets the increments to 0 that are so in an earlier or equal version of this share.
+    fn follow(&mut self, other: &Self) {
+        for void in other.recent.iter().filter(|increment| increment.amount == 0) {
+            self.recent.iter_mut().filter(|own| own.at == void.at).for_each(|own| own.amount = 0);
+        }
+    }
+
+    /// False if the increment was removed. A sum may have any that is not after it.
+    fn may_have(&self, at: u64) -> bool {
+        self.older.is_some() || at >= self.first()
+    }
+
     /// Sets the increments with these names to 0. Their places stay.
     fn take_back(&mut self, names: &BTreeSet<u64>) {
         if let Some(sum) = &mut self.older {
@@ -114,7 +128,10 @@ impl Counter {
                 let mut share = share.clone();
                 let is_left = match that.0.get(actor) {
                     Some(other) if other.last() > share.last() => false,
-                    Some(other) => share.cut(|at| at < other.first()),
+                    Some(other) => {
+                        share.follow(other);
+                        share.cut(|at| at < other.first())
+                    }
                     None => share.cut(|counter| that_saw.covers(Dot { actor: *actor, counter })),
                 };
                 if is_left {
@@ -168,6 +185,21 @@ impl Counter {
         share.recent.push(Increment { at: dot.counter, amount, name, is_repeated });
         share.fold(&of_greater);
         Ok(())
+    }
+
+    /// Removes the listed increments whose twins are gone. Behind one that stays they become 0.
+    pub(super) fn settle(&mut self, twins: &Twins) {
+        let is_there =
+            |dot: Dot| self.0.get(&dot.actor).is_some_and(|share| share.may_have(dot.counter));
+        let dots = self.0.iter().flat_map(|(actor, share)| {
+            share.recent.iter().map(|increment| Dot { actor: *actor, counter: increment.at })
+        });
+        let outdone: BTreeSet<Dot> = dots.filter(|dot| twins.is_outdone(*dot, is_there)).collect();
+        self.0.retain(|actor, share| {
+            let is_outdone = |counter| outdone.contains(&Dot { actor: *actor, counter });
+            share.recent.iter_mut().filter(|own| is_outdone(own.at)).for_each(|own| own.amount = 0);
+            share.cut(is_outdone)
+        });
     }
 
     /// Removes the increments that `has_seen` names.

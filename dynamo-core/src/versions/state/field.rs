@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::change::{Change, Kind};
 use super::counter::Counter;
+use super::receipts::Twins;
 use super::{EditRefusal, Event, Mark, Side, join_entries};
 use crate::versions::clock::dot::Dot;
 
@@ -46,11 +47,13 @@ impl Field {
         })
     }
 
-    /// Applies a change. Of a map only the mark is here. `subject` names the field in a refusal.
+    /// Applies a change. Of a map only the mark is here. `replaced` gets the dots of the members and
+    /// registers that it replaces. `subject` names the field in a refusal.
     pub(super) fn apply(
         &mut self,
         change: &Change,
         event: Event<'_>,
+        replaced: &mut BTreeSet<Dot>,
         subject: impl FnOnce() -> String,
     ) -> Result<(), EditRefusal> {
         let (present, asked) = (self.kind(), change.kind());
@@ -69,12 +72,16 @@ impl Field {
                 let is_added = |member| add.as_ref().is_some_and(|add| add.contains(member));
                 let is_removed = |member, dot| remove.contains(member) && (event.has_seen)(dot);
                 let old = std::mem::take(&mut self.members);
+                replaced.extend(old.iter().filter(|(m, _)| is_added(m)).map(|(_, dot)| *dot));
                 let kept = old.iter().filter(|(m, dot)| !is_added(m) && !is_removed(m, *dot));
                 let added = add.iter().flatten().map(|member| (member.clone(), event.dot));
                 self.members = kept.cloned().chain(added).collect();
                 Shape::Set
             }
-            Change::Register(json) => Shape::Register(json.clone()),
+            Change::Register(json) => {
+                replaced.extend(self.marks.iter().map(|mark| mark.dot));
+                Shape::Register(json.clone())
+            }
             Change::Map { .. } => Shape::Map,
         };
         // A removal makes no mark: it must not bring back a field that was dropped meanwhile.
@@ -95,6 +102,24 @@ impl Field {
         self.marks.retain(|mark| !has_seen(mark.dot));
         self.members.retain(|(_, dot)| !has_seen(*dot));
         self.counter.forget(has_seen);
+    }
+
+    /// Removes the entries whose twins are gone. The mark of a counter, set or map stands for all
+    /// that is in it, so it goes only if nothing is left.
+    pub(super) fn settle(&mut self, twins: &Twins, has_fields: bool) {
+        let is_outdone = |(member, dot): &&(Bytes, Dot)| {
+            twins.is_outdone(*dot, |twin| self.members.contains(&(member.clone(), twin)))
+        };
+        for entry in self.members.iter().filter(is_outdone).cloned().collect::<Vec<_>>() {
+            self.members.remove(&entry);
+        }
+        self.counter.settle(twins);
+        let is_empty = !has_fields && self.members.is_empty() && self.counter.0.is_empty();
+        let dots: Vec<Dot> = self.marks.iter().map(|mark| mark.dot).collect();
+        self.marks.retain(|mark| {
+            let may_go = is_empty || matches!(mark.value, Shape::Register(_));
+            !(may_go && twins.is_outdone(mark.dot, |twin| dots.contains(&twin)))
+        });
     }
 
     fn distinct_members(&self) -> impl Iterator<Item = &Bytes> {

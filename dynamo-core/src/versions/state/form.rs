@@ -2,9 +2,11 @@
 //!
 //! ```text
 //! state   = version:u8 request:u128 nodes seen:list(actor counter) field list(name field) list(mark expiry)
+//!           list(receipt)
 //! field   = list(mark shape) list(member dot) list(actor-index share)
 //! mark    = stamp dot            dot = actor-index counter, by the order of `seen`
 //! share   = sum-counter [amount:i128 list(increment)] list(increment)       no sum if its counter is 0
+//! receipt = dot turn name seconds replaced is-lasting:u8
 //! ```
 //!
 //! `request` is the fingerprint of the write that made the version. Its attempts make different
@@ -16,6 +18,7 @@ use bytes::Bytes;
 
 use super::counter::{Counter, Increment, Share, Sum};
 use super::field::{Field, Shape};
+use super::receipts::{Attempt, Receipt, Receipts};
 use super::{Mark, Seen, State};
 use crate::binary::{DecodeError, Reader, Writer};
 use crate::id::ActorId;
@@ -53,6 +56,7 @@ pub(super) fn encode(state: &State, request: u128) -> Bytes {
         form.field(field);
     });
     form.marks(&state.expiry, |out, at| out.varint(at.map_or(0, |at| at.0.saturating_add(1))));
+    form.list(&state.receipts.0, Encoder::receipt);
     form.out.finish()
 }
 
@@ -114,6 +118,15 @@ impl Encoder {
         });
     }
 
+    fn receipt(&mut self, (dot, receipt): (&Dot, &Receipt)) {
+        let Receipt { turn, attempt: Attempt { name, at_s }, replaced, is_lasting } = *receipt;
+        self.dot(*dot);
+        for number in [turn, name, at_s, replaced] {
+            self.out.varint(number);
+        }
+        self.out.u8(is_lasting.into());
+    }
+
     fn increment(&mut self, increment: &Increment) {
         let Increment { at, amount, name, is_repeated } = *increment;
         self.out.varint(at);
@@ -142,6 +155,7 @@ pub(super) fn decode(bytes: Bytes) -> Result<State, DecodeError> {
         root: form.field()?,
         fields: form.list(|form| Ok((form.name()?, form.field()?)))?,
         expiry: form.marks(|input| Ok(input.varint()?.checked_sub(1).map(WallMs)))?,
+        receipts: Receipts(form.list(Decoder::receipt)?),
     };
     form.input.finish().map(|()| state)
 }
@@ -214,6 +228,13 @@ impl Decoder {
             return Err(DecodeError::Invalid("share"));
         }
         Ok((last.actor, Share { older, recent }))
+    }
+
+    fn receipt(&mut self) -> Decoded<(Dot, Receipt)> {
+        let (dot, turn) = (self.dot()?, self.input.varint()?);
+        let attempt = Attempt { name: self.input.varint()?, at_s: self.input.varint()? };
+        let (replaced, is_lasting) = (self.input.varint()?, self.input.u8()? != 0);
+        Ok((dot, Receipt { turn, attempt, replaced, is_lasting }))
     }
 
     fn increment(&mut self) -> Decoded<Increment> {

@@ -3,13 +3,14 @@
 //! A *state* is the value of an ordinary version, so replicas, hints, trees and backups carry it
 //! unread. Each of its entries has the dot of the change that made it, and the state knows all dots
 //! that it has seen. In a join an entry stays unless the other state has seen it and lacks it. So a
-//! removal leaves no mark, and takes nothing that it has not seen.
+//! removal needs no mark, and takes nothing that it has not seen.
 //!
 //! | module | subject |
 //! |---|---|
 //! | [`change`] | a change as a client writes it |
 //! | `field` | one value of a type |
 //! | `counter` | the shares of a counter |
+//! | `receipts` | writes that several coordinators took |
 //! | `form` | the stored bytes |
 //! | [`stored`] | states among the siblings of a record |
 
@@ -17,6 +18,7 @@ pub mod change;
 mod counter;
 mod field;
 mod form;
+mod receipts;
 pub mod stored;
 #[cfg(test)]
 mod tests;
@@ -28,6 +30,7 @@ use bytes::Bytes;
 use self::change::{Change, Kind, short};
 use self::field::{Field, write_text};
 pub use self::form::STATE_CONTENT_TYPE;
+use self::receipts::{Attempt, Receipts};
 use crate::id::ActorId;
 use crate::limits::STATE_ENTRIES_MAX;
 use crate::time::WallMs;
@@ -149,6 +152,7 @@ pub struct State {
     root: Field,
     fields: BTreeMap<Bytes, Field>,
     expiry: BTreeSet<Mark<Option<WallMs>>>,
+    receipts: Receipts,
 }
 
 impl State {
@@ -170,6 +174,7 @@ impl State {
             root: join(&self.root, &other.root),
             fields: fields.filter(|(_, field)| *field != none).collect(),
             expiry: join_entries(ours, theirs, |mark| mark.dot),
+            receipts: self.receipts.join(&other.receipts),
         }
     }
 
@@ -232,20 +237,44 @@ impl State {
         out
     }
 
-    /// Applies a change. After a refusal the state is of no use.
-    fn apply(&mut self, change: &Change, event: Event<'_>) -> Result<(), EditRefusal> {
-        let before = self.entries();
+    /// Applies an attempt of a change, and keeps its receipt. After a refusal the state is of no use.
+    fn take(
+        &mut self,
+        change: &Change,
+        event: Event<'_>,
+        attempt: Attempt,
+    ) -> Result<(), EditRefusal> {
+        let replaced = self.apply(change, event)?;
+        if change.removes() {
+            self.receipts.keep(event.has_seen);
+            self.settle();
+        }
+        if change.adds() {
+            let is_lasting = event.is_repeated || change.adds_members();
+            self.receipts.insert(event.dot, attempt, &replaced, is_lasting);
+        }
+        Ok(())
+    }
+
+    /// Applies a change. Returns the dots of the members, registers and fields that it replaced.
+    fn apply(&mut self, change: &Change, event: Event<'_>) -> Result<BTreeSet<Dot>, EditRefusal> {
+        let (before, mut replaced) = (self.entries(), BTreeSet::new());
         // The oldest mark tells when the object came to exist.
         let oldest = self.root.marks.first().cloned();
-        self.root.apply(change, event, || "the object".to_owned())?;
+        self.root.apply(change, event, &mut replaced, || "the object".to_owned())?;
         self.root.marks.extend(oldest);
         if let Change::Map { update, drop } = change {
             for name in drop {
-                self.fields.entry(name.clone()).or_default().forget(event.has_seen);
+                let field = self.fields.entry(name.clone()).or_default();
+                if update.as_ref().is_some_and(|update| update.contains_key(name)) {
+                    replaced.extend(field.marks.iter().map(|mark| mark.dot));
+                }
+                field.forget(event.has_seen);
             }
             for (name, change) in update.iter().flatten() {
                 let subject = || format!("the field '{}'", short(&String::from_utf8_lossy(name)));
-                self.fields.entry(name.clone()).or_default().apply(change, event, subject)?;
+                let field = self.fields.entry(name.clone()).or_default();
+                field.apply(change, event, &mut replaced, subject)?;
             }
             self.fields.retain(|_, field| *field != Field::default());
         } else if change.adds() {
@@ -255,7 +284,7 @@ impl State {
         if self.entries() > STATE_ENTRIES_MAX.max(before) {
             return Err(EditRefusal::TooManyEntries);
         }
-        Ok(())
+        Ok(replaced)
     }
 
     /// Removes the entries that `has_seen` names. The expiry stays for the others.
@@ -265,6 +294,21 @@ impl State {
             field.forget(has_seen);
             *field != Field::default()
         });
+        self.receipts.keep(has_seen);
+        self.settle();
+    }
+
+    /// Removes the entries whose twins are gone. It follows every join and every removal.
+    fn settle(&mut self) {
+        let twins = self.receipts.twins();
+        if twins.is_empty() {
+            return;
+        }
+        self.fields.retain(|_, field| {
+            field.settle(&twins, false);
+            *field != Field::default()
+        });
+        self.root.settle(&twins, !self.fields.is_empty());
     }
 
     fn entries(&self) -> usize {

@@ -4,10 +4,11 @@
 //! Invariants: a join is never stored under an old dot. A new state supersedes every sibling of its
 //! coordinator. So all that a state has seen is in it, or was removed.
 
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::change::Change;
 use super::form::{self, STATE_CONTENT_TYPE};
+use super::receipts::{Attempt, Receipts};
 use super::{EditRefusal, Event, Mark, Seen, State};
 use crate::id::{ActorId, NodeId};
 use crate::limits::CLOCK_TRUNCATE_AGE_MS;
@@ -75,7 +76,11 @@ pub fn joined(record: &Record) -> Option<State> {
     let (over, alive): (Vec<State>, Vec<State>) = states.into_iter().partition(|state| {
         began(state) != latest && state.expires_at().is_some_and(|at| Some(at) <= latest)
     });
+    let is_join = alive.len() > 1;
     let mut joined = alive.into_iter().reduce(|all, state| all.join(&state))?;
+    if is_join {
+        joined.settle();
+    }
     over.iter().for_each(|state| joined.seen.merge(&state.seen));
     Some(joined)
 }
@@ -101,7 +106,7 @@ pub fn check_first_change(change: &Change, bytes_max: usize) -> Result<(), EditR
         may_create: true,
         has_seen: &|_| true,
     };
-    state.apply(change, event)?;
+    state.take(change, event, Attempt { name: u64::MAX, at_s: stamp.wall().0 / 1_000 })?;
     state.expiry = [Mark { stamp, dot, value: Some(stamp.wall()) }].into();
     state.seen.insert_up_to(dot);
     if form::encode(&state, u128::MAX).len() > bytes_max {
@@ -150,7 +155,10 @@ impl<'a> Draft<'a> {
         let is_applied = command.after.is_some() && joined.is_some();
         let mut state = joined.unwrap_or_default();
         if !state.is_live(now) {
-            state = State { seen: state.seen, ..State::default() };
+            // After a delete, the twins of what it took may still arrive.
+            let has_expired = state.expires_at().is_some_and(|at| at <= now);
+            let receipts = if has_expired { Receipts::default() } else { state.receipts };
+            state = State { seen: state.seen, receipts, ..State::default() };
         }
         match (&command.edit, plain.as_slice()) {
             (None, _) | (_, []) => {}
@@ -196,15 +204,20 @@ impl<'a> Draft<'a> {
         };
         let expiry = [Mark { stamp, dot, value: asked }];
         let mut bytes_max = usize::MAX;
+        let (name, request) =
+            (xxh3_64(&command.put_id.0.to_be_bytes()), fingerprint(&command.content));
+        let attempt = Attempt {
+            name: xxh3_64_with_seed(&request.to_be_bytes(), name),
+            at_s: self.now.0 / 1_000,
+        };
         match &command.edit {
-            _ if self.is_applied => {}
+            _ if self.is_applied || self.state.receipts.has(attempt) => {}
             Some(Edit::Change(edit)) => {
-                let name = xxh3_64(&command.put_id.0.to_be_bytes());
                 let (is_repeated, may_create) =
                     (edit.is_repeated, edit.has_asked || command.after.is_some());
                 let event =
                     Event { dot, stamp, name, is_repeated, may_create, has_seen: &has_seen };
-                self.state.apply(&edit.change, event)?;
+                self.state.take(&edit.change, event, attempt)?;
                 if asked.is_some() {
                     self.state.expiry = expiry.into();
                 }
@@ -221,7 +234,8 @@ impl<'a> Draft<'a> {
             }
         }
         self.state.seen.insert_up_to(dot);
-        let bytes = form::encode(&self.state, fingerprint(&command.content));
+        self.state.receipts.trim();
+        let bytes = form::encode(&self.state, request);
         if bytes.len() > bytes_max {
             return Err(EditRefusal::TooLarge(bytes_max));
         }

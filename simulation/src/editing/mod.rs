@@ -2,8 +2,11 @@
 //!
 //! Each key has one [`Role`]. Expiries lie beyond the end of the run, whatever the clocks show.
 
+mod limits;
+
 use bytes::Bytes;
 
+pub(super) use self::limits::Version;
 use crate::conditional::WaitingPut;
 use crate::config::{SimConfig, Workload};
 use crate::edit_check::{Edit as Entry, Effect, FIRST_SESSION, Role, names_in};
@@ -16,7 +19,6 @@ use crate::values::{node, put, text, text_of};
 use crate::world::World;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::PutId;
-use dynamo_core::limits::SHARE_INCREMENTS_MAX;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::requests::quorum::{
     GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind,
@@ -24,8 +26,6 @@ use dynamo_core::requests::quorum::{
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::actor::Actor;
 use dynamo_core::versions::clock::context::CausalContext;
-use dynamo_core::versions::clock::dot::Dot;
-use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
 use dynamo_core::versions::edit::{ChangeEdit, Edit, is_out_of_reach, to_touch};
 use dynamo_core::versions::replica::{Minted, PutCommand, PutRefusal, coordinate_put};
@@ -56,6 +56,7 @@ pub const EDITING_MUST_COVER: &[&str] = &[
     "partition gained",
     "plain value touched",
     "put replayed",
+    "removal saw one of two attempts",
     "share with a sum",
     "state deleted",
     "state touched",
@@ -92,18 +93,6 @@ impl SimConfig {
     pub(super) fn edits(&self) -> bool {
         self.workload == Workload::Editing
     }
-}
-
-/// A version that a coordinator made.
-#[derive(Debug)]
-pub(super) struct Version {
-    key: Key,
-    put: PutId,
-    dot: Dot,
-    /// The clock of the coordinator's record.
-    known: Dvv,
-    context: Option<CausalContext>,
-    is_tombstone: bool,
 }
 
 /// The value that a reader gets: that of the joined states, or a plain one.
@@ -308,51 +297,18 @@ impl World {
         if command.after.is_some() && is_state(sibling) {
             return;
         }
+        let at = self.nodes.iter().position(|node| node.id == minted.dot.actor.node);
         self.versions.push(Version {
             key,
             put: command.put_id,
+            effect: self.history.edits[&command.put_id].effect.clone(),
             dot: minted.dot,
+            at: self.wall(at.expect("a node has minted it")),
             known: local.clock().clone(),
             context: command.context.clone(),
+            is_state: is_state(sibling),
             is_tombstone: sibling.content == Content::Tombstone,
         });
-    }
-
-    /// Enters the cases of "Limits of the merge" in docs/types.md into the history.
-    pub(super) fn note_limits(&mut self) {
-        let versions = std::mem::take(&mut self.versions);
-        let of = |put: PutId| versions.iter().filter(move |version| version.put == put);
-        for version in &versions {
-            let twins = || of(version.put).filter(|twin| twin.dot.actor != version.dot.actor);
-            let later: Vec<&Version> = versions
-                .iter()
-                .filter(|next| next.key == version.key && next.dot.actor == version.dot.actor)
-                .filter(|next| next.dot.counter > version.dot.counter)
-                .filter(|next| self.history.edits[&next.put].effect != Effect::Touch)
-                .collect();
-            let folding = later.get(SHARE_INCREMENTS_MAX - 1);
-            if Role::of(version.key) == Role::Counter && folding.is_some() {
-                self.covered("share with a sum");
-            }
-            let Some(entry) = self.history.edits.get_mut(&version.put) else { continue };
-            entry.is_tombstone |= version.is_tombstone;
-            match &entry.effect {
-                Effect::Increment(_) if twins().next().is_some() => {
-                    let is_unheard =
-                        |twin: &Version| folding.is_some_and(|f| !f.known.covers(&twin.dot));
-                    entry.recounts += u64::from(twins().any(is_unheard));
-                    self.covered("increment taken by two coordinators");
-                }
-                Effect::Remove { shown, .. } | Effect::Delete { shown, .. } => {
-                    let clock = version.context.as_ref().map_or(&version.known, |c| &c.clock);
-                    let is_half_seen = |put: &&PutId| {
-                        of(**put).count() > 1 && of(**put).any(|twin| !clock.covers(&twin.dot))
-                    };
-                    entry.half_seen.extend(shown.iter().filter(is_half_seen));
-                }
-                _ => {}
-            }
-        }
     }
 
     /// The put that [`Mutant::TouchWithNewStamp`] makes of the touch of a plain value.

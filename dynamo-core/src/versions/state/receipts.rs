@@ -1,0 +1,132 @@
+//! The last adding changes of a state, by which it knows *twins*: attempts of one write that
+//! several coordinators took, each under a dot of its own.
+//!
+//! Whoever has removed an entry of one twin has seen the write. So the entry of the other twin at
+//! that place goes too. But an entry also stands for those that it has replaced, and the removal may
+//! not have seen these. It therefore goes only if it replaced nothing, or the same as its twin.
+//! That also keeps two writes from undoing each other if two coordinators took them in opposite
+//! order.
+//!
+//! A missing receipt loses nothing: the twin's entry stays.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::limits::{PUT_ID_MEMORY_S, STATE_RECEIPTS_BRIEF_MAX, STATE_RECEIPTS_LASTING_MAX};
+use crate::versions::clock::dot::Dot;
+
+/// One attempt of a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Attempt {
+    /// Equal for all attempts with one put id and one change.
+    pub(super) name: u64,
+    /// Seconds on the clock of its coordinator.
+    pub(super) at_s: u64,
+}
+
+impl Attempt {
+    /// A name that is used again after its time is a new write.
+    fn is_same_write(self, other: Self) -> bool {
+        self.name == other.name && self.at_s.abs_diff(other.at_s) < PUT_ID_MEMORY_S
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Receipt {
+    /// Greater than that of every receipt that its coordinator had. Wrong clocks cannot disturb it.
+    pub(super) turn: u64,
+    pub(super) attempt: Attempt,
+    /// A digest of the dots that the change replaced; 0 for none.
+    pub(super) replaced: u64,
+    /// True if it counts against [`STATE_RECEIPTS_LASTING_MAX`].
+    pub(super) is_lasting: bool,
+}
+
+/// Receipts by the dot of their change.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct Receipts(pub(super) BTreeMap<Dot, Receipt>);
+
+impl Receipts {
+    /// The union. Only a writer forgets receipts, after it has settled the twins.
+    pub(super) fn join(&self, other: &Self) -> Self {
+        let mut all = self.0.clone();
+        for (dot, theirs) in &other.0 {
+            all.entry(*dot).and_modify(|ours| *ours = *theirs.max(ours)).or_insert(*theirs);
+        }
+        Self(all)
+    }
+
+    /// True if an attempt of this write was applied.
+    pub(super) fn has(&self, attempt: Attempt) -> bool {
+        self.0.values().any(|receipt| receipt.attempt.is_same_write(attempt))
+    }
+
+    pub(super) fn insert(
+        &mut self,
+        dot: Dot,
+        attempt: Attempt,
+        replaced: &BTreeSet<Dot>,
+        is_lasting: bool,
+    ) {
+        let last = self.0.values().map(|receipt| receipt.turn).max();
+        let turn = last.map_or(0, |turn| turn.saturating_add(1));
+        let replaced = replaced.iter().fold(0, |digest, Dot { actor, counter }| {
+            let parts = [actor.node.0, actor.epoch.into(), (*counter).into()];
+            xxh3_64_with_seed(parts.map(u128::to_be_bytes).as_flattened(), digest) | 1
+        });
+        self.0.insert(dot, Receipt { turn, attempt, replaced, is_lasting });
+    }
+
+    /// Makes the receipts last that a removal has seen: their twins may be away for long.
+    pub(super) fn keep(&mut self, has_seen: &dyn Fn(Dot) -> bool) {
+        for (dot, receipt) in &mut self.0 {
+            receipt.is_lasting |= has_seen(*dot);
+        }
+    }
+
+    /// Forgets the oldest receipts of each sort beyond its limit.
+    pub(super) fn trim(&mut self) {
+        for (sort, max) in [(false, STATE_RECEIPTS_BRIEF_MAX), (true, STATE_RECEIPTS_LASTING_MAX)] {
+            let all = self.0.iter().filter(|(_, receipt)| receipt.is_lasting == sort);
+            let mut all: Vec<_> = all.map(|(dot, receipt)| (receipt.turn, *dot)).collect();
+            let excess = all.len().saturating_sub(max);
+            if excess > 0 {
+                for (_, dot) in all.select_nth_unstable(excess).0 {
+                    self.0.remove(dot);
+                }
+            }
+        }
+    }
+
+    pub(super) fn twins(&self) -> Twins {
+        let mut twins = Twins::default();
+        let mut all: Vec<_> = self.0.iter().collect();
+        all.sort_unstable_by_key(|(_, receipt)| receipt.attempt.name);
+        for named in all.chunk_by(|one, next| one.1.attempt.name == next.1.attempt.name) {
+            let pairs = named.iter().flat_map(|one| named.iter().map(move |other| (one, other)));
+            for ((dot, own), (twin, other)) in pairs {
+                let is_covered = own.replaced == 0 || own.replaced == other.replaced;
+                if dot != twin && is_covered && own.attempt.is_same_write(other.attempt) {
+                    twins.0.entry(**dot).or_default().push(**twin);
+                }
+            }
+        }
+        twins
+    }
+}
+
+/// For each dot the twins with whose entries its own go.
+#[derive(Debug, Default)]
+pub(super) struct Twins(BTreeMap<Dot, Vec<Dot>>);
+
+impl Twins {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// True if the entry with this dot goes. `is_there` tells which dots its place has.
+    pub(super) fn is_outdone(&self, dot: Dot, is_there: impl Fn(Dot) -> bool) -> bool {
+        self.0.get(&dot).is_some_and(|twins| !twins.iter().all(|twin| is_there(*twin)))
+    }
+}

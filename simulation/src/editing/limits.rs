@@ -1,0 +1,148 @@
+//! Finds the cases of "Limits of the merge" in docs/types.md among the versions of a run.
+
+use crate::edit_check::{Effect, Role};
+use crate::store::Key;
+use crate::world::World;
+use dynamo_core::id::PutId;
+use dynamo_core::limits::{
+    PUT_ID_MEMORY_S, SHARE_INCREMENTS_MAX, STATE_RECEIPTS_BRIEF_MAX, STATE_RECEIPTS_LASTING_MAX,
+};
+use dynamo_core::time::WallMs;
+use dynamo_core::versions::clock::context::CausalContext;
+use dynamo_core::versions::clock::dot::Dot;
+use dynamo_core::versions::clock::dvv::Dvv;
+
+/// A version that a coordinator made.
+#[derive(Debug)]
+pub(crate) struct Version {
+    pub(super) key: Key,
+    pub(super) put: PutId,
+    pub(super) effect: Effect,
+    pub(super) dot: Dot,
+    /// The time at its coordinator.
+    pub(super) at: WallMs,
+    /// The clock of the coordinator's record.
+    pub(super) known: Dvv,
+    pub(super) context: Option<CausalContext>,
+    pub(super) is_state: bool,
+    pub(super) is_tombstone: bool,
+}
+
+impl Version {
+    fn has(&self, other: &Self) -> bool {
+        self.dot == other.dot || self.known.covers(&other.dot)
+    }
+
+    /// True if the client of this removal has seen `other`.
+    fn has_shown(&self, other: &Self) -> bool {
+        self.context.as_ref().map_or(&self.known, |context| &context.clock).covers(&other.dot)
+    }
+
+    fn is_same_write(&self, other: &Self) -> bool {
+        self.put == other.put && (self.at.0 / 1_000).abs_diff(other.at.0 / 1_000) < PUT_ID_MEMORY_S
+    }
+}
+
+/// The versions of one key.
+struct Versions<'a>(Vec<&'a Version>);
+
+impl<'a> Versions<'a> {
+    fn iter(&self) -> impl Iterator<Item = &'a Version> + Clone {
+        self.0.iter().copied()
+    }
+
+    /// The attempts of a write that had an effect.
+    fn attempts(&self, put: PutId) -> impl Iterator<Item = &'a Version> + Clone {
+        let all = self.iter().filter(move |version| version.put == put);
+        all.clone().filter(move |own| {
+            !all.clone().any(|first| own.known.covers(&first.dot) && own.is_same_write(first))
+        })
+    }
+
+    /// True if the state of `holder` has so many changes after `attempt` that it has forgotten it.
+    fn has_forgotten(&self, holder: &Version, attempt: &Version, max: usize) -> bool {
+        let adds = self.iter().filter(|other| matches!(other.effect, Effect::Add | Effect::Login));
+        holder.has(attempt)
+            && adds.filter(|add| holder.has(add) && !attempt.has(add)).count() >= max
+    }
+
+    /// True if `removal` must take `twin`, as it has seen `seen`.
+    fn must_take(&self, removal: &Version, seen: &Version, twin: &Version) -> bool {
+        let max = match Role::of(removal.key) {
+            Role::Set => STATE_RECEIPTS_LASTING_MAX,
+            _ => STATE_RECEIPTS_BRIEF_MAX,
+        };
+        let is_forgotten = |holder: &Version| {
+            let max_seen = if holder.has(removal) { STATE_RECEIPTS_LASTING_MAX } else { max };
+            self.has_forgotten(holder, twin, max) || self.has_forgotten(holder, seen, max_seen)
+        };
+        let mut apart = self.iter().filter(|holder| !(holder.has(removal) && holder.has(twin)));
+        // An attempt replaces other logins, and an attempt that it takes for another write.
+        let replaces = |other: &Version| other.effect == Effect::Login || other.put == twin.put;
+        let replaces = self.iter().any(|other| replaces(other) && twin.known.covers(&other.dot));
+        let is_alike = |other: &Version| {
+            other.effect == Effect::Touch
+                || twin.known.covers(&other.dot) == seen.known.covers(&other.dot)
+        };
+        removal.has_shown(seen)
+            && removal.has(seen)
+            && seen.is_same_write(twin)
+            && (!replaces || self.iter().all(is_alike))
+            && !apart.any(is_forgotten)
+    }
+}
+
+impl World {
+    /// Enters these cases into the history.
+    pub(crate) fn note_limits(&mut self) {
+        let all = std::mem::take(&mut self.versions);
+        for version in &all {
+            let versions = Versions(all.iter().filter(|other| other.key == version.key).collect());
+            let entry = self.history.edits.get_mut(&version.put).expect("its effect is known");
+            entry.is_tombstone |= version.is_tombstone;
+            match &version.effect {
+                Effect::Increment(_) => self.note_recount(version, &versions),
+                Effect::Remove { shown, .. } | Effect::Delete { shown, .. } => {
+                    shown.iter().for_each(|put| self.note_half_seen(version, *put, &versions));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn note_recount(&mut self, increment: &Version, versions: &Versions<'_>) {
+        let Dot { actor, counter } = increment.dot;
+        let folding = versions
+            .iter()
+            .filter(|next| next.dot.actor == actor && next.dot.counter > counter)
+            .filter(|next| next.effect != Effect::Touch)
+            .nth(SHARE_INCREMENTS_MAX - 1);
+        if folding.is_some() {
+            self.covered("share with a sum");
+        }
+        for twin in versions.iter().filter(|v| v.put == increment.put && v.dot.actor != actor) {
+            self.covered("increment taken by two coordinators");
+            if folding.is_some_and(|folding| !folding.has(twin)) {
+                self.history.edits.entry(increment.put).and_modify(|entry| entry.recounts += 1);
+                return;
+            }
+        }
+    }
+
+    fn note_half_seen(&mut self, removal: &Version, put: PutId, versions: &Versions<'_>) {
+        let attempts = versions.attempts(put);
+        if attempts.clone().count() < 2 {
+            return;
+        }
+        for twin in attempts.clone().filter(|twin| !removal.has_shown(twin)) {
+            let is_taken = attempts.clone().any(|seen| versions.must_take(removal, seen, twin));
+            if is_taken && twin.is_state {
+                self.covered("removal saw one of two attempts");
+            } else {
+                self.history.edits.entry(removal.put).and_modify(|entry| {
+                    entry.half_seen.insert(put);
+                });
+            }
+        }
+    }
+}
