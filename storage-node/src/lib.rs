@@ -41,6 +41,7 @@ pub mod node;
 pub mod node_file;
 pub mod peers;
 pub mod possession;
+mod readiness;
 pub mod replica;
 pub mod service;
 pub mod store;

@@ -48,9 +48,22 @@ pub const LOG_PART_OF_DISK: u64 = 64;
 /// Bytes of commit log on the smallest disks.
 pub const LOG_BYTES_MIN: u64 = 256 * 1024;
 
+/// A file of the log grows to this part of the main file, over several checkpoints, before the main
+/// file must have its changes durably. That saves the allocator's state, which writes up to a 3,000th
+/// of the file. It matters from 64 GiB on. A start after a crash replays this much.
+pub const LOG_PART_OF_FILE: u64 = 8 * 1024;
+
+/// Largest size that a file of the log gets for that reason, as a start reads both into memory. So
+/// writes cost more again beyond 1 TiB.
+pub const LOG_FILE_BYTES_MAX: u64 = 128 * 1024 * 1024;
+
+/// Part of the main file that checkpoints may write between two durable commits. Replaced pages are
+/// not free until the next one.
+pub const UNSYNCED_PART_OF_FILE: u64 = 1024;
+
 /// Bytes of pages that one commit of a checkpoint writes. Each row may take one page. Longer
-/// commits delay requests. Shorter ones cost more together, because each also saves the allocator
-/// state of a large file. The value is far below [`SPACE_LOW_BYTES`], so a checkpoint finds room
+/// commits delay requests. Shorter ones cost more together, because each durable one also saves the
+/// allocator's state. The value is far below [`SPACE_LOW_BYTES`], so a checkpoint finds room
 /// when values are refused already. On a small disk it is at most the size of the log.
 pub const CHECKPOINT_BYTES: u64 = 1024 * 1024;
 
@@ -86,6 +99,47 @@ pub const HINT_CACHE_BYTES: usize = 8 * 1024 * 1024;
 /// File size from which commits save the allocator's state, so that the file opens at once after a
 /// crash. A smaller file is read as a whole instead, which takes less than a second.
 pub const QUICK_REPAIR_FILE_BYTES: u64 = 128 * 1024 * 1024;
+
+/// A row that shrinks to half its size less this is removed and inserted again, so that its page is
+/// merged with a neighbour. Smaller gains do not pay for that.
+pub const SHRINK_BYTES_MIN: usize = 64;
+
+/// Pages of one read of the check of a file: 8 MiB, so that even a network volume streams.
+pub const CHECK_READ_PAGES: u64 = 2 * 1024;
+
+/// Pages that the check reads in vain rather than begin another read. At 125 MB/s they take a
+/// millisecond, as a read does.
+pub const CHECK_GAP_PAGES: u64 = 32;
+
+/// Time between two lines of the log with the progress of a check.
+pub const CHECK_LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Time of opening the files after which probes are answered, and between two updates of the
+/// progress in `/readyz`.
+pub const OPENING_TICK: Duration = Duration::from_millis(500);
+
+/// Time between two counts of the pages in use. A count of a changed file below
+/// [`QUICK_REPAIR_FILE_BYTES`] takes a commit.
+pub const USAGE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Time after which a count first makes a checkpoint, so that it sees the last deletes of an idle
+/// store.
+pub const USAGE_FLUSH_INTERVAL: Duration = Duration::from_secs(600);
+
+/// Free bytes that a compaction needs: two commits, each with the allocator's state.
+pub const COMPACTION_ROOM_BYTES: u64 = 4 * CHECKPOINT_BYTES;
+
+/// The same as a part of a large file: the pages between two durable commits, and their parents.
+pub const ROOM_PART_OF_FILE: u64 = UNSYNCED_PART_OF_FILE / 2;
+
+/// Bytes after which the copy of a compaction is synced. Syncs of the log may wait for that.
+pub const COPY_SYNC_BYTES: u64 = 4 * 1024 * 1024;
+
+/// Pages of one hole. Writes to the file wait while it is punched.
+pub const PUNCH_PAGES_MAX: u64 = 4 * 1024;
+
+/// Pause of the compactor while it waits for a checkpoint, or for the last reader of an old file.
+pub const UPKEEP_PAUSE: Duration = Duration::from_millis(10);
 
 /// First pause before a failed store is reopened. It doubles up to [`REOPEN_BACKOFF_MAX`].
 pub const REOPEN_BACKOFF_MIN: Duration = Duration::from_millis(100);
@@ -124,7 +178,7 @@ pub const SET_ASIDE_MAX: usize = 2;
 pub const SPACE_RESERVE_BYTES: u64 = 8 * 1024 * 1024;
 
 /// Free bytes below which values are refused, so that the disk is never quite full: two largest
-/// commits. On a small file system it is a twentieth of it.
+/// commits. It is a 256th of a main file beyond 16 GiB, and at most a twentieth of the file system.
 pub const SPACE_LOW_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Free bytes below which the reserve is released. On a small file system it is a 64th of it.
@@ -132,6 +186,13 @@ pub const SPACE_COMMIT_BYTES: u64 = 1024 * 1024;
 
 /// Pause between two checks of the free space. So a node is back within seconds.
 pub const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The same under load while fewer than [`SPACE_NEAR_LOWS`] times [`SPACE_LOW_BYTES`] are free.
+/// Otherwise fast writes would take the room that deletes need.
+pub const SPACE_CHECK_NEAR_INTERVAL: Duration = Duration::from_millis(50);
+
+/// See [`SPACE_CHECK_NEAR_INTERVAL`].
+pub const SPACE_NEAR_LOWS: u64 = 8;
 
 /// Time for which a store may be neither readable nor writable before the node reports that it is
 /// not ready. Most reopenings take milliseconds, and probes should not see them.

@@ -19,6 +19,7 @@ use tokio_util::task::TaskTracker;
 use crate::age::Age;
 use crate::background::Permits;
 use crate::background::load::RecentLoad;
+use crate::engine::compaction::Compactor;
 use crate::epoch::EpochKeeper;
 use crate::freshness::ResponseTimes;
 use crate::handoff::schedule::Handoff;
@@ -45,6 +46,8 @@ pub struct Node {
     /// The records.
     pub store: Store,
     pub hints: HintStore,
+    /// Returns free space of the files of records and hints.
+    pub compactor: Arc<Compactor>,
     /// The actor.
     pub epochs: Arc<EpochKeeper>,
     /// The keys that sign contexts.

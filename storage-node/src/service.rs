@@ -16,7 +16,6 @@ use service_kit::disk::datadir::create_private_dir;
 use service_kit::http::server::ServerLimits;
 use service_kit::launch::{Listeners, RunError, Service, ServiceContext};
 use service_kit::peer::{PeerClient, PeerIdentity, ProcessRole};
-use service_kit::readiness::Readiness;
 use service_kit::ring_watch::{RingWatch, RingWatchConfig, RingWatchDeps, RingWatchMetrics};
 use service_kit::shutdown::Shutdown;
 use tokio::task::JoinSet;
@@ -28,14 +27,15 @@ use crate::background::{self, Permits};
 use crate::cluster::{ClusterError, RING_READY, advertise, follow, learn_node, parse_view};
 use crate::config::{BackgroundSettings, StorageConfig};
 use crate::data_dir::{OpenError, OpenedDir, open_data_dir};
+use crate::engine::Engine;
 use crate::engine::aside::FilePlace;
+use crate::engine::compaction::Compactor;
 use crate::engine::space::Space;
 use crate::engine::writer::Location;
 use crate::epoch::EpochKeeper;
 use crate::freshness::ResponseTimes;
 use crate::handoff;
 use crate::handoff::schedule::Handoff;
-use crate::limits::{AGENT_RETRY, STORE_READY_GRACE};
 use crate::measure;
 use crate::metrics::Metrics;
 use crate::node::Node;
@@ -44,7 +44,8 @@ use crate::peers::health::PeerHealth;
 use crate::peers::probe::Prober;
 use crate::peers::sender::Peers;
 use crate::possession::Possession;
-use crate::store::hints::{HINTS_FILE, HintCaps, HintStore};
+use crate::readiness::{await_opening, watch_store};
+use crate::store::hints::{HINTS_FILE, HintCaps, HintFile, HintStore};
 use crate::store::{RECORDS_FILE, Store};
 
 /// Readiness condition: the store answers reads. A store that takes no writes, or on a full disk
@@ -95,11 +96,14 @@ pub async fn run(
     let space = tokio::task::spawn_blocking(move || Arc::new(Space::of_dir(dir, show, mono)));
     let space =
         space.await.map_err(|error| RunError::Failed(format!("looking at the disk: {error}")))?;
+    let checked = metrics.space.checked.clone();
+    checked.set(1.0);
     let opening = tokio::task::spawn_blocking(move || {
-        open_data_dir(&data_dir, me, &settings, now, &mut entropy)
+        open_data_dir(&data_dir, me, &settings, now, &mut entropy, Some(&checked))
     });
-    let opened = opening
-        .await
+    let opened = await_opening(&context, &metrics.space.checked, opening).await?;
+    let Some(opened) = opened else { return Ok(()) };
+    let opened = opened
         .map_err(|error| RunError::Failed(format!("opening the data: {error}")))?
         .map_err(|error| open_failure(&error))?;
     let parts = Parts::build(&context, opened, metrics, &space, contexts)?;
@@ -156,6 +160,7 @@ impl Parts {
             let place = FilePlace { path: config.data_dir.join(file), clock: clock.clone() };
             Location::new(place, Arc::clone(space))
         };
+        let compactor = start_compactor(context, [&records, &hints.engine()], space, &metrics)?;
         let store = Store::start(
             records,
             home(RECORDS_FILE),
@@ -169,16 +174,7 @@ impl Parts {
             tracing::warn!("the Merkle tree is off: replicas are neither compared nor scrubbed");
             store.disable_tree();
         }
-        let caps = HintCaps { hints: config.hints.max, bytes: config.hints.max_bytes };
-        let hints = HintStore::start(
-            hints,
-            home(HINTS_FILE),
-            caps,
-            clock.clone(),
-            metrics.hints.clone(),
-            metrics.hints_file.clone(),
-        )
-        .map_err(|error| RunError::io("the hints' writer", error))?;
+        let hints = start_hints(context, hints, home(HINTS_FILE), &metrics)?;
         let identity =
             PeerIdentity::new(me, file.incarnation, ProcessRole::Storage, file.cluster_id)
                 .proven_by(context.peer_auth.clone());
@@ -202,6 +198,7 @@ impl Parts {
             age: Age::default(),
             store,
             hints,
+            compactor,
             epochs,
             contexts,
             peers,
@@ -271,6 +268,30 @@ impl Parts {
             None => served,
         }
     }
+}
+
+fn start_hints(
+    context: &Context,
+    file: HintFile,
+    home: Location,
+    metrics: &Metrics,
+) -> Result<HintStore, RunError> {
+    let caps = HintCaps { hints: context.config.hints.max, bytes: context.config.hints.max_bytes };
+    let (of_hints, of_file) = (metrics.hints.clone(), metrics.hints_file.clone());
+    HintStore::start(file, home, caps, context.clock.clone(), of_hints, of_file)
+        .map_err(|error| RunError::io("the hints' writer", error))
+}
+
+fn start_compactor(
+    context: &Context,
+    files: [&Arc<dyn Engine>; 2],
+    space: &Arc<Space>,
+    metrics: &Metrics,
+) -> Result<Arc<Compactor>, RunError> {
+    let files = files.map(Arc::clone).to_vec();
+    Compactor::new(files, Arc::clone(space), context.clock.clone(), metrics.space.clone())
+        .map(Arc::new)
+        .map_err(|error| RunError::io("the compactor", error))
 }
 
 /// Ends the requests that wait for a change when the process is asked to stop, so that they go on at
@@ -384,66 +405,6 @@ fn spawn_background(
     });
 }
 
-/// Keeps readiness in step with the state of the store. After the store began empty, it records the
-/// new inventory and reports it to the agent at once.
-async fn watch_store(node: Arc<Node>, readiness: Readiness, stop: Shutdown) {
-    let mut states = node.store.watch_state();
-    let mut life = node.store.life();
-    loop {
-        let state = *states.borrow_and_update();
-        if state.serves_reads() {
-            readiness.set(STORE_READY);
-        }
-        if node.store.life() != life {
-            node.possession.changed.notify_one();
-            if state.takes_writes() {
-                life = node.store.life();
-                if !hold_anew(&node, &stop).await {
-                    return;
-                }
-            }
-        }
-        let changed = stop.unless_requested(states.changed());
-        let changed = if state.serves_reads() {
-            changed.await
-        } else {
-            match tokio::time::timeout(STORE_READY_GRACE, changed).await {
-                Ok(changed) => changed,
-                Err(_) => {
-                    readiness.clear(STORE_READY, state.as_str());
-                    stop.unless_requested(states.changed()).await
-                }
-            }
-        };
-        if !matches!(changed, Some(Ok(()))) {
-            return;
-        }
-    }
-}
-
-/// Records that the empty store holds nothing, under the ring in use. Returns false at the stop.
-async fn hold_anew(node: &Node, stop: &Shutdown) -> bool {
-    let mut told = false;
-    // Without a ring there is nothing to record. The first ring does it.
-    while let Some(view) = node.view.load_full() {
-        match node.adopt_inventory(&view).await {
-            Ok(()) => break,
-            Err(error) if !told => {
-                told = true;
-                tracing::error!(%error, "held partitions could not be cleared; trying again");
-            }
-            Err(error) => {
-                tracing::debug!(%error, "held partitions could still not be cleared")
-            }
-        }
-        if stop.unless_requested(tokio::time::sleep(AGENT_RETRY)).await.is_none() {
-            return false;
-        }
-    }
-    node.possession.changed.notify_one();
-    true
-}
-
 fn cluster_failure(error: ClusterError) -> RunError {
     match error {
         ClusterError::Foreign(error) => open_failure(&OpenError::NodeFile(error)),
@@ -469,6 +430,7 @@ async fn close(
     while tasks.join_next().await.is_some() {}
     let closing = Arc::clone(node);
     let closed = tokio::task::spawn_blocking(move || {
+        closing.compactor.stop();
         let hints = closing.hints.close();
         let records = closing.store.close();
         if !hints {

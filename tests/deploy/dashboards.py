@@ -230,8 +230,10 @@ NODE = {
               ("commits failed, {{pod}}", per_second("atoll_store_commit_failures_total", "pod")),
               ("reads failed, {{pod}}", per_second("atoll_store_read_failures_total", "pod")), alerts=("AtollCommitsFail",)),
     ], [
-        Panel("Free space", "bytes", "Bytes free on the disk of the data, the reserve not counted.",
-              ("{{pod}}", "min by (pod) (atoll_store_free_bytes{@})"), alerts=("AtollDiskFillsUp", "AtollDiskFull")),
+        Panel("Free space", "bytes", "Bytes free on the disk of the data, the reserve not counted, and bytes of free pages in the files.",
+              ("{{pod}}", "min by (pod) (atoll_store_free_bytes{@})"),
+              ("{{pod}} reclaimable", "max by (pod) (atoll_store_reclaimable_bytes{@})"),
+              alerts=("AtollDiskFillsUp", "AtollDiskFull", "AtollSpaceReclaimable")),
         Panel("Damage", "none", "Unreadable keys that are not repaired yet, and damaged files that were set aside.",
               ("{{pod}} keys", "sum by (pod) (atoll_corrupt_keys{@})"),
               ("{{pod}} files", "sum by (pod) (atoll_store_set_aside_files{@})"), alerts=("AtollCorruptRecords", "AtollRecordsUnrepaired", "AtollFilesSetAside")),

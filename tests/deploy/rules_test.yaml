@@ -777,6 +777,41 @@ tests:
       - eval_time: 240m
         alertname: AtollDiskFillsUp
         exp_alerts: []
+  - name: AtollSpaceReclaimable fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_store_reclaimable_bytes{namespace="shop",pod="atoll-0"}', values: '6442450944x420'}
+      - {series: 'atoll_store_data_bytes{namespace="shop",pod="atoll-0"}', values: '10737418240x420'}
+      - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '21474836480x420'}
+    alert_rule_test:
+      - eval_time: 400m
+        alertname: AtollSpaceReclaimable
+        exp_alerts:
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+            exp_annotations:
+              summary: "Compaction would return much space"
+              description: "6GiB of the files of atoll-0 are free pages. `atoll compact` returns them to the disk."
+              runbook_url: docs/runbooks/AtollSpaceReclaimable.md
+  - name: AtollSpaceReclaimable rests while most pages are in use
+    interval: 1m
+    input_series:
+      - {series: 'atoll_store_reclaimable_bytes{namespace="shop",pod="atoll-0"}', values: '4294967296x420'}
+      - {series: 'atoll_store_data_bytes{namespace="shop",pod="atoll-0"}', values: '10737418240x420'}
+      - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '21474836480x420'}
+    alert_rule_test:
+      - eval_time: 400m
+        alertname: AtollSpaceReclaimable
+        exp_alerts: []
+  - name: AtollSpaceReclaimable rests on a disk that is nearly empty
+    interval: 1m
+    input_series:
+      - {series: 'atoll_store_reclaimable_bytes{namespace="shop",pod="atoll-0"}', values: '6442450944x420'}
+      - {series: 'atoll_store_data_bytes{namespace="shop",pod="atoll-0"}', values: '10737418240x420'}
+      - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '107374182400x420'}
+    alert_rule_test:
+      - eval_time: 400m
+        alertname: AtollSpaceReclaimable
+        exp_alerts: []
   - name: AtollFilesSetAside fires
     interval: 1m
     input_series:

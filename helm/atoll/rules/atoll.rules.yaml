@@ -223,6 +223,17 @@ groups:
           summary: A disk will be full within a day
           description: "The disk of {{ $labels.pod }} runs full within 24 hours, at the rate of the last six hours and at that of the last one."
           runbook_url: docs/runbooks/AtollDiskFillsUp.md
+      - alert: AtollSpaceReclaimable
+        # A store reuses its free pages, so a few of them are no reason to act.
+        expr: >-
+          max by (namespace, pod) (atoll_store_reclaimable_bytes) > max by (namespace, pod) (atoll_store_data_bytes) / 2
+          and max by (namespace, pod) (atoll_store_reclaimable_bytes) > max by (namespace, pod) (atoll_store_disk_bytes) / 10
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: Compaction would return much space
+          description: "{{ $value | humanize1024 }}B of the files of {{ $labels.pod }} are free pages. `atoll compact` returns them to the disk."
+          runbook_url: docs/runbooks/AtollSpaceReclaimable.md
       - alert: AtollFilesSetAside
         expr: max by (namespace, pod) (atoll_store_set_aside_files) > 0
         for: 5m

@@ -96,12 +96,20 @@ impl Unsynced {
     /// # Errors
     /// If it cannot be opened.
     pub fn database(&self, builder: &Builder, path: &Path) -> Result<Database, DatabaseError> {
+        builder.create_with_backend(self.open_paged(path)?)
+    }
+
+    /// As [`Self::open`], for a file that is read page by page.
+    ///
+    /// # Errors
+    /// If it cannot be opened.
+    pub fn open_paged(&self, path: &Path) -> Result<SyncedFile<FileBackend>, DatabaseError> {
         let file = open_private(path)?;
         // Neighbours in the file are no neighbours in the tree, so reading ahead only keeps the disk
         // busy. A file system that takes no advice works all the same.
         #[cfg(target_os = "linux")]
         rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::Random).ok();
-        builder.create_with_backend(self.guard(FileBackend::new(file)?)?)
+        Ok(self.guard(FileBackend::new(file)?)?)
     }
 
     fn kept(&self) -> MutexGuard<'_, Kept> {

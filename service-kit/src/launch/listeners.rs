@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use axum::Router;
+use prometheus::Registry;
 use serde::{Deserialize, Serialize};
 
 use super::{ServiceConfig, ServiceContext};
@@ -217,8 +218,8 @@ impl<C: ServiceConfig> ServiceContext<C> {
         let keep_alive_idle = Duration::from_secs(self.config.base().runtime.keep_alive_s);
         let connections_max = limits.connections_max.min(connections_within(file_limit()));
         let limits = ServerLimits { keep_alive_idle, connections_max, ..limits };
-        let api_server = self.server(Listener::Api, limits)?;
-        let admin_server = self.server(Listener::Admin, ServerLimits::admin())?;
+        let api_server = self.server(Listener::Api, limits, &self.registry)?;
+        let admin_server = self.server(Listener::Admin, ServerLimits::admin(), &self.registry)?;
         let admin_routes = admin::router(self.registry.clone(), self.readiness.clone());
         let admin_stop = Shutdown::new();
         let admin_task = tokio::spawn(admin_server.serve(
@@ -250,9 +251,39 @@ impl<C: ServiceConfig> ServiceContext<C> {
         Ok(())
     }
 
+    /// Serves the metrics and health routes until `work` is done, for a long start. Call it before
+    /// [`Self::bind`]: the API refuses connections meanwhile, so that callers turn elsewhere at once.
+    ///
+    /// # Errors
+    /// An address that the settings or the operating system refuse.
+    pub async fn serve_health_during<T>(
+        &self,
+        work: impl Future<Output = T>,
+    ) -> Result<T, RunError> {
+        let (_, address) = self.config.base().addresses()?;
+        let listener =
+            BoundListener::bind(address).map_err(|e| RunError::io(format!("bind {address}"), e))?;
+        // The server that follows registers the same metrics.
+        let server = self.server(Listener::Admin, ServerLimits::admin(), &Registry::new())?;
+        let routes = admin::router(self.registry.clone(), self.readiness.clone());
+        let stop = Shutdown::new();
+        let serving = server.serve(listener, routes, stop.clone(), Duration::from_secs(1));
+        let working = async {
+            let done = work.await;
+            stop.request();
+            done
+        };
+        Ok(tokio::join!(working, serving).0)
+    }
+
     /// The server of a listener, with TLS if the settings enable it.
-    fn server(&self, listener: Listener, limits: ServerLimits) -> Result<HttpServer, RunError> {
-        let metrics = ServerMetrics::register(&self.registry, listener.as_str())?;
+    fn server(
+        &self,
+        listener: Listener,
+        limits: ServerLimits,
+        registry: &Registry,
+    ) -> Result<HttpServer, RunError> {
+        let metrics = ServerMetrics::register(registry, listener.as_str())?;
         let server = HttpServer::new(limits, metrics, self.clock.clone());
         let secured = match listener {
             Listener::Api => self.tls.is_on(),
@@ -261,7 +292,7 @@ impl<C: ServiceConfig> ServiceContext<C> {
         if !secured {
             return Ok(server);
         }
-        let metrics = HandshakeMetrics::of(listener, &self.registry)?;
+        let metrics = HandshakeMetrics::of(listener, registry)?;
         let (tls, clock) = (self.tls.clone(), self.clock.clone());
         Ok(server.secured_by(Handshakes::new(tls, listener, metrics, clock)))
     }

@@ -26,6 +26,7 @@ use dynamo_core::id::{Incarnation, NodeId, StoreId};
 use dynamo_core::repair::transfer::Inventory;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::actor::{Actor, forgotten_epoch};
+use prometheus::Gauge;
 
 use crate::config::StoreSettings;
 use crate::engine::Engine;
@@ -110,18 +111,19 @@ struct Records {
     inventory: Option<Inventory>,
 }
 
-/// Opens `data_dir` for node `me`. Blocks.
+/// Opens `data_dir` for node `me`. Blocks. `checked` shows the progress of a check of the records.
 pub fn open_data_dir(
     data_dir: &Path,
     me: NodeId,
     settings: &StoreSettings,
     now: WallMs,
     entropy: &mut impl Entropy,
+    checked: Option<&Gauge>,
 ) -> Result<OpenedDir, OpenError> {
     let kind = settings.engine;
     let path = data_dir.join(RECORDS_FILE);
     let known = known_node(data_dir, me, now)?;
-    let open = || open_main_file(kind, data_dir, settings.cache_bytes);
+    let open = || open_main_file(kind, data_dir, settings.cache_bytes, checked);
     let found = open_or_set_aside(&path, now, open)?;
     let (found, before) = match known {
         Some(file) => (found, file),
@@ -246,8 +248,9 @@ fn open_main_file(
     kind: EngineKind,
     data_dir: &Path,
     cache_bytes: usize,
+    checked: Option<&Gauge>,
 ) -> Result<Records, EngineError> {
-    let engine = open_records(kind, data_dir, cache_bytes)?;
+    let engine = open_records(kind, data_dir, cache_bytes, checked)?;
     let identity = identify(engine.as_ref())?;
     let node = meta::stored_node(engine.as_ref())?;
     let inventory = meta::stored_inventory(engine.as_ref())?;

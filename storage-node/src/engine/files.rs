@@ -4,16 +4,18 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use prometheus::Gauge;
 use redb::{DatabaseError, StorageError};
 use rustix::fs::statvfs;
 use service_kit::disk::suspect::Mark;
 use service_kit::disk::synced_file::Unsynced;
 
 use super::aside::sync_dir;
+use super::disk_file::DiskFile;
 use super::error::EngineError;
 use super::logged::{LoggedEngine, OpenSegment, SEGMENTS};
 use super::memory::MemoryEngine;
-use super::redb_engine::{FileBytes, OpenFile, RedbEngine};
+use super::redb_engine::RedbEngine;
 use crate::engine::{Commit, Engine};
 use crate::limits::{LOG_BYTES_MAX, LOG_BYTES_MIN, LOG_PART_OF_CACHE, LOG_PART_OF_DISK};
 
@@ -22,7 +24,7 @@ use crate::limits::{LOG_BYTES_MAX, LOG_BYTES_MIN, LOG_PART_OF_CACHE, LOG_PART_OF
 pub(crate) const TABLES: &[&str] = &["records", "meta", "tree", "names", "expiries"];
 
 /// The tables of the main file with a commit log, which needs a table of its own.
-pub(super) const LOGGED_TABLES: &[&str] = &["records", "meta", "tree", "names", "expiries", "log"];
+pub(crate) const LOGGED_TABLES: &[&str] = &["records", "meta", "tree", "names", "expiries", "log"];
 
 /// Name of the main file in the data directory.
 pub const RECORDS_FILE: &str = "records.redb";
@@ -49,7 +51,9 @@ pub(crate) fn open_engine(
 ) -> Result<Arc<dyn Engine>, EngineError> {
     Ok(match kind {
         EngineKind::Memory => Arc::new(MemoryEngine::new(tables.len())),
-        EngineKind::Logged | EngineKind::Redb => Arc::new(open_redb(path, cache_bytes, tables)?),
+        EngineKind::Logged | EngineKind::Redb => {
+            Arc::new(open_redb(path, cache_bytes, tables, None)?)
+        }
     })
 }
 
@@ -57,23 +61,21 @@ fn open_redb(
     path: PathBuf,
     cache_bytes: usize,
     tables: &'static [&'static str],
+    checked: Option<&Gauge>,
 ) -> Result<RedbEngine, EngineError> {
-    let (file, mark, unsynced) = (path.clone(), Mark::of(&path), Unsynced::default());
-    let open: OpenFile = Box::new(move |builder| unsynced.database(builder, &file));
-    // If the size is unknown, the file counts as large, which is safe for any size.
-    let bytes: FileBytes =
-        Box::new(move || std::fs::metadata(&path).map_or(u64::MAX, |file| file.len()));
-    RedbEngine::open(open, bytes, cache_bytes, tables, Some(mark))
+    let mark = Some(Mark::of(&path));
+    RedbEngine::open(Box::new(DiskFile::new(path)), cache_bytes, tables, mark, checked.cloned())
 }
 
-/// Opens the main file of a data directory.
+/// Opens the main file of a data directory. `checked` shows the finished fraction of its checks.
 pub fn open_records(
     kind: EngineKind,
     data_dir: &Path,
     cache_bytes: usize,
+    checked: Option<&Gauge>,
 ) -> Result<Arc<dyn Engine>, EngineError> {
     let path = data_dir.join(RECORDS_FILE);
-    let logged = || open_logged(path.clone(), data_dir, cache_bytes);
+    let logged = || open_logged(path.clone(), data_dir, cache_bytes, checked);
     match kind {
         EngineKind::Logged => return Ok(Arc::new(logged()?)),
         // Some changes of an earlier run may be only in the log. Opening the engine with its log
@@ -81,9 +83,10 @@ pub fn open_records(
         EngineKind::Redb if log_path(data_dir, 0).exists() => {
             logged()?.transact(Commit::Durable, &mut |_| Ok(()))?;
         }
-        EngineKind::Redb | EngineKind::Memory => {}
+        EngineKind::Redb => {}
+        EngineKind::Memory => return open_engine(kind, path, cache_bytes, TABLES),
     }
-    open_engine(kind, path, cache_bytes, TABLES)
+    Ok(Arc::new(open_redb(path, cache_bytes, TABLES, checked)?))
 }
 
 /// Opens the main file of a data directory at `path` with its commit log.
@@ -91,8 +94,9 @@ fn open_logged(
     path: PathBuf,
     data_dir: &Path,
     cache_bytes: usize,
+    checked: Option<&Gauge>,
 ) -> Result<LoggedEngine, EngineError> {
-    let base = open_redb(path, cache_bytes, LOGGED_TABLES)?;
+    let base = open_redb(path, cache_bytes, LOGGED_TABLES, checked)?;
     let (directory, unsynced) = (data_dir.to_owned(), <[Unsynced; SEGMENTS]>::default());
     let open: OpenSegment = Box::new(move |segment| {
         let path = log_path(&directory, segment);

@@ -6,19 +6,22 @@
 //! | [`Engine`] | the contract of an engine |
 //! | `logged` | redb behind a commit log; the engine of records |
 //! | `redb_engine`, `memory` | redb alone; tables in memory |
-//! | `files` | opening the files of a data directory |
+//! | `files`, `disk_file` | opening the files of a data directory; a redb file on a real disk |
 //! | [`writer`], `queue` | one writer for each file, group commit, behaviour after failures |
 //! | [`state`], [`space`] | the state of a file; free space on the disk |
+//! | [`compaction`] | returning free space to the file system |
 //! | `aside` | damaged files, kept under another name |
 //!
 //! No other module names redb. Not here: the content of the tables ([`crate::store`]).
 
+pub mod compaction;
 pub mod error;
 pub mod space;
 pub mod state;
 pub mod writer;
 
 pub(crate) mod aside;
+mod disk_file;
 pub(crate) mod files;
 pub(crate) mod logged;
 pub(crate) mod memory;
@@ -34,6 +37,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use self::error::EngineError;
+use self::redb_engine::RedbEngine;
 
 /// One table of a file, by its place in the file's list of tables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -211,6 +215,24 @@ pub trait Engine: Debug + Send + Sync {
     /// Time for which the last commit waited for a checkpoint; `None` if none was behind.
     fn checkpoint_wait(&self) -> Option<Duration> {
         None
+    }
+
+    /// The redb file, for compaction; `None` if the tables are in memory.
+    fn file(&self) -> Option<&RedbEngine> {
+        None
+    }
+
+    /// Bytes by which [`Self::flush`] may make the file grow.
+    fn unflushed(&self) -> u64 {
+        0
+    }
+
+    /// Writes the changes that only the commit log has into the file, so that they free its pages.
+    ///
+    /// # Errors
+    /// [`EngineError`], if the engine takes no writes.
+    fn flush(&self) -> Result<(), EngineError> {
+        Ok(())
     }
 
     /// Closes the file; later calls return [`EngineError::Closed`].

@@ -61,6 +61,15 @@ metrics! {
     pub struct SpaceMetrics {
         pub free_bytes: IntGauge = "atoll_store_free_bytes",
             "Bytes free on the disk of the data directory, the reserve not counted.";
+        pub total_bytes: IntGauge = "atoll_store_disk_bytes",
+            "Size of the disk of the data directory.";
+        pub data_bytes: IntGauge = "atoll_store_data_bytes",
+            "Bytes that the files of the data directory take on the disk.";
+        pub reclaimable_bytes: IntGauge = "atoll_store_reclaimable_bytes",
+            "Bytes of free pages in the files. A compaction returns at least these to the disk.";
+        pub compacting: IntGauge = "atoll_store_compacting", "1 while a compaction runs.";
+        pub checked: Gauge = "atoll_store_check_ratio",
+            "Finished fraction of the check of a suspect file of records; 1 if none runs.";
         pub reserve_bytes: IntGauge = "atoll_store_reserve_bytes",
             "Bytes set apart for deletes on a full disk; 0 while they are in use.";
         pub ran_out: IntCounter = "atoll_store_ran_out_total",

@@ -58,6 +58,10 @@ pub fn open_hints(kind: EngineKind, data_dir: &Path) -> Result<HintFile, EngineE
 }
 
 impl HintFile {
+    pub(crate) fn engine(&self) -> Arc<dyn Engine> {
+        Arc::clone(&self.engine)
+    }
+
     /// Counts the hints in the file.
     ///
     /// # Errors

@@ -6,6 +6,10 @@
 //! Between two commits the main file is inconsistent. Readers do not see this: they look in memory
 //! first. After a crash the next start replays the log.
 //!
+//! A durable commit saves redb's allocator state, which grows with the file. So in a large file most
+//! commits are not durable, and neither are most checkpoints: the log keeps their changes until one
+//! is. Log and pauses between durable commits grow with the file, so a write costs the same in any.
+//!
 //! A commit takes processor and disk time from the requests. The replicas of an object have their
 //! checkpoints at about the same time. So a checkpoint makes many short commits, with pauses
 //! between them. Without the pauses it would determine the latency of the slowest requests.
@@ -23,8 +27,8 @@ use service_kit::rng::OsEntropy;
 
 use super::super::error::EngineError;
 use super::super::redb_engine::RedbEngine;
-use super::memtable::Changes;
-use crate::engine::{Commit, Engine, TableId};
+use super::memtable::{Changes, RowKey};
+use crate::engine::{Commit, Engine, TableId, Tables};
 use crate::limits::{CHECKPOINT_CALM_BYTES, CHECKPOINT_CALM_TIME, STORE_PAGE_BYTES};
 
 /// The version of the form of a [`Position`].
@@ -99,10 +103,29 @@ pub(super) struct Checkpoint {
     pub(super) position: Position,
     /// Bytes of pages that one commit may write.
     pub(super) commit_bytes: u64,
+    /// True if the last commit must be durable, because the log is overwritten next.
+    pub(super) ends_durably: bool,
+}
+
+/// Estimated bytes of the pages that a change writes.
+fn page_bytes(row: &RowKey, to: &Option<Bytes>) -> u64 {
+    STORE_PAGE_BYTES.max((row.key.len() + to.as_ref().map_or(0, Bytes::len)) as u64)
 }
 
 impl Checkpoint {
-    /// Writes the changes durably. Between two commits it calls `between` with the finished
+    /// Bytes of pages of the commit that begins with `rows`, and true if it takes all of them.
+    fn plan<'a>(&self, rows: impl Iterator<Item = (&'a RowKey, &'a Option<Bytes>)>) -> (u64, bool) {
+        let mut bytes = 0;
+        for (row, to) in rows {
+            if bytes >= self.commit_bytes {
+                return (bytes, false);
+            }
+            bytes += page_bytes(row, to);
+        }
+        (bytes, true)
+    }
+
+    /// Writes the changes. Between two commits it calls `between` with the finished
     /// fraction. After an error the main file may have some of the changes.
     pub(super) fn run(&self, between: impl Fn(f64)) -> Result<(), EngineError> {
         let total: usize = self.changes.iter().map(|rows| rows.len()).sum();
@@ -112,10 +135,10 @@ impl Checkpoint {
         let mut rows = rows.peekable();
         loop {
             let mut bytes = 0;
-            self.base.transact(Commit::Durable, &mut |tables| {
+            let (planned, is_last) = self.plan(rows.clone().map(|(_, row)| row));
+            let work = &mut |tables: &mut dyn Tables| {
                 while let Some((table, (row, to))) = rows.next_if(|_| bytes < self.commit_bytes) {
-                    let length = row.key.len() + to.as_ref().map_or(0, Bytes::len);
-                    bytes += STORE_PAGE_BYTES.max(length as u64);
+                    bytes += page_bytes(row, to);
                     done += 1;
                     match to {
                         Some(value) => tables.put(table, &row.key, value)?,
@@ -126,8 +149,13 @@ impl Checkpoint {
                     return Ok(());
                 }
                 tables.put(TableId(self.changes.len()), POSITION_KEY, &self.position.encode())
-            })?;
-            if rows.peek().is_none() {
+            };
+            if is_last && self.ends_durably {
+                self.base.transact(Commit::Durable, work)?;
+            } else {
+                self.base.transact_paced(planned, work)?;
+            }
+            if is_last {
                 return Ok(());
             }
             between(done as f64 / total as f64);
@@ -201,7 +229,6 @@ impl Running {
 #[cfg(test)]
 mod tests {
     use super::super::super::files::LOGGED_TABLES;
-    use super::super::memtable::RowKey;
     use super::*;
     use crate::engine::test_disk::FaultyDisk;
 
@@ -218,6 +245,7 @@ mod tests {
             changes,
             position: Position::new(),
             commit_bytes: 1,
+            ends_durably: true,
         }
     }
 

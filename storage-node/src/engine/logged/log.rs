@@ -10,10 +10,10 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use redb::{DatabaseError, StorageBackend, StorageError};
+use redb::StorageBackend;
 
 use super::super::error::EngineError;
-use super::super::redb_engine::errors::{open_error, storage_error};
+use super::super::redb_engine::errors::{read_error, write_error};
 use super::frame::{BLOCK, Change, Frame, FrameBuffer, read_frame};
 
 /// Number of files.
@@ -43,7 +43,8 @@ pub(super) struct Log {
     /// The file that is written, and the offset of its next frame.
     current: usize,
     end: u64,
-    /// The time of the last switch to that file.
+    /// The offset in that file at which the last checkpoint began, and the time.
+    mark: u64,
     begun: Instant,
 }
 
@@ -56,7 +57,7 @@ impl Log {
             Ok(Segment { file, length })
         };
         let segments = [segment(0)?, segment(1)?];
-        Ok(Self { segments, id, next, current: 0, end: 0, begun: Instant::now() })
+        Ok(Self { segments, id, next, current: 0, end: 0, mark: 0, begun: Instant::now() })
     }
 
     /// True if a file of the log is empty. A file that was ever in use is not.
@@ -125,15 +126,26 @@ impl Log {
         self.end
     }
 
-    /// Time since the last switch of files.
+    /// Bytes written since the last checkpoint began.
+    pub(super) fn unmarked(&self) -> u64 {
+        self.end - self.mark
+    }
+
+    /// Notes that a checkpoint begins.
+    pub(super) fn mark(&mut self) {
+        (self.mark, self.begun) = (self.end, Instant::now());
+    }
+
+    /// Time since the last checkpoint began.
     pub(super) fn age(&self) -> Duration {
         self.begun.elapsed()
     }
 
     /// Switches to the other file and overwrites it from its start. The main file must have all of
-    /// its changes. A file longer than `bytes` is shortened.
+    /// its changes durably. A file longer than `bytes` is shortened.
     pub(super) fn turn(&mut self, bytes: u64) -> Result<(), EngineError> {
-        (self.current, self.end, self.begun) = (1 - self.current, 0, Instant::now());
+        (self.current, self.end) = (1 - self.current, 0);
+        self.mark();
         let segment = &mut self.segments[self.current];
         if segment.length > bytes.next_multiple_of(GROWTH) {
             segment.length = bytes.next_multiple_of(GROWTH);
@@ -141,14 +153,4 @@ impl Log {
         }
         Ok(())
     }
-}
-
-fn write_error(error: io::Error) -> EngineError {
-    storage_error(&StorageError::Io(error))
-}
-
-/// Errors as for opening a file: an unreadable disk means lost data, and a file that ends early is
-/// damaged.
-fn read_error(error: io::Error) -> EngineError {
-    open_error(DatabaseError::Storage(StorageError::Io(error)))
 }

@@ -10,6 +10,7 @@
 //! | `memtable` | the memtable: changes that are not in the main file yet, and reads over both |
 //! | `transaction` | the changes of a write until it is committed |
 //! | `checkpoint` | writing the memtable into the main file |
+//! | `schedule` | the times of checkpoints |
 //!
 //! ```text
 //! transact ─► log, synced ─► memtable ─► checkpoint, on a thread of its own ─► main file
@@ -27,19 +28,20 @@ mod checkpoint;
 mod frame;
 mod log;
 mod memtable;
+mod schedule;
 mod transaction;
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockWriteGuard};
 
-use self::checkpoint::{Checkpoint, Position, Running};
-use self::frame::FrameBuffer;
+use self::checkpoint::{Position, Running};
+use self::frame::{Change, FrameBuffer};
 use self::log::Log;
 pub(crate) use self::log::{OpenSegment, SEGMENTS};
 use self::memtable::{Changes, Memtable, Over, Row, RowKey, change, page};
@@ -47,10 +49,7 @@ use self::transaction::Transaction;
 use super::error::EngineError;
 use super::redb_engine::RedbEngine;
 use crate::engine::{Commit, Engine, KeyRange, Look, Newest, Rows, Snapshot, TableId, Work};
-use crate::limits::{
-    CHECKPOINT_BYTES, CHECKPOINT_PART_OF_TIME, CHECKPOINT_TIME_MAX, CHECKPOINT_WAIT_MAX,
-    COMMIT_BYTES_MAX,
-};
+use crate::limits::COMMIT_BYTES_MAX;
 
 /// A redb file behind a commit log.
 pub(crate) struct LoggedEngine {
@@ -66,9 +65,8 @@ pub(crate) struct LoggedEngine {
     /// Number of generations so far. No generation number is used twice.
     generations: AtomicU64,
     journal: Mutex<Journal>,
-    /// True if a read of the main file has failed. redb may then refuse all calls until it is
-    /// reopened. The next write checks this.
-    is_in_doubt: AtomicBool,
+    /// Number of times that the memtable was dropped before the main file had its changes.
+    withdrawals: AtomicU64,
 }
 
 /// The state that only writers use.
@@ -83,9 +81,9 @@ struct Journal {
 }
 
 impl Journal {
-    /// Bytes written to the current file of the log.
-    fn written(&self) -> u64 {
-        self.log.as_ref().map_or(0, Log::written)
+    /// Bytes of the log since the last checkpoint began.
+    fn unmarked(&self) -> u64 {
+        self.log.as_ref().map_or(0, Log::unmarked)
     }
 }
 
@@ -118,7 +116,7 @@ impl LoggedEngine {
             memtable: RwLock::new(None),
             generations: AtomicU64::new(0),
             journal: Mutex::new(journal),
-            is_in_doubt: AtomicBool::new(false),
+            withdrawals: AtomicU64::new(0),
         };
         // Unlock the journal first: the code below locks it again.
         let loaded = engine.load(&mut engine.journal());
@@ -155,11 +153,18 @@ impl LoggedEngine {
 
     /// Replays the log into the main file, and begins with an empty memtable.
     fn load(&self, journal: &mut Journal) -> Result<(), EngineError> {
-        let (mut log, memtable) = self.read_log()?;
+        let (mut log, replayed) = self.read_log()?;
         log.settle()?;
+        // Nothing is looked up: the checkpoint reads the pages, many at once.
+        let mut changes = vec![Changes::new(); self.tables];
+        for (table, key, to) in replayed {
+            if let Some(changes) = changes.get_mut(table.0) {
+                changes.insert(RowKey::new(key), to);
+            }
+        }
         let position = Position { log: log.id, next: log.next, is_closed: false };
-        self.checkpoint(memtable.new, position).run(|_| ())?;
-        *self.recent_mut() = Some(Memtable::none(memtable.generation, memtable.rows));
+        self.checkpoint(changes.into_iter().map(Arc::new).collect(), position).run(|_| ())?;
+        *self.recent_mut() = Some(self.empty_memtable()?);
         journal.frame.clear();
         journal.log = Ok(log);
         Ok(())
@@ -167,102 +172,54 @@ impl LoggedEngine {
 
     /// Replays the log into the memtable only, for a disk that cannot be written.
     fn load_for_reads(&self, journal: &mut Journal, why: String) -> Result<(), EngineError> {
-        let (_, memtable) = self.read_log()?;
+        let (mut memtable, mut frame) = (self.empty_memtable()?, FrameBuffer::new());
+        let mut transaction = Transaction::new(&self.base, &memtable, &mut frame);
+        for (table, key, to) in self.read_log()?.1 {
+            transaction.set(table, &key, to)?;
+        }
+        let Transaction { changes, rows, .. } = transaction;
+        memtable.apply(changes, rows);
         *self.recent_mut() = Some(memtable);
         journal.log = Err(EngineError::Full(why));
         Ok(())
     }
 
-    /// The log of the main file, and the changes that only the log has.
-    fn read_log(&self) -> Result<(Log, Memtable), EngineError> {
+    fn empty_memtable(&self) -> Result<Memtable, EngineError> {
         let rows = (0..self.tables).map(|table| self.base.rows(TableId(table)));
-        let mut memtable = Memtable::none(self.next_generation(), rows.collect::<Result<_, _>>()?);
+        Ok(Memtable::none(self.next_generation(), rows.collect::<Result<_, _>>()?))
+    }
+
+    /// The log of the main file, and the changes that only the log has, in order.
+    fn read_log(&self) -> Result<(Log, Vec<Change>), EngineError> {
         let table = TableId(self.tables);
         let Some(position) = Position::read(self.base.as_ref(), table)? else {
             // A new main file, or one that had no log so far.
             let position = Position::new();
-            return Ok((Log::open(&self.open_segment, position.log, position.next)?, memtable));
+            return Ok((Log::open(&self.open_segment, position.log, position.next)?, Vec::new()));
         };
         let mut log = Log::open(&self.open_segment, position.log, position.next)?;
         if log.is_missing() && !position.is_closed {
             return Err(EngineError::Damaged("its commit log is missing".to_owned()));
         }
-        let mut frame = FrameBuffer::new();
-        let mut transaction = Transaction::new(&self.base, &memtable, &mut frame);
-        for (table, key, to) in log.read()?.into_iter().flatten() {
-            transaction.set(table, &key, to)?;
-        }
-        let Transaction { changes, rows, .. } = transaction;
-        memtable.apply(changes, rows);
-        Ok((log, memtable))
+        let changes = log.read()?.into_iter().flatten().collect();
+        Ok((log, changes))
     }
 
-    /// Notes if a read of the main file has failed.
-    fn noted<T>(&self, read: Result<T, EngineError>) -> Result<T, EngineError> {
-        read.inspect_err(|_| self.is_in_doubt.store(true, Ordering::Release))
+    /// Ends all writes before the main file is reopened. If that may undo commits, it ends the reads
+    /// too, until the log is replayed.
+    fn suspend(&self, journal: &mut Journal) {
+        self.end_checkpoint(journal, true);
+        journal.log = Err(EngineError::Closed);
+        if self.base.has_unsynced() {
+            *self.recent_mut() = None;
+            self.withdrawals.fetch_add(1, Ordering::SeqCst);
+        }
     }
 
     /// True if a checkpoint began after `memtable` was copied. The main file may then have later
     /// changes.
     fn is_past(&self, memtable: &Memtable) -> bool {
         self.with(|now| Ok(now.generation != memtable.generation)).unwrap_or(true)
-    }
-
-    fn checkpoint(&self, changes: Vec<Arc<Changes>>, position: Position) -> Checkpoint {
-        let commit_bytes = self.log_bytes.min(CHECKPOINT_BYTES);
-        Checkpoint { base: Arc::clone(&self.base), changes, position, commit_bytes }
-    }
-
-    /// Finishes a checkpoint that has ended. With `must_end` it waits for the end.
-    fn end_checkpoint(&self, journal: &mut Journal, must_end: bool) {
-        let is_due = |running: &mut Running| must_end || running.is_finished();
-        let Some(running) = journal.checkpoint.take_if(is_due) else { return };
-        match running.end() {
-            Ok(()) => {
-                // Drop the old changes after unlocking, since that takes a while.
-                let _old = self.recent_mut().as_mut().map(Memtable::forget_old);
-            }
-            Err(error) => journal.log = Err(error),
-        }
-    }
-
-    /// Slows writes down if the previous checkpoint still runs, and the log is `excess` bytes beyond
-    /// its size. Many short waits let the checkpoint end at one and a half times that size. Only at
-    /// twice the size does a write wait for all the rest.
-    fn yield_to_checkpoint(&self, journal: &mut Journal, excess: u64) {
-        let Some(running) = &mut journal.checkpoint else { return };
-        let begun = Instant::now();
-        running.hurry();
-        running.wait_for(2.0 * excess as f64 / self.log_bytes as f64, CHECKPOINT_WAIT_MAX);
-        self.end_checkpoint(journal, excess >= self.log_bytes);
-        journal.waited = Some(begun.elapsed());
-    }
-
-    /// Starts a checkpoint if the log is large enough. All changes must be in the log.
-    fn begin_checkpoint(&self, journal: &mut Journal) {
-        let written = journal.written();
-        if written < self.log_bytes {
-            return;
-        }
-        self.yield_to_checkpoint(journal, written - self.log_bytes);
-        let Journal { log: Ok(log), checkpoint: checkpoint @ None, .. } = journal else { return };
-        let time = (log.age() / CHECKPOINT_PART_OF_TIME).min(CHECKPOINT_TIME_MAX);
-        if let Err(error) = log.turn(2 * self.log_bytes) {
-            journal.log = Err(error);
-            return;
-        }
-        let position = Position { log: log.id, next: log.next, is_closed: false };
-        let changes = match self.recent_mut().as_mut() {
-            Some(memtable) => {
-                memtable.turn(self.next_generation());
-                memtable.old.clone()
-            }
-            None => return,
-        };
-        match Running::start(self.checkpoint(changes, position), time) {
-            Ok(running) => *checkpoint = Some(running),
-            Err(error) => journal.log = Err(EngineError::Io(error.to_string())),
-        }
     }
 }
 
@@ -279,10 +236,14 @@ impl Over for LoggedEngine {
 
 impl Engine for LoggedEngine {
     fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        let row = RowKey::of(key);
+        let (row, withdrawals) = (RowKey::of(key), self.withdrawals.load(Ordering::SeqCst));
         match self.with(|memtable| Ok(change(memtable.layers(table), &row).cloned()))? {
             Some(to) => Ok(to),
-            None => self.noted(self.base.get(table, key)),
+            None => {
+                let found = self.base.doubted(self.base.get(table, key));
+                let is_current = self.withdrawals.load(Ordering::SeqCst) == withdrawals;
+                if is_current { found } else { Err(EngineError::Closed) }
+            }
         }
     }
 
@@ -296,7 +257,7 @@ impl Engine for LoggedEngine {
         loop {
             let mark = self.with(|memtable| Ok(memtable.mark()))?;
             let below = Newest(self.base.as_ref());
-            let page = self.noted(page(self, &below, table, range.clone(), rows, bytes))?;
+            let page = self.base.doubted(page(self, &below, table, range.clone(), rows, bytes))?;
             if self.with(|memtable| Ok(memtable.mark() == mark))? {
                 return Ok(page);
             }
@@ -307,7 +268,7 @@ impl Engine for LoggedEngine {
         loop {
             let memtable = self.with(|memtable| Ok(memtable.clone()))?;
             let mut is_past = false;
-            self.noted(self.base.snapshot(&mut |below| {
+            self.base.doubted(self.base.snapshot(&mut |below| {
                 is_past = self.is_past(&memtable);
                 if is_past { Ok(()) } else { look(&Moment { memtable: &memtable, below }) }
             }))?;
@@ -323,7 +284,7 @@ impl Engine for LoggedEngine {
         let journal = &mut *guard;
         journal.waited = None;
         let log = journal.log.as_mut().map_err(|error| error.clone())?;
-        if self.is_in_doubt.swap(false, Ordering::AcqRel) {
+        if self.base.take_doubt() {
             self.base.transact(Commit::Durable, &mut |_| Ok(()))?;
         }
         let before = journal.frame.len();
@@ -347,23 +308,21 @@ impl Engine for LoggedEngine {
             memtable.apply(changes, rows);
         }
         if is_due {
-            self.begin_checkpoint(journal);
+            self.checkpoint_if_due(journal);
         }
         Ok(())
     }
 
     fn reopen(&self) -> Result<(), EngineError> {
         let mut journal = self.journal();
-        self.end_checkpoint(&mut journal, true);
-        journal.log = Err(EngineError::Closed);
+        self.suspend(&mut journal);
         self.base.reopen()?;
         self.load(&mut journal)
     }
 
     fn reopen_for_reads(&self) -> Result<(), EngineError> {
         let mut journal = self.journal();
-        self.end_checkpoint(&mut journal, true);
-        journal.log = Err(EngineError::Closed);
+        self.suspend(&mut journal);
         self.base.reopen_for_reads()?;
         self.load_for_reads(&mut journal, "the file was opened for reads only".to_owned())
     }
@@ -379,11 +338,28 @@ impl Engine for LoggedEngine {
     }
 
     fn log_bytes(&self) -> u64 {
-        self.journal().written()
+        self.journal().unmarked()
     }
 
     fn checkpoint_wait(&self) -> Option<Duration> {
         self.journal().waited
+    }
+
+    fn file(&self) -> Option<&RedbEngine> {
+        Some(&self.base)
+    }
+
+    fn unflushed(&self) -> u64 {
+        let values = self.with(|memtable| {
+            let values = memtable.new.iter().flat_map(|rows| rows.values().flatten());
+            Ok(values.map(Bytes::len).sum::<usize>() as u64)
+        });
+        // Pages may be half empty.
+        2 * values.unwrap_or(0)
+    }
+
+    fn flush(&self) -> Result<(), EngineError> {
+        self.checkpoint_now()
     }
 
     fn close(&self) {

@@ -22,6 +22,16 @@ pub(in super::super) fn storage_error(error: &StorageError) -> EngineError {
     }
 }
 
+pub(in super::super) fn write_error(error: std::io::Error) -> EngineError {
+    storage_error(&StorageError::Io(error))
+}
+
+/// Errors as for opening a file: an unreadable disk means lost data, and a file that ends early is
+/// damaged.
+pub(in super::super) fn read_error(error: std::io::Error) -> EngineError {
+    open_error(DatabaseError::Storage(StorageError::Io(error)))
+}
+
 pub(super) fn transaction_error(error: &redb::TransactionError) -> EngineError {
     match error {
         redb::TransactionError::Storage(error) => storage_error(error),

@@ -1,5 +1,12 @@
 //! The engine on redb: one file, copy-on-write B-trees, one writer.
 //!
+//! | module | what |
+//! |---|---|
+//! | `file`, `tables`, `errors` | the file below redb; rows; redb's errors as ours |
+//! | `format`, `page_set` | reading redb's pages without redb |
+//! | `check` | the check of the whole file |
+//! | `holes`, `rewrite` | returning free pages; writing all rows into full pages |
+//!
 //! Durability and quick repair are properties of each redb transaction, so both are set on every
 //! one. A durable commit syncs; a buffered one is in memory until the next durable commit. Quick
 //! repair saves the allocator's state with every durable commit, so that after a crash the file
@@ -13,55 +20,98 @@
 //! as much as the read itself. Invariant: every write first ends the views, and so does closing the
 //! file. No other read transaction outlives its call. So long reads do not make the file grow.
 
+mod check;
 pub(super) mod errors;
+pub(super) mod file;
+mod format;
+pub(super) mod holes;
+mod page_set;
+pub(super) mod rewrite;
+mod tables;
+#[cfg(test)]
+mod tests;
 
 use std::fmt;
-use std::ops::Bound;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Instant;
 
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
-use parking_lot::RwLock;
-use redb::{
-    Builder, Database, DatabaseError, Durability, ReadOnlyTable, ReadTransaction, ReadableDatabase,
-    ReadableTable, ReadableTableMetadata, Table, TableDefinition, WriteTransaction,
-};
+use parking_lot::{Mutex, MutexGuard, RwLock};
+use prometheus::Gauge;
+use redb::{Builder, Database, Durability, ReadableDatabase, WriteTransaction};
 use service_kit::disk::suspect::Mark;
 
-use self::errors::{open_error, storage_error, table_error, transaction_error};
+use self::errors::{open_error, storage_error, table_error, transaction_error, write_error};
+use self::file::{Blocks, DataFile, OpenFile};
+use self::holes::{Punchable, WatchedFile};
+use self::rewrite::FileCopy;
+use self::tables::{
+    OpenTables, ReadTable, ReadTables, definition, no_table, page_of, rows_of, value_of,
+};
 use super::error::EngineError;
-use super::memory::is_empty_range;
-use crate::engine::{Commit, Engine, KeyRange, Look, Rows, Snapshot, TableId, Tables, Work};
-use crate::limits::QUICK_REPAIR_FILE_BYTES;
-
-/// Opens the file: at the start, and again after a failure.
-pub(crate) type OpenFile = Box<dyn Fn(&Builder) -> Result<Database, DatabaseError> + Send + Sync>;
-
-/// Returns the current size of the file in bytes.
-pub(crate) type FileBytes = Box<dyn Fn() -> u64 + Send + Sync>;
+use crate::engine::{Commit, Engine, KeyRange, Look, Rows, TableId, Work};
+use crate::limits::{CHECK_LOG_INTERVAL, QUICK_REPAIR_FILE_BYTES, UNSYNCED_PART_OF_FILE};
 
 /// One redb file with a fixed set of tables.
-pub(crate) struct RedbEngine {
-    open: OpenFile,
-    file_bytes: FileBytes,
+pub struct RedbEngine {
+    file: Box<dyn DataFile>,
     cache_bytes: usize,
     tables: &'static [&'static str],
     /// Marks the file as suspect. `None` if the file has no path of its own.
     mark: Option<Mark>,
-    /// `None` while the file is closed.
-    database: RwLock<Option<Database>>,
-    /// The newest view of each table; empty if nothing was read since the last write.
-    views: Vec<ArcSwapOption<View>>,
+    /// Shows the finished fraction of a check.
+    checked: Option<Gauge>,
+    /// `None` while the file is closed. A compaction swaps it without making readers wait.
+    open: RwLock<Option<ArcSwap<Open>>>,
+    /// Held during every write transaction.
+    writing: Mutex<Writing>,
     /// Number of writes. Incremented before a write is acknowledged.
     writes: AtomicU64,
+    /// See [`Self::take_doubt`].
+    is_in_doubt: AtomicBool,
+}
+
+/// An open file.
+struct Open {
+    /// The newest view of each table; empty if nothing was read since the last write. Dropped before
+    /// the database.
+    views: Vec<ArcSwapOption<View>>,
+    database: Database,
+    blocks: Box<dyn Blocks>,
+    punchable: Punchable,
 }
 
 /// A table as it was after some write.
 struct View {
     writes: u64,
-    table: ReadOnlyTable<&'static [u8], &'static [u8]>,
+    table: ReadTable,
+}
+
+/// The state that only writers use. It ends when the file is closed.
+#[derive(Default)]
+struct Writing {
+    /// The copy that a compaction is making, or the error that ended it.
+    copy: Option<Result<FileCopy, EngineError>>,
+    /// True if the name of the file is durable. No commit may begin before.
+    is_settled: bool,
+    /// True if there are buffered commits, and the bytes of pages that [`RedbEngine::pace`] counted.
+    has_unsynced: bool,
+    unsynced: u64,
+    /// True if pages may have become free since the allocator's state was saved.
+    is_changed: bool,
+    /// Bytes of the pages in use, and true if that is of the last durable commit.
+    used: Option<u64>,
+    is_measured: bool,
+}
+
+impl Open {
+    fn table(&self, name: &str) -> Result<ReadTable, EngineError> {
+        let transaction = self.database.begin_read().map_err(|error| transaction_error(&error))?;
+        transaction.open_table(definition(name)).map_err(table_error)
+    }
 }
 
 impl fmt::Debug for RedbEngine {
@@ -74,97 +124,149 @@ impl RedbEngine {
     /// Opens the file, and creates it and its tables if they are missing. Checks the file first if
     /// it is marked as suspect.
     pub(crate) fn open(
-        open: OpenFile,
-        file_bytes: FileBytes,
+        file: Box<dyn DataFile>,
         cache_bytes: usize,
         tables: &'static [&'static str],
         mark: Option<Mark>,
+        checked: Option<Gauge>,
     ) -> Result<Self, EngineError> {
-        let database = RwLock::new(None);
-        let views = tables.iter().map(|_| ArcSwapOption::empty()).collect();
-        let writes = AtomicU64::new(0);
-        let engine = Self { open, file_bytes, cache_bytes, tables, mark, database, views, writes };
-        let database = engine.guarded(|| {
-            let database = engine.open_database()?;
-            match engine.make_tables(&database) {
-                // The existing data can be read on a full disk too. The next write reports the full
-                // disk.
-                Err(EngineError::Full(_)) if engine.has_tables(&database).is_ok() => {}
-                made => made?,
+        let engine = Self {
+            file,
+            cache_bytes,
+            tables,
+            mark,
+            checked,
+            open: RwLock::new(None),
+            writing: Mutex::default(),
+            writes: AtomicU64::new(0),
+            is_in_doubt: AtomicBool::new(false),
+        };
+        let mut is_full = false;
+        engine.replace(|open| match engine.make_tables(open) {
+            // The existing data can be read on a full disk too. The next write reports the full
+            // disk.
+            Err(EngineError::Full(_)) if engine.has_tables(open).is_ok() => {
+                is_full = true;
+                Ok(())
             }
-            Ok(database)
+            made => made,
         })?;
-        *engine.database.write() = Some(database);
         if engine.mark.as_ref().is_some_and(Mark::is_made) {
             tracing::warn!("the engine panicked at its last use of this file; checking the file");
-            if let Err(error) = engine.verify() {
-                engine.close();
-                return Err(error);
+            if is_full {
+                // The check would take the half-written commit for damage.
+                engine.reopen_for_reads()?;
             }
+            engine.verify()?;
         }
         Ok(engine)
     }
 
-    fn open_database(&self) -> Result<Database, EngineError> {
-        let mut builder = Builder::new();
-        builder.set_cache_size(self.cache_bytes);
-        (self.open)(&builder).map_err(open_error)
+    fn open_database(&self, file: OpenFile) -> Result<Open, EngineError> {
+        let punchable = Punchable::default();
+        let backend = WatchedFile { file: file.backend, punchable: Arc::clone(&punchable) };
+        let database = Builder::new().set_cache_size(self.cache_bytes).create_with_backend(backend);
+        let views = self.tables.iter().map(|_| ArcSwapOption::empty()).collect();
+        Ok(Open { views, database: database.map_err(open_error)?, blocks: file.blocks, punchable })
     }
 
     /// Creates the tables durably, since readers can only open existing ones.
-    fn make_tables(&self, database: &Database) -> Result<(), EngineError> {
-        let transaction = self.begin(database, Commit::Durable)?;
+    fn make_tables(&self, open: &Open) -> Result<(), EngineError> {
+        let transaction = begin(&open.database, Commit::Durable, self.is_large())?;
         for name in self.tables {
             transaction.open_table(definition(name)).map_err(table_error)?;
         }
         commit(transaction)
     }
 
-    fn has_tables(&self, database: &Database) -> Result<(), EngineError> {
-        (0..self.tables.len())
-            .try_for_each(|table| self.read_table(database, TableId(table)).map(drop))
+    fn has_tables(&self, open: &Open) -> Result<(), EngineError> {
+        self.tables.iter().try_for_each(|name| open.table(name).map(drop))
+    }
+
+    fn is_large(&self) -> bool {
+        self.length() >= QUICK_REPAIR_FILE_BYTES
+    }
+
+    /// Length of the file in bytes.
+    pub(crate) fn length(&self) -> u64 {
+        self.file.length()
+    }
+
+    /// Closes the file and its copy.
+    fn shut(&self, slot: &mut Option<ArcSwap<Open>>) -> Result<(), EngineError> {
+        let old = (std::mem::take(&mut *self.writing.lock()), slot.take());
+        // Closing a damaged file may panic too.
+        self.guarded(|| {
+            drop(old);
+            Ok(())
+        })
     }
 
     /// Closes the file and opens it again. The new handle is used only if `check` passes.
     fn replace(
         &self,
-        check: impl FnOnce(&Database) -> Result<(), EngineError>,
+        check: impl FnOnce(&Open) -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
-        let mut slot = self.database.write();
+        let mut slot = self.open.write();
         // The old handle holds the file's lock, so it is dropped before the file is opened again.
-        // Closing a damaged file may panic too.
-        let old = slot.take();
-        self.guarded(|| {
-            self.end_views();
-            drop(old);
-            Ok(())
+        self.shut(&mut slot)?;
+        let open = self.guarded(|| {
+            let open = self.open_database(self.file.open().map_err(open_error)?)?;
+            // Only the process that has the lock may remove it. It may fill the disk.
+            if let Err(error) = self.file.remove_copy() {
+                tracing::warn!(%error, "the copy of an unfinished compaction could not be removed");
+            }
+            check(&open)?;
+            Ok(open)
         })?;
-        let database = self.guarded(|| {
-            let database = self.open_database()?;
-            check(&database)?;
-            Ok(database)
-        })?;
-        *slot = Some(database);
+        *slot = Some(ArcSwap::from_pointee(open));
         Ok(())
     }
 
-    fn definition(&self, table: TableId) -> Result<Definition, EngineError> {
-        self.tables
-            .get(table.0)
-            .map(|name| definition(name))
-            .ok_or_else(|| EngineError::Damaged("no such table".to_owned()))
+    fn name(&self, table: TableId) -> Result<&'static str, EngineError> {
+        self.tables.get(table.0).copied().ok_or_else(no_table)
     }
 
     /// Runs `work` on the open file, with panics of the engine turned into errors.
     fn with<T>(
         &self,
-        work: impl FnOnce(&Database) -> Result<T, EngineError>,
+        work: impl FnOnce(&Open) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
         // The write lock is held for long while the file is reopened or checked: do not wait for
         // it.
-        let guard = self.database.try_read().ok_or(EngineError::Closed)?;
-        let database = guard.as_ref().ok_or(EngineError::Closed)?;
-        self.guarded(|| work(database))
+        let guard = self.open.try_read().ok_or(EngineError::Closed)?;
+        let open = guard.as_ref().ok_or(EngineError::Closed)?.load();
+        self.guarded(|| work(&open))
+    }
+
+    /// As [`Self::with`], for one writer at a time.
+    fn with_writing<T>(
+        &self,
+        work: impl FnOnce(&Open, &mut Writing) -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
+        let mut writing = self.writing.lock();
+        let result = self.with(|open| work(open, &mut writing));
+        MutexGuard::unlock_fair(writing);
+        result
+    }
+
+    /// As [`Self::with_writing`], for work whose failure the writer of the file does not see.
+    fn maintain<T>(
+        &self,
+        work: impl FnOnce(&Open, &mut Writing) -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
+        self.doubted(self.with_writing(work))
+    }
+
+    /// Notes a failure for [`Self::take_doubt`].
+    pub(crate) fn doubted<T>(&self, result: Result<T, EngineError>) -> Result<T, EngineError> {
+        result.inspect_err(|_| self.is_in_doubt.store(true, Ordering::Release))
+    }
+
+    /// True if a read or maintenance has failed since the last call. redb may then refuse all calls
+    /// until it is reopened.
+    pub(crate) fn take_doubt(&self) -> bool {
+        self.is_in_doubt.swap(false, Ordering::AcqRel)
     }
 
     /// Runs `work`; a panic inside redb means that it read a damaged page.
@@ -177,54 +279,93 @@ impl RedbEngine {
         ended.unwrap_or_else(|_| Err(EngineError::Damaged("the engine panicked".to_owned())))
     }
 
-    fn begin(&self, database: &Database, commit: Commit) -> Result<WriteTransaction, EngineError> {
-        let mut transaction = database.begin_write().map_err(|error| transaction_error(&error))?;
-        let durability = match commit {
-            Commit::Durable => Durability::Immediate,
-            Commit::Buffered => Durability::None,
-        };
-        transaction
-            .set_durability(durability)
-            .map_err(|error| EngineError::Io(format!("durability refused: {error}")))?;
-        let quick = commit == Commit::Durable && (self.file_bytes)() >= QUICK_REPAIR_FILE_BYTES;
-        transaction.set_quick_repair(quick);
-        Ok(transaction)
-    }
-
-    fn read_table(
-        &self,
-        database: &Database,
-        table: TableId,
-    ) -> Result<ReadOnlyTable<&'static [u8], &'static [u8]>, EngineError> {
-        let transaction: ReadTransaction =
-            database.begin_read().map_err(|error| transaction_error(&error))?;
-        transaction.open_table(self.definition(table)?).map_err(table_error)
-    }
-
     /// The newest view of a table.
-    fn view(&self, database: &Database, table: TableId) -> Result<Arc<View>, EngineError> {
+    fn view(&self, open: &Open, table: TableId) -> Result<Arc<View>, EngineError> {
         // Read the counter first: a table opened afterwards shows at least this many writes.
         let writes = self.writes.load(Ordering::Acquire);
-        let slot = self.views.get(table.0).ok_or_else(no_table)?;
+        let slot = open.views.get(table.0).ok_or_else(no_table)?;
         if let Some(view) = slot.load_full().filter(|view| view.writes == writes) {
             return Ok(view);
         }
-        let view = Arc::new(View { writes, table: self.read_table(database, table)? });
+        let view = Arc::new(View { writes, table: open.table(self.name(table)?)? });
         slot.store(Some(Arc::clone(&view)));
         Ok(view)
     }
 
-    /// Ends the views, so that redb can reuse their pages. Call it inside [`Self::guarded`]: after
-    /// a panic of redb even ending a transaction may panic.
-    fn end_views(&self) {
-        self.views.iter().for_each(|view| view.store(None));
+    fn settle(&self, writing: &mut Writing) -> Result<(), EngineError> {
+        if !writing.is_settled {
+            self.file.settle().map_err(write_error)?;
+            writing.is_settled = true;
+        }
+        Ok(())
+    }
+
+    /// Runs `work` in a write transaction and commits it. A durable commit saves the allocator's
+    /// state if the file is large, or with `saves_allocator`.
+    fn write<T>(
+        &self,
+        open: &Open,
+        writing: &mut Writing,
+        how: Commit,
+        saves_allocator: bool,
+        work: impl FnOnce(&WriteTransaction) -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
+        self.settle(writing)?;
+        // So that redb can reuse their pages.
+        open.views.iter().for_each(|view| view.store(None));
+        let is_durable = how == Commit::Durable;
+        let is_quick = is_durable && (saves_allocator || self.is_large());
+        let transaction = begin(&open.database, how, is_quick)?;
+        let worked = work(&transaction)?;
+        let committed = commit(transaction);
+        self.writes.fetch_add(1, Ordering::Release);
+        committed?;
+        (writing.is_changed, writing.has_unsynced) = (true, !is_durable);
+        if is_durable {
+            (writing.unsynced, writing.is_measured) = (0, false);
+        }
+        Ok(worked)
+    }
+
+    /// The kind of a commit of about `bytes` of pages that need not be durable. It is durable if
+    /// enough pages have gathered to pay for saving the allocator's state.
+    fn pace(&self, writing: &mut Writing, bytes: u64) -> Commit {
+        writing.unsynced += bytes;
+        let is_due = writing.unsynced >= self.length() / UNSYNCED_PART_OF_FILE;
+        if is_due || !self.is_large() { Commit::Durable } else { Commit::Buffered }
+    }
+
+    /// As [`Engine::transact`], for changes of about `bytes` of pages that a log has durably.
+    pub(crate) fn transact_paced(
+        &self,
+        bytes: u64,
+        work: &mut Work<'_>,
+    ) -> Result<(), EngineError> {
+        let how = self.pace(&mut self.writing.lock(), bytes);
+        self.transact(how, work)
+    }
+
+    /// True if reopening the file may undo commits.
+    pub(crate) fn has_unsynced(&self) -> bool {
+        self.writing.lock().has_unsynced
     }
 }
 
-type Definition = TableDefinition<'static, &'static [u8], &'static [u8]>;
-
-fn definition(name: &'static str) -> Definition {
-    TableDefinition::new(name)
+fn begin(
+    database: &Database,
+    commit: Commit,
+    saves_allocator: bool,
+) -> Result<WriteTransaction, EngineError> {
+    let mut transaction = database.begin_write().map_err(|error| transaction_error(&error))?;
+    let durability = match commit {
+        Commit::Durable => Durability::Immediate,
+        Commit::Buffered => Durability::None,
+    };
+    transaction
+        .set_durability(durability)
+        .map_err(|error| EngineError::Io(format!("durability refused: {error}")))?;
+    transaction.set_quick_repair(saves_allocator);
+    Ok(transaction)
 }
 
 fn commit(transaction: WriteTransaction) -> Result<(), EngineError> {
@@ -236,7 +377,7 @@ fn commit(transaction: WriteTransaction) -> Result<(), EngineError> {
 
 impl Engine for RedbEngine {
     fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.with(|database| value_of(&self.view(database, table)?.table, key))
+        self.with(|open| value_of(&self.view(open, table)?.table, key))
     }
 
     fn page(
@@ -246,12 +387,12 @@ impl Engine for RedbEngine {
         rows: usize,
         bytes: usize,
     ) -> Result<Rows, EngineError> {
-        self.with(|database| page_of(&self.read_table(database, table)?, &range, rows, bytes))
+        self.with(|open| page_of(&open.table(self.name(table)?)?, &range, rows, bytes))
     }
 
     fn snapshot(&self, look: &mut Look<'_>) -> Result<(), EngineError> {
-        self.with(|database| {
-            let begun = database.begin_read().map_err(|error| transaction_error(&error))?;
+        self.with(|open| {
+            let begun = open.database.begin_read().map_err(|error| transaction_error(&error))?;
             let mut tables = Vec::with_capacity(self.tables.len());
             for name in self.tables {
                 tables.push(begun.open_table(definition(name)).map_err(table_error)?);
@@ -261,64 +402,66 @@ impl Engine for RedbEngine {
     }
 
     fn transact(&self, how: Commit, work: &mut Work<'_>) -> Result<(), EngineError> {
-        let written = self.with(|database| {
-            self.end_views();
-            let transaction = self.begin(database, how)?;
+        self.with_writing(|open, writing| {
+            let changes = matches!(writing.copy, Some(Ok(_))).then(Vec::new);
+            let changes = self.write(open, writing, how, false, |transaction| {
+                let tables =
+                    self.tables.iter().map(|name| transaction.open_table(definition(name)));
+                let tables = tables.collect::<Result<_, _>>().map_err(table_error)?;
+                let mut tables = OpenTables { tables, changes };
+                work(&mut tables)?;
+                Ok(tables.changes)
+            })?;
+            // A failure of the copy ends the compaction, and nothing else.
+            if let (Some(changes), Some(Ok(copy))) = (changes, &mut writing.copy)
+                && let Err(error) = copy.follow(self.tables, &changes)
             {
-                let mut open = OpenTables { tables: Vec::with_capacity(self.tables.len()) };
-                for name in self.tables {
-                    let table = transaction.open_table(definition(name));
-                    open.tables.push(table.map_err(table_error)?);
-                }
-                work(&mut open)?;
+                writing.copy = Some(Err(error));
             }
-            commit(transaction)
-        });
-        self.writes.fetch_add(1, Ordering::Release);
-        written
+            Ok(())
+        })
     }
 
     fn reopen(&self) -> Result<(), EngineError> {
         // Creating the tables also proves that the file takes writes.
-        self.replace(|database| self.make_tables(database))
+        self.replace(|open| self.make_tables(open))
     }
 
     fn reopen_for_reads(&self) -> Result<(), EngineError> {
-        self.replace(|database| self.has_tables(database))
+        self.replace(|open| self.has_tables(open))
     }
 
     fn verify(&self) -> Result<(), EngineError> {
-        let mut slot = self.database.write();
-        let database = slot.as_mut().ok_or(EngineError::Closed)?;
-        let checked = self.guarded(|| {
-            self.end_views();
-            database.check_integrity().map_err(open_error)
-        });
-        match checked {
-            Ok(true) => {
-                if let Some(Err(error)) = self.mark.as_ref().map(Mark::remove) {
-                    tracing::warn!(%error, "the mark of a suspect file could not be removed");
-                }
-                Ok(())
+        let slot = self.open.write();
+        let open = slot.as_ref().ok_or(EngineError::Closed)?.load();
+        let show = |part: f64| self.checked.iter().for_each(|gauge| gauge.set(part));
+        let mut logged = Instant::now();
+        show(0.0);
+        let checked = check::check(open.blocks.as_ref(), &mut |part| {
+            show(part);
+            if logged.elapsed() >= CHECK_LOG_INTERVAL {
+                logged = Instant::now();
+                tracing::info!(percent = (100.0 * part) as u8, "checking the file");
             }
-            // redb repaired the file, but the lost rows are unknown.
-            Ok(false) => Err(EngineError::Damaged("the check of the file found damage".to_owned())),
-            Err(error) => Err(error),
+        });
+        show(1.0);
+        checked?;
+        if let Some(Err(error)) = self.mark.as_ref().map(Mark::remove) {
+            tracing::warn!(%error, "the mark of a suspect file could not be removed");
         }
+        Ok(())
     }
 
     fn rows(&self, table: TableId) -> Result<u64, EngineError> {
-        self.with(|database| rows_of(&self.read_table(database, table)?))
+        self.with(|open| rows_of(&open.table(self.name(table)?)?))
+    }
+
+    fn file(&self) -> Option<&RedbEngine> {
+        Some(self)
     }
 
     fn close(&self) {
-        let old = self.database.write().take();
-        let closed = self.guarded(|| {
-            self.end_views();
-            drop(old);
-            Ok(())
-        });
-        if let Err(error) = closed {
+        if let Err(error) = self.shut(&mut self.open.write()) {
             tracing::error!(%error, "the store file could not be closed cleanly");
         }
     }
@@ -328,140 +471,5 @@ impl Drop for RedbEngine {
     fn drop(&mut self) {
         // redb writes when it closes, which may also panic on a damaged file.
         self.close();
-    }
-}
-
-/// The first rows of `range` in a table, see [`Engine::page`].
-fn page_of(
-    table: &impl ReadableTable<&'static [u8], &'static [u8]>,
-    range: &KeyRange,
-    rows: usize,
-    bytes: usize,
-) -> Result<Rows, EngineError> {
-    let mut page = Rows::new();
-    if is_empty_range(range) {
-        return Ok(page);
-    }
-    let found = table.range::<&[u8]>(bounds(range)).map_err(|error| storage_error(&error))?;
-    let mut size = 0usize;
-    for row in found.take(rows) {
-        let (key, value) = row.map_err(|error| storage_error(&error))?;
-        // redb does not verify its checksums on every read. If a damaged key were out of order, a
-        // caller that continues after it could loop forever.
-        let is_next = match page.last() {
-            Some((last, _)) => last.as_ref() < key.value(),
-            None => starts_with(range, key.value()),
-        };
-        if !is_next {
-            return Err(EngineError::Damaged("keys are not in order".to_owned()));
-        }
-        size = size.saturating_add(key.value().len() + value.value().len());
-        if !page.is_empty() && size > bytes {
-            break;
-        }
-        let copy = Bytes::copy_from_slice;
-        page.push((copy(key.value()), copy(value.value())));
-    }
-    Ok(page)
-}
-
-/// True if `key` is not before the start of `range`.
-fn starts_with(range: &KeyRange, key: &[u8]) -> bool {
-    match &range.0 {
-        Bound::Included(from) => from.as_slice() <= key,
-        Bound::Excluded(from) => from.as_slice() < key,
-        Bound::Unbounded => true,
-    }
-}
-
-fn value_of(
-    table: &impl ReadableTable<&'static [u8], &'static [u8]>,
-    key: &[u8],
-) -> Result<Option<Bytes>, EngineError> {
-    let value = table.get(key).map_err(|error| storage_error(&error))?;
-    Ok(value.map(|value| Bytes::copy_from_slice(value.value())))
-}
-
-fn rows_of(table: &impl ReadableTableMetadata) -> Result<u64, EngineError> {
-    table.len().map_err(|error| storage_error(&error))
-}
-
-fn bounds(range: &KeyRange) -> (Bound<&[u8]>, Bound<&[u8]>) {
-    (range.0.as_ref().map(Vec::as_slice), range.1.as_ref().map(Vec::as_slice))
-}
-
-fn no_table() -> EngineError {
-    EngineError::Damaged("no such table".to_owned())
-}
-
-/// All tables in one read transaction.
-struct ReadTables {
-    tables: Vec<ReadOnlyTable<&'static [u8], &'static [u8]>>,
-}
-
-impl Snapshot for ReadTables {
-    fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        value_of(self.tables.get(table.0).ok_or_else(no_table)?, key)
-    }
-
-    fn page(
-        &self,
-        table: TableId,
-        range: KeyRange,
-        rows: usize,
-        bytes: usize,
-    ) -> Result<Rows, EngineError> {
-        page_of(self.tables.get(table.0).ok_or_else(no_table)?, &range, rows, bytes)
-    }
-
-    fn rows(&self, table: TableId) -> Result<u64, EngineError> {
-        rows_of(self.tables.get(table.0).ok_or_else(no_table)?)
-    }
-}
-
-struct OpenTables<'txn> {
-    tables: Vec<Table<'txn, &'static [u8], &'static [u8]>>,
-}
-
-impl Snapshot for OpenTables<'_> {
-    fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        value_of(self.tables.get(table.0).ok_or_else(no_table)?, key)
-    }
-
-    fn page(
-        &self,
-        table: TableId,
-        range: KeyRange,
-        rows: usize,
-        bytes: usize,
-    ) -> Result<Rows, EngineError> {
-        page_of(self.tables.get(table.0).ok_or_else(no_table)?, &range, rows, bytes)
-    }
-
-    fn rows(&self, table: TableId) -> Result<u64, EngineError> {
-        rows_of(self.tables.get(table.0).ok_or_else(no_table)?)
-    }
-}
-
-impl Tables for OpenTables<'_> {
-    fn put(&mut self, table: TableId, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
-        let table = self.tables.get_mut(table.0).ok_or_else(no_table)?;
-        table.insert(key, value).map_err(|error| storage_error(&error))?;
-        Ok(())
-    }
-
-    fn remove(&mut self, table: TableId, key: &[u8]) -> Result<(), EngineError> {
-        let table = self.tables.get_mut(table.0).ok_or_else(no_table)?;
-        table.remove(key).map_err(|error| storage_error(&error))?;
-        Ok(())
-    }
-
-    fn remove_range(&mut self, table: TableId, range: KeyRange) -> Result<(), EngineError> {
-        if is_empty_range(&range) {
-            return Ok(());
-        }
-        let table = self.tables.get_mut(table.0).ok_or_else(no_table)?;
-        let removed = table.retain_in::<&[u8], _>(bounds(&range), |_, _| false);
-        removed.map_err(|error| storage_error(&error))
     }
 }

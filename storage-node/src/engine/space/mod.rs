@@ -11,22 +11,24 @@
 //! The free space that the file system reports is only a hint, because of quotas and sparse files.
 //! A commit that finds no space lowers the level. The level rises only after the space was really
 //! allocated. Files set aside for an operator are removed first: live data matters more than
-//! evidence.
+//! evidence. Free pages of the files become free space, see [`super::compaction`].
 
 use std::fmt::Debug;
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
 use dynamo_core::time::Mono;
 use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 use super::aside::{count_aside, remove_all_aside, sync_dir};
+use super::disk_file::STAT_BLOCK_BYTES;
 use crate::limits::{
-    SPACE_CHECK_INTERVAL, SPACE_COMMIT_BYTES, SPACE_LOW_BYTES, SPACE_RESERVE_BYTES,
+    SPACE_CHECK_INTERVAL, SPACE_CHECK_NEAR_INTERVAL, SPACE_COMMIT_BYTES, SPACE_LOW_BYTES,
+    SPACE_NEAR_LOWS, SPACE_RESERVE_BYTES,
 };
 use crate::metrics::SpaceMetrics;
 
@@ -45,10 +47,28 @@ pub(crate) struct Room {
     pub(crate) total: u64,
 }
 
+/// Free space, and the amounts at which the level changes. In bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Headroom {
+    pub(crate) free: u64,
+    pub(crate) total: u64,
+    /// The reserve, which is not part of `free`.
+    pub(crate) reserve: u64,
+    /// Values are refused below this,
+    pub(crate) low: u64,
+    /// and taken again from this.
+    pub(crate) ample: u64,
+}
+
 /// The disk under a data directory.
 pub(crate) trait Volume: Debug + Send + Sync {
     /// Free and total space.
     fn room(&self) -> io::Result<Room>;
+
+    /// Bytes that the files of the data directory take.
+    fn used(&self) -> io::Result<u64> {
+        Ok(0)
+    }
 
     /// Bytes of the reserve.
     fn reserved(&self) -> io::Result<u64>;
@@ -87,12 +107,18 @@ struct Marks {
 }
 
 impl Marks {
-    fn of(total: u64) -> Self {
+    /// `working`: see [`Space::keep_free`].
+    fn of(total: u64, working: u64) -> Self {
         Self {
             reserve: SPACE_RESERVE_BYTES.min(total / 16),
-            low: SPACE_LOW_BYTES.min(total / 20),
+            low: SPACE_LOW_BYTES.max(2 * working).min(total / 20),
             commit: SPACE_COMMIT_BYTES.min(total / 64),
         }
+    }
+
+    /// Free bytes from which values are taken again, if the reserve has `reserve` bytes.
+    fn ample(self, reserve: u64) -> u64 {
+        self.reserve.saturating_sub(reserve) + 2 * self.low
     }
 }
 
@@ -102,6 +128,7 @@ pub struct Space {
     volume: Box<dyn Volume>,
     metrics: SpaceMetrics,
     level: AtomicU8,
+    working: AtomicU64,
     inner: Mutex<Inner>,
 }
 
@@ -110,6 +137,8 @@ struct Inner {
     checked: Option<Mono>,
     /// True if the last check failed, so that the failure is logged once.
     blind: bool,
+    /// True if values are taken, and may fill the disk soon.
+    is_near: bool,
 }
 
 impl Space {
@@ -120,7 +149,8 @@ impl Space {
 
     pub(crate) fn new(volume: Box<dyn Volume>, metrics: SpaceMetrics, now: Mono) -> Self {
         let level = AtomicU8::new(Level::Ample as u8);
-        let space = Self { volume, metrics, level, inner: Mutex::default() };
+        let space =
+            Self { volume, metrics, level, working: AtomicU64::new(0), inner: Mutex::default() };
         space.check(now);
         space
     }
@@ -134,13 +164,38 @@ impl Space {
         }
     }
 
-    /// Checks the disk, at most once per [`SPACE_CHECK_INTERVAL`].
+    /// Makes values leave twice `working` bytes free, which the commits of a large file need.
+    pub(crate) fn keep_free(&self, working: u64) {
+        self.working.store(working, Ordering::Relaxed);
+    }
+
+    fn marks(&self, room: Room) -> Marks {
+        Marks::of(room.total, self.working.load(Ordering::Relaxed))
+    }
+
+    /// The free space now.
+    pub(crate) fn headroom(&self) -> io::Result<Headroom> {
+        // A check allocates space for a moment, to prove that it is there.
+        let _inner = self.inner.lock();
+        let (room, reserve) = (self.volume.room()?, self.volume.reserved()?);
+        let (marks, Room { free, total }) = (self.marks(room), room);
+        Ok(Headroom { free, total, reserve, low: marks.low, ample: marks.ample(reserve) })
+    }
+
+    /// Removes the files set aside and the reserve, for a compaction on a full disk.
+    pub(crate) fn use_reserve(&self) -> io::Result<()> {
+        let _inner = self.inner.lock();
+        self.give_back().map(drop)
+    }
+
+    /// Checks the disk, at most once per [`SPACE_CHECK_INTERVAL`] unless it may be full soon.
     pub(crate) fn check(&self, now: Mono) -> Level {
         let mut inner = self.inner.lock();
-        if inner.checked.is_none_or(|at| now.since(at) >= SPACE_CHECK_INTERVAL) {
+        let interval = if inner.is_near { SPACE_CHECK_NEAR_INTERVAL } else { SPACE_CHECK_INTERVAL };
+        if inner.checked.is_none_or(|at| now.since(at) >= interval) {
             inner.checked = Some(now);
             match self.look() {
-                Ok(()) => inner.blind = false,
+                Ok(is_near) => (inner.blind, inner.is_near) = (false, is_near),
                 Err(error) => {
                     if !std::mem::replace(&mut inner.blind, true) {
                         tracing::warn!(%error, "the free space of the disk could not be read");
@@ -154,7 +209,7 @@ impl Space {
     /// Call this when a write found no space. Removes the files set aside and the reserve.
     pub(crate) fn ran_out(&self, now: Mono) {
         let mut inner = self.inner.lock();
-        inner.checked = Some(now);
+        (inner.checked, inner.is_near) = (Some(now), false);
         self.metrics.ran_out.inc();
         let level = match self.give_back() {
             Ok(true) => Level::Low,
@@ -181,10 +236,11 @@ impl Space {
         Ok(files > 0 || reserve > 0)
     }
 
-    fn look(&self) -> io::Result<()> {
+    /// Updates the level. True if values are taken, and may fill the disk soon.
+    fn look(&self) -> io::Result<bool> {
         let mut room = self.volume.room()?;
         let reserve = self.volume.reserved()?;
-        let marks = Marks::of(room.total);
+        let marks = self.marks(room);
         if room.free < marks.low && self.volume.aside()? > 0 {
             let files = self.volume.remove_aside()?;
             tracing::warn!(files, "the disk is nearly full: files set aside were removed");
@@ -197,11 +253,8 @@ impl Space {
             } else if reserve < marks.reserve && room.free >= marks.reserve + marks.low {
                 self.volume.reserve(marks.reserve)?;
             }
-        } else {
-            let missing = marks.reserve.saturating_sub(reserve);
-            if room.free >= missing + 2 * marks.low && self.grows_again(marks) {
-                self.set(Level::Ample, "there is space again");
-            }
+        } else if room.free >= marks.ample(reserve) && self.grows_again(marks) {
+            self.set(Level::Ample, "there is space again");
         }
         if self.level() != Level::Ample {
             if room.free < marks.commit && reserve > 0 {
@@ -211,12 +264,16 @@ impl Space {
                 self.set(Level::Low, "there is space for deletes");
             }
         }
-        self.show()
+        self.show()?;
+        Ok(self.level() == Level::Ample && room.free < SPACE_NEAR_LOWS * marks.low)
     }
 
     fn show(&self) -> io::Result<()> {
         let show = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
-        self.metrics.free_bytes.set(show(self.volume.room()?.free));
+        let room = self.volume.room()?;
+        self.metrics.free_bytes.set(show(room.free));
+        self.metrics.total_bytes.set(show(room.total));
+        self.metrics.data_bytes.set(show(self.volume.used()?));
         self.metrics.reserve_bytes.set(show(self.volume.reserved()?));
         self.metrics.set_aside.set(show(self.volume.aside()? as u64));
         Ok(())
@@ -268,6 +325,12 @@ impl Volume for DirVolume {
         let stat = statvfs(&self.dir)?;
         let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
         Ok(Room { free: bytes(stat.f_bavail), total: bytes(stat.f_blocks) })
+    }
+
+    fn used(&self) -> io::Result<u64> {
+        // A file may be renamed or removed meanwhile.
+        let files = std::fs::read_dir(&self.dir)?.filter_map(|entry| entry.ok()?.metadata().ok());
+        Ok(files.map(|file| file.blocks() * STAT_BLOCK_BYTES).sum())
     }
 
     fn reserved(&self) -> io::Result<u64> {

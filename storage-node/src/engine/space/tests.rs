@@ -1,6 +1,5 @@
 //! The levels on a simulated disk, and the reserve on a real one.
 
-use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -20,6 +20,9 @@ use crate::engine::{Commit, Engine, KeyRange, Snapshot, TableId};
 /// Number of tables, without that of the log.
 const TABLES: usize = super::MAIN_TABLES.len();
 
+/// A length of the main file at which only every fourth checkpoint is durable.
+const LARGE: u64 = 2 << 30;
+
 const KEYS: u8 = 24;
 const BLOCK: usize = 4096;
 
@@ -118,6 +121,9 @@ proptest! {
     #[test]
     fn the_engine_is_its_model(steps in prop::collection::vec(step(), 1..80), seed in any::<u64>()) {
         let (disk, model) = (FaultyDisk::default(), MemoryEngine::new(TABLES));
+        if seed % 2 == 0 {
+            disk.claim_length(LARGE);
+        }
         let mut engine = disk.open().unwrap();
         let mut random = SplitMix::new(seed);
         // Buffered writes may be lost until the next durable write.
@@ -247,6 +253,7 @@ fn acknowledged_writes_survive_failed_syncs_and_a_power_cut() {
     use crate::engine::test_disk::Fault;
     for seed in 0..strategy::count(40) as u64 {
         let (mut random, disk) = (SplitMix::new(seed), FaultyDisk::default());
+        disk.claim_length(seed % 2 * LARGE);
         let engine = disk.open().unwrap();
         let mut acknowledged = Vec::new();
         for id in 0..200u32 {
@@ -273,6 +280,27 @@ fn acknowledged_writes_survive_failed_syncs_and_a_power_cut() {
             let found = engine.get(RECORDS, &key).unwrap().map(|value| value.len());
             assert_eq!(found, Some(length), "seed {seed}: {key:?}");
         }
+    }
+}
+
+/// Each durable commit of a large file saves the allocator's state, which is large too.
+#[test]
+fn the_checkpoints_of_a_large_file_are_rarely_durable_and_the_log_keeps_their_changes() {
+    for (length, expected) in [(0, 0), (LARGE, 9), (1 << 40, 12)] {
+        let disk = FaultyDisk::default();
+        disk.claim_length(length);
+        let (engine, mut buffered) = (disk.open().unwrap(), 0);
+        for key in 0..12 * 16u8 {
+            engine.transact(Commit::Durable, &mut |t| t.put(RECORDS, &[key], b"v")).unwrap();
+            // The log has a block for each commit, so this one has begun a checkpoint.
+            if key % 16 == 15 {
+                engine.flush().unwrap();
+                buffered += u32::from(engine.file().unwrap().has_unsynced());
+            }
+        }
+        assert_eq!(buffered, expected, "{length}");
+        disk.lose_power(&mut SplitMix::new(length));
+        assert_eq!(disk.open().unwrap().rows(RECORDS), Ok(12 * 16));
     }
 }
 
@@ -308,7 +336,7 @@ fn an_earlier_build_opens_the_file_after_a_crash_and_so_does_this_one_again() {
 #[test]
 fn a_store_can_switch_between_engines_with_and_without_a_log() {
     let dir = tempfile::tempdir().unwrap();
-    let open = |kind| open_records(kind, dir.path(), 4 * 1024 * 1024).unwrap();
+    let open = |kind| open_records(kind, dir.path(), 4 * 1024 * 1024, None).unwrap();
     let keys = [EngineKind::Redb, EngineKind::Logged, EngineKind::Redb, EngineKind::Logged];
     for (number, kind) in (0u8..).zip(keys) {
         let engine = open(kind);

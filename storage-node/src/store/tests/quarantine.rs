@@ -42,7 +42,7 @@ fn place(dir: &Path) -> FilePlace {
 /// Opens a real data directory and starts its store.
 pub(super) fn open(dir: &Path, seed: u64) -> (Store, Metrics, OpenedDir) {
     let settings = StoreSettings::default();
-    let opened = open_data_dir(dir, ME, &settings, WallMs(seed), &mut SplitMix::new(seed));
+    let opened = open_data_dir(dir, ME, &settings, WallMs(seed), &mut SplitMix::new(seed), None);
     let opened = opened.unwrap_or_else(|error| panic!("seed {seed}: {error}"));
     let metrics = Metrics::register(&Registry::new()).unwrap();
     let epochs = Arc::new(EpochKeeper::new(dir, opened.actor, opened.file, metrics.epochs.clone()));

@@ -7,12 +7,14 @@ use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::versions::actor::{Actor, Completeness};
 use dynamo_core::versions::clock::record::Content;
 use dynamo_core::versions::replica::PutCommand;
+use service_kit::time::Clock;
 
 use super::super::Store;
 use super::super::merge::MergeRequest;
 use super::super::put::PutError;
 use super::faults::wait_for;
 use super::{ME, block_on, command, context, object, put, store_at, texts};
+use crate::engine::compaction::{CompactionError, CompactionOutcome, Compactor};
 use crate::engine::error::StoreError;
 use crate::engine::space::Level;
 use crate::engine::test_disk::FaultyDisk;
@@ -105,6 +107,70 @@ fn little_space_stops_values_before_a_commit_fails() {
     disk.set_capacity(64 * MIB, 0);
     wait_for(&store, StoreState::Healthy);
     assert!(store.close());
+}
+
+/// A store and its compactor on a disk of `capacity` bytes.
+fn compacted(disk: &FaultyDisk, dir: &std::path::Path, capacity: u64) -> (Store, Compactor) {
+    disk.set_capacity(capacity, 0);
+    let (engine, mut space) = (disk.open().unwrap(), None);
+    let (store, metrics) = store_at(Arc::clone(&engine), dir, Actor::restarted(ME, 0), |metrics| {
+        let home = disk.home(metrics);
+        space = Some(Arc::clone(&home.space));
+        home
+    });
+    (store, Compactor::new(vec![engine], space.unwrap(), Clock::system(), metrics.space).unwrap())
+}
+
+fn eventually<T>(what: &str, look: impl Fn() -> Option<T>) -> T {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    loop {
+        if let Some(found) = look() {
+            return found;
+        }
+        assert!(Instant::now() < deadline, "never: {what}");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+fn compact(compactor: &Compactor) -> CompactionOutcome {
+    compactor.start().unwrap();
+    eventually("its end", || Some(compactor.status()).filter(|status| !status.is_running)?.last)
+}
+
+#[test]
+fn deletes_make_room_on_a_full_disk_and_compaction_returns_it() {
+    let (disk, dir) = (FaultyDisk::default(), tempfile::tempdir().unwrap());
+    let (store, compactor) = compacted(&disk, dir.path(), 64 * MIB);
+    let values = fill(&store, 1_000);
+    wait_for(&store, StoreState::Full);
+    let delete_all = |tenths: std::ops::Range<u128>| {
+        for n in (0..values).filter(|n| tenths.contains(&(n % 10))) {
+            delete(&store, &format!("big{n}"), 20_000 + n).unwrap();
+        }
+    };
+    delete_all(1..6);
+    wait_for(&store, StoreState::Healthy);
+    put(&store, "k", command(1, "more", None), Durability::Fsync).unwrap();
+    delete_all(6..10);
+    let outcome = compact(&compactor);
+    assert!(outcome.error.is_none() && outcome.bytes_after < 10 * MIB, "{outcome:?}");
+    assert!(can_read(&store, values));
+}
+
+#[test]
+fn a_compaction_needs_little_room_and_says_if_it_lacks_that() {
+    let (disk, dir) = (FaultyDisk::default(), tempfile::tempdir().unwrap());
+    let (store, compactor) = compacted(&disk, dir.path(), 64 * MIB);
+    let values = fill(&store, 1_000);
+    wait_for(&store, StoreState::Full);
+    assert_eq!(compact(&compactor).error, None, "in place, as a copy has no room");
+    assert!(can_read(&store, values));
+    disk.set_capacity(64 * MIB, 64 * MIB);
+    let status = eventually("no room", || Some(compactor.status()).filter(|s| s.room_free == 0));
+    let needed = status.room_needed;
+    assert_eq!(compactor.start(), Err(CompactionError::NoRoom { needed, free: 0 }));
+    compactor.stop();
+    assert_eq!(compactor.start(), Err(CompactionError::Stopped));
 }
 
 /// True if every value that [`fill`] wrote can be read. They are more than fit in memory.

@@ -1,6 +1,8 @@
 //! A simulated disk that can lose power and fail. It has the main file of a store and the files of
 //! its log. A power cut may lose any unsynced sectors.
 
+mod main_file;
+
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -10,6 +12,7 @@ use dynamo_core::time::Mono;
 use redb::StorageBackend;
 use service_kit::disk::synced_file::Unsynced;
 
+use self::main_file::TestFile;
 use super::aside::Place;
 use super::error::EngineError;
 use super::files::LOGGED_TABLES;
@@ -80,8 +83,8 @@ pub(crate) enum Fault {
     Read,
 }
 
-/// Index of the main file. The files of the log come after it.
-const MAIN: usize = 0;
+/// The main file and its copy have index 0 and this one. The files of the log are between them.
+const SPARE: usize = 1 + SEGMENTS;
 
 /// Size of the log in bytes at which a checkpoint begins. It is small, so that tests have many.
 const LOG_BYTES: u64 = 64 * 1024;
@@ -98,7 +101,12 @@ struct Content {
 
 #[derive(Debug, Default)]
 struct Disk {
-    files: [Content; 1 + SEGMENTS],
+    files: [Content; 1 + SPARE],
+    /// Index of the main file, and the one that is synced in the directory.
+    main: usize,
+    durable_main: usize,
+    /// The length that the main file claims.
+    length: Option<u64>,
     fault: Fault,
     /// Bytes of all blocks.
     capacity: Option<u64>,
@@ -110,6 +118,8 @@ struct Disk {
     /// Number of writes until the power fails.
     writes_left: Option<u64>,
     dead: bool,
+    /// Number of power cuts, without the other reasons for `cuts`.
+    outages: u64,
     /// Number of power cuts so far. A database opened before one may not use the disk after it.
     cuts: u64,
 }
@@ -154,18 +164,12 @@ impl FaultyDisk {
         &self,
         tables: &'static [&'static str],
     ) -> Result<RedbEngine, EngineError> {
-        let (disk, unsynced) = (self.clone(), Unsynced::default());
-        let open = Box::new(move |builder: &redb::Builder| {
-            builder.create_with_backend(unsynced.guard(disk.session(MAIN))?)
-        });
-        // The size alternates, so that power cuts hit files with and without quick repair, and
-        // files that switch between them.
-        let disk = self.clone();
-        let bytes = Box::new(move || {
-            let cuts = disk.0.lock().unwrap().cuts;
-            if cuts.is_multiple_of(2) { 0 } else { u64::MAX }
-        });
-        RedbEngine::open(open, bytes, 4 * 1024 * 1024, tables, None)
+        RedbEngine::open(Box::new(TestFile::new(self)), 4 * 1024 * 1024, tables, None, None)
+    }
+
+    /// Makes the engine treat the main file as one of this length.
+    pub(crate) fn claim_length(&self, length: u64) {
+        self.0.lock().unwrap().length = Some(length);
     }
 
     /// The location of the database.
@@ -200,7 +204,11 @@ impl FaultyDisk {
         let cuts = disk.cuts + 1;
         let (capacity, others, reserve) = (disk.capacity, disk.others, disk.reserve);
         let files = std::mem::take(&mut disk.files).map(|file| file.after_power_cut(random));
-        *disk = Disk { files, cuts, capacity, others, reserve, ..Disk::default() };
+        let is_undone = disk.main != disk.durable_main && random.chance(1, 2);
+        let (main, length) = (if is_undone { disk.durable_main } else { disk.main }, disk.length);
+        let kept =
+            Disk { main, durable_main: main, length, outages: disk.outages + 1, ..Disk::default() };
+        *disk = Disk { files, cuts, capacity, others, reserve, ..kept };
     }
 
     /// Changes the durable content of a file of the log.
@@ -213,7 +221,8 @@ impl FaultyDisk {
     /// Replaces the bytes `from` by `to` everywhere in the main file, and returns the number of
     /// places.
     pub(crate) fn replace(&self, from: &[u8], to: &[u8]) -> usize {
-        let file = &mut self.0.lock().unwrap().files[MAIN];
+        let disk = &mut *self.0.lock().unwrap();
+        let file = &mut disk.files[disk.main];
         let places: Vec<usize> = file
             .current
             .windows(from.len())
@@ -236,7 +245,8 @@ impl Place for FaultyDisk {
         // A database that still has the old file open must not touch the new one.
         disk.cuts += 1;
         disk.aside += 1;
-        disk.files[MAIN] = Content::default();
+        let main = disk.main;
+        disk.files[main] = Content::default();
         Ok(())
     }
 

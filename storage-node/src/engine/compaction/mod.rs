@@ -1,0 +1,263 @@
+//! Returns free space of the files to the file system, on one thread, while the node serves.
+//!
+//! - The thread measures the pages in use.
+//! - If the disk is nearly full and the free pages would end that, it punches holes for them. So
+//!   free pages count as room.
+//! - On request it compacts the files, see `run`.
+//!
+//! Not here: pages and rows (`redb_engine`), the levels of free space ([`super::space`]).
+
+mod run;
+
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use dynamo_core::time::WallMs;
+use parking_lot::{Condvar, Mutex};
+use service_kit::time::Clock;
+
+use super::Engine;
+use super::error::EngineError;
+use super::redb_engine::holes::Usage;
+use super::space::{Headroom, Level, Space};
+use crate::limits::{
+    COMPACTION_ROOM_BYTES, ROOM_PART_OF_FILE, SPACE_CHECK_INTERVAL, USAGE_FLUSH_INTERVAL,
+    USAGE_INTERVAL,
+};
+use crate::metrics::SpaceMetrics;
+
+/// The reason why a compaction did not start or did not finish. No data is lost by any.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CompactionError {
+    /// The disk has too few free bytes.
+    #[error(
+        "compaction needs {:.1} MB free on the disk, which has {:.1} MB: enlarge the volume, or remove other files from it",
+        *.needed as f64 / 1e6,
+        *.free as f64 / 1e6
+    )]
+    NoRoom { needed: u64, free: u64 },
+    /// The process is stopping.
+    #[error("the storage node is stopping")]
+    Stopped,
+    /// A file could not be read or written.
+    #[error("compaction failed: {0}")]
+    Engine(#[from] EngineError),
+}
+
+/// The end of a compaction.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CompactionOutcome {
+    pub ended: WallMs,
+    pub took: Duration,
+    /// Bytes of the files on the disk.
+    pub bytes_before: u64,
+    pub bytes_after: u64,
+    /// `None` if it finished.
+    pub error: Option<CompactionError>,
+}
+
+/// The sizes of the files, and their compaction.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct CompactionStatus {
+    pub is_running: bool,
+    /// The finished fraction of the running compaction.
+    pub progress: f64,
+    /// Bytes that the files take on the disk.
+    pub file_bytes: u64,
+    /// Bytes of their pages in use. A compaction returns at least the rest.
+    pub used_bytes: u64,
+    /// Free bytes without which a compaction is refused.
+    pub room_needed: u64,
+    /// Free bytes of the disk, with the reserve.
+    pub room_free: u64,
+    /// The last compaction of this process.
+    pub last: Option<CompactionOutcome>,
+}
+
+/// The handle on the thread.
+#[derive(Debug)]
+pub struct Compactor {
+    upkeep: Arc<Upkeep>,
+    thread: Mutex<Option<JoinHandle<()>>>,
+}
+
+/// The files, and the state that the thread shares with its handle.
+#[derive(Debug)]
+struct Upkeep {
+    engines: Vec<Arc<dyn Engine>>,
+    space: Arc<Space>,
+    clock: Clock,
+    metrics: SpaceMetrics,
+    control: Mutex<Control>,
+    changed: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct Control {
+    status: CompactionStatus,
+    is_stopped: bool,
+}
+
+impl Compactor {
+    /// Starts the thread for the files of one data directory.
+    ///
+    /// # Errors
+    /// If the operating system cannot start a thread.
+    pub fn new(
+        engines: Vec<Arc<dyn Engine>>,
+        space: Arc<Space>,
+        clock: Clock,
+        metrics: SpaceMetrics,
+    ) -> std::io::Result<Self> {
+        let (control, changed) = (Mutex::default(), Condvar::new());
+        let upkeep = Arc::new(Upkeep { engines, space, clock, metrics, control, changed });
+        let own = Arc::clone(&upkeep);
+        let builder = std::thread::Builder::new().name("store-compactor".to_owned());
+        Ok(Self { upkeep, thread: Mutex::new(Some(builder.spawn(move || own.serve())?)) })
+    }
+
+    /// Starts a compaction, unless one runs.
+    ///
+    /// # Errors
+    /// [`CompactionError::NoRoom`], [`CompactionError::Stopped`].
+    pub fn start(&self) -> Result<(), CompactionError> {
+        let mut control = self.upkeep.control.lock();
+        let Control { status, is_stopped } = &mut *control;
+        if *is_stopped {
+            return Err(CompactionError::Stopped);
+        }
+        if status.is_running {
+            return Ok(());
+        }
+        if status.room_free < status.room_needed {
+            let (needed, free) = (status.room_needed, status.room_free);
+            return Err(CompactionError::NoRoom { needed, free });
+        }
+        (status.is_running, status.progress) = (true, 0.0);
+        self.upkeep.changed.notify_all();
+        Ok(())
+    }
+
+    /// The state at the last measurement.
+    pub fn status(&self) -> CompactionStatus {
+        self.upkeep.control.lock().status.clone()
+    }
+
+    /// Ends the thread, and a compaction after its present step. Blocks.
+    pub fn stop(&self) {
+        self.upkeep.control.lock().is_stopped = true;
+        self.upkeep.changed.notify_all();
+        if let Some(Err(_)) = self.thread.lock().take().map(JoinHandle::join) {
+            tracing::error!("the thread of the compactor panicked");
+        }
+    }
+}
+
+impl Drop for Compactor {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+impl Upkeep {
+    fn serve(&self) {
+        let (mut measured, mut flushed) = (None::<Instant>, Instant::now());
+        loop {
+            let begun = Instant::now();
+            let is_short = self.headroom().is_ok_and(|room| room.free < room.ample);
+            if is_short || measured.is_none_or(|at| at.elapsed() >= USAGE_INTERVAL) {
+                let is_old = flushed.elapsed() >= USAGE_FLUSH_INTERVAL;
+                (measured, flushed) = (Some(begun), if is_old { begun } else { flushed });
+                let usage = self.measure(is_old || self.space.level() != Level::Ample);
+                if let Err(error) = usage.and_then(|usage| self.relieve(usage)) {
+                    // The writer reports a file that fails, and reopens it.
+                    tracing::debug!(%error, "free pages could not be counted");
+                }
+            }
+            let pause = SPACE_CHECK_INTERVAL.max(4 * begun.elapsed());
+            let mut control = self.control.lock();
+            let is_idle = |control: &mut Control| !control.is_stopped && !control.status.is_running;
+            self.changed.wait_while_for(&mut control, is_idle, pause);
+            match (control.is_stopped, control.status.is_running) {
+                (_, true) => {
+                    drop(control);
+                    self.compact();
+                }
+                (true, false) => return,
+                (false, false) => {}
+            }
+        }
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.control.lock().is_stopped
+    }
+
+    fn headroom(&self) -> Result<Headroom, EngineError> {
+        let room = self.space.headroom().map_err(|error| EngineError::Io(error.to_string()))?;
+        self.control.lock().status.room_free = room.free + room.reserve;
+        Ok(room)
+    }
+
+    /// Free bytes for a few commits.
+    fn working_room(&self, room: &Headroom) -> u64 {
+        let files = self.engines.iter().filter_map(|engine| engine.file());
+        let length = files.map(|file| file.length()).max().unwrap_or(0);
+        COMPACTION_ROOM_BYTES.max(length.min(room.total) / ROOM_PART_OF_FILE)
+    }
+
+    /// True if `bytes` are free. Gives up the reserve if that makes it so.
+    fn find_room(&self, bytes: u64) -> Result<bool, EngineError> {
+        let room = self.headroom()?;
+        let fits = room.free + room.reserve >= bytes && self.space.level() != Level::Exhausted;
+        if fits && room.free < bytes {
+            self.space.use_reserve().map_err(|error| EngineError::Io(error.to_string()))?;
+        }
+        Ok(fits)
+    }
+
+    /// Measures all files and shows the result. With `flushes` it includes the latest deletes.
+    fn measure(&self, flushes: bool) -> Result<Usage, EngineError> {
+        let room = self.headroom()?;
+        let working = self.working_room(&room);
+        self.space.keep_free(working);
+        let (mut all, mut needed) = (Usage::default(), 0);
+        for engine in &self.engines {
+            let Some(file) = engine.file() else { continue };
+            // Measuring may write. It must not be the write that finds the disk full.
+            if flushes && self.find_room(engine.unflushed() + working / 2)? {
+                engine.flush()?;
+            }
+            let usage = file.usage(flushes, self.find_room(working / 2)?)?;
+            all.allocated += usage.allocated;
+            all.used += usage.used.min(usage.allocated);
+            needed = needed.max(if file.can_release() { working } else { usage.used + room.low });
+        }
+        self.metrics.reclaimable_bytes.set(i64::try_from(all.reclaimable()).unwrap_or(i64::MAX));
+        let status = &mut self.control.lock().status;
+        (status.file_bytes, status.used_bytes) = (all.allocated, all.used);
+        status.room_needed = needed;
+        Ok(all)
+    }
+
+    /// Punches holes for the free pages if the disk is nearly full and then is not. Otherwise they
+    /// stay, as deletes need them and other programs might take their blocks.
+    fn relieve(&self, usage: Usage) -> Result<(), EngineError> {
+        let room = self.headroom()?;
+        let helps = room.free < room.ample && room.free + usage.reclaimable() >= room.ample;
+        // A few pages are always free, between two commits.
+        if !helps || usage.reclaimable() < 2 * self.working_room(&room) {
+            return Ok(());
+        }
+        let files = self.engines.iter().filter_map(|engine| engine.file());
+        for file in files.filter(|file| file.can_release()) {
+            file.release(&|| !self.is_stopped())?;
+        }
+        let bytes = usage.allocated.saturating_sub(self.measure(false)?.allocated);
+        if bytes > 0 {
+            tracing::info!(bytes, "the disk is nearly full: free pages were returned to it");
+        }
+        Ok(())
+    }
+}

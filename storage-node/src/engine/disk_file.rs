@@ -1,0 +1,124 @@
+//! A redb file on a real disk.
+
+use std::fs::{File, OpenOptions};
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+use parking_lot::Mutex;
+use redb::DatabaseError;
+use service_kit::disk::synced_file::Unsynced;
+
+use super::aside::{directory_of, sync_dir};
+use super::redb_engine::file::{Blocks, DataFile, OpenFile};
+use crate::limits::{CHECK_READ_PAGES, QUICK_REPAIR_FILE_BYTES, STORE_PAGE_BYTES};
+
+/// Suffix of the copy that a compaction makes.
+const COPY: &str = ".compacting";
+
+/// Bytes of the unit in which `stat` counts blocks.
+pub(super) const STAT_BLOCK_BYTES: u64 = 512;
+
+pub(super) struct DiskFile {
+    path: PathBuf,
+    copy: PathBuf,
+    /// The writes that a failed sync may have lost: of the file, and of its copy.
+    unsynced: Mutex<(Unsynced, Unsynced)>,
+}
+
+impl DiskFile {
+    pub(super) fn new(path: PathBuf) -> Self {
+        let mut copy = path.clone().into_os_string();
+        copy.push(COPY);
+        Self { path, copy: copy.into(), unsynced: Mutex::default() }
+    }
+}
+
+fn open(path: &Path, unsynced: &Unsynced) -> Result<OpenFile, DatabaseError> {
+    let backend = Box::new(unsynced.open_paged(path)?);
+    // A handle of its own, for which the system reads ahead.
+    let blocks = Box::new(OpenOptions::new().read(true).write(true).open(path)?);
+    Ok(OpenFile { backend, blocks })
+}
+
+impl DataFile for DiskFile {
+    fn open(&self) -> Result<OpenFile, DatabaseError> {
+        let file = open(&self.path, &self.unsynced.lock().0)?;
+        // After a crash redb reads all pages of a small file, one by one. Now they are in the cache.
+        let length = self.length();
+        if length < QUICK_REPAIR_FILE_BYTES {
+            let mut buffer = vec![0; length.min(CHECK_READ_PAGES * STORE_PAGE_BYTES) as usize];
+            for at in (0..length).step_by(buffer.len().max(1)) {
+                // Only the errors of pages in use count, and redb reports them.
+                let part = buffer.len().min((length - at) as usize);
+                file.blocks.read(at, &mut buffer[..part]).ok();
+            }
+        }
+        Ok(file)
+    }
+
+    fn length(&self) -> u64 {
+        // If the size is unknown, the file counts as large enough for quick repair, which is safe.
+        std::fs::metadata(&self.path).map_or(QUICK_REPAIR_FILE_BYTES, |file| file.len())
+    }
+
+    fn create_copy(&self) -> Result<OpenFile, DatabaseError> {
+        self.remove_copy()?;
+        open(&self.copy, &self.unsynced.lock().1)
+    }
+
+    fn adopt_copy(&self) -> io::Result<()> {
+        let mut unsynced = self.unsynced.lock();
+        std::fs::rename(&self.copy, &self.path)?;
+        unsynced.0 = std::mem::take(&mut unsynced.1);
+        Ok(())
+    }
+
+    fn remove_copy(&self) -> io::Result<()> {
+        self.unsynced.lock().1 = Unsynced::default();
+        match std::fs::remove_file(&self.copy) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
+    }
+
+    fn settle(&self) -> io::Result<()> {
+        sync_dir(directory_of(&self.path))
+    }
+}
+
+impl Blocks for File {
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.read_exact_at(out, offset)
+    }
+
+    fn length(&self) -> io::Result<u64> {
+        Ok(self.metadata()?.len())
+    }
+
+    fn allocated(&self) -> io::Result<u64> {
+        Ok(self.metadata()?.blocks() * STAT_BLOCK_BYTES)
+    }
+
+    fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {
+        match rustix::fs::seek(self, rustix::fs::SeekFrom::Data(offset)) {
+            Ok(found) => Ok(Some(found)),
+            Err(rustix::io::Errno::NXIO) => Ok(None),
+            // A file system that does not tell its holes.
+            Err(_) => Ok(Some(offset)),
+        }
+    }
+
+    #[cfg(target_os = "linux")]
+    fn punch(&self, bytes: Range<u64>) -> io::Result<()> {
+        use rustix::fs::{FallocateFlags, fallocate};
+        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        Ok(fallocate(self, flags, bytes.start, bytes.end - bytes.start)?)
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn punch(&self, _: Range<u64>) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}

@@ -1,0 +1,195 @@
+//! Returns free pages to the file system by punching holes into the file, while commits go on.
+//!
+//! Invariant: a page is punched only if a durable commit has saved it as free, and nothing was
+//! written to it since that commit began. No snapshot and no recovery reads such a page. Every write
+//! passes [`WatchedFile`], which takes its pages off the list first.
+
+use std::io;
+use std::ops::{Bound, Range};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use redb::{BackendError, StorageBackend};
+
+use super::super::error::EngineError;
+use super::errors::write_error;
+use super::format::{DurableCommit, bytes_of, pages_of};
+use super::page_set::PageSet;
+use super::{Open, RedbEngine, Writing};
+use crate::engine::Commit;
+use crate::limits::{PUNCH_PAGES_MAX, STORE_PAGE_BYTES};
+
+/// The pages that may be punched; `None` outside of a release.
+pub(super) type Punchable = Arc<Mutex<Option<PageSet>>>;
+
+/// The sizes of a file.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Usage {
+    /// Bytes that it takes on the disk.
+    pub(crate) allocated: u64,
+    /// Bytes of the pages in use.
+    pub(crate) used: u64,
+}
+
+impl Usage {
+    pub(crate) fn reclaimable(self) -> u64 {
+        self.allocated.saturating_sub(self.used)
+    }
+}
+
+impl RedbEngine {
+    /// The sizes of the file. Those of a large file are as of its last durable commit, unless
+    /// `is_urgent`. If `may_write` is false, so are those of a small one.
+    pub(crate) fn usage(&self, is_urgent: bool, may_write: bool) -> Result<Usage, EngineError> {
+        self.maintain(|open, writing| {
+            let mut is_due = may_write && writing.is_changed && (is_urgent || !self.is_large());
+            loop {
+                if is_due {
+                    self.save_allocator(open, writing)?;
+                }
+                if !writing.is_measured {
+                    let used = DurableCommit::read(open.blocks.as_ref())?.free_pages(&mut drop)?;
+                    if used.is_none() && may_write && !is_due {
+                        is_due = true;
+                        continue;
+                    }
+                    writing.used =
+                        used.map(|pages| (1 + pages) * STORE_PAGE_BYTES).or(writing.used);
+                    writing.is_measured = used.is_some();
+                }
+                let allocated = open.blocks.allocated().map_err(write_error)?;
+                return Ok(Usage { allocated, used: writing.used.unwrap_or(allocated) });
+            }
+        })
+    }
+
+    /// An empty commit that saves the allocator's state. The pages that the previous commit has
+    /// replaced are free in it.
+    fn save_allocator(&self, open: &Open, writing: &mut Writing) -> Result<(), EngineError> {
+        self.write(open, writing, Commit::Durable, true, |_| Ok(()))?;
+        writing.is_changed = false;
+        Ok(())
+    }
+
+    /// True if the file system can punch holes.
+    pub(crate) fn can_release(&self) -> bool {
+        // No file is this long.
+        let beyond = self.file.length().saturating_mul(2).max(1 << 36);
+        let punch = |open: &Open| Ok(open.blocks.punch(beyond..beyond + STORE_PAGE_BYTES).is_ok());
+        self.with(punch).unwrap_or(false)
+    }
+
+    /// Returns the free pages to the file system, until `goes_on` is false. One caller at a time.
+    pub(crate) fn release(&self, goes_on: &dyn Fn() -> bool) -> Result<(), EngineError> {
+        let punchable = self.with(|open| Ok(Arc::clone(&open.punchable)))?;
+        let released = self.list_free(&punchable).and_then(|()| {
+            let mut from = Some(0);
+            while let Some(page) = from.filter(|_| goes_on()) {
+                // A file that was reopened meanwhile has no list.
+                from = self.with(|open| punch_next(open, page).map_err(write_error))?;
+            }
+            Ok(())
+        });
+        *punchable.lock() = None;
+        released
+    }
+
+    fn list_free(&self, punchable: &Punchable) -> Result<(), EngineError> {
+        self.maintain(|open, writing| {
+            let pages = open.blocks.length().map_err(write_error)? / STORE_PAGE_BYTES;
+            let mut unwritten = PageSet::new(pages);
+            unwritten.insert(&(0..pages));
+            *punchable.lock() = Some(unwritten);
+            self.save_allocator(open, writing)?;
+            let mut free = PageSet::new(pages);
+            let commit = DurableCommit::read(open.blocks.as_ref())?;
+            let used = commit.free_pages(&mut |pages| free.insert(&pages))?;
+            let mut punchable = punchable.lock();
+            match (punchable.as_mut(), used) {
+                (Some(unwritten), Some(_)) => unwritten.intersect(&free),
+                _ => *punchable = None,
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Punches the next run of free pages from page `from` on. Returns the page with which to go on.
+fn punch_next(open: &Open, from: u64) -> io::Result<Option<u64>> {
+    // Writes wait for this lock, so none gets between the list and the hole.
+    let punchable = open.punchable.lock();
+    let run = punchable.as_ref().and_then(|pages| pages.run(from, PUNCH_PAGES_MAX));
+    let Some(run) = run else { return Ok(None) };
+    let bytes = bytes_of(&run);
+    let Some(data) = open.blocks.next_data(bytes.start)? else { return Ok(None) };
+    if data < bytes.end {
+        open.blocks.punch(bytes)?;
+    }
+    parking_lot::MutexGuard::unlock_fair(punchable);
+    Ok(Some(run.end.max(pages_of(&(data..data)).start)))
+}
+
+/// The file as redb gets it.
+#[derive(Debug)]
+pub(super) struct WatchedFile {
+    pub(super) file: Box<dyn StorageBackend>,
+    pub(super) punchable: Punchable,
+}
+
+impl StorageBackend for WatchedFile {
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        if let Some(punchable) = self.punchable.lock().as_mut() {
+            let bytes: Range<u64> = offset..offset + data.len() as u64;
+            punchable.remove(&pages_of(&bytes));
+        }
+        self.file.write(offset, data)
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        self.file.len()
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.file.read(offset, out)
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.file.set_len(len)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.file.sync_data()
+    }
+
+    fn close(&self) -> io::Result<()> {
+        self.file.close()
+    }
+
+    fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
+        self.file.try_lock_range(start, end)
+    }
+
+    fn try_lock_shared_range(
+        &self,
+        start: Bound<u64>,
+        end: Bound<u64>,
+    ) -> Result<bool, BackendError> {
+        self.file.try_lock_shared_range(start, end)
+    }
+
+    fn lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
+        self.file.lock_range(start, end)
+    }
+
+    fn lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
+        self.file.lock_shared_range(start, end)
+    }
+
+    fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
+        self.file.unlock_range(start, end)
+    }
+
+    fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
+        self.file.query_lock_range(start, end)
+    }
+}
