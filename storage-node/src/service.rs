@@ -170,10 +170,7 @@ impl Parts {
             metrics.records_file.clone(),
         )
         .map_err(|error| RunError::io("the store's writer", error))?;
-        if !config.store.tree {
-            tracing::warn!("the Merkle tree is off: replicas are neither compared nor scrubbed");
-            store.disable_tree();
-        }
+        store.configure(&config.store);
         let hints = start_hints(context, hints, home(HINTS_FILE), &metrics)?;
         let identity =
             PeerIdentity::new(me, file.incarnation, ProcessRole::Storage, file.cluster_id)

@@ -4,6 +4,7 @@
 //! | module | subject |
 //! |---|---|
 //! | [`put`], [`merge`] | the two ways in which a record changes |
+//! | `record_row` | the row of a record, plain or compressed |
 //! | [`applied`] | deduplication: the puts of the last minutes, so that a repeated one is not applied twice |
 //! | [`hints`], [`hint_form`] | replicas kept for other nodes, in a file of their own |
 //! | [`tree`], [`keys`] | the Merkle tree over the records, and the keys of its leaves |
@@ -43,6 +44,7 @@ pub mod watchers;
 mod corrupt;
 mod hint_accounts;
 mod hint_jobs;
+mod record_row;
 mod replacement;
 pub mod seal;
 mod seal_row;
@@ -83,6 +85,7 @@ use self::tree::commit_hook::TreeHook;
 use self::tree::jobs::{TreeChange, TreeJob};
 use self::tree::{Opened, TreeKeeper, TreeStats};
 use self::watchers::Watchers;
+use crate::config::StoreSettings;
 use crate::engine::Engine;
 use crate::engine::writer::{Location, StoreState, Writer, WriterParts};
 use crate::epoch::EpochKeeper;
@@ -153,6 +156,7 @@ impl Store {
             damaged: AtomicBool::new(false),
             vanished: AtomicBool::new(false),
             outdated: AtomicBool::new(false),
+            compresses: AtomicBool::new(false),
         });
         let on_failure = Box::new(move || epochs.end(0, "a commit failed"));
         let writer = Writer::start(WriterParts {
@@ -175,12 +179,29 @@ impl Store {
         Ok(store)
     }
 
+    /// Applies the settings. Call it before the first write.
+    pub fn configure(&self, settings: &StoreSettings) {
+        if settings.compression {
+            self.enable_compression();
+        }
+        if !settings.tree {
+            tracing::warn!("the Merkle tree is off: replicas are neither compared nor scrubbed");
+            self.disable_tree();
+        }
+    }
+
     /// Disables the Merkle tree, and with it the scrub and the comparison with other replicas. Only
     /// for measuring the cost of the tree. Call it before the first write. The next start without
     /// this call rebuilds the tree.
     pub fn disable_tree(&self) {
         self.shared.tree.disable();
         self.reset_tree();
+    }
+
+    /// Compresses the records that are written from now on. With the next commit the file gets a
+    /// format that earlier builds refuse.
+    pub fn enable_compression(&self) {
+        self.shared.compresses.store(true, Ordering::Release);
     }
 
     /// Resets the tree, without waiting for the result.
@@ -302,6 +323,7 @@ impl Store {
         let range = (Bound::Included(from), to);
         let rows = self.engine.page(RECORDS, range, SCAN_ROWS_MAX, SCAN_BYTES_MAX);
         let rows = rows.map_err(|error| self.read_failed(&error))?;
+        let rows = record_row::within(rows, SCAN_BYTES_MAX);
         // The smallest key after the last one of this page.
         let next = rows.last().map(|(key, _)| [key.as_ref(), &[0]].concat());
         let mut records = Vec::with_capacity(rows.len());

@@ -7,6 +7,7 @@
 mod agent;
 mod client;
 mod cluster;
+mod expired;
 mod handoff;
 mod late;
 mod load;
