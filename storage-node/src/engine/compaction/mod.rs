@@ -69,7 +69,7 @@ pub struct CompactionStatus {
     pub used_bytes: u64,
     /// Free bytes without which a compaction is refused.
     pub room_needed: u64,
-    /// Free bytes of the disk, with the reserve.
+    /// Free bytes of the disk. The reserve counts if the disk is full.
     pub room_free: u64,
     /// The last compaction of this process.
     pub last: Option<CompactionOutcome>,

@@ -52,7 +52,7 @@ pub(crate) struct Room {
 pub(crate) struct Headroom {
     pub(crate) free: u64,
     pub(crate) total: u64,
-    /// The reserve, which is not part of `free`.
+    /// The reserve, which is not part of `free`. 0 while values are taken, as they must not get it.
     pub(crate) reserve: u64,
     /// Values are refused below this,
     pub(crate) low: u64,
@@ -179,7 +179,9 @@ impl Space {
         let _inner = self.inner.lock();
         let (room, reserve) = (self.volume.room()?, self.volume.reserved()?);
         let (marks, Room { free, total }) = (self.marks(room), room);
-        Ok(Headroom { free, total, reserve, low: marks.low, ample: marks.ample(reserve) })
+        let ample = marks.ample(reserve);
+        let reserve = if self.level() == Level::Ample { 0 } else { reserve };
+        Ok(Headroom { free, total, reserve, low: marks.low, ample })
     }
 
     /// Removes the files set aside and the reserve, for a compaction on a full disk.
