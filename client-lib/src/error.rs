@@ -270,7 +270,7 @@ impl Error {
     pub(crate) fn unanswered(endpoint: &str, error: &ExchangeError, kind: Kind) -> Self {
         let applied = match error {
             ExchangeError::Connect(_) | ExchangeError::Url(_) => false,
-            ExchangeError::Broken(_) | ExchangeError::TooLarge => kind != Kind::Read,
+            ExchangeError::Broken(_) | ExchangeError::TooLarge(_) => kind != Kind::Read,
         };
         Self::Unreachable {
             endpoint: endpoint.to_owned(),

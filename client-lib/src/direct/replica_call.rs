@@ -124,7 +124,7 @@ impl Replicas {
         let answer = match tokio::time::timeout(remaining, exchange).await {
             Err(_) => return Err(ReplicaFailure::Timeout),
             Ok(Ok(answer)) => answer,
-            Ok(Err(ExchangeError::TooLarge | ExchangeError::Url(_))) => {
+            Ok(Err(ExchangeError::TooLarge(_) | ExchangeError::Url(_))) => {
                 return Err(ReplicaFailure::Refused("bad_answer".to_owned()));
             }
             Ok(Err(ExchangeError::Connect(_) | ExchangeError::Broken(_))) => {

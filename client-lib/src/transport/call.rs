@@ -131,7 +131,7 @@ impl Caller {
                 }
                 return Ok(answer);
             }
-            Ok(Err(error @ ExchangeError::TooLarge)) => {
+            Ok(Err(error @ ExchangeError::TooLarge(_))) => {
                 return Err(Error::BadAnswer { reason: error.to_string(), outcome });
             }
             Ok(Err(error)) => Error::unanswered(&base, &error, request.kind),
@@ -314,7 +314,7 @@ impl<'a> Call<'a> {
             Err(error) => {
                 let failure = Error::unanswered(base, &error, kind);
                 match error {
-                    ExchangeError::Url(_) | ExchangeError::TooLarge => {
+                    ExchangeError::Url(_) | ExchangeError::TooLarge(_) => {
                         return AfterAttempt::Fail(failure);
                     }
                     ExchangeError::Connect(_) => self.caller.failed(base),

@@ -52,6 +52,8 @@ pub(crate) struct Request {
     pub(crate) deadline: DeadlineHeader,
     /// True if it waits for a change.
     pub(crate) is_watch: bool,
+    /// A longer answer is refused while it arrives.
+    pub(crate) answer_bytes_max: usize,
 }
 
 impl Request {
@@ -65,6 +67,7 @@ impl Request {
             kind,
             deadline: DeadlineHeader::None,
             is_watch: false,
+            answer_bytes_max: ANSWER_BYTES_MAX,
         }
     }
 
@@ -119,8 +122,8 @@ pub(crate) enum ExchangeError {
     #[error("connection lost")]
     Broken(#[source] reqwest::Error),
     /// The answer is larger than allowed.
-    #[error("the answer is longer than {ANSWER_BYTES_MAX} bytes")]
-    TooLarge,
+    #[error("the answer is longer than {0} bytes")]
+    TooLarge(usize),
     /// The address and path are not a URL.
     #[error("not a valid URL")]
     Url(#[source] reqwest::Error),
@@ -226,8 +229,8 @@ impl Http {
         }
         let mut response = builder.send().await.map_err(classify)?;
         let announced = response.content_length().unwrap_or(0);
-        if announced > ANSWER_BYTES_MAX as u64 {
-            return Err(ExchangeError::TooLarge);
+        if announced > request.answer_bytes_max as u64 {
+            return Err(ExchangeError::TooLarge(request.answer_bytes_max));
         }
         let status = response.status();
         let headers = std::mem::take(response.headers_mut());
@@ -236,8 +239,8 @@ impl Http {
         let mut body = Bytes::new();
         let mut joined = BytesMut::new();
         while let Some(chunk) = response.chunk().await.map_err(ExchangeError::Broken)? {
-            if body.len() + joined.len() + chunk.len() > ANSWER_BYTES_MAX {
-                return Err(ExchangeError::TooLarge);
+            if body.len() + joined.len() + chunk.len() > request.answer_bytes_max {
+                return Err(ExchangeError::TooLarge(request.answer_bytes_max));
             }
             if body.is_empty() && joined.is_empty() {
                 body = chunk;

@@ -88,11 +88,12 @@ pub struct Batch {
     client: Client,
     calls: Vec<BatchCall>,
     timeout: Option<Duration>,
+    answer_bytes_max: Option<usize>,
 }
 
 impl Batch {
     pub(crate) fn new(client: Client) -> Self {
-        Self { client, calls: Vec::new(), timeout: None }
+        Self { client, calls: Vec::new(), timeout: None, answer_bytes_max: None }
     }
 
     /// Adds a get, put or delete, made by a [`Bucket`](crate::Bucket).
@@ -106,6 +107,14 @@ impl Batch {
     /// timeout, at most a minute. Timeouts of the calls count only if they are made alone.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
+        self
+    }
+
+    /// Bytes of the answer to each request of the batch, to bound the memory that gets take. The
+    /// calls of a request with a longer answer fail with [`Error::BadAnswer`]: make them in smaller
+    /// batches. It does not limit calls that are made alone.
+    pub fn answer_bytes_max(mut self, bytes: usize) -> Self {
+        self.answer_bytes_max = Some(bytes);
         self
     }
 
@@ -125,7 +134,7 @@ impl Batch {
         }
         for group in plan::groups(calls) {
             let deadline = Instant::now() + timeout.as_ref().copied().unwrap_or_default();
-            send::send(&self.client, group, deadline, &mut answers).await;
+            send::send(&self.client, group, deadline, self.answer_bytes_max, &mut answers).await;
         }
         answers.into_iter().map(|answer| answer.unwrap_or_else(|| Err(unanswered()))).collect()
     }

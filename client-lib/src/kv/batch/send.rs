@@ -26,7 +26,13 @@ use crate::transport::exchange::{Answer, DeadlineHeader, Kind, Request};
 type Answers = [Option<Result<BatchAnswer, Error>>];
 
 /// Makes the calls of `group`, and puts their answers in place.
-pub(super) async fn send(client: &Client, group: Group, deadline: Instant, answers: &mut Answers) {
+pub(super) async fn send(
+    client: &Client,
+    group: Group,
+    deadline: Instant,
+    answer_bytes_max: Option<usize>,
+    answers: &mut Answers,
+) {
     if !group.is_together() {
         return make_alone(client, group.calls, answers).await;
     }
@@ -36,29 +42,33 @@ pub(super) async fn send(client: &Client, group: Group, deadline: Instant, answe
     for round in 1..=BATCH_ROUNDS_MAX {
         // Half of the time is for the first host, half of the rest for the next.
         let timeout = deadline.saturating_duration_since(Instant::now()) / 2;
-        let failure = match attempt(client, &calls, parameters, unsure, timeout).await {
-            Ok(lines) => {
-                let again = take(&calls, lines, &mut unsure, answers);
-                if again.is_empty() {
-                    return;
+        let failure =
+            match attempt(client, &calls, parameters, unsure, timeout, answer_bytes_max).await {
+                Ok(lines) => {
+                    let again = take(&calls, lines, &mut unsure, answers);
+                    if again.is_empty() {
+                        return;
+                    }
+                    calls.retain(|call| again.contains(&call.index));
+                    None
                 }
-                calls.retain(|call| again.contains(&call.index));
-                None
-            }
-            Err(error) if error.retryable() => {
-                unsure |= error.outcome() == Outcome::Unknown;
-                Some(error)
-            }
-            Err(error) if is_forbidden(&error) => return fail(&calls, &error, unsure, answers),
-            Err(error) => {
-                let in_doubt = unsure || error.outcome() == Outcome::Unknown;
-                let is_write = |call: &Planned| matches!(call.operation, Operation::Put(_));
-                let (doubted, alone): (Vec<_>, Vec<_>) =
-                    calls.into_iter().partition(|call| in_doubt && is_write(call));
-                fail(&doubted, &error, unsure, answers);
-                return make_alone(client, alone, answers).await;
-            }
-        };
+                Err(error) if error.retryable() => {
+                    unsure |= error.outcome() == Outcome::Unknown;
+                    Some(error)
+                }
+                Err(error @ Error::BadAnswer { .. }) if answer_bytes_max.is_some() => {
+                    return fail(&calls, &error, unsure, answers);
+                }
+                Err(error) if is_forbidden(&error) => return fail(&calls, &error, unsure, answers),
+                Err(error) => {
+                    let in_doubt = unsure || error.outcome() == Outcome::Unknown;
+                    let is_write = |call: &Planned| matches!(call.operation, Operation::Put(_));
+                    let (doubted, alone): (Vec<_>, Vec<_>) =
+                        calls.into_iter().partition(|call| in_doubt && is_write(call));
+                    fail(&doubted, &error, unsure, answers);
+                    return make_alone(client, alone, answers).await;
+                }
+            };
         let asked =
             failure.as_ref().and_then(Error::problem).and_then(|refusal| refusal.retry_after);
         let pause = asked.unwrap_or_default();
@@ -81,8 +91,10 @@ async fn attempt(
     parameters: Parameters,
     repeated: bool,
     timeout: Duration,
+    answer_bytes_max: Option<usize>,
 ) -> Result<Vec<Bytes>, Error> {
-    let request = request(calls, parameters)?;
+    let mut request = request(calls, parameters)?;
+    request.answer_bytes_max = answer_bytes_max.unwrap_or(request.answer_bytes_max);
     let answer = client.routed_once(&request, repeated, timeout).await?;
     if answer.status != StatusCode::OK {
         return Err(Error::refused(&answer, request.kind));
