@@ -74,15 +74,17 @@ fn respond(write: &Write, found: &Coordinated, accept: &Accept) -> Result<Respon
     Ok(answer::write::done(found))
 }
 
-/// Checks that `json` is a change.
-pub(in crate::api) fn check_change(json: &[u8]) -> Result<(), Problem> {
+/// Checks that `json` is a change, and returns it.
+///
+/// # Errors
+/// If it is not strict JSON, or no change.
+pub fn check_change(json: &[u8]) -> Result<Change, Problem> {
     parse_strict::<IgnoredAny>(json).map_err(|problem| {
         let detail =
             format!("{}; a change is JSON, other values are stored by a put", problem.detail());
         Problem::new(problem.code(), detail)
     })?;
-    let change = Change::parse(json);
-    change.map(drop).map_err(|error| Problem::new(ErrorCode::Unprocessable, error.to_string()))
+    Change::parse(json).map_err(|error| Problem::new(ErrorCode::Unprocessable, error.to_string()))
 }
 
 impl Write {

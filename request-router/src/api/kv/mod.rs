@@ -3,7 +3,7 @@
 
 mod coordinate;
 mod described;
-pub(super) mod edit;
+pub mod edit;
 pub(super) mod item;
 pub mod list;
 mod read;
