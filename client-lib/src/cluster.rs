@@ -11,6 +11,8 @@ use dynamo_core::membership::messages::membership::{
     CommitDocument, PLAN_PATH, PlanDocument, STAGE_PATH, StageRequest as Stage, StagedDocument,
 };
 use dynamo_core::membership::messages::ring::{RING_PATH, RingSnapshot};
+use dynamo_core::operators::messages::usage::{BucketList, ClusterHosts, HOSTS_PATH};
+use dynamo_core::operators::usage::estimate::Estimate;
 use dynamo_core::params::BucketProps;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use reqwest::Method;
@@ -261,6 +263,28 @@ impl Cluster {
     /// Those of any call.
     pub async fn buckets(&self) -> Result<BucketsDocument, Error> {
         self.read(BUCKETS_PATH).await
+    }
+
+    /// Each bucket that has objects or properties of its own, with its approximate size. A router of
+    /// an earlier release knows only the latter buckets, and no sizes: that list is not `complete`.
+    ///
+    /// # Errors
+    /// Those of any call.
+    pub async fn bucket_list(&self) -> Result<BucketList, Error> {
+        let answer: BucketList = self.read(BUCKETS_PATH).await?;
+        if !answer.list.is_empty() || answer.buckets.is_empty() {
+            return Ok(answer);
+        }
+        let props = BucketsDocument { defaults: answer.defaults, buckets: answer.buckets };
+        Ok(BucketList::new(props, &Estimate::default(), |_| true))
+    }
+
+    /// Version, capacity and objects of each host.
+    ///
+    /// # Errors
+    /// Those of any call; 404 from a router of an earlier release.
+    pub async fn hosts(&self) -> Result<ClusterHosts, Error> {
+        self.read(HOSTS_PATH).await
     }
 
     pub(crate) async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {

@@ -59,6 +59,9 @@ pub use dynamo_core::operators::messages::operations::{
     RootRequest, SafeToStop, StopReasonView,
 };
 pub use dynamo_core::operators::messages::peers::{ClusterPeers, NodeSight};
+pub use dynamo_core::operators::messages::usage::{
+    BucketEntry, BucketList, ClusterHosts, HostDocument,
+};
 pub use dynamo_core::params::{BucketProps, Durability, Quorum, Reconciliation, WriteQuorum};
 pub use dynamo_core::repair::messages::worker::{
     RepairRequest, RepairState, TransferState, TransferView,

@@ -149,6 +149,42 @@ async fn a_batch_is_repeated_under_the_same_names_and_refused_calls_alone() {
 }
 
 #[tokio::test]
+async fn lines_of_unknown_outcome_are_repeated_under_their_names() {
+    const UNKNOWN: Reaction = Reaction::Answer(
+        200,
+        &[],
+        concat!(
+            "{\"status\":204}\n",
+            r#"{"status":504,"code":"deadline_exceeded","outcome":"unknown","retryable":true}"#,
+        ),
+    );
+    const FULL: &str =
+        r#"{"status":507,"code":"store_full","outcome":"not_applied","retryable":false}"#;
+    for (second, outcome) in [("{\"status\":204}", None), (FULL, Some(Outcome::Unknown))] {
+        let server = Server::start([UNKNOWN, Reaction::Answer(200, &[], second)]).await;
+        let client = client(&[server.url()]);
+        let bucket = client.bucket("b");
+        let answers = client.batch().add(bucket.put("a", "v")).add(bucket.put("b", "v")).await;
+        let outcomes: Vec<_> = answers.into_iter().map(|a| a.err().map(|e| e.outcome())).collect();
+        assert_eq!(outcomes, [None, outcome]);
+        let seen = server.seen();
+        let again = std::str::from_utf8(&seen[1].body).unwrap();
+        assert!(again.contains("idempotency_key") && again.lines().count() == 1, "{again}");
+        assert!(seen[0].body.ends_with(again.as_bytes()), "the same line, so the same name");
+        assert_eq!((seen.len(), seen[1].header("x-atoll-repeated")), (2, Some("true")));
+    }
+}
+
+#[tokio::test]
+async fn the_buckets_of_an_earlier_release_are_an_incomplete_list() {
+    let released = Reaction::Answer(200, &[], r#"{"defaults":{"n":3},"buckets":{"b":{"n":2}}}"#);
+    let server = Server::start([released]).await;
+    let found = client(&[server.url()]).cluster().bucket_list().await.unwrap();
+    let list: Vec<_> = found.list.iter().map(|b| (b.bucket.as_str(), b.own, b.props.n)).collect();
+    assert_eq!((list, found.complete), (vec![("b", true, 2)], false));
+}
+
+#[tokio::test]
 async fn calls_are_made_alone_if_the_router_takes_no_batch() {
     let stored = Reaction::Answer(204, &[("x-atoll-siblings", "2")], "");
     let server = Server::start([NOT_BUILT, stored]).await;

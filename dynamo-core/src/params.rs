@@ -147,15 +147,10 @@ macro_rules! serde_as_text {
 
         impl<'de> Deserialize<'de> for $name {
             fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                #[derive(Deserialize)]
-                #[serde(untagged)]
-                enum Form {
-                    Number(u8),
-                    Word(String),
-                }
-                let text = match Form::deserialize(deserializer)? {
-                    Form::Number(count) => count.to_string(),
-                    Form::Word(word) => word,
+                // Any other type is refused in the words of a wrong word.
+                let text = match serde_json::Value::deserialize(deserializer)? {
+                    serde_json::Value::String(word) => word,
+                    other => other.to_string(),
                 };
                 text.parse().map_err(serde::de::Error::custom)
             }

@@ -173,12 +173,33 @@ impl Config {
                 let text = std::fs::read_to_string(file).map_err(|error| {
                     Invalid::new("zone_file", format!("{}: {error}", file.display()))
                 })?;
-                ("zone_file", text.trim().to_owned())
+                ("zone_file", text.trim_start_matches('\u{feff}').trim().to_owned())
             }
         };
         let zone = Some(zone).filter(|zone| !zone.is_empty());
         check_zone(zone.as_deref()).map_err(|error| Invalid::new(key, error.to_string()))?;
         Ok(zone)
+    }
+}
+
+impl Validate for AdvertiseConfig {
+    fn validate(&self) -> Result<(), Invalid> {
+        let addresses = [
+            ("advertise.router", &self.router),
+            ("advertise.storage", &self.storage),
+            ("advertise.membership", &self.membership),
+            ("advertise.worker", &self.worker),
+        ];
+        for (key, address) in addresses.into_iter().filter(|(_, address)| !address.is_empty()) {
+            checks::host_port(key, address)?;
+            if address.parse().is_ok_and(|at: std::net::SocketAddr| at.ip().is_unspecified()) {
+                return Err(Invalid::new(
+                    key,
+                    "must be an address at which others reach this host",
+                ));
+            }
+        }
+        Ok(())
     }
 }
 
@@ -212,7 +233,7 @@ impl Validate for Config {
         for founder in &self.join.founders {
             check_name(founder).map_err(|e| invalid("join.founders", &e))?;
         }
-        self.addresses("").check().map_err(|e| invalid("advertise", &e))?;
+        self.advertise.validate()?;
         let interval = GOSSIP_INTERVAL_MS_MIN..=GOSSIP_INTERVAL_MS_MAX;
         checks::within("gossip_interval_ms", self.gossip_interval_ms, interval)?;
         self.founding.params().map(drop)
@@ -244,6 +265,7 @@ mod tests {
         check("seeds", &|c| c.seeds = vec!["nowhere".into()]);
         check("seed_dns", &|c| c.seed_dns = "name-without-port".into());
         check("advertise", &|c| c.advertise.storage = "x".into());
+        check("advertise.router", &|c| c.advertise.router = "0.0.0.0:7700".into());
         check("gossip_interval_ms", &|c| c.gossip_interval_ms = 0);
         check("founding.partitions", &|c| c.founding.partitions = 960);
         check("founding.spacing", &|c| c.founding.spacing = 0);
@@ -257,7 +279,7 @@ mod tests {
         let file = dir.path().join("zone");
         let config = Config { zone_file: Some(file.clone()), ..Config::default() };
         assert!(config.zone().is_err(), "there is no file");
-        for (text, zone) in [("eu-1a\n", Some("eu-1a")), ("", None)] {
+        for (text, zone) in [("\u{feff}eu-1a\n", Some("eu-1a")), ("", None)] {
             std::fs::write(&file, text).unwrap();
             assert_eq!(config.zone().unwrap().as_deref(), zone);
         }

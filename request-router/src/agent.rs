@@ -8,7 +8,7 @@ use http::header::{CONTENT_TYPE, ETAG, HeaderName, IF_MATCH, LOCATION};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::request_id::{RequestId, X_REQUEST_ID};
-use service_kit::peer::PeerRequest;
+use service_kit::peer::{PeerRequest, PeerResponse};
 
 use crate::limits::AGENT_TIMEOUT;
 use crate::refused::Refused;
@@ -37,6 +37,22 @@ impl Router {
     /// # Errors
     /// The agent's refusal; 503 if it does not answer.
     pub async fn ask_agent(&self, ask: AgentRequest<'_>) -> Result<Response, Refused> {
+        let response = self.call_agent(ask).await?;
+        let mut answer = Response::new(Body::from(response.body));
+        *answer.status_mut() = response.status;
+        for name in KEPT {
+            if let Some(value) = response.headers.get(&name) {
+                answer.headers_mut().insert(name, value.clone());
+            }
+        }
+        Ok(answer)
+    }
+
+    /// Asks the agent.
+    ///
+    /// # Errors
+    /// As [`Self::ask_agent`].
+    pub async fn call_agent(&self, ask: AgentRequest<'_>) -> Result<PeerResponse, Refused> {
         let mut headers = HeaderMap::new();
         if !ask.body.is_empty() {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -69,13 +85,6 @@ impl Router {
                 Problem::from_response(response.status, &response.headers, &response.body);
             return Err(Refused { problem, headers: response.headers, by_peer: true });
         }
-        let mut answer = Response::new(Body::from(response.body));
-        *answer.status_mut() = response.status;
-        for name in KEPT {
-            if let Some(value) = response.headers.get(&name) {
-                answer.headers_mut().insert(name, value.clone());
-            }
-        }
-        Ok(answer)
+        Ok(response)
     }
 }

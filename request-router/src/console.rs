@@ -89,6 +89,20 @@ pub async fn redirect_to_console(State(app): State<App>, request: Request) -> Re
     call.conclude(result)
 }
 
+/// `/`: leads a browser to the console. For programs it is no route: a probe or a client with a
+/// wrong path must not see a success.
+pub async fn root(State(app): State<App>, request: Request) -> Response {
+    let (call, _) = Call::begin(&app, request);
+    let accept = call.headers().get(http::header::ACCEPT).and_then(|value| value.to_str().ok());
+    let result = if accept.is_some_and(|accept| accept.contains("text/html")) {
+        Ok(axum::response::Redirect::temporary("console/"))
+    } else {
+        let detail = "no such route; the console is at /console/, the API in /openapi.json";
+        Err(Problem::new(ErrorCode::UnknownRoute, detail))
+    };
+    call.conclude(result)
+}
+
 /// `/console/`.
 pub async fn index(State(app): State<App>, request: Request) -> Response {
     let (call, _) = Call::begin(&app, request);

@@ -50,6 +50,10 @@ pub const TTL_S_MAX: u64 = 100 * 365 * 24 * 3600;
 /// Time that a request waits for a newer ring after a coordinator said that ours is old.
 pub const RING_REFRESH_WAIT: Duration = Duration::from_millis(50);
 
+/// Time for one node to give the counts of its buckets. It leaves room for a second round within the
+/// default timeout of clients.
+pub const USAGE_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Calls of one fan-out to the storage nodes that run at once.
 pub const FAN_OUT_PARALLEL_MAX: usize = 32;
 
@@ -102,7 +106,8 @@ pub const ADMIN_BODY_BYTES_MAX: usize = 64 * 1024;
 /// the number of siblings in one multipart or JSON answer.
 pub const PART_HEAD_BYTES: usize = 256;
 
-/// Reads at once for one page of a listing, of keys that are deleted at some replicas only.
+/// Reads at once for one page of a listing, for details, and of keys that are deleted at some
+/// replicas only.
 pub const LIST_READS_MAX: usize = 32;
 
 /// Time for the page of a node that counts as down. If it is back, it answers by then; if not, a

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use dynamo_core::membership::cluster_view::{ClusterView, RingSnapshot, SnapshotError};
+use dynamo_core::operators::visibility::restricted_ring;
 use http::HeaderValue;
 
 /// One snapshot in all the forms that requests need. Immutable; a newer one replaces it as a whole.
@@ -12,12 +13,29 @@ use http::HeaderValue;
 pub struct RingView {
     /// The parsed view.
     pub view: ClusterView,
-    /// The JSON for clients.
-    pub encoded: Bytes,
-    /// Entity tag of `encoded`.
-    pub etag: HeaderValue,
+    /// The snapshot for clients that may see all buckets.
+    pub whole: EncodedRing,
     /// The ring's version, as it is sent to coordinators.
     pub version: HeaderValue,
+}
+
+/// A snapshot as clients get it.
+#[derive(Debug, Clone)]
+pub struct EncodedRing {
+    pub json: Bytes,
+    /// Entity tag of `json`.
+    pub etag: HeaderValue,
+}
+
+impl EncodedRing {
+    fn new(snapshot: &RingSnapshot) -> Result<Self, RingViewError> {
+        let json = serde_json::to_vec(snapshot)?;
+        Ok(Self { etag: header(snapshot.etag(&json))?, json: json.into() })
+    }
+}
+
+fn header(text: String) -> Result<HeaderValue, RingViewError> {
+    HeaderValue::try_from(text).map_err(|_| RingViewError::Tag)
 }
 
 /// A published snapshot that cannot be used. The one in use stays.
@@ -38,11 +56,15 @@ impl RingView {
     /// Reads a published snapshot.
     pub fn parse(bytes: &[u8]) -> Result<Self, RingViewError> {
         let snapshot: RingSnapshot = serde_json::from_slice(bytes)?;
-        let header = |text: String| HeaderValue::try_from(text).map_err(|_| RingViewError::Tag);
-        let encoded = serde_json::to_vec(&snapshot)?;
-        let etag = header(snapshot.etag(&encoded))?;
+        let whole = EncodedRing::new(&snapshot)?;
         let version = header(snapshot.version.to_string())?;
         let view = ClusterView::from_snapshot(snapshot)?;
-        Ok(Self { view, encoded: encoded.into(), etag, version })
+        Ok(Self { view, whole, version })
+    }
+
+    /// The snapshot for a client that sees only the `visible` buckets.
+    pub fn restricted(&self, visible: impl Fn(&str) -> bool) -> Result<EncodedRing, RingViewError> {
+        let snapshot = restricted_ring(&self.view, visible);
+        snapshot.as_ref().map_or_else(|| Ok(self.whole.clone()), EncodedRing::new)
     }
 }

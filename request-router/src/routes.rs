@@ -8,7 +8,7 @@ use service_kit::http::routes;
 
 use crate::api::{
     anti_entropy, batch, buckets, bulk, cluster, health, hints, kv, load, log_level, ring,
-    transfers,
+    transfers, usage,
 };
 use crate::request::path::{BUCKET_ROUTE, OBJECT_ROUTE};
 use crate::state::App;
@@ -30,7 +30,7 @@ pub enum Pool {
 pub enum Need {
     /// No key: the route serves pages for people, without any data.
     Nothing,
-    /// Any valid key: the answers show no stored data.
+    /// Any valid key: the answers show no stored data, and no buckets of others.
     Known,
     /// Any valid key. The body has many requests, and the handler checks and counts each of them.
     Items,
@@ -62,13 +62,14 @@ pub fn table() -> Vec<Route> {
             .get(InBucket(Scope::List), kv::list::list)
             .post(InBucket(Scope::Write), kv::post),
         route("/v1/batch", Objects).post(Items, batch::batch),
-        route("/v1/buckets", Admin).get(Operator, buckets::list),
+        route("/v1/buckets", Admin).get(Known, usage::buckets),
         route("/v1/buckets/{bucket}", Admin)
-            .get(Operator, buckets::get)
+            .get(Known, buckets::get)
             .put(Operator, buckets::put)
             .delete(Operator, buckets::delete),
         route("/v1/cluster", Admin).get(Known, cluster::cluster),
         route("/v1/cluster/health", Admin).get(Known, health::health),
+        route("/v1/cluster/hosts", Admin).get(Known, usage::hosts),
         route("/v1/cluster/load", Admin).get(Known, load::load),
         route("/v1/cluster/peers", Admin).get(Known, load::peers),
         route("/v1/cluster/safe-to-stop", Admin).get(Known, health::safe_to_stop),
@@ -96,6 +97,7 @@ pub fn table() -> Vec<Route> {
             .put(Operator, log_level::change),
         route("/v1/stats", Admin).get(Known, load::stats),
         route("/openapi.json", Admin).get(Known, openapi::document),
+        route("/", Admin).get(Nothing, console::root),
         route("/console", Admin).get(Nothing, console::redirect_to_console),
         route("/console/", Admin).get(Nothing, console::index),
         route("/console/{file}", Admin).get(Nothing, console::by_name),

@@ -29,6 +29,7 @@ pub mod background;
 pub mod cluster;
 pub mod config;
 pub mod coordinator;
+mod counting;
 pub mod data_dir;
 pub mod engine;
 pub mod epoch;

@@ -6,15 +6,19 @@ use std::time::Duration;
 
 use service_kit::shutdown::Shutdown;
 
-use crate::freshness;
 use crate::limits::FRESHNESS_INTERVAL;
 use crate::node::Node;
+use crate::{counting, freshness};
 
 /// Pause between two readings of the counters.
 const TICK: Duration = Duration::from_secs(1);
 
-/// Reads the counters until the stop.
+/// Reads the counters, and counts the objects of the buckets, until the stop.
 pub(crate) async fn count_load(node: Arc<Node>, shutdown: Shutdown) {
+    tokio::join!(counting::run(Arc::clone(&node), shutdown.clone()), read_counters(node, shutdown));
+}
+
+async fn read_counters(node: Arc<Node>, shutdown: Shutdown) {
     loop {
         node.load.tick(&node.metrics);
         node.store.show_names();

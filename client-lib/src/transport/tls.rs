@@ -21,6 +21,8 @@ pub(crate) fn config(pem: Option<&[u8]>) -> Result<ClientConfig, Error> {
         let bad = |reason: &dyn std::fmt::Display| {
             Error::Config(format!("the CA is not a certificate in PEM: {reason}"))
         };
+        // Some editors put a byte-order mark before the text.
+        let pem = pem.strip_prefix(b"\xef\xbb\xbf").unwrap_or(pem);
         for ca in CertificateDer::pem_slice_iter(pem) {
             roots.add(ca.map_err(|error| bad(&error))?).map_err(|error| bad(&error))?;
         }
@@ -43,6 +45,7 @@ mod tests {
         let ca = rcgen::CertificateParams::default();
         let ca = ca.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem();
         let broken = "-----BEGIN CERTIFICATE-----\n!\n-----END CERTIFICATE-----\n";
+        assert!(config(Some(format!("\u{feff}{ca}\n\n").as_bytes())).is_ok());
         for (pem, good) in
             [(None, true), (Some(ca.as_str()), true), (Some(""), false), (Some(broken), false)]
         {

@@ -5,9 +5,15 @@
 //! | [`health`] | the partitions that have all their copies, and those that do not |
 //! | [`stopping`] | the nodes that may stop now |
 //! | [`evenness`] | balance of load over the nodes |
+//! | [`usage`] | objects and bytes of each bucket |
+//! | [`visibility`] | the ring without the buckets of others |
+//! | [`duration`] | times as people write them |
 //! | [`messages`] | between routers, storage nodes and operators |
 
+pub mod duration;
 pub mod evenness;
 pub mod health;
 pub mod messages;
 pub mod stopping;
+pub mod usage;
+pub mod visibility;

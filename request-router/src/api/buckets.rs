@@ -1,4 +1,6 @@
-//! `/v1/buckets…`: properties of buckets, kept by the membership.
+//! `/v1/buckets/{bucket}`: properties of a bucket, kept by the membership.
+
+use std::fmt::Display;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -6,22 +8,16 @@ use axum::response::Response;
 use bytes::Bytes;
 use dynamo_core::params::BucketProps;
 use http::Method;
+use serde_json::{Map, Value};
 use service_kit::http::error::{ErrorCode, Problem};
+use service_kit::http::json::parse_strict;
 
 use super::call::Call;
 use crate::agent::AgentRequest;
+use crate::answer::siblings::to_json;
 use crate::refused::Refused;
-use crate::request::path;
+use crate::request::{path, ttl};
 use crate::state::App;
-
-/// Buckets with properties of their own
-#[utoipa::path(get, operation_id = "list_buckets", path = "/v1/buckets", tag = "buckets",
-    responses((status = 200, description = "The defaults, and the buckets that differ", body = Object)))]
-pub async fn list(State(app): State<App>, request: Request) -> Response {
-    let (call, body) = Call::begin(&app, request);
-    let result = ask(&call, body, false).await;
-    call.conclude(result)
-}
 
 /// Properties of a bucket
 #[utoipa::path(get, operation_id = "get_bucket", path = "/v1/buckets/{bucket}", tag = "buckets",
@@ -29,7 +25,7 @@ pub async fn list(State(app): State<App>, request: Request) -> Response {
     responses((status = 200, description = "Its own properties, or the defaults", body = Object)))]
 pub async fn get(State(app): State<App>, request: Request) -> Response {
     let (call, body) = Call::begin(&app, request);
-    let result = ask(&call, body, true).await;
+    let result = ask(&call, body).await;
     call.conclude(result)
 }
 
@@ -41,7 +37,7 @@ pub async fn get(State(app): State<App>, request: Request) -> Response {
               (status = 422, description = "The properties contradict each other")))]
 pub async fn put(State(app): State<App>, request: Request) -> Response {
     let (call, body) = Call::begin(&app, request);
-    let result = ask(&call, body, true).await;
+    let result = ask(&call, body).await;
     call.conclude(result)
 }
 
@@ -51,28 +47,35 @@ pub async fn put(State(app): State<App>, request: Request) -> Response {
     responses((status = 204, description = "The bucket has the default properties again")))]
 pub async fn delete(State(app): State<App>, request: Request) -> Response {
     let (call, body) = Call::begin(&app, request);
-    let result = ask(&call, body, true).await;
+    let result = ask(&call, body).await;
     call.conclude(result)
 }
 
-async fn ask(call: &Call<'_>, body: Body, names_bucket: bool) -> Result<Response, Refused> {
+async fn ask(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
     call.no_parameters()?;
-    let path = if names_bucket {
-        let bucket = path::bucket(call.path(), path::BUCKETS_PREFIX)?;
-        format!("{}{bucket}", path::BUCKETS_PREFIX)
-    } else {
-        call.path().to_owned()
-    };
+    let bucket = path::bucket(call.path(), path::BUCKETS_PREFIX)?;
+    if !call.sees(bucket.as_str()) {
+        call.permit_admin()?;
+    }
+    let path = format!("{}{bucket}", path::BUCKETS_PREFIX);
     let method = call.method().clone();
-    let body = if method == Method::PUT {
-        let (props, bytes) = call.json::<BucketProps>(body).await?;
-        props.validated().map_err(|(name, error)| {
-            Problem::new(ErrorCode::Unprocessable, format!("property '{name}': {error}"))
-        })?;
-        bytes
-    } else {
-        Bytes::new()
-    };
+    let body = if method == Method::PUT { properties(call, body).await? } else { Bytes::new() };
     let ask = AgentRequest { method, path: &path, body, if_match: None, id: call.id() };
     call.app.ask_agent(ask).await
+}
+
+/// The checked properties in a body, with `ttl_s` in seconds.
+async fn properties(call: &Call<'_>, body: Body) -> Result<Bytes, Problem> {
+    let wrong = |name: &str, error: &dyn Display| {
+        Problem::new(ErrorCode::Unprocessable, format!("property '{name}': {error}"))
+    };
+    let (mut given, mut bytes) = call.json::<Map<String, Value>>(body).await?;
+    if let Some(text) = given.get("ttl_s").and_then(Value::as_str) {
+        let seconds = ttl::seconds(text, 0).map_err(|error| wrong("ttl_s", &error))?;
+        given.insert("ttl_s".to_owned(), seconds.into());
+        bytes = to_json(&given)?.into();
+    }
+    let props: BucketProps = parse_strict(&bytes)?;
+    props.validated().map_err(|(name, error)| wrong(name, &error))?;
+    Ok(bytes)
 }

@@ -20,6 +20,7 @@ use service_kit::http::body::{BodyLimits, BodyReader, HeldBody};
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::{parse_strict, require_json};
 use service_kit::http::request_id::RequestId;
+use service_kit::text::without_bom;
 
 use crate::answer::refusal;
 use crate::limits::ADMIN_BODY_BYTES_MAX;
@@ -101,6 +102,11 @@ impl<'a> Call<'a> {
         self.permit_if(scope, |who| who.permits(scope, bucket.as_str()))
     }
 
+    /// True if the caller may know of `bucket`.
+    pub(super) fn sees(&self, bucket: &str) -> bool {
+        self.app.keys.is_none() || self.principal().is_some_and(|who| who.sees(bucket))
+    }
+
     /// Like [`Self::permit`], with the keys that are in force now. For a request that lasts.
     pub(super) fn permit_again(&self, scope: Scope, bucket: &Bucket) -> Result<(), Problem> {
         let Some(keys) = &self.app.keys else { return Ok(()) };
@@ -162,7 +168,8 @@ impl<'a> Call<'a> {
         Query::parse(self.query(), &[]).map(drop)
     }
 
-    /// The strictly parsed JSON body of an administrative request, and its bytes.
+    /// The strictly parsed JSON body of an administrative request, and its bytes without a byte-order
+    /// mark.
     pub(crate) async fn json<T: DeserializeOwned>(
         &self,
         body: Body,
@@ -171,7 +178,7 @@ impl<'a> Call<'a> {
         let held = self.body(body, ADMIN_BODY_BYTES_MAX).await?;
         let parsed = parse_strict(held.bytes())?;
         let (bytes, _reservation) = held.into_parts();
-        Ok((parsed, bytes))
+        Ok((parsed, bytes.slice_ref(without_bom(&bytes))))
     }
 
     /// The whole body, which has at most `bytes_max` bytes.

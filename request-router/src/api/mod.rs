@@ -5,6 +5,7 @@
 //! |---|---|
 //! | [`kv`] | `/v1/kv/…`: objects |
 //! | [`buckets`], [`cluster`] | `/v1/buckets…`, `/v1/cluster…`: passed to the membership agent |
+//! | [`usage`] | the buckets and the hosts, with their sizes |
 //! | [`ring`], [`health`], [`hints`] | `/v1/ring…`, health, `/v1/hints…` |
 //! | [`load`] | what clients experience, how evenly the nodes share it, who is slow |
 //! | [`transfers`], [`anti_entropy`] | what the workers of all hosts do |
@@ -24,6 +25,7 @@ pub mod load;
 pub mod log_level;
 pub mod ring;
 pub mod transfers;
+pub mod usage;
 
 use axum::response::{IntoResponse, Response};
 use dynamo_core::id::NodeId;

@@ -8,11 +8,11 @@ use dynamo_core::id::NodeId;
 use dynamo_core::limits::RING_WAIT_MS_MAX;
 use dynamo_core::requests::failure_detector::PeerState;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH};
-use http::{HeaderMap, HeaderValue, StatusCode};
+use http::{HeaderValue, StatusCode};
 use serde::Serialize;
+use service_kit::auth::api_keys::Principal;
 use service_kit::auth::scope::Scope;
-use service_kit::http::error::Problem;
-use std::sync::Arc;
+use service_kit::http::error::{ErrorCode, Problem};
 use std::time::Duration;
 
 use super::call::Call;
@@ -20,13 +20,13 @@ use super::fresh_json;
 use crate::request::conditions::{ReadVerdict, on_read, parse};
 use crate::request::query::Query;
 use crate::request::{bad_parameter, path};
-use crate::ring_view::RingView;
+use crate::ring_view::EncodedRing;
 use crate::state::App;
 
 /// The ring
 ///
 /// The whole snapshot by which requests are routed. With If-None-Match and wait_ms the answer waits
-/// for a change.
+/// for a change. A key without the scope `admin` sees only its own buckets.
 #[utoipa::path(get, path = "/v1/ring", tag = "cluster",
     params(
         ("wait_ms" = Option<u64>, Query, description = "longest wait for a change, 0 to 60,000"),
@@ -37,51 +37,62 @@ use crate::state::App;
               (status = 503, description = "No ring is known yet")))]
 pub async fn ring(State(app): State<App>, request: Request) -> Response {
     let (call, _) = Call::begin(&app, request);
-    let result = snapshot(&app, call.query(), call.headers()).await;
+    let result = snapshot(&call).await;
     call.conclude(result)
 }
 
-async fn snapshot(
-    app: &App,
-    query: Option<&str>,
-    headers: &HeaderMap,
-) -> Result<Response, Problem> {
-    let query = Query::parse(query, &["wait_ms"])?;
+async fn snapshot(call: &Call<'_>) -> Result<Response, Problem> {
+    let (app, headers) = (call.app, call.headers());
+    let query = Query::parse(call.query(), &["wait_ms"])?;
     let wait = Duration::from_millis(query.number("wait_ms", 0..=RING_WAIT_MS_MAX)?.unwrap_or(0));
     let condition = parse(headers)?;
-    let known = |ring: &RingView| {
+    let known = |ring: &EncodedRing| {
         let etag = ring.etag.to_str().unwrap_or_default().trim_matches('"');
         headers.contains_key(IF_NONE_MATCH)
             && on_read(condition.as_ref(), Some(etag)) == ReadVerdict::NotModified
     };
-    let mut current = app.ring()?;
-    if known(&current) && !wait.is_zero() {
-        let mut changes = app.watch.subscribe();
-        let change = changes.wait_for(|ring| ring.as_ref().is_some_and(|ring| !known(ring)));
-        let change = app.shutdown.unless_requested(tokio::time::timeout(wait, change));
-        if let Some(Ok(Ok(changed))) = change.await
-            && let Some(ring) = changed.as_ref()
+    let until = tokio::time::Instant::now() + wait;
+    let mut changes = app.watch.subscribe();
+    loop {
+        let current = visible(call)?;
+        if !known(&current) {
+            return Ok(whole(&current));
+        }
+        let change = tokio::time::timeout_at(until, changes.changed());
+        if wait.is_zero()
+            || !matches!(app.shutdown.unless_requested(change).await, Some(Ok(Ok(()))))
         {
-            current = Arc::clone(ring);
+            return Ok(unchanged(&current));
         }
     }
-    Ok(if known(&current) { unchanged(&current) } else { whole(&current) })
 }
 
-fn whole(ring: &RingView) -> Response {
-    let mut response = with_tag(ring, Body::from(ring.encoded.clone()));
+/// The newest snapshot, as the caller may see it.
+fn visible(call: &Call<'_>) -> Result<EncodedRing, Problem> {
+    let ring = call.app.ring()?;
+    if call.principal().is_none_or(Principal::is_admin) {
+        return Ok(ring.whole.clone());
+    }
+    ring.restricted(|bucket| call.sees(bucket)).map_err(|error| {
+        tracing::error!(%error, "the ring could not be encoded");
+        Problem::new(ErrorCode::Internal, "the answer could not be encoded")
+    })
+}
+
+fn whole(ring: &EncodedRing) -> Response {
+    let mut response = with_tag(ring, Body::from(ring.json.clone()));
     let json = HeaderValue::from_static("application/json");
     response.headers_mut().insert(CONTENT_TYPE, json);
     response
 }
 
-fn unchanged(ring: &RingView) -> Response {
+fn unchanged(ring: &EncodedRing) -> Response {
     let mut response = with_tag(ring, Body::empty());
     *response.status_mut() = StatusCode::NOT_MODIFIED;
     response
 }
 
-fn with_tag(ring: &RingView, body: Body) -> Response {
+fn with_tag(ring: &EncodedRing, body: Body) -> Response {
     let mut response = Response::new(body);
     response.headers_mut().insert(ETAG, ring.etag.clone());
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));

@@ -1,5 +1,6 @@
 //! `/openapi.json`: the description of the API (OpenAPI 3.1), generated from the handlers.
 
+pub(crate) mod documents;
 mod shared;
 
 use axum::response::Response;
@@ -14,7 +15,7 @@ use shared::SharedComponents;
 use crate::answer::siblings::with_status;
 use crate::api::{
     anti_entropy, batch, buckets, bulk, cluster, health, hints, kv, load, log_level, ring,
-    transfers,
+    transfers, usage,
 };
 
 /// The description.
@@ -28,15 +29,15 @@ use crate::api::{
     ),
     tags(
         (name = "objects", description = "Storing and reading objects"),
-        (name = "buckets", description = "Properties of buckets"),
+        (name = "buckets", description = "Buckets, their sizes and their properties"),
         (name = "cluster", description = "Members, ring, health, hints, movements and repairs"),
         (name = "admin", description = "Everything that is stored, for backups and verification")
     ),
     paths(
         kv::get, kv::head, kv::put, kv::delete, kv::change, kv::touch, kv::post, kv::list::list, batch::batch,
-        buckets::list, buckets::get, buckets::put, buckets::delete,
+        usage::buckets, buckets::get, buckets::put, buckets::delete,
         cluster::cluster, cluster::stage, cluster::unstage, cluster::plan, cluster::commit,
-        health::health, health::safe_to_stop, load::stats, load::load, load::peers, ring::ring, ring::preference,
+        health::health, health::safe_to_stop, usage::hosts, load::stats, load::load, load::peers, ring::ring, ring::preference,
         hints::hints, hints::set_sync_point, hints::sync_point,
         transfers::transfers, transfers::accept_loss,
         anti_entropy::anti_entropy, anti_entropy::repair, anti_entropy::repair_status,
@@ -176,6 +177,27 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn the_lines_of_batches_and_listings_are_described() {
+        let document = described();
+        let (batch, list) = ("/paths/~1v1~1batch/post", "/paths/~1v1~1kv~1{bucket}/get");
+        let places = [
+            (format!("{batch}/requestBody"), "BatchLine"),
+            (format!("{batch}/responses/200"), "BatchAnswerLine"),
+            (format!("{list}/responses/200"), "ListingLine"),
+        ];
+        for (place, name) in places {
+            let lines = &document.pointer(&place).unwrap()["content"]["application/x-ndjson"];
+            assert_eq!(lines["schema"]["$ref"], format!("#/components/schemas/{name}"));
+        }
+        // The refusal of an unknown field names all that are read.
+        let refusal = serde_json::from_str::<batch::parse::Line>(r#"{"?":0}"#).err().unwrap();
+        let refusal = refusal.to_string();
+        let read: BTreeSet<&str> = refusal.split('`').skip(3).step_by(2).collect();
+        let fields = document["components"]["schemas"]["BatchLine"]["properties"].as_object();
+        assert_eq!(read, fields.unwrap().keys().map(String::as_str).collect());
     }
 
     /// Every `$ref` names an existing part of the document.

@@ -14,8 +14,8 @@ use super::params::{quorum, timeout};
 use super::query::Query;
 
 /// Parameters of a listing of keys.
-pub const LIST_PARAMETERS: [&str; 8] =
-    ["prefix", "start", "end", "limit", "cursor", "r", "notfound_ok", "timeout_ms"];
+pub const LIST_PARAMETERS: [&str; 9] =
+    ["prefix", "start", "end", "limit", "cursor", "details", "r", "notfound_ok", "timeout_ms"];
 
 /// The parameters of a listing of keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +24,8 @@ pub struct ListParams {
     pub range: NameRange,
     /// Most keys of a page.
     pub limit: usize,
+    /// True if each key is read for its size, age, expiry and siblings.
+    pub details: bool,
     /// Holders of each partition that must answer.
     pub r: u8,
     /// True if a page may lack the keys of partitions with fewer answers.
@@ -61,6 +63,7 @@ impl ListParams {
         Ok(Self {
             range,
             limit: limit.and_then(|l| usize::try_from(l).ok()).unwrap_or(NAMES_LIVING_MAX),
+            details: query.switch("details")?.unwrap_or(false),
             // Each answer that counts is one of a holder, as `pr` demands.
             r: r.resolve(props.n).unwrap_or(props.n).max(props.pr),
             notfound_ok: query.switch("notfound_ok")?.unwrap_or(props.notfound_ok),

@@ -17,6 +17,7 @@ pub mod list;
 pub mod params;
 pub mod path;
 pub mod query;
+pub mod ttl;
 
 use service_kit::http::error::{ErrorCode, Problem, escape_echo};
 

@@ -11,7 +11,7 @@ use service_kit::http::error::Problem;
 
 use super::query::Query;
 use super::{bad_parameter, headers};
-use crate::limits::{ETAG_BYTES_MAX, TTL_S_MAX};
+use crate::limits::ETAG_BYTES_MAX;
 
 /// Parameters of a get or head.
 pub const GET_PARAMETERS: [&str; 10] = [
@@ -135,7 +135,7 @@ impl PutParams {
         known: &[&'static str],
     ) -> Result<Self, Problem> {
         let query = Query::parse(raw, known)?;
-        let ttl_s = query.number("ttl_s", 1..=TTL_S_MAX)?.unwrap_or(props.ttl_s);
+        let ttl_s = ttl_s(&query, 1)?.unwrap_or(props.ttl_s);
         Self::of(&query, headers, props, ttl_s)
     }
 
@@ -149,7 +149,7 @@ impl PutParams {
         props: &BucketProps,
     ) -> Result<Self, Problem> {
         let query = Query::parse(raw, &PUT_PARAMETERS)?;
-        let ttl_s = touch_ttl_s(query.number("ttl_s", 0..=TTL_S_MAX)?, props)?;
+        let ttl_s = touch_ttl_s(ttl_s(&query, 0)?, props)?;
         Self::of(&query, headers, props, ttl_s)
     }
 
@@ -244,6 +244,11 @@ fn sibling(query: &Query<'_>) -> Result<Option<String>, Problem> {
     Err(bad_parameter("sibling", "expected the entity tag of a sibling"))
 }
 
+fn ttl_s(query: &Query<'_>, least: u64) -> Result<Option<u64>, Problem> {
+    let seconds = query.text("ttl_s")?.map(|text| super::ttl::seconds(text, least));
+    seconds.transpose().map_err(|expected| bad_parameter("ttl_s", expected))
+}
+
 #[cfg(test)]
 mod tests {
     use service_kit::http::error::ErrorCode;
@@ -306,7 +311,7 @@ mod tests {
         assert_eq!(all.sibling.as_deref(), Some("abc"));
         assert_eq!(all.notfound_ok, Some(true));
         assert_eq!(all.required(&BucketProps::default()), 3);
-        let put = put("durability=buffered&return_body=true&ttl_s=60").unwrap();
+        let put = put("durability=buffered&return_body=true&ttl_s=1m").unwrap();
         assert_eq!(put.durability, Some(Durability::Buffered));
         assert_eq!((put.return_body, put.ttl_s), (true, 60));
         assert_eq!(put.timeout, Duration::from_millis(TIMEOUT_MS_DEFAULT));

@@ -14,13 +14,12 @@ fn membership_and_bucket_requests_are_passed_to_the_agent() {
     let stage = b"{\"leave\":{\"node\":\"host-1\"}}";
     let props = b"{\"n\":3,\"r\":1}";
     type Ask<'a> = (&'a str, &'a str, &'a [(&'a str, &'a str)], &'a [u8]);
-    let asks: [Ask<'_>; 9] = [
+    let asks: [Ask<'_>; 8] = [
         ("GET", "/v1/cluster", &[], b""),
         ("POST", "/v1/cluster/stage", &json, stage),
         ("DELETE", "/v1/cluster/stage", &[], b""),
         ("GET", "/v1/cluster/plan", &[], b""),
         ("POST", "/v1/cluster/commit", &plan, b""),
-        ("GET", "/v1/buckets", &[], b""),
         ("GET", "/v1/buckets/carts", &[], b""),
         ("PUT", "/v1/buckets/carts", &json, props),
         ("DELETE", "/v1/buckets/carts", &[], b""),

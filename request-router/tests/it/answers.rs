@@ -225,7 +225,7 @@ fn conditions_on_reads_and_writes() {
 #[test]
 fn explanations_and_lifetimes() {
     let cluster = Cluster::start(3);
-    assert_eq!(cluster.put("/v1/kv/b/a%2Fb?ttl_s=3600", &[], b"v").status, 204);
+    assert_eq!(cluster.put("/v1/kv/b/a%2Fb?ttl_s=1h", &[], b"v").status, 204);
     let reply = cluster.get("/v1/kv/b/a/b?explain");
     assert_eq!(reply.status, 200);
     let told = reply.json();

@@ -27,7 +27,7 @@ const ADMIN: Needed = &[Scope::Admin];
 
 /// The scopes that each route needs. They are written by hand, so that a change of the router's
 /// table is noticed.
-const ROUTES: [(&str, &str, Needed); 40] = [
+const ROUTES: [(&str, &str, Needed); 41] = [
     ("GET", "/v1/kv/{bucket}/{*key}", READ),
     ("HEAD", "/v1/kv/{bucket}/{*key}", READ),
     ("PUT", "/v1/kv/{bucket}/{*key}", WRITE),
@@ -37,12 +37,13 @@ const ROUTES: [(&str, &str, Needed); 40] = [
     ("GET", "/v1/kv/{bucket}", &[Scope::List]),
     ("POST", "/v1/kv/{bucket}", WRITE),
     ("POST", "/v1/batch", &[]),
-    ("GET", "/v1/buckets", ADMIN),
-    ("GET", "/v1/buckets/{bucket}", ADMIN),
+    ("GET", "/v1/buckets", &[]),
+    ("GET", "/v1/buckets/{bucket}", &[]),
     ("PUT", "/v1/buckets/{bucket}", ADMIN),
     ("DELETE", "/v1/buckets/{bucket}", ADMIN),
     ("GET", "/v1/cluster", &[]),
     ("GET", "/v1/cluster/health", &[]),
+    ("GET", "/v1/cluster/hosts", &[]),
     ("GET", "/v1/cluster/load", &[]),
     ("GET", "/v1/cluster/peers", &[]),
     ("GET", "/v1/cluster/safe-to-stop", &[]),
@@ -73,7 +74,7 @@ const ROUTES: [(&str, &str, Needed); 40] = [
 /// An effect that depends on more than its route: method, target, headers, and the needed scopes.
 type Effect = (&'static str, &'static str, &'static [(&'static str, &'static str)], Needed);
 
-const EFFECTS: [Effect; 11] = [
+const EFFECTS: [Effect; 12] = [
     ("PUT", "/v1/kv/b/k?return_body", &[], &[Scope::Write, Scope::Read]),
     ("PUT", "/v1/kv/b/k?return_body=false", &[], WRITE),
     ("PUT", "/v1/kv/b/k", &[("if-none-match", "*")], &[Scope::Write, Scope::Read]),
@@ -81,6 +82,7 @@ const EFFECTS: [Effect; 11] = [
     ("DELETE", "/v1/kv/b/k", &[("if-match", "\"x\"")], &[Scope::Delete, Scope::Read]),
     ("POST", "/v1/kv/b", &[("if-none-match", "*")], &[Scope::Write, Scope::Read]),
     ("GET", "/v1/kv/b/k?explain", &[], &[Scope::Read, Scope::Admin]),
+    ("GET", "/v1/kv/b?details", &[], &[Scope::List, Scope::Read]),
     ("GET", "/v1/kv/b/k?watch", &[], READ),
     ("GET", "/v1/ring/preference?bucket=b&key=k", &[], READ),
     ("HEAD", "/v1/cluster/plan", &[], ADMIN),
@@ -207,8 +209,11 @@ fn only_pages_of_the_console_need_no_key() {
         .collect();
     assert_eq!(
         needs_nothing,
-        [("GET", "/console"), ("GET", "/console/"), ("GET", "/console/{file}")]
+        [("GET", "/"), ("GET", "/console"), ("GET", "/console/"), ("GET", "/console/{file}")]
     );
+    let browser = request(cluster.router, "GET", "/", &[("accept", "text/html,*/*;q=0.8")], b"");
+    assert_eq!((browser.status, browser.header("location")), (307, Some("console/")));
+    assert_eq!(request(cluster.router, "GET", "/", &[], b"").json()["code"], "unknown_route");
     for (path, status) in
         [("/console", 308), ("/console/", 200), ("/console/main.js", 200), ("/console/x", 404)]
     {
@@ -234,7 +239,8 @@ fn a_key_may_do_only_what_its_scopes_allow() {
             let reply = ask(&cluster, &who.text, &method, &target, headers);
             let shown = format!("{} {method} {target} {headers:?}: {reply:?}", who.name);
             assert_ne!(reply.status, 401, "{shown}");
-            assert_eq!(reply.status != 403, who.has(needed), "{shown}");
+            let is_hidden = target == "/v1/buckets/b" && who.buckets == "elsewhere";
+            assert_eq!(reply.status != 403, who.has(needed) && !is_hidden, "{shown}");
         }
     }
     for path in ["/livez", "/readyz", "/metrics"] {

@@ -4,12 +4,14 @@
 //! value is applied and checked by itself, so that a refusal names the one key that is wrong.
 
 use std::fmt;
+use std::net::Ipv6Addr;
 use std::path::PathBuf;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 
+use super::secret::REDACTED;
 use super::{Invalid, Validate};
 
 /// Prefix of the environment variables that are settings.
@@ -26,6 +28,10 @@ const ENV_ALLOWED: [&str; 7] = [
     "ATOLL_LOG",
     "ATOLL_TIMEOUT_MS",
 ];
+
+/// Settings that are addresses, or tables or lists of them.
+const ADDRESSES: [&str; 6] =
+    ["listen", "metrics_listen", "membership", "storage", "seeds", "advertise"];
 
 /// Settings that are refused: one line, naming the key and its source.
 #[derive(Debug, thiserror::Error)]
@@ -126,12 +132,42 @@ where
     for flag in &sources.flags {
         layers.lay_text::<T>(&flag.key, &flag.value, &flag.source)?;
     }
+    ADDRESSES.iter().for_each(|key| layers.table.get_mut(*key).into_iter().for_each(add_brackets));
     let settings: T = layers
         .table
         .try_into()
         .map_err(|e: toml::de::Error| ConfigError::Defaults(one_line(e.message())))?;
-    settings.validate()?;
+    settings.validate().map_err(|invalid| with_value(invalid, &settings))?;
     Ok(settings)
+}
+
+/// Adds the value of the refused setting, unless it is a secret.
+fn with_value(invalid: Invalid, settings: &impl Serialize) -> Invalid {
+    let shown = Table::try_from(settings).unwrap_or_default();
+    match get(&shown, &invalid.key) {
+        None | Some(Value::Table(_)) => invalid,
+        Some(Value::String(text)) if text.is_empty() || text == REDACTED => invalid,
+        Some(Value::String(text)) => invalid.with_value(text),
+        Some(value) => invalid.with_value(format_args!("{}", one_line(value))),
+    }
+}
+
+/// Turns `fd00::1:7700` into `[fd00::1]:7700`: units and scripts append ports to any address. A
+/// last group below 1024 is taken for a part of an address that lacks its port, and stays refused.
+fn add_brackets(value: &mut Value) {
+    match value {
+        Value::String(address) => {
+            if let Some((host, port)) = address.rsplit_once(':')
+                && host.parse::<Ipv6Addr>().is_ok()
+                && port.parse::<u16>().is_ok_and(|port| port >= 1024)
+            {
+                *address = format!("[{host}]:{port}");
+            }
+        }
+        Value::Array(items) => items.iter_mut().for_each(add_brackets),
+        Value::Table(table) => table.iter_mut().for_each(|(_, value)| add_brackets(value)),
+        _ => {}
+    }
 }
 
 /// The settings as a TOML document; secrets are redacted by their type.
@@ -242,7 +278,7 @@ impl Layers {
 
 /// Converts `text` to the type of `current`.
 fn coerce(current: &Value, text: &str) -> Result<Value, String> {
-    let wrong = |kind: &str| format!("expected {kind}");
+    let wrong = |kind: &str| format!("expected {kind}; it is {text:?}");
     match current {
         Value::String(_) | Value::Datetime(_) => Ok(Value::String(text.to_owned())),
         Value::Boolean(_) => text.parse().map(Value::Boolean).map_err(|_| wrong("true or false")),
@@ -259,7 +295,9 @@ fn coerce(current: &Value, text: &str) -> Result<Value, String> {
             };
             values.map(Value::Array)
         }
-        Value::Table(_) => Err(wrong("a setting inside this table, not the table itself")),
+        Value::Table(_) => {
+            Err("expected a setting inside this table, not the table itself".to_owned())
+        }
     }
 }
 

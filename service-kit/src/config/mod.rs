@@ -28,6 +28,11 @@ impl Invalid {
     pub fn new(key: impl Into<String>, reason: impl Into<String>) -> Self {
         Self { key: key.into(), reason: reason.into() }
     }
+
+    /// The same refusal, with the wrong value. That must be no secret.
+    pub fn with_value(self, value: impl std::fmt::Debug) -> Self {
+        Self { reason: format!("{}; it is {value:?}", self.reason), ..self }
+    }
 }
 
 /// Settings that check which of their values are valid together.

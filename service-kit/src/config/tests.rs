@@ -49,6 +49,9 @@ impl Validate for Settings {
         if self.workers == 0 {
             return Err(Invalid::new("workers", "must be at least 1"));
         }
+        if self.workers == 9 {
+            return Err(Invalid::new("key", "is too short"));
+        }
         Ok(())
     }
 }
@@ -134,6 +137,28 @@ fn refusals_are_one_line_with_key_and_source() {
 }
 
 #[test]
+fn a_wrong_value_is_shown() {
+    let refused = |key, value| load_from("", &[], &[(key, value)]).unwrap_err();
+    assert_eq!(refused("workers", "0"), "workers: must be at least 1; it is 0");
+    assert!(refused("workers", "4 # cores").ends_with("an integer; it is \"4 # cores\""));
+    let secret = load_from("", &[], &[("workers", "9"), ("key", "hunter2")]).unwrap_err();
+    assert_eq!(secret, "key: is too short");
+}
+
+#[test]
+fn an_ipv6_address_needs_no_brackets() {
+    let flags = [("listen", ":::7700"), ("seeds", "fd00::1:7720,[fd00::2]:7720,fd00::1:2,a:7720")];
+    let settings = load_from("", &[], &flags).unwrap();
+    assert_eq!(settings.listen, "[::]:7700");
+    assert_eq!(settings.seeds, ["[fd00::1]:7720", "[fd00::2]:7720", "fd00::1:2", "a:7720"]);
+}
+
+#[test]
+fn a_file_may_have_a_byte_order_mark() {
+    assert_eq!(load_from("\u{feff}workers = 3\r\n\r\n", &[], &[]).unwrap().workers, 3);
+}
+
+#[test]
 fn a_missing_file_and_a_bad_set_are_refused() {
     let sources = Sources { file: Some("/nonexistent/atoll.toml".into()), ..Sources::default() };
     assert!(load::<Settings>(&sources).unwrap_err().to_string().contains("/nonexistent"));
@@ -165,6 +190,10 @@ fn secret_files_must_be_private() {
     assert!(resolve("").unwrap_err().reason.contains("chmod 600"));
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).unwrap();
     assert_eq!(resolve("").unwrap().expose(), b"sesame");
+    std::fs::write(&path, "\u{feff}sesame \r\n \r\n\n").unwrap();
+    assert_eq!(resolve("").unwrap().expose(), b"sesame ");
+    std::fs::write(&path, b"\xff\n\n").unwrap();
+    assert_eq!(resolve("").unwrap().expose(), b"\xff\n", "random bytes have no lines");
     assert!(resolve("both").unwrap_err().reason.contains("not both"));
     std::fs::write(&path, "\n").unwrap();
     assert!(resolve("").unwrap_err().reason.contains("empty"));

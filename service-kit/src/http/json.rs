@@ -1,6 +1,6 @@
 //! JSON bodies with exactly one meaning. Repeated keys are refused (serde silently keeps the last
-//! one of a map), and so are a second value and a byte order mark. Nesting is bounded, and the
-//! content type must be JSON.
+//! one of a map), and so is a second value. Nesting is bounded, and the content type must be JSON.
+//! A byte-order mark is skipped.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -16,6 +16,7 @@ use serde::{Deserializer, Serialize};
 use super::body::{BodyLimits, BodyReader, ByteBudget};
 use super::error::{ErrorCode, Problem, escape_echo};
 use crate::limits::JSON_DEPTH_MAX;
+use crate::text::without_bom;
 
 /// A JSON body of a request, read strictly.
 #[derive(Debug, Clone, Copy, Default)]
@@ -77,6 +78,7 @@ pub fn require_json(headers: &HeaderMap) -> Result<(), Problem> {
 /// 400 `bad_json` if it is not one well-formed value without repeated keys; 422 `unprocessable` if
 /// it is, but not of the expected type.
 pub fn parse_strict<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
+    let bytes = without_bom(bytes);
     let mut deserializer = serde_json::Deserializer::from_slice(bytes);
     Unique { depth: JSON_DEPTH_MAX }
         .deserialize(&mut deserializer)
@@ -222,7 +224,7 @@ mod tests {
             (r#"{"n":1,"n":1}"#, Err(ErrorCode::BadJson)),
             (r#"{"n":1} {}"#, Err(ErrorCode::BadJson)),
             (r#"{"n":1}x"#, Err(ErrorCode::BadJson)),
-            ("\u{feff}{\"n\":1}", Err(ErrorCode::BadJson)),
+            ("\u{feff}{\"n\":1}\r\n\r\n", Ok(())),
             ("", Err(ErrorCode::BadJson)),
             (r#"{"n":NaN}"#, Err(ErrorCode::BadJson)),
             (r#"{"n":1e999}"#, Err(ErrorCode::BadJson)),

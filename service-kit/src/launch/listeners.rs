@@ -120,9 +120,9 @@ impl BaseSettings<'_> {
     }
 
     fn address(&self, key: &str, text: &str) -> Result<SocketAddr, Invalid> {
-        let address: SocketAddr = text
-            .parse()
-            .map_err(|_| Invalid::new(key, "expected an IP address and a port, 127.0.0.1:7700"))?;
+        let address: SocketAddr = text.parse().map_err(|_| {
+            Invalid::new(key, "expected an IP address and a port, 127.0.0.1:7700").with_value(text)
+        })?;
         if !is_local(address) && self.protection.on.is_none() {
             let reason = format!(
                 "other hosts can reach {address} without authentication: set {}; use \"none\" \

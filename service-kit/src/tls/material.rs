@@ -22,6 +22,7 @@ use super::certificate::Certificate;
 use super::config::{Callers, Files};
 use crate::config::{Invalid, read_private};
 use crate::limits::TLS_FILE_BYTES_MAX;
+use crate::text::without_bom;
 use crate::time::Clock;
 
 /// The protocol inside TLS.
@@ -136,7 +137,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
         return Err(format!("{shown}: not a file of at most {TLS_FILE_BYTES_MAX} bytes"));
     }
     let pem = std::fs::read(path).map_err(|error| format!("{shown}: {error}"))?;
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(without_bom(&pem)).collect();
     let all = all.map_err(|error| format!("{shown}: not PEM: {error}"))?;
     if all.is_empty() {
         return Err(format!("{shown}: no certificate in PEM"));

@@ -6,6 +6,7 @@
 //! | [`coordinate`] | `POST /v1/coordinate/get`, `POST /v1/coordinate/put` |
 //! | [`watch`] | `POST /v1/coordinate/watch` |
 //! | [`names`] | `POST /v1/names/page` |
+//! | [`usage`] | `POST /v1/usage`, `GET /v1/host` |
 //! | [`replica`] | `POST /v1/replica/batch` |
 //! | [`replica_json`] | `GET`, `PUT /v1/replica/kv/{bucket}/{key}`, for operators |
 //! | [`hints`] | `GET /v1/hints`, `POST /v1/hints/sync-point`, `GET /v1/hints/sync-point/{id}` |
@@ -25,6 +26,7 @@ pub mod replica_json;
 pub mod routes;
 pub mod status;
 pub mod tree;
+pub mod usage;
 pub mod watch;
 
 use std::sync::Arc;

@@ -4,6 +4,7 @@
 use dynamo_core::operators::messages::load::LOAD_PATH;
 use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
 use dynamo_core::operators::messages::peers::PEERS_PATH;
+use dynamo_core::operators::messages::usage::{HOST_PATH, USAGE_PATH};
 use dynamo_core::repair::messages::partition::{
     PARTITION_PAGE_PATH, PARTITIONS_DROP_PATH, PARTITIONS_HOLD_PATH, PARTITIONS_PATH,
     PARTITIONS_RELEASE_PATH,
@@ -20,7 +21,8 @@ use dynamo_core::versions::messages::watch::COORDINATE_WATCH_PATH;
 use service_kit::http::{log_level, routes};
 
 use super::{
-    Api, coordinate, hints, names, partitions, reap, replica, replica_json, status, tree, watch,
+    Api, coordinate, hints, names, partitions, reap, replica, replica_json, status, tree, usage,
+    watch,
 };
 use crate::peers::probe::PING_PATH;
 
@@ -43,7 +45,7 @@ pub enum Pool {
     Coordinate,
     /// Messages of other coordinators.
     Replica,
-    /// Pages of listings.
+    /// Pages of listings, and counts of buckets.
     Names,
     /// Gets that wait for a change.
     Watches,
@@ -76,6 +78,8 @@ pub fn table() -> Vec<Route> {
         route("/v1/hints/sync-point", Admin).post(Host, hints::set_sync_point),
         route("/v1/hints/sync-point/{id}", Admin).get(Host, hints::sync_point),
         route("/v1/store", Admin).get(Host, status::store),
+        route(USAGE_PATH, Names).post(Host, usage::usage),
+        route(HOST_PATH, Admin).get(Host, usage::host),
         route(LOAD_PATH, Admin).get(Host, status::load),
         route(PEERS_PATH, Admin).get(Host, status::peers),
         route(LOG_LEVEL_PATH, Admin).get(Host, log_level::read).put(Host, log_level::change),

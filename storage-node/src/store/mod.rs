@@ -387,6 +387,7 @@ impl Store {
     /// Writes the queued jobs, seals the file and closes it. True if all acknowledged writes are on
     /// disk. Blocks; not for the async runtime.
     pub fn close(&self) -> bool {
+        self.save_usage();
         // A short log makes the next start quick.
         self.writer.submit(Box::new(TreeJob::fold(Arc::clone(&self.shared))));
         let file = self.shared.epochs.file();

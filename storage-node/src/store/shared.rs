@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use bytes::Bytes;
 use dynamo_core::id::KeyHash;
 use dynamo_core::key::ObjectKey;
+use dynamo_core::operators::usage::tally::Footprint;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::expired::next_shed;
@@ -58,6 +59,8 @@ pub(super) struct Derived {
     pub(super) name: NameState,
     /// For the index of expiries.
     pub(super) shed_at: Option<WallMs>,
+    /// For the counts of the buckets.
+    pub(super) footprint: Option<Footprint>,
 }
 
 impl Derived {
@@ -66,6 +69,7 @@ impl Derived {
             digest: RecordDigest::of(record),
             name: NameState::of(record),
             shed_at: next_shed(record),
+            footprint: Footprint::of(record),
         }
     }
 }
@@ -86,6 +90,8 @@ impl StoreShared {
         self.tree.change(key, object.bucket().as_str(), digest(before), digest(after));
         let shed_at = |derived: Option<Derived>| derived.and_then(|derived| derived.shed_at);
         expiries::change(key, shed_at(before), shed_at(after), tables)?;
+        let footprint = |derived: Option<Derived>| derived?.footprint;
+        self.names.usage.change(object, key, footprint(before), footprint(after), tables)?;
         let name = |derived: Option<Derived>| derived.map(|derived| derived.name);
         let is_new = before.is_none() && !self.corrupt.has(key);
         self.names.change(object, is_new, name(before), name(after), tables)

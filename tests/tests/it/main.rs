@@ -7,6 +7,7 @@ mod anti_entropy;
 mod bad_days;
 mod bad_input;
 mod batch;
+mod buckets;
 mod commands;
 mod copies;
 mod departure;

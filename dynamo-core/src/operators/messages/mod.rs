@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`load`] | operations of each node |
 //! | [`peers`] | response times and reachability, as the nodes measure them |
+//! | [`usage`] | buckets and hosts with their sizes |
 //! | [`log_level`] | log levels, read and set |
 //! | [`operations`] | the workers of all nodes, backups, verification |
 
@@ -11,3 +12,4 @@ pub mod load;
 pub mod log_level;
 pub mod operations;
 pub mod peers;
+pub mod usage;

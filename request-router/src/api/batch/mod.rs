@@ -8,7 +8,7 @@
 //! | [`answer`] | the line that answers an item |
 
 mod answer;
-mod parse;
+pub(crate) mod parse;
 mod run;
 
 use std::future::poll_fn;
@@ -34,6 +34,7 @@ use super::call::Call;
 use super::kv::item::Item;
 use super::kv::write::InFlight;
 use crate::limits::{BATCH_BODY_BYTES_MAX, BATCH_WHOLE_BYTES_MAX};
+use crate::openapi::documents::{BatchAnswerLine, BatchLine};
 use crate::request::accept::{Accept, not_acceptable};
 use crate::request::{bad_header, digest, headers};
 use crate::state::App;
@@ -93,22 +94,14 @@ struct BatchHeaders {
 ///
 /// The body has one JSON object a line, and the answer has one line for each of them, in the same
 /// order, with the status of the single request. Nothing is atomic, and the order of execution is
-/// open, so each key may be named once.
-///
-/// Fields of a line: `op` (`get`, `put`, `delete`), `bucket`, `key` (written as in a path) and
-/// `context`; for a put or delete also `idempotency_key`; for a put also `value` or `value_base64`,
-/// `content_type`, `meta`, `ttl_s` and `expires_at`.
-///
-/// Fields of an answer: `status` and `context`; `sibling_count` if a write left several; for a value also `value` or `value_base64`, `etag`,
-/// `content_type`, `last_modified`, `expires_at` and `meta`; `siblings` as in a 300; for a refusal
-/// `code`, `detail`, `outcome` and `retryable`.
+/// open, so each key may be named once. The schemas are those of one line.
 #[utoipa::path(post, operation_id = "batch", path = "/v1/batch", tag = "objects",
     params(BatchQuery, BatchHeaders),
-    request_body(content = String, content_type = "application/x-ndjson",
+    request_body(content = BatchLine, content_type = "application/x-ndjson",
         description = "At most 1,000 lines and 16 MiB"),
     responses(
         (status = 200, description = "A line for each item, whatever became of it",
-            body = String, content_type = "application/x-ndjson"),
+            body = BatchAnswerLine, content_type = "application/x-ndjson"),
         (status = 400, description = "Malformed request; the detail names the line, and nothing happened"),
         (status = 406, description = "Accept does not take application/x-ndjson"),
         (status = 413, description = "The body or a value is too large; nothing happened"),

@@ -23,16 +23,17 @@ use serde_json::value::RawValue;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::parse_strict;
 use service_kit::rng::OsEntropy;
+use service_kit::text::without_bom;
 use sha2::{Digest, Sha256};
 
 use crate::api::call::Call;
 use crate::api::kv::edit::check_change;
 use crate::api::kv::item::{Get, Item};
 use crate::api::kv::write::{AboutValue, Write};
-use crate::limits::{BATCH_ITEMS_MAX, BATCH_PARSED_AT_ONCE, TTL_S_MAX};
+use crate::limits::{BATCH_ITEMS_MAX, BATCH_PARSED_AT_ONCE};
 use crate::request::params::{GetParams, PutParams, touch_ttl_s};
 use crate::request::query::Query;
-use crate::request::{bad_header, path};
+use crate::request::{bad_header, path, ttl};
 use crate::ring_view::RingView;
 use crate::state::App;
 
@@ -44,8 +45,6 @@ const FOR_READS: [&str; 1] = ["r"];
 
 /// The parameters that are for puts and deletes.
 const FOR_WRITES: [&str; 2] = ["w", "durability"];
-
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// The parameters of a batch.
 pub(super) struct Params {
@@ -78,7 +77,7 @@ impl Params {
 /// One line as it is sent.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Line {
+pub(crate) struct Line {
     op: Op,
     bucket: String,
     key: String,
@@ -87,7 +86,7 @@ struct Line {
     value_base64: Option<String>,
     content_type: Option<String>,
     meta: Option<Meta>,
-    ttl_s: Option<u64>,
+    ttl_s: Option<Box<RawValue>>,
     expires_at: Option<String>,
     idempotency_key: Option<String>,
     change: Option<Box<RawValue>>,
@@ -125,10 +124,7 @@ impl Parser<'_> {
     /// # Errors
     /// 4xx that names the first wrong line.
     pub(super) async fn items(&self, body: &Bytes) -> Result<Vec<Item>, Problem> {
-        if body.starts_with(BYTE_ORDER_MARK) {
-            return Err(bad_json("the body begins with a byte order mark: send UTF-8 without it"));
-        }
-        let body = body.strip_suffix(b"\n").unwrap_or(body);
+        let body = without_bom(body).trim_ascii_end();
         if body.is_empty() {
             return Err(bad_request("the body is empty: send one JSON object a line"));
         }
@@ -229,6 +225,8 @@ impl Parser<'_> {
 }
 
 fn parse(line: &[u8]) -> Result<Line, Problem> {
+    // Files that were joined have marks in the middle.
+    let line = without_bom(line);
     match line.trim_ascii_start().first() {
         None => return Err(bad_request("it is blank: send one JSON object a line")),
         // The JSON library would take an array with the fields in order.
@@ -292,13 +290,13 @@ fn head(line: &Line) -> Result<HeaderMap, Problem> {
 /// The time to live of a put, change or touch.
 fn ttl_s(line: &Line, props: &BucketProps) -> Result<u64, Problem> {
     let least = u64::from(line.op != Op::Touch);
-    if line.ttl_s.is_some_and(|ttl_s| !(least..=TTL_S_MAX).contains(&ttl_s)) {
-        return Err(bad_request(&format!("'ttl_s': a number from {least} to {TTL_S_MAX}")));
-    }
+    let given = line.ttl_s.as_ref().map(|json| ttl::seconds(json.get().trim_matches('"'), least));
+    let given =
+        given.transpose().map_err(|expected| bad_request(&format!("'ttl_s': {expected}")))?;
     if line.op == Op::Touch {
-        return touch_ttl_s(line.ttl_s, props);
+        return touch_ttl_s(given, props);
     }
-    Ok(line.ttl_s.unwrap_or(props.ttl_s))
+    Ok(given.unwrap_or(props.ttl_s))
 }
 
 fn value(line: Line) -> Result<Bytes, Problem> {

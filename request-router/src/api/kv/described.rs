@@ -91,7 +91,7 @@ pub(super) struct WriteQuery {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct ValueQuery {
-    /// Seconds until the value expires. Default: the value of the bucket.
+    /// Seconds until the value expires, or a time such as `30m`, `12h` or `7d`. Default: the value of the bucket.
     #[param(minimum = 1)]
     ttl_s: Option<u64>,
 }
@@ -108,7 +108,8 @@ pub(super) struct ChangeQuery {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct TouchQuery {
-    /// Seconds until the value expires; 0 for never. Required unless the bucket has a value.
+    /// Seconds until the value expires, or a time such as `30m`; 0 for never.
+    /// Required unless the bucket has a value.
     ttl_s: Option<u64>,
     /// Answer with the value.
     return_body: Option<bool>,

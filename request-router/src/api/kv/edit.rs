@@ -12,6 +12,7 @@ use dynamo_core::wire::headers::{EXPIRES_AT, META_PREFIX};
 use serde::de::IgnoredAny;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::json::parse_strict;
+use service_kit::text::without_bom;
 
 use super::coordinate::CoordinatorMessage;
 use super::write::Write;
@@ -41,6 +42,7 @@ pub(super) async fn change(call: &Call<'_>, body: Body) -> Result<Response, Refu
     let accept = checked_head(call)?;
     let (json, _in_flight) = write.value(call, body).await?;
     digest::check(call.headers(), &json)?;
+    let json = json.slice_ref(without_bom(&json));
     check_change(&json)?;
     respond(&write, &write.edit(call, Some(json)).await?, &accept)
 }
@@ -51,7 +53,7 @@ pub(super) async fn touch(call: &Call<'_>, body: Body) -> Result<Response, Refus
     let params = PutParams::read_touch(call.query(), call.headers(), &call.props(&object)?)?;
     let write = Write::with_params(call, object, params, headers::put_id(call.headers())?)?;
     let accept = checked_head(call)?;
-    if !write.value(call, body).await?.0.is_empty() {
+    if !without_bom(&write.value(call, body).await?.0).trim_ascii().is_empty() {
         let detail = "PATCH sets the expiry and has no body; a change is sent with POST";
         return Err(Problem::new(ErrorCode::BadRequest, detail).into());
     }

@@ -106,7 +106,10 @@ fn every_line_is_answered_in_order() {
 #[test]
 fn a_context_replaces_what_was_read() {
     let cluster = Cluster::start(3);
-    batch(&cluster, &[json!({"op": "put", "bucket": "b", "key": "k", "value": "1", "ttl_s": 600})]);
+    batch(
+        &cluster,
+        &[json!({"op": "put", "bucket": "b", "key": "k", "value": "1", "ttl_s": "10m"})],
+    );
     let read = batch(&cluster, &[get("k")]).remove(0);
     let mut change = put("k", "2");
     change["context"] = read["context"].clone();

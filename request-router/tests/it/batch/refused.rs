@@ -64,7 +64,7 @@ const LINES: [(&str, &str, &str); 35] = [
     (r#"{"op":"put","bucket":"b","key":"k","value_base64":"?"}"#, "bad_request", "'value_base64'"),
     (r#"{"op":"put","bucket":"b","key":"k","value":{"a":1}}"#, "bad_request", "as a string"),
     (r#"{"op":"put","bucket":"b","key":"k","value":"","ttl_s":0}"#, "bad_request", "'ttl_s'"),
-    (r#"{"op":"put","bucket":"b","key":"k","value":"","ttl_s":-1}"#, "bad_request", "expected u64"),
+    (r#"{"op":"put","bucket":"b","key":"k","value":"","ttl_s":-1}"#, "bad_request", "'ttl_s'"),
     (r#"{"op":"put","bucket":"b","key":"k","value":"","content_type":"x"}"#, "bad_header", "Type'"),
     (r#"{"op":"put","bucket":"b","key":"k","value":"","expires_at":"x"}"#, "bad_header", "Expires"),
     (
@@ -103,8 +103,8 @@ fn bodies_that_are_no_lines_are_refused() {
     for (body, code, part) in [
         (&b""[..], "bad_request", "the body is empty"),
         (b"\n", "bad_request", "the body is empty"),
-        (b"\r\n", "bad_request", "line 1: it is blank"),
-        (b"\xef\xbb\xbf{}", "bad_json", "byte order mark"),
+        (b"\r\n", "bad_request", "the body is empty"),
+        (b"\n{}", "bad_request", "line 1: it is blank"),
         (b"\xff", "bad_json", "line 1: "),
         (b"{\n  \"op\": \"get\"\n}\n", "bad_json", "line 1: the JSON object does not end"),
     ] {
@@ -127,6 +127,7 @@ fn line_ends_of_all_kinds_are_taken() {
         format!("{a}\n{b}"),
         format!("{a}\r\n{b}\r\n"),
         format!(" {a} \n{b}"),
+        format!("\u{feff}{a}\r\n\u{feff}{b}\r\n \r\n\n"),
     ] {
         let reply = post(&cluster, &[], body.as_bytes());
         assert_eq!(reply.text().lines().count(), 2, "{body:?}: {reply:?}");

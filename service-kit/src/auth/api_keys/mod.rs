@@ -57,6 +57,11 @@ impl Principal {
         self.scopes.contains(&scope) && self.buckets.iter().any(|b| b.matches(bucket))
     }
 
+    /// True if the key may know of `bucket`: it is one of its own, or the key is an administrator's.
+    pub fn sees(&self, bucket: &str) -> bool {
+        self.is_admin() || self.buckets.iter().any(|pattern| pattern.matches(bucket))
+    }
+
     /// True if the key may change and inspect the cluster.
     pub fn is_admin(&self) -> bool {
         self.scopes.contains(&Scope::Admin)

@@ -54,7 +54,8 @@ fn stored(engine: &dyn Engine) -> Index {
     rows.into_iter().map(|(key, value)| (key.to_vec(), row::decode(&key, &value))).collect()
 }
 
-/// Checks that the index is complete and has exactly one row per record, with its state.
+/// Checks that the index is complete and has exactly one row per record, with its state. Checks the
+/// counts of the buckets too.
 pub(in crate::store) fn check(store: &Store) {
     assert!(store.has_names());
     let (mut stored, expected) = (stored(store.engine.as_ref()), expected(store));
@@ -62,6 +63,7 @@ pub(in crate::store) fn check(store: &Store) {
         stored.entry(key.clone()).and_modify(|state| *state = None);
     }
     assert_eq!(stored, expected);
+    super::usage::tests::check(store);
 }
 
 /// Builds the index to its end.

@@ -17,7 +17,8 @@ use service_kit::auth::scope::Scope;
 use service_kit::http::error::Problem;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
-use super::{LINES, page};
+use super::{LINES, details, page};
+use crate::answer::siblings::to_json;
 use crate::api::call::Call;
 use crate::limits::LIST_RETRY_PAUSE;
 use crate::refused::Refused;
@@ -59,13 +60,23 @@ async fn write(
     let mut complete = true;
     loop {
         complete &= page.complete;
-        let mut lines = String::new();
-        for key in &page.candidates {
-            // The text of a key has no character that JSON escapes.
-            lines.extend(["{\"key\":\"", &key.object.key_text(), "\"}\n"]);
+        let mut lines = Vec::new();
+        if params.details {
+            call.permit_again(Scope::Read, bucket)?;
+            for key in details::read(call, &params, &page).await {
+                lines.extend(to_json(&key)?);
+                lines.push(b'\n');
+            }
+        } else {
+            for key in &page.candidates {
+                // The text of a key has no character that JSON escapes.
+                for part in ["{\"key\":\"", &key.object.key_text(), "\"}\n"] {
+                    lines.extend_from_slice(part.as_bytes());
+                }
+            }
         }
         if page.end.is_none() {
-            lines.push_str(if complete { "{\"done\":true}\n" } else { INCOMPLETE });
+            lines.extend(if complete { "{\"done\":true}\n" } else { INCOMPLETE }.bytes());
         }
         let is_gone = !lines.is_empty() && pages.send(lines.into()).await.is_err();
         let Some(end) = page.end.filter(|_| !is_gone) else { return Ok(()) };

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | [`page`] | one page, with its doubtful keys read |
 //! | [`ask`] | the questions to the holders |
+//! | [`details`] | size, age, expiry and siblings of the keys of a page |
 //! | [`lines`] | page after page in one answer |
 //!
 //! Not here: the answers that count, and the names that follow from them
 //! ([`dynamo_core::requests::listing`]).
 
 mod ask;
+pub(crate) mod details;
 mod lines;
 mod page;
 
@@ -21,11 +23,14 @@ use dynamo_core::requests::listing::page::Draft;
 use http::HeaderMap;
 use http::request::Parts;
 use serde::Serialize;
+use service_kit::auth::scope::Scope;
 use utoipa::{IntoParams, ToSchema};
 
+use self::details::ListedKey;
 use super::described::BucketPath;
 use crate::api::call::Call;
 use crate::api::fresh_json;
+use crate::openapi::documents::ListingLine;
 use crate::refused::Refused;
 use crate::request::accept::{Accept, JSON, not_acceptable};
 use crate::request::list::ListParams;
@@ -51,6 +56,9 @@ struct ListQuery {
     limit: Option<u32>,
     /// Go on where an earlier page ended. Empty for the beginning.
     cursor: Option<String>,
+    /// Also give size, age, expiry and siblings. That costs a read of each key, and needs the scope
+    /// `read` too.
+    details: Option<bool>,
     /// Replicas of each partition that must answer: `1` to `n`, `one`, `quorum` or `all`. Default:
     /// the value of the bucket.
     r: Option<String>,
@@ -68,6 +76,9 @@ pub struct KeysPage {
     bucket: String,
     /// The keys in the order of their bytes, each percent-encoded as in a path.
     keys: Vec<String>,
+    /// With `details`: an entry for each key, in the same order.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    details: Option<Vec<ListedKey>>,
     /// Goes on behind this page. Only the last page has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     cursor: Option<String>,
@@ -76,10 +87,11 @@ pub struct KeysPage {
 }
 
 impl KeysPage {
-    fn new(bucket: &Bucket, draft: &Draft) -> Self {
+    fn new(bucket: &Bucket, draft: &Draft, details: Option<Vec<ListedKey>>) -> Self {
         Self {
             bucket: bucket.to_string(),
             keys: draft.candidates.iter().map(|key| key.object.key_text()).collect(),
+            details,
             cursor: draft.end.as_deref().map(cursor::encode),
             complete: draft.complete,
         }
@@ -96,7 +108,7 @@ impl KeysPage {
     params(BucketPath, ListQuery),
     responses(
         (status = 200, description = "A page of keys", content(
-            (KeysPage = "application/json"), (String = "application/x-ndjson"))),
+            (KeysPage = "application/json"), (ListingLine = "application/x-ndjson"))),
         (status = 400, description = "Malformed request"),
         (status = 406, description = "Accept allows none of the available media types"),
         (status = 501, description = "Some hosts run a release without listings"),
@@ -115,15 +127,20 @@ async fn answer(call: &Call<'_>, for_lines: Option<Parts>) -> Result<Response, R
     let bucket = path::bucket(call.path(), path::KV_PREFIX)?;
     let props = call.app.ring()?.view.bucket(&bucket);
     let params = ListParams::read(call.query(), call.headers(), &props)?;
+    if params.details {
+        call.permit(Scope::Read, &bucket)?;
+    }
     let accept = Accept::parse(call.headers())?;
     if for_lines.is_none() && !accept.takes(JSON) {
         return Err(not_acceptable(&format!("{JSON} or {LINES}")).into());
     }
     let first = page::page(call, &bucket, &params).await?;
-    match for_lines {
-        Some(parts) => Ok(lines::respond(call.app, parts, bucket, params, first)),
-        None => Ok(fresh_json(KeysPage::new(&bucket, &first))),
+    if let Some(parts) = for_lines {
+        return Ok(lines::respond(call.app, parts, bucket, params, first));
     }
+    let details =
+        if params.details { Some(details::read(call, &params, &first).await) } else { None };
+    Ok(fresh_json(KeysPage::new(&bucket, &first, details)))
 }
 
 /// True if the client prefers lines. `*/*` alone does not ask for them.

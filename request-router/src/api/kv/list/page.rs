@@ -9,7 +9,7 @@ use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::params::Quorum;
 use dynamo_core::requests::listing::page::{Draft, NoPage, PageOp, PagePlan, Refusal};
 use dynamo_core::time::Mono;
-use dynamo_core::versions::messages::coordinate::GetMessage;
+use dynamo_core::versions::messages::coordinate::{GetMessage, VersionsView};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 
 use super::ask::Asked;
@@ -127,18 +127,18 @@ async fn read_doubtful(
         return Ok(draft);
     }
     call.app.metrics.list.conflicts.inc_by(doubtful.len() as u64);
-    let reads = doubtful.iter().map(|object| lives(call, params, until, object));
+    let reads = doubtful.iter().map(|object| versions(call, params, until, object));
     let mut results = all(reads, LIST_READS_MAX).await.into_iter();
-    draft.settle(|_| results.next().unwrap_or(Ok(true)))
+    draft.settle(|_| results.next().map_or(Ok(true), |found| Ok(found?.sibling_count > 0)))
 }
 
-/// True if a read finds a value.
-async fn lives(
+/// The versions that a read finds, without their values.
+pub(super) async fn versions(
     call: &Call<'_>,
     params: &ListParams,
     until: Mono,
     object: &ObjectKey,
-) -> Result<bool, Refused> {
+) -> Result<VersionsView, Refused> {
     let message = GetMessage {
         bucket: object.bucket().as_str().to_owned(),
         key: object.key().clone(),
@@ -152,11 +152,14 @@ async fn lives(
     let required = params.r.into();
     let options = RequestOptions { object, preferred: None, deadline: until, required };
     let (found, _, _) = call.coordinate(&message, None, options).await?;
-    Ok(found.versions.sibling_count > 0)
+    Ok(found.versions)
 }
 
 /// Runs the futures, at most `most` at once. The results come in the order of the futures.
-async fn all<F: Future>(futures: impl Iterator<Item = F>, most: usize) -> Vec<F::Output> {
+pub(super) async fn all<F: Future>(
+    futures: impl Iterator<Item = F>,
+    most: usize,
+) -> Vec<F::Output> {
     let mut waiting = futures.enumerate();
     let mut running: Vec<(usize, Pin<Box<F>>)> = Vec::with_capacity(most);
     let mut done: Vec<(usize, F::Output)> = Vec::new();

@@ -1,0 +1,75 @@
+//! Size, age, expiry and siblings of the keys of a page. Each key is read, without its value.
+
+use dynamo_core::key::ObjectKey;
+use dynamo_core::requests::listing::page::Draft;
+use dynamo_core::versions::messages::coordinate::VersionsView;
+use dynamo_core::versions::state::change::Kind;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::page::{all, versions};
+use crate::answer::siblings::rfc3339;
+use crate::answer::value::content_type;
+use crate::api::call::Call;
+use crate::limits::LIST_READS_MAX;
+use crate::request::list::ListParams;
+
+/// One key of a listing. The other fields come with `details`, unless the key could not be read in
+/// time.
+#[derive(Debug, Default, Serialize, ToSchema)]
+pub(crate) struct ListedKey {
+    /// The key, percent-encoded as in a path.
+    key: String,
+    /// Number of its versions; 0 if it was deleted meanwhile.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    siblings: Option<usize>,
+    /// Bytes of all versions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bytes: Option<usize>,
+    /// The content type, if all versions have the same.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    content_type: Option<String>,
+    /// `counter`, `set`, `register` or `map`; absent for a plain value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    r#type: Option<&'static str>,
+    /// Time at which the latest version was accepted, in RFC 3339.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_modified: Option<String>,
+    /// Time at which the last version expires, in RFC 3339; absent if one never does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_at: Option<String>,
+}
+
+impl ListedKey {
+    fn new(object: &ObjectKey, versions: Option<&VersionsView>) -> Self {
+        let key = object.key_text();
+        let Some(versions) = versions else { return Self { key, ..Self::default() } };
+        let siblings = || versions.siblings.iter();
+        let expiries: Option<Vec<_>> = siblings().map(|sibling| sibling.expires_at).collect();
+        Self {
+            key,
+            siblings: Some(versions.sibling_count),
+            bytes: Some(siblings().map(|sibling| sibling.len).sum()),
+            content_type: common(siblings().map(content_type)).map(str::to_owned),
+            r#type: common(siblings().map(|sibling| sibling.kind)).flatten().map(Kind::as_str),
+            last_modified: siblings().map(|sibling| sibling.last_modified).max().map(rfc3339),
+            expires_at: expiries.and_then(|all| all.into_iter().max()).map(rfc3339),
+        }
+    }
+}
+
+/// The value that all items have.
+fn common<T: PartialEq>(mut items: impl Iterator<Item = T>) -> Option<T> {
+    let first = items.next()?;
+    items.all(|item| item == first).then_some(first)
+}
+
+/// The keys of a page with their details. The reads have the time of one more page.
+pub(super) async fn read(call: &Call<'_>, params: &ListParams, page: &Draft) -> Vec<ListedKey> {
+    let until = call.app.clock.mono().plus(params.timeout);
+    let objects: Vec<&ObjectKey> = page.candidates.iter().map(|key| &key.object).collect();
+    let reads: Vec<_> = objects.iter().map(|key| versions(call, params, until, key)).collect();
+    let found = all(reads.into_iter(), LIST_READS_MAX).await;
+    let keys = objects.into_iter().zip(found);
+    keys.map(|(object, found)| ListedKey::new(object, found.as_ref().ok())).collect()
+}

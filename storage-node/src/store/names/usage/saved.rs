@@ -1,0 +1,91 @@
+//! The counts between a clean stop and the next start: one row in `meta`.
+//!
+//! | part | bytes |
+//! |---|---|
+//! | version of the form | 1 |
+//! | the life of the node at whose end it was written | 8 |
+//! | the tally of each bucket | JSON |
+//! | CRC32C of all that | 4 |
+//!
+//! The row is valid in the next life only. So it is void after a crash, and after an earlier build
+//! has run, which changes records and leaves the row as it is.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::Tally;
+use crate::engine::error::{EngineError, StoreError};
+use crate::engine::writer::WriteJob;
+use crate::engine::{Snapshot, Tables};
+use crate::store::Store;
+use crate::store::seal_row::life_of;
+use crate::store::shared::StoreShared;
+use crate::store::tables::META;
+
+const KEY: &[u8] = b"usage";
+
+const FORMAT: u8 = 1;
+
+pub(super) fn encode(life: u64, tally: &Tally) -> Option<Vec<u8>> {
+    let mut form = [&[FORMAT][..], &life.to_be_bytes()].concat();
+    serde_json::to_writer(&mut form, &tally.buckets.iter().collect::<BTreeMap<_, _>>()).ok()?;
+    form.extend(crc32c::crc32c(&form).to_be_bytes());
+    Some(form)
+}
+
+/// The counts in a row of `life`; `None` for any other row.
+pub(super) fn decode(life: u64, stored: &[u8]) -> Option<Tally> {
+    let (form, crc) = stored.split_last_chunk()?;
+    let json = form.strip_prefix(&[FORMAT])?.strip_prefix(&life.to_be_bytes())?;
+    let json = Some(json).filter(|_| crc32c::crc32c(form).to_be_bytes() == *crc)?;
+    Some(Tally { buckets: serde_json::from_slice(json).ok()?, truncated: false })
+}
+
+/// The counts that the life before this one has left.
+pub(super) fn read(tables: &dyn Snapshot) -> Result<Option<Tally>, EngineError> {
+    let Some(before) = life_of(tables)?.checked_sub(1) else { return Ok(None) };
+    Ok(tables.get(META, KEY)?.and_then(|stored| decode(before, &stored)))
+}
+
+pub(super) fn remove(tables: &mut dyn Tables) -> Result<(), EngineError> {
+    tables.remove(META, KEY)
+}
+
+struct SaveJob(Arc<StoreShared>);
+
+impl WriteJob for SaveJob {
+    fn bytes(&self) -> usize {
+        0
+    }
+
+    fn is_durable(&self) -> bool {
+        false
+    }
+
+    /// The row may have megabytes. A full disk must keep its room for the seal.
+    fn adds_values(&self) -> bool {
+        true
+    }
+
+    fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
+        let life = life_of(tables)?;
+        let mut counts = self.0.names.usage.0.lock();
+        let exact = counts.whole.as_ref().filter(|all| !all.truncated && counts.recount.is_none());
+        let Some(form) = exact.and_then(|tally| encode(life, tally)) else { return Ok(()) };
+        counts.is_saved = true;
+        tables.put(META, KEY, &form)
+    }
+
+    fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
+        if let Err(error) = committed {
+            tracing::info!(%error, "the next start has to count the objects of the buckets");
+        }
+    }
+}
+
+impl Store {
+    /// Saves the counts for the next start, without waiting for the result.
+    pub(in crate::store) fn save_usage(&self) {
+        self.writer.submit(Box::new(SaveJob(Arc::clone(&self.shared))));
+    }
+}
