@@ -127,14 +127,14 @@ pub enum Command {
     /// Deletes the versions that the context covers, or without one those that the coordinator
     /// sees. A concurrent put survives.
     ///
-    /// With --prefix, deletes all objects with keys that begin alike. If it stops half way, run it
-    /// again.
+    /// With --prefix, deletes all objects with keys that begin alike; with --all, every object. If
+    /// it stops half way, run it again.
     #[command(visible_alias = "rm")]
     Delete(cmd::delete::Delete),
     /// Print the keys of a bucket
     ///
-    /// One a line, in the order of their bytes. Keys with line ends, or with bytes that are no
-    /// text, are percent-encoded, and a note says so. With --json all keys are exact: text in
+    /// One a line, in the order of their bytes. Keys with control characters, or with bytes that
+    /// are no text, are quoted as for a shell: $'a\nb'. For xargs, use -0. With --json all keys are exact: text in
     /// "keys", the others in "keys_base64".
     #[command(visible_alias = "ls", alias = "list-keys", alias = "scan")]
     List(cmd::list::List),
@@ -143,14 +143,19 @@ pub enum Command {
     /// Until Ctrl-C. Values without a line end get one. Several changes at once may show as one.
     /// Hosts that stop are waited out. With --json each state is one line, with all its versions.
     Watch(cmd::watch::Watch),
-    /// Store one object per line of an ndjson file
+    /// Store the records of a file: JSON, CSV or TSV
     ///
-    /// Or per element of a JSON array. The bytes are stored unchanged, under the key in one of the
-    /// object's fields. The file may be packed with gzip, and in UTF-16. Loading a file again makes
-    /// no concurrent versions of values that are still the same.
+    /// Each JSON object is stored unchanged, under the key in one of its fields. The objects follow
+    /// each other, or are the elements of an array. Each row of a table becomes a JSON object of
+    /// strings, named by the header. The file may be packed with gzip, and in UTF-16. Loading a
+    /// file again makes no concurrent versions of values that are still the same.
     ///
     /// The lines of one key are stored in the order of the file. With --replace, or in a
     /// last-write-wins bucket, the last one stays. Otherwise they become concurrent versions.
+    #[command(
+        override_usage = "atoll load [OPTIONS] --key <FIELD> <BUCKET> [FILE]",
+        after_help = "Examples:\n  atoll load people people.csv --key email\n  atoll load orders orders.json --key '_id.$oid'"
+    )]
     Load(load::args::Load),
     /// Print the objects of a bucket, for `atoll import`
     ///
@@ -219,7 +224,7 @@ pub enum Command {
     Smoke(cmd::smoke::Smoke),
     /// Show or change the log levels of the processes
     LogLevel(cmd::log_level::LogLevel),
-    /// Show or change the properties of buckets
+    /// List and delete buckets, show or change their properties
     #[command(subcommand)]
     Bucket(cmd::bucket::BucketCommand),
 

@@ -10,6 +10,7 @@ use crate::args::Global;
 use crate::dev::here;
 use crate::exit;
 use crate::output::Failure;
+use crate::text::read_text;
 
 /// The router of this host, on its default port.
 const ENDPOINT_DEFAULT: &str = "http://127.0.0.1:7700";
@@ -50,13 +51,11 @@ pub(crate) fn with_endpoints(global: &Global) -> Global {
 }
 
 fn read_key(file: &Path) -> io::Result<String> {
-    let mut text = String::new();
-    let mut source: Box<dyn Read> = match file.to_str() {
+    let source: Box<dyn Read> = match file.to_str() {
         Some("-") => Box::new(io::stdin()),
         _ => Box::new(std::fs::File::open(file)?),
     };
-    source.as_mut().take(KEY_FILE_BYTES_MAX).read_to_string(&mut text)?;
-    Ok(text)
+    read_text(source.take(KEY_FILE_BYTES_MAX))
 }
 
 /// A client of the endpoints on the command line. Must be called within the runtime.
@@ -72,7 +71,7 @@ pub(crate) fn client(global: &Global) -> Result<Client, Failure> {
         builder = builder.api_key(key);
     }
     if let Some(file) = &global.ca {
-        let pem = std::fs::read(file).map_err(|error| {
+        let pem = std::fs::File::open(file).and_then(read_text).map_err(|error| {
             Failure::new(exit::USAGE, format!("--ca: {}: {error}", file.display()))
         })?;
         builder = builder.ca_pem(pem);

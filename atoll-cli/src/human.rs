@@ -1,4 +1,23 @@
-//! Numbers in a form for people.
+//! Numbers and times in a form for people.
+
+use std::time::SystemTime;
+
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+/// A moment in UTC, as in RFC 3339. One after the year 9999 becomes the last second of that year.
+pub(crate) fn rfc3339(at: SystemTime) -> String {
+    let since = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let moment =
+        since.try_into().ok().and_then(|since| OffsetDateTime::UNIX_EPOCH.checked_add(since));
+    let text = moment.and_then(|moment| moment.format(&Rfc3339).ok());
+    text.unwrap_or_else(|| "9999-12-31T23:59:59Z".to_owned())
+}
+
+/// The moment that a text of RFC 3339 names.
+pub(crate) fn parse_rfc3339(text: &str) -> Option<SystemTime> {
+    OffsetDateTime::parse(text, &Rfc3339).ok().map(SystemTime::from)
+}
 
 /// A time of `ms` milliseconds, in its two largest units.
 pub(crate) fn time(ms: u64) -> String {
@@ -46,6 +65,14 @@ mod tests {
         for wrong in ["", "m", "5 m", "1.5h", "-1", "5w", "99999999999999999d"] {
             assert!(parse_seconds(wrong).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn moments_are_written_in_utc() {
+        let at = parse_rfc3339("2030-01-31T12:00:00.5+01:00").unwrap();
+        assert_eq!(rfc3339(at), "2030-01-31T11:00:00.5Z");
+        assert_eq!(rfc3339(at + std::time::Duration::from_secs(1 << 40)), "9999-12-31T23:59:59Z");
+        assert_eq!(parse_rfc3339("2030-01-31"), None);
     }
 
     #[test]

@@ -7,7 +7,7 @@
 //! | [`exit`] | exit codes |
 //! | [`output`] | tables for people, JSON for programs |
 //! | [`cmd`] | one file per command: parse, call the client library, print |
-//! | [`load`] | the ndjson loader |
+//! | [`load`] | loading files of JSON, CSV and exports |
 //! | [`archive`] | backups: the form of their files, writing and merging them |
 //! | [`verify`] | comparing all replicas of everything |
 //! | [`dev`] | the development cluster: processes, founding, supervision |
@@ -25,8 +25,11 @@ mod human;
 pub mod load;
 mod output;
 mod patience;
+mod reading;
+mod text;
 pub mod verify;
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -38,7 +41,12 @@ pub fn main() -> ExitCode {
         Err(error) => {
             // Help and version go to stdout with code 0, mistakes to stderr with code 2. If neither
             // can be written, nobody can be told.
-            drop(error.print());
+            let has_controls = |word: OsString| word.to_string_lossy().contains(char::is_control);
+            if error.use_stderr() && std::env::args_os().any(has_controls) {
+                output::complain(error.render().to_string().trim_end());
+            } else {
+                drop(error.print());
+            }
             return if error.use_stderr() { exit::USAGE.into() } else { ExitCode::SUCCESS };
         }
     };

@@ -1,6 +1,9 @@
 //! Output of the commands: results on stdout, everything else on stderr.
 //!
 //! A closed pipe (`atoll ring | head`) ends the output without an error.
+//!
+//! Invariant: control characters of users' data are escaped, except in values that go to a file or
+//! a pipe.
 
 use std::fmt::Display;
 use std::io::{self, BufWriter, IsTerminal, Write};
@@ -11,6 +14,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::exit::{self, Exit};
+use crate::text::printable;
 
 /// The failure of a command: its message and the exit code.
 #[derive(Debug)]
@@ -65,14 +69,25 @@ impl Output {
 
     /// Prints one JSON document and a newline.
     pub(crate) fn document(self, document: &impl Serialize) -> io::Result<()> {
-        let mut text = serde_json::to_vec_pretty(document)?;
-        text.push(b'\n');
-        self.bytes(&text)
+        self.line(serde_json::to_string_pretty(document)?)
     }
 
     /// Prints one line.
     pub(crate) fn line(self, text: impl Display) -> io::Result<()> {
-        self.bytes(format!("{text}\n").as_bytes())
+        self.bytes(printable(format!("{text}\n").as_bytes()).as_bytes())
+    }
+
+    /// Prints a value: exactly, unless it goes to a terminal.
+    pub(crate) fn value(self, value: &[u8]) -> io::Result<()> {
+        if !io::stdout().is_terminal() {
+            return self.bytes(value);
+        }
+        let shown = printable(value);
+        self.bytes(shown.as_bytes())?;
+        if shown.as_bytes() != value {
+            self.note("\nshown with escapes; a file or a pipe gets the exact bytes");
+        }
+        Ok(())
     }
 
     /// Prints bytes as they are.
@@ -124,22 +139,35 @@ impl Output {
 }
 
 /// Results that come one after the other, to stdout or a file. Small ones are written together.
-pub(crate) struct Flow(BufWriter<Box<dyn Write + Send>>);
+pub(crate) struct Flow<W: Write = io::Stdout> {
+    sink: BufWriter<W>,
+    is_terminal: bool,
+}
 
 impl Flow {
-    /// Writes to `sink`.
-    pub(crate) fn new(sink: impl Write + Send + 'static) -> Self {
-        Self(BufWriter::new(Box::new(sink)))
+    /// Writes to stdout.
+    pub(crate) fn stdout() -> Self {
+        Self::new(io::stdout(), io::stdout().is_terminal())
+    }
+}
+
+impl<W: Write> Flow<W> {
+    /// Writes to `sink`. A terminal gets control characters escaped.
+    pub(crate) fn new(sink: W, is_terminal: bool) -> Self {
+        Self { sink: BufWriter::new(sink), is_terminal }
     }
 
     /// Adds `bytes`. False if the reader has closed the pipe, so that the command can end.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<bool> {
-        is_read(self.0.write_all(bytes))
+        if self.is_terminal {
+            return is_read(self.sink.write_all(printable(bytes).as_bytes()));
+        }
+        is_read(self.sink.write_all(bytes))
     }
 
     /// Writes everything out. False as in [`Flow::write`].
     pub(crate) fn flush(&mut self) -> io::Result<bool> {
-        is_read(self.0.flush())
+        is_read(self.sink.flush())
     }
 }
 
@@ -154,7 +182,7 @@ fn is_read(written: io::Result<()>) -> io::Result<bool> {
 
 /// Prints one line on stderr. Ignores errors, because there is no other place to report them.
 pub(crate) fn complain(text: impl Display) {
-    drop(writeln!(io::stderr().lock(), "{text}"));
+    drop(writeln!(io::stderr().lock(), "{}", printable(text.to_string().as_bytes())));
 }
 
 /// A table with this header. Its plain columns without lines suit people and `awk`.

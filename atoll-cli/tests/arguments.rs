@@ -41,6 +41,9 @@ fn valid_lines_parse() {
         "put carts alice @file --context-file ctx",
         "delete carts alice --context t --pw all",
         "rm carts --prefix a/ --yes --w all",
+        "rm carts --all --dry-run",
+        "put carts alice x --replace",
+        "list carts -0",
         "list carts",
         "ls carts 2026/ --limit 5 --start 2026/a --end 2026/b --r one",
         "watch carts alice --count 2 --json",
@@ -49,6 +52,7 @@ fn valid_lines_parse() {
         "import carts",
         "load f.ndjson --bucket b --key Package --concurrency 64 --w 2 --keep-going",
         "load - --bucket b --key k --replace --start-line 7",
+        "load b f.csv --key id --separator tab --encoding latin1",
         "status",
         "ring --partitions",
         "explain carts alice",
@@ -67,6 +71,7 @@ fn valid_lines_parse() {
         "bucket get carts",
         "bucket set carts --n 5 --r one --w all --reconciliation lww --notfound-ok true",
         "bucket reset carts",
+        "bucket delete carts --yes",
         "completions bash",
         "man target/man",
         "version",
@@ -152,9 +157,22 @@ fn invalid_lines_are_refused() {
         "put carts alice v --context t --context-file f",
         "put carts alice v --if-match e --if-absent",
         "put carts alice v --idempotency-key é",
-        "load f --key k",
+        "load b f --bucket b --key k",
+        "load b f --key k --separator ab",
+        "load b f --key k --encoding ansi",
+        "put carts alice v --replace --if-absent",
+        "delete carts alice --all",
+        "delete carts alice --dry-run",
         "load f --bucket b --key k --concurrency 0",
         "load f --bucket b --key k --start-line 0",
+    ] {
+        assert!(parse(line).is_err(), "{line}");
+    }
+}
+
+#[test]
+fn invalid_lines_for_operators_are_refused() {
+    for line in [
         "stage join",
         "stage set host-1",
         "stage set host-1 --weight 1 --zone a",
@@ -239,6 +257,7 @@ fn exit_codes_say_what_went_wrong() {
         ([&nobody[..], &["rm", "carts", "--prefix", "a"]].concat(), exit::UNAVAILABLE),
         ([&nobody[..], &["rm", "carts", "--prefix", ""]].concat(), exit::USAGE),
         ([&nobody[..], &["get", "carts", ""]].concat(), exit::USAGE),
+        ([&nobody[..], &["load", "forgotten.csv", "--key", "k"]].concat(), exit::USAGE),
         (vec!["--endpoint", "https://a", "status"], exit::CONFIG),
         (
             [&nobody[..], &["load", "/nonexistent", "--bucket", "b", "--key", "k"]].concat(),

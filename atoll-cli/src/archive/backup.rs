@@ -5,6 +5,7 @@ use std::io::BufWriter;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::SystemTime;
 
 use atoll_client::{Client, Cluster, RecordsRequest};
 use clap::Args;
@@ -12,8 +13,6 @@ use dynamo_core::id::PartitionId;
 use dynamo_core::repair::messages::tree::ObjectDto;
 use indicatif::ProgressBar;
 use serde_json::json;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use tokio::task::{JoinSet, block_in_place};
 
 use super::format::{ArchiveError, Header, Reader, Summary, Writer};
@@ -21,6 +20,7 @@ use super::manifest::{FILE, FileEntry, Manifest, ManifestError, file_name, sync_
 use super::{CONCURRENCY_DEFAULT, CONCURRENCY_MAX};
 use crate::exit;
 use crate::human;
+use crate::human::rfc3339;
 use crate::output::{Done, Failure, Output};
 use crate::patience::patiently;
 
@@ -57,7 +57,7 @@ impl Backup {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
         let cluster = client.cluster();
         let ring = cluster.ring().await?;
-        let began_at = now();
+        let began_at = rfc3339(SystemTime::now());
         prepare(&self.out, self.resume)?;
         let buckets = cluster.buckets().await?;
         let hints = cluster.hints().await.ok().and_then(|hints| hints["hints"].as_u64());
@@ -81,7 +81,7 @@ impl Backup {
             cluster: ring.cluster,
             ring: ring.version,
             began_at,
-            ended_at: now(),
+            ended_at: rfc3339(SystemTime::now()),
             written_by: env!("CARGO_PKG_VERSION").to_owned(),
             partitions: count,
             defaults: buckets.defaults,
@@ -244,9 +244,4 @@ impl From<ManifestError> for Failure {
     fn from(error: ManifestError) -> Self {
         Self::new(exit::FAILURE, error.to_string())
     }
-}
-
-fn now() -> String {
-    let now = OffsetDateTime::now_utc();
-    now.format(&Rfc3339).unwrap_or_else(|_| now.unix_timestamp().to_string())
 }

@@ -11,6 +11,8 @@ use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::moves::Moves;
 use serde_json::json;
 
+use super::delete_many::DeleteMany;
+use super::put::WriteArgs;
 use crate::exit;
 use crate::human::parse_seconds;
 use crate::output::{Done, Failure, Output, cell, table};
@@ -36,6 +38,20 @@ pub enum BucketCommand {
         bucket: String,
         #[command(flatten)]
         wait: Wait,
+    },
+    /// Delete a bucket: all its objects, then its properties
+    ///
+    /// Hosts that are away learn of it when they are back. If it stops half way, run it again.
+    /// Objects that are written meanwhile may stay.
+    Delete {
+        /// Bucket
+        bucket: String,
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
+        /// Print the keys that would be deleted, and delete nothing.
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -188,6 +204,11 @@ impl BucketCommand {
                 let bucket = cluster.set_bucket_props(&set.bucket, &props).await?;
                 return set.wait.after(client, &bucket, before.n, output).await;
             }
+            Self::Delete { bucket, yes, dry_run } => {
+                let (prefix, write) = (None, WriteArgs::default());
+                let many = DeleteMany { bucket, prefix, write, yes, dry_run, with_props: true };
+                return many.run(client, output).await;
+            }
             Self::Reset { bucket, wait } => {
                 let before = cluster.bucket_props(&bucket).await?.props;
                 cluster.reset_bucket_props(&bucket).await?;
@@ -197,6 +218,12 @@ impl BucketCommand {
         }
         Ok(exit::OK)
     }
+}
+
+/// The failure for a bucket without objects and without properties.
+pub(crate) fn no_bucket(name: &str) -> Failure {
+    let message = format!("there is no bucket {name}: `atoll bucket list` shows the buckets");
+    Failure::new(exit::NOT_FOUND, message)
 }
 
 fn summary(props: &BucketProps) -> String {

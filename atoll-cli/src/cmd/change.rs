@@ -7,8 +7,10 @@ use clap::Args;
 
 use crate::cmd::object::{ContextArgs, unreadable};
 use crate::cmd::put::{WriteArgs, print, value};
+use crate::exit;
 use crate::human::parse_seconds;
-use crate::output::{Done, Output};
+use crate::output::{Done, Failure, Output};
+use crate::text::{Key, read_text};
 
 /// Options of `atoll change`.
 #[derive(Debug, Args)]
@@ -16,7 +18,7 @@ pub struct Change {
     /// Bucket
     pub bucket: String,
     /// Key
-    pub key: String,
+    pub key: Key,
     /// The change as JSON, @FILE for a file's content, or - for stdin.
     #[arg(allow_hyphen_values = true)]
     pub change: String,
@@ -37,7 +39,9 @@ impl Change {
         if let Some(path) = self.context.missing_file() {
             return Err(unreadable(path, &std::io::ErrorKind::NotFound.into()));
         }
-        let change = client.bucket(&self.bucket).change_json(&self.key, value(&self.change)?);
+        let json = read_text(&value(&self.change)?[..])
+            .map_err(|_| Failure::new(exit::USAGE, "the change is not in UTF-8"))?;
+        let change = client.bucket(&self.bucket).change_json(&self.key, json);
         let mut change =
             self.write.apply(change).context(self.context.read()?).convert(self.convert);
         if let Some(seconds) = self.ttl_s {
@@ -53,7 +57,7 @@ pub struct Touch {
     /// Bucket
     pub bucket: String,
     /// Key
-    pub key: String,
+    pub key: Key,
     /// Time until the object expires: seconds, or 5m, 12h, 7d; 0 for never.
     #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     pub ttl_s: u64,

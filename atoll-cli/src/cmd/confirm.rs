@@ -10,10 +10,15 @@ pub(crate) const COMMIT: &str = "commit this plan?";
 /// Exit code of a process that ends at the second Ctrl-C, as shells give it.
 const KILLED_BY_INTERRUPT: i32 = 130;
 
+/// True if a person sees questions and can answer them.
+pub(crate) fn can_ask() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
 /// Asks a question that has yes and no as answers. True without asking if input or stderr is not a
 /// terminal.
 pub(crate) fn is_agreed(question: &str) -> io::Result<bool> {
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+    if !can_ask() {
         return Ok(true);
     }
     let mut stderr = io::stderr().lock();

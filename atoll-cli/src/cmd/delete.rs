@@ -3,10 +3,11 @@
 use atoll_client::Client;
 use clap::Args;
 
-use super::delete_many;
+use super::delete_many::DeleteMany;
 use crate::cmd::object::ContextArgs;
 use crate::cmd::put::{WriteArgs, print};
 use crate::output::{Done, Output};
+use crate::text::Key;
 
 /// Options of `atoll delete`.
 #[derive(Debug, Args)]
@@ -14,8 +15,8 @@ pub struct Delete {
     /// Bucket
     pub bucket: String,
     /// Key
-    #[arg(required_unless_present = "prefix")]
-    pub key: Option<String>,
+    #[arg(required_unless_present_any = ["prefix", "all"])]
+    pub key: Option<Key>,
     /// Delete all objects with keys that begin with this.
     #[arg(
         long,
@@ -24,9 +25,18 @@ pub struct Delete {
         conflicts_with_all = ["key", "context", "context_file", "if_match", "idempotency_key"]
     )]
     pub prefix: Option<String>,
-    /// Do not ask for confirmation. Implied when input is not a terminal.
+    /// Delete all objects of the bucket. Its properties stay.
+    #[arg(
+        long,
+        conflicts_with_all = ["key", "prefix", "context", "context_file", "if_match", "idempotency_key"]
+    )]
+    pub all: bool,
+    /// Do not ask for confirmation. With --prefix, implied when input is not a terminal.
     #[arg(long, short)]
     pub yes: bool,
+    /// Print the keys that --prefix or --all would delete, and delete nothing.
+    #[arg(long, conflicts_with = "key")]
+    pub dry_run: bool,
     #[command(flatten)]
     write: WriteArgs,
     #[command(flatten)]
@@ -35,17 +45,17 @@ pub struct Delete {
 
 impl Delete {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
-        if let Some(prefix) = &self.prefix {
-            let (bucket, write) = (&self.bucket, &self.write);
-            return delete_many::run(client, bucket, prefix, write, self.yes, output).await;
-        }
+        let Some(key) = self.key else {
+            let Self { bucket, prefix, yes, dry_run, write, .. } = self;
+            let many = DeleteMany { bucket, prefix, write, yes, dry_run, with_props: false };
+            return many.run(client, output).await;
+        };
         if let Some(path) = self.context.missing_file() {
             output.note(format!(
                 "warning: there is no {}, so the delete takes all that it finds",
                 path.display()
             ));
         }
-        let key = self.key.unwrap_or_default();
         let delete = client.bucket(&self.bucket).delete(&key);
         let done = self.write.apply(delete).context(self.context.read()?).await?;
         self.context.write(done.context.as_ref())?;

@@ -1,62 +1,160 @@
-//! Deleting all objects of a bucket that begin alike.
+//! Deleting all objects of a bucket, or all that begin alike.
 
 use atoll_client::{Bucket, Client, Error, Keys, Outcome};
 use bytes::Bytes;
 use serde_json::json;
 
-use super::confirm::{Interrupt, is_agreed};
+use super::bucket::no_bucket;
+use super::confirm::{Interrupt, can_ask, is_agreed};
 use super::put::WriteArgs;
 use crate::exit;
-use crate::output::{Done, Failure, Output};
+use crate::output::{Done, Failure, Flow, Output};
+use crate::text::Key;
 
 /// Objects of one batch. They are deleted while the next keys are listed.
 const BATCH_MAX: usize = 500;
 
-/// Deletes every object with a key that begins with `prefix`. Asks first, unless told `yes`.
-pub(crate) async fn run(
-    client: &Client,
-    bucket: &str,
-    prefix: &str,
-    write: &WriteArgs,
-    yes: bool,
-    output: Output,
-) -> Done {
-    let bucket = client.bucket(bucket);
-    let mut keys = bucket.keys().prefix(prefix);
-    let mut next = gather(&mut keys).await?;
-    if !next.is_empty() && !yes {
-        let more = if next.len() < BATCH_MAX { "" } else { " or more" };
-        let (count, name) = (next.len(), bucket.name());
-        let question =
-            format!("delete {count}{more} objects of {name} that begin with {prefix:?}?");
-        if !is_agreed(&question)? {
+/// The wish to delete many objects.
+#[derive(Debug)]
+pub(crate) struct DeleteMany {
+    pub(crate) bucket: String,
+    /// `None` for all objects.
+    pub(crate) prefix: Option<String>,
+    pub(crate) write: WriteArgs,
+    pub(crate) yes: bool,
+    pub(crate) dry_run: bool,
+    /// True if the bucket's properties go too, once all objects are gone.
+    pub(crate) with_props: bool,
+}
+
+impl DeleteMany {
+    /// Deletes the objects. Asks first, unless told `yes`.
+    pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
+        let bucket = client.bucket(&self.bucket);
+        let mut keys = bucket.keys();
+        if let Some(prefix) = &self.prefix {
+            keys = keys.prefix(prefix);
+        }
+        let first = gather(&mut keys).await?;
+        let has_props = self.with_props
+            && client.cluster().ring().await?.buckets.contains_key(self.bucket.as_str());
+        if self.with_props && !has_props && first.is_empty() {
+            return Err(no_bucket(&self.bucket));
+        }
+        if self.dry_run {
+            return self.rehearse(first, keys, has_props, output).await;
+        }
+        // The counts of the hosts, if they have any, are only an estimate.
+        let estimate = match self.prefix {
+            None if first.len() == BATCH_MAX => estimate(client, &self.bucket).await,
+            _ => None,
+        };
+        if !self.yes && (has_props || !first.is_empty()) {
+            self.confirm(first.len(), estimate, has_props)?;
+        }
+        let style = match estimate {
+            Some(_) => "{bar:30} {pos} of about {len} deleted {elapsed}",
+            None => "{spinner} {pos} deleted {elapsed}",
+        };
+        let progress = output.progress(estimate, style);
+        let note = |deleted| progress.set_position(deleted);
+        let mut counts = self.delete_all(client, &bucket, first, keys, note).await;
+        progress.finish_and_clear();
+        if has_props && counts.stopped.is_none() && counts.failed == 0 {
+            match client.cluster().reset_bucket_props(&self.bucket).await {
+                Ok(_) => counts.is_reset = true,
+                Err(error) => counts.stop("the bucket keeps its properties", error.into()),
+            }
+        }
+        counts.report(&self, output)
+    }
+
+    /// Fails unless the user agrees. `found` objects were listed so far.
+    fn confirm(&self, found: usize, estimate: Option<u64>, has_props: bool) -> Result<(), Failure> {
+        let count = match estimate {
+            Some(estimate) => format!("about {estimate}"),
+            None if found < BATCH_MAX => found.to_string(),
+            None => format!("{found} or more"),
+        };
+        let (name, props) = (&self.bucket, and_props(has_props));
+        let what = match &self.prefix {
+            Some(prefix) => format!("{count} objects of {name} that begin with {prefix:?}"),
+            None => format!("all objects of {name} ({count}){props}"),
+        };
+        if self.prefix.is_none() && !can_ask() {
+            let message = format!("this would delete {what}: confirm with --yes, or see --dry-run");
+            return Err(Failure::new(exit::USAGE, message));
+        }
+        if !is_agreed(&format!("delete {what}?"))? {
             return Err(Failure::new(exit::CONFLICT, "nothing was deleted"));
         }
+        Ok(())
     }
-    let interrupt = Interrupt::listen();
-    let progress = output.progress(None, "{spinner} {pos} deleted {elapsed}");
-    let mut counts = Counts::default();
-    let mut stopped: Option<Failure> = None;
-    while !next.is_empty() {
-        let (deleted, gathered) =
-            tokio::join!(delete(client, &bucket, &next, write), gather(&mut keys));
-        counts.add(deleted);
-        progress.set_position(counts.deleted);
-        match gathered {
-            Ok(keys) if keys.is_empty() => break,
-            _ if interrupt.came() => {
-                stopped = Some(Failure::new(exit::FAILURE, "interrupted"));
-                break;
+
+    /// Prints the keys that would be deleted, and their number.
+    async fn rehearse(
+        &self,
+        mut next: Vec<Bytes>,
+        mut keys: Keys,
+        has_props: bool,
+        output: Output,
+    ) -> Done {
+        let (mut flow, mut count) = (Flow::stdout(), 0);
+        while !next.is_empty() {
+            count += next.len();
+            for key in next.into_iter().filter(|_| !output.is_json()) {
+                if !flow.write(format!("{}\n", Key(key)).as_bytes())? {
+                    return Ok(exit::OK);
+                }
             }
-            Ok(keys) => next = keys,
-            Err(error) => {
-                stopped = Some(error.into());
-                break;
+            next = gather(&mut keys).await?;
+        }
+        flow.flush()?;
+        let (bucket, prefix) = (&self.bucket, &self.prefix);
+        if output.is_json() {
+            output
+                .document(&json!({ "bucket": bucket, "prefix": prefix, "would_delete": count }))?;
+        }
+        output.note(format!("would delete {count} objects of {bucket}{}", and_props(has_props)));
+        Ok(exit::OK)
+    }
+
+    /// Deletes `next` and the rest of `keys`, and tells `note` how many so far.
+    async fn delete_all(
+        &self,
+        client: &Client,
+        bucket: &Bucket,
+        mut next: Vec<Bytes>,
+        mut keys: Keys,
+        note: impl Fn(u64),
+    ) -> Counts {
+        const EARLY: &str = "stopped before the last key";
+        let interrupt = Interrupt::listen();
+        let mut counts = Counts::default();
+        while !next.is_empty() && counts.stopped.is_none() {
+            let (deleted, gathered) =
+                tokio::join!(delete(client, bucket, &next, &self.write), gather(&mut keys));
+            counts.add(deleted);
+            note(counts.deleted);
+            match gathered {
+                Ok(keys) if keys.is_empty() => break,
+                _ if interrupt.came() => {
+                    counts.stop(EARLY, Failure::new(exit::FAILURE, "interrupted"));
+                }
+                Ok(keys) => next = keys,
+                Err(error) => counts.stop(EARLY, error.into()),
             }
         }
+        counts
     }
-    progress.finish_and_clear();
-    counts.report(bucket.name(), prefix, stopped, output)
+}
+
+fn and_props(has_props: bool) -> &'static str {
+    if has_props { " and its properties" } else { "" }
+}
+
+async fn estimate(_client: &Client, _bucket: &str) -> Option<u64> {
+    None
 }
 
 /// The next keys. Fewer than [`BATCH_MAX`] only at the end.
@@ -89,6 +187,10 @@ struct Counts {
     /// Failed deletes that may have been applied all the same.
     unknown: u64,
     first: Option<Error>,
+    /// The reason why the command did not reach its end.
+    stopped: Option<Failure>,
+    /// True if the bucket's properties were removed.
+    is_reset: bool,
 }
 
 impl Counts {
@@ -105,8 +207,14 @@ impl Counts {
         }
     }
 
-    fn report(self, bucket: &str, prefix: &str, stopped: Option<Failure>, output: Output) -> Done {
-        let Self { deleted, failed, unknown, first } = self;
+    fn stop(&mut self, consequence: &str, failure: Failure) {
+        let message = format!("{consequence}: {}", failure.message);
+        self.stopped = Some(Failure { message, ..failure });
+    }
+
+    fn report(self, wish: &DeleteMany, output: Output) -> Done {
+        let Self { deleted, failed, unknown, first, stopped, is_reset } = self;
+        let DeleteMany { bucket, prefix, .. } = wish;
         if output.is_json() {
             output.document(&json!({
                 "bucket": bucket,
@@ -116,7 +224,7 @@ impl Counts {
                 "unknown": unknown,
             }))?;
         } else {
-            output.line(format!("deleted {deleted} objects of {bucket}"))?;
+            output.line(format!("deleted {deleted} objects of {bucket}{}", and_props(is_reset)))?;
         }
         let mut parts = Vec::new();
         match (&first, unknown) {
@@ -127,7 +235,7 @@ impl Counts {
             )),
         }
         if let Some(stopped) = &stopped {
-            parts.push(format!("stopped before the last key: {}", stopped.message));
+            parts.push(stopped.message.clone());
         }
         let Some(failure) = stopped.or(first.map(Failure::from)) else { return Ok(exit::OK) };
         let message = format!("{}; run it again to delete the rest", parts.join("; "));

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::exit;
 use crate::output::{Done, Failure, Output, cell, table};
+use crate::text::Key;
 
 /// Shows the nodes that an object belongs on, the ones that can be reached, and the versions that
 /// each replica has.
@@ -14,7 +15,7 @@ pub struct Explain {
     /// Bucket
     pub bucket: String,
     /// Key
-    pub key: String,
+    pub key: Key,
 }
 
 impl Explain {

@@ -9,6 +9,7 @@ use serde_json::json;
 use crate::cmd::object::{keep_context, listing, version_json};
 use crate::exit;
 use crate::output::{Done, Failure, Output, complain};
+use crate::text::Key;
 
 /// Rule that chooses one of several versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -17,14 +18,14 @@ pub enum Resolve {
     Lww,
 }
 
-/// Prints an object's bytes on stdout, as they were stored. Prints none of several concurrent
+/// Prints an object's bytes on stdout, as they were stored; a terminal gets escapes. Prints none of several concurrent
 /// versions: they are listed on stderr, and the exit code is 4.
 #[derive(Debug, Args)]
 pub struct Get {
     /// Bucket
     pub bucket: String,
     /// Key
-    pub key: String,
+    pub key: Key,
     /// Replies to wait for: a number, one, quorum or all.
     #[arg(long)]
     pub r: Option<Quorum>,
@@ -70,7 +71,7 @@ impl Get {
         }
         match self.choose(&read)? {
             Some(version) => {
-                output.bytes(&version.value)?;
+                output.value(&version.value)?;
                 Ok(exit::OK)
             }
             None if read.versions.is_empty() => {
@@ -122,15 +123,14 @@ impl Get {
             1 => exit::OK,
             _ => exit::CONFLICT,
         };
-        output.document(&json!({
+        output.document(&self.key.added_to(json!({
             "bucket": self.bucket,
-            "key": self.key,
             "versions": chosen,
             "deleted": read.deleted,
             "etag": read.etag,
             "context": read.context,
             "evidence": read.evidence,
-        }))?;
+        })))?;
         Ok(exit)
     }
 }

@@ -18,6 +18,7 @@ use service_kit::rng::OsEntropy;
 use service_kit::time::Clock;
 
 use crate::exit;
+use crate::human::parse_seconds;
 use crate::output::{Done, Failure, Output, table};
 
 /// API keys of clients, in a file that routers read.
@@ -87,11 +88,10 @@ pub enum End {
 }
 
 fn parse_end(text: &str) -> Result<End, String> {
-    let units = [("s", 1), ("m", 60), ("h", 3600), ("d", 86_400)];
-    for (unit, seconds) in units {
-        if let Some(count) = text.strip_suffix(unit).and_then(|n| n.parse::<u32>().ok()) {
-            return Ok(End::After(Duration::from_secs(u64::from(count) * seconds)));
-        }
+    // A bare number could be taken for days.
+    if let Some(seconds) = parse_seconds(text).ok().filter(|_| text.ends_with(char::is_alphabetic))
+    {
+        return Ok(End::After(Duration::from_secs(seconds)));
     }
     text.parse().map(End::At).map_err(|_| {
         "expected a duration such as 30d or 12h, or a time such as 2027-01-31T12:00:00Z".to_owned()

@@ -1,17 +1,17 @@
 //! `atoll list`.
 
-use std::io;
+use std::io::{self, IsTerminal};
 
 use atoll_client::{Client, Quorum};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
 use clap::Args;
-use dynamo_core::key::{Bucket, ObjectKey};
+use dynamo_core::key::Bucket;
 use dynamo_core::limits::NAMES_LIVING_MAX;
 
 use crate::exit;
 use crate::output::{Done, Failure, Flow, Output};
+use crate::text::{Key, printable};
 
 /// Options of `atoll list`.
 #[derive(Debug, Args)]
@@ -32,11 +32,17 @@ pub struct List {
     /// Replicas to ask about each key: a number, one, quorum or all.
     #[arg(long)]
     pub r: Option<Quorum>,
+    /// Print the exact bytes of each key, ended by a zero byte, for `xargs -0`.
+    #[arg(long, short = '0')]
+    pub null: bool,
 }
 
 impl List {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
         let bucket: Bucket = self.bucket.parse().map_err(atoll_client::Error::Name)?;
+        if self.null && output.is_json() {
+            return Err(Failure::new(exit::USAGE, "--null and --json exclude each other"));
+        }
         let mut keys = client.bucket(&self.bucket).keys();
         if let Some(prefix) = &self.prefix {
             keys = keys.prefix(prefix);
@@ -56,9 +62,9 @@ impl List {
         }
         // A refusal comes before anything is printed.
         let mut next = keys.next().await?;
-        let mut printer = Printer::begin(bucket, output)?;
+        let mut printer = Printer::begin(&bucket, self.null, output)?;
         while let Some(key) = next {
-            if !printer.key(&key)? {
+            if !printer.key(Key(key))? {
                 return Ok(exit::OK);
             }
             if printer.count >= limit {
@@ -75,60 +81,64 @@ impl List {
                 }
             };
         }
-        printer.end(output)?;
-        Ok(exit::OK)
+        printer.end(output)
     }
 }
 
 /// Prints keys as they come: a bucket may have more than fit into the memory.
 struct Printer {
-    bucket: Bucket,
     flow: Flow,
     is_json: bool,
+    is_null: bool,
     count: u64,
     /// Keys that are no text, in base64.
     odd: Vec<String>,
-    escaped: u64,
+    quoted: u64,
+    /// Keys with a zero byte, which `--null` would print as two other keys.
+    left_out: u64,
 }
 
 impl Printer {
-    fn begin(bucket: Bucket, output: Output) -> io::Result<Self> {
-        let mut flow = Flow::new(io::stdout());
+    fn begin(bucket: &Bucket, null: bool, output: Output) -> io::Result<Self> {
+        let mut flow = Flow::stdout();
         if output.is_json() {
             flow.write(format!("{{\n  \"bucket\": \"{bucket}\",\n  \"keys\": [").as_bytes())?;
         }
         let is_json = output.is_json();
-        Ok(Self { bucket, flow, is_json, count: 0, odd: Vec::new(), escaped: 0 })
+        let is_null = null && !io::stdout().is_terminal();
+        Ok(Self { flow, is_json, is_null, count: 0, odd: Vec::new(), quoted: 0, left_out: 0 })
     }
 
     /// Prints one key. False if nobody reads on.
-    fn key(&mut self, key: &[u8]) -> io::Result<bool> {
-        let text = std::str::from_utf8(key).ok();
+    fn key(&mut self, key: Key) -> io::Result<bool> {
         self.count += 1;
-        if !self.is_json {
-            let fits = text.is_some_and(|text| !text.chars().any(char::is_control));
-            if fits {
-                return Ok(self.flow.write(key)? && self.flow.write(b"\n")?);
-            }
-            self.escaped += 1;
-            return self.flow.write(format!("{}\n", key_text(&self.bucket, key)).as_bytes());
+        if self.is_null && key.0.contains(&0) {
+            self.left_out += 1;
+            return Ok(true);
         }
-        let Some(text) = text else {
-            self.odd.push(STANDARD.encode(key));
+        if self.is_null {
+            return Ok(self.flow.write(&key.0)? && self.flow.write(b"\0")?);
+        }
+        if !self.is_json {
+            self.quoted += u64::from(key.plain().is_none());
+            return self.flow.write(format!("{key}\n").as_bytes());
+        }
+        let Ok(text) = std::str::from_utf8(&key.0) else {
+            self.odd.push(STANDARD.encode(&key));
             return Ok(true);
         };
         let is_first = self.count == self.odd.len() as u64 + 1;
         let comma = if is_first { "" } else { "," };
         let line = format!("{comma}\n    {}", serde_json::to_string(text)?);
-        self.flow.write(line.as_bytes())
+        self.flow.write(printable(line.as_bytes()).as_bytes())
     }
 
-    fn end(mut self, output: Output) -> io::Result<()> {
+    fn end(mut self, output: Output) -> Done {
         if self.is_json {
             let has_text = self.count > self.odd.len() as u64;
             self.flow.write(if has_text { b"\n  ]" } else { b"]" })?;
             if !self.odd.is_empty() {
-                let odd = format!(",\n  \"keys_base64\": {}", serde_json::to_string(&self.odd)?);
+                let odd = format!(",\n  \"keys_base64\": {}", serde_json::json!(self.odd));
                 self.flow.write(odd.as_bytes())?;
             }
             self.flow.write(b"\n}\n")?;
@@ -137,16 +147,15 @@ impl Printer {
         if self.count == 0 {
             output.note("no keys");
         }
-        if self.escaped > 0 {
-            let count = self.escaped;
-            output.note(format!("{count} keys are percent-encoded; --json prints them exactly"));
+        let Self { quoted, left_out, .. } = self;
+        if quoted > 0 {
+            output.note(format!("{quoted} keys are quoted as for a shell; -0 prints them exactly"));
         }
-        Ok(())
+        if left_out > 0 {
+            let message =
+                format!("{left_out} keys with a zero byte are left out; --json prints them");
+            return Err(Failure::new(exit::FAILURE, message));
+        }
+        Ok(exit::OK)
     }
-}
-
-/// The key as in a URL.
-fn key_text(bucket: &Bucket, key: &[u8]) -> String {
-    let object = ObjectKey::new(bucket.clone(), Bytes::copy_from_slice(key));
-    object.map_or_else(|_| key.escape_ascii().to_string(), |object| object.key_text())
 }

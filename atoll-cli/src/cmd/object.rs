@@ -8,11 +8,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use serde_json::{Value, json};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::exit;
+use crate::human::rfc3339;
 use crate::output::{Failure, table, trimmed};
+use crate::text::read_text;
 
 /// The context of a put or delete.
 #[derive(Debug, Clone, Args)]
@@ -35,7 +35,7 @@ impl ContextArgs {
             return Ok(Some(Context::from_token(token.trim())));
         }
         let Some(path) = &self.context_file else { return Ok(None) };
-        match std::fs::read_to_string(path) {
+        match std::fs::File::open(path).and_then(read_text) {
             Ok(token) if token.trim().is_empty() => Ok(None),
             Ok(token) => Ok(Some(Context::from_token(token.trim()))),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
@@ -87,11 +87,6 @@ pub(crate) fn version_json(version: &Version) -> Value {
 fn unix_ms(at: SystemTime) -> u64 {
     let since = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-}
-
-fn rfc3339(at: SystemTime) -> String {
-    // This fails only for years beyond 9999. The plain number is good enough for them.
-    OffsetDateTime::from(at).format(&Rfc3339).unwrap_or_else(|_| unix_ms(at).to_string())
 }
 
 /// A listing of siblings for people.

@@ -15,9 +15,10 @@ use crate::cmd::object::{ContextArgs, unreadable};
 use crate::exit;
 use crate::human::parse_seconds;
 use crate::output::{Done, Failure, Output};
+use crate::text::Key;
 
 /// Conditions of a put or delete.
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Clone, Default, Args)]
 pub(crate) struct WriteArgs {
     /// Acknowledgements to wait for: a number, any, one, quorum or all.
     #[arg(long)]
@@ -59,13 +60,14 @@ impl WriteArgs {
 }
 
 /// Stores an object. With the context of an earlier get, the new version supersedes the versions
-/// that the get showed. Without a context it is concurrent with any version that exists.
+/// that the get showed. Without a context it is concurrent with any version that exists,
+/// unless it has --replace.
 #[derive(Debug, Args)]
 pub struct Put {
     /// Bucket
     pub bucket: String,
     /// Key
-    pub key: String,
+    pub key: Key,
     /// The value itself, @FILE for a file's content, or - for stdin. (A value that starts with
     /// '@' goes through stdin.)
     #[arg(allow_hyphen_values = true)]
@@ -77,6 +79,9 @@ pub struct Put {
     /// Store only if the object does not exist.
     #[arg(long, conflicts_with = "if_match")]
     pub if_absent: bool,
+    /// Read the object first, and supersede the versions found.
+    #[arg(long, conflicts_with_all = ["context", "context_file", "if_absent"])]
+    pub replace: bool,
     /// Content type to store with the value.
     #[arg(long, value_name = "TYPE")]
     pub content_type: Option<String>,
@@ -98,8 +103,13 @@ fn name_and_value(text: &str) -> Result<(String, String), String> {
 impl Put {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
         let value = value(&self.value)?;
-        let mut put = client.bucket(&self.bucket).put(&self.key, value);
-        put = self.write.apply(put).context(self.context.read()?);
+        let bucket = client.bucket(&self.bucket);
+        let context = if self.replace {
+            bucket.get(&self.key).notfound_ok(false).await?.context
+        } else {
+            self.context.read()?
+        };
+        let mut put = self.write.apply(bucket.put(&self.key, value)).context(context);
         if self.if_absent {
             put = put.if_absent();
         }
@@ -146,17 +156,16 @@ pub(crate) fn value(argument: &str) -> Result<Bytes, Failure> {
 }
 
 /// Prints the result of a put or delete.
-pub(crate) fn print(bucket: &str, key: &str, verb: &str, done: &PutResult, output: Output) -> Done {
+pub(crate) fn print(bucket: &str, key: &Key, verb: &str, done: &PutResult, output: Output) -> Done {
     if output.is_json() {
-        output.document(&json!({
+        output.document(&key.added_to(json!({
             "bucket": bucket,
-            "key": key,
             "context": done.context,
             "etag": done.etag,
             "siblings": done.siblings,
             "put_id": done.put_id,
             "evidence": done.evidence,
-        }))?;
+        })))?;
         return Ok(exit::OK);
     }
     let evidence = &done.evidence;

@@ -9,6 +9,7 @@ use serde_json::json;
 use crate::cmd::object::{listing, version_json};
 use crate::exit;
 use crate::output::{Done, Flow, Output, complain};
+use crate::text::Key;
 
 /// Options of `atoll watch`.
 #[derive(Debug, Args)]
@@ -16,7 +17,7 @@ pub struct Watch {
     /// Bucket
     pub bucket: String,
     /// Key
-    pub key: String,
+    pub key: Key,
     /// States to print before the end. The present one is the first.
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     pub count: Option<u64>,
@@ -31,7 +32,7 @@ impl Watch {
         if let Some(r) = self.r {
             watch = watch.r(r);
         }
-        let mut flow = Flow::new(io::stdout());
+        let mut flow = Flow::stdout();
         let mut left = self.count.unwrap_or(u64::MAX);
         while left > 0 {
             let state = watch.next().await?;
@@ -67,12 +68,12 @@ impl Watch {
         let versions: Vec<_> = state.versions.iter().map(version_json).collect();
         let document = json!({
             "bucket": self.bucket,
-            "key": self.key,
             "versions": versions,
             "deleted": state.deleted,
             "etag": state.etag,
             "context": state.context,
         });
+        let document = self.key.added_to(document);
         flow.write(format!("{document}\n").as_bytes())
     }
 }

@@ -197,8 +197,9 @@ fn lock(path: &Path) -> Result<fs::File, Failure> {
 pub(super) fn read(path: &Path) -> Result<ClusterFile, Failure> {
     let file = path.join(FILE);
     let invalid = |reason: &dyn std::fmt::Display| config(format!("{}: {reason}", file.display()));
-    let text = fs::read(&file).map_err(|error| invalid(&error))?;
-    let cluster: ClusterFile = serde_json::from_slice(&text).map_err(|error| invalid(&error))?;
+    let text =
+        fs::File::open(&file).and_then(crate::text::read_text).map_err(|error| invalid(&error))?;
+    let cluster: ClusterFile = serde_json::from_str(&text).map_err(|error| invalid(&error))?;
     if cluster.kind != MARKER {
         return Err(invalid(&"not the description of a development cluster"));
     }

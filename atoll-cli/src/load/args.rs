@@ -4,21 +4,75 @@ use std::path::PathBuf;
 
 use atoll_client::{Durability, WriteQuorum};
 use clap::Args;
+use encoding_rs::Encoding;
+use rustix::fs::{FileType, Stat, fstat};
+
+use crate::exit;
+use crate::output::Failure;
 
 /// Options of `atoll load`.
 #[derive(Debug, Args)]
 pub struct Load {
-    /// The file, or - for stdin.
-    pub file: PathBuf,
     /// Bucket to store into.
+    #[arg(value_name = "BUCKET")]
+    pub first: PathBuf,
+    /// The file, or - for stdin [default: stdin].
+    #[arg(conflicts_with = "bucket")]
+    pub file: Option<PathBuf>,
+    /// Bucket to store into, in the form `atoll load FILE --bucket BUCKET`.
     #[arg(long)]
-    pub bucket: String,
-    /// Field of each object that has its key: a string, or a number as it is spelled.
+    pub bucket: Option<String>,
+    /// Field or column that has the key: a string, or a number as it is spelled. Dots lead into
+    /// nested objects.
     #[arg(long, value_name = "FIELD")]
     pub key: String,
+    /// Separator of a table: one character, or tab [default: comma, semicolon, tab or |].
+    #[arg(long, value_name = "CHARACTER", value_parser = separator)]
+    pub separator: Option<u8>,
     /// Further options.
     #[command(flatten)]
     pub options: Options,
+}
+
+impl Load {
+    /// The bucket and the file.
+    ///
+    /// # Errors
+    /// If one of them seems to be forgotten.
+    pub(super) fn operands(&self) -> Result<(String, PathBuf), Failure> {
+        let first = self.first.to_string_lossy().into_owned();
+        match (&self.bucket, &self.file) {
+            (Some(bucket), _) => Ok((bucket.clone(), self.first.clone())),
+            (None, Some(file)) => Ok((first, file.clone())),
+            (None, None) if first != "-" && !self.first.is_file() && has_input() => {
+                Ok((first, "-".into()))
+            }
+            (None, None) => {
+                let message =
+                    "name the bucket and the file: atoll load BUCKET FILE, with - for stdin";
+                Err(Failure::new(exit::USAGE, message))
+            }
+        }
+    }
+}
+
+/// True if standard input is neither a terminal nor `/dev/null`.
+fn has_input() -> bool {
+    let kind = |stat: Stat| FileType::from_raw_mode(stat.st_mode);
+    fstat(std::io::stdin()).is_ok_and(|stat| kind(stat) != FileType::CharacterDevice)
+}
+
+fn separator(text: &str) -> Result<u8, &'static str> {
+    match text.as_bytes() {
+        b"tab" | br"\t" => Ok(b'\t'),
+        [byte] if !b"\"\r\n".contains(byte) => Ok(*byte),
+        _ => Err("expected one ASCII character other than a quote, or tab"),
+    }
+}
+
+fn encoding(label: &str) -> Result<&'static Encoding, &'static str> {
+    Encoding::for_label_no_replacement(label.as_bytes())
+        .ok_or("expected a name such as windows-1252, iso-8859-2, macintosh or shift_jis")
 }
 
 /// Options of `atoll import`.
@@ -37,7 +91,7 @@ pub struct Import {
 /// Options of both commands.
 #[derive(Debug, Clone, Args)]
 pub struct Options {
-    /// Lines in flight. They are sent in batches; those of one key one after the other.
+    /// Lines in flight, as far as 16 MiB allow. They are sent in batches; those of one key one after the other.
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub concurrency: u16,
     /// Acknowledgements to wait for: a number, any, one, quorum or all.
@@ -51,6 +105,9 @@ pub struct Options {
     /// register or map.
     #[arg(long)]
     pub replace: bool,
+    /// Encoding of a file without a byte-order mark, such as windows-1252 [default: UTF-8].
+    #[arg(long, value_name = "NAME", value_parser = encoding)]
+    pub encoding: Option<&'static Encoding>,
     /// Continue after a line that is invalid or cannot be stored.
     #[arg(long)]
     pub keep_going: bool,

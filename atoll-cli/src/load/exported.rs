@@ -7,21 +7,18 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use atoll_client::Version;
+use atoll_client::{Reconciliation, Version};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use dynamo_core::limits::VALUE_BYTES_MAX;
-use dynamo_core::versions::state::change::Change;
 use dynamo_core::versions::state::stored::check_first_change;
-use serde::de::IgnoredAny;
+use request_router::api::kv::edit::check_change;
 use serde::{Deserialize, Serialize};
-use service_kit::http::json::parse_strict;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::line::{LineError, with_cause};
 use super::object::Object;
+use crate::human::{parse_rfc3339, rfc3339};
 
 /// Content type that a get answers if none is stored. It is left out.
 const NO_TYPE: &str = "application/octet-stream";
@@ -46,6 +43,9 @@ struct Exported<'a> {
     /// The JSON as text, like a value: a register is kept as it was written, with its line ends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     change: Option<Cow<'a, str>>,
+    /// That of the exported bucket. The default is left out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    reconciliation: Option<Reconciliation>,
 }
 
 /// The line of one version, with its end.
@@ -57,6 +57,7 @@ pub fn write(
     version: &Version,
     expires_at: Option<SystemTime>,
     is_change: bool,
+    reconciliation: Reconciliation,
 ) -> serde_json::Result<Vec<u8>> {
     let (key, key_base64) = text_or_base64(key);
     let (value, value_base64) = text_or_base64(&version.value);
@@ -69,17 +70,18 @@ pub fn write(
         key_base64,
         content_type: content_type.map(Cow::from),
         meta,
-        expires_at: expires_at.and_then(|at| OffsetDateTime::from(at).format(&Rfc3339).ok()),
+        expires_at: expires_at.map(rfc3339),
         value,
         value_base64,
         change,
+        reconciliation: (reconciliation != Reconciliation::default()).then_some(reconciliation),
     })?;
     line.push(b'\n');
     Ok(line)
 }
 
-/// The object that a line stands for.
-pub fn read(bucket: &str, line: &[u8]) -> Result<Object, LineError> {
+/// The object that a line stands for, and the reconciliation of the bucket that it comes from.
+pub fn read(bucket: &str, line: &[u8]) -> Result<(Object, Reconciliation), LineError> {
     let text = std::str::from_utf8(line).map_err(|_| LineError::Encoding)?;
     // The parser would take its elements for the fields.
     if text.trim_start().starts_with('[') {
@@ -87,10 +89,10 @@ pub fn read(bucket: &str, line: &[u8]) -> Result<Object, LineError> {
     }
     let line: Exported<'_> = serde_json::from_str(text)
         .map_err(|error| LineError::Exported(with_cause(&error, line)))?;
-    let expires_at = match line.expires_at.map(|text| OffsetDateTime::parse(&text, &Rfc3339)) {
+    let expires_at = match line.expires_at.map(|text| parse_rfc3339(&text)) {
         None => None,
-        Some(Ok(at)) => Some(SystemTime::from(at)),
-        Some(Err(_)) => {
+        Some(Some(at)) => Some(at),
+        Some(None) => {
             let reason = "expires_at is no time such as 2030-01-31T12:00:00+01:00";
             return Err(LineError::Exported(reason.to_owned()));
         }
@@ -110,15 +112,15 @@ pub fn read(bucket: &str, line: &[u8]) -> Result<Object, LineError> {
     };
     if is_change {
         // `--replace` deletes the key first, so a refusal must come before that.
-        check_change(&object.value)
+        check_new_state(&object.value)
             .map_err(|reason| LineError::Exported(format!("change: {reason}")))?;
     }
-    object.check(bucket)
+    Ok((object.check(bucket)?, line.reconciliation.unwrap_or_default()))
 }
 
-fn check_change(json: &[u8]) -> Result<(), String> {
-    parse_strict::<IgnoredAny>(json).map_err(|problem| problem.detail().to_owned())?;
-    let change = Change::parse(json).map_err(|error| error.to_string())?;
+/// Checks that `json` is a change that makes a state of an absent key.
+fn check_new_state(json: &[u8]) -> Result<(), String> {
+    let change = check_change(json).map_err(|problem| problem.detail().to_owned())?;
     if !change.adds() {
         return Err("it makes no value".to_owned());
     }
@@ -185,9 +187,9 @@ mod tests {
                 last_modified: None,
                 etag: None,
             };
-            let line = write(&object.key, &version, object.expires_at, false).unwrap();
+            let line = write(&object.key, &version, object.expires_at, false, Reconciliation::Lww).unwrap();
             prop_assert_eq!(line.iter().filter(|byte| **byte == b'\n').count(), 1);
-            prop_assert_eq!(read("b", &line), Ok(object));
+            prop_assert_eq!(read("b", &line), Ok((object, Reconciliation::Lww)));
         }
     }
 
@@ -198,7 +200,7 @@ mod tests {
         {
             let members: Vec<String> = (0..count).map(|at| format!("{at:0width$}")).collect();
             let change = serde_json::json!({"add": members}).to_string();
-            assert!(check_change(change.as_bytes()).unwrap_err().contains(reason));
+            assert!(check_new_state(change.as_bytes()).unwrap_err().contains(reason));
         }
     }
 

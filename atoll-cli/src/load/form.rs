@@ -1,115 +1,152 @@
-//! Accepted forms of files: lines or one array, with a byte-order mark, in UTF-16, packed with
-//! gzip. For any other file, the error names its format.
+//! Accepted forms of files: JSON or a table, with a byte-order mark, in UTF-16 or a named encoding,
+//! packed with gzip. For any other file, the error names its format.
 
-use std::fmt;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
+use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use flate2::read::MultiGzDecoder;
-use serde::de::{Deserializer, SeqAccess, Visitor};
-use serde_json::value::RawValue;
 
-use super::line::LineError;
+use super::json::{Elements, Lines};
+use super::line::Records;
+use super::table::{Layout, Table};
 
 /// Number of first bytes that identify a form.
-const MARK_BYTES: usize = 4;
+const MARK_BYTES: usize = 8;
+
+/// Bytes in which the beginning of JSON, or the header of a table, is looked for.
+const HEAD_BYTES: usize = 256 * 1024;
 
 /// Maximum layers of gzip. More are a mistake, or an attempt to fill the memory.
 const PACKED_MAX: usize = 2;
 
 /// First bytes of file formats that are refused, and the names of these formats.
-const FOREIGN: [(&[u8], &str); 6] = [
-    (b"PK\x03\x04", "a ZIP archive or a spreadsheet"),
-    (b"\x28\xb5\x2f\xfd", "packed with zstd"),
-    (b"\xfd7zX", "packed with xz"),
-    (b"BZh", "packed with bzip2"),
-    (b"PAR1", "a Parquet file"),
-    (b"SQLi", "an SQLite database"),
+const FOREIGN: [(&[u8], &str); 10] = [
+    (b"PK\x03\x04", "a ZIP archive or a spreadsheet: unpack it, or save it as CSV"),
+    (b"\xd0\xcf\x11\xe0", "a spreadsheet or a document: save it as CSV"),
+    (b"\x28\xb5\x2f\xfd", "packed with zstd: unpack it"),
+    (b"\xfd7zX", "packed with xz: unpack it"),
+    (b"BZh", "packed with bzip2: unpack it"),
+    (b"PAR1\x15", "a Parquet file"),
+    (b"SQLite f", "an SQLite database"),
+    (b"%PDF-", "a PDF document"),
+    (b"\xff\xfe\0\0", "in UTF-32: convert it to UTF-8"),
+    (b"\0\0\xfe\xff", "in UTF-32: convert it to UTF-8"),
 ];
 
-/// The decoded file: UTF-8 without a byte-order mark.
-pub(crate) enum Form {
-    /// One object per line.
-    Lines(Box<dyn BufRead + Send>),
-    /// All objects in one array.
-    Array(Box<dyn BufRead + Send>),
+/// The same for text that is no table with the key's column.
+const FOREIGN_TEXT: [(&[u8], &str); 3] = [(b"<", "XML or HTML"), (b"---", "YAML"), (b"-- ", "SQL")];
+
+/// What a command takes.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Expected<'a> {
+    /// Bytes of a record.
+    pub(super) bytes_max: usize,
+    /// The encoding of a file without a byte-order mark, unless it is UTF-8.
+    pub(super) encoding: Option<&'static Encoding>,
+    /// The column that a table must have. `None` if tables are not taken.
+    pub(super) column: Option<&'a str>,
+    /// The separator of a table. With it the file is never taken for JSON.
+    pub(super) separator: Option<u8>,
+}
+
+/// A file whose form is known.
+pub(super) struct Opened {
+    pub(super) records: Box<dyn Records>,
+    /// The line of a table's header, if lines above it are left out.
+    pub(super) header_line: Option<u64>,
 }
 
 /// Recognises the form of `input` and decodes it.
 ///
 /// # Errors
 /// Errors of reading, and `InvalidData` with the name of an unsupported format.
-pub(crate) fn recognize(input: impl Read + Send + 'static) -> io::Result<Form> {
-    unpack(Box::new(input), PACKED_MAX)
-}
-
-fn unpack(mut input: Box<dyn Read + Send>, packed_max: usize) -> io::Result<Form> {
-    let mut mark = Vec::with_capacity(MARK_BYTES);
-    input.as_mut().take(MARK_BYTES as u64).read_to_end(&mut mark)?;
-    let refused = |what: &str| {
-        let text = format!("this is {what}, not ndjson or a JSON array");
-        io::Error::new(io::ErrorKind::InvalidData, text)
-    };
-    if let Some((_, what)) = FOREIGN.iter().find(|(first, _)| mark.starts_with(first)) {
-        return Err(refused(what));
+pub(super) fn recognize(input: impl Read + 'static, expected: Expected<'_>) -> io::Result<Opened> {
+    let mut text = decode(Box::new(input), expected.encoding, PACKED_MAX)?;
+    // JSON is known by its first character, so that a slow pipe is not waited for.
+    let mut head = Vec::new();
+    while head.trim_ascii().is_empty() && head.len() < HEAD_BYTES && !text.fill_buf()?.is_empty() {
+        head.extend_from_slice(text.buffer());
+        text.consume(text.buffer().len());
     }
-    let is_packed = mark.starts_with(b"\x1f\x8b");
-    let whole = Cursor::new(mark).chain(input);
-    if is_packed {
-        let left = packed_max.checked_sub(1).ok_or_else(|| refused("compressed more than once"))?;
-        return unpack(Box::new(MultiGzDecoder::new(whole)), left);
-    }
-    let text = DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(whole);
-    let mut text = BufReader::with_capacity(1 << 16, text);
-    let first = text.fill_buf()?.iter().find(|byte| !byte.is_ascii_whitespace());
-    if first == Some(&b'[') {
-        Ok(Form::Array(Box::new(text)))
-    } else {
-        Ok(Form::Lines(Box::new(text)))
-    }
-}
-
-/// Passes each element of an array to `take`, with unchanged bytes, until `take` returns false.
-///
-/// # Errors
-/// If the array is not well-formed. The elements before the mistake have been passed on.
-pub(crate) fn elements(input: impl Read, take: impl FnMut(Vec<u8>) -> bool) -> io::Result<()> {
-    let mut stopped = false;
-    let mut deserializer = serde_json::Deserializer::from_reader(input);
-    let ended = deserializer.deserialize_seq(Each { take, stopped: &mut stopped });
-    if stopped {
-        return Ok(());
-    }
-    ended.and_then(|()| deserializer.end()).map_err(|error| {
-        // The parser has no category for it.
-        if error.to_string().starts_with("invalid unicode code point") {
-            return io::Error::new(io::ErrorKind::InvalidData, LineError::Encoding);
+    let mut layout = None;
+    let may_be_json = expected.separator.is_none();
+    let first = head.trim_ascii_start().first().copied();
+    if first.is_some() && !(may_be_json && matches!(first, Some(b'{' | b'['))) {
+        text.by_ref().take(HEAD_BYTES as u64).read_to_end(&mut head)?;
+        match table_layout(&head, expected) {
+            Ok(found) => layout = Some(found),
+            // Its first lines are bad ones, and are reported as such.
+            Err(_) if may_be_json && head.windows(3).any(|bytes| bytes == b"\n{\"") => {}
+            Err(reason) => return Err(refused(reason)),
         }
-        error.into()
+    }
+    let text = Cursor::new(head).chain(text);
+    let records: Box<dyn Records> = match (layout, first) {
+        (Some(layout), _) => {
+            let table = Table::open(text, layout)?;
+            return Ok(Opened { header_line: table.header_line, records: Box::new(table) });
+        }
+        (None, Some(b'[')) => Box::new(Elements::new(text, expected.bytes_max)?),
+        (None, _) => Box::new(Lines::new(text, expected.bytes_max)),
+    };
+    Ok(Opened { records, header_line: None })
+}
+
+/// The layout of the table that begins with `head`, or else what the file is.
+fn table_layout(head: &[u8], expected: Expected<'_>) -> Result<Layout, String> {
+    if head.get(257..262) == Some(b"ustar") && head.contains(&0) {
+        return Err("this is a tar archive: unpack it".to_owned());
+    }
+    let found = match expected.column {
+        Some(column) => Layout::find(head, column, expected.separator),
+        None => {
+            Err("this is not JSON, so it is no export; `atoll load` takes CSV and TSV".to_owned())
+        }
+    };
+    found.map_err(|reason| {
+        let start = head.trim_ascii_start();
+        match FOREIGN_TEXT.iter().find(|(first, _)| start.starts_with(first)) {
+            Some((_, what)) => format!("this is {what}, not JSON, CSV or TSV"),
+            None if start.starts_with(b"```") => "this is Markdown: remove its fences".to_owned(),
+            None if head.contains(&0) => "this is binary data, not JSON, CSV or TSV".to_owned(),
+            None => reason,
+        }
     })
 }
 
-struct Each<'s, F> {
-    take: F,
-    stopped: &'s mut bool,
+/// The text of a file: UTF-8 without a byte-order mark. Bytes that are not UTF-8 pass unchanged.
+fn decode(
+    mut input: Box<dyn Read>,
+    encoding: Option<&'static Encoding>,
+    packed_max: usize,
+) -> io::Result<BufReader<Box<dyn Read>>> {
+    let mut mark = Vec::with_capacity(MARK_BYTES);
+    input.as_mut().take(MARK_BYTES as u64).read_to_end(&mut mark)?;
+    if let Some((_, what)) = FOREIGN.iter().find(|(first, _)| mark.starts_with(first)) {
+        return Err(refused(format!("this is {what}")));
+    }
+    let is_packed = mark.starts_with(b"\x1f\x8b");
+    let encoding = match mark[..] {
+        _ if Encoding::for_bom(&mark).is_some() => None,
+        [1..=127, 0, 1..=127, 0, ..] => Some(UTF_16LE),
+        [0, 1..=127, 0, 1..=127, ..] => Some(UTF_16BE),
+        // A decoder of UTF-8 would replace bad bytes silently.
+        _ => encoding.filter(|encoding| *encoding != encoding_rs::UTF_8),
+    };
+    let whole = Cursor::new(mark).chain(input);
+    if is_packed {
+        let too_often = || refused("this is compressed more than once".to_owned());
+        let left = packed_max.checked_sub(1).ok_or_else(too_often)?;
+        return decode(Box::new(MultiGzDecoder::new(whole)), encoding, left);
+    }
+    let mut decoder = DecodeReaderBytesBuilder::new();
+    let text = decoder.encoding(encoding).utf8_passthru(true).strip_bom(true).build(whole);
+    Ok(BufReader::with_capacity(1 << 16, Box::new(text)))
 }
 
-impl<'de, F: FnMut(Vec<u8>) -> bool> Visitor<'de> for Each<'_, F> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an array of objects")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<(), A::Error> {
-        while let Some(item) = items.next_element::<Box<RawValue>>()? {
-            if !(self.take)(item.get().as_bytes().to_vec()) {
-                *self.stopped = true;
-                break;
-            }
-        }
-        Ok(())
-    }
+fn refused(reason: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
 #[cfg(test)]
@@ -120,6 +157,10 @@ mod tests {
     use flate2::write::GzEncoder;
 
     use super::*;
+    use crate::load::line::tests::transcript;
+
+    const LOAD: Expected<'_> =
+        Expected { bytes_max: 999, encoding: None, column: Some("id"), separator: None };
 
     fn packed(text: &[u8]) -> Vec<u8> {
         let mut packer = GzEncoder::new(Vec::new(), Compression::default());
@@ -128,56 +169,66 @@ mod tests {
     }
 
     fn utf16(text: &str) -> Vec<u8> {
-        let units = std::iter::once(0xfeff).chain(text.encode_utf16());
-        units.flat_map(u16::to_le_bytes).collect()
+        text.encode_utf16().flat_map(u16::to_le_bytes).collect()
+    }
+
+    /// The records that are not blank, without their numbers.
+    fn read(bytes: Vec<u8>, expected: Expected<'_>) -> Vec<String> {
+        let mut opened = recognize(Cursor::new(bytes), expected).unwrap();
+        let records = transcript(opened.records.as_mut());
+        let texts = records.iter().map(|record| record.split_once(' ').unwrap().1.to_owned());
+        texts.filter(|text| text != "blank").collect()
     }
 
     #[test]
-    fn lines_arrays_utf16_and_gzip_are_read() {
-        let text = "{\"k\":\"é\"}\n{\"k\":2}";
-        let marked = [b"\xef\xbb\xbf", text.as_bytes()].concat();
-        let twice = packed(&packed(text.as_bytes()));
-        for bytes in [text.into(), marked.clone(), utf16(text), packed(&marked), twice] {
-            let Form::Lines(mut lines) = recognize(Cursor::new(bytes)).unwrap() else {
-                panic!("no array");
-            };
-            let mut read = String::new();
-            lines.read_to_string(&mut read).unwrap();
-            assert_eq!(read, text);
+    fn every_form_of_a_file_has_the_same_records() {
+        let records = [r#"{"id":"007","city":"Köln, \"Dom\""}"#, r#"{"id":"8","city":""}"#];
+        let texts = [
+            records.join("\n"),
+            format!("\n [{}]\n\n", records.join(",\n")),
+            "id,city\n007,\"Köln, \"\"Dom\"\"\"\n8,".to_owned(),
+            "sep=;\r\nid;city\r\n007;\"Köln, \"\"Dom\"\"\"\r\n8;\r\n;\r\n\r\n".to_owned(),
+            "Cities\t\r\t\rid\tcity\r007\tKöln, \"Dom\"\r\r8\t\r".to_owned(),
+            "\"id\"|\"city\"\n\"007\"|\"Köln, \"\"Dom\"\"\"\n\u{feff}\"id\"|\"city\"\n8|\"\""
+                .to_owned(),
+        ];
+        let windows = Expected { encoding: Some(encoding_rs::WINDOWS_1252), ..LOAD };
+        for text in texts {
+            let marked = format!("\u{feff}{text}");
+            let twice = packed(&packed(marked.as_bytes()));
+            for bytes in [text.clone().into(), utf16(&text), utf16(&marked), twice] {
+                assert_eq!(read(bytes, LOAD), records, "{text}");
+            }
+            assert_eq!(read(marked.into(), windows), records, "the mark knows better: {text}");
+            let (bytes, _, has_gaps) = encoding_rs::WINDOWS_1252.encode(&text);
+            if !has_gaps {
+                assert_eq!(read(packed(&bytes), windows), records, "{text}");
+            }
         }
     }
 
     #[test]
-    fn an_array_has_its_elements_as_they_are_written() {
-        let text = " [ {\"k\": 1.0},\n {\"k\":\n123456789012345678901234567890}]\n";
-        let Form::Array(input) = recognize(text.as_bytes()).unwrap() else { panic!("no lines") };
-        let mut found = Vec::new();
-        elements(input, |item| {
-            found.push(String::from_utf8(item).unwrap());
-            true
-        })
-        .unwrap();
-        assert_eq!(found, ["{\"k\": 1.0}", "{\"k\":\n123456789012345678901234567890}"]);
-        for (text, handed_over) in [("[{},{},", 2), ("[{}] x", 1), ("[{} {}]", 1)] {
-            let mut count = 0;
-            let ended = elements(text.as_bytes(), |_| {
-                count += 1;
-                true
-            });
-            assert!(ended.is_err(), "{text}");
-            assert_eq!(count, handed_over, "{text}");
-        }
-        let error = elements(&b"[{\"city\":\"K\xf6ln\"}]"[..], |_| true).unwrap_err();
-        assert!(error.to_string().contains("not in UTF-8"), "{error}");
-        assert!(elements("[{},{}]".as_bytes(), |_| false).is_ok(), "nobody takes more");
+    fn the_first_line_does_not_decide_alone() {
+        assert_eq!(read("log\n{\"id\":1}".into(), LOAD), ["log", "{\"id\":1}"]);
+        let forced = Expected { separator: Some(b':'), ..LOAD };
+        assert_eq!(read("[x]:id\n1:2".into(), forced), [r#"{"[x]":"1","id":"2"}"#]);
     }
 
     #[test]
     fn unsupported_formats_are_named() {
-        let bomb = packed(&packed(&packed(b"{}")));
-        for (bytes, name) in [(b"PK\x03\x04...".to_vec(), "spreadsheet"), (bomb, "more than once")]
-        {
-            let Err(error) = recognize(Cursor::new(bytes)) else { panic!("{name}") };
+        let tar = [&b"a.csv"[..], &[0; 252], b"ustar"].concat();
+        let import = Expected { column: None, ..LOAD };
+        let rows = [
+            (b"PK\x03\x04...".to_vec(), LOAD, "spreadsheet"),
+            (packed(&packed(&packed(b"{}"))), LOAD, "more than once"),
+            (packed(&tar), LOAD, "tar archive"),
+            (b"<?xml version=\"1.0\"?>".to_vec(), LOAD, "XML"),
+            (b"\x89PNG\r\n\x1a\n\0".to_vec(), LOAD, "binary"),
+            (b"id;Stra\xdfe\n1;a".to_vec(), LOAD, "--encoding"),
+            (b"key,value\na,b".to_vec(), import, "atoll load"),
+        ];
+        for (bytes, expected, name) in rows {
+            let Err(error) = recognize(Cursor::new(bytes), expected) else { panic!("{name}") };
             assert!(error.to_string().contains(name), "{error}");
         }
     }

@@ -13,8 +13,10 @@ use tokio::task::JoinSet;
 
 use super::args::Options;
 use super::object::{KeyHash, Object};
+use super::repeat::put_all;
 use super::report::Counts;
 use super::source::Entry;
+use crate::reading::BatchReader;
 
 /// A lane has the contexts of at least this many of its last puts, and at most twice as many. Older
 /// puts have had the time to reach all replicas.
@@ -29,6 +31,7 @@ pub(super) struct Job {
     pub(super) bucket: Bucket,
     /// `None` if the cluster does not tell them. Then any of them may be set.
     pub(super) props: Option<BucketProps>,
+    pub(super) reader: BatchReader,
     pub(super) options: Options,
     /// For `import --replace`: the keys whose former versions are gone. Further lines of such a key
     /// are concurrent versions, wherever they are in the file.
@@ -54,13 +57,16 @@ impl Job {
     /// The contexts of the present versions of `objects`.
     async fn read(&self, objects: &[&Object]) -> Vec<Result<Option<Context>, Error>> {
         let may_hide_versions = self.props.is_none_or(|props| props.notfound_ok);
-        let mut batch = self.client.batch();
-        for object in objects {
+        let get = |object: &&Object| {
             let get = self.bucket.get(&object.key);
-            batch = batch.add(if may_hide_versions { get.notfound_ok(false) } else { get });
+            if may_hide_versions { get.notfound_ok(false) } else { get }
+        };
+        let mut contexts = Vec::with_capacity(objects.len());
+        while contexts.len() < objects.len() {
+            let reads = self.reader.read_first(&objects[contexts.len()..], get).await;
+            contexts.extend(reads.into_iter().map(|read| Ok(read?.context)));
         }
-        let answers = batch.await.into_iter();
-        answers.map(|answer| Ok(answer?.into_get().and_then(|read| read.context))).collect()
+        contexts
     }
 
     fn put(&self, object: &Object, context: Option<Context>) -> Put {
@@ -82,7 +88,7 @@ impl Job {
         let versions = &present.versions;
         if !versions.is_empty() && self.must_replace(entry.hash).await {
             self.with_options(self.bucket.delete(&object.key)).context(present.context).await?;
-            return self.put(object, None).await.map(Some);
+            return self.put_state(object).await;
         }
         let mut states = versions.iter().enumerate().filter(|(at, _)| versions.kind(*at).is_some());
         if states.any(|(_, state)| state.value == object.value) {
@@ -97,7 +103,11 @@ impl Job {
         if !versions.is_empty() {
             return Ok(None);
         }
-        self.put(object, None).await.map(Some)
+        self.put_state(object).await
+    }
+
+    async fn put_state(&self, object: &Object) -> Result<Option<PutResult>, Error> {
+        put_all(&self.client, &[object], |object| self.put(object, None)).await.pop().transpose()
     }
 
     fn with_options(&self, mut put: Put) -> Put {
@@ -192,12 +202,10 @@ impl Lane {
 
     async fn store(&mut self, lines: Vec<(Entry, Option<Context>)>) {
         let job = &self.job;
-        let mut batch = job.client.batch();
-        for (entry, context) in &lines {
-            batch = batch.add(job.put(&entry.object, context.clone()));
-        }
-        for ((entry, _), answer) in lines.into_iter().zip(batch.await) {
-            let done = answer.map(|answer| answer.into_put().unwrap_or_default());
+        let put =
+            |(entry, context): &(Entry, Option<Context>)| job.put(&entry.object, context.clone());
+        let results = put_all(&job.client, &lines, put).await;
+        for ((entry, _), done) in lines.into_iter().zip(results) {
             job.counts.lock().await.add_put(&entry, &done);
             let Ok(done) = done else { continue };
             if let Some(replaced) = &job.replaced {

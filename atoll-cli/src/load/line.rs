@@ -1,8 +1,8 @@
-//! One line of an ndjson file, and the key in it.
+//! One line of a file, and the key in it.
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io::{self, BufRead, Read};
+use std::io;
 
 use bytes::Bytes;
 use dynamo_core::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
@@ -10,7 +10,7 @@ use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 /// It begins the lines at which files were joined, if each file had one.
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+pub(super) const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Characters of field names in a message, so that it stays a line or two.
 const FIELD_NAMES_CHARS_MAX: usize = 120;
@@ -31,9 +31,7 @@ pub enum LineError {
     #[error("longer than {VALUE_BYTES_MAX} bytes")]
     TooLong,
     /// Not in UTF-8, but probably in a code page.
-    #[error(
-        "not in UTF-8: convert the file first, for example with iconv -f WINDOWS-1252 -t UTF-8"
-    )]
+    #[error("not in UTF-8: name the encoding, for example --encoding windows-1252")]
     Encoding,
     /// Not one JSON object.
     #[error("not a JSON object: {0}")]
@@ -44,9 +42,12 @@ pub enum LineError {
     /// With the key field more than once.
     #[error("has the field \"{0}\" more than once")]
     KeyTwice(String),
-    /// With a key that is neither a string nor a number.
-    #[error("field \"{0}\" is neither a string nor a number")]
-    KeyType(String),
+    /// With a key that is neither a string nor a number, and a hint.
+    #[error("field \"{0}\" is neither a string nor a number{1}")]
+    KeyType(String, String),
+    /// A row that does not fit its table.
+    #[error("{0}")]
+    Row(String),
     /// Not a line of an export.
     #[error("not a line of an export: {0}")]
     Exported(String),
@@ -67,80 +68,44 @@ pub enum Next {
     End,
 }
 
-/// The lines of a file, one at a time, each at most as long as allowed.
-#[derive(Debug)]
-pub struct Lines<R> {
-    input: R,
-    number: u64,
-    bytes_max: usize,
-}
-
-impl<R: BufRead> Lines<R> {
-    /// The lines of `input`, of at most `bytes_max` bytes each.
-    pub fn new(input: R, bytes_max: usize) -> Self {
-        Self { input, number: 0, bytes_max }
-    }
-
-    /// The next line. The last one needs no newline.
+/// The records of a file, one at a time, each at most as long as allowed.
+pub(super) trait Records {
+    /// The next record.
     ///
     /// # Errors
-    /// Errors of reading.
-    pub fn next_line(&mut self) -> io::Result<Next> {
-        let mut bytes = Vec::new();
-        // Two bytes more for the end of the line, and one to see that a line is too long.
-        let limit = self.bytes_max as u64 + 3;
-        let read = self.input.by_ref().take(limit).read_until(b'\n', &mut bytes)?;
-        if read == 0 {
-            return Ok(Next::End);
-        }
-        self.number += 1;
-        let ended = bytes.last() == Some(&b'\n');
-        if ended {
-            bytes.pop();
-        }
-        if bytes.last() == Some(&b'\r') {
-            bytes.pop();
-        }
-        if bytes.len() > self.bytes_max {
-            if !ended {
-                self.input.skip_until(b'\n')?;
-            }
-            return Ok(Next::Bad(self.number, LineError::TooLong));
-        }
-        if bytes.starts_with(BYTE_ORDER_MARK) {
-            bytes.drain(..BYTE_ORDER_MARK.len());
-        }
-        if bytes.iter().all(u8::is_ascii_whitespace) {
-            return Ok(Next::Blank(self.number));
-        }
-        Ok(Next::Line(Line { number: self.number, bytes: bytes.into() }))
-    }
+    /// If the rest of the file cannot be read.
+    fn next_record(&mut self) -> io::Result<Next>;
 
     /// Number of the line that was read last.
-    pub fn number(&self) -> u64 {
-        self.number
+    fn number(&self) -> u64;
+
+    /// The place after the line `before`, for a message.
+    fn place(&self, before: u64) -> String {
+        format!("line {}", before + 1)
     }
 }
 
-/// The key in the field `field` of the JSON object `bytes`. A number is the key as it is spelled.
+/// The key in the JSON object `bytes`. `field` is a name, or a path of names with dots. A number is
+/// the key as it is spelled.
 pub fn key(bytes: &[u8], field: &str) -> Result<String, LineError> {
     // Check the encoding of the whole line: the parser skips the other fields without checking
     // them.
     let text = std::str::from_utf8(bytes).map_err(|_| LineError::Encoding)?;
-    let mut input = serde_json::Deserializer::from_str(text);
-    let found = input
-        .deserialize_map(Field(field))
-        .and_then(|found| input.end().map(|()| found))
-        .map_err(|error| LineError::Json(with_cause(&error, bytes)))?;
+    let found = find(text, field).map_err(|error| LineError::Json(with_cause(&error, bytes)))?;
     let name = || field.to_owned();
     let key = match found {
-        Occurrence::None => return Err(LineError::NoKey(name(), field_names(text))),
+        Occurrence::None => return Err(LineError::NoKey(name(), other_fields(text, field))),
         Occurrence::Twice => return Err(LineError::KeyTwice(name())),
         Occurrence::One(raw) => match raw.get().as_bytes().first() {
             Some(b'"') => serde_json::from_str(raw.get())
                 .map_err(|error| LineError::Json(format!("field \"{field}\": {error}")))?,
             Some(b'-' | b'0'..=b'9') => raw.get().to_owned(),
-            _ => return Err(LineError::KeyType(name())),
+            _ => {
+                let inner = fields(raw.get()).into_keys().next();
+                let hint =
+                    inner.map(|inner| format!("; a path leads into it: --key '{field}.{inner}'"));
+                return Err(LineError::KeyType(name(), hint.unwrap_or_default()));
+            }
         },
     };
     if key.is_empty() || key.len() > KEY_BYTES_MAX {
@@ -149,10 +114,55 @@ pub fn key(bytes: &[u8], field: &str) -> Result<String, LineError> {
     Ok(key)
 }
 
-/// The names of the fields of an object, for a message.
-fn field_names(object: &str) -> String {
-    let fields: BTreeMap<String, IgnoredAny> = serde_json::from_str(object).unwrap_or_default();
-    let mut names = format!("{:?}", fields.keys());
+/// The value at `path` in an object. A field with dots in its name comes before nested ones.
+fn find<'a>(object: &'a str, path: &str) -> serde_json::Result<Occurrence<'a>> {
+    let field = |name| {
+        let mut input = serde_json::Deserializer::from_str(object);
+        input.deserialize_map(Field(name)).and_then(|found| input.end().map(|()| found))
+    };
+    let mut found = field(path)?;
+    let mut dots = path.rmatch_indices('.');
+    while let (Occurrence::None, Some((dot, _))) = (&found, dots.next()) {
+        found = match field(&path[..dot])? {
+            Occurrence::One(raw) if raw.get().starts_with('{') => {
+                find(raw.get(), &path[dot + 1..])?
+            }
+            Occurrence::Twice => Occurrence::Twice,
+            _ => Occurrence::None,
+        };
+    }
+    Ok(found)
+}
+
+/// The fields of an object. Any other value has none.
+fn fields(json: &str) -> BTreeMap<String, &RawValue> {
+    serde_json::from_str(json).unwrap_or_default()
+}
+
+/// The fields of an object that lacks `wanted`, with the likely cause if that is a common one.
+fn other_fields(object: &str, wanted: &str) -> String {
+    let fields = fields(object);
+    let names = names_text(&fields.keys().collect::<Vec<_>>());
+    let wraps = |raw: &RawValue| {
+        let elements: Vec<&RawValue> = serde_json::from_str(raw.get()).unwrap_or_default();
+        elements
+            .first()
+            .is_some_and(|first| matches!(find(first.get(), wanted), Ok(Occurrence::One(_))))
+    };
+    match fields.iter().find(|(_, raw)| wraps(raw)) {
+        Some((name, _)) => {
+            format!("{names}; the array in {name:?} has it: take that out with jq -c '.{name:?}[]'")
+        }
+        None if wanted.ends_with('.') => {
+            format!("{names}; a shell needs quotes around a path with $")
+        }
+        None => names,
+    }
+}
+
+/// Names of fields or columns, for a message.
+pub(super) fn names_text(names: &[impl fmt::Debug]) -> String {
+    let mut names = format!("{names:?}");
     if let Some((end, _)) = names.char_indices().nth(FIELD_NAMES_CHARS_MAX) {
         names.replace_range(end.., "…");
     }
@@ -163,19 +173,21 @@ fn field_names(object: &str) -> String {
 pub(super) fn with_cause(error: &serde_json::Error, line: &[u8]) -> String {
     let text = String::from_utf8_lossy(line);
     let text = text.trim();
-    let at_error = line.get(error.column().saturating_sub(1)..).unwrap_or_default();
+    let bad_line = line.split(|byte| *byte == b'\n').nth(error.line().saturating_sub(1));
+    let at_error = bad_line.and_then(|line| line.get(error.column().saturating_sub(1)..));
+    let at_error = at_error.unwrap_or_default();
     let cause = if text.starts_with("```") {
         "remove the fences of Markdown"
-    } else if text.starts_with('#') || text.starts_with("//") {
+    } else if text.starts_with('#') || text.starts_with("//") || at_error.starts_with(b"//") {
         "JSON has no comments"
-    } else if !text.starts_with(['{', '[', '"', '}', ']']) && text.contains([',', ';', '\t']) {
-        "convert a table (CSV) to one JSON object a line"
     } else if text.contains("}\r{") {
         "lines end with CR alone: convert them with tr '\\r' '\\n'"
     } else if at_error.starts_with(b"NaN") || at_error.starts_with(b"Infinity") {
         "JSON has no NaN and no Infinity"
+    } else if at_error.starts_with(b"{") && error.to_string().starts_with("trailing") {
+        "each object must begin on a new line: jq -c writes one a line"
     } else if error.is_eof() {
-        "the file is cut off, or an object has several lines: jq -c writes one a line"
+        "the object is cut off"
     } else {
         return error.to_string();
     };
@@ -217,47 +229,27 @@ impl<'de> Visitor<'de> for Field<'_> {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::io::Cursor;
-
+pub(super) mod tests {
     use super::*;
 
-    fn read(text: &[u8]) -> Vec<Next> {
-        let mut lines = Lines::new(Cursor::new(text), VALUE_BYTES_MAX);
+    /// Each record as its number and its text, `blank` or the beginning of its error. An error of
+    /// reading ends them.
+    pub(in crate::load) fn transcript(records: &mut dyn Records) -> Vec<String> {
+        let beginning = |error: String| error.split(':').next().unwrap().to_owned();
         let mut all = Vec::new();
         loop {
-            match lines.next_line().unwrap() {
-                Next::End => return all,
-                next => all.push(next),
-            }
-        }
-    }
-
-    fn line(number: u64, text: &'static str) -> Next {
-        Next::Line(Line { number, bytes: text.into() })
-    }
-
-    #[test]
-    fn lines_keep_their_bytes_and_numbers() {
-        assert_eq!(read(b""), []);
-        assert_eq!(read(b"a"), [line(1, "a")]);
-        assert_eq!(read(b"a\n"), [line(1, "a")]);
-        assert_eq!(read(b"a\n\xef\xbb\xbfb"), [line(1, "a"), line(2, "b")]);
-        assert_eq!(
-            read(b" a \r\n\n \t\nb"),
-            [line(1, " a "), Next::Blank(2), Next::Blank(3), line(4, "b")]
-        );
-    }
-
-    #[test]
-    fn a_line_that_is_too_long_is_an_error_and_the_next_one_is_read() {
-        let mut text = vec![b'x'; VALUE_BYTES_MAX];
-        text.push(b'\n');
-        assert!(matches!(read(&text)[..], [Next::Line(_)]));
-        for extra in [1, 2, 100_000] {
-            let mut text = vec![b'x'; VALUE_BYTES_MAX + extra];
-            text.extend_from_slice(b"\nnext\n");
-            assert_eq!(read(&text), [Next::Bad(1, LineError::TooLong), line(2, "next")], "{extra}");
+            all.push(match records.next_record() {
+                Ok(Next::Line(Line { number, bytes })) => {
+                    format!("{number} {}", String::from_utf8_lossy(&bytes))
+                }
+                Ok(Next::Blank(number)) => format!("{number} blank"),
+                Ok(Next::Bad(number, LineError::TooLong)) => format!("{number} longer"),
+                Ok(Next::Bad(number, error)) => {
+                    format!("{number} {}", beginning(error.to_string()))
+                }
+                Ok(Next::End) => return all,
+                Err(error) => return [all, vec![beginning(error.to_string())]].concat(),
+            });
         }
     }
 
@@ -297,15 +289,32 @@ mod tests {
     }
 
     #[test]
+    fn a_path_leads_into_objects() {
+        let rows = [
+            (r#"{"a":{"b":{"c":1.50}}}"#, Some("1.50")),
+            (r#"{"a":{"b":{"c":"nested"}},"a.b.c":"whole"}"#, Some("whole")),
+            (r#"{"a.b":{},"a":{"b.c":"x"}}"#, Some("x")),
+            (r#"{"a":{"b":"text"}}"#, None),
+            (r#"{"a":{"b":{"c":1}},"a":{}}"#, None),
+        ];
+        for (text, expected) in rows {
+            assert_eq!(key(text.as_bytes(), "a.b.c").ok().as_deref(), expected, "{text}");
+        }
+    }
+
+    #[test]
     fn common_mistakes_are_named() {
         let rows = [
             ("```json", "Markdown"),
             ("// people, by name", "comments"),
-            ("k;city", "CSV"),
             ("{\"k\":1}\r{\"k\":2}", "CR"),
             (r#"{"k":1,"v":NaN}"#, "NaN"),
             (r#"{"k":1,"v":-Infinity}"#, "Infinity"),
-            ("{", "jq -c"),
+            ("{\n  \"v\": NaN\n}", "NaN"),
+            ("{}{}", "jq -c"),
+            ("{", "cut off"),
+            (r#"{"data":[{"k":1}]}"#, r#"jq -c '."data"[]'"#),
+            (r#"{"k":{"$oid":"a"}}"#, "--key 'k.$oid'"),
         ];
         for (text, cause) in rows {
             let error = key(text.as_bytes(), "k").unwrap_err().to_string();

@@ -51,6 +51,7 @@ pub(super) struct Counts {
     failed: u64,
     /// Failed lines that may have been stored all the same.
     unknown: u64,
+    pub(super) warnings: Vec<String>,
 }
 
 impl Counts {
@@ -164,6 +165,7 @@ impl Counts {
             "failed": self.failed,
             "unknown": self.unknown,
             "failures": failures,
+            "warnings": self.warnings,
             "last_line": self.last_line,
             "next_line": self.next_line(ending),
         }))

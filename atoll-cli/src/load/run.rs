@@ -1,5 +1,6 @@
 //! Deals the lines of a file out to lanes, by their keys.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use super::source::{Entry, Item, Meaning, Source};
 use crate::cmd::confirm::Interrupt;
 use crate::exit;
 use crate::output::{Done, Failure, Output};
+use crate::reading::BatchReader;
 
 /// Lines of one batch. More save nothing, and all of them wait for the slowest.
 const BATCH_LINES_MAX: usize = 100;
@@ -24,25 +26,38 @@ const SILENCE_MAX: Duration = Duration::from_millis(200);
 
 /// Runs `atoll load`.
 pub(crate) async fn load(args: Load, client: &Client, output: Output) -> Done {
-    let Load { file, bucket, key, options } = args;
-    let (meaning, start_line) = (Meaning::Value { key_field: key }, options.start_line);
-    let source = Source { file, bucket, meaning, start_line, tells_earlier: false };
-    run(source, options, client, output).await
+    let (bucket, file) = args.operands()?;
+    let meaning = Meaning::Value { key_field: args.key, separator: args.separator };
+    run(bucket, file, meaning, args.options, client, output).await
 }
 
 /// Runs `atoll import`.
 pub(crate) async fn import(args: Import, client: &Client, output: Output) -> Done {
-    let Import { bucket, file, options } = args;
-    let (meaning, start_line) = (Meaning::Exported, options.start_line);
-    let source = Source { file, bucket, meaning, start_line, tells_earlier: options.replace };
-    run(source, options, client, output).await
+    run(args.bucket, args.file, Meaning::Exported, args.options, client, output).await
 }
 
-async fn run(source: Source, options: Options, client: &Client, output: Output) -> Done {
-    let name: Result<dynamo_core::key::Bucket, _> = source.bucket.parse();
+async fn run(
+    bucket: String,
+    file: PathBuf,
+    meaning: Meaning,
+    options: Options,
+    client: &Client,
+    output: Output,
+) -> Done {
+    let name: Result<dynamo_core::key::Bucket, _> = bucket.parse();
     name.map_err(|error| Failure::new(exit::USAGE, error.to_string()))?;
-    let file = source.file.clone();
-    let length = std::fs::metadata(&file).ok().map(|meta| meta.len());
+    let props = props(client, &bucket).await;
+    let replaces_keys = options.replace && meaning == Meaning::Exported;
+    let source = Source {
+        file: file.clone(),
+        bucket,
+        meaning,
+        encoding: options.encoding,
+        start_line: options.start_line,
+        tells_earlier: replaces_keys,
+        reconciliation: props.map(|props| props.reconciliation),
+    };
+    let length = std::fs::metadata(&file).ok().filter(|meta| meta.is_file()).map(|meta| meta.len());
     let style = match length {
         Some(_) => "{bar:30} {bytes}/{total_bytes} {elapsed} {msg}",
         None => "{spinner} {bytes} {elapsed} {msg}",
@@ -55,8 +70,9 @@ async fn run(source: Source, options: Options, client: &Client, output: Output) 
     let job = Arc::new(Job {
         client: client.clone(),
         bucket: client.bucket(&source.bucket),
-        props: props(client, &source.bucket).await,
-        replaced: (options.replace && source.meaning == Meaning::Exported).then(Mutex::default),
+        props,
+        reader: BatchReader::new(client),
+        replaced: replaces_keys.then(Mutex::default),
         counts: Mutex::new(Counts::new(&options)),
         options,
     });
@@ -68,10 +84,10 @@ async fn run(source: Source, options: Options, client: &Client, output: Output) 
         lanes.push(lane);
     }
     let (sender, items) = mpsc::channel(lines_max);
-    let bar = progress.clone();
+    let (bar, runtime) = (progress.clone(), tokio::runtime::Handle::current());
     // Nobody joins it: it may wait for standard input for ever.
-    std::thread::Builder::new().spawn(move || source.read(&sender, |bytes| bar.inc(bytes)))?;
-    let mut ending = deal(items, lanes, &job, &progress).await;
+    std::thread::Builder::new().spawn(move || source.read(&sender, &runtime, &bar))?;
+    let mut ending = deal(items, lanes, &job, &progress, output).await;
     while let Some(ended) = running.join_next().await {
         if let Err(error) = ended {
             ending = Err(Failure::new(exit::FAILURE, format!("a batch ended abnormally: {error}")));
@@ -93,6 +109,7 @@ async fn deal(
     lanes: Vec<mpsc::Sender<Entry>>,
     job: &Job,
     progress: &ProgressBar,
+    output: Output,
 ) -> Result<Ending, Failure> {
     let interrupt = Interrupt::listen();
     let abnormal = || Failure::new(exit::FAILURE, "the reading of the file ended abnormally");
@@ -120,6 +137,10 @@ async fn deal(
                 if let Some(replaced) = &job.replaced {
                     replaced.lock().await.insert(hash);
                 }
+            }
+            Item::Warning(text) => {
+                progress.suspend(|| output.note(format!("warning: {text}")));
+                counts.warnings.push(text);
             }
             Item::Blank(number) => {
                 counts.last_line = number;

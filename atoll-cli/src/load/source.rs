@@ -1,18 +1,27 @@
 //! Reads the objects of a file, on a thread of its own.
 
-use std::io::{self, BufRead};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::SystemTime;
 
+use atoll_client::Reconciliation;
 use bytes::Bytes;
 use dynamo_core::limits::VALUE_BYTES_MAX;
-use tokio::sync::mpsc;
+use encoding_rs::Encoding;
+use indicatif::ProgressBar;
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::exported;
-use super::form::{Form, elements, recognize};
-use super::line::{Line, LineError, Lines, Next, key};
+use super::form::{Expected, Opened, recognize};
+use super::line::{Line, LineError, Next, Records, key};
 use super::object::{JSON, KeyHash, Object};
 use crate::cmd::object::unreadable;
+
+/// Bytes of the lines that are read and not yet answered. It is one full request of a batch. Their
+/// requests take about three times as much again.
+const IN_FLIGHT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Bytes of one line of an export. Of a value of control characters JSON makes six times as many.
 const EXPORTED_BYTES_MAX: usize = 7 * VALUE_BYTES_MAX;
@@ -21,7 +30,7 @@ const EXPORTED_BYTES_MAX: usize = 7 * VALUE_BYTES_MAX;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Meaning {
     /// The line is the value. Its key is in this field.
-    Value { key_field: String },
+    Value { key_field: String, separator: Option<u8> },
     /// The line describes a version, as [`exported`] writes it.
     Exported,
 }
@@ -31,6 +40,8 @@ pub(super) struct Entry {
     pub(super) number: u64,
     pub(super) hash: KeyHash,
     pub(super) object: Object,
+    /// Its share of [`IN_FLIGHT_BYTES_MAX`].
+    _room: OwnedSemaphorePermit,
 }
 
 /// An item of the file. The last one is `End`, `Broken` or `Unopened`.
@@ -38,6 +49,8 @@ pub(super) enum Item {
     Entry(Entry),
     /// The key of a line before the first one that is wanted: an earlier run has stored it.
     Earlier(KeyHash),
+    /// Something that the user should know.
+    Warning(String),
     Blank(u64),
     Bad(u64, LineError),
     /// The file has so many lines.
@@ -53,110 +66,132 @@ pub(super) struct Source {
     pub(super) file: PathBuf,
     pub(super) bucket: String,
     pub(super) meaning: Meaning,
+    pub(super) encoding: Option<&'static Encoding>,
     pub(super) start_line: u64,
     /// True if [`Item::Earlier`] is wanted.
     pub(super) tells_earlier: bool,
+    /// That of the bucket, if it is known and no line has been found to differ from it.
+    pub(super) reconciliation: Option<Reconciliation>,
 }
 
 impl Source {
-    /// Reads the file. Ends early if the receiver is gone. `progress` gets the bytes of each line.
-    pub(super) fn read(&self, sender: &mpsc::Sender<Item>, progress: impl Fn(u64)) {
-        let pass = |next: Next| {
-            if let Next::Line(line) = &next {
-                progress(line.bytes.len() as u64 + 1);
+    /// Reads the file. Ends early if the receiver is gone. `progress` gets the bytes that are read.
+    pub(super) fn read(
+        mut self,
+        sender: &mpsc::Sender<Item>,
+        runtime: &Handle,
+        progress: &ProgressBar,
+    ) {
+        // If the receiver is gone, it has stopped for a reason of its own.
+        let send = |item| sender.blocking_send(item).is_ok();
+        let last = match self.open(progress) {
+            Ok(Opened { mut records, header_line }) => {
+                if let Some(line) = header_line {
+                    send(Item::Warning(format!(
+                        "the header is in line {line}; the lines above it are left out"
+                    )));
+                }
+                self.pass_on(records.as_mut(), runtime, send)
             }
-            self.item(next).is_none_or(|item| sender.blocking_send(item).is_ok())
-        };
-        let last = match open(&self.file) {
-            Ok(Form::Lines(input)) => self.read_lines(input, pass),
-            Ok(Form::Array(input)) => self.read_array(input, pass),
             Err(error) => Item::Unopened(unreadable(&self.file, &error).message),
         };
-        // If the receiver is gone, it has stopped for a reason of its own.
-        drop(sender.blocking_send(last));
+        send(last);
     }
 
-    /// Passes on each line while `pass` returns true. Gives the last item.
-    fn read_lines(&self, input: impl BufRead, pass: impl Fn(Next) -> bool) -> Item {
-        let mut lines = Lines::new(input, self.line_bytes_max());
+    fn open(&self, progress: &ProgressBar) -> io::Result<Opened> {
+        let input: Box<dyn Read> = if self.file == Path::new("-") {
+            Box::new(io::stdin())
+        } else {
+            Box::new(std::fs::File::open(&self.file)?)
+        };
+        let (bytes_max, column, separator) = match &self.meaning {
+            Meaning::Value { key_field, separator } => {
+                (VALUE_BYTES_MAX, Some(key_field.as_str()), *separator)
+            }
+            Meaning::Exported => (EXPORTED_BYTES_MAX, None, None),
+        };
+        let expected = Expected { bytes_max, encoding: self.encoding, column, separator };
+        recognize(progress.wrap_read(input), expected)
+    }
+
+    /// Sends the item of each wanted line while `send` returns true. Gives the last item.
+    fn pass_on(
+        &mut self,
+        records: &mut dyn Records,
+        runtime: &Handle,
+        send: impl Fn(Item) -> bool,
+    ) -> Item {
+        let room = Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX));
         loop {
-            let before = lines.number();
-            match lines.next_line() {
-                Ok(Next::End) => return Item::End(before),
-                Ok(next) => {
-                    if !pass(next) {
-                        return Item::End(lines.number());
+            let before = records.number();
+            let item = match records.next_record() {
+                Ok(Next::Line(Line { number, bytes })) if number >= self.start_line => {
+                    let share = u32::try_from(bytes.len()).expect("a line is bounded");
+                    let room = runtime.block_on(Arc::clone(&room).acquire_many_owned(share));
+                    let _room = room.expect("nobody closes it");
+                    match self.object(bytes) {
+                        Ok((object, origin)) => {
+                            if let Some(text) = origin.and_then(|origin| self.warn_once(origin)) {
+                                send(Item::Warning(text));
+                            }
+                            Item::Entry(Entry { number, hash: object.key_hash(), object, _room })
+                        }
+                        Err(error) => Item::Bad(number, error),
                     }
                 }
-                Err(error) => {
-                    let text = format!("{} line {}: {error}", self.file.display(), before + 1);
-                    return Item::Broken(before, text);
+                Ok(Next::Line(line)) if self.tells_earlier => match self.object(line.bytes) {
+                    Ok((object, _)) if !object.has_expired(SystemTime::now()) => {
+                        Item::Earlier(object.key_hash())
+                    }
+                    _ => continue,
+                },
+                Ok(Next::Blank(number)) if number >= self.start_line => Item::Blank(number),
+                Ok(Next::Bad(number, error)) if number >= self.start_line => {
+                    Item::Bad(number, error)
                 }
+                Ok(Next::End) => return Item::End(records.number()),
+                Ok(_) => continue,
+                Err(error) => {
+                    let (file, place) = (self.file.display(), records.place(before));
+                    return Item::Broken(before, format!("{file} {place}: {error}"));
+                }
+            };
+            if !send(item) {
+                return Item::End(records.number());
             }
         }
     }
 
-    /// Reads the elements of an array in the same way. Elements are counted in place of lines.
-    fn read_array(&self, input: impl BufRead, pass: impl Fn(Next) -> bool) -> Item {
-        let mut number = 0;
-        let ended = elements(input, |bytes| {
-            number += 1;
-            pass(if bytes.len() <= self.line_bytes_max() {
-                Next::Line(Line { number, bytes: bytes.into() })
-            } else {
-                Next::Bad(number, LineError::TooLong)
-            })
-        });
-        let Err(error) = ended else { return Item::End(number) };
-        Item::Broken(number, format!("{} after element {number}: {error}", self.file.display()))
+    /// The object that a line stands for, and the reconciliation of the bucket that it comes from.
+    fn object(&self, line: Bytes) -> Result<(Object, Option<Reconciliation>), LineError> {
+        let Meaning::Value { key_field, .. } = &self.meaning else {
+            return exported::read(&self.bucket, &line)
+                .map(|(object, origin)| (object, Some(origin)));
+        };
+        let object = Object {
+            key: key(&line, key_field)?.into(),
+            value: line,
+            content_type: Some(JSON.to_owned()),
+            meta: Default::default(),
+            expires_at: None,
+            is_change: false,
+        };
+        Ok((object, None))
     }
 
-    fn line_bytes_max(&self) -> usize {
-        match self.meaning {
-            Meaning::Value { .. } => VALUE_BYTES_MAX,
-            Meaning::Exported => EXPORTED_BYTES_MAX,
-        }
+    /// The warning for the first line from a bucket that reconciles otherwise.
+    fn warn_once(&mut self, origin: Reconciliation) -> Option<String> {
+        self.reconciliation.take_if(|own| *own != origin)?;
+        let bucket = &self.bucket;
+        Some(match origin {
+            Reconciliation::Lww => format!(
+                "the export is of a last-write-wins bucket, but {bucket} keeps concurrent versions; to \
+                 change that: atoll bucket set {bucket} --reconciliation lww"
+            ),
+            Reconciliation::Siblings => format!(
+                "{bucket} is a last-write-wins bucket, but the export does not say that its source \
+                 was: of the versions of a key only the last stays"
+            ),
+        })
     }
-
-    /// The item of a line, if it is wanted.
-    fn item(&self, next: Next) -> Option<Item> {
-        let is_wanted = |number| number >= self.start_line;
-        match next {
-            Next::Line(Line { number, bytes }) if is_wanted(number) => {
-                Some(match self.object(bytes) {
-                    Ok(object) => Item::Entry(Entry { number, hash: object.key_hash(), object }),
-                    Err(error) => Item::Bad(number, error),
-                })
-            }
-            Next::Line(line) if self.tells_earlier => {
-                let object = self.object(line.bytes).ok()?;
-                (!object.has_expired(SystemTime::now())).then(|| Item::Earlier(object.key_hash()))
-            }
-            Next::Blank(number) if is_wanted(number) => Some(Item::Blank(number)),
-            Next::Bad(number, error) if is_wanted(number) => Some(Item::Bad(number, error)),
-            _ => None,
-        }
-    }
-
-    /// The object that a line stands for.
-    fn object(&self, line: Bytes) -> Result<Object, LineError> {
-        match &self.meaning {
-            Meaning::Exported => exported::read(&self.bucket, &line),
-            Meaning::Value { key_field } => Ok(Object {
-                key: key(&line, key_field)?.into(),
-                value: line,
-                content_type: Some(JSON.to_owned()),
-                meta: Default::default(),
-                expires_at: None,
-                is_change: false,
-            }),
-        }
-    }
-}
-
-fn open(path: &Path) -> io::Result<Form> {
-    if path == Path::new("-") {
-        return recognize(io::stdin());
-    }
-    recognize(std::fs::File::open(path)?)
 }

@@ -1,6 +1,8 @@
 //! The commands on many objects, against a real cluster: list, export, import, delete, watch.
 
+mod delete;
 mod export;
+mod text;
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Output, Stdio};
@@ -37,6 +39,12 @@ pub(crate) fn run(cluster: &Cluster, args: &[&str], input: &str) -> String {
     String::from_utf8(stdout).expect("text")
 }
 
+/// The exit code and the standard error of a command.
+pub(crate) fn complaint(cluster: &Cluster, args: &[&str], input: &str) -> (i32, String) {
+    let Output { status, stderr, .. } = attempt(cluster, args, input.as_bytes());
+    (status.code().expect("no signal"), String::from_utf8(stderr).expect("text"))
+}
+
 /// Sets properties of a bucket, and waits until all hosts have them.
 pub(crate) fn set_bucket(cluster: &Cluster, bucket: &str, options: &[&str]) {
     cluster.atoll_ok(&[&["bucket", "set", bucket], options].concat());
@@ -71,7 +79,7 @@ fn objects_are_listed_exported_imported_and_deleted() {
     let imported = run(cluster, &["import", "from"], LINES);
     assert!(imported.starts_with("stored 7 objects"), "{imported}");
     let listed = run(cluster, &["ls", "from"], "");
-    assert_eq!(listed, "a/1\na/2\na/new%0Aline\nb\nc\n%FF\n");
+    assert_eq!(listed, "a/1\na/2\n$'a/new\\nline'\nb\nc\n$'\\xff'\n");
     assert_eq!(run(cluster, &["list", "from", "a/", "--limit", "1"], ""), "a/1\n");
     let json = run(cluster, &["--json", "list", "from", "--start", "b"], "");
     let json: serde_json::Value = serde_json::from_str(&json).expect("one document");
@@ -98,7 +106,7 @@ fn objects_are_listed_exported_imported_and_deleted() {
         run(cluster, &["delete", "from", "--prefix", "a/"], ""),
         "deleted 0 objects of from\n"
     );
-    assert_eq!(run(cluster, &["ls", "from"], ""), "b\nc\n%FF\n");
+    assert_eq!(run(cluster, &["ls", "from"], ""), "b\nc\n$'\\xff'\n");
 }
 
 #[test]
@@ -145,6 +153,28 @@ fn writes_that_may_have_happened_are_not_called_undone() {
         let complaint = String::from_utf8_lossy(&done.stderr);
         assert_eq!(complaint.contains("were not"), unknown == 0, "{complaint}");
     }
+}
+
+#[test]
+fn a_put_replaces_all_versions_if_told_to() {
+    let cluster = &scene(1);
+    for value in ["a", "b"] {
+        run(cluster, &["put", "b", "k", value], "");
+    }
+    for key in ["k", "new"] {
+        run(cluster, &["put", "b", key, "c", "--replace"], "");
+        assert_eq!(run(cluster, &["get", "b", key], ""), "c");
+    }
+}
+
+#[test]
+fn a_join_of_a_name_that_nobody_has_ends() {
+    let cluster = &scene(1);
+    let mut join = start(cluster, &["join", "hots-2"]);
+    eventually("it ends", Duration::from_secs(120), || join.try_wait().expect("ours").is_some());
+    let done = join.wait_with_output().expect("it has ended");
+    assert_eq!(done.status.code(), Some(3));
+    assert!(String::from_utf8_lossy(&done.stderr).contains("nodes that can join: none"));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! [`files`].
 
 mod files;
+mod repeats;
 
 use std::fmt::Write;
 use std::process::{Command, Stdio};

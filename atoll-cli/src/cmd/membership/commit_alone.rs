@@ -121,7 +121,7 @@ pub(crate) async fn commit_alone(
     output: Output,
 ) -> Result<CommitDocument, NotCommitted> {
     let cluster = client.cluster();
-    let deadline = Instant::now() + Duration::from_secs(apply.timeout_s);
+    let deadline = Instant::now() + apply.timeout();
     loop {
         match attempt(&cluster, wishes, apply, output).await {
             Err(NotCommitted::Stale(_)) if Instant::now() < deadline => {

@@ -66,7 +66,7 @@ impl Decommission {
         }
         if self.apply.wait && !gone.is_empty() {
             let goal = Goal { gone, ..Goal::default() };
-            wait_for(client, &goal, Duration::from_secs(self.apply.timeout_s), output).await?;
+            wait_for(client, &goal, self.apply.timeout(), output).await?;
             output.note("all of them have left; they may be switched off");
         }
         Ok(exit::OK)

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use atoll_client::Client;
+use atoll_client::{Client, ClusterDocument};
 use clap::Args;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::member::MemberStatus;
@@ -17,6 +17,10 @@ use crate::output::{Done, Failure, Output};
 
 /// Pause between two polls for a node that is not known yet.
 const POLL: Duration = Duration::from_millis(500);
+
+/// Time after which a name that no node has counts as a mistake, unless `--timeout-s` is given.
+/// Gossip makes a running node known within a few seconds.
+const UNKNOWN_MAX: Duration = Duration::from_secs(15);
 
 /// Adds a running node to the ring: waits until it is known, stages, plans and commits. Tries again
 /// if others join at the same time. Does nothing for a member. Does not found a cluster: for that,
@@ -32,7 +36,7 @@ pub struct Join {
 impl Join {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
         let started = Instant::now();
-        let patience = Duration::from_secs(self.apply.timeout_s);
+        let patience = self.apply.timeout();
         let node = loop {
             let (node, status) = self.look(client, started, patience, output).await?;
             if status == MemberStatus::Member {
@@ -65,6 +69,20 @@ impl Join {
         Ok(exit::OK)
     }
 
+    /// The failure for a name that no node has.
+    fn unknown(&self, cluster: &ClusterDocument) -> Failure {
+        let candidates =
+            cluster.members.iter().filter(|node| node.status == MemberStatus::Candidate);
+        let names: Vec<_> = candidates.map(|node| node.name.as_str()).collect();
+        let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+        let message = format!(
+            "no running node has the name {:?}; nodes that can join: {names}; --timeout-s waits for \
+             one that is still starting",
+            self.node
+        );
+        Failure::new(exit::NOT_FOUND, message)
+    }
+
     /// The node, once it is known to a founded cluster.
     async fn look(
         &self,
@@ -73,7 +91,7 @@ impl Join {
         patience: Duration,
         output: Output,
     ) -> Result<(NodeId, MemberStatus), Failure> {
-        let mut said = None;
+        let (mut said, mut unknown_since) = (None, None);
         loop {
             let missing = match client.cluster().status().await {
                 Err(error) => Failure::from(error),
@@ -87,6 +105,10 @@ impl Join {
                     }
                     Some(member) => return Ok((member.node, member.status)),
                     None => {
+                        let since: &Instant = unknown_since.get_or_insert_with(Instant::now);
+                        if self.apply.timeout_s.is_none() && since.elapsed() >= UNKNOWN_MAX {
+                            return Err(self.unknown(&cluster));
+                        }
                         let message = format!("no running node has the name {:?} yet", self.node);
                         Failure::new(exit::UNAVAILABLE, message)
                     }

@@ -1,7 +1,6 @@
 //! `atoll leave`.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use atoll_client::Client;
 use clap::Args;
@@ -32,7 +31,7 @@ impl Leave {
         let committed = commit_alone(client, &wishes, &self.apply, output).await?;
         if self.apply.wait {
             let goal = Goal { gone: BTreeSet::from([node]), ..Goal::default() };
-            wait_for(client, &goal, Duration::from_secs(self.apply.timeout_s), output).await?;
+            wait_for(client, &goal, self.apply.timeout(), output).await?;
             output.note(format!("{} has left; it may be switched off", self.node));
         }
         if output.is_json() {

@@ -9,6 +9,8 @@ pub(crate) mod leave;
 pub(crate) mod replace;
 pub(crate) mod settle;
 
+use std::time::Duration;
+
 use atoll_client::{ClusterDocument, MemberView};
 use clap::Args;
 use dynamo_core::membership::member::MemberStatus;
@@ -28,9 +30,17 @@ pub struct Apply {
     /// Wait until the data has moved.
     #[arg(long)]
     pub wait: bool,
-    /// Seconds to wait at most. This covers the changes of others as well as the data.
-    #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
-    pub timeout_s: u64,
+    /// Seconds to wait at most. This covers the changes of others as well as the data [default:
+    /// 3600].
+    #[arg(long, value_name = "SECONDS")]
+    pub timeout_s: Option<u64>,
+}
+
+impl Apply {
+    /// The time to wait at most.
+    fn timeout(&self) -> Duration {
+        Duration::from_secs(self.timeout_s.unwrap_or(3600).min(u32::MAX.into()))
+    }
 }
 
 /// Refuses to ask a removed host: it cannot change the cluster, and gets no more news of it.

@@ -1,7 +1,6 @@
 //! `atoll replace`.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use atoll_client::{Client, ClusterDocument};
 use clap::Args;
@@ -50,7 +49,7 @@ impl Replace {
             // A dead node never reports that it holds nothing. So wait until its successor holds
             // everything.
             let goal = Goal { complete: BTreeSet::from([with]), ..Goal::default() };
-            wait_for(client, &goal, Duration::from_secs(self.apply.timeout_s), output).await?;
+            wait_for(client, &goal, self.apply.timeout(), output).await?;
             output.note(format!("{} holds all that {} held", self.with, self.node));
             // The id is printed because both nodes may have one name.
             output.note(format!(

@@ -1,10 +1,10 @@
 //! An export is whole, or it fails.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::{PermissionsExt, symlink};
 
-use super::{run, set_bucket, start};
+use super::{attempt, complaint, run, set_bucket, start};
 use crate::scene::scene;
 
 #[test]
@@ -52,4 +52,71 @@ fn an_export_replaces_the_content_of_its_file_and_nothing_else() {
     assert_eq!(fs::metadata(&file).expect("the export").permissions().mode() & 0o777, 0o600);
     assert_eq!(fs::read_to_string(&neighbour).expect("it is there"), "mine");
     assert_eq!(fs::read_dir(folder.path()).expect("the folder").count(), 3);
+}
+
+#[test]
+fn an_export_goes_where_its_name_says() {
+    let cluster = &scene(1);
+    let line = "{\"key\":\"k\",\"value\":\"v\"}\n";
+    run(cluster, &["import", "b"], line);
+    for name in ["-", "/dev/stdout"] {
+        assert_eq!(run(cluster, &["export", "b", "-o", name], ""), line);
+    }
+    let folder = tempfile::tempdir().expect("a folder");
+    let link = folder.path().join("link.gz");
+    symlink("not-yet", &link).expect("a link");
+    run(cluster, &["export", "b", "-o", &link.display().to_string()], "");
+    let packed = fs::read(folder.path().join("not-yet")).expect("the export");
+    assert!(packed.starts_with(b"\x1f\x8b"));
+    assert!(attempt(cluster, &["import", "copy"], &packed).status.success());
+    assert_eq!(run(cluster, &["export", "copy"], ""), line);
+}
+
+#[test]
+fn an_export_of_a_mistyped_bucket_keeps_the_former_file() {
+    let cluster = &scene(1);
+    let file = cluster.data().join("export").display().to_string();
+    fs::write(&file, "yesterday").expect("a file");
+    let (code, said) = complaint(cluster, &["export", "typo", "-o", &file], "");
+    assert!(code == 3 && said.contains("no bucket typo"), "{said}");
+    assert_eq!(fs::read_to_string(&file).expect("it is there"), "yesterday");
+
+    set_bucket(cluster, "empty", &["--ttl-s", "1d"]);
+    run(cluster, &["put", "other", "k", "v"], "");
+    assert_eq!(run(cluster, &["export", "empty"], ""), "");
+    assert_eq!(run(cluster, &["export", "other", "--prefix", "x"], ""), "");
+}
+
+/// The most memory that a running process has had.
+fn peak_mib(process: &std::process::Child) -> usize {
+    let status = fs::read_to_string(format!("/proc/{}/status", process.id())).expect("it runs");
+    let kib = status.split("VmHWM:").nth(1).and_then(|rest| rest.split_whitespace().next());
+    kib.expect("a line").parse::<usize>().expect("a number") / 1024
+}
+
+#[test]
+fn large_values_after_small_ones_keep_to_the_budget() {
+    const SMALL: usize = 300;
+    const LARGE: usize = 140;
+    const BUDGET_MIB: usize = 128;
+    let cluster = &scene(1);
+    set_bucket(cluster, "files", &["--durability", "buffered"]);
+    let mut import = start(cluster, &["import", "files", "--timeout-ms", "30000"]);
+    let mut input = import.stdin.take().expect("a pipe");
+    for key in 0..SMALL + LARGE {
+        let value = "x".repeat(if key < SMALL { 1 } else { 1 << 20 });
+        writeln!(input, r#"{{"key":"{key:03}","value":"{value}"}}"#).expect("the command reads");
+    }
+    let import_mib = peak_mib(&import);
+    drop(input);
+    assert!(import.wait().expect("it ends").success());
+
+    let mut export = start(cluster, &["export", "files", "--timeout-ms", "30000"]);
+    let mut lines = BufReader::new(export.stdout.take().expect("a pipe")).lines();
+    // The last line does not fit into the pipe, so the command still runs.
+    assert_eq!(lines.by_ref().take(SMALL + LARGE - 1).count(), SMALL + LARGE - 1);
+    let export_mib = peak_mib(&export);
+    assert_eq!(lines.count(), 1);
+    assert!(export.wait().expect("it ends").success());
+    assert!(import_mib.max(export_mib) < BUDGET_MIB, "{import_mib} and {export_mib} MiB");
 }

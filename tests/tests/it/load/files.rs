@@ -9,7 +9,7 @@ use tests::harness::{Cluster, eventually};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::commands::{attempt, run, set_bucket, start};
+use crate::commands::{attempt, complaint, run, set_bucket, start};
 use crate::scene::scene;
 
 /// The sorted values of each key.
@@ -141,6 +141,39 @@ fn a_number_is_the_key_that_the_file_spells() {
     let lines = file(numbers.map(|number| format!(r#"{{"id":{number}}}"#)));
     run(cluster, &["load", "-", "--bucket", "sims", "--key", "id"], &lines);
     assert_eq!(run(cluster, &["list", "sims"], ""), file(numbers.map(str::to_owned)));
+}
+
+#[test]
+fn tables_and_indented_json_are_loaded() {
+    let cluster = &scene(1);
+    let table = b"Cities;\r\nid;city\r\n007;K\xf6ln\r\n;\r\n";
+    let load = ["load", "cities", "--key", "id"];
+    let refused = attempt(cluster, &load, table);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("-:3: not in UTF-8"));
+    let done = attempt(cluster, &[&load[..], &["--encoding", "windows-1252"]].concat(), table);
+    assert!(done.status.success());
+    assert!(String::from_utf8_lossy(&done.stderr).contains("the header is in line 2"));
+    assert_eq!(run(cluster, &["get", "cities", "007"], ""), r#"{"id":"007","city":"Köln"}"#);
+
+    let object = |id| format!("{:#}", json!({ "_id": { "$oid": id } }));
+    run(cluster, &["load", "orders", "-", "--key", "_id.$oid"], &file(["a", "b"].map(object)));
+    assert_eq!(run(cluster, &["get", "orders", "b"], ""), object("b"));
+}
+
+#[test]
+fn an_import_warns_of_a_bucket_that_reconciles_otherwise() {
+    let cluster = &scene(1);
+    set_bucket(cluster, "latest", &["--reconciliation", "lww"]);
+    let buckets = ["latest", "plain"];
+    for bucket in buckets {
+        complaint(cluster, &["import", bucket], &file([line(0, "x"), line(1, "x")]));
+    }
+    for (from, to) in buckets.into_iter().flat_map(|from| buckets.map(|to| (from, to))) {
+        let (code, said) =
+            complaint(cluster, &["import", to], &run(cluster, &["export", from], ""));
+        let warnings = said.matches("last-write-wins").count();
+        assert_eq!((code, warnings), (0, usize::from(from != to)), "{from} to {to}: {said}");
+    }
 }
 
 #[test]

@@ -1,0 +1,47 @@
+//! Nothing is deleted by mistake, and a bucket that is deleted stays so.
+
+use std::time::Duration;
+
+use tests::harness::eventually;
+
+use super::{complaint, run, set_bucket};
+use crate::scene::{hints_drain, scene};
+
+#[test]
+fn a_dry_run_and_a_missing_confirmation_delete_nothing() {
+    let cluster = &scene(1);
+    run(cluster, &["load", "b", "--key", "id"], "id\na1\na2\nb1\n");
+    let all = "a1\na2\nb1\n";
+    assert_eq!(run(cluster, &["delete", "b", "--prefix", "a", "--dry-run"], ""), "a1\na2\n");
+    for command in [&["delete", "b", "--all"], &["bucket", "delete", "b"]] {
+        assert_eq!(run(cluster, &[&command[..], &["--dry-run", "--yes"]].concat(), ""), all);
+        let (code, said) = complaint(cluster, command, "y\n");
+        assert!(code == 2 && said.contains("--yes"), "{said}");
+    }
+    assert_eq!(run(cluster, &["list", "b"], ""), all);
+    assert_eq!(complaint(cluster, &["bucket", "delete", "typo", "--yes"], "").0, 3);
+}
+
+#[test]
+fn buckets_are_emptied_and_deleted_while_a_host_is_away() {
+    let cluster = &scene(3);
+    let table: String = (0..600).map(|number| format!("{number}\n")).collect();
+    for bucket in ["emptied", "gone"] {
+        set_bucket(cluster, bucket, &["--reconciliation", "lww"]);
+        run(cluster, &["load", bucket, "--key", "id", "--w", "all"], &format!("id\n{table}"));
+    }
+    cluster.dev("stop", 3, &[]);
+    let said = run(cluster, &["delete", "emptied", "--all", "--yes"], "");
+    assert_eq!(said, "deleted 600 objects of emptied\n");
+    let said = run(cluster, &["bucket", "delete", "gone", "--yes"], "");
+    assert_eq!(said, "deleted 600 objects of gone and its properties\n");
+    cluster.dev("start", 3, &[]);
+    hints_drain(cluster);
+    for bucket in ["emptied", "gone"] {
+        assert_eq!(run(cluster, &["list", bucket, "--r", "all"], ""), "");
+    }
+    eventually("host 3 knows which properties are left", Duration::from_secs(60), || {
+        let ring = cluster.http.get(&format!("{}/v1/ring", cluster.router(3))).json();
+        ring["buckets"]["emptied"].is_object() && ring["buckets"]["gone"].is_null()
+    });
+}
