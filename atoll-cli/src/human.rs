@@ -30,23 +30,6 @@ pub(crate) fn time(ms: u64) -> String {
     }
 }
 
-/// Seconds in the form of an option: `90`, `90s`, `5m`, `12h`, `7d`.
-///
-/// # Errors
-/// For anything else.
-pub(crate) fn parse_seconds(text: &str) -> Result<u64, String> {
-    let (digits, unit) = match text.chars().last() {
-        Some('s') => (text.strip_suffix('s'), 1),
-        Some('m') => (text.strip_suffix('m'), 60),
-        Some('h') => (text.strip_suffix('h'), 3600),
-        Some('d') => (text.strip_suffix('d'), 86_400),
-        _ => (Some(text), 1),
-    };
-    let number: Option<u64> = digits.and_then(|digits| digits.parse().ok());
-    let seconds = number.and_then(|number| number.checked_mul(unit));
-    seconds.ok_or_else(|| "expected seconds, or a number with s, m, h or d: 90, 5m, 12h".to_owned())
-}
-
 /// A number of bytes, in the largest unit of which it is at least one.
 pub(crate) fn bytes(bytes: u64) -> String {
     indicatif::HumanBytes(bytes).to_string()
@@ -55,17 +38,6 @@ pub(crate) fn bytes(bytes: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn seconds_may_have_a_unit() {
-        let rows = [("90", 90), ("90s", 90), ("5m", 300), ("12h", 43_200), ("7d", 604_800)];
-        for (text, seconds) in rows {
-            assert_eq!(parse_seconds(text), Ok(seconds), "{text}");
-        }
-        for wrong in ["", "m", "5 m", "1.5h", "-1", "5w", "99999999999999999d"] {
-            assert!(parse_seconds(wrong).is_err(), "{wrong}");
-        }
-    }
 
     #[test]
     fn moments_are_written_in_utc() {

@@ -9,12 +9,13 @@ use clap::{Args, Subcommand};
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::moves::Moves;
+use dynamo_core::operators::duration::parse_seconds;
 use serde_json::json;
 
+use super::bucket_list;
 use super::delete_many::DeleteMany;
 use super::put::WriteArgs;
 use crate::exit;
-use crate::human::parse_seconds;
 use crate::output::{Done, Failure, Output, cell, table};
 
 /// Pause between two looks at the ring.
@@ -23,7 +24,7 @@ const POLL: Duration = Duration::from_millis(500);
 /// Properties of buckets: the values that requests use unless they set their own.
 #[derive(Debug, Subcommand)]
 pub enum BucketCommand {
-    /// List the buckets that have properties of their own
+    /// List the buckets, with their properties and approximate sizes
     List,
     /// Show a bucket's properties
     Get {
@@ -180,19 +181,7 @@ impl BucketCommand {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
         let cluster = client.cluster();
         match self {
-            Self::List => {
-                let buckets = cluster.buckets().await?;
-                if output.is_json() {
-                    output.document(&buckets)?;
-                } else {
-                    for (name, props) in &buckets.buckets {
-                        output.line(format!("{name}  {}", summary(props)))?;
-                    }
-                    if buckets.buckets.is_empty() {
-                        output.note("no bucket has properties of its own");
-                    }
-                }
-            }
+            Self::List => return bucket_list::run(client, output).await,
             Self::Get { bucket } => {
                 print(&cluster.bucket_props(&bucket).await?, output)?;
             }
@@ -224,11 +213,6 @@ impl BucketCommand {
 pub(crate) fn no_bucket(name: &str) -> Failure {
     let message = format!("there is no bucket {name}: `atoll bucket list` shows the buckets");
     Failure::new(exit::NOT_FOUND, message)
-}
-
-fn summary(props: &BucketProps) -> String {
-    let reconciliation = cell(&json!(props.reconciliation));
-    format!("n={} r={} w={} {reconciliation} {}", props.n, props.r, props.w, props.durability)
 }
 
 fn print(document: &BucketDocument, output: Output) -> Result<(), Failure> {

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use atoll_client::Client;
 use clap::Args;
+use dynamo_core::operators::duration::parse_seconds;
 
 use crate::cmd::object::{ContextArgs, unreadable};
 use crate::cmd::put::{WriteArgs, print, value};
 use crate::exit;
-use crate::human::parse_seconds;
 use crate::output::{Done, Failure, Output};
 use crate::text::{Key, read_text};
 

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use serde_json::json;
 
 use super::bucket::no_bucket;
+use super::bucket_list::estimate;
 use super::confirm::{Interrupt, can_ask, is_agreed};
 use super::put::WriteArgs;
 use crate::exit;
@@ -44,7 +45,6 @@ impl DeleteMany {
         if self.dry_run {
             return self.rehearse(first, keys, has_props, output).await;
         }
-        // The counts of the hosts, if they have any, are only an estimate.
         let estimate = match self.prefix {
             None if first.len() == BATCH_MAX => estimate(client, &self.bucket).await,
             _ => None,
@@ -151,10 +151,6 @@ impl DeleteMany {
 
 fn and_props(has_props: bool) -> &'static str {
     if has_props { " and its properties" } else { "" }
-}
-
-async fn estimate(_client: &Client, _bucket: &str) -> Option<u64> {
-    None
 }
 
 /// The next keys. Fewer than [`BATCH_MAX`] only at the end.

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use dynamo_core::operators::duration::parse_seconds;
 use dynamo_core::time::WallMs;
 use serde_json::json;
 use service_kit::auth::api_key::{KeyDigest, KeyId, mint};
@@ -18,7 +19,6 @@ use service_kit::rng::OsEntropy;
 use service_kit::time::Clock;
 
 use crate::exit;
-use crate::human::parse_seconds;
 use crate::output::{Done, Failure, Output, table};
 
 /// API keys of clients, in a file that routers read.

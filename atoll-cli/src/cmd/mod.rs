@@ -4,6 +4,7 @@ pub(crate) mod anti_entropy;
 pub(crate) mod audit;
 pub(crate) mod bench;
 pub(crate) mod bucket;
+mod bucket_list;
 pub(crate) mod change;
 pub(crate) mod commit;
 pub(crate) mod completions;

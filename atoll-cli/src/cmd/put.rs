@@ -8,12 +8,12 @@ use atoll_client::{Client, Durability, PutId, PutResult, Quorum, WriteQuorum};
 use bytes::Bytes;
 use clap::Args;
 use dynamo_core::limits::VALUE_BYTES_MAX;
+use dynamo_core::operators::duration::parse_seconds;
 use request_router::request::headers::put_id_of;
 use serde_json::json;
 
 use crate::cmd::object::{ContextArgs, unreadable};
 use crate::exit;
-use crate::human::parse_seconds;
 use crate::output::{Done, Failure, Output};
 use crate::text::Key;
 

@@ -31,6 +31,15 @@ fn buckets_are_emptied_and_deleted_while_a_host_is_away() {
         run(cluster, &["load", bucket, "--key", "id", "--w", "all"], &format!("id\n{table}"));
     }
     cluster.dev("stop", 3, &[]);
+    let has_line = |bucket: &str, end: &str| {
+        let listed = run(cluster, &["bucket", "list"], "");
+        let mut lines =
+            listed.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "));
+        lines.any(|line| line.starts_with(bucket) && line.ends_with(end))
+    };
+    eventually("the objects are counted", Duration::from_secs(60), || {
+        has_line("gone n=3", "lww fsync 600 objects 6.92 KiB")
+    });
     let said = run(cluster, &["delete", "emptied", "--all", "--yes"], "");
     assert_eq!(said, "deleted 600 objects of emptied\n");
     let said = run(cluster, &["bucket", "delete", "gone", "--yes"], "");
@@ -43,5 +52,8 @@ fn buckets_are_emptied_and_deleted_while_a_host_is_away() {
     eventually("host 3 knows which properties are left", Duration::from_secs(60), || {
         let ring = cluster.http.get(&format!("{}/v1/ring", cluster.router(3))).json();
         ring["buckets"]["emptied"].is_object() && ring["buckets"]["gone"].is_null()
+    });
+    eventually("one empty bucket is left", Duration::from_secs(60), || {
+        has_line("emptied", " 0 objects 0 B") && !has_line("gone", "")
     });
 }
