@@ -91,7 +91,7 @@ pub struct Import {
 /// Options of both commands.
 #[derive(Debug, Clone, Args)]
 pub struct Options {
-    /// Lines in flight, as far as 16 MiB allow. They are sent in batches; those of one key one after the other.
+    /// Lines in flight, as far as 8 MiB allow. They are sent in batches; those of one key one after the other.
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub concurrency: u16,
     /// Acknowledgements to wait for: a number, any, one, quorum or all.

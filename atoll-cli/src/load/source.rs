@@ -19,9 +19,9 @@ use super::line::{Line, LineError, Next, Records, key};
 use super::object::{JSON, KeyHash, Object};
 use crate::cmd::object::unreadable;
 
-/// Bytes of the lines that are read and not yet answered. It is one full request of a batch. Their
-/// requests take about three times as much again.
-const IN_FLIGHT_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Bytes of the lines that are read and not yet answered. The longest line fits. Their
+/// requests take about four times as much again.
+const IN_FLIGHT_BYTES_MAX: usize = EXPORTED_BYTES_MAX + VALUE_BYTES_MAX;
 
 /// Bytes of one line of an export. Of a value of control characters JSON makes six times as many.
 const EXPORTED_BYTES_MAX: usize = 7 * VALUE_BYTES_MAX;
