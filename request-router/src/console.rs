@@ -46,11 +46,13 @@ macro_rules! files {
 
 files! {
     HTML: "index.html";
-    CSS: "base.css", "parts.css";
+    CSS: "base.css", "data.css", "parts.css";
     SVG: "icon.svg";
-    SCRIPT: "main.js", "api.js", "causes.js", "charts.js", "cluster.js", "dialog.js", "dom.js",
-        "format.js", "keys.js", "listing.js", "membership.js", "merge.js", "movement.js", "names.js",
-        "nodes.js", "object.js", "overview.js", "plan.js", "poll.js", "ring.js", "status.js";
+    SCRIPT: "main.js", "api.js", "buckets.js", "causes.js", "changes.js", "charts.js", "cluster.js",
+        "dialog.js", "dom.js", "editor.js", "format.js", "hosts.js", "json.js", "keys.js",
+        "listing.js", "membership.js", "merge.js", "movement.js", "names.js", "nodes.js",
+        "object.js", "overview.js", "plan.js", "poll.js", "replicas.js", "requests.js", "ring.js",
+        "status.js", "stored.js", "value.js";
 }
 
 /// A file as it is sent.

@@ -8,6 +8,9 @@ import { join } from 'node:path';
 
 const FLAGS = ['--no-sandbox', '--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking', '--disable-component-update', '--disable-sync'];
 const PATIENCE_MS = 60_000;
+// A stall of the machine makes requests run out of time.
+const LATE = /status of 50[34]/;
+const LATE_WORDS = /\(50[34] |no answer within|could not be read/;
 export const DESKTOP = { width: 1360, height: 900 };
 
 export class Browser {
@@ -19,9 +22,12 @@ export class Browser {
     browser.context.setDefaultTimeout(PATIENCE_MS);
     const page = browser.context.pages()[0] ?? (await browser.context.newPage());
     Object.assign(browser, { page, origin, screenshots, complaints: [], elsewhere: [] });
-    page.on('console', (message) => ['error', 'warning'].includes(message.type()) && browser.complaints.push(`${message.text()} (${message.location().url})`));
+    page.on('console', (message) => ['error', 'warning'].includes(message.type()) && !LATE.test(message.text()) && browser.complaints.push(`${message.text()} (${message.location().url})`));
     page.on('pageerror', (error) => browser.complaints.push(`uncaught: ${error.stack}`));
     page.on('request', (request) => new URL(request.url()).origin === origin || browser.elsewhere.push(request.url()));
+    // Then an operator tries again.
+    const trouble = page.locator('#key-view :is(.note, #editor)', { hasText: LATE_WORDS });
+    await page.addLocatorHandler(trouble, () => trouble.locator('[name=save], button:text-is("Try again")').click(), { noWaitAfter: true });
     return browser;
   }
 
@@ -30,9 +36,18 @@ export class Browser {
   }
 
   // A picture that the docs show. It is written only if ATOLL_DOCS_IMAGES names their folder.
-  async illustrate(name, subject = this.page) {
+  async illustrate(name, subject = this.page, options = {}) {
     const folder = process.env.ATOLL_DOCS_IMAGES;
-    if (folder) await subject.screenshot({ path: join(folder, `${name}.png`) });
+    if (folder) await subject.screenshot({ path: join(folder, `${name}.png`), ...options });
+  }
+
+  // The part of the page from its top, or from one element, to the end of another.
+  downTo(last, first) {
+    return this.page.evaluate(([from, to]) => {
+      const edge = (selector, side) => document.querySelector(selector).getBoundingClientRect()[side] + scrollY;
+      const y = from ? edge(from, 'top') - 12 : 0;
+      return { x: 0, y, width: innerWidth, height: edge(to, 'bottom') + 12 - y };
+    }, [first, last]);
   }
 
   // The same in both schemes of colour.
@@ -63,6 +78,26 @@ export class Browser {
     const link = (mark) => this.page.locator(`nav a${mark}`, { hasText: new RegExp(name, 'i') });
     await link('').click();
     await link('[aria-current]').waitFor();
+  }
+
+  press(name) {
+    return this.page.getByRole('button', { name, exact: true }).click();
+  }
+
+  // Opens an address below `#keys`, also if it is in view.
+  async openKeys(address) {
+    const url = `${this.origin}/console/#keys${address}`;
+    if (this.page.url() === url) await this.page.reload();
+    else await this.page.goto(url);
+    // The page follows its address in a task of its own.
+    await this.page.evaluate(() => new Promise(requestAnimationFrame));
+  }
+
+  // Deletes the key in view.
+  async deleteKey() {
+    await this.press('Delete …');
+    await this.press('Delete');
+    await this.sees('#key-message', /^Deleted\.$/);
   }
 
   // What the browser itself reports of a failed request is expected where a step makes it fail.

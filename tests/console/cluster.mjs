@@ -1,6 +1,7 @@
 // A real `atoll dev` cluster on free ports in a directory of its own.
 
 import { spawn, execFile } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
 import { openSync } from 'node:fs';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { createServer } from 'node:net';
@@ -76,6 +77,19 @@ export class Cluster {
     if (!ok) throw new Error(`the worker of host ${host} does not ${word}: ${status}`);
   }
 
+  // A request for objects. It is repeated under one name while a stall of the machine makes it fail.
+  async request(path, { host = 1, headers, ...options } = {}) {
+    const named = { ...headers, 'Idempotency-Key': randomUUID(), 'X-Atoll-Timeout-Ms': '60000' };
+    let response;
+    await this.until(`answered: ${path}`, async () => {
+      response = await fetch(this.router(host) + path, { ...options, headers: named });
+      named['X-Atoll-Repeated'] = 'true';
+      return response.status < 500;
+    });
+    if (response.status >= 400 && response.status !== 404) throw new Error(`${path}: ${response.status} ${await response.text()}`);
+    return response;
+  }
+
   async json(path, options) {
     const response = await fetch(this.router() + path, options);
     if (!response.ok) throw new Error(`${path}: ${response.status} ${await response.text()}`);
@@ -99,8 +113,8 @@ export class Cluster {
   }
 
   // A further key, which may do only this.
-  async newKey(name, scope) {
-    const { stdout } = await run(this.binary, ['keys', 'new', name, '--file', join(this.dir, 'data', 'keys.json'), '--scope', scope]);
+  async newKey(name, scope, buckets) {
+    const { stdout } = await run(this.binary, ['keys', 'new', name, '--file', join(this.dir, 'data', 'keys.json'), '--scope', scope, '--bucket', buckets]);
     return stdout.match(/atoll_\S+/)[0];
   }
 

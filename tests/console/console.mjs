@@ -1,20 +1,19 @@
 // The console as an operator uses it, in a real browser, on a real cluster.
 
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
-import { promisify } from 'node:util';
 import { Browser, DESKTOP } from './browser.mjs';
 import { Cluster } from './cluster.mjs';
-import { keySteps } from './keys.mjs';
+import { fillBuckets, keySteps } from './keys.mjs';
 import { largeCluster } from './large.mjs';
 import { Load } from './load.mjs';
+import { assertNoHostWarns, overviewSteps } from './overview.mjs';
 import { typeSteps } from './types.mjs';
+import { browseWithoutHost, valueSteps } from './values.mjs';
 
 const [, , playwright, chromium, binary, screenshots] = process.argv;
-const curl = promisify(execFile).bind(null, 'curl');
 
 const PHONE = { width: 360, height: 780 };
-const PAGES = ['overview', 'movement', 'keys', 'membership'];
+const PAGES = ['overview', 'movement', 'keys', 'keys/orders', 'keys/orders?new=', 'keys/carts/alice', 'membership'];
 
 const cluster = await Cluster.start(binary, 3, 1);
 const origin = cluster.router();
@@ -35,9 +34,9 @@ step('the page loads, says that all is well, and asks nobody but its router', as
   assert.equal(page.url(), `${origin}/console/`);
   await sees('.tile', /Healthy/);
   await sees('#nodes tbody tr', /host-3/);
-  await sees('#requests .operation', /Writes/);
-  assert.match(await tile('Partitions complete').innerText(), /64\s+of 64/);
-  assert.match(await text('#freshness'), /live/);
+  await sees('#router-requests', /Writes/);
+  await sees('.tile', /Partitions complete64 of 64/);
+  await sees('#freshness', /live/);
   assert.deepEqual(complaints, []);
   assert.deepEqual(elsewhere, []);
 });
@@ -59,21 +58,10 @@ step('the ring has every replica of every partition, as a picture and as a table
   await page.locator('.ring:not(.one)').first().waitFor();
 });
 
-step('requests and the load of the nodes are shown', async () => {
-  await page.waitForFunction(() => Number.parseFloat(document.querySelector('.operation .big')?.textContent) > 0);
-  await sees('#nodes', /operations/);
-  // Until there is a course to be seen.
-  await page.waitForFunction(() => document.querySelector('.operation path.rate')?.getAttribute('d').split(/[ML]/).length > 12);
-  await shoot('overview-light');
-  await browser.illustrate('console');
-  await page.emulateMedia({ colorScheme: 'dark' });
-  const light = await page.evaluate(() => getComputedStyle(document.body).backgroundColor.match(/\d+/g).slice(0, 3).map(Number));
-  assert.ok(Math.max(...light) < 60, `the ground is dark: ${light}`);
-  await shoot('overview-dark');
-  await page.emulateMedia({ colorScheme: 'light' });
-});
+steps.push(...overviewSteps(browser, cluster), ...keySteps(browser));
 
 step('a host that is stopped is shown as unreachable, and comes back', async () => {
+  await goTo('overview');
   await cluster.dev('stop', '2');
   await sees('#nodes tbody tr', /host-2[\s\S]*unreachable/);
   await sees('.tile', /Degraded/);
@@ -85,7 +73,11 @@ step('a host that is stopped is shown as unreachable, and comes back', async () 
   await tile('Nodes reachable').filter({ hasText: /without host-2/ }).waitFor();
   // A stall may cost the quorum for a moment.
   await cluster.until('without red while every partition has a quorum', async () => await page.locator('#strip .bad, #alarms .bad, #nodes .bad').count() === 0);
+  await sees('#hosts tbody tr', /^host-2.*unreachable–––––$/);
+  await sees('.figure', /Capacity.*2 of 3 hosts counted/);
+  await sees('.figure', /Release.*on 2 of 3 hosts/);
   await shoot('host-stopped');
+  await browseWithoutHost(browser, cluster);
   await goTo('movement');
   await sees('#hints tbody tr', /host-2/);
   await sees('#behind tbody tr', /partitions[\s\S]*not compared[\s\S]*host-2/);
@@ -100,12 +92,15 @@ step('a host that is stopped is shown as unreachable, and comes back', async () 
 });
 
 step('two concurrent writers are two siblings, side by side', async () => {
-  const put = (host, value) => curl(['-sS', '-f', '-X', 'PUT', `${cluster.router(host)}/v1/kv/carts/alice`, '-H', 'Content-Type: application/json', '-d', JSON.stringify(value)]);
+  const put = (host, value) => cluster.request('/v1/kv/carts/alice', { method: 'PUT', host, headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(value) });
   await Promise.all([put(1, { owner: 'alice', items: [{ book: 'Dynamo', amount: 1 }] }), put(2, { owner: 'alice', items: [{ pen: 'blue', amount: 3 }] })]);
   await goTo('keys');
-  await page.getByLabel('Bucket', { exact: true }).fill('carts');
-  await page.getByLabel('Key or prefix').fill('alice');
-  await page.getByRole('button', { name: 'Explain' }).click();
+  const openKey = async (key) => {
+    await page.getByRole('link', { name: 'carts', exact: true }).click();
+    await page.getByLabel('Key or prefix').fill(key);
+    await browser.press('Open key');
+  };
+  await openKey('alice');
   await sees('#versions-title', /2 siblings/);
   await sees('.sibling pre', /Dynamo/);
   await sees('.sibling pre', /blue/);
@@ -119,56 +114,15 @@ step('two concurrent writers are two siblings, side by side', async () => {
   await sees('#versions-title', /2 siblings/);
   // A key of any characters, among them those that browsers take apart in paths.
   const odd = '../ä?#%2F <b>+';
-  await fetch(`${origin}/v1/kv/carts/${encodeURIComponent(odd)}`, { method: 'PUT', body: '<script>alert(1)</script>' });
-  await page.getByLabel('Key or prefix').fill(odd);
-  await page.getByRole('button', { name: 'Explain' }).click();
+  await cluster.request(`/v1/kv/carts/${encodeURIComponent(odd)}`, { method: 'PUT', body: '<script>alert(1)</script>' });
+  await openKey(odd);
   await sees('.sibling pre', '<script>alert(1)</script>');
-  await page.getByLabel('Key or prefix').fill('nobody');
-  await page.getByRole('button', { name: 'Explain' }).click();
+  await openKey('nobody');
   await sees('#versions-title', /Nothing is stored/);
-  assert.deepEqual(complaints, []);
+  forgive();
 });
 
-steps.push(...typeSteps(browser, cluster));
-
-step('siblings are merged into one version', async () => {
-  await page.goto(`${origin}/console/#keys/carts/alice`);
-  await page.reload();
-  const merged = page.getByLabel('Merged value');
-  await merged.waitFor();
-  assert.deepEqual(JSON.parse(await merged.inputValue()).items.length, 2, 'the proposal has the items of both');
-  await shoot('merge');
-  const proposed = await merged.inputValue();
-  await merged.fill(`${proposed},`);
-  const replace = page.getByRole('button', { name: 'Replace the 2 versions by this' });
-  await replace.click();
-  await sees('#merge-trouble', /this is no JSON/);
-  await merged.fill(proposed);
-  await replace.click();
-  await sees('#versions-title', /One version/);
-  await sees('.sibling pre', /Dynamo[\s\S]*blue|blue[\s\S]*Dynamo/);
-  assert.deepEqual(complaints, []);
-});
-
-step('a merge keeps what this page could not write', async () => {
-  const put = (host, key, body, headers) => fetch(`${cluster.router(host)}/v1/kv/carts/${key}?ttl_s=${600 * host}`, { method: 'PUT', body, headers });
-  await Promise.all([1, 2].map((host) => put(host, 'number', `{"id":900719925474099${host * 2 + 1}}`, { 'X-Atoll-Meta-Host': `${host}` })));
-  await Promise.all([1, 2].map((host) => put(host, 'bytes', new Uint8Array([255, 0, host]))));
-  await page.goto(`${origin}/console/#keys/carts/bytes`);
-  await sees('.sibling:nth-child(2) pre', /ff 00/);
-  assert.equal(await page.locator('#merge-form').count(), 0, 'bytes are not to be typed');
-  await page.goto(`${origin}/console/#keys/carts/number`);
-  await page.getByRole('button', { name: 'Replace the 2 versions by this' }).click();
-  await sees('#versions-title', /One version/);
-  const left = await fetch(`${origin}/v1/kv/carts/number`);
-  assert.match(await left.text(), /^\{"id":900719925474099[35]\}$/);
-  assert.match(left.headers.get('x-atoll-meta-host'), /^[12]$/);
-  const lives = Date.parse(left.headers.get('x-atoll-expires-at')) - Date.now();
-  assert.ok(lives > 1_000_000 && lives < 1_200_000, `the longer life is kept: ${lives} ms`);
-  assert.deepEqual(complaints, []);
-});
-
-steps.push(...keySteps(browser, cluster));
+steps.push(...valueSteps(browser, cluster), ...typeSteps(browser, cluster));
 
 step('a new host joins by stage, plan and commit, and gets its partitions', async () => {
   await goTo('membership');
@@ -202,7 +156,7 @@ step('a new host joins by stage, plan and commit, and gets its partitions', asyn
   await goTo('overview');
   await sees('#nodes tbody tr', /host-4[\s\S]*member/);
   await sees('.tile', /Healthy/);
-  assert.match(await tile('Nodes reachable').innerText(), /4\s+of 4/);
+  await sees('.tile', /Nodes reachable4 of 4/);
   assert.deepEqual(complaints, []);
 });
 
@@ -279,13 +233,14 @@ step('everything can be done with the keyboard', async () => {
 step('a phone shows all of it without scrolling sideways', async () => {
   await page.setViewportSize(PHONE);
   for (const name of PAGES) {
-    await page.goto(`${origin}/console/#${name}${name === 'keys' ? '/carts/alice' : ''}`);
-    if (name === 'keys') await sees('.sibling', /Dynamo/);
+    await page.goto(`${origin}/console/#${name}`);
+    if (name === 'keys/orders') await sees('.names', /counter/);
+    if (name === 'keys/carts/alice') await sees('.sibling', /Dynamo/);
     await page.waitForFunction(() => !/Asking /.test(document.getElementById('content').textContent));
     const wide = await page.evaluate(() => [...document.querySelectorAll('body *')].filter((element) => element.getBoundingClientRect().right > innerWidth + 1 && !element.closest('.visually-hidden, thead, svg')).map((element) => element.outerHTML.slice(0, 120)));
     const width = await page.evaluate(() => document.scrollingElement.scrollWidth);
     assert.ok(width <= PHONE.width, `${name} is ${width} px wide: ${wide.slice(0, 4).join('\n')}`);
-    await shoot(`phone-${name}`);
+    await shoot(`phone-${name.replace(/\W+/g, '-')}`);
   }
   await page.setViewportSize(DESKTOP);
   assert.deepEqual(complaints, []);
@@ -306,7 +261,7 @@ step('the console of a removed host says so, and leads to the others', async () 
 
 step('an endpoint that fails is said, and the rest stays', async () => {
   await page.goto(`${origin}/console/#overview`);
-  await sees('#requests .operation', /Reads/);
+  await sees('#router-requests', /Reads/);
   await sees('#nodes tbody tr', /host-1/);
   await page.route('**/v1/stats', (route) => route.fulfill({ status: 503, contentType: 'application/problem+json', body: JSON.stringify({ title: 'Overloaded', status: 503, code: 'overloaded', detail: 'too many requests' }) }));
   await sees('#alarms', /request rates: too many requests \(503 overloaded\)/);
@@ -355,8 +310,12 @@ step('hundreds of nodes and 1,024 partitions stay usable', async () => {
   await page.reload();
   await sees('#nodes tbody tr', /node-300/);
   assert.equal(await page.locator('#nodes tbody tr').count(), 300);
-  const slices = await page.locator('#ring-picture .slices').count();
-  assert.equal(slices, 300);
+  await assertNoHostWarns(page, 300);
+  await sees('.figure', /Release0\.2\.0 on 295 of 300 hosts.*0\.1\.0: node-8.*earlier: node-9/);
+  await sees('.figure', /▲ fullest: node-13, 95 %/);
+  await sees('.figure', /Objects.*an estimate/);
+  assert.equal(await page.locator('#hosts tbody tr').count(), 8);
+  await sees('#hosts tbody tr', /^node-13.*95 %/);
   await page.getByPlaceholder('Name, zone or state').fill('unreachable');
   await page.waitForFunction(() => document.querySelectorAll('#nodes tbody tr').length === 3);
   await page.getByPlaceholder('Name, zone or state').fill('');
@@ -372,7 +331,14 @@ step('hundreds of nodes and 1,024 partitions stay usable', async () => {
     return times;
   });
   console.log(`   frames with 300 nodes: ${took.join(', ')} ms`);
+  await page.evaluate(() => scrollTo(0, 0));
   await shoot('large', {});
+  await goTo('keys');
+  await sees('#bucket-table .note', /estimates, and buckets may be missing. No answer: node-6, node-78, node-211. Earlier release without counts: node-9/);
+  assert.equal(await page.locator('#bucket-table tbody tr').count(), 100);
+  await shoot('large-buckets', {});
+  await browser.press('Show all 1,000');
+  await sees('#bucket-table tr', /^tenant-999/);
   await page.goto(`${origin}/console/#movement`);
   await sees('#moves tbody tr', /node-/);
   assert.deepEqual(complaints, []);
@@ -393,6 +359,7 @@ async function zones() {
 let holds = false;
 try {
   await zones();
+  await fillBuckets(cluster);
   const load = new Load([cluster.router(1)]);
   holds = await browser.walk(steps);
   await load.stop();

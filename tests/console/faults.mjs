@@ -152,13 +152,16 @@ async function partitionBehind() {
   const filler = await fill(disk);
   await browser.goTo('overview');
   await cell(FULL_HOST, 'Reachable').filter({ hasText: /store full/ }).waitFor();
+  await browser.sees('.figure', /Capacity.*▲ fullest: host-3, 9\d %/);
+  await browser.sees('#hosts tbody tr', /^host-3.*store full.*9\d % of 64 MiB/);
   await browser.tile('All replicas equal').filter({ hasText: /asked/ }).waitFor();
+  await browser.shoot('fault-disk-full');
 
   const { partitions } = await cluster.json('/v1/cluster');
   const { partition, keys } = keysOfOnePartition('orders', partitions, KEYS_BEHIND);
   assert.equal((await cluster.json(`/v1/ring/preference?bucket=orders&key=${keys[1]}`)).partition, partition);
   for (const key of keys) {
-    const answer = await fetch(`${cluster.router()}/v1/kv/orders/${key}`, { method: 'PUT', body: 'x'.repeat(500) });
+    const answer = await cluster.request(`/v1/kv/orders/${key}`, { method: 'PUT', body: 'x'.repeat(500) });
     assert.equal(answer.status, 204, 'the cluster takes writes all the same');
   }
   const sign = browser.tile('All replicas equal').getByRole('link', { name: '1 partition behind' });

@@ -12,35 +12,70 @@ const NAMES = [
   `${LONG}1`, `${LONG}2`, 'z%FF%0A',
 ];
 
-async function fill(cluster, bucket) {
-  const lines = NAMES.map((key) => JSON.stringify({ op: 'put', bucket, key, value: `value of ${key}` }));
-  const response = await fetch(`${cluster.router()}/v1/batch?timeout_ms=60000`, { method: 'POST', body: lines.join('\n') });
-  const answers = (await response.text()).trim().split('\n').map((line) => JSON.parse(line).status);
-  assert.deepEqual([answers.length, ...new Set(answers)], [NAMES.length, 204]);
+// The buckets that all steps find: photos, orders, and visits, which has properties and no objects.
+export async function fillBuckets(cluster) {
+  for (const [bucket, props] of Object.entries({ visits: { reconciliation: 'lww', ttl_s: 86_400 }, sessions: { reconciliation: 'lww' } })) {
+    await cluster.request(`/v1/buckets/${bucket}`, { method: 'PUT', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(props) });
+  }
+  const order = (key, more) => ({ op: 'put', bucket: 'orders', key, content_type: 'application/json', value: JSON.stringify({ order: key, note: 'x'.repeat(key.at(-1) * 90) }), ...more });
+  const lines = [
+    ...NAMES.map((key) => ({ op: 'put', bucket: 'photos', key, value: `value of ${key}` })),
+    order('2025/order-7'), order('order-1001'), order('order-1002'), order('order-1003', { ttl_s: 7200 }), order('order-1004'),
+    { op: 'put', bucket: 'orders', key: 'readme.txt', content_type: 'text/plain', value: 'One key for each order.' },
+    { op: 'change', bucket: 'orders', key: 'total', change: { increment: 4 } },
+  ].map((line, index) => JSON.stringify({ ...line, idempotency_key: `fill-${index}` }));
+  await cluster.until('filled', async () => {
+    const response = await cluster.request('/v1/batch', { method: 'POST', body: lines.join('\n') });
+    return (await response.text()).trim().split('\n').filter((line) => JSON.parse(line).status === 204).length === lines.length;
+  });
+  await cluster.request('/v1/kv/orders/order-1002', { method: 'PUT', headers: { 'Content-Type': 'application/json' }, body: '{}' });
 }
 
-export function keySteps(browser, cluster) {
-  const { page, origin, complaints } = browser;
+export function keySteps(browser) {
+  const { page, complaints } = browser;
   const name = (text) => page.locator('.names a').filter({ hasText: text }).first();
   const focused = () => page.evaluate(() => document.activeElement.textContent);
-  const open = (address) => page.goto(`${origin}/console/#keys${address}`);
+  const open = (address) => browser.openKeys(address);
 
   return [
+    ['the page opens on the buckets, and a listing has size, age, expiry and siblings', async () => {
+      await browser.goTo('keys');
+      await browser.sees('#bucket-table tr', /^photos2547(\.\d)? KiB3quorum, quorumsiblingsfsyncunlimited$/);
+      await browser.sees('#bucket-table tr', /^visits00 B3.*last write wins.*24 h$/);
+      await browser.shoot('buckets');
+      await browser.illustrate('console-buckets', page, { fullPage: true, clip: await browser.downTo('#key-view', '.place') });
+      await browser.press('Objects');
+      await browser.sees('#bucket-table tbody tr:first-child', /^visits/);
+      await page.getByLabel('Find a bucket').fill('ord');
+      await page.keyboard.press('Enter');
+      await browser.sees('#key-words', /about 7 objects/);
+      await browser.sees('.names tr', /^order-1001application\/json122 B.* agonevernone$/);
+      await browser.sees('.names tr', /^order-1002application\/json214 B.* agonever2$/);
+      await browser.sees('.names tr', /^order-1003.* agoin (2 h|1 h \d+ min)none$/);
+      await browser.sees('.names tr', /^totalcounter/);
+      await browser.shootBoth('listing');
+      await browser.illustrate('console-listing', page, { fullPage: true, clip: await browser.downTo('#key-view', '.place') });
+      assert.deepEqual(complaints, []);
+    }],
     ['a bucket is looked through by folder and page', async () => {
-      await fill(cluster, 'photos');
-      await cluster.json('/v1/buckets/photos', { method: 'PUT', headers: { 'Content-Type': 'application/json' }, body: '{"n":3}' });
-      await open('');
-      await page.reload();
-      await page.locator('#known-buckets').getByRole('link', { name: 'photos' }).click();
-      await browser.sees('#key-list', /1 folder, 99 keys on page 1/);
-      await browser.shoot('keys');
-      await page.getByRole('button', { name: 'Next' }).first().click();
-      await browser.sees('#key-list', /34 keys on page 2/);
+      const next = () => page.getByRole('button', { name: 'Next' }).first().click();
+      const previous = () => page.getByRole('button', { name: 'Previous' }).first().click();
+      await open('/photos');
+      await browser.sees('#key-list', /1 folder, 49 keys on page 1/);
+      await browser.sees('.names tr', /^user-048.*17 B/);
+      await browser.shoot('keys', {});
+      await next();
+      await browser.sees('#key-list', /50 keys on page 2/);
+      await next();
+      await browser.sees('#key-list', /34 keys on page 3/);
+      await browser.sees('.names tr', /^z%FF%0A.*16 B/);
       await name('z%FF%0A').click();
       await browser.sees('.sibling pre', 'value of z%FF%0A');
       await page.goBack();
-      await browser.sees('#key-list', /34 keys on page 2/);
-      await page.getByRole('button', { name: 'Previous' }).first().click();
+      await browser.sees('#key-list', /34 keys on page 3/);
+      await previous();
+      await browser.sees('#key-list', /on page 2/);
+      await previous();
       await name('2026/').click();
       await browser.sees('#key-list', /2 folders/);
       assert.deepEqual(await page.locator('.names a').allTextContents(), ['11/', '12/']);
@@ -85,7 +120,7 @@ export function keySteps(browser, cluster) {
       ];
       for (const [status, code, words] of cases) {
         await page.route('**/v1/kv/photos?*', (route) => (route.request().url().includes('notfound_ok')
-          ? route.fulfill({ json: { bucket: 'photos', keys: ['one'], complete: false } })
+          ? route.fulfill({ json: { bucket: 'photos', keys: ['one'], details: [{ key: 'one', siblings: 0 }], complete: false } })
           : route.fulfill({ status, contentType: 'application/problem+json', body: JSON.stringify({ status, code, detail: code }) })));
         await open(`/photos?prefix=${code}`);
         await browser.sees('#key-list .note', words);
@@ -118,7 +153,7 @@ export function keySteps(browser, cluster) {
       await browser.sees('#key-list', /2 keys/);
       page.off('request', note);
       assert.equal(await page.evaluate(() => document.scrollingElement.scrollWidth), 360);
-      assert.match(await name('2').textContent(), /^xy+ … y+2$/);
+      assert.match(await name(/2$/).textContent(), /^xy+ … y+2$/);
       await browser.shoot('phone-keys-list');
       await page.setViewportSize(size);
       assert.deepEqual(complaints, []);

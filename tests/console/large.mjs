@@ -13,7 +13,17 @@ export function largeCluster(count, partitions, zones) {
   const defaults = { n: 3, r: 2, w: 2 };
   const reports = (report) => nodes.map((node, index) => (silent.has(index) ? { node: node.id, name: node.name, reachable: false } : { node: node.id, name: node.name, reachable: true, report: report(node, index) }));
   const moving = (index) => (index % 10 ? [] : [{ partition: index, state: 'copying', peer: id(2), records: 40, bytes: 4000, records_total: 100, eta_ms: 9000, restarts: 0 }]);
+  const usage = (index) => ({
+    version: index === 7 ? '0.1.0' : '0.2.0', store: 'healthy', disk_bytes: 2e12, free_bytes: index === 12 ? 1e11 : 8e11 + index * 1e9, data_bytes: 9e11,
+    objects: 10_000_000 + index, bytes: 8e11, counting: false, requests: 0, gets: 0, puts: 0, deletes: 0, failed: 0,
+  });
+  const props = { ...defaults, reconciliation: 'siblings', durability: 'fsync', ttl_s: 0 };
   return {
+    '/v1/cluster/hosts': { nodes: reports((_, index) => usage(index)).with(8, { node: id(9), name: 'node-9', reachable: true, refused: 'unknown_route' }) },
+    '/v1/buckets': {
+      defaults: props, buckets: {}, complete: false, counting: [], silent: [...silent].map((index) => nodes[index].name), outdated: ['node-9'],
+      list: Array.from({ length: 1000 }, (_, index) => ({ bucket: `tenant-${String(index).padStart(3, '0')}`, own: false, props, objects: 2000 * index, bytes: 16e7 * index })),
+    },
     '/v1/ring': { format: 1, cluster: id(9), version: '41-00000000000000aa', partitions, spacing: 3, nodes, owners, defaults, buckets: {} },
     '/v1/cluster': {
       cluster: id(9), version: '41-00000000000000aa', partitions, spacing: 3, defaults, staged: 0, partitions_pending: 0,

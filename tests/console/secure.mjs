@@ -43,7 +43,8 @@ const steps = [
     await other.close();
   }],
   ['a key without a scope is told what it may not see', async () => {
-    const reader = await cluster.newKey('reader', 'read');
+    for (const bucket of ['carts', 'orders']) await cluster.until('written', () => cluster.atoll('put', bucket, 'alice', '{"book":1}').then(() => true));
+    const reader = await cluster.newKey('reader', 'read', 'cart*');
     const valid = async () => (await page.evaluate(async ([path, key]) => (await fetch(path, { headers: { Authorization: `Bearer ${key}` } })).status, ['../v1/cluster', reader])) === 200;
     await cluster.until('taken over by the router', valid);
     await page.getByRole('button', { name: 'API key' }).click();
@@ -55,8 +56,15 @@ const steps = [
     await browser.goTo('movement');
     await browser.sees('#alarms', /does not permit 'admin'/);
     await browser.shoot('key-of-a-reader');
-    await page.goto(`${browser.origin}/console/#keys/carts`);
+    await browser.goTo('keys');
+    await browser.sees('#key-words', /^1 bucket with/);
+    await page.getByRole('link', { name: 'carts' }).click();
     await browser.sees('#key-list .note', /may not list the keys of this bucket/);
+    await page.goto(`${browser.origin}/console/#keys/carts/alice`);
+    await browser.sees('.sibling pre', /"book": 1/);
+    await browser.press('Edit');
+    await browser.press('Save');
+    await browser.sees('#editor-trouble', /Nothing is changed: .*'write'.*Use another key/);
     assert.equal(await page.locator('dialog[open]').count(), 0, 'the page says it, and nothing pops up');
     browser.forgive();
   }],

@@ -1,4 +1,4 @@
-// Steps of console.mjs: an operator looks at counters, sets, registers and maps.
+// Steps of console.mjs: an operator looks at and changes counters, sets, registers and maps.
 
 import assert from 'node:assert/strict';
 
@@ -11,42 +11,100 @@ const CHANGES = {
 };
 
 export function typeSteps(browser, cluster) {
-  const { page, origin, complaints } = browser;
+  const { page, complaints } = browser;
   const fact = (name) => page.locator(`.sibling dt:text-is("${name}") + dd`);
-  const write = async (method, key, body, query = '') => {
-    const response = await fetch(`${cluster.router()}/v1/kv/typed/${key}?timeout_ms=60000${query}`, { method, body });
-    assert.equal(response.status, 204, await response.text());
-  };
-  const open = async (address) => {
-    await page.goto(`${origin}/console/#keys/typed${address}`);
-    await page.reload();
-  };
+  const write = (method, key, body, query = '') => cluster.request(`/v1/kv/typed/${key}${query}`, { method, body });
+  const open = (address) => browser.openKeys(`/typed${address}`);
+  const field = (name) => page.locator(`#editor [name=${name}]`);
+
+  async function edit(key, text) {
+    await open(`/${key}`);
+    await browser.press('Edit');
+    await field('text').fill(text);
+  }
+
+  // Saves, and returns the change that makes the value then. It shows the types, too.
+  async function saved(key, button = 'Save') {
+    await browser.press(button);
+    await browser.sees('#key-message', /^Saved\.$/);
+    return (await cluster.request(`/v1/kv/typed/${key}?as_change`)).text();
+  }
 
   return [
     ['each type is listed, and shown with its value and expiry', async () => {
-      for (const [type, [change]] of Object.entries(CHANGES)) await write('POST', type, change, type === 'map' ? '&ttl_s=3600' : '');
+      for (const [type, [change]] of Object.entries(CHANGES)) await write('POST', type, change, type === 'map' ? '?ttl_s=3600' : '');
       for (const [type, [, value]] of Object.entries(CHANGES)) {
         await open('');
         await page.locator('.names').getByRole('link', { name: type, exact: true }).click();
         await browser.sees('#versions-title', `A ${type}`);
         await browser.sees('.sibling pre', value);
         assert.equal(await fact('Type').textContent(), type);
-        assert.match(await fact('Expires').textContent(), type === 'map' ? /\d:\d\d/ : /^never$/);
-        if (type === 'map') await browser.illustrate('console-key', page.locator('#key-answer'));
+        assert.match(await fact('Expires').textContent(), type === 'map' ? /^in / : /^never$/);
+        if (type === 'map') await browser.shoot('map');
       }
       await write('POST', 'large', JSON.stringify({ set: 'x'.repeat(70_000) }));
       await open('/large');
       await browser.sees('#versions-title', 'A register');
-      await browser.sees('.sibling', /not shown/);
+      await browser.sees('.sibling', /The first 64 KiB of 70,002 bytes/);
       assert.deepEqual(complaints, []);
+    }],
+    ['an edit is sent as a change, so what others did meanwhile counts', async () => {
+      await write('POST', 'map', '{"update":{"zip":{"set":150},"tags":{"add":["a","b"]}}}');
+      const expires = async () => (await cluster.request('/v1/kv/typed/map')).headers.get('x-atoll-expires-at');
+      const before = await expires();
+      await edit('map', '{"book":"many"}');
+      await browser.press('Save');
+      await browser.sees('#editor-trouble', /the field 'book' is a counter/);
+      await field('text').fill('{"book":5,"tags":["b","c"],"zip":5003,"price":1.10}');
+      await browser.sees('#editor', '"book":{"increment":3}');
+      await browser.shoot('edit-map');
+      await write('POST', 'map', '{"update":{"book":{"increment":10},"tags":{"add":["a"]}}}');
+      assert.equal(await saved('map'), '{"update":{"book":{"increment":15},"price":{"set":1.10},"tags":{"add":["a","b","c"]},"zip":{"set":5003}}}');
+      assert.equal(await expires(), before);
+      await browser.press('Edit');
+      await field('expiry').selectOption('never');
+      await saved('map');
+      assert.equal(await expires(), null);
+      await edit('set', '["b","c"]');
+      assert.equal(await saved('set'), '{"add":["b","c"]}');
+      await edit('register', '{"theme":12345678901234567890}');
+      assert.equal(await saved('register'), '{"set":{"theme":12345678901234567890}}');
+      assert.deepEqual(complaints, []);
+    }],
+    ['an increment whose answer is lost counts once', async () => {
+      await edit('counter', '9007199254740995');
+      await page.route('**/v1/kv/typed/counter?*', async (route) => {
+        await route.fetch();
+        await route.abort();
+      }, { times: 1 });
+      await browser.press('Save');
+      await browser.sees('#editor-trouble', /may have been done or not/);
+      await field('text').fill('9007199254740996');
+      await browser.press('Save');
+      await browser.sees('#editor-trouble', /the attempt before may have counted/);
+      await field('text').fill('9007199254740995');
+      assert.equal(await saved('counter'), '{"increment":9007199254740995}');
+      browser.forgive();
+    }],
+    ['a map is created, and its delete takes only what was seen', async () => {
+      await open('?new=cart');
+      await field('type').selectOption('map');
+      await field('text').fill('{"book":2,"tags":[],"note":"gift"}');
+      assert.equal(await saved('cart', 'Create'), '{"update":{"book":{"increment":2},"note":{"set":"gift"},"tags":{"add":[]}}}');
+      await write('POST', 'cart', '{"update":{"book":{"increment":1}}}');
+      await browser.press('Delete …');
+      await browser.press('Delete');
+      await browser.sees('#key-message', /written meanwhile, and stays/);
+      await browser.sees('.sibling pre', /^\{\s+"book": 1\s+\}$/);
+      browser.forgive();
     }],
     ['a map with a plain value beside it is not offered for a merge', async () => {
       await write('PUT', 'map', '{"pen":1}');
       await open('/map');
       await browser.sees('.sibling pre', /"pen": 1/);
-      await browser.sees('.sibling pre', /"book": 2/);
+      await browser.sees('.sibling pre', /"book": 15/);
       await browser.sees('#key-answer', /a plain value beside a map/);
-      assert.equal(await page.locator('#merge-form').count(), 0);
+      assert.equal(await page.getByRole('button', { name: /Merge|Edit|Begin with/ }).count(), 0);
       await browser.shoot('type-beside-plain');
       assert.deepEqual(complaints, []);
     }],

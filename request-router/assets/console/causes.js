@@ -2,19 +2,15 @@
 
 import { awayKind, nodes, ring, sources } from './cluster.js';
 import { h, state } from './dom.js';
-import { duration, number, plural } from './format.js';
+import { duration, listed, number, plural } from './format.js';
 
-// Nodes that are named; a cause that concerns more has their number.
-const NAMED_MAX = 4;
+// Consoles that a removed host leads to.
+const LINKS_MAX = 4;
 
 // Clocks that are further apart than this are worth a line. The alert has the same bound.
 const CLOCKS_APART_MS = 5000;
 
-export const namesOf = (list) => {
-  const names = list.slice(0, NAMED_MAX).map((node) => node.name);
-  const more = list.length - names.length;
-  return `${names.join(', ')}${more > 0 ? ` and ${plural(more, 'other')}` : ''}`;
-};
+export const namesOf = (list) => listed(list.map((node) => node.name));
 
 // Members that this router does not reach.
 export const away = (byId) => [...byId.values()].filter((node) => node.reachable === false && node.status !== 'removed');
@@ -37,7 +33,7 @@ function awayWords(list) {
 // The console of a removed host goes on, but shows a cluster that its own data has no part in.
 function removedWords(node, byId) {
   const others = [...byId.values()].filter((other) => other.status === 'member' && other.addresses?.router);
-  const links = others.slice(0, NAMED_MAX).map((other, index) =>
+  const links = others.slice(0, LINKS_MAX).map((other, index) =>
     [index > 0 && ', ', h('a', { href: `${location.protocol}//${other.addresses.router}/console/` }, other.name)]);
   return [h('b', {}, node.name), ', whose console this is, was removed from the cluster. Its data is not used any more.', links.length > 0 && [' Others: ', links, '.']];
 }

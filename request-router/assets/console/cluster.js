@@ -16,6 +16,8 @@ export const sources = {
   stats: new Source('stats', 'v1/stats', { every: 1000, wanted: on('overview') }),
   load: new Source('load', 'v1/cluster/load', { every: 5000, wanted: on('overview') }),
   peers: new Source('peers', 'v1/cluster/peers', { every: 5000 }),
+  hosts: new Source('hosts', 'v1/cluster/hosts', { every: 2000 }),
+  buckets: new Source('buckets', 'v1/buckets', { every: 5000, wanted: on('overview', 'keys') }),
   plan: new Source('plan', 'v1/cluster/plan', {
     every: 5000,
     wanted: () => page === 'membership' && (sources.cluster.data?.staged ?? 0) > 0,
@@ -26,6 +28,7 @@ export const sources = {
 export const NAMES = {
   health: 'health', hints: 'hints', cluster: 'members', ring: 'the ring', equal: 'equality of replicas', exchange: 'exchanges',
   transfers: 'moves', stats: 'request rates', load: 'load of the nodes', peers: 'what the nodes say of each other', plan: 'the plan',
+  hosts: 'disks and releases', buckets: 'buckets',
 };
 
 export function start() {
@@ -41,21 +44,23 @@ export function show(next) {
   }
 }
 
-// Colours of nodes: the first ones picked by hand, further ones by the golden angle. Lightness
-// varies as well, so that neighbours differ without colour. None is red: that means trouble.
+// Colours of nodes: the first ones picked, further ones by the golden ratio. Lightness varies as
+// well, so that neighbours differ without colour. Hues stay between green and violet: red, amber
+// and yellow mean trouble.
+const HUES = [155, 315];
 const PICKED = [
-  [0.64, 0.105, 195], [0.76, 0.125, 75], [0.58, 0.125, 265], [0.76, 0.08, 240],
-  [0.72, 0.12, 145], [0.62, 0.13, 320], [0.83, 0.11, 105], [0.52, 0.09, 225],
+  [0.66, 0.11, 190], [0.52, 0.14, 268], [0.76, 0.11, 310], [0.78, 0.09, 235],
+  [0.52, 0.1, 160], [0.52, 0.15, 312], [0.83, 0.1, 165], [0.48, 0.08, 225],
 ];
 
 function colorAt(index) {
-  const [l, c, hue] = PICKED[index] ?? [0.56 + 0.09 * (index % 3), 0.115, 60 + ((index * 137.508) % 290)];
+  const [l, c, hue] = PICKED[index] ?? [0.52 + 0.12 * (index % 3), 0.11, HUES[0] + ((index * 0.618034) % 1) * (HUES[1] - HUES[0])];
   return `oklch(${l} ${c} ${hue.toFixed(1)})`;
 }
 
 const zoneColor = (index, count) => {
   const l = 0.42 + (0.4 * index) / Math.max(1, count - 1);
-  return `oklch(${l.toFixed(3)} 0.025 ${(200 + index * 40) % 360})`;
+  return `oklch(${l.toFixed(3)} 0.025 ${200 + ((index * 40) % 120)})`;
 };
 
 // The partitions of a text `v1:Q:HEX`: of every digit the lowest bit is the lowest partition.
@@ -106,6 +111,7 @@ export function nodes() {
   for (const node of sorted) if (!colors.has(node.node)) colors.set(node.node, colorAt(colors.size));
   const reports = new Map((sources.hints.data?.nodes ?? []).map((node) => [node.node, node]));
   const sights = new Map((sources.peers.data?.nodes ?? []).map((node) => [node.node, node]));
+  const hosts = new Map((sources.hosts.data?.nodes ?? []).map((node) => [node.node, node]));
   const zones = [...new Set(sorted.map((node) => node.zone).filter(Boolean))].sort();
   for (const node of sorted) {
     const said = reports.get(node.node);
@@ -118,12 +124,18 @@ export function nodes() {
       refused: said?.refused ?? null,
       hints: said?.report ?? null,
       sight: sights.get(node.node) ?? null,
+      usage: hosts.get(node.node)?.report ?? null,
+      // An earlier release does not know the question.
+      outdated: ['unknown_route', 'not_found'].includes(hosts.get(node.node)?.refused),
     });
   }
   return { byId, zones: zones.map((zone, index) => ({ zone, color: zoneColor(index, zones.length) })) };
 }
 
 const colors = new Map();
+
+// The nodes that store data.
+export const hostsOf = (byId) => [...byId.values()].filter((node) => node.status === 'member' || node.status === 'leaving');
 
 // A node that is away is trouble only if some partition has lost its quorum.
 export const awayKind = () => {

@@ -94,6 +94,34 @@ export function table({ caption, columns, rows, empty, sorted, onsort, compact }
     h('tbody', { role: 'rowgroup' }, body));
 }
 
+// The order of a table that is sorted by its column heads: up, down, and as it came. Columns have `by(item)`.
+export class Order {
+  sorted = null;
+
+  constructor(columns) {
+    this.columns = columns.map((column) => ({ ...column, sort: true }));
+  }
+
+  sort(list) {
+    if (!this.sorted) return list;
+    const { by } = this.columns[this.sorted.column];
+    const compare = (a, b) => (typeof by(a) === 'string' ? by(a).localeCompare(by(b), 'en', { numeric: true }) : by(a) - by(b));
+    return list.toSorted((a, b) => (this.sorted.down ? -compare(a, b) : compare(a, b)));
+  }
+
+  // The arguments of `table` that concern its head.
+  head(rerender) {
+    const onsort = (column) => {
+      this.sorted = this.sorted?.column === column ? (this.sorted.down ? null : { column, down: true }) : { column, down: false };
+      rerender();
+    };
+    return { columns: this.columns, sorted: this.sorted, onsort };
+  }
+}
+
+// Attributes of a field for names and values, which browsers must not correct.
+export const VERBATIM = { autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' };
+
 export const swatch = (color, hollow) => h('span.swatch', { 'aria-hidden': 'true', class: hollow ? 'hollow' : '', style: { '--c': color } });
 
 // A word of state with a mark of its own shape, so that colour is never alone.

@@ -50,6 +50,21 @@ export function ago(at, now = Date.now()) {
   return h('time', { datetime: moment.toISOString(), title: absolute(moment) }, `${duration(now - moment)} ago`);
 }
 
+// "in 59 min", with the moment itself on hover.
+export function expiry(at, now = Date.now()) {
+  if (!at) return 'never';
+  const moment = new Date(at);
+  return h('time', { datetime: moment.toISOString(), title: absolute(moment) }, `in ${duration(moment - now)}`);
+}
+
+// Names that are listed; of more there is their number.
+const NAMED_MAX = 4;
+
+export function listed(names) {
+  const more = names.length - NAMED_MAX;
+  return `${names.slice(0, NAMED_MAX).join(', ')}${more > 0 ? ` and ${plural(more, 'other')}` : ''}`;
+}
+
 export function deviation(milli) {
   if (milli === null || milli === undefined) return '–';
   const percent = milli / 10;

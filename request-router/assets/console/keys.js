@@ -1,53 +1,62 @@
-// The page of buckets and keys. Its address names what is shown: a bucket, a prefix or a key.
+// The page of buckets and keys. Its address names what is shown: all buckets, the keys of one, a
+// key, or the form for a new one.
 
-import { Failure, askJson } from './api.js';
-import { h, put } from './dom.js';
+import { bucketTable, bucketWords, summaryWords } from './buckets.js';
+import { sources } from './cluster.js';
+import { VERBATIM, h, put } from './dom.js';
+import { Editor } from './editor.js';
 import { focusName, leave, list } from './listing.js';
 import { address, folderOf, fromText, placeOf, shortened, textOf } from './names.js';
-import { clear, explain } from './object.js';
-import { seen } from './poll.js';
-
-// Known buckets that are shown as links. The field for the name proposes all of them.
-const BUCKETS_SHOWN = 24;
+import { ObjectView } from './object.js';
 
 const part = (name) => document.getElementById(name);
 
+// The address of a key that was created just now.
+let created = null;
+
 export function build(root) {
-  const text = { autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' };
   root.append(
-    h('section.card', { 'aria-labelledby': 'key-title' },
-      h('div.card-head', {}, h('h2', { id: 'key-title' }, 'Buckets and keys'), h('p.quiet.small', {}, 'Explain asks every replica of one key. It repairs what is stale, as any read does.')),
-      h('form.line-form', { id: 'key-form', onsubmit: submit },
-        h('label', {}, 'Bucket', h('input', { name: 'bucket', required: true, maxlength: 64, list: 'buckets', placeholder: 'carts', ...text })),
-        h('label.wide', {}, 'Key or prefix', h('input', { name: 'key', placeholder: 'all keys', ...text })),
-        h('button.main', { type: 'submit' }, 'List keys'),
-        h('button', { type: 'submit', name: 'explain' }, 'Explain')),
-      h('datalist', { id: 'buckets' }),
-      h('p.small.quiet.crumbs', { id: 'known-buckets' }),
-      h('nav.crumbs', { id: 'key-place', 'aria-label': 'Place' })),
-    h('div', { id: 'key-list' }),
-    h('div', { id: 'key-answer', 'aria-live': 'polite' }));
+    h('div.place', {}, h('nav.crumbs', { id: 'key-place', 'aria-label': 'Place' }), h('p.quiet.small', { id: 'key-words' })),
+    h('div', { id: 'key-view' }));
   show();
-  showBuckets();
 }
 
-export function render() {}
+// Only the numbers of buckets follow the cluster. Keys and values stay as they were read.
+export function render() {
+  const { bucket } = placeOf(location.hash);
+  put(part('key-words'), bucket ? bucketWords(bucket) : summaryWords());
+  if (part('bucket-table')) put(part('bucket-table'), bucketTable(part('bucket-filter').value.trim().toLowerCase(), render));
+}
 
 // Shows what the address names. Ends when a list is there.
 async function show() {
-  const { bucket, key, prefix } = placeOf(location.hash);
-  const { elements } = part('key-form');
-  elements.bucket.value = bucket;
-  elements.key.value = textOf(key || prefix) ?? '';
-  put(part('key-place'), bucket && (key || prefix) && crumbs(bucket, key || prefix, key !== ''));
-  if (key) {
-    leave(part('key-list'));
-    explain(bucket, key);
+  const { bucket, key, prefix, create } = placeOf(location.hash);
+  const view = part('key-view');
+  const done = created === location.hash ? 'saved' : undefined;
+  created = null;
+  leave();
+  put(part('key-place'), crumbs(bucket, key || prefix || folderOf(create ?? ''), key !== ''));
+  let shown = null;
+  if (create !== null) {
+    const editor = newObject(bucket, create);
+    view.replaceChildren(editor.form);
+    editor.focus();
+  } else if (!bucket) {
+    view.replaceChildren(bucketsCard());
+    sources.buckets.now();
+  } else if (key) {
+    const object = new ObjectView(bucket, key);
+    view.replaceChildren(object.element);
+    object.load(done);
   } else {
-    clear();
-    if (bucket) await list(part('key-list'), bucket, prefix);
-    else leave(part('key-list'));
+    // A form that is in use keeps the focus.
+    if (part('key-form')?.dataset.bucket !== bucket) view.replaceChildren(keysCard(bucket));
+    part('key-form').elements.key.value = textOf(prefix) ?? '';
+    part('new-object').href = address(bucket, { create: folderOf(prefix) });
+    shown = list(part('key-list'), bucket, prefix);
   }
+  render();
+  await shown;
 }
 
 // The address has changed while this page is in view.
@@ -61,31 +70,63 @@ export async function go() {
 // The link that was followed may be gone, and the focus with it.
 function keepFocus() {
   if (document.activeElement !== document.body) return;
-  const key = part('key-place')?.querySelector('[aria-current]');
-  if (key) key.focus();
+  const target = part('bucket-filter') ?? part('key-place')?.querySelector('b[aria-current]');
+  if (target) target.focus();
   else focusName();
 }
 
-// Asks again, with another API key.
+// Asks again, with another API key. What a person has typed stays.
 export function again() {
-  if (!part('key-form')) return;
-  show();
-  showBuckets();
+  if (part('key-view') && !part('editor')) show();
 }
 
-function submit(event) {
-  event.preventDefault();
-  const { bucket, key } = event.target.elements;
-  const name = fromText(key.value);
-  const wanted = address(bucket.value.trim(), event.submitter?.name === 'explain' ? { key: name } : { prefix: name });
+function open(wanted) {
   if (location.hash === wanted) show();
   else location.hash = wanted;
 }
 
-// The bucket, and each folder on the way to a key or a prefix.
+function newObject(bucket, name) {
+  const ondone = (inBucket, key) => {
+    created = address(inBucket, { key });
+    location.replace(created);
+  };
+  return new Editor({ bucket, key: textOf(name) ?? '', ondone, oncancel: () => location.replace(address(bucket, { prefix: folderOf(name) })) });
+}
+
+function bucketsCard() {
+  const onsubmit = (event) => {
+    event.preventDefault();
+    const typed = part('bucket-filter').value.trim().toLowerCase();
+    const names = [...part('bucket-table').querySelectorAll('a.bucket')].map((link) => link.textContent);
+    if (typed) open(address(names.length === 1 ? names[0] : typed));
+  };
+  return h('section.card', { 'aria-label': 'Buckets' },
+    h('form.toolbar', { onsubmit },
+      h('input', { id: 'bucket-filter', type: 'search', 'aria-label': 'Find a bucket', placeholder: 'Find a bucket', maxlength: 64, oninput: render, ...VERBATIM }),
+      h('a.button.main', { href: address('', { create: '' }) }, 'New object')),
+    h('div.stack', { id: 'bucket-table' }));
+}
+
+function keysCard(bucket) {
+  const onsubmit = (event) => {
+    event.preventDefault();
+    const name = fromText(event.target.elements.key.value);
+    open(address(bucket, event.submitter?.name === 'open' ? { key: name } : { prefix: name }));
+  };
+  return h('section.card', { 'aria-label': `Keys of ${bucket}` },
+    h('form.toolbar', { id: 'key-form', 'data-bucket': bucket, onsubmit },
+      h('input', { name: 'key', 'aria-label': 'Key or prefix', placeholder: 'Key or prefix', ...VERBATIM }),
+      h('button', { type: 'submit' }, 'List keys'),
+      h('button', { type: 'submit', name: 'open' }, 'Open key'),
+      h('a.button.main', { id: 'new-object' }, 'New object')),
+    h('div.stack', { id: 'key-list' }));
+}
+
+// All buckets, the bucket, and each folder on the way to a key or a prefix.
 function crumbs(bucket, name, isKey) {
   const folder = folderOf(name);
-  const links = [h('a', { href: address(bucket) }, bucket)];
+  const links = [h('a', { href: address('') }, 'Buckets')];
+  if (bucket) links.push(h('a', { href: address(bucket) }, bucket));
   for (let from = 0; from < folder.length;) {
     const to = folder.indexOf('/', from) + 1;
     links.push(h('a', { href: address(bucket, { prefix: folder.slice(0, to) }) }, h('bdi', {}, shortened(folder.slice(from, to)))));
@@ -95,22 +136,4 @@ function crumbs(bucket, name, isKey) {
   if (isKey) links.push(h('b', { 'aria-current': 'page', tabindex: -1 }, h('bdi', {}, shortened(rest || name))));
   else if (rest) links.push(h('span', {}, h('bdi', {}, shortened(rest)), '…'));
   return links.flatMap((link, index) => (index === 0 ? link : [h('span.quiet', { 'aria-hidden': 'true' }, '›'), link]));
-}
-
-// Only administrators may ask for the buckets, and only those with properties of their own are known.
-async function showBuckets() {
-  await seen();
-  let names = [];
-  try {
-    names = Object.keys((await askJson('v1/buckets', { quiet: true })).buckets).sort();
-  } catch (error) {
-    if (!(error instanceof Failure)) console.error(error);
-  }
-  if (!part('known-buckets')) return;
-  put(part('buckets'), names.map((name) => h('option', { value: name })));
-  const more = names.length - BUCKETS_SHOWN;
-  put(part('known-buckets'), names.length > 0 && [
-    h('span', {}, 'Buckets with properties of their own:'),
-    names.slice(0, BUCKETS_SHOWN).map((name) => h('a', { href: address(name), 'data-key': name }, name)),
-    more > 0 && h('span', {}, `and ${more} more`)]);
 }

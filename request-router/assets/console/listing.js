@@ -1,13 +1,14 @@
 // The keys of a bucket, page by page. Names with a '/' are shown as folders.
 
 import { Failure, askJson } from './api.js';
-import { h, put } from './dom.js';
-import { number, plural } from './format.js';
+import { h, put, table } from './dom.js';
+import { ago, bytes, expiry, number, plural } from './format.js';
 import { address, decode, encode, folderOf, shortened, shown, textOf } from './names.js';
 import { seen } from './poll.js';
+import { PATIENCE } from './stored.js';
 
-// Most names of a page.
-const NAMES_MAX = 100;
+// Most names of a page. The details of each key cost one read.
+const NAMES_MAX = 50;
 
 // Most requests for a page. A folder with many keys takes one.
 const REQUESTS_MAX = 25;
@@ -15,7 +16,7 @@ const REQUESTS_MAX = 25;
 // The next byte after '/': a listing that starts there leaves out the rest of a folder.
 const AFTER_SLASH = '0';
 
-const BY_NAME = ' A key can still be explained by its name.';
+const BY_NAME = ' A key can still be opened by its name.';
 const TROUBLE = {
   absence_unconfirmed: 'Too few replicas of some keys answer, so keys could be missing here.',
   not_ready: `The lists of keys are not built yet. Each host builds its own after an upgrade.${BY_NAME}`,
@@ -23,6 +24,8 @@ const TROUBLE = {
   forbidden: `This API key may not list the keys of this bucket: it needs the scope 'list'.${BY_NAME}`,
   overloaded: 'Too many listings run. Try again in a moment.',
 };
+
+const COLUMNS = [{ head: 'Key' }, { head: 'Type' }, { head: 'Size', num: true }, { head: 'Written' }, { head: 'Expires' }, { head: 'Siblings', num: true }];
 
 // What is listed: `starts` has the beginning of each page up to the one in view.
 let view = null;
@@ -36,9 +39,8 @@ export function list(holder, bucket, prefix) {
 }
 
 // Ends what is on its way.
-export function leave(holder) {
+export function leave() {
   turn += 1;
-  put(holder);
 }
 
 async function load(starts = view.starts) {
@@ -51,19 +53,42 @@ async function load(starts = view.starts) {
   if (starts !== now.starts) now.at = 0;
   Object.assign(now, { page, starts });
   draw();
+  describe(now, page, () => mine === turn);
+}
+
+function askForKeys({ bucket, prefix, incompleteOk }, parameters) {
+  const query = Object.entries({ prefix, ...parameters, ...(incompleteOk && { notfound_ok: true }) }).map(([name, value]) => `${name}=${encode(String(value))}`);
+  return askJson(`v1/kv/${encodeURIComponent(bucket)}?${query.join('&')}&${PATIENCE}`, { quiet: true });
+}
+
+// Asks for the details of each run of keys between folders, so that nothing within a folder is read.
+async function describe(listed, page, wanted) {
+  try {
+    for (const run of page.runs) {
+      await seen();
+      if (!wanted()) return;
+      const { details = [] } = await askForKeys(listed, { start: run[0].name, limit: run.length, details: true });
+      const byName = new Map(details.map((one) => [decode(one.key), one]));
+      for (const entry of run) entry.details = byName.get(entry.name) ?? {};
+      if (wanted()) draw();
+    }
+    const unread = page.runs.flat().filter(({ details }) => details.siblings === undefined).length;
+    if (unread > 0) throw new Failure(`${plural(unread, 'key')} could not be read`);
+  } catch (error) {
+    if (!(error instanceof Failure)) console.error(error);
+    page.undescribed = error;
+    if (wanted()) draw();
+  }
 }
 
 // Reads one page: `names`, and `next` if there is more. Ends early once `wanted()` is false.
-async function read({ bucket, prefix, incompleteOk }, start, wanted) {
-  const page = { names: [], next: start, complete: true, failure: null };
+async function read(listed, start, wanted) {
+  const page = { names: [], runs: [], next: start, complete: true, failure: null };
   try {
     for (let request = 0; request < REQUESTS_MAX && page.next && page.names.length < NAMES_MAX; request += 1) {
       await seen();
       if (!wanted()) break;
-      const query = [`limit=${NAMES_MAX - page.names.length}`, `prefix=${encode(prefix)}`, ...Object.entries(page.next).map(([name, value]) => `${name}=${encode(value)}`)];
-      if (incompleteOk) query.push('notfound_ok=true');
-      const answer = await askJson(`v1/kv/${encodeURIComponent(bucket)}?${query.join('&')}`, { quiet: true });
-      add(page, answer, prefix);
+      add(page, await askForKeys(listed, { limit: NAMES_MAX - page.names.length, ...page.next }), listed.prefix);
     }
   } catch (error) {
     if (!(error instanceof Failure)) console.error(error);
@@ -73,11 +98,18 @@ async function read({ bucket, prefix, incompleteOk }, start, wanted) {
 }
 
 function add(page, { keys, cursor, complete }, prefix) {
+  let run = null;
   for (const key of keys) {
     const name = decode(key);
     const slash = name.indexOf('/', prefix.length);
     const found = slash < 0 ? name : name.slice(0, slash + 1);
     if (slash < 0 || page.names.at(-1)?.name !== found) page.names.push({ name: found, folder: slash >= 0 });
+    if (slash >= 0) run = null;
+    else if (run) run.push(page.names.at(-1));
+    else {
+      run = [page.names.at(-1)];
+      page.runs.push(run);
+    }
   }
   const last = page.names.at(-1);
   const inFolder = keys.length > 0 && last.folder;
@@ -88,11 +120,11 @@ function add(page, { keys, cursor, complete }, prefix) {
 function draw(turning = false) {
   const { page, holder } = view;
   const names = page?.names ?? [];
-  put(holder, h('section.card', { 'aria-labelledby': 'list-title' },
-    h('div.card-head', {}, h('h2', { id: 'list-title' }, 'Keys of ', h('code', {}, view.bucket)), h('p.quiet.small', { role: 'status' }, page && !turning ? words(page) : 'Asking for the keys …'), pager('top')),
+  put(holder,
+    h('div.list-head', {}, h('p.quiet.small', { role: 'status' }, page && !turning ? words(page) : 'Asking for the keys …'), pager('top')),
     page && trouble(page),
-    names.length > 0 && h('ul.names', { 'data-key': 'names', 'aria-label': 'Keys and folders', onkeydown: walk, onclick: choose }, names.map(row)),
-    names.length > 0 && pager('bottom')));
+    names.length > 0 && h('div.names', { 'data-key': 'names', onkeydown: walk, onclick: choose }, table({ caption: 'Keys and folders', compact: true, columns: COLUMNS, rows: names.map(row) })),
+    names.length > 0 && pager('bottom'));
 }
 
 function words({ names, next, failure }) {
@@ -105,14 +137,25 @@ function words({ names, next, failure }) {
   return view.prefix ? ['No key begins with ', h('code', {}, shortened(view.prefix)), '.'] : 'This bucket has no keys.';
 }
 
-function row({ name, folder }, index) {
+function row({ name, folder, details }, index) {
   const { bucket, prefix, at } = view;
   const target = folder ? { prefix: name } : { key: name };
   const below = name.slice(folderOf(prefix).length);
   const isText = textOf(name) !== null;
-  return h('li', { 'data-key': encode(name) + (folder ? '/' : '') },
-    h('a', { href: address(bucket, target), class: `${folder ? 'folder' : ''} ${isText ? '' : 'bytes'}`, title: isText ? shown(name) : `Not plain text, so percent-encoded: ${shown(name)}`, tabindex: index === at ? 0 : -1 },
-      h('bdi', {}, shortened(below || name))));
+  const title = isText ? shown(name) : `Not plain text, so percent-encoded: ${shown(name)}`;
+  const link = h('a.entry', { href: address(bucket, target), class: `${folder ? 'folder' : ''} ${isText ? '' : 'bytes'}`, title, tabindex: index === at ? 0 : -1 }, h('bdi', {}, shortened(below || name)));
+  return { key: encode(name) + (folder ? '/' : ''), cells: [link, ...detailCells(details)] };
+}
+
+function detailCells(details) {
+  const quiet = (words) => h('span.quiet', {}, words);
+  if (!details?.siblings) return [details && quiet(details.siblings === 0 ? 'deleted meanwhile' : 'not read'), null, null, null, null];
+  const type = details.type ?? details.content_type ?? '–';
+  return [
+    h('span.quiet.media', { title: type }, type), bytes(details.bytes), ago(Date.parse(details.last_modified)),
+    details.expires_at ? expiry(details.expires_at) : quiet('never'),
+    details.siblings > 1 ? h('span.count', {}, number(details.siblings)) : quiet('none'),
+  ];
 }
 
 function choose(event) {
@@ -154,12 +197,16 @@ function pager(place) {
     h('button.plain', { type: 'button', disabled: !hasNext, onclick: on }, 'Next'));
 }
 
-function trouble({ failure, complete }) {
+function trouble({ failure, complete, undescribed }) {
   const again = (incompleteOk) => () => {
     view.incompleteOk = incompleteOk;
     load();
   };
   const button = (text, onclick) => h('button', { type: 'button', onclick }, text);
+  if (!failure && complete && undescribed) {
+    return undescribed.status === 403 ? h('p.quiet.small', {}, "Size, age, expiry and siblings need the scope 'read'.")
+      : h('div.note.warn', {}, h('p', {}, `Size, age, expiry and siblings are missing: ${undescribed.message}.`), button('Try again', again(false)));
+  }
   if (!failure) return !complete && h('div.note.warn', {}, h('p', {}, 'Keys may be missing: too few replicas of some keys answer.'), button('Try again', again(false)));
   const known = TROUBLE[failure.code];
   return h('div.note', { class: known ? 'warn' : 'bad' }, h('p', {}, known ?? failure.message),

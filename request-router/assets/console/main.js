@@ -9,6 +9,7 @@ import * as membership from './membership.js';
 import * as movement from './movement.js';
 import * as overview from './overview.js';
 import { changes } from './poll.js';
+import { remember } from './requests.js';
 import { showStatus } from './status.js';
 
 const PAGES = {
@@ -65,7 +66,7 @@ function draw() {
 }
 
 changes.addEventListener('change', ({ detail }) => {
-  if (detail === 'stats') overview.remember();
+  remember(detail);
   // A plan is there as soon as something is staged.
   if (detail === 'cluster' && sources.plan.wanted()) sources.plan.wake();
   draw();

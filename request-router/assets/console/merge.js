@@ -1,34 +1,41 @@
-// A first proposal for one value in place of several.
+// Where siblings differ. Nothing is combined here: only a person knows what belongs together.
 
-const isObject = (value) => value !== null && typeof value === 'object' && !Array.isArray(value);
+import { compact, fieldsOf } from './json.js';
 
-// Lists keep what any of them has; of other values the later one stays.
-function joined(one, other) {
-  if (isObject(one) && isObject(other)) {
-    const both = { ...one };
-    for (const [name, value] of Object.entries(other)) both[name] = Object.hasOwn(one, name) ? joined(one[name], value) : value;
-    return both;
-  }
-  if (Array.isArray(one) && Array.isArray(other)) {
-    const known = new Set(one.map((value) => JSON.stringify(value)));
-    return [...one, ...other.filter((value) => !known.has(JSON.stringify(value)))];
-  }
-  return other;
+// Equal for values that differ only in the order of their fields.
+function canonical(node) {
+  if (node.items) return `[${node.items.map(canonical)}]`;
+  if (node.fields) return `{${node.fields.map(({ name, value }) => `${JSON.stringify(name)}:${canonical(value)}`).sort()}}`;
+  return compact(node);
 }
 
-// Numbers of JSON that this language would change, such as 9007199254740993.
-export function changesNumbers(text) {
-  const numbers = text.replace(/"(?:\\.|[^"\\])*"/g, '""').match(/-?\d[\d.eE+-]*/g) ?? [];
-  return numbers.some((number) => String(Number(number)) !== number);
+// The entries of each list that some other list lacks.
+function notInAll(lists, textOf) {
+  const sets = lists.map((list) => new Set(list.map(textOf)));
+  return lists.flat().filter((entry) => {
+    const text = textOf(entry);
+    return !sets.every((set) => set.has(text));
+  });
 }
 
-// `texts`: the versions, the last one last. `json` says whether they could be joined.
-export function proposal(texts) {
-  try {
-    const values = texts.map((text) => JSON.parse(text));
-    if ((values.every(isObject) || values.every(Array.isArray)) && !texts.some(changesNumbers)) return { text: JSON.stringify(values.reduce(joined), null, 2), json: true };
-  } catch {
-    // Not JSON: a person has to say.
-  }
-  return { text: texts.at(-1), json: false };
+// Of JSON trees: `marks` has the nodes that differ, and `paths` the names of their fields.
+export function differingFields(trees) {
+  const marks = new Set();
+  const paths = [];
+  const compare = (nodes, path) => {
+    if (nodes.every(Boolean) && new Set(nodes.map(canonical)).size === 1) return;
+    if (nodes.every((node) => node?.fields)) {
+      const maps = nodes.map(fieldsOf);
+      for (const name of new Set(maps.flatMap((map) => [...map.keys()]))) compare(maps.map((map) => map.get(name)), [...path, name]);
+      return;
+    }
+    const items = nodes.every((node) => node?.items) ? notInAll(nodes.map((node) => node.items), canonical) : [];
+    for (const node of items.length > 0 ? items : nodes) if (node) marks.add(node);
+    if (path.length > 0) paths.push(path.join('.'));
+  };
+  compare(trees, []);
+  return { marks, paths };
 }
+
+// Of other texts: `marks` has the lines that some text lacks.
+export const differingLines = (texts) => ({ marks: new Set(notInAll(texts.map((text) => text.split('\n')), (line) => line)), paths: [] });

@@ -38,13 +38,15 @@ export function shortened(name) {
 // The part of a name up to its last '/'.
 export const folderOf = (name) => name.slice(0, name.lastIndexOf('/') + 1);
 
-// The address in this page of a bucket, of the keys with a prefix, or of a key.
-export const address = (bucket, { key = '', prefix = '' } = {}) =>
-  `#keys/${encodeURIComponent(bucket)}${key && `/${encode(key)}`}${prefix && `?prefix=${encode(prefix)}`}`;
+// The address in this page of all buckets, of one, of the keys with a prefix, of a key, or of the
+// form that creates one.
+export const address = (bucket, { key = '', prefix = '', create = null } = {}) =>
+  `#keys/${encodeURIComponent(bucket)}${key && `/${encode(key)}`}${prefix && `?prefix=${encode(prefix)}`}${create === null ? '' : `?new=${encode(create)}`}`;
 
 // Reads an address.
 export function placeOf(hash) {
   const [path, query = ''] = hash.split('?');
   const [, bucket = '', ...key] = path.split('/');
-  return { bucket: decode(bucket), key: decode(key.join('/')), prefix: query.startsWith('prefix=') ? decode(query.slice(7)) : '' };
+  const parameter = (name) => (query.startsWith(`${name}=`) ? decode(query.slice(name.length + 1)) : null);
+  return { bucket: decode(bucket), key: decode(key.join('/')), prefix: parameter('prefix') ?? '', create: parameter('new') };
 }

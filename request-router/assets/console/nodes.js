@@ -1,7 +1,7 @@
 // The table of nodes: what each is to the ring, what it has, and how much of the load.
 
 import { awayKind, sources } from './cluster.js';
-import { h, state, swatch, table } from './dom.js';
+import { Order, h, state, swatch, table } from './dom.js';
 import { bytes, deviation, latency, number, plural, rate, short } from './format.js';
 
 const WINDOWS = { 60: 'last minute', 1800: 'last 30 minutes' };
@@ -22,7 +22,7 @@ const COLUMNS = [
   { head: 'Against its share', by: (node) => node.load?.deviation_milli ?? 0 },
 ];
 
-const view = { filter: '', sorted: null, window: 60 };
+const view = { filter: '', order: new Order(COLUMNS), window: 60 };
 
 export function nodeTable(byId, rerender, highlightNode) {
   const window = sources.load.data?.windows.find((candidate) => candidate.window_s === view.window);
@@ -31,15 +31,6 @@ export function nodeTable(byId, rerender, highlightNode) {
   const all = list.length;
   const wanted = view.filter.trim().toLowerCase();
   if (wanted) list = list.filter((node) => [node.name, node.zone ?? '', node.status, node.node, node.reachable === false ? 'unreachable' : '', node.sight?.slow ? 'slow' : ''].some((text) => text.toLowerCase().includes(wanted)));
-  if (view.sorted) {
-    const { by } = COLUMNS[view.sorted.column];
-    const compare = (a, b) => (typeof by(a) === 'string' ? by(a).localeCompare(by(b), 'en', { numeric: true }) : by(a) - by(b));
-    list.sort((a, b) => (view.sorted.down ? -compare(a, b) : compare(a, b)));
-  }
-  const onsort = (column) => {
-    view.sorted = view.sorted?.column === column ? (view.sorted.down ? null : { column, down: true }) : { column, down: false };
-    rerender();
-  };
   return [
     h('div.card-head', {},
       h('h2', { id: 'nodes-title' }, 'Nodes'),
@@ -47,9 +38,9 @@ export function nodeTable(byId, rerender, highlightNode) {
       windowChoice(rerender)),
     h('p.quiet.small', { class: 'evenness' }, evenness(window)),
     table({
-      caption: 'Nodes with their partitions and load', columns: COLUMNS.map((column) => ({ ...column, sort: true })), sorted: view.sorted, onsort,
+      caption: 'Nodes with their partitions and load', ...view.order.head(rerender),
       empty: all ? 'No node matches.' : 'No nodes are known.',
-      rows: list.map((node) => row(node, window, highlightNode)),
+      rows: view.order.sort(list).map((node) => row(node, window, highlightNode)),
     }),
   ];
 }
@@ -88,7 +79,7 @@ function row(node, window, highlightNode) {
   };
 }
 
-function reach(node) {
+export function reach(node) {
   if (node.status === 'candidate') return state('none', 'not asked', 'Candidates hold nothing, so they are not asked');
   if (node.status === 'removed') return state('none', 'not asked', 'It is no part of the cluster any more');
   if (node.reachable === null) return state('wait', 'asking');

@@ -1,15 +1,12 @@
-// The first page: the ring, what requests experience, and the nodes.
+// The first page: the hosts with their disks and objects, the requests, the ring, and the load of the nodes.
 
-import { Trail, sparkline } from './charts.js';
 import { awayKind, nodes, ring, sources } from './cluster.js';
 import { h, put, state, swatch } from './dom.js';
-import { latency, number, plural, rate } from './format.js';
+import { number, plural } from './format.js';
+import { hostsCard } from './hosts.js';
 import { nodeTable } from './nodes.js';
+import { requestsCard, showRequests } from './requests.js';
 import { PartitionTable, describe, highlight, mark, partitionAt, picture } from './ring.js';
-
-const trails = { get: new Trail(), put: new Trail(), delete: new Trail() };
-const LATENCIES = [{ key: 'p50', class: 'p50' }, { key: 'p99', class: 'p99' }, { key: 'p999', class: 'p999' }];
-const OPERATIONS = { get: 'Reads', put: 'Writes', delete: 'Deletes' };
 
 let drawn = null;
 let selected = null;
@@ -20,16 +17,15 @@ export function build(root) {
   drawn = null;
   const details = h('details', { ontoggle: () => showTable() }, h('summary', {}, 'The ring as a table'), h('div', { id: 'ring-table' }));
   root.append(
+    h('section.card', { 'aria-labelledby': 'hosts-title', id: 'hosts' }),
     h('div.columns', {},
+      requestsCard(),
       h('section.card.ring-card', { 'aria-labelledby': 'ring-title' },
         h('div.card-head', {}, h('h2', { id: 'ring-title' }, 'Ring'), h('p.quiet.small', { id: 'ring-words' })),
         h('div', { id: 'ring-picture' }),
         h('p.ring-legend.small.quiet', {}, h('span', {}, 'Outer band: zone'), h('span', {}, 'wide band: owner'), h('span', {}, 'inner bands: further replicas'), h('span', {}, h('span.hatch-key', { 'aria-hidden': 'true' }), ' not held yet')),
         h('ul.legend', { id: 'ring-nodes', 'aria-label': 'Nodes of the ring' }),
-        details),
-      h('section.card', { 'aria-labelledby': 'requests-title' },
-        h('div.card-head', {}, h('h2', { id: 'requests-title' }, 'Requests'), h('p.quiet.small', { id: 'requests-words' })),
-        h('div', { id: 'requests' }))),
+        details)),
     h('section.card', { 'aria-labelledby': 'nodes-title', id: 'nodes' }));
   partitionTable = new PartitionTable(document.getElementById('ring-table'));
 }
@@ -37,8 +33,9 @@ export function build(root) {
 export function render() {
   const { byId, zones } = nodes();
   const about = (id) => byId.get(id) ?? { name: id, color: 'var(--quiet)', zoneColor: 'var(--line)', reachable: null };
+  put(document.getElementById('hosts'), hostsCard(byId, render));
+  showRequests(byId, render);
   showRing(about, zones);
-  showRequests();
   put(document.getElementById('nodes'), nodeTable(byId, render, light));
 }
 
@@ -115,38 +112,4 @@ function showTable() {
   if (!details?.open || !now) return;
   const { byId } = nodes();
   partitionTable.show(now, (id) => byId.get(id) ?? { name: id, zone: null });
-}
-
-// Called whenever new figures have come, whatever page is in view.
-export function remember() {
-  const { data, at } = sources.stats;
-  for (const operation of data?.operations ?? []) {
-    trails[operation.operation]?.add(at, {
-      rate: operation.per_s, p50: operation.p50_ms, p99: operation.p99_ms, p999: operation.p999_ms,
-    });
-  }
-}
-
-function showRequests() {
-  const { data, at, error } = sources.stats;
-  const holder = document.getElementById('requests');
-  if (!data) {
-    put(holder, h('p.quiet', {}, error ? 'Rates and latencies are not known.' : 'Asking for rates …'));
-    return;
-  }
-  const now = Math.max(at, Date.now() - 3000);
-  put(document.getElementById('requests-words'), `at this router, over ${data.window_s} s; ${plural(data.in_flight, 'request')} in flight`);
-  put(holder, data.operations.map((operation) => {
-    const name = OPERATIONS[operation.operation];
-    const trail = trails[operation.operation];
-    return h('section.operation', { 'data-key': operation.operation, 'aria-label': name },
-      h('div.figures', {},
-        h('h3', {}, name),
-        h('p.big', {}, rate(operation.per_s), h('span.of', {}, ' /s')),
-        h('p.small', { class: operation.errors ? 'bad-text' : 'quiet' }, operation.errors ? `${plural(operation.errors, 'error')} (5xx)` : 'no errors')),
-      h('figure', {}, h('figcaption', {}, 'Rate'), sparkline(trail, [{ key: 'rate', class: 'rate' }], { now, label: `${name} per second over two minutes`, format: (value) => `${rate(value)}/s` })),
-      h('figure', {},
-        h('figcaption', {}, h('span.p50', {}, 'p50 ', h('b', {}, latency(operation.p50_ms))), h('span.p99', {}, 'p99 ', h('b', {}, latency(operation.p99_ms))), h('span.p999', {}, 'p99.9 ', h('b', {}, latency(operation.p999_ms)))),
-        sparkline(trail, LATENCIES, { now, label: `Latency of ${name.toLowerCase()} over two minutes`, format: latency })));
-  }));
 }

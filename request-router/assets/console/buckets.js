@@ -1,0 +1,94 @@
+// All buckets with their size and properties, and the same of one bucket.
+
+import { sources } from './cluster.js';
+import { Order, h, note, table } from './dom.js';
+import { bytes, duration, listed, number, plural } from './format.js';
+import { address } from './names.js';
+
+// Rows before somebody asks for all.
+const SHOWN_MAX = 100;
+
+const COLUMNS = [
+  { head: 'Bucket', by: (entry) => entry.bucket },
+  { head: 'Objects', num: true, by: (entry) => entry.objects },
+  { head: 'Size', num: true, by: (entry) => entry.bytes },
+  { head: 'Copies', num: true, by: (entry) => entry.props.n },
+  { head: 'Read, write', by: (entry) => quorums(entry.props) },
+  { head: 'Concurrent puts', by: (entry) => entry.props.reconciliation },
+  { head: 'Durability', by: (entry) => entry.props.durability },
+  { head: 'Time to live', by: (entry) => entry.props.ttl_s },
+];
+
+const view = { order: new Order(COLUMNS), all: false };
+
+const quorums = ({ r, w, pr, pw, notfound_ok: unconfirmed }) =>
+  [r, w, pr && `pr ${pr}`, pw && `pw ${pw}`, unconfirmed && 'notfound_ok'].filter(Boolean).join(', ');
+const reconciliation = (props) => (props.reconciliation === 'lww' ? 'last write wins' : 'siblings');
+const life = (props) => (props.ttl_s > 0 ? duration(props.ttl_s * 1000) : 'unlimited');
+
+// The buckets that this API key may see, or null while they are not known.
+export const bucketList = () => sources.buckets.data?.list ?? null;
+
+export function totals() {
+  const list = bucketList();
+  const sum = (name) => list.reduce((total, entry) => total + entry[name], 0);
+  return list && { buckets: list.length, objects: sum('objects'), bytes: sum('bytes') };
+}
+
+// Why the numbers may be too low, or null.
+export function doubt() {
+  const { complete = true, truncated, counting = [], silent = [], outdated = [] } = sources.buckets.data ?? {};
+  if (truncated) return 'There are more buckets than the hosts count: some are missing here.';
+  if (complete) return null;
+  const reasons = [['No answer', silent], ['Still counting', counting], ['Earlier release without counts', outdated]];
+  return `The numbers are estimates, and buckets may be missing.${reasons.map(([words, hosts]) => (hosts.length > 0 ? ` ${words}: ${listed(hosts)}.` : '')).join('')}`;
+}
+
+export function summaryWords() {
+  const all = totals();
+  return all && `${plural(all.buckets, 'bucket')} with about ${plural(all.objects, 'object')}, ${bytes(all.bytes)}`;
+}
+
+// The table of the buckets whose name contains `filter`.
+export function bucketTable(filter, rerender) {
+  const list = bucketList();
+  if (!list) return h('p.quiet', {}, sources.buckets.error ? 'The buckets are not known.' : 'Asking for the buckets …');
+  const matching = view.order.sort(list.filter((entry) => entry.bucket.includes(filter)));
+  const shown = view.all ? matching : matching.slice(0, SHOWN_MAX);
+  const showAll = () => {
+    view.all = true;
+    rerender();
+  };
+  return [
+    doubt() && note('warn', doubt()),
+    table({
+      caption: 'Buckets', ...view.order.head(rerender), rows: shown.map(row),
+      empty: filter ? 'No bucket has such a name. Enter opens it all the same.' : 'No bucket has objects yet. A bucket begins with its first object.',
+    }),
+    shown.length < matching.length && h('p', {}, h('button.plain', { type: 'button', onclick: showAll }, `Show all ${number(matching.length)}`)),
+  ];
+}
+
+// Properties that differ from the defaults stand out.
+function row({ bucket, objects, bytes: size, props }) {
+  const { defaults } = sources.buckets.data;
+  const property = (words) => (words(props) === words(defaults) ? h('span.quiet', {}, words(props)) : h('b', {}, words(props)));
+  return {
+    key: bucket,
+    cells: [
+      h('a.entry.bucket', { href: address(bucket) }, bucket), number(objects), bytes(size),
+      ...[({ n }) => number(n), quorums, reconciliation, ({ durability }) => durability, life].map(property),
+    ],
+  };
+}
+
+// One line about a bucket.
+export function bucketWords(bucket) {
+  const entry = bucketList()?.find((one) => one.bucket === bucket);
+  if (!entry) return null;
+  const { props } = entry;
+  return [
+    `${bucket}: about ${plural(entry.objects, 'object')}`, bytes(entry.bytes), plural(props.n, 'copy', 'copies'),
+    props.reconciliation === 'lww' ? 'the last write wins' : 'keeps siblings', props.ttl_s > 0 && `values expire after ${life(props)}`,
+  ].filter(Boolean).join(' · ');
+}

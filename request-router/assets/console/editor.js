@@ -1,0 +1,199 @@
+// The form that creates an object, edits it, or replaces its siblings by one version.
+
+import { Failure } from './api.js';
+import { changeBetween } from './changes.js';
+import { VERBATIM, h, put } from './dom.js';
+import { bytes, duration, plural } from './format.js';
+import { compact, indented, parse, treeOf } from './json.js';
+import { fromText } from './names.js';
+import { Writer, expiryOf, propsOf, read, refusalWords } from './stored.js';
+
+const JSON_TYPE = /^application\/([^;]*\+)?json\s*(;|$)/i;
+
+// What a new object can be, with an example of its value.
+const EXAMPLES = { plain: '{"any": "JSON or text"}', counter: '0', set: '["a", "b"]', register: '{"any": "JSON"}', map: '{"book": 2, "coupon": "SPRING"}' };
+
+const NEW_VERSION = { bytes: new Uint8Array(), text: '', tree: null, type: null, contentType: 'application/json', meta: [] };
+
+// The text to edit, and how it becomes the value again: compact JSON stays compact, and CRLF stays
+// CRLF. Null for bytes and for mixed line ends, which a text field would change.
+function draftOf({ text, tree, type }) {
+  if (text === null) return null;
+  if (tree && (type || compact(tree) === text)) {
+    return { text: indented(tree), stored: (typed) => (treeOf(typed) ? compact(parse(typed)) : typed) };
+  }
+  if (!text.includes('\r')) return { text, stored: (typed) => typed };
+  if (/\r(?!\n)|(?<!\r)\n/.test(text)) return null;
+  return { text: text.replaceAll('\r\n', '\n'), stored: (typed) => typed.replaceAll('\n', '\r\n') };
+}
+
+function treeOfTyped(text) {
+  try {
+    return parse(text);
+  } catch (error) {
+    throw new RangeError(`this is no JSON. ${error.message}`);
+  }
+}
+
+// Lines of `name: value`, which HTTP headers must be able to carry.
+function metaOf(text) {
+  const entries = text.split('\n').filter((line) => line.trim()).map((line) => {
+    const parts = line.match(/^\s*([\w!#$%&'*+.^`|~-]+):\s*([\t -~]*)$/);
+    if (!parts) throw new RangeError(`metadata is one 'name: value' a line, in ASCII, unlike '${line}'`);
+    return [parts[1].toLowerCase(), parts[2].trim()];
+  });
+  if (new Map(entries).size < entries.length) throw new RangeError('the metadata has a name twice');
+  return entries;
+}
+
+function expiryChoices(found, props, type) {
+  const kept = found && expiryOf(found);
+  const ofBucket = props?.ttl_s > 0;
+  const left = kept && duration(Date.parse(kept) - Date.now());
+  const usual = ofBucket ? `after ${duration(props.ttl_s * 1000)}, as the bucket says` : props ? 'never' : 'as the bucket says';
+  return [['keep', kept ? `${found.count > 1 ? 'with the last of them' : 'as before'}, in ${left}` : usual], kept && (type || !ofBucket) && ['never', 'never'], ['after', 'after …']].filter(Boolean);
+}
+
+export class Editor {
+  #writer = null;
+
+  // To edit: `found` is the read, `version` the one to begin with, `props` those of the bucket.
+  // To create: `bucket` and `key` are proposals. `ondone(bucket, key)` follows a write.
+  constructor({ found = null, version = NEW_VERSION, props = null, bucket = '', key = '', ondone, oncancel }) {
+    Object.assign(this, { found, version, ondone, draft: draftOf(version) });
+    if (found) this.#writer = new Writer(found, props);
+    const several = found?.count > 1;
+    const title = several ? `Merge, beginning with version ${found.versions.indexOf(version) + 1}` : found ? `Edit the ${version.type ?? 'value'}` : 'New object';
+    this.form = h('form.card.editor', { id: 'editor', 'aria-labelledby': 'editor-title', onsubmit: (event) => this.#submit(event), oninput: (event) => this.#update(event.target) },
+      h('div.card-head', {}, h('h2', { id: 'editor-title' }, title),
+        several && h('p.quiet.small', {}, 'This is one version, whole. Add to it what should stay of the others.')),
+      !found && this.#placeFields(bucket, key),
+      this.#valueFields(),
+      this.#settingFields(props),
+      h('p.bad-text', { id: 'editor-trouble', role: 'alert' }),
+      h('div.buttons', {},
+        h('button.plain', { type: 'button', onclick: oncancel }, 'Cancel'),
+        h('button.main', { type: 'submit', name: 'save' }, several ? `Replace the ${plural(found.count, 'version')} by this` : found ? 'Save' : 'Create')));
+    this.fields = this.form.elements;
+    this.fields.text.value = this.draft?.text ?? '';
+    // As the field has it, so that an untouched value is recognized.
+    this.untouched = this.fields.text.value;
+    this.#update();
+  }
+
+  focus() {
+    const { bucket, key, text, file } = this.fields;
+    (this.found ? (this.draft ? text : file) : bucket.value ? key : bucket).focus();
+  }
+
+  #placeFields(bucket, key) {
+    return h('div.line-form', {},
+      h('label', {}, 'Bucket', h('input', { name: 'bucket', value: bucket, required: true, maxlength: 64, placeholder: 'new or existing', ...VERBATIM })),
+      h('label.wide', {}, 'Key', h('input', { name: 'key', value: key, required: true, ...VERBATIM })),
+      h('label', {}, 'Type', h('select', { name: 'type' }, Object.keys(EXAMPLES).map((type) => h('option', { value: type }, type === 'plain' ? 'plain value' : type)))));
+  }
+
+  #valueFields() {
+    const rows = Math.min(20, Math.max(6, (this.draft?.text.split('\n').length ?? 0) + 1));
+    return [
+      h('label', { 'data-part': 'text' }, 'Value', h('textarea', { name: 'text', rows, ...VERBATIM })),
+      h('p.quiet.small', { 'data-part': 'remark', role: 'status' }),
+      h('label', { 'data-part': 'plain' }, this.draft ? 'Or take the value from a file' : 'Replace it by a file', h('input', { type: 'file', name: 'file' })),
+    ];
+  }
+
+  #settingFields(props) {
+    const { contentType, meta, type } = this.version;
+    return [
+      h('div.line-form', {},
+        h('label', { 'data-part': 'plain' }, 'Content type', h('input', { name: 'contentType', value: contentType, pattern: '[ -~]*', ...VERBATIM })),
+        h('label', {}, 'Expires', h('select', { name: 'expiry' }, expiryChoices(this.found, props, type).map(([name, words]) => h('option', { value: name }, words)))),
+        h('label', { 'data-part': 'ttl' }, 'Time to live', h('input', { name: 'ttl', placeholder: '90s, 30m, 12h or 7d', pattern: '\\s*\\d.*', ...VERBATIM }))),
+      h('label', { 'data-part': 'plain' }, 'Metadata', h('textarea', { name: 'meta', rows: Math.max(2, meta.length + 1), placeholder: 'name: value', ...VERBATIM }, meta.map((entry) => entry.join(': ')).join('\n'))),
+    ];
+  }
+
+  get #type() {
+    const chosen = this.fields.type?.value ?? this.version.type;
+    return chosen === 'plain' ? null : chosen;
+  }
+
+  get #file() {
+    return this.#type ? undefined : this.fields.file.files[0];
+  }
+
+  // Shows the fields that apply, and what will be written.
+  #update(changed) {
+    const { fields } = this;
+    const [type, file] = [this.#type, this.#file];
+    if (changed === fields.file && file) {
+      fields.contentType.value = file.type || (this.found ? this.version.contentType : 'application/octet-stream');
+      if (fields.key && /(^|\/)$/.test(fields.key.value)) fields.key.value += file.name;
+    }
+    const shown = { plain: !type, text: Boolean(this.draft) && !file, ttl: fields.expiry.value === 'after', remark: Boolean(type || file || !this.draft) };
+    for (const part of this.form.querySelectorAll('[data-part]')) part.hidden = !shown[part.dataset.part];
+    fields.ttl.required = shown.ttl;
+    fields.ttl.disabled = !shown.ttl;
+    fields.text.placeholder = this.found ? '' : EXAMPLES[type ?? 'plain'];
+    put(this.form.querySelector('#editor-trouble'));
+    put(this.form.querySelector('[data-part=remark]'), shown.remark && this.#remark());
+  }
+
+  #remark() {
+    if (this.#file) return `The value is the file, ${bytes(this.#file.size)}.`;
+    if (!this.#type) return `The ${bytes(this.version.bytes.length)} of this value cannot be edited as text. They stay as they are, unless you choose a file.`;
+    try {
+      const change = this.#change();
+      return change === null ? 'Only what you change is sent, so changes of others still count.' : ['Sends the change ', h('code.block', {}, change)];
+    } catch (error) {
+      return this.fields.text.value.trim() ? `Not yet: ${error.message}.` : 'Type its value as JSON.';
+    }
+  }
+
+  #change() {
+    return changeBetween(this.#type, this.version.tree, treeOfTyped(this.fields.text.value), this.found?.fieldTypes);
+  }
+
+  async #bytes(contentType) {
+    if (this.#file) return new Uint8Array(await this.#file.arrayBuffer());
+    const typed = this.fields.text.value;
+    if (this.found && typed === this.untouched) return this.version.bytes;
+    if (JSON_TYPE.test(contentType)) treeOfTyped(typed.replace(/^\ufeff/, ''));
+    return new TextEncoder().encode(this.draft.stored(typed));
+  }
+
+  // A new key is read first: if it was deleted, the write needs that context.
+  async #writerOfNewKey() {
+    const [bucket, key] = [this.fields.bucket.value.trim(), fromText(this.fields.key.value)];
+    if (key === '.' || key === '..') throw new RangeError('URLs cannot carry this key');
+    if (this.#writer?.found.bucket === bucket && this.#writer.found.key === key) return this.#writer;
+    const [found, props] = await Promise.all([read(bucket, key), propsOf(bucket)]);
+    if (found.count > 0) throw new RangeError('this key exists');
+    return new Writer(found, props);
+  }
+
+  async #write() {
+    const { expiry, ttl: time, contentType: typeField, meta } = this.fields;
+    const ttl = expiry.value === 'after' ? time.value.trim() : expiry.value;
+    const contentType = typeField.value.trim();
+    const content = this.#type ? this.#change() : { bytes: await this.#bytes(contentType), contentType, meta: metaOf(meta.value), ttl };
+    if (!this.found) this.#writer = await this.#writerOfNewKey();
+    await (this.#type ? this.#writer.change(content, ttl) : this.#writer.put(content));
+  }
+
+  async #submit(event) {
+    event.preventDefault();
+    const trouble = this.form.querySelector('#editor-trouble');
+    put(trouble);
+    this.fields.save.disabled = true;
+    try {
+      await this.#write();
+      if (this.form.isConnected) this.ondone(this.#writer.found.bucket, this.#writer.found.key);
+    } catch (error) {
+      if (!(error instanceof Failure || error instanceof RangeError)) console.error(error);
+      put(trouble, refusalWords(error, this.found), error.wantsKey && [' ', h('button', { type: 'button', 'data-act': 'key' }, 'Use another key')]);
+      this.fields.save.disabled = false;
+      this.fields.save.focus();
+    }
+  }
+}
