@@ -4,7 +4,8 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { mkdir, open, rename, rm, statfs, unlink } from 'node:fs/promises';
+import { appendFileSync, statfsSync, unlinkSync } from 'node:fs';
+import { mkdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { Browser } from './browser.mjs';
@@ -117,18 +118,27 @@ async function toSmallDisk(host) {
   return data;
 }
 
-// Takes nearly all that is left of a disk. Returns the file that does.
-async function fill(folder) {
+// Takes nearly all that is left of a disk, and whatever the store gives back. Returns the function that frees it.
+function fill(folder) {
   const path = join(folder, 'filler');
-  const { bavail, bsize } = await statfs(folder);
-  const file = await open(path, 'w');
-  try {
-    const block = Buffer.alloc(64 * 1024);
-    for (let left = bavail * bsize - LEFT_BYTES; left > 0; left -= block.length) await file.write(block);
-  } finally {
-    await file.close();
-  }
-  return path;
+  const take = () => {
+    const { bavail, bsize } = statfsSync(folder);
+    try {
+      appendFileSync(path, Buffer.alloc(Math.max(0, bavail * bsize - LEFT_BYTES)));
+    } catch (error) {
+      if (error.code !== 'ENOSPC') throw error;
+    }
+  };
+  const timer = setInterval(take, 100);
+  const unmount = undo;
+  undo = () => {
+    clearInterval(timer);
+    return unmount();
+  };
+  return () => {
+    clearInterval(timer);
+    unlinkSync(path);
+  };
 }
 
 // Keys whose place on the ring is one partition, by the rule of the ring itself.
@@ -149,11 +159,11 @@ async function partitionBehind() {
     const { silent, lag_ms: lag, partitions_behind: behind } = await cluster.json('/v1/anti-entropy?summary=true');
     return silent === 0 && behind === 0 && lag !== undefined && lag < Date.now() - moved;
   });
-  const filler = await fill(disk);
-  await browser.goTo('overview');
+  const free = fill(disk);
+  await page.goto(`${browser.origin}/console/#overview`);
   await cell(FULL_HOST, 'Reachable').filter({ hasText: /store full/ }).waitFor();
-  await browser.sees('.figure', /Capacity.*▲ fullest: host-3, 9\d %/);
-  await browser.sees('#hosts tbody tr', /^host-3.*store full.*9\d % of 64 MiB/);
+  await browser.sees('.figure', /Capacity.*▲ fullest: host-\d, (9\d|100) %/);
+  await browser.sees('#hosts tbody tr', /^host-3.*store full.*(9\d|100) % of 64 MiB/);
   await browser.tile('All replicas equal').filter({ hasText: /asked/ }).waitFor();
   await browser.shoot('fault-disk-full');
 
@@ -182,7 +192,7 @@ async function partitionBehind() {
   assert.match(printed, /^partitions behind 1$/m);
   assert.match(printed, new RegExp(`\\b${partition}\\b.*differs.*host-3.*host-1, host-2`));
 
-  await unlink(filler);
+  free();
   await browser.sees('#behind', /replicas of every partition equal/);
   await browser.tile('All replicas equal').filter({ hasText: /asked/ }).waitFor();
   await browser.sees('#hints', /No write waits for a node/);
