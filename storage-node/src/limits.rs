@@ -86,6 +86,30 @@ pub const CHECKPOINT_TIME_MAX: Duration = Duration::from_secs(5);
 /// It is about one commit of the checkpoint, and well below the time at which a write looks late.
 pub const CHECKPOINT_WAIT_MAX: Duration = Duration::from_millis(25);
 
+/// Reads of one file that requests have under way at once. Further ones wait for their turn. At a
+/// millisecond each that is more reads a second than a network volume gives. Each takes a thread,
+/// and memory for its record.
+pub const READERS_MAX: usize = 64;
+
+/// The same for background work, which leaves most of the disk to requests.
+pub const BACKGROUND_READERS_MAX: usize = 8;
+
+/// Time after a page miss for which requests leave their reads to the readers. So a thread of
+/// requests, or the writer, waits for the disk at most once in this time.
+pub const COLD_TIME: Duration = Duration::from_secs(5);
+
+/// Time for which the pages of a preloaded row are taken to stay in a cache.
+pub const PRELOADED_TIME: Duration = Duration::from_millis(500);
+
+/// Preloaded rows that are remembered for that time, in 8 bytes each.
+pub const PRELOADED_ROWS: usize = 8_192;
+
+/// Rows whose pages a checkpoint reads ahead after a miss: those of about one commit.
+pub const CHECKPOINT_AHEAD_ROWS: usize = 256;
+
+/// Reads that it has under way for them.
+pub const CHECKPOINT_READERS: usize = 32;
+
 /// Bytes of a page of the main file.
 pub const STORE_PAGE_BYTES: u64 = 4096;
 
@@ -319,6 +343,9 @@ pub const KEEP_HINT_TIME: Duration = Duration::from_millis(500);
 /// that changed, at most a megabyte per replication factor. With this value the log costs every
 /// write some 250 bytes, and opening reads a few thousand small rows.
 pub const TREE_LOG_ENTRIES_MAX: usize = 4_096;
+
+/// Changes before that fold at which a cold store preloads the blocks.
+pub const TREE_PRELOAD_ENTRIES: usize = 512;
 
 /// Changes in one row of the log. A larger batch writes several rows.
 pub const TREE_ROW_ENTRIES_MAX: usize = 16_384;

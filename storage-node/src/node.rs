@@ -1,6 +1,7 @@
 //! The state that all requests of one node share. Also two lookups that every part of the node
 //! needs: the ring in use, and this node's own replica of an object.
 
+use std::iter::repeat;
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
@@ -29,6 +30,7 @@ use crate::peers::sender::Peers;
 use crate::possession::Possession;
 use crate::store::hints::HintStore;
 use crate::store::merge::MergeRequest;
+use crate::store::preload::{Access, Urgency};
 use crate::store::{Store, StoreError};
 
 /// One storage node.
@@ -98,6 +100,17 @@ impl Node {
         MergeRequest { object, record, reconciliation, custody }
     }
 
+    /// Brings the pages into memory that [`Self::read_replica`] will need for these objects.
+    pub async fn preload_replicas(&self, urgency: Urgency, objects: &[&ObjectKey]) {
+        self.store.preload(urgency, objects.iter().copied().zip(repeat(Access::Read))).await;
+        self.hints.preload(urgency, objects.iter().copied()).await;
+    }
+
+    /// True if a read of a replica may have to wait for the disk, unless it is preloaded.
+    pub fn is_cold(&self) -> bool {
+        self.store.is_cold() || self.hints.is_cold()
+    }
+
     /// This node's own replica of `object`. It includes the hints that the node keeps for others:
     /// they answer reads while their owners are away (paper section 4.6).
     ///
@@ -108,7 +121,7 @@ impl Node {
         object: &ObjectKey,
         reconciliation: Reconciliation,
     ) -> Result<Option<Record>, StoreError> {
-        let stored = self.store.read(object)?;
+        let stored = self.store.read_inline(object)?;
         let hints = self.hints.for_object(object)?;
         if hints.is_empty() {
             return Ok(stored);

@@ -1,5 +1,5 @@
 //! Applies the operations of other coordinators to this node's replica. All merges of a message
-//! share one commit, and so do its hints. Reads run inline.
+//! share one commit, and so do its hints. Reads run inline, after their pages are preloaded.
 
 use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::key::ObjectKey;
@@ -19,6 +19,7 @@ use crate::node::{Node, store_code};
 use crate::store::StoreError;
 use crate::store::hints::{KeepRequest, KeepWhat};
 use crate::store::merge::{MergeRequest, Outdone};
+use crate::store::preload::Urgency;
 
 /// Options for handling one message.
 #[derive(Debug, Clone, Copy, Default)]
@@ -60,6 +61,9 @@ impl Node {
         self.metrics.replica.message_ops.observe(ops.len() as f64);
         if terms.stored_only {
             self.metrics.replica.background.inc_by(ops.len() as u64);
+        }
+        if terms.stored_only || self.is_cold() {
+            self.preload_reads(&ops, terms).await;
         }
         let mut results: Vec<Option<ReplicaResult>> = vec![None; ops.len()];
         let mut sorted = Sorted {
@@ -108,6 +112,17 @@ impl Node {
         let seconds = self.clock.mono().since(started).as_secs_f64();
         self.metrics.replica.message_seconds.observe(seconds);
         results
+    }
+
+    async fn preload_reads(&self, ops: &[ReplicaOp], terms: Terms) {
+        let mut objects = Vec::new();
+        for op in ops {
+            if let ReplicaOp::Read { object, .. } = op {
+                objects.push(object);
+            }
+        }
+        let urgency = if terms.stored_only { Urgency::Background } else { Urgency::Request };
+        self.preload_replicas(urgency, &objects).await;
     }
 
     /// The refusal if this node should not take a merge. A sender with a newer ring may know better
@@ -214,7 +229,7 @@ impl Node {
         // Until the first ring, the store may yet turn out to be too old.
         let Some(view) = view else { return refused(ErrorCode::NotReady) };
         let found = if terms.stored_only {
-            self.store.read(object)
+            self.store.read_inline(object)
         } else {
             self.read_replica(object, self.reconciliation(object.bucket()))
         };

@@ -230,6 +230,14 @@ NODE = {
               ("commits failed, {{pod}}", per_second("atoll_store_commit_failures_total", "pod")),
               ("reads failed, {{pod}}", per_second("atoll_store_read_failures_total", "pod")), alerts=("AtollCommitsFail",)),
     ], [
+        Panel("Page misses", "cps", "Pages that requests and writes needed from the disk. Blocking ones made other requests wait.",
+              ("{{pod}}", per_second("atoll_store_page_miss_seconds_count", "pod")),
+              ("blocking, {{pod}}", per_second("atoll_store_blocking_page_miss_seconds_count", "pod")), alerts=("AtollRequestsSlow",)),
+        Panel("Time of a miss", "s", "The wait for the disk: median and p99. It grows if the disk has more reads than it can take.",
+              *quantiles("atoll_store_page_miss_seconds", "pod", of=("0.5", "0.99")), alerts=("AtollRequestsSlow",)),
+        Panel("Reads under way", "none", "Each file has up to 64 for requests, and 8 for background work. Further ones wait.",
+              ("{{pod}} {{file}}", "max by (pod, file) (atoll_store_readers_busy{@})")),
+    ], [
         Panel("Free space", "bytes", "Bytes free on the disk of the data, the reserve not counted, and bytes of free pages in the files.",
               ("{{pod}}", "min by (pod) (atoll_store_free_bytes{@})"),
               ("{{pod}} reclaimable", "max by (pod) (atoll_store_reclaimable_bytes{@})"),

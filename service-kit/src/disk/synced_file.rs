@@ -142,7 +142,7 @@ impl<F: StorageBackend> StorageBackend for SyncedFile<F> {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.file.read(offset, out)
+        super::misses::tallied(|| self.file.read(offset, out))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

@@ -60,7 +60,7 @@ pub async fn put(
     let held = api.bodies.read(&headers, body).await?;
     let (message, parts) = decode_frame::<PutMessage>(held.bytes().clone()).map_err(bad_frame)?;
     let (request, value) = admit(&api, &caller, &headers, &message, parts)?;
-    if repeated::may_be_applied(&api.node, &request, &headers) {
+    if repeated::may_be_applied(&api.node, &request, &headers).await {
         api.node.metrics.coordinator.repeated.inc();
         let is_harmful = WriteShape::of(&message, request.props.reconciliation).is_harmful_twice();
         // Boxed because it is rare: inline it would enlarge every request's future.
@@ -85,7 +85,7 @@ pub async fn edit(
         return Err(Problem::new(ErrorCode::BadFrame, "a delete is no change"));
     }
     let (request, json) = admit(&api, &caller, &headers, &write, parts)?;
-    let is_repeated = repeated::may_be_applied(&api.node, &request, &headers);
+    let is_repeated = repeated::may_be_applied(&api.node, &request, &headers).await;
     let has_asked = is_repeated || is_named;
     let edit = if touch {
         Edit::Touch

@@ -22,6 +22,7 @@ use super::Api;
 use super::coordinate::bad_frame;
 use crate::coordinator::request::name_problem;
 use crate::node::{Node, store_problem};
+use crate::store::preload::Urgency;
 
 /// Prefix of the path before bucket and key.
 const PREFIX: &str = "/v1/replica/kv/";
@@ -51,6 +52,7 @@ pub async fn read(State(api): State<Api>, uri: Uri) -> Result<Response, Problem>
     let object = object(&uri)?;
     let node = &api.node;
     let view = node.ring()?;
+    node.preload_replicas(Urgency::Request, &[&object]).await;
     let stored =
         node.read_replica(&object, node.reconciliation(object.bucket())).map_err(store_problem)?;
     let holds = node.holds(&view, &object);

@@ -68,9 +68,9 @@ fn is_misfit(failure: &PutFailure) -> bool {
         && matches!(failure.kind, PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Edit(_))))
 }
 
-/// The record of this node. If it is unreadable, the write reports it.
+/// The record of this node, which the write has preloaded. If it is unreadable, the write reports it.
 pub(super) fn own_record(node: &Node, request: &Request) -> Record {
-    node.store.read(&request.object).ok().flatten().unwrap_or_default()
+    node.store.read_inline(&request.object).ok().flatten().unwrap_or_default()
 }
 
 /// Merges the result of a read into the record of this node.

@@ -27,6 +27,7 @@ use crate::freshness::Answers;
 use crate::limits::BACKGROUND_WRITE_TIMEOUT;
 use crate::metrics::RequestEnd;
 use crate::node::{Node, store_code};
+use crate::store::preload::Urgency;
 
 /// Requirements of a get.
 #[derive(Debug, Clone, Copy)]
@@ -204,8 +205,7 @@ impl Operation for Get {
 impl Get {
     fn read(&self, from: NodeId, unless: Option<RecordDigest>, run: &Run<Self>) {
         if from == run.node().me {
-            run.raise(self.read_local(run.node()));
-            return;
+            return self.read_local(run);
         }
         let object = self.request.object.clone();
         let op = ReplicaOp::Read { object, unless, token: false, put: None };
@@ -213,20 +213,17 @@ impl Get {
         run.node().peers.send(from, op, self.request.deadline, reply);
     }
 
-    fn read_local(&self, node: &Node) -> GetEvent {
-        let (from, object) = (node.me, &self.request.object);
-        let reply = match node.read_replica(object, self.request.props.reconciliation) {
-            Ok(Some(record)) => ReplicaReply::Record(record),
-            Ok(None) => {
-                let holds = node.holds(&self.request.view, object);
-                ReplicaReply::Absent { holds }
-            }
-            Err(error) => {
-                let code = store_code(error).as_str().to_owned();
-                return GetEvent::Failed { from, failure: ReplicaFailure::Refused(code) };
-            }
-        };
-        GetEvent::Reply { from, reply }
+    /// Reads the replica of this node. If that may take long, the get goes on meanwhile.
+    fn read_local(&self, run: &Run<Self>) {
+        if !run.node().is_cold() {
+            return run.raise(own_reply(run.node(), &self.request));
+        }
+        let (node, request) = (Arc::clone(run.node()), Arc::clone(&self.request));
+        let report = run.listener(|event| event);
+        run.node().background.spawn(async move {
+            node.preload_replicas(Urgency::Request, &[&request.object]).await;
+            report(own_reply(&node, &request));
+        });
     }
 
     /// Brings a stale replica up to date. The answer does not wait for it. If no permit of
@@ -256,6 +253,19 @@ impl Get {
         let reply = Box::new(move |_| drop(slice));
         node.peers.send(to, op, deadline, reply);
     }
+}
+
+fn own_reply(node: &Node, request: &Request) -> GetEvent {
+    let (from, object) = (node.me, &request.object);
+    let reply = match node.read_replica(object, request.props.reconciliation) {
+        Ok(Some(record)) => ReplicaReply::Record(record),
+        Ok(None) => ReplicaReply::Absent { holds: node.holds(&request.view, object) },
+        Err(error) => {
+            let code = store_code(error).as_str().to_owned();
+            return GetEvent::Failed { from, failure: ReplicaFailure::Refused(code) };
+        }
+    };
+    GetEvent::Reply { from, reply }
 }
 
 fn event_of(from: NodeId, result: Result<ReplicaResult, ReplicaFailure>) -> GetEvent {

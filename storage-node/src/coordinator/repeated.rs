@@ -22,19 +22,15 @@ use crate::node::Node;
 
 /// True if another attempt of a put with these headers may have been applied, and this node may not
 /// know of it.
-pub fn may_be_applied(node: &Node, request: &Request, headers: &HeaderMap) -> bool {
+pub async fn may_be_applied(node: &Node, request: &Request, headers: &HeaderMap) -> bool {
     let now = node.clock.wall();
     let sent = headers.get(SENT).and_then(|sent| number(sent.to_str().ok()?));
-    let is_forgotten = |age| {
-        node.store
-            .read(&request.object)
-            .ok()
-            .flatten()
-            .is_some_and(|local| predates_memory(&local, age, now))
-    };
-    headers.contains_key(REPEATED)
-        || sent.is_some_and(|sent| is_late(WallMs(sent), now))
-        || node.store.memory_age_if_young().is_some_and(is_forgotten)
+    if headers.contains_key(REPEATED) || sent.is_some_and(|sent| is_late(WallMs(sent), now)) {
+        return true;
+    }
+    let Some(age) = node.store.memory_age_if_young() else { return false };
+    let local = node.store.fetch(&request.object).await.ok().flatten();
+    local.is_some_and(|local| predates_memory(&local, age, now))
 }
 
 /// Merges the versions of the other replicas into this node's replica, and learns if they have
@@ -48,7 +44,7 @@ pub async fn catch_up(node: &Arc<Node>, request: &Request, put: PutId, is_harmfu
     let mut op = node
         .health
         .with(|health| CatchUp::start(node.me, &request.replicas, |peer| health.may_answer(peer)));
-    let local = node.store.read(&request.object).ok().flatten().unwrap_or_default();
+    let local = node.store.fetch(&request.object).await.ok().flatten().unwrap_or_default();
     // After a restart the others may run an earlier release, whose "same" hides what it remembers.
     let unless = node.store.memory_age_if_young().is_none().then(|| RecordDigest::of(&local));
     let others: Vec<_> = op.open().collect();

@@ -23,6 +23,7 @@ use super::request::{Request, parameter};
 use super::{blind_delete, edit};
 use crate::metrics::RequestEnd;
 use crate::node::Node;
+use crate::store::preload::{Access, Urgency};
 
 /// Answers a client's write. `body` has the bytes of the value, or of the change.
 pub async fn put(
@@ -68,6 +69,8 @@ async fn answer(
         Some(condition) => Some(Box::pin(check(node, request, condition, message.put_id)).await?),
         None => None,
     };
+    let access = Access::write_of(&content);
+    node.store.preload(Urgency::Request, [(&request.object, access)]).await;
     let command = PutCommand {
         put_id: message.put_id,
         context: context.clone(),

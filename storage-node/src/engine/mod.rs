@@ -8,6 +8,7 @@
 //! | `redb_engine`, `memory` | redb alone; tables in memory |
 //! | `files`, `disk_file` | opening the files of a data directory; a redb file on a real disk |
 //! | [`writer`], `queue` | one writer for each file, group commit, behaviour after failures |
+//! | `readers` | threads that wait for the disk in place of requests and the writer |
 //! | [`state`], [`space`] | the state of a file; free space on the disk |
 //! | [`compaction`] | returning free space to the file system |
 //! | `aside` | damaged files, kept under another name |
@@ -26,7 +27,10 @@ pub(crate) mod files;
 pub(crate) mod logged;
 pub(crate) mod memory;
 mod queue;
+pub(crate) mod readers;
 mod redb_engine;
+#[cfg(test)]
+pub(crate) mod slow_reads;
 #[cfg(test)]
 pub(crate) mod test_disk;
 

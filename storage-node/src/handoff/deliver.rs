@@ -19,6 +19,7 @@ use crate::limits::{HINT_DELIVERY_TIMEOUT, HINT_SLICE_WAIT};
 use crate::node::Node;
 use crate::store::StoreError;
 use crate::store::hints::StoredHint;
+use crate::store::preload::{Access, Urgency};
 
 /// Progress of one hint's delivery.
 enum Delivery {
@@ -37,7 +38,9 @@ pub async fn batch(node: &Arc<Node>, view: &ClusterView, work: HintWork) -> Batc
         Ok(slice) => slice,
         Err(refused) => return failed(node, target, &refused.to_string()),
     };
-    let page = match node.hints.page(target, None) {
+    let reading = Arc::clone(node);
+    let page = tokio::task::spawn_blocking(move || reading.hints.page(target, None)).await;
+    let page = match page.unwrap_or(Err(StoreError::Closed)) {
         Ok(page) => page,
         Err(error) => return failed(node, target, &error.to_string()),
     };
@@ -55,6 +58,9 @@ pub async fn batch(node: &Arc<Node>, view: &ClusterView, work: HintWork) -> Batc
         // All rows of the page were unreadable. They are gone when the next page is read.
         return if more { BatchEnd::More } else { BatchEnd::Drained };
     }
+    let references = batch.iter().filter(|stored| stored.hint.reference);
+    let own: Vec<_> = references.map(|stored| (&stored.object, Access::Read)).collect();
+    node.store.preload(Urgency::Background, own).await;
     let mut sent = Vec::with_capacity(batch.len());
     for hint in batch {
         let to = view.replica_sets(&hint.object).hint_receivers(target);
@@ -123,7 +129,7 @@ async fn deliver(node: &Arc<Node>, stored: &StoredHint, to: &[NodeId]) -> Delive
     let mut record = stored.hint.record.clone().unwrap_or_default();
     let mut digest = None;
     if stored.hint.reference {
-        match node.store.read(&stored.object) {
+        match node.store.read_inline(&stored.object) {
             Ok(own) => {
                 digest = own.as_ref().map(RecordDigest::of);
                 record = reconciled(record.sync(&own.unwrap_or_default()), reconciliation);

@@ -42,6 +42,12 @@ metrics! {
             "Time that the oldest write of a batch had waited for the writer.";
         pub queue_depth: IntGauge = "atoll_store_queue_depth",
             "Writes waiting for the writer of the file.";
+        pub miss_seconds: Histogram = "atoll_store_page_miss_seconds",
+            "Time for which a reader waited for a page that was in no cache.";
+        pub blocking_miss_seconds: Histogram = "atoll_store_blocking_page_miss_seconds",
+            "The same for a thread of requests or the writer, so that others waited too.";
+        pub readers_busy: IntGauge = "atoll_store_readers_busy",
+            "Reads that the readers have under way.";
         pub log_bytes: IntGauge = "atoll_store_log_bytes",
             "Bytes of the commit log that are not on their way into the file yet.";
         pub rejected: IntCounter = "atoll_store_rejected_total",

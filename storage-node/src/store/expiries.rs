@@ -24,8 +24,10 @@ use super::record_row::plain_bytes;
 use super::shared::{Derived, StoreShared};
 use super::tables::{EXPIRIES, RECORDS};
 use crate::engine::error::{EngineError, StoreError};
+use crate::engine::readers::read_ahead;
 use crate::engine::writer::WriteJob;
 use crate::engine::{Rows, Tables};
+use crate::limits::BACKGROUND_READERS_MAX;
 
 const FORMAT: u8 = 1;
 
@@ -141,7 +143,12 @@ impl Store {
     /// [`StoreError`]; the step may be repeated.
     pub fn shed(&self, until: WallMs, cursor: Option<&Bytes>) -> Result<Option<Bytes>, StoreError> {
         let (mut rows, mut bytes) = (Vec::new(), 0);
-        for (row, _) in self.due_rows(cursor, until, STEP_ROWS)? {
+        let due = self.due_rows(cursor, until, STEP_ROWS)?;
+        if self.is_cold() {
+            let records: Vec<_> = due.iter().map(|(row, _)| (RECORDS, record_key(row))).collect();
+            read_ahead(self.engine.as_ref(), &records, BACKGROUND_READERS_MAX);
+        }
+        for (row, _) in due {
             // This thread waits for the pages, so that the writer finds them in memory.
             let stored = self.engine.get(RECORDS, record_key(&row));
             bytes += stored

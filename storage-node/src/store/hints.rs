@@ -27,7 +27,9 @@ use super::hint_form::{
 use super::hint_jobs::{KeepJob, RemoveJob};
 use super::merge::has_values;
 use super::{EngineKind, open_engine};
+use crate::engine::KeyRange;
 use crate::engine::error::{EngineError, StoreError};
+use crate::engine::readers::{Readers, Urgency};
 use crate::engine::writer::{Location, NoHook, StoreState, Writer, WriterParts};
 use crate::engine::{Engine, TableId};
 use crate::limits::{HINT_CACHE_BYTES, SCAN_BYTES_MAX, SCAN_ROWS_MAX};
@@ -123,6 +125,10 @@ pub struct KeepRequest {
 }
 
 impl KeepRequest {
+    fn address(&self) -> (&ObjectKey, NodeId) {
+        (&self.object, self.target)
+    }
+
     /// True if the hint holds values. A full disk refuses such hints.
     pub fn adds_values(&self) -> bool {
         match &self.what {
@@ -148,6 +154,14 @@ pub struct HintPage {
     pub hints: Vec<StoredHint>,
     /// Start of the next page; `None` at the end.
     pub next: Option<Vec<u8>>,
+}
+
+/// The range of keys with the hints of `object`, and the length of their keys.
+pub(super) fn hints_of(object: &ObjectKey) -> (KeyRange, usize) {
+    let from = object.storage_key();
+    let to = [from.as_slice(), &[0xff; size_of::<u128>()]].concat();
+    let length = to.len();
+    ((Bound::Included(from), Bound::Included(to)), length)
 }
 
 /// The hints of a node.
@@ -187,6 +201,10 @@ impl HintStore {
         Ok(Self { engine, writer, accounts })
     }
 
+    pub(super) fn readers(&self) -> &Readers {
+        self.writer.readers()
+    }
+
     /// Keeps hints, in one transaction. A hint beyond the cap is [`StoreError::HintsFull`].
     pub async fn keep(
         &self,
@@ -195,6 +213,7 @@ impl HintStore {
         deadline: Option<Mono>,
     ) -> Vec<Result<(), StoreError>> {
         let count = hints.len();
+        self.preload_write(Urgency::Request, hints.iter().map(KeepRequest::address)).await;
         let (reply, results) = oneshot::channel();
         let accounts = Arc::clone(&self.accounts);
         self.writer.submit(Box::new(KeepJob::new(accounts, hints, durability, deadline, reply)));
@@ -212,6 +231,7 @@ impl HintStore {
         target: NodeId,
         deadline: Mono,
     ) -> Result<(), StoreError> {
+        self.preload_write(Urgency::Request, [(&object, target)]).await;
         let (reply, result) = oneshot::channel();
         let accounts = Arc::clone(&self.accounts);
         let (what, reconciliation) = (KeepWhat::Reference, Reconciliation::Siblings);
@@ -244,14 +264,9 @@ impl HintStore {
         if self.accounts.total().hints == 0 {
             return Ok(Vec::new());
         }
-        let from = object.storage_key();
-        let length = from.len() + size_of::<u128>();
-        let to = [from.as_slice(), &[0xff; size_of::<u128>()]].concat();
-        let range = (Bound::Included(from), Bound::Included(to));
-        let rows = self
-            .engine
-            .page(HINTS, range, SCAN_ROWS_MAX, SCAN_BYTES_MAX)
-            .map_err(|error| self.unreadable(&error))?;
+        let (range, length) = hints_of(object);
+        let page = || self.engine.page(HINTS, range, SCAN_ROWS_MAX, SCAN_BYTES_MAX);
+        let rows = self.readers().inline(page).map_err(|error| self.unreadable(&error))?;
         let mut records = Vec::new();
         // Keys of other objects may begin with this key too, but they are longer.
         for (key, stored) in rows.into_iter().filter(|(key, _)| key.len() == length) {
@@ -269,10 +284,7 @@ impl HintStore {
         if self.accounts.total().hints == 0 {
             return Ok(false);
         }
-        let from = object.storage_key();
-        let length = from.len() + size_of::<u128>();
-        let to = [from.as_slice(), &[0xff; size_of::<u128>()]].concat();
-        let range = (Bound::Included(from), Bound::Included(to));
+        let (range, length) = hints_of(object);
         let rows = self.engine.page(HINTS, range, SCAN_ROWS_MAX, SCAN_BYTES_MAX);
         let rows = rows.map_err(|error| self.unreadable(&error))?;
         Ok(rows.iter().any(|(key, _)| key.len() == length))
@@ -345,10 +357,10 @@ impl HintStore {
         from: Option<Vec<u8>>,
     ) -> Result<(Option<Vec<u8>>, u64), StoreError> {
         let from = from.map_or(Bound::Unbounded, Bound::Excluded);
-        let rows = self
-            .engine
-            .page(BY_TARGET, (from, Bound::Unbounded), SCAN_ROWS_MAX, SCAN_BYTES_MAX)
-            .map_err(|error| self.unreadable(&error))?;
+        let (engine, range) = (Arc::clone(&self.engine), (from, Bound::Unbounded));
+        let page = move || engine.page(BY_TARGET, range, SCAN_ROWS_MAX, SCAN_BYTES_MAX);
+        let rows = tokio::task::spawn_blocking(page).await.map_err(|_| StoreError::Closed)?;
+        let rows = rows.map_err(|error| self.unreadable(&error))?;
         let next = rows.last().map(|(key, _)| key.to_vec());
         let mut old: BTreeMap<NodeId, Vec<(ObjectKey, u64)>> = BTreeMap::new();
         for (index, entry) in rows {
@@ -365,6 +377,8 @@ impl HintStore {
         }
         let mut dropped = 0;
         for (target, hints) in old {
+            let objects: Vec<_> = hints.iter().map(|(object, _)| (object, target)).collect();
+            self.preload_write(Urgency::Background, objects).await;
             let (reply, result) = oneshot::channel();
             let accounts = Arc::clone(&self.accounts);
             self.writer.submit(Box::new(RemoveJob::new(accounts, target, hints, reply)));

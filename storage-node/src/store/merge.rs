@@ -8,10 +8,12 @@ use dynamo_core::time::Mono;
 use dynamo_core::versions::actor::Completeness;
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::name_state::NameState;
 use dynamo_core::versions::replica::merge_in;
 use dynamo_core::versions::state::stored::is_delete;
 use tokio::sync::oneshot;
 
+use super::preload::Access;
 use super::shared::{Derived, StoreShared};
 use super::tables::RECORDS;
 use crate::engine::Tables;
@@ -35,6 +37,10 @@ impl MergeRequest {
     /// True if the record holds values. A full disk refuses such records.
     pub fn adds_values(&self) -> bool {
         has_values(&self.record)
+    }
+
+    pub(super) fn access(&self) -> (&ObjectKey, Access) {
+        (&self.object, Access::Write(NameState::of(&self.record)))
     }
 }
 

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | [`put`], [`merge`] | the two ways in which a record changes |
 //! | `record_row` | the row of a record, plain or compressed |
+//! | [`preload`] | the rows that reads and writes will need |
 //! | [`applied`] | deduplication: the puts of the last minutes, so that a repeated one is not applied twice |
 //! | [`hints`], [`hint_form`] | replicas kept for other nodes, in a file of their own |
 //! | [`tree`], [`keys`] | the Merkle tree over the records, and the keys of its leaves |
@@ -35,6 +36,7 @@ pub mod meta;
 pub mod names;
 pub mod pages;
 pub mod partitions;
+pub mod preload;
 pub mod put;
 pub mod reap;
 pub mod scrub;
@@ -75,6 +77,7 @@ use tokio::sync::{oneshot, watch};
 use self::corrupt::CorruptKeys;
 use self::merge::{MergeJob, MergeRequest, Outdone};
 use self::names::{BuildJob, NamesKeeper};
+use self::preload::{Access, Urgency};
 use self::put::{PutJob, PutListener, PutRequest};
 use self::replacement::RecordsReplacement;
 use self::seal::{Seal, SealJob};
@@ -153,6 +156,7 @@ impl Store {
             watchers: Arc::default(),
             metrics,
             life: Arc::default(),
+            tree_preloaded: AtomicU64::new(0),
             damaged: AtomicBool::new(false),
             vanished: AtomicBool::new(false),
             outdated: AtomicBool::new(false),
@@ -265,6 +269,7 @@ impl Store {
         durability: Durability,
         deadline: Option<Mono>,
     ) -> Result<Outdone, StoreError> {
+        self.preload(Urgency::Request, merges.iter().map(MergeRequest::access)).await;
         let (reply, result) = oneshot::channel();
         let shared = Arc::clone(&self.shared);
         self.writer.submit(Box::new(MergeJob::new(shared, merges, durability, deadline, reply)));
@@ -288,6 +293,23 @@ impl Store {
             }
             Err(error) => Err(self.read_failed(&error)),
         }
+    }
+
+    /// As [`Self::read`], for a thread of requests. It should have preloaded the object.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn read_inline(&self, object: &ObjectKey) -> Result<Option<Record>, StoreError> {
+        self.writer.readers().inline(|| self.read(object))
+    }
+
+    /// As [`Self::read`], without blocking the thread.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub async fn fetch(&self, object: &ObjectKey) -> Result<Option<Record>, StoreError> {
+        self.preload(Urgency::Request, [(object, Access::Read)]).await;
+        self.read_inline(object)
     }
 
     fn read_failed(&self, error: &EngineError) -> StoreError {

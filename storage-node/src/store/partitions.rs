@@ -1,6 +1,7 @@
 //! The durable inventory of partitions, and the deletion of partitions that do not belong here any
 //! more. [`dynamo_core::repair::transfer`] decides when to do which.
 
+use std::iter::repeat;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ use tokio::sync::oneshot;
 
 use super::Store;
 use super::meta::write_inventory;
+use super::preload::{Access, Urgency};
 use super::shared::{Derived, StoreShared};
 use super::tables::RECORDS;
 use crate::engine::error::{EngineError, StoreError};
@@ -208,6 +210,7 @@ impl Store {
 
     /// Deletes a page of a partition. Records and tree change in one commit.
     pub async fn drop_page(&self, page: DropPage) -> Result<Dropped, StoreError> {
+        self.preload(Urgency::Background, page.objects.iter().zip(repeat(Access::Remove))).await;
         let (reply, result) = oneshot::channel();
         let (shared, dropped) = (Arc::clone(&self.shared), Dropped::default());
         self.writer.submit(Box::new(DropJob { shared, page, reply, dropped }));

@@ -18,6 +18,7 @@ use tokio::sync::oneshot;
 
 use super::Store;
 use super::age::note_removal;
+use super::preload::{Access, Urgency};
 use super::shared::{Derived, StoreShared};
 use super::tables::RECORDS;
 use crate::engine::Tables;
@@ -149,6 +150,8 @@ impl Store {
     /// # Errors
     /// [`StoreError`]; nothing was changed then, unless the commit failed.
     pub async fn reap(&self, items: Vec<ReapItem>) -> Result<Vec<ReapResult>, StoreError> {
+        let objects: Vec<_> = items.iter().map(|item| (&item.object, Access::Remove)).collect();
+        self.preload(Urgency::Background, objects).await;
         let (reply, result) = oneshot::channel();
         let (shared, results) = (Arc::clone(&self.shared), Vec::with_capacity(items.len()));
         self.writer.submit(Box::new(ReapJob { shared, items, results, reply }));
@@ -161,6 +164,8 @@ impl Store {
         &self,
         records: Vec<(ObjectKey, RecordDigest)>,
     ) -> Result<u64, StoreError> {
+        let objects: Vec<_> = records.iter().map(|(object, _)| (object, Access::Remove)).collect();
+        self.preload(Urgency::Background, objects).await;
         let (reply, result) = oneshot::channel();
         let (shared, removed) = (Arc::clone(&self.shared), 0);
         self.writer.submit(Box::new(ClearJob { shared, records, removed, reply }));

@@ -40,6 +40,8 @@ pub(crate) struct StoreShared {
     pub(crate) metrics: StoreMetrics,
     /// Number of times that the file was replaced, see [`Store::life`](super::Store::life).
     pub(crate) life: Arc<AtomicU64>,
+    /// Number of the fold of the tree whose blocks were preloaded last.
+    pub(crate) tree_preloaded: AtomicU64,
     /// True if a read has found a damaged page.
     pub(crate) damaged: AtomicBool,
     /// True if the scrub has found that a record is missing for no known reason.

@@ -23,13 +23,18 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use dynamo_core::binary::{DecodeError, Reader, Writer};
 use dynamo_core::entropy::Entropy;
+use service_kit::disk::misses;
 use service_kit::rng::OsEntropy;
 
 use super::super::error::EngineError;
+use super::super::readers::read_ahead;
 use super::super::redb_engine::RedbEngine;
 use super::memtable::{Changes, RowKey};
 use crate::engine::{Commit, Engine, TableId, Tables};
-use crate::limits::{CHECKPOINT_CALM_BYTES, CHECKPOINT_CALM_TIME, STORE_PAGE_BYTES};
+use crate::limits::{
+    CHECKPOINT_AHEAD_ROWS, CHECKPOINT_CALM_BYTES, CHECKPOINT_CALM_TIME, CHECKPOINT_READERS,
+    STORE_PAGE_BYTES,
+};
 
 /// The version of the form of a [`Position`].
 const POSITION_FORMAT: u8 = 1;
@@ -129,7 +134,7 @@ impl Checkpoint {
     /// fraction. After an error the main file may have some of the changes.
     pub(super) fn run(&self, between: impl Fn(f64)) -> Result<(), EngineError> {
         let total: usize = self.changes.iter().map(|rows| rows.len()).sum();
-        let mut done = 0usize;
+        let (mut done, mut read_to) = (0usize, 0);
         let rows = self.changes.iter().enumerate();
         let rows = rows.flat_map(|(table, rows)| rows.iter().map(move |row| (TableId(table), row)));
         let mut rows = rows.peekable();
@@ -143,6 +148,13 @@ impl Checkpoint {
                     match to {
                         Some(value) => tables.put(table, &row.key, value)?,
                         None => tables.remove(table, &row.key)?,
+                    }
+                    if misses::take().count > 0 && done > read_to {
+                        let next = rows.clone().take(CHECKPOINT_AHEAD_ROWS);
+                        let next: Vec<_> =
+                            next.map(|(table, (row, _))| (table, &*row.key)).collect();
+                        read_ahead(self.base.as_ref(), &next, CHECKPOINT_READERS);
+                        read_to = done + next.len();
                     }
                 }
                 if rows.peek().is_some() {
@@ -285,6 +297,26 @@ mod tests {
             assert_eq!(1 + running.progress.iter().count() as u64, commits);
             running.end().unwrap();
         }
+    }
+
+    #[test]
+    fn a_checkpoint_reads_ahead_with_many_threads() {
+        let (disk, rows) = (FaultyDisk::default(), 600u64);
+        let write = |base| {
+            let value = Some(Bytes::from(vec![0; 2000]));
+            let rows = (0..rows).map(|row| (RowKey::of(&row.to_be_bytes()), value.clone()));
+            let mut work =
+                Checkpoint { base: Arc::new(base), commit_bytes: 1 << 20, ..checkpoint() };
+            work.changes[0] = Arc::new(rows.collect());
+            work.run(|_| ()).unwrap();
+        };
+        write(disk.open_alone(LOGGED_TABLES).unwrap());
+        let cold = disk.open_alone(LOGGED_TABLES).unwrap();
+        let reads = disk.slow_down();
+        write(cold);
+        let (all, own) = (reads.all(), reads.by_this_thread());
+        assert!(all > 200 && own < all / 5, "{own} of {all} reads");
+        assert!(reads.most_at_once() > 1);
     }
 
     fn check_rests(hurry: bool) {

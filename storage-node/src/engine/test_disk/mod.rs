@@ -18,6 +18,7 @@ use super::error::EngineError;
 use super::files::LOGGED_TABLES;
 use super::logged::{LoggedEngine, SEGMENTS};
 use super::redb_engine::RedbEngine;
+use super::slow_reads::SlowReads;
 use super::space::{Room, Space, Volume};
 use super::writer::Location;
 use crate::engine::Engine;
@@ -122,6 +123,7 @@ struct Disk {
     outages: u64,
     /// Number of power cuts so far. A database opened before one may not use the disk after it.
     cuts: u64,
+    slow: Option<Arc<SlowReads>>,
 }
 
 /// The disk; clones share it. It outlives the databases on it.
@@ -170,6 +172,11 @@ impl FaultyDisk {
     /// Makes the engine treat the main file as one of this length.
     pub(crate) fn claim_length(&self, length: u64) {
         self.0.lock().unwrap().length = Some(length);
+    }
+
+    /// Makes all reads slow from now on.
+    pub(crate) fn slow_down(&self) -> Arc<SlowReads> {
+        Arc::clone(self.0.lock().unwrap().slow.get_or_insert_default())
     }
 
     /// The location of the database.
@@ -383,6 +390,8 @@ impl StorageBackend for Session {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        let slow = self.lock()?.slow.clone();
+        slow.iter().for_each(|slow| slow.wait(offset));
         let mut disk = self.lock()?;
         disk.check(&[Fault::Read])?;
         let from = usize::try_from(offset).unwrap();

@@ -148,10 +148,12 @@ impl Loop {
             || jobs.iter().any(|job| job.is_durable());
         let how = if durable { Commit::Durable } else { Commit::Buffered };
         let commit_hook = &mut self.commit_hook;
-        let result = self.engine.transact(how, &mut |tables| {
-            jobs.iter_mut().try_for_each(|job| job.apply(tables))?;
-            jobs.iter_mut().for_each(|job| job.applied());
-            commit_hook.seal(tables)
+        let result = self.shared.readers.inline(|| {
+            self.engine.transact(how, &mut |tables| {
+                jobs.iter_mut().try_for_each(|job| job.apply(tables))?;
+                jobs.iter_mut().for_each(|job| job.applied());
+                commit_hook.seal(tables)
+            })
         });
         commit_hook.end(result.is_ok());
         metrics.batch_jobs.observe(jobs.len() as f64);

@@ -38,6 +38,7 @@ use self::commits::Loop;
 use super::aside::Place;
 use super::error::{EngineError, StoreError};
 use super::queue::{Queue, Rejected};
+use super::readers::Readers;
 use super::space::{Level, Space};
 use crate::engine::{Engine, Tables};
 use crate::limits::{STORE_QUEUE_BYTES_MAX, STORE_QUEUE_MAX};
@@ -158,6 +159,7 @@ struct WriterState {
     checking: AtomicBool,
     /// Arrival time of the oldest waiting job in microseconds; 0 if no job waits.
     first_at: AtomicU64,
+    readers: Readers,
     clock: Clock,
     metrics: FileMetrics,
 }
@@ -243,6 +245,11 @@ impl Writer {
             space: Arc::clone(&parts.home.space),
             checking: AtomicBool::new(false),
             first_at: AtomicU64::new(0),
+            readers: Readers::new(
+                Arc::clone(&parts.engine),
+                parts.clock.clone(),
+                parts.metrics.clone(),
+            ),
             clock: parts.clock.clone(),
             metrics: parts.metrics.clone(),
         });
@@ -281,6 +288,11 @@ impl Writer {
         if !self.shared.checking.swap(true, Ordering::AcqRel) {
             self.submit(Box::new(CheckJob(Arc::clone(&self.shared))));
         }
+    }
+
+    /// The readers of the file. Jobs preload their rows with them before they are queued.
+    pub(crate) fn readers(&self) -> &Readers {
+        &self.shared.readers
     }
 
     /// The current state of the file.

@@ -33,6 +33,7 @@ use parking_lot::Mutex;
 
 pub(super) use self::build::BuildJob;
 use self::usage::UsageKeeper;
+pub(super) use self::row::row_key;
 use super::seal_row::life_of;
 use super::tables::{META, NAMES, RECORDS};
 use crate::engine::error::EngineError;

@@ -16,7 +16,7 @@ use dynamo_core::versions::name_state::NameState;
 pub(super) const VALUE_BYTES: usize = 5;
 
 /// The key of the row of `name` in `bucket`.
-pub(super) fn row_key(bucket: &Bucket, name: &[u8]) -> Vec<u8> {
+pub(in crate::store) fn row_key(bucket: &Bucket, name: &[u8]) -> Vec<u8> {
     let bucket = bucket.as_str().as_bytes();
     let mut key = Vec::with_capacity(bucket.len() + 1 + name.len());
     key.extend_from_slice(bucket);

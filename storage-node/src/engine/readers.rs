@@ -1,0 +1,162 @@
+//! Threads that wait for the disk, so that no thread of requests and no writer does.
+//!
+//! redb has no read that says "would block". So a caller first has its rows *preloaded*: a reader
+//! reads them and throws them away. The caller's own read then finds their pages in a cache.
+//!
+//! Changing threads costs more than a cached read. So requests preload only while the file is
+//! *cold*: for [`COLD_TIME`] after a request or the writer has met a miss. Background work always
+//! preloads, with fewer readers. Preloading is advice: no answer depends on it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use prometheus::Histogram;
+use service_kit::disk::misses;
+use service_kit::time::Clock;
+use tokio::sync::Semaphore;
+
+use super::{Engine, TableId};
+use crate::limits::{
+    BACKGROUND_READERS_MAX, COLD_TIME, PRELOADED_ROWS, PRELOADED_TIME, READERS_MAX,
+};
+use crate::metrics::FileMetrics;
+
+/// The kind of work that rows are preloaded for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Urgency {
+    Request,
+    Background,
+}
+
+/// The readers of one file. Clones share them.
+#[derive(Debug, Clone)]
+pub(crate) struct Readers(Arc<Pool>);
+
+#[derive(Debug)]
+struct Pool {
+    engine: Arc<dyn Engine>,
+    clock: Clock,
+    for_requests: Arc<Semaphore>,
+    for_background: Arc<Semaphore>,
+    /// The end of the cold time in microseconds; 0 if it is over.
+    cold_until: AtomicU64,
+    /// Marks of the rows that were preloaded lately, see [`Pool::mark`].
+    preloaded: Box<[AtomicU64]>,
+    metrics: FileMetrics,
+}
+
+impl Readers {
+    pub(crate) fn new(engine: Arc<dyn Engine>, clock: Clock, metrics: FileMetrics) -> Self {
+        Self(Arc::new(Pool {
+            engine,
+            clock,
+            for_requests: Arc::new(Semaphore::new(READERS_MAX)),
+            for_background: Arc::new(Semaphore::new(BACKGROUND_READERS_MAX)),
+            cold_until: AtomicU64::new(0),
+            preloaded: (0..PRELOADED_ROWS).map(|_| AtomicU64::new(0)).collect(),
+            metrics,
+        }))
+    }
+
+    /// True if work of this kind should preload its rows now.
+    pub(crate) fn are_wanted(&self, urgency: Urgency) -> bool {
+        let (cold_until, order) = (&self.0.cold_until, Ordering::Relaxed);
+        let until = cold_until.load(order);
+        let is_cold = until > 0 && until > self.0.clock.mono().0;
+        if until > 0 && !is_cold {
+            // Spares the next callers the clock. It fails if there was a miss meanwhile.
+            cold_until.compare_exchange(until, 0, order, order).ok();
+        }
+        is_cold || urgency == Urgency::Background
+    }
+
+    /// Runs `work` on a thread that must not wait for the disk. If it did, the file is cold.
+    pub(crate) fn inline<T>(&self, work: impl FnOnce() -> T) -> T {
+        let (result, has_missed) = counted(&self.0.metrics.blocking_miss_seconds, work);
+        if has_missed {
+            self.0.chill();
+        }
+        result
+    }
+
+    /// Runs `read` for all `rows`, many at once, and waits for them. Each row comes with a hash. It
+    /// is left out if a row with that hash was preloaded a moment ago, so a key that is much in use
+    /// waits for no reader.
+    pub(crate) async fn preload<T: Send + 'static>(
+        &self,
+        urgency: Urgency,
+        mut rows: Vec<(u64, T)>,
+        read: fn(&dyn Engine, &T),
+    ) {
+        rows.retain(|(hash, _)| {
+            let (slot, mark) = self.0.mark(*hash);
+            slot.load(Ordering::Relaxed) != mark
+        });
+        // One message of many rows leaves readers for others.
+        let (permits, threads) = match urgency {
+            Urgency::Request => (&self.0.for_requests, READERS_MAX / 2),
+            Urgency::Background => (&self.0.for_background, BACKGROUND_READERS_MAX),
+        };
+        let share = rows.len().div_ceil(threads);
+        let mut running = Vec::new();
+        while !rows.is_empty() {
+            let Ok(permit) = Arc::clone(permits).acquire_owned().await else { break };
+            let part = rows.split_off(rows.len().saturating_sub(share));
+            let pool = Arc::clone(&self.0);
+            running.push(tokio::task::spawn_blocking(move || {
+                part.iter().for_each(|(hash, row)| pool.preload(urgency, *hash, row, read));
+                drop(permit);
+            }));
+        }
+        for reader in running {
+            // The caller's own read reports what went wrong.
+            reader.await.ok();
+        }
+    }
+}
+
+impl Pool {
+    fn preload<T>(&self, urgency: Urgency, hash: u64, row: &T, read: fn(&dyn Engine, &T)) {
+        self.metrics.readers_busy.inc();
+        let ((), has_missed) = counted(&self.metrics.miss_seconds, || read(&*self.engine, row));
+        self.metrics.readers_busy.dec();
+        if has_missed && urgency == Urgency::Request {
+            self.chill();
+        }
+        let (slot, mark) = self.mark(hash);
+        slot.store(mark, Ordering::Relaxed);
+    }
+
+    fn chill(&self) {
+        self.cold_until.store(self.clock.deadline(COLD_TIME).0, Ordering::Relaxed);
+    }
+
+    /// The slot of a row, and what it holds if the row was preloaded in the present period of
+    /// [`PRELOADED_TIME`].
+    fn mark(&self, hash: u64) -> (&AtomicU64, u64) {
+        let period = self.clock.mono().0 / PRELOADED_TIME.as_micros() as u64;
+        (&self.preloaded[hash as usize % PRELOADED_ROWS], hash ^ period.rotate_right(32))
+    }
+}
+
+/// Brings the pages of `rows` into the cache with so many threads, and blocks until then. For work
+/// that has a thread of its own. Errors show when the rows are used.
+pub(crate) fn read_ahead(engine: &dyn Engine, rows: &[(TableId, &[u8])], threads: usize) {
+    std::thread::scope(|scope| {
+        for part in rows.chunks(rows.len().div_ceil(threads).max(1)) {
+            let read = move || part.iter().for_each(|(table, key)| drop(engine.get(*table, key)));
+            std::thread::Builder::new().spawn_scoped(scope, read).ok();
+        }
+    });
+}
+
+/// Runs `work`, and shows its misses in `seconds`. True if there was one.
+fn counted<T>(seconds: &Histogram, work: impl FnOnce() -> T) -> (T, bool) {
+    misses::take();
+    let result = work();
+    let misses = misses::take();
+    for _ in 0..misses.count {
+        seconds.observe(misses.time.as_secs_f64() / f64::from(misses.count));
+    }
+    (result, misses.count > 0)
+}
