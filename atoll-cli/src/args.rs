@@ -204,6 +204,8 @@ pub enum Command {
     Peers,
     /// Compare all replicas now, and make them equal
     Repair(cmd::repair::Repair),
+    /// Return the free space in the files to the file system
+    Compact(cmd::compact::Compact),
     /// Read all replicas of everything, and report those that differ
     Verify(verify::Verify),
     /// Write everything into a directory

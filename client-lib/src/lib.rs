@@ -50,6 +50,9 @@ pub use dynamo_core::membership::messages::membership::{
     NoteView, PlanDocument, PlanNode, SpreadView, StageRequest as Stage, StagedDocument,
 };
 pub use dynamo_core::membership::messages::ring::{NodeInfo, RingSnapshot};
+pub use dynamo_core::operators::messages::compaction::{
+    ClusterCompaction, CompactionDocument, CompactionEnd,
+};
 pub use dynamo_core::operators::messages::log_level::{
     ClusterLogLevels, LogLevelChange, LogLevelDocument, ProcessLogLevel, ProcessName,
 };

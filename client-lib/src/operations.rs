@@ -8,6 +8,9 @@
 use std::time::Duration;
 
 use dynamo_core::id::PartitionId;
+use dynamo_core::operators::messages::compaction::{
+    COMPACTION_PATH, ClusterCompaction, CompactionRequest,
+};
 use dynamo_core::operators::messages::log_level::{
     ClusterLogLevels, LOG_LEVEL_PATH, LogLevelChange,
 };
@@ -59,6 +62,24 @@ impl Cluster {
     /// Those of any call.
     pub async fn peers(&self) -> Result<ClusterPeers, Error> {
         self.read("/v1/cluster/peers").await
+    }
+
+    /// The sizes of the files of all nodes, and the state of their compaction.
+    ///
+    /// # Errors
+    /// Those of any call.
+    pub async fn compaction(&self) -> Result<ClusterCompaction, Error> {
+        self.read(COMPACTION_PATH).await
+    }
+
+    /// Starts the compaction of one node, by name or id. One that runs already goes on.
+    ///
+    /// # Errors
+    /// Those of any call; `store_full` if the node's disk lacks the room.
+    pub async fn start_compaction(&self, node: &str) -> Result<ClusterCompaction, Error> {
+        let mut request = Request::new(Method::POST, COMPACTION_PATH, Kind::NamedWrite);
+        json_body(&mut request, &CompactionRequest { node: node.to_owned() })?;
+        self.send(request).await
     }
 
     /// The log levels of all processes. Of the routers, only the one that answers is included.

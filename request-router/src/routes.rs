@@ -2,13 +2,14 @@
 //! and its guard are built from it. Tests compare it with the API description and the matrix of
 //! permissions.
 
+use dynamo_core::operators::messages::compaction::COMPACTION_PATH;
 use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
 use service_kit::auth::scope::Scope;
 use service_kit::http::routes;
 
 use crate::api::{
-    anti_entropy, batch, buckets, bulk, cluster, health, hints, kv, load, log_level, ring,
-    transfers, usage,
+    anti_entropy, batch, buckets, bulk, cluster, compaction, health, hints, kv, load, log_level,
+    ring, transfers, usage,
 };
 use crate::request::path::{BUCKET_ROUTE, OBJECT_ROUTE};
 use crate::state::App;
@@ -92,6 +93,9 @@ pub fn table() -> Vec<Route> {
         route("/v1/admin/partitions/{partition}/keys", Admin).post(Operator, bulk::keys),
         route("/v1/admin/partitions/{partition}/digest", Admin).post(Operator, bulk::digest),
         route("/v1/admin/merge", Admin).post(Operator, bulk::merge),
+        route(COMPACTION_PATH, Admin)
+            .get(Operator, compaction::status)
+            .post(Operator, compaction::start),
         route(LOG_LEVEL_PATH, Admin)
             .get(Operator, log_level::read)
             .put(Operator, log_level::change),

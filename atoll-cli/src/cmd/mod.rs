@@ -7,6 +7,7 @@ pub(crate) mod bucket;
 mod bucket_list;
 pub(crate) mod change;
 pub(crate) mod commit;
+pub(crate) mod compact;
 pub(crate) mod completions;
 pub(crate) mod confirm;
 pub(crate) mod delete;
@@ -119,6 +120,7 @@ async fn run_with_client(command: Command, global: &Global, output: Output) -> D
         Command::LogLevel(args) => args.run(&client, output).await,
         Command::AntiEntropy => anti_entropy::run(&client, output).await,
         Command::Peers => peers::run(&client, output).await,
+        Command::Compact(args) => args.run(&client, output).await,
         Command::Repair(args) => args.run(&client, output).await,
         Command::Verify(args) => verify::run(args, &client, output).await,
         Command::Backup(args) => args.run(&client, output).await,

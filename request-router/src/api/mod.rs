@@ -10,6 +10,7 @@
 //! | [`load`] | what clients experience, how evenly the nodes share it, who is slow |
 //! | [`transfers`], [`anti_entropy`] | what the workers of all hosts do |
 //! | [`bulk`] | `/v1/admin/…`: reading and writing everything |
+//! | [`compaction`], [`log_level`] | `/v1/admin/…`: files and logs of the nodes |
 //! | [`batch`] | many requests for objects in one body |
 
 pub mod anti_entropy;
@@ -18,6 +19,7 @@ pub mod buckets;
 pub mod bulk;
 pub(crate) mod call;
 pub mod cluster;
+pub mod compaction;
 pub mod health;
 pub mod hints;
 pub mod kv;

@@ -14,8 +14,8 @@ use shared::SharedComponents;
 
 use crate::answer::siblings::with_status;
 use crate::api::{
-    anti_entropy, batch, buckets, bulk, cluster, health, hints, kv, load, log_level, ring,
-    transfers, usage,
+    anti_entropy, batch, buckets, bulk, cluster, compaction, health, hints, kv, load, log_level,
+    ring, transfers, usage,
 };
 
 /// The description.
@@ -42,7 +42,7 @@ use crate::api::{
         transfers::transfers, transfers::accept_loss,
         anti_entropy::anti_entropy, anti_entropy::repair, anti_entropy::repair_status,
         bulk::records, bulk::keys, bulk::digest, bulk::merge,
-        log_level::read, log_level::change, document,
+        compaction::status, compaction::start, log_level::read, log_level::change, document,
     ),
     components(schemas(shared::Problem, shared::ReplicaResult)),
     modifiers(&SharedComponents)

@@ -65,6 +65,8 @@ const ROUTES: [(&str, &str, Needed); 41] = [
     ("POST", "/v1/admin/partitions/{partition}/keys", ADMIN),
     ("POST", "/v1/admin/partitions/{partition}/digest", ADMIN),
     ("POST", "/v1/admin/merge", ADMIN),
+    ("GET", "/v1/admin/compaction", ADMIN),
+    ("POST", "/v1/admin/compaction", ADMIN),
     ("GET", "/v1/admin/log-level", ADMIN),
     ("PUT", "/v1/admin/log-level", ADMIN),
     ("GET", "/v1/stats", &[]),

@@ -1,6 +1,7 @@
 //! The table of all routes of the peer API and their needs. The axum router and its door are built
 //! from it, and a test compares the matrix of permissions with it.
 
+use dynamo_core::operators::messages::compaction::COMPACTION_PATH;
 use dynamo_core::operators::messages::load::LOAD_PATH;
 use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
 use dynamo_core::operators::messages::peers::PEERS_PATH;
@@ -21,8 +22,8 @@ use dynamo_core::versions::messages::watch::COORDINATE_WATCH_PATH;
 use service_kit::http::{log_level, routes};
 
 use super::{
-    Api, coordinate, hints, names, partitions, reap, replica, replica_json, status, tree, usage,
-    watch,
+    Api, compaction, coordinate, hints, names, partitions, reap, replica, replica_json, status,
+    tree, usage, watch,
 };
 use crate::peers::probe::PING_PATH;
 
@@ -83,6 +84,7 @@ pub fn table() -> Vec<Route> {
         route(LOAD_PATH, Admin).get(Host, status::load),
         route(PEERS_PATH, Admin).get(Host, status::peers),
         route(LOG_LEVEL_PATH, Admin).get(Host, log_level::read).put(Host, log_level::change),
+        route(COMPACTION_PATH, Admin).get(Host, compaction::status).post(Host, compaction::start),
         route(TREE_DIGESTS_PATH, Background).post(Host, tree::digests),
         route(TREE_KEYS_PATH, Background).post(Host, tree::keys),
         route(PARTITIONS_PATH, Background).get(Host, partitions::list),

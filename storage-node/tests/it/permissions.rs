@@ -52,7 +52,7 @@ use crate::agent::CLUSTER;
 use crate::cluster::{Cluster, node};
 
 /// The need of each route. Written by hand, so that a change of the node's table is noticed.
-const ROUTES: [(&str, &str, Need); 29] = [
+const ROUTES: [(&str, &str, Need); 31] = [
     ("POST", "/v1/coordinate/get", Need::Permitted),
     ("POST", "/v1/coordinate/put", Need::Permitted),
     ("POST", "/v1/coordinate/edit", Need::Host),
@@ -71,6 +71,8 @@ const ROUTES: [(&str, &str, Need); 29] = [
     ("GET", "/v1/host", Need::Host),
     ("GET", "/v1/admin/log-level", Need::Host),
     ("PUT", "/v1/admin/log-level", Need::Host),
+    ("GET", "/v1/admin/compaction", Need::Host),
+    ("POST", "/v1/admin/compaction", Need::Host),
     ("POST", "/v1/tree/digests", Need::Host),
     ("POST", "/v1/tree/keys", Need::Host),
     ("GET", "/v1/partitions", Need::Host),

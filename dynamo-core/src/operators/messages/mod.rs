@@ -5,9 +5,11 @@
 //! | [`load`] | operations of each node |
 //! | [`peers`] | response times and reachability, as the nodes measure them |
 //! | [`usage`] | buckets and hosts with their sizes |
+//! | [`compaction`] | sizes of files, and their compaction |
 //! | [`log_level`] | log levels, read and set |
 //! | [`operations`] | the workers of all nodes, backups, verification |
 
+pub mod compaction;
 pub mod load;
 pub mod log_level;
 pub mod operations;

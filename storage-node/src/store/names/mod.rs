@@ -32,8 +32,8 @@ use dynamo_core::versions::name_state::NameState;
 use parking_lot::Mutex;
 
 pub(super) use self::build::BuildJob;
-use self::usage::UsageKeeper;
 pub(super) use self::row::row_key;
+use self::usage::UsageKeeper;
 use super::seal_row::life_of;
 use super::tables::{META, NAMES, RECORDS};
 use crate::engine::error::EngineError;
