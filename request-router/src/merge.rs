@@ -31,7 +31,7 @@ use crate::ring_view::RingView;
 use crate::state::App;
 
 /// The result of merging records at one node.
-struct Taken {
+struct MergeOutcome {
     node: NodeId,
     /// Indexes of the records that it merged.
     merged: BTreeSet<usize>,
@@ -93,8 +93,8 @@ async fn merge_at(
     node: NodeId,
     records: &[(ObjectKey, Record)],
     places: Vec<usize>,
-) -> Taken {
-    let mut taken = Taken { node, merged: BTreeSet::new(), failed: 0, error: None };
+) -> MergeOutcome {
+    let mut taken = MergeOutcome { node, merged: BTreeSet::new(), failed: 0, error: None };
     let mut rest = places.as_slice();
     while !rest.is_empty() {
         let (body, length) = match encode_batch(records, rest) {

@@ -24,7 +24,7 @@ use dynamo_core::membership::history::{Change, HistoryError};
 use dynamo_core::membership::judge::{Judged, Refusal};
 use dynamo_core::membership::member::MemberStatus;
 use dynamo_core::membership::messages::gossip::{GOSSIP_PROTOCOLS, GossipMessage};
-use dynamo_core::membership::messages::membership::LocalStorage;
+use dynamo_core::membership::messages::membership::StorageReport;
 use dynamo_core::membership::state::{NodeState, Stamp};
 use dynamo_core::membership::view::{Delta, Membership};
 use dynamo_core::repair::transfer::Inventory;
@@ -51,7 +51,7 @@ pub(super) struct Agent {
     pub(super) view: Option<Arc<ClusterView>>,
     /// The replica sets of each key under that view.
     pub(super) sets: Vec<ReplicaSets>,
-    reported: Option<LocalStorage>,
+    reported: Option<StorageReport>,
     /// Nodes that this agent has ever seen as former members.
     former: BTreeSet<NodeId>,
 }
@@ -258,7 +258,7 @@ impl World {
     /// Tells the agent about the store if anything has changed.
     pub(super) fn report(&mut self, at: usize) {
         let node = &self.nodes[at];
-        let local = LocalStorage {
+        let local = StorageReport {
             node: node.id,
             store_id: node.store_id,
             epoch: node.epoch,

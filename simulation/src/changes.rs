@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::faults::Fault;
 use crate::founding::{params, zone};
-use crate::node::Life;
+use crate::node::ProcessState;
 use crate::world::{Event, World, id_of, index_of};
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::{ClusterId, NodeId};
@@ -28,7 +28,8 @@ impl World {
     /// One change at a random node that runs and knows the cluster.
     pub(super) fn change_membership(&mut self) {
         let at = usize::try_from(self.rng.below(self.nodes.len() as u64)).unwrap_or(0);
-        let ready = self.nodes[at].life == Life::Running && self.nodes[at].agent.view.is_some();
+        let ready =
+            self.nodes[at].life == ProcessState::Running && self.nodes[at].agent.view.is_some();
         if self.healed || !ready {
             return;
         }

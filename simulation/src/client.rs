@@ -9,7 +9,7 @@ use crate::config::Workload;
 use crate::founding::object;
 use crate::history::{GetEntry, PutEnd, PutEntry};
 use crate::mutant::Mutant;
-use crate::network::{Answer, Ask, Attempt, Body, Message};
+use crate::network::{Answer, Attempt, Body, ClientOp, Message};
 use crate::retrying::is_harmful_twice;
 use crate::sizes::large;
 use crate::store::Key;
@@ -235,7 +235,7 @@ impl World {
         current.request = request;
         let key = current.key;
         let ask = match &current.task {
-            Task::Get => Ask::Get { key },
+            Task::Get => ClientOp::Get { key },
             Task::Put(command, condition) => {
                 // The router cannot tell the first attempt of a named write.
                 let asks_first = self.config.is_named(command.put_id)
@@ -246,12 +246,12 @@ impl World {
                     entry.repeated = attempt.repeated;
                 }
                 let (command, condition) = (command.clone(), condition.clone());
-                Ask::Put { key, command, condition, ring, attempt }
+                ClientOp::Put { key, command, condition, ring, attempt }
             }
         };
         let from = self.nodes.len() + client;
         self.note(|| format!("client {client} to node {to}: {ask:?}"));
-        self.send(from, to, Body::Ask { request, ask });
+        self.send(from, to, Body::ClientOp { request, ask });
         self.after(ATTEMPT, Event::ClientTimeout { client, request });
     }
 

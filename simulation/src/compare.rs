@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use crate::founding::partition_of;
 use crate::network::Request;
-use crate::node::{Purpose, Then};
+use crate::node::{AfterCommit, Purpose};
 use crate::store::Key;
 use crate::work::{Job, Work, WorkAnswer};
 use crate::world::{Event, World, index_of};
@@ -19,7 +19,7 @@ use dynamo_core::versions::clock::record::Record;
 
 /// A comparison under way.
 #[derive(Debug)]
-pub(super) struct Comparing {
+pub(super) struct RunningExchange {
     machine: Exchange,
     peer: NodeId,
     /// The transfer step that the comparison belongs to, if any.
@@ -51,7 +51,7 @@ impl World {
         }
         worker
             .exchanges
-            .insert(id, Comparing { machine, peer, step, before, classes, peer_generation });
+            .insert(id, RunningExchange { machine, peer, step, before, classes, peer_generation });
         self.drive_exchange(at, id, effects);
     }
 
@@ -104,7 +104,7 @@ impl World {
             }
             match self.do_work(at, work) {
                 (answer, Some(ticket)) => {
-                    self.when_durable(at, ticket, Then::Worked { job, answer });
+                    self.when_durable(at, ticket, AfterCommit::Worked { job, answer });
                 }
                 (answer, None) => {
                     let now = self.now;
@@ -145,7 +145,7 @@ impl World {
 
     /// Checks the meaning of agreement. Each receiving side has everything that the other side had
     /// on its disk when the comparison began.
-    fn audit_agreed(&mut self, at: usize, comparing: &Comparing, mode: ExchangeMode) {
+    fn audit_agreed(&mut self, at: usize, comparing: &RunningExchange, mode: ExchangeMode) {
         let far = index_of(comparing.peer);
         if self.config.amnesiac.is_some_and(|node| node == at || node == far) {
             return;

@@ -2,7 +2,7 @@
 
 use crate::founding::object;
 use crate::network::Answer;
-use crate::node::{Asker, Resume};
+use crate::node::{Requester, Resume};
 use crate::retrying::is_blind_delete;
 use crate::store::Key;
 use crate::world::World;
@@ -29,7 +29,7 @@ impl World {
     pub(super) fn begin_put(
         &mut self,
         at: usize,
-        asker: Asker,
+        asker: Requester,
         (key, command, condition): (Key, PutCommand, Option<Condition>),
         stand_in: bool,
         deadline: Mono,
@@ -53,7 +53,7 @@ impl World {
     pub(super) fn put_if(
         &mut self,
         at: usize,
-        asker: Asker,
+        asker: Requester,
         key: Key,
         put: WaitingPut,
         read: &GetOutcome,

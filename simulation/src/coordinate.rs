@@ -6,7 +6,7 @@ use crate::conditional::WaitingPut;
 use crate::founding::object;
 use crate::mutant::Mutant;
 use crate::network::{Answer, Merge, Request};
-use crate::node::{Asker, GetRun, Node, Purpose, PutRun, Then, before};
+use crate::node::{AfterCommit, GetRun, Node, Purpose, PutRun, Requester, before};
 use crate::serve::shown;
 use crate::sizes::weightless;
 use crate::store::{Key, Ticket};
@@ -30,7 +30,7 @@ impl World {
     pub(super) fn start_get(
         &mut self,
         at: usize,
-        asker: Asker,
+        asker: Requester,
         key: Key,
         deadline: Mono,
         put: Option<WaitingPut>,
@@ -213,7 +213,7 @@ impl World {
     pub(super) fn start_put(
         &mut self,
         at: usize,
-        asker: Asker,
+        asker: Requester,
         (key, command): (Key, PutCommand),
         stand_in: bool,
         deadline: Mono,
@@ -224,7 +224,7 @@ impl World {
     fn try_put(
         &mut self,
         at: usize,
-        asker: Asker,
+        asker: Requester,
         (key, command): (Key, PutCommand),
         (stand_in, deadline, tries): (bool, Mono, usize),
     ) {
@@ -287,7 +287,7 @@ impl World {
         }
     }
 
-    fn put_refused(&mut self, at: usize, asker: Asker, failure: &PutFailure, tries: usize) {
+    fn put_refused(&mut self, at: usize, asker: Requester, failure: &PutFailure, tries: usize) {
         let not_owner = failure.kind == PutFailureKind::NotOwner && tries == 0;
         let outcome = if tries == 0 { failure.outcome } else { Outcome::Unknown };
         self.answer(at, asker, Answer::Failed { outcome, not_owner });
@@ -329,7 +329,7 @@ impl World {
                         if early || ticket <= self.nodes[at].durable {
                             effects.extend(run.op.on_event(PutEvent::LocalDone, now));
                         } else {
-                            self.nodes[at].waiting.push((ticket, Then::LocalDone(id)));
+                            self.nodes[at].waiting.push((ticket, AfterCommit::LocalDone(id)));
                         }
                     }
                     Err(failure) => {
@@ -381,7 +381,7 @@ impl World {
         if self.config.is(Mutant::AnswerBeforeHint) || self.config.is(Mutant::AckBeforeStore) {
             return self.answer(at, asker, answer);
         }
-        self.when_durable(at, run.hint_ticket, Then::Answer { asker, answer });
+        self.when_durable(at, run.hint_ticket, AfterCommit::Answer { asker, answer });
     }
 
     /// Applies a put to the local store. Ends the epoch first if that is necessary.

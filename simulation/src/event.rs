@@ -62,7 +62,7 @@ impl Event {
                     Body::Request { call, .. } => (1, *call),
                     Body::Reply { call, .. } => (2, *call),
                     Body::Refused { call } => (3, *call),
-                    Body::Ask { request, .. } => (4, *request),
+                    Body::ClientOp { request, .. } => (4, *request),
                     Body::Answer { request, .. } => (5, *request),
                     Body::Gossip { round, .. } => (14, round.0),
                     Body::GossipAnswer { round, .. } => (15, round.0),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::mutant::Mutant;
 use crate::network::Request;
-use crate::node::{Life, Purpose};
+use crate::node::{ProcessState, Purpose};
 use crate::world::{Event, World, id_of};
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::StoreId;
@@ -81,7 +81,7 @@ impl World {
 
     pub(super) fn crash(&mut self, at: usize) {
         let node = &mut self.nodes[at];
-        if node.life == Life::Down {
+        if node.life == ProcessState::Down {
             return;
         }
         let kept = self.rng.below(node.store.unflushed() as u64 + 1);
@@ -97,7 +97,7 @@ impl World {
 
     pub(super) fn stop_cleanly(&mut self, at: usize) {
         let node = &mut self.nodes[at];
-        if node.life != Life::Running {
+        if node.life != ProcessState::Running {
             return;
         }
         self.forget_puts(at);
@@ -116,7 +116,7 @@ impl World {
     }
 
     fn start(&mut self, at: usize) {
-        if self.nodes[at].life != Life::Down {
+        if self.nodes[at].life != ProcessState::Down {
             return;
         }
         let clean = self.nodes[at].clean;
@@ -132,8 +132,8 @@ impl World {
     }
 
     fn freeze(&mut self, at: usize) {
-        if self.nodes[at].life == Life::Running {
-            self.nodes[at].life = Life::Frozen;
+        if self.nodes[at].life == ProcessState::Running {
+            self.nodes[at].life = ProcessState::Frozen;
             let pause = Duration::from_millis(100 + self.rng.below(4_000));
             self.after(pause, Event::Fault(Fault::Resume(at)));
         }
@@ -141,11 +141,11 @@ impl World {
 
     /// Resumes a frozen process. It then handles everything that came in the meantime.
     fn resume(&mut self, at: usize) {
-        if self.nodes[at].life != Life::Frozen {
+        if self.nodes[at].life != ProcessState::Frozen {
             return;
         }
         self.covered("frozen node resumed");
-        self.nodes[at].life = Life::Running;
+        self.nodes[at].life = ProcessState::Running;
         for event in std::mem::take(&mut self.nodes[at].inbox) {
             self.at(self.now, event);
         }
@@ -175,7 +175,7 @@ impl World {
         if self.rng.chance(3, 4) {
             let key = self.rng.below(self.config.keys as u64);
             self.nodes[at].store.rot(usize::try_from(key).unwrap_or(0));
-        } else if self.nodes[at].life != Life::Down {
+        } else if self.nodes[at].life != ProcessState::Down {
             self.crash(at);
             self.covered("disk replaced");
             let store_id = StoreId::random(&mut self.rng);
@@ -191,9 +191,9 @@ impl World {
     /// Brings back a node that is frozen or down.
     pub(super) fn revive(&mut self, at: usize) {
         match self.nodes[at].life {
-            Life::Running => {}
-            Life::Frozen => self.resume(at),
-            Life::Down => self.start(at),
+            ProcessState::Running => {}
+            ProcessState::Frozen => self.resume(at),
+            ProcessState::Down => self.start(at),
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::audit::Audit;
 use crate::founding::object;
 use crate::mutant::Mutant;
 use crate::network::Request;
-use crate::node::{Delivery, HintOut, Purpose};
+use crate::node::{Delivery, HintDelivery, Purpose};
 use crate::store::Key;
 use crate::world::{World, index_of};
 use dynamo_core::entropy::Entropy;
@@ -72,7 +72,7 @@ impl World {
             // Flushes keep their order: the hint is gone only after its record is here.
             return self.forget_hint(at, owed, key, to);
         }
-        let out = HintOut { sent, to: others.clone(), open: others.len(), failed: false };
+        let out = HintDelivery { sent, to: others.clone(), open: others.len(), failed: false };
         if let Some(delivery) = self.nodes[at].deliveries.get_mut(&owed) {
             delivery.insert(key, out);
         }

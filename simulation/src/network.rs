@@ -50,9 +50,9 @@ pub(super) enum Body {
         call: u64,
     },
     /// Client to coordinator, and the answer.
-    Ask {
+    ClientOp {
         request: u64,
-        ask: Ask,
+        ask: ClientOp,
     },
     Answer {
         request: u64,
@@ -124,7 +124,7 @@ pub(super) enum Reply {
 
 #[derive(Debug, Clone)]
 #[expect(clippy::large_enum_variant, reason = "few exist at once")]
-pub(super) enum Ask {
+pub(super) enum ClientOp {
     Get {
         key: Key,
     },

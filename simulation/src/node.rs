@@ -27,7 +27,7 @@ use dynamo_core::versions::messages::coordinate::Condition;
 use dynamo_core::versions::replica::{Minted, PutCommand};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Life {
+pub(super) enum ProcessState {
     Running,
     Frozen,
     Down,
@@ -61,7 +61,7 @@ pub(super) struct Call {
 
 /// The client that waits for the answer of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Asker {
+pub(super) struct Requester {
     pub(super) client: Endpoint,
     pub(super) request: u64,
 }
@@ -70,7 +70,7 @@ pub(super) struct Asker {
 pub(super) struct GetRun {
     pub(super) op: GetOp,
     pub(super) key: Key,
-    pub(super) asker: Asker,
+    pub(super) asker: Requester,
     pub(super) timer: Option<Mono>,
     pub(super) began: Mono,
     /// True if every node that has to have a record of the key had one when the get began.
@@ -86,7 +86,7 @@ pub(super) struct PutRun {
     pub(super) op: PutOp,
     pub(super) key: Key,
     pub(super) command: PutCommand,
-    pub(super) asker: Asker,
+    pub(super) asker: Requester,
     pub(super) timer: Option<Mono>,
     pub(super) minted: Option<Minted>,
     /// The last hint kept by reference. The answer depends on it.
@@ -110,7 +110,7 @@ pub(super) enum Resume {
 pub(super) struct CatchUpRun {
     pub(super) op: CatchUp,
     pub(super) resume: Resume,
-    pub(super) asker: Asker,
+    pub(super) asker: Requester,
     pub(super) key: Key,
     pub(super) command: PutCommand,
     pub(super) condition: Option<Condition>,
@@ -120,7 +120,7 @@ pub(super) struct CatchUpRun {
 
 /// Action that follows when a write is durable.
 #[derive(Debug)]
-pub(super) enum Then {
+pub(super) enum AfterCommit {
     LocalDone(u64),
     /// Those who wait for a change of the key read it again.
     Wake(Key),
@@ -130,7 +130,7 @@ pub(super) enum Then {
         later: Option<Hlc>,
     },
     Answer {
-        asker: Asker,
+        asker: Requester,
         answer: Answer,
     },
     /// A step of another node's worker is done.
@@ -148,7 +148,7 @@ pub(super) enum Then {
 
 /// One hint on its way.
 #[derive(Debug)]
-pub(super) struct HintOut {
+pub(super) struct HintDelivery {
     pub(super) sent: RecordDigest,
     pub(super) to: Vec<NodeId>,
     /// Number of receivers that have not answered yet.
@@ -157,13 +157,13 @@ pub(super) struct HintOut {
 }
 
 /// Hints of one target on their way.
-pub(super) type Delivery = BTreeMap<Key, HintOut>;
+pub(super) type Delivery = BTreeMap<Key, HintDelivery>;
 
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) id: NodeId,
     pub(super) agent: Agent,
-    pub(super) life: Life,
+    pub(super) life: ProcessState,
     /// Number of the process life. Events for an earlier life are ignored.
     pub(super) generation: u64,
     /// Events that reached a frozen process.
@@ -182,7 +182,7 @@ pub(super) struct Node {
     pub(super) store: Store,
     pub(super) flush_at: Mono,
     pub(super) durable: Ticket,
-    pub(super) waiting: Vec<(Ticket, Then)>,
+    pub(super) waiting: Vec<(Ticket, AfterCommit)>,
     pub(super) view: FailureDetector,
     pub(super) schedule: HintSchedule,
     pub(super) deliveries: BTreeMap<NodeId, Delivery>,
@@ -191,7 +191,7 @@ pub(super) struct Node {
     pub(super) puts: BTreeMap<u64, PutRun>,
     pub(super) catch_ups: BTreeMap<u64, CatchUpRun>,
     /// Clients that wait for a change.
-    pub(super) watches: BTreeMap<Asker, Watch>,
+    pub(super) watches: BTreeMap<Requester, Watch>,
     pub(super) memory: DedupCache,
     /// Acknowledged hints: target, key and digest.
     pub(super) taken: BTreeSet<(NodeId, Key, RecordDigest)>,
@@ -203,7 +203,7 @@ impl Node {
         Self {
             id,
             agent,
-            life: Life::Running,
+            life: ProcessState::Running,
             generation: 0,
             inbox: Vec::new(),
             actor: Actor::restarted(id, 0),
@@ -234,7 +234,7 @@ impl Node {
 
     /// Ends the processes. Everything except the disks is lost.
     pub(super) fn stop(&mut self) {
-        self.life = Life::Down;
+        self.life = ProcessState::Down;
         self.generation += 1;
         self.inbox.clear();
         self.durable = self.store.last_ticket();
@@ -258,7 +258,7 @@ impl Node {
 
     /// Starts a new process on the same store.
     pub(super) fn start(&mut self, now: Mono, keeps_epoch: bool) {
-        self.life = Life::Running;
+        self.life = ProcessState::Running;
         self.clock.restart(now);
         self.actor = if self.clean || keeps_epoch {
             Actor::resumed(self.id, self.epoch)

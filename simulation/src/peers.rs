@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::mutant::Mutant;
 use crate::network::{Answer, Body, Endpoint, Reply, Request};
-use crate::node::{Asker, Call, Purpose};
+use crate::node::{Call, Purpose, Requester};
 use crate::work::WorkAnswer;
 use crate::world::{Event, World, id_of, index_of};
 use dynamo_core::id::NodeId;
@@ -41,7 +41,7 @@ impl World {
         self.send(at, to, Body::Reply { call, reply });
     }
 
-    pub(super) fn answer(&mut self, at: usize, asker: Asker, answer: Answer) {
+    pub(super) fn answer(&mut self, at: usize, asker: Requester, answer: Answer) {
         self.nodes[at].watches.remove(&asker);
         self.send(at, asker.client, Body::Answer { request: asker.request, answer });
     }

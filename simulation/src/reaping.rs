@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::founding::{key_of, object, partition_of};
 use crate::mutant::Mutant;
 use crate::network::Request;
-use crate::node::{Purpose, Then};
+use crate::node::{AfterCommit, Purpose};
 use crate::store::Key;
 use crate::work::{Job, Work, WorkAnswer};
 use crate::world::World;
@@ -102,7 +102,7 @@ impl World {
                 continue;
             }
             let (answer, ticket) = self.do_work(at, work);
-            self.when_durable(at, ticket.unwrap_or_default(), Then::Worked { job, answer });
+            self.when_durable(at, ticket.unwrap_or_default(), AfterCommit::Worked { job, answer });
         }
     }
 

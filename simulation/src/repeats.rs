@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::founding::object;
 use crate::mutant::Mutant;
 use crate::network::{Reply, Request};
-use crate::node::{Asker, CatchUpRun, Purpose, Resume};
+use crate::node::{CatchUpRun, Purpose, Requester, Resume};
 use crate::store::Key;
 use crate::world::{Event, World};
 use dynamo_core::id::{KeyHash, NodeId, PutId};
@@ -25,7 +25,7 @@ impl World {
     pub(super) fn catch_up(
         &mut self,
         at: usize,
-        asker: Asker,
+        asker: Requester,
         (key, command, condition): (Key, PutCommand, Option<Condition>),
         (stand_in, deadline, resume): (bool, Mono, Resume),
     ) {

@@ -9,7 +9,7 @@ use crate::config::{SimConfig, Workload};
 use crate::founding::object;
 use crate::history::PutEnd;
 use crate::mutant::Mutant;
-use crate::node::Asker;
+use crate::node::Requester;
 use crate::store::Key;
 use crate::world::World;
 use dynamo_core::id::PutId;
@@ -91,7 +91,7 @@ impl World {
     pub(super) fn delete_seen(
         &mut self,
         at: usize,
-        asker: Asker,
+        asker: Requester,
         key: Key,
         put: WaitingPut,
         seen: &Record,

@@ -8,8 +8,8 @@ use crate::editing::{greater_sum, joined_under_old_dot, mark_repeated};
 use crate::founding::object;
 use crate::history::PutEnd;
 use crate::mutant::Mutant;
-use crate::network::{Answer, Ask, Body, Endpoint, Merge, Message, Reply, Request};
-use crate::node::{Asker, Life, Node, Purpose, Resume, Then};
+use crate::network::{Answer, Body, ClientOp, Endpoint, Merge, Message, Reply, Request};
+use crate::node::{AfterCommit, Node, ProcessState, Purpose, Requester, Resume};
 use crate::store::{Hint, Key, Ticket};
 use crate::values::text_of;
 use crate::world::{Event, World, id_of};
@@ -42,10 +42,10 @@ fn stays(sibling: &Sibling) -> bool {
 impl World {
     pub(super) fn node_receives(&mut self, at: usize, message: Message) {
         let Message { from, body } = message;
-        if self.nodes[at].life == Life::Down {
+        if self.nodes[at].life == ProcessState::Down {
             match body {
                 Body::Request { call, .. } => self.send(at, from, Body::Refused { call }),
-                Body::Ask { request, .. } => {
+                Body::ClientOp { request, .. } => {
                     self.send(at, from, Body::Answer { request, answer: Answer::Refused });
                 }
                 Body::Gossip { round, .. } => {
@@ -57,7 +57,9 @@ impl World {
             return;
         }
         match body {
-            Body::Ask { request, ask } => self.serve_ask(at, Asker { client: from, request }, ask),
+            Body::ClientOp { request, ask } => {
+                self.serve_ask(at, Requester { client: from, request }, ask)
+            }
             Body::Request { call, request } => self.serve_peer(at, from, call, request),
             Body::Reply { call, reply } => self.peer_replied(at, call, reply),
             Body::Refused { call } => self.peer_refused(at, call),
@@ -126,7 +128,7 @@ impl World {
         if self.config.is(Mutant::AckBeforeStore) || durability == Durability::Buffered {
             return self.reply(at, from, call, Reply::Merged { later });
         }
-        self.when_durable(at, ticket, Then::Acknowledge { to: from, call, later });
+        self.when_durable(at, ticket, AfterCommit::Acknowledge { to: from, call, later });
     }
 
     /// True if this node must refuse a merge: the record belongs elsewhere, or its target was
@@ -148,7 +150,7 @@ impl World {
         refused
     }
 
-    pub(super) fn serve_ask(&mut self, at: usize, asker: Asker, ask: Ask) {
+    pub(super) fn serve_ask(&mut self, at: usize, asker: Requester, ask: ClientOp) {
         let deadline = self.now.plus(Duration::from_millis(TIMEOUT_MS_DEFAULT));
         let ring = self.nodes[at].agent.version();
         if self.nodes[at].agent.view.is_none() {
@@ -158,9 +160,9 @@ impl World {
             self.covered("request while views differ");
         }
         match ask {
-            Ask::Get { key } => self.start_get(at, asker, key, deadline, None),
-            Ask::Watch { key, seen } => self.begin_watch(at, asker, key, seen),
-            Ask::Put { key, mut command, condition, ring: theirs, attempt } => {
+            ClientOp::Get { key } => self.start_get(at, asker, key, deadline, None),
+            ClientOp::Watch { key, seen } => self.begin_watch(at, asker, key, seen),
+            ClientOp::Put { key, mut command, condition, ring: theirs, attempt } => {
                 if theirs != ring {
                     self.covered("router and coordinator see different rings");
                 }
@@ -398,7 +400,7 @@ impl World {
         }
     }
 
-    pub(super) fn when_durable(&mut self, at: usize, ticket: Ticket, then: Then) {
+    pub(super) fn when_durable(&mut self, at: usize, ticket: Ticket, then: AfterCommit) {
         if ticket <= self.nodes[at].durable {
             self.then(at, then);
         } else {
@@ -431,16 +433,18 @@ impl World {
         }
     }
 
-    pub(super) fn then(&mut self, at: usize, then: Then) {
+    pub(super) fn then(&mut self, at: usize, then: AfterCommit) {
         match then {
-            Then::Wake(key) => self.wake(at, key),
-            Then::LocalDone(op) => self.put_event(at, op, PutEvent::LocalDone),
-            Then::Acknowledge { to, call, later } => {
+            AfterCommit::Wake(key) => self.wake(at, key),
+            AfterCommit::LocalDone(op) => self.put_event(at, op, PutEvent::LocalDone),
+            AfterCommit::Acknowledge { to, call, later } => {
                 self.reply(at, to, call, Reply::Merged { later });
             }
-            Then::Answer { asker, answer } => self.answer(at, asker, answer),
-            Then::Reply { to, call, answer } => self.reply(at, to, call, Reply::Work(answer)),
-            Then::Worked { job, answer } => self.worked(at, job, answer),
+            AfterCommit::Answer { asker, answer } => self.answer(at, asker, answer),
+            AfterCommit::Reply { to, call, answer } => {
+                self.reply(at, to, call, Reply::Work(answer))
+            }
+            AfterCommit::Worked { job, answer } => self.worked(at, job, answer),
         }
     }
 }

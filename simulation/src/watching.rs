@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use crate::founding::object;
 use crate::mutant::Mutant;
-use crate::network::{Answer, Ask, Body, Message};
-use crate::node::{Asker, Life, Then};
+use crate::network::{Answer, Body, ClientOp, Message};
+use crate::node::{AfterCommit, ProcessState, Requester};
 use crate::store::{Key, Ticket};
 use crate::values::{context_of, put};
 use crate::world::{Event, World, index_of};
@@ -18,7 +18,7 @@ use dynamo_core::entropy::Entropy;
 use dynamo_core::limits::TIMEOUT_MS_DEFAULT;
 use dynamo_core::requests::quorum::Outcome;
 use dynamo_core::time::Mono;
-use dynamo_core::versions::client_view::news::{NextStep, Seen, next_step};
+use dynamo_core::versions::client_view::news::{KnownVersions, NextStep, next_step};
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::record::Record;
 
@@ -57,7 +57,7 @@ struct Poll {
 #[derive(Debug)]
 pub(super) struct Watch {
     key: Key,
-    seen: Seen,
+    seen: KnownVersions,
     until: Mono,
     is_reading: bool,
     /// True if the key has changed since the read began.
@@ -76,7 +76,7 @@ impl World {
     pub(super) fn watch_step(&mut self, watcher: usize) {
         let request = self.number();
         let Watcher { host, key, ref seen, .. } = self.watchers[watcher];
-        let ask = Ask::Watch { key, seen: seen.clone() };
+        let ask = ClientOp::Watch { key, seen: seen.clone() };
         let Some(view) = self.nodes[host].agent.view.clone() else {
             return self.after(NOTICE, Event::WatchStep { watcher });
         };
@@ -85,7 +85,7 @@ impl World {
         let to = owners.get(chosen).map_or(host, |id| index_of(*id));
         let node = (to, self.nodes[to].generation);
         self.watchers[watcher].poll = Poll { request, node, until: self.now.plus(POLL) };
-        self.send(self.watcher_endpoint(watcher), to, Body::Ask { request, ask });
+        self.send(self.watcher_endpoint(watcher), to, Body::ClientOp { request, ask });
         self.after(NOTICE, Event::WatchLook { watcher, request });
     }
 
@@ -100,7 +100,7 @@ impl World {
             return;
         }
         let node = &self.nodes[poll.node.0];
-        let is_gone = node.life != Life::Running || node.generation != poll.node.1;
+        let is_gone = node.life != ProcessState::Running || node.generation != poll.node.1;
         if is_gone {
             self.covered("watched node was gone");
         }
@@ -145,7 +145,7 @@ impl World {
                 let id = u128::from(self.number());
                 let mut command = put(id, Some(context_of(&self.nodes[by].store.peek(key))));
                 command.reconciliation = self.config.reconciliation;
-                let asker = Asker { client: self.watcher_endpoint(0), request: 0 };
+                let asker = Requester { client: self.watcher_endpoint(0), request: 0 };
                 let deadline = self.now.plus(Duration::from_millis(TIMEOUT_MS_DEFAULT));
                 self.start_put(by, asker, (key, command), false, deadline);
             }
@@ -155,7 +155,7 @@ impl World {
         self.pass(ARRIVAL);
         for watcher in 0..self.watchers.len() {
             let Watcher { key, ref seen, .. } = self.watchers[watcher];
-            let seen = Seen { context: seen.clone(), etags: Vec::new() };
+            let seen = KnownVersions { context: seen.clone(), etags: Vec::new() };
             let owners = self.owners(key);
             // So many nodes have left that no read reaches its quorum: every poll is refused.
             if owners.len() < usize::from(self.config.r) {
@@ -184,7 +184,7 @@ impl World {
     pub(super) fn begin_watch(
         &mut self,
         at: usize,
-        asker: Asker,
+        asker: Requester,
         key: Key,
         context: Option<CausalContext>,
     ) {
@@ -194,14 +194,14 @@ impl World {
             let failed = Answer::Failed { outcome: Outcome::NotApplied, not_owner: true };
             return self.answer(at, asker, failed);
         }
-        let seen = Seen { context, etags: Vec::new() };
+        let seen = KnownVersions { context, etags: Vec::new() };
         let until = self.now.plus(POLL);
         let watch = Watch { key, seen, until, is_reading: false, is_woken: false };
         self.nodes[at].watches.insert(asker, watch);
         self.read_watched(at, asker);
     }
 
-    fn read_watched(&mut self, at: usize, asker: Asker) {
+    fn read_watched(&mut self, at: usize, asker: Requester) {
         let Some(watch) = self.nodes[at].watches.get_mut(&asker) else { return };
         if self.now >= watch.until {
             self.nodes[at].watches.remove(&asker);
@@ -214,7 +214,7 @@ impl World {
     }
 
     /// True if the read of a waiting client shows nothing new to it, so that it goes on waiting.
-    pub(super) fn waits_on(&mut self, at: usize, asker: Asker, record: &Record) -> bool {
+    pub(super) fn waits_on(&mut self, at: usize, asker: Requester, record: &Record) -> bool {
         let (wall, tells_all) = (self.wall(at), self.config.is(Mutant::WatchTellsWhatWasSeen));
         let Some(watch) = self.nodes[at].watches.get_mut(&asker) else { return false };
         watch.is_reading = false;
@@ -232,7 +232,7 @@ impl World {
     pub(super) fn wake_later(&mut self, at: usize, key: Key, ticket: Ticket, is_merge: bool) {
         let is_silent = is_merge && self.config.is(Mutant::MergeWakesNobody);
         if !self.nodes[at].watches.is_empty() && !is_silent {
-            self.when_durable(at, ticket, Then::Wake(key));
+            self.when_durable(at, ticket, AfterCommit::Wake(key));
         }
     }
 

@@ -3,7 +3,7 @@
 
 use crate::founding::{PARTITIONS, key_of, object, partition_of};
 use crate::network::{Endpoint, Reply};
-use crate::node::{Node, Then};
+use crate::node::{AfterCommit, Node};
 use crate::store::{Key, Ticket};
 use crate::world::World;
 use dynamo_core::class::Class;
@@ -128,7 +128,7 @@ impl World {
         match self.do_work(at, work) {
             (answer, None) => self.reply(at, from, call, Reply::Work(answer)),
             (answer, Some(ticket)) => {
-                self.when_durable(at, ticket, Then::Reply { to: from, call, answer });
+                self.when_durable(at, ticket, AfterCommit::Reply { to: from, call, answer });
             }
         }
     }

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::compare::Comparing;
+use crate::compare::RunningExchange;
 use crate::founding::{PARTITIONS, object, partition_of};
 use crate::mutant::Mutant;
 use crate::network::Request;
-use crate::node::{Purpose, Then};
+use crate::node::{AfterCommit, Purpose};
 use crate::reaping::Reaping;
 use crate::store::Key;
 use crate::work::{Job, Work, WorkAnswer};
@@ -42,7 +42,7 @@ pub(super) struct Worker {
     /// Number of the worker's process.
     pub(super) life: u64,
     pub(super) scheduler: TransferScheduler,
-    pub(super) exchanges: BTreeMap<u64, Comparing>,
+    pub(super) exchanges: BTreeMap<u64, RunningExchange>,
     pub(super) round: Round,
     pub(super) reaping: Option<Reaping>,
 }
@@ -215,7 +215,7 @@ impl World {
                 let (answer, durable) = self.do_work(at, Work::Merge { records, ring });
                 let job = Job::Move { life, ticket };
                 let durable = durable.unwrap_or_default();
-                self.when_durable(at, durable, Then::Worked { job, answer });
+                self.when_durable(at, durable, AfterCommit::Worked { job, answer });
                 None
             }
             MoveEffect::Checkpoint { ticket, progress } => {

@@ -16,7 +16,7 @@ use crate::founding::{Founding, first_store};
 use crate::history::History;
 use crate::listing::Lister;
 use crate::network::{Body, Endpoint, Message, Network};
-use crate::node::{Life, Node};
+use crate::node::{Node, ProcessState};
 use crate::store::Key;
 use crate::values::node as node_id;
 use crate::watching::Watcher;
@@ -189,7 +189,7 @@ impl World {
             _ => None,
         };
         if let Some(node) = of_process.map(|(node, _)| node).or(delivered)
-            && self.nodes[node].life == Life::Frozen
+            && self.nodes[node].life == ProcessState::Frozen
         {
             self.nodes[node].inbox.push(event);
             return;
@@ -238,7 +238,7 @@ impl World {
 
     fn lives(&self, node: usize, generation: u64) -> bool {
         let state = &self.nodes[node];
-        state.life == Life::Running && state.generation == generation
+        state.life == ProcessState::Running && state.generation == generation
     }
 
     pub(super) fn start_ticking(&mut self, node: usize) {
@@ -266,7 +266,7 @@ impl World {
         // Clients and agents use connections, which double nothing. Clients double requests by
         // retrying.
         let once =
-            matches!(body, Body::Ask { .. } | Body::Gossip { .. } | Body::GossipAnswer { .. });
+            matches!(body, Body::ClientOp { .. } | Body::Gossip { .. } | Body::GossipAnswer { .. });
         let most = if once { 1 } else { usize::MAX };
         let delays = self.network.delays(from, to, &self.config, &mut self.rng);
         for delay in delays.into_iter().take(most) {

@@ -3,7 +3,7 @@
 //! that do not answer then are asked again while it serves.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use dynamo_core::id::NodeId;
@@ -19,19 +19,13 @@ use crate::limits::{AGE_INTERVAL, AGENT_RETRY, PROBE_TIMEOUT};
 use crate::node::Node;
 use crate::store::StoreError;
 
-/// The state of the check of this node's store.
-#[derive(Debug, Default)]
-pub struct Age {
-    is_checked: AtomicBool,
-}
-
 impl Node {
     /// Notes that the store is in use at `now`, if that is due.
     ///
     /// # Errors
     /// [`StoreError`]; also while some node has not told if the store is too old.
     pub async fn note_in_use(&self, now: WallMs) -> Result<(), StoreError> {
-        if !self.age.is_checked.load(Ordering::Acquire) {
+        if !self.is_age_checked.load(Ordering::Acquire) {
             return Err(StoreError::Unavailable);
         }
         if is_note_due(self.store.in_use()?, now) {
@@ -87,7 +81,7 @@ impl AgeKeeper {
             }
         }
         self.check.take_if(|check| check.open(view).is_empty());
-        node.age.is_checked.store(self.check.is_none(), Ordering::Release);
+        node.is_age_checked.store(self.check.is_none(), Ordering::Release);
     }
 }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::messages::membership::{
-    LOCAL_STORAGE_PATH, LocalStorage, NODE_PATH, NodeView,
+    LOCAL_STORAGE_PATH, NODE_PATH, NodeView, StorageReport,
 };
 use dynamo_core::membership::messages::ring::RingSnapshot;
 use dynamo_core::repair::transfer::Inventory;
@@ -208,7 +208,7 @@ pub async fn advertise(
         }
         let file = node.epochs.file();
         let inventory = node.possession.inventory();
-        let local = LocalStorage {
+        let local = StorageReport {
             node: node.me,
             store_id: file.store_id,
             epoch: node.epochs.actor().epoch,
@@ -242,9 +242,9 @@ pub async fn advertise(
 async fn report(
     client: &PeerClient,
     agent: &str,
-    local: LocalStorage,
+    local: StorageReport,
 ) -> Result<PeerResponse, Problem> {
-    let post = |local: &LocalStorage| {
+    let post = |local: &StorageReport| {
         // The document has only ids, numbers and text, so encoding cannot fail. The agent would
         // refuse an empty body.
         let body = Bytes::from(serde_json::to_vec(local).unwrap_or_default());
@@ -252,7 +252,7 @@ async fn report(
     };
     match post(&local).await {
         Err(problem) if problem.code() == ErrorCode::Unprocessable && local.buckets.is_some() => {
-            post(&LocalStorage { buckets: None, ..local }).await
+            post(&StorageReport { buckets: None, ..local }).await
         }
         answer => answer,
     }

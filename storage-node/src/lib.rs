@@ -11,7 +11,7 @@
 //! | [`peers`] | sends to the other nodes, and watches if they are up |
 //! | [`handoff`] | delivers hints |
 //! | [`freshness`] | estimates how fresh reads are, from the requests coordinated here |
-//! | [`possession`] | the state of each partition on this node |
+//! | [`possession`], [`partitions`] | the state of each partition on this node, and its changes |
 //! | [`background`] | permits for background work, and the scrub |
 //! | [`cluster`] | follows the ring, and reports the store to the membership agent |
 //! | [`store`], [`engine`] | records and hints; below them the files, one writer each |
@@ -40,6 +40,7 @@ mod measure;
 pub mod metrics;
 pub mod node;
 pub mod node_file;
+pub mod partitions;
 pub mod peers;
 pub mod possession;
 mod readiness;

@@ -3,6 +3,7 @@
 
 use std::iter::repeat;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use arc_swap::ArcSwapOption;
 use dynamo_core::id::NodeId;
@@ -17,7 +18,6 @@ use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::time::Clock;
 use tokio_util::task::TaskTracker;
 
-use crate::age::Age;
 use crate::background::Permits;
 use crate::background::load::RecentLoad;
 use crate::engine::compaction::Compactor;
@@ -43,8 +43,8 @@ pub struct Node {
     pub view: Arc<ArcSwapOption<ClusterView>>,
     /// The state of each partition in the store.
     pub possession: Possession,
-    /// The check of the age of the store.
-    pub age: Age,
+    /// True once every node has told that the store is not too old.
+    pub is_age_checked: AtomicBool,
     /// The records.
     pub store: Store,
     pub hints: HintStore,

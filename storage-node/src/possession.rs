@@ -1,42 +1,27 @@
-//! The state of each partition on this node: adopting a new ring, holding, releasing, dropping.
-//! [`Inventory`] makes the decisions. This module makes them durable before they are used.
-//!
-//! Invariant: one change at a time, so that memory always has the state that was written last.
+//! The inventory of this node's partitions, in memory. `partitions` changes it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwapOption;
-use dynamo_core::by_bucket::ByBucket;
 use dynamo_core::id::PartitionId;
-use dynamo_core::key::ObjectKey;
-use dynamo_core::membership::cluster_view::ClusterView;
-use dynamo_core::repair::messages::partition::{
-    DropAnswer, DropRequest, PartitionsDocument, PartitionsRequest,
-};
-use dynamo_core::repair::transfer::{Inventory, InventoryError};
-use dynamo_core::ring::RingVersion;
-use service_kit::http::error::{ErrorCode, Problem};
+use dynamo_core::repair::transfer::Inventory;
 use tokio::sync::{Mutex, Notify};
-
-use crate::node::{Node, store_problem};
-use crate::store::StoreError;
-use crate::store::partitions::DropPage;
 
 /// Progress of the deletion of a partition. It is kept in memory: after a restart the deletion
 /// begins anew.
 #[derive(Debug, Clone, Default)]
-struct DropProgress {
-    below: Option<u8>,
-    cursor: Option<Vec<u8>>,
+pub(crate) struct DropProgress {
+    pub(crate) below: Option<u8>,
+    pub(crate) cursor: Option<Vec<u8>>,
     /// True if a record had to stay because a hint still refers to it.
-    spared: bool,
+    pub(crate) spared: bool,
 }
 
 /// The inventory, valid as long as the store is the same.
 #[derive(Debug)]
-struct Known {
+struct InventoryOfLife {
     /// The number of the store, see [`crate::store::Store::life`].
     life: u64,
     inventory: Arc<Inventory>,
@@ -45,11 +30,11 @@ struct Known {
 /// The inventory of this node.
 #[derive(Debug)]
 pub struct Possession {
-    inventory: ArcSwapOption<Known>,
+    inventory: ArcSwapOption<InventoryOfLife>,
     /// The present number of the store. Data of an earlier one is gone.
     life: Arc<AtomicU64>,
     /// Locked for every change.
-    dropping: Mutex<BTreeMap<PartitionId, DropProgress>>,
+    pub(crate) dropping: Mutex<BTreeMap<PartitionId, DropProgress>>,
     /// Notifies when there is something new to advertise.
     pub changed: Arc<Notify>,
 }
@@ -58,7 +43,7 @@ impl Possession {
     /// Takes over the stored inventory. `life` counts how often the store began empty.
     pub fn new(stored: Option<Inventory>, life: Arc<AtomicU64>) -> Self {
         let now = life.load(Ordering::Acquire);
-        let known = stored.map(|stored| Known { life: now, inventory: Arc::new(stored) });
+        let known = stored.map(|stored| InventoryOfLife { life: now, inventory: Arc::new(stored) });
         Self {
             inventory: ArcSwapOption::from(known.map(Arc::new)),
             life,
@@ -75,215 +60,13 @@ impl Possession {
         known.map(|known| Arc::clone(&known.inventory))
     }
 
-    fn life(&self) -> u64 {
+    pub(crate) fn life(&self) -> u64 {
         self.life.load(Ordering::Acquire)
     }
 
     /// Uses an inventory that was made durable while the store had the number `life`.
-    fn keep(&self, inventory: Inventory, life: u64) {
-        self.inventory.store(Some(Arc::new(Known { life, inventory: Arc::new(inventory) })));
+    pub(crate) fn keep(&self, inventory: Inventory, life: u64) {
+        self.inventory
+            .store(Some(Arc::new(InventoryOfLife { life, inventory: Arc::new(inventory) })));
     }
-}
-
-impl Node {
-    /// True if the store holds all keys of the object's bucket in its partition. Then "nothing
-    /// here" is evidence of absence. Call it after reading the store, because the store may have
-    /// begun empty in between.
-    pub fn holds(&self, view: &ClusterView, object: &ObjectKey) -> bool {
-        let partition = view.ring().partition_of(object.position());
-        let known = self.possession.inventory.load();
-        let now = self.possession.life();
-        known.as_ref().is_some_and(|known| {
-            known.life == now && known.inventory.confirms(view, self.me, partition, object.bucket())
-        })
-    }
-
-    /// True if the object's partition is being given up and the object does not stay.
-    pub fn gives_up(&self, view: &ClusterView, object: &ObjectKey) -> bool {
-        let partition = view.ring().partition_of(object.position());
-        let inventory = self.possession.inventory();
-        inventory.is_some_and(|inventory| inventory.is_leftover(partition))
-            && !self.takes(view, object)
-    }
-
-    /// Updates the inventory and the classes of the tree for a new view, before the view is used.
-    /// The deletion of leftovers goes by both, so they change under one lock.
-    ///
-    /// # Errors
-    /// [`StoreError`]. The ring must not be used then.
-    pub async fn adopt_inventory(&self, view: &ClusterView) -> Result<(), StoreError> {
-        let mut dropping = self.possession.dropping.lock().await;
-        let life = self.possession.life();
-        let known = self.possession.inventory();
-        let founds = view.is_founding_store(self.me, self.epochs.file().store_id);
-        let mut inventory = match &known {
-            Some(inventory) => inventory.as_ref().clone(),
-            // The cluster is new, so a founder lacks no data.
-            None if founds => Inventory::founding(view, self.me),
-            None => Inventory::empty(view.partitions()),
-        };
-        let adopted = inventory.adopt(view, self.me);
-        if adopted.gained {
-            // Some of these keys may have been here before, and this epoch may have minted dots for
-            // them.
-            self.epochs.end_in_order("this node fetches partitions");
-        }
-        if known.is_none() || adopted.changed {
-            self.store.set_inventory(&inventory, life).await?;
-            // The new inventory may allow other deletions.
-            dropping.clear();
-        }
-        self.show_inventory(view, &inventory);
-        self.possession.keep(inventory, life);
-        self.store.sort_buckets(view).await
-    }
-
-    /// Marks partitions as complete, on the word of the worker.
-    ///
-    /// # Errors
-    /// 409 if one is not wanted or the ring is another one. Then none is held.
-    pub async fn hold(&self, request: &PartitionsRequest) -> Result<(), Problem> {
-        self.change_inventory(request, Inventory::hold).await
-    }
-
-    /// Releases partitions: the worker confirms that every owner has the data that this node no
-    /// longer needs.
-    ///
-    /// # Errors
-    /// 409 if one is still needed as a whole or the ring is another one. Then none is released.
-    pub async fn release(&self, request: &PartitionsRequest) -> Result<(), Problem> {
-        self.change_inventory(request, Inventory::release).await
-    }
-
-    async fn change_inventory(
-        &self,
-        request: &PartitionsRequest,
-        change: fn(&mut Inventory, PartitionId, &ByBucket<bool>) -> Result<bool, InventoryError>,
-    ) -> Result<(), Problem> {
-        let _one_at_a_time = self.possession.dropping.lock().await;
-        let life = self.possession.life();
-        let (view, mut inventory) = self.under(request.ring)?;
-        let mut news = false;
-        for partition in &request.partitions {
-            news |= change(&mut inventory, *partition, &request.buckets).map_err(conflict)?;
-        }
-        if news {
-            self.store.set_inventory(&inventory, life).await.map_err(store_problem)?;
-            self.show_inventory(&view, &inventory);
-            self.possession.keep(inventory, life);
-            self.possession.changed.notify_one();
-        }
-        Ok(())
-    }
-
-    /// Deletes a page of the leftover data of a partition. Records to which a hint still refers
-    /// stay until the hint is delivered.
-    ///
-    /// # Errors
-    /// 409 if nothing is left over or the ring is another one.
-    pub async fn drop_page(self: &Arc<Self>, request: DropRequest) -> Result<DropAnswer, Problem> {
-        let DropRequest { ring, partition, buckets } = request;
-        let mut dropping = self.possession.dropping.lock().await;
-        let life = self.possession.life();
-        let (view, mut inventory) = self.under(ring)?;
-        let below = inventory.may_drop(partition, &buckets).map_err(conflict)?;
-        let mut progress = dropping.remove(&partition).unwrap_or_default();
-        if progress.below != below {
-            progress = DropProgress { below, ..DropProgress::default() };
-        }
-        let (node, cursor) = (Arc::clone(self), progress.cursor.take());
-        let partitions = view.partitions();
-        let reading = tokio::task::spawn_blocking(move || {
-            let (all, next) = node.store.droppable(partitions, partition, below, cursor)?;
-            let count = all.len();
-            let mut objects = Vec::with_capacity(count);
-            for object in all {
-                if !node.hints.owes(&object)? {
-                    objects.push(object);
-                }
-            }
-            let spared = objects.len() < count;
-            Ok::<_, StoreError>((objects, spared, next))
-        });
-        let (objects, some_spared, next) = reading
-            .await
-            .map_err(|error| Problem::new(ErrorCode::Internal, error.to_string()))?
-            .map_err(store_problem)?;
-        progress.spared |= some_spared;
-        let ends = next.is_none() && !progress.spared;
-        let spared = next.is_none() && progress.spared;
-        inventory.dropped(partition);
-        let last = ends.then(|| inventory.clone());
-        let page = DropPage { partition, partitions, below, objects, life, last };
-        let dropped = self.store.drop_page(page).await.map_err(store_problem)?;
-        self.metrics.store.partitions.dropped.inc_by(dropped.records);
-        if dropped.done {
-            self.show_inventory(&view, &inventory);
-            self.possession.keep(inventory, life);
-        } else {
-            // At the end the deletion begins anew, for records that were spared or arrived
-            // meanwhile.
-            progress.spared &= next.is_some();
-            progress.cursor = next;
-            dropping.insert(partition, progress);
-        }
-        Ok(DropAnswer { done: dropped.done, dropped: dropped.records, spared })
-    }
-
-    /// The state of every partition of which the node has data or should have some.
-    ///
-    /// # Errors
-    /// `not_ready` before a ring is known.
-    pub fn partitions(&self) -> Result<PartitionsDocument, Problem> {
-        let ring = self.ring()?.version();
-        let store = self.epochs.file().store_id;
-        let inventory = self.possession.inventory().ok_or_else(unknown)?;
-        Ok(PartitionsDocument {
-            ring,
-            store,
-            epoch: self.epochs.actor().epoch,
-            tree: self.store.tree_stats().state,
-            partitions: inventory.infos(),
-            buckets: inventory.held(),
-        })
-    }
-
-    /// Checks that a request was made under the ring in use.
-    ///
-    /// # Errors
-    /// 409 if it was made under another ring.
-    pub fn same_ring(&self, ring: RingVersion) -> Result<Arc<ClusterView>, Problem> {
-        let view = self.ring()?;
-        if view.version() == ring {
-            return Ok(view);
-        }
-        let detail = format!("this node uses ring {}, not {ring}", view.version());
-        Err(Problem::new(ErrorCode::Conflict, detail).retryable(true))
-    }
-
-    fn under(&self, ring: RingVersion) -> Result<(Arc<ClusterView>, Inventory), Problem> {
-        let view = self.same_ring(ring)?;
-        let inventory = self.possession.inventory().ok_or_else(unknown)?;
-        Ok((view, inventory.as_ref().clone()))
-    }
-
-    fn show_inventory(&self, view: &ClusterView, inventory: &Inventory) {
-        let count = |of: &dyn Fn(PartitionId) -> bool| {
-            let number = view.partitions().iter().filter(|partition| of(*partition)).count();
-            i64::try_from(number).unwrap_or(i64::MAX)
-        };
-        let held = inventory.advertised();
-        self.metrics.partitions_held.set(count(&|partition| held.contains(partition)));
-        let partitions = &self.metrics.store.partitions;
-        partitions.wanted.set(count(&|partition| view.wants(self.me, partition)));
-        partitions.leftover.set(count(&|partition| inventory.is_leftover(partition)));
-    }
-}
-
-fn unknown() -> Problem {
-    Problem::new(ErrorCode::NotReady, "the ring is not known yet")
-}
-
-fn conflict(error: InventoryError) -> Problem {
-    Problem::new(ErrorCode::Conflict, error.to_string())
 }

@@ -18,7 +18,7 @@ use crate::limits::REPLICA_ANSWER_BYTES_MAX;
 use crate::node::{Node, store_code};
 use crate::store::StoreError;
 use crate::store::hints::{KeepRequest, KeepWhat};
-use crate::store::merge::{MergeRequest, Outdone};
+use crate::store::merge::{LaterStamps, MergeRequest};
 use crate::store::preload::Urgency;
 
 /// Options for handling one message.
@@ -190,7 +190,7 @@ impl Node {
         let targets: Vec<NodeId> = sorted.hints.iter().map(|hint| hint.target).collect();
         let merging = async {
             if sorted.merges.is_empty() {
-                return Ok(Outdone::new());
+                return Ok(LaterStamps::new());
             }
             self.store.merge(sorted.merges, sorted.merge_durability, deadline).await
         };

@@ -21,7 +21,6 @@ use service_kit::shutdown::Shutdown;
 use tokio::task::JoinSet;
 use tokio_util::task::TaskTracker;
 
-use crate::age::Age;
 use crate::background::load::RecentLoad;
 use crate::background::{self, Permits};
 use crate::cluster::{ClusterError, RING_READY, advertise, follow, learn_node, parse_view};
@@ -192,7 +191,7 @@ impl Parts {
             clock,
             view,
             possession: Possession::new(inventory, store.lives()),
-            age: Age::default(),
+            is_age_checked: false.into(),
             store,
             hints,
             compactor,

@@ -18,7 +18,7 @@ use dynamo_core::membership::cluster_view::{
     Addresses, ClusterView, MemberStatus, NodeInfo, RingSnapshot,
 };
 use dynamo_core::membership::messages::membership::{
-    LOCAL_STORAGE_PATH, LocalStorage, NODE_PATH, NodeView,
+    LOCAL_STORAGE_PATH, NODE_PATH, NodeView, StorageReport,
 };
 use dynamo_core::membership::messages::ring::{RING_FORMAT, RING_PATH};
 use dynamo_core::params::BucketProps;
@@ -237,7 +237,7 @@ async fn identity(State(agents): State<Agents>, node: NodeId) -> Json<NodeView> 
 async fn report(
     State(agents): State<Agents>,
     node: NodeId,
-    Json(local): Json<LocalStorage>,
+    Json(local): Json<StorageReport>,
 ) -> StatusCode {
     assert_eq!(local.node, node);
     if info(&mut agents.snapshot(), node).incarnation > local.incarnation {

@@ -85,7 +85,7 @@ pub(crate) enum Reply {
 }
 
 /// A request, and the sender for its reply.
-pub(crate) type Asked = (Request, oneshot::Sender<Reply>);
+pub(crate) type ControlCall = (Request, oneshot::Sender<Reply>);
 
 /// Path of the socket. If it is too long, a short path through an open directory.
 fn socket_path(dir: &Path) -> io::Result<(PathBuf, Option<std::fs::File>)> {
@@ -104,7 +104,7 @@ fn socket_path(dir: &Path) -> io::Result<(PathBuf, Option<std::fs::File>)> {
 ///
 /// # Errors
 /// If the socket cannot be created.
-pub(crate) fn serve(dir: &Path, asked: mpsc::Sender<Asked>) -> io::Result<()> {
+pub(crate) fn serve(dir: &Path, asked: mpsc::Sender<ControlCall>) -> io::Result<()> {
     let (path, _open) = socket_path(dir)?;
     match std::fs::remove_file(&path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -135,7 +135,7 @@ pub(crate) fn serve(dir: &Path, asked: mpsc::Sender<Asked>) -> io::Result<()> {
     Ok(())
 }
 
-async fn converse(mut stream: UnixStream, asked: mpsc::Sender<Asked>) -> io::Result<()> {
+async fn converse(mut stream: UnixStream, asked: mpsc::Sender<ControlCall>) -> io::Result<()> {
     let (read, mut write) = stream.split();
     let mut line = String::new();
     BufReader::new(read.take(REQUEST_BYTES_MAX)).read_line(&mut line).await?;
@@ -205,7 +205,7 @@ mod tests {
         let deep = root.path().join("d".repeat(120));
         std::fs::create_dir(&deep).unwrap();
         for dir in [root.path(), &deep] {
-            let (asked, mut inbox) = mpsc::channel::<Asked>(1);
+            let (asked, mut inbox) = mpsc::channel::<ControlCall>(1);
             serve(dir, asked).unwrap();
             let server = tokio::spawn(async move {
                 let (request, back) = inbox.recv().await.unwrap();

@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use crate::dev::action::process_table;
 use crate::dev::args::{ClusterArgs, Service};
 use crate::dev::cluster_file::DataDir;
-use crate::dev::control::{self, Asked};
+use crate::dev::control::{self, ControlCall};
 use crate::dev::founding::found;
 use crate::dev::layout::Place;
 use crate::dev::ready::wait_until_ready;
@@ -61,7 +61,7 @@ pub(super) async fn run(args: ClusterArgs, output: Output) -> Done {
     let mut supervisor = Supervisor::new(dir, output);
     let places = supervisor.places();
     supervisor.check_ports(&places)?;
-    let (asked, mut requests) = mpsc::channel::<Asked>(REQUESTS_MAX);
+    let (asked, mut requests) = mpsc::channel::<ControlCall>(REQUESTS_MAX);
     control::serve(&supervisor.dir().path, asked)?;
     if let Err(failure) = supervisor.start_all() {
         supervisor.stop_all(std::future::pending()).await;

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::dev::args::Service;
 use crate::dev::child::{self, ChildHandle, Ended, Order};
 use crate::dev::cluster_file::DataDir;
-use crate::dev::control::{Asked, ProcessView, Reply, Request, State};
+use crate::dev::control::{ControlCall, ProcessView, Reply, Request, State};
 use crate::dev::layout::Place;
 use crate::dev::ready::wait_until_ready;
 use crate::dev::security;
@@ -124,7 +124,7 @@ impl Supervisor {
     /// Handles requests and ends of processes until `stop` resolves.
     pub(crate) async fn work(
         &mut self,
-        requests: &mut mpsc::Receiver<Asked>,
+        requests: &mut mpsc::Receiver<ControlCall>,
         stop: impl Future<Output = ()>,
     ) {
         tokio::pin!(stop);

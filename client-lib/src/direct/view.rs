@@ -26,7 +26,7 @@ use crate::transport::exchange::{Http, Kind, Request};
 
 /// A ring that was received.
 #[derive(Debug, Clone)]
-struct Seen {
+struct ReceivedRing {
     view: Arc<ClusterView>,
     etag: Option<String>,
 }
@@ -46,7 +46,7 @@ pub(super) struct RingView {
     configured: Vec<Arc<str>>,
     /// The storage nodes, updated with the ring.
     nodes: Arc<Endpoints>,
-    seen: RwLock<Option<Seen>>,
+    seen: RwLock<Option<ReceivedRing>>,
     /// Locked while polling, so that there is one poll at a time.
     looking: Mutex<Option<Look>>,
     wake: Arc<Notify>,
@@ -94,7 +94,7 @@ impl RingView {
         view.node(node)?.addresses.storage.as_deref().map(|address| http.base_of(address))
     }
 
-    fn seen(&self) -> Option<Seen> {
+    fn seen(&self) -> Option<ReceivedRing> {
         self.seen.read().clone()
     }
 
@@ -143,11 +143,11 @@ impl RingView {
             }
         }
         let etag = answer.text(ETAG.as_str()).map(str::to_owned);
-        self.keep(Seen { view: Arc::new(view), etag });
+        self.keep(ReceivedRing { view: Arc::new(view), etag });
         Ok(())
     }
 
-    fn keep(&self, seen: Seen) {
+    fn keep(&self, seen: ReceivedRing) {
         let version = seen.view.version();
         let view = &seen.view;
         let base = |node| Self::storage_base(&self.routers.http, view, node);

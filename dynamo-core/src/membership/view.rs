@@ -25,7 +25,7 @@ use super::state::{NodeState, StateError, States};
 use crate::id::{ClusterId, NodeId};
 use crate::key::Bucket;
 use crate::limits::{CANDIDATE_REFRESH_MS, SNAPSHOT_STATES_BYTES_MAX};
-use crate::membership::messages::membership::LocalStorage;
+use crate::membership::messages::membership::StorageReport;
 use crate::membership::messages::ring::{NodeInfo, RING_FORMAT, RingSnapshot};
 use crate::params::BucketProps;
 use crate::ring::{PartitionSet, RingVersion};
@@ -227,7 +227,7 @@ impl Membership {
     ///
     /// # Errors
     /// [`ReportError`] if it is not for this node, not the latest, or invalid.
-    pub fn report(&self, report: LocalStorage) -> Result<Option<Delta>, ReportError> {
+    pub fn report(&self, report: StorageReport) -> Result<Option<Delta>, ReportError> {
         if report.node != self.me {
             return Err(ReportError::OtherNode);
         }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use axum::Json;
 use axum::extract::{ConnectInfo, RawQuery, State};
-use dynamo_core::membership::messages::membership::{LocalStorage, NodeView};
+use dynamo_core::membership::messages::membership::{NodeView, StorageReport};
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::StrictJson;
 
@@ -32,7 +32,7 @@ pub async fn storage(
     State(state): State<ApiState>,
     ConnectInfo(from): ConnectInfo<SocketAddr>,
     RawQuery(query): RawQuery,
-    StrictJson(report): StrictJson<LocalStorage>,
+    StrictJson(report): StrictJson<StorageReport>,
 ) -> Result<Json<NodeView>, Problem> {
     no_query(query.as_deref())?;
     // A connection to an address of its own host comes from that address.

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use dynamo_core::id::{Incarnation, NodeId, StoreId};
 use dynamo_core::membership::cluster_view::{ClusterView, RingSnapshot};
 use dynamo_core::membership::messages::membership::{
-    CLUSTER_PATH, COMMIT_PATH, ClusterDocument, CommitDocument, LOCAL_STORAGE_PATH, LocalStorage,
-    NODE_PATH, NodeView, PLAN_PATH, PlanDocument, STAGE_PATH,
+    CLUSTER_PATH, COMMIT_PATH, ClusterDocument, CommitDocument, LOCAL_STORAGE_PATH, NODE_PATH,
+    NodeView, PLAN_PATH, PlanDocument, STAGE_PATH, StorageReport,
 };
 use dynamo_core::membership::messages::ring::RING_PATH;
 use http::header::{CONTENT_TYPE, ETAG, IF_MATCH, IF_NONE_MATCH};
@@ -172,7 +172,7 @@ impl Client {
     /// Reports a store for the agent's node, as its storage node does.
     pub(crate) async fn report(&self, agent: &TestAgent) {
         let node = self.node(agent).await.node;
-        let report = LocalStorage {
+        let report = StorageReport {
             node,
             store_id: StoreId(node.0 ^ 1),
             epoch: 1,

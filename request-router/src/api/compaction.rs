@@ -27,7 +27,7 @@ pub async fn status(State(app): State<App>, request: Request) -> Response {
         let answers = app.ask_all(&app.ring()?, question).await;
         Ok(fresh_json(ClusterCompaction { nodes: reports(answers) }))
     };
-    let result = result.await;
+    let result: Result<Response, Problem> = result.await;
     call.conclude(result)
 }
 

@@ -329,7 +329,7 @@ impl std::error::Error for Problem {}
 
 /// The problem behind an answer, kept in its extensions so that the server can add the request id.
 #[derive(Clone)]
-pub(crate) struct Answered(pub(crate) Arc<Problem>);
+pub(crate) struct ResponseProblem(pub(crate) Arc<Problem>);
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
@@ -343,7 +343,7 @@ impl IntoResponse for Problem {
         headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
         headers.insert(CONTENT_LENGTH, HeaderValue::from(json.len()));
         *response.body_mut() = Body::from(json);
-        response.extensions_mut().insert(Answered(Arc::new(self)));
+        response.extensions_mut().insert(ResponseProblem(Arc::new(self)));
         response
     }
 }

@@ -31,7 +31,7 @@ use super::connection::AnswerBody;
 use super::error::{ErrorCode, Problem};
 use super::framing::Fault;
 use super::origins::Origins;
-use super::problem::Answered;
+use super::problem::ResponseProblem;
 use super::request_id::{RequestId, X_REQUEST_ID};
 use super::server::ServerMetrics;
 use super::strict;
@@ -196,7 +196,7 @@ fn takes_body(method: &Method) -> bool {
 
 /// Adds the request id to the answer, also inside a problem.
 fn finish(response: &mut Response, id: &RequestId) {
-    if let Some(Answered(problem)) = response.extensions_mut().remove::<Answered>()
+    if let Some(ResponseProblem(problem)) = response.extensions_mut().remove::<ResponseProblem>()
         && problem.known_request_id().is_none()
     {
         let json = Problem::clone(&problem).request_id(id.as_str()).to_json();

@@ -13,7 +13,7 @@ use crate::edit_check::{Edit as Entry, Effect, FIRST_SESSION, Role, names_in};
 use crate::history::PutEnd;
 use crate::mutant::Mutant;
 use crate::network::Answer;
-use crate::node::{Asker, PutRun, Resume};
+use crate::node::{PutRun, Requester, Resume};
 use crate::store::Key;
 use crate::values::{node, put, text, text_of};
 use crate::world::World;
@@ -229,7 +229,7 @@ impl World {
     pub(super) fn edit_seen(
         &mut self,
         at: usize,
-        asker: Asker,
+        asker: Requester,
         key: Key,
         put: WaitingPut,
         seen: &GetOutcome,

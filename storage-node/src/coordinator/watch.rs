@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynamo_core::limits::TIMEOUT_MS_DEFAULT;
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::client_view::news::{NextStep, Seen, next_expiry, next_step};
+use dynamo_core::versions::client_view::news::{KnownVersions, NextStep, next_expiry, next_step};
 use dynamo_core::versions::messages::coordinate::{Evidence, GetMessage, VersionsView};
 use dynamo_core::versions::messages::watch::{WATCH_ANSWER_MS, WatchAnswer, WatchMessage};
 use service_kit::http::error::{ErrorCode, Problem};
@@ -58,7 +58,7 @@ pub async fn watch(
     let context = context
         .map(|header| node.contexts.decode(&request.object, &header).map_err(context_problem))
         .transpose()?;
-    let seen = Seen { context, etags };
+    let seen = KnownVersions { context, etags };
     let deadline = deadline.unwrap_or(request.deadline);
     let left = node.clock.remaining(deadline);
     let answer_time = Duration::from_millis(WATCH_ANSWER_MS);
@@ -121,7 +121,7 @@ async fn wait(
 async fn read(
     node: &Arc<Node>,
     get: &GetMessage,
-    seen: &Seen,
+    seen: &KnownVersions,
     deadline: Mono,
 ) -> Result<Read, Problem> {
     let usual = node.clock.deadline(Duration::from_millis(TIMEOUT_MS_DEFAULT));

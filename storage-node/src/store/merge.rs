@@ -51,10 +51,10 @@ pub(super) fn has_values(record: &Record) -> bool {
 
 /// Records of a job that lost against a later version: their index, and the stamp of that version
 /// ([`dynamo_core::versions::replica::Merged::later`]).
-pub type Outdone = Vec<(usize, Hlc)>;
+pub type LaterStamps = Vec<(usize, Hlc)>;
 
 /// Receives the result of a merge job. It has merged all of its records, or none.
-pub type MergeReply = oneshot::Sender<Result<Outdone, StoreError>>;
+pub type MergeReply = oneshot::Sender<Result<LaterStamps, StoreError>>;
 
 /// Merges on their way through the writer.
 pub(crate) struct MergeJob {
@@ -63,7 +63,7 @@ pub(crate) struct MergeJob {
     durability: Durability,
     deadline: Option<Mono>,
     reply: MergeReply,
-    outdone: Outdone,
+    outdone: LaterStamps,
 }
 
 impl MergeJob {
@@ -74,7 +74,7 @@ impl MergeJob {
         deadline: Option<Mono>,
         reply: MergeReply,
     ) -> Self {
-        Self { shared, merges, durability, deadline, reply, outdone: Outdone::new() }
+        Self { shared, merges, durability, deadline, reply, outdone: LaterStamps::new() }
     }
 
     fn apply_one(

@@ -75,7 +75,7 @@ use service_kit::time::Clock;
 use tokio::sync::{oneshot, watch};
 
 use self::corrupt::CorruptKeys;
-use self::merge::{MergeJob, MergeRequest, Outdone};
+use self::merge::{LaterStamps, MergeJob, MergeRequest};
 use self::names::{BuildJob, NamesKeeper};
 use self::preload::{Access, Urgency};
 use self::put::{PutJob, PutListener, PutRequest};
@@ -268,7 +268,7 @@ impl Store {
         merges: Vec<MergeRequest>,
         durability: Durability,
         deadline: Option<Mono>,
-    ) -> Result<Outdone, StoreError> {
+    ) -> Result<LaterStamps, StoreError> {
         self.preload(Urgency::Request, merges.iter().map(MergeRequest::access)).await;
         let (reply, result) = oneshot::channel();
         let shared = Arc::clone(&self.shared);

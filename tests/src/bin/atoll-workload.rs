@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use clap::Parser;
 use serde_json::json;
 use tests::history::History;
-use tests::history::check::{Verdict, check};
+use tests::history::check::{Anomalies, check};
 use tests::workload::Workload;
 
 /// Mixed load through the client library.
@@ -37,7 +37,7 @@ struct Args {
 }
 
 /// Every write to the keys with errors, for whoever has to find the cause.
-fn of_bad_keys(history: &History, verdict: &Verdict) -> BTreeMap<String, Vec<String>> {
+fn of_bad_keys(history: &History, verdict: &Anomalies) -> BTreeMap<String, Vec<String>> {
     let bad = verdict.lost.iter().chain(&verdict.risen).chain(&verdict.invented);
     let keys: BTreeSet<&str> = bad.filter_map(|text| text.split(':').next()).collect();
     let mut writes: BTreeMap<String, Vec<String>> = BTreeMap::new();

@@ -7,7 +7,7 @@ use super::{Final, History, Outcome, ValueId, Write};
 
 /// The errors in a history. All lists are empty if it is good.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Verdict {
+pub struct Anomalies {
     /// Acknowledged values that are gone, although no writer who had seen them has written since.
     pub lost: Vec<String>,
     /// Values that were never written to the key, or damaged ones.
@@ -16,7 +16,7 @@ pub struct Verdict {
     pub risen: Vec<String>,
 }
 
-impl Verdict {
+impl Anomalies {
     /// True if there are no errors.
     pub fn is_good(&self) -> bool {
         *self == Self::default()
@@ -24,8 +24,8 @@ impl Verdict {
 }
 
 /// Judges `history` by the values stored in the `end`.
-pub fn check(history: &History, end: &Final) -> Verdict {
-    let mut verdict = Verdict::default();
+pub fn check(history: &History, end: &Final) -> Anomalies {
+    let mut verdict = Anomalies::default();
     let mut written: BTreeMap<&str, BTreeSet<&ValueId>> = BTreeMap::new();
     let mut superseded: BTreeMap<&str, BTreeSet<&ValueId>> = BTreeMap::new();
     let mut maybe_superseded: BTreeMap<&str, BTreeSet<&ValueId>> = BTreeMap::new();

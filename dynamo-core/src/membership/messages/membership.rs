@@ -26,7 +26,7 @@ pub const PLAN_PATH: &str = "/v1/cluster/plan";
 pub const COMMIT_PATH: &str = "/v1/cluster/commit";
 /// `GET`: a [`BucketsDocument`]; `GET`, `PUT`, `DELETE` below it: a [`BucketDocument`].
 pub const BUCKETS_PATH: &str = "/v1/buckets";
-/// `POST` of a [`LocalStorage`] by the storage node of the same host.
+/// `POST` of a [`StorageReport`] by the storage node of the same host.
 pub const LOCAL_STORAGE_PATH: &str = "/v1/local/storage";
 
 /// Largest number of moves that a [`PlanDocument`] lists; it counts all of them.
@@ -110,7 +110,7 @@ pub struct NodeView {
 /// The report of a storage node to its agent: on every change, and every second.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct LocalStorage {
+pub struct StorageReport {
     /// Its node; must be the agent's.
     pub node: NodeId,
     pub store_id: StoreId,
@@ -133,7 +133,7 @@ pub struct LocalStorage {
     pub bytes: Option<u64>,
 }
 
-impl LocalStorage {
+impl StorageReport {
     /// The report in the form that is gossiped.
     pub fn state(self) -> StoreState {
         StoreState {

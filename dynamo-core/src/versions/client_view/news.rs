@@ -15,7 +15,7 @@ use crate::versions::clock::record::{Content, Record};
 
 /// The versions that a waiting client has seen. Without any, it waits until the key exists.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Seen {
+pub struct KnownVersions {
     /// The context of an earlier answer.
     pub context: Option<CausalContext>,
     /// Entity tags of version sets.
@@ -36,7 +36,7 @@ pub enum NextStep {
 }
 
 /// Compares what replicas have with what a client has seen.
-pub fn next_step(seen: &Seen, record: &Record, now: WallMs) -> NextStep {
+pub fn next_step(seen: &KnownVersions, record: &Record, now: WallMs) -> NextStep {
     let context = seen.context.as_ref().filter(|context| !context.clock.is_empty());
     let knows_any = context.is_some() || !seen.etags.is_empty();
     if record.is_empty() {
@@ -132,19 +132,19 @@ mod tests {
         Content::Value(Value { bytes: Bytes::from_static(b"v"), expires_at, ..Value::default() })
     }
 
-    fn after(record: &Record) -> Seen {
-        Seen { context: read_context(record, None), etags: Vec::new() }
+    fn after(record: &Record) -> KnownVersions {
+        KnownVersions { context: read_context(record, None), etags: Vec::new() }
     }
 
-    fn tagged(record: &Record) -> Seen {
+    fn tagged(record: &Record) -> KnownVersions {
         let tag = version_set_etag(record, NOW).unwrap().to_string();
-        Seen { context: None, etags: vec![tag] }
+        KnownVersions { context: None, etags: vec![tag] }
     }
 
     #[test]
     fn only_unseen_versions_are_answered() {
         use NextStep::{Answer, AskAll, Wait};
-        let (nothing, absent) = (Seen::default(), Record::default());
+        let (nothing, absent) = (KnownVersions::default(), Record::default());
         let mut nodes = Coordinators::new();
         let first = nodes.put(0, &absent, &absent, text(None));
         let second = nodes.put(1, &first, &first, text(None));
@@ -185,7 +185,7 @@ mod tests {
         let one = nodes.put(0, &absent, &absent, text(Some(second)));
         let other = Value { bytes: Bytes::new(), expires_at: Some(first), ..Value::default() };
         let record = nodes.put(1, &one, &absent, Content::Value(other));
-        let at = |now| Seen { context: context_at(&record, now, None), etags: Vec::new() };
+        let at = |now| KnownVersions { context: context_at(&record, now, None), etags: Vec::new() };
         for (before, expiry) in [(NOW, first), (first, second)] {
             assert_eq!(next_expiry(&record, before), Some(expiry));
             assert_eq!(next_step(&at(before), &record, before), NextStep::Wait);
@@ -204,8 +204,8 @@ mod tests {
         for seed in 0..200 {
             let mut random = SplitMix::new(seed);
             let (mut nodes, absent) = (Coordinators::new(), Record::default());
-            let (mut record, mut seen) = (absent.clone(), Seen::default());
-            let knows = |seen: &Seen, record: &Record| {
+            let (mut record, mut seen) = (absent.clone(), KnownVersions::default());
+            let knows = |seen: &KnownVersions, record: &Record| {
                 seen.context.as_ref().is_some_and(|seen| seen.clock.descends(record.clock()))
             };
             for round in 0..30 {
@@ -222,7 +222,7 @@ mod tests {
                     seen = after(&record);
                 }
             }
-            let never_there = seen == Seen::default() && record.is_deleted(NOW);
+            let never_there = seen == KnownVersions::default() && record.is_deleted(NOW);
             assert!(knows(&seen, &record) || never_there, "seed {seed}: the last state was missed");
         }
     }

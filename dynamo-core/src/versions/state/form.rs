@@ -19,7 +19,7 @@ use bytes::Bytes;
 use super::counter::{Counter, Increment, Share, Sum};
 use super::field::{Field, Shape};
 use super::receipts::{Attempt, Receipt, Receipts};
-use super::{Mark, Seen, State};
+use super::{Mark, SeenDots, State};
 use crate::binary::{DecodeError, Reader, Writer};
 use crate::id::ActorId;
 use crate::limits::STATE_NAME_BYTES_MAX;
@@ -151,7 +151,7 @@ pub(super) fn decode(bytes: Bytes) -> Result<State, DecodeError> {
         return Err(DecodeError::Invalid("order of actors"));
     }
     let state = State {
-        seen: Seen(form.seen.iter().map(|dot| (dot.actor, dot.counter)).collect()),
+        seen: SeenDots(form.seen.iter().map(|dot| (dot.actor, dot.counter)).collect()),
         root: form.field()?,
         fields: form.list(|form| Ok((form.name()?, form.field()?)))?,
         expiry: form.marks(|input| Ok(input.varint()?.checked_sub(1).map(WallMs)))?,

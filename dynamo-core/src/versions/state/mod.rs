@@ -88,9 +88,9 @@ pub enum EditRefusal {
 
 /// The dots that a state has seen. An actor sees all of its own changes, so there are no gaps.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-struct Seen(BTreeMap<ActorId, u64>);
+struct SeenDots(BTreeMap<ActorId, u64>);
 
-impl Seen {
+impl SeenDots {
     fn covers(&self, dot: Dot) -> bool {
         self.0.get(&dot.actor).is_some_and(|counter| *counter >= dot.counter)
     }
@@ -118,7 +118,7 @@ struct Mark<T> {
 }
 
 /// The part of a state in a join, with all that the state has seen.
-type Side<'a, T> = (&'a T, &'a Seen);
+type Side<'a, T> = (&'a T, &'a SeenDots);
 
 /// Joins entries: each stays unless the other side has seen it and lacks it.
 fn join_entries<T: Ord + Clone>(
@@ -148,7 +148,7 @@ struct Event<'a> {
 /// A counter, set, register or map, with all that is needed to join it with another.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct State {
-    seen: Seen,
+    seen: SeenDots,
     root: Field,
     fields: BTreeMap<Bytes, Field>,
     expiry: BTreeSet<Mark<Option<WallMs>>>,

@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::change::Change;
 use super::form::{self, STATE_CONTENT_TYPE};
 use super::receipts::{Attempt, Receipts};
-use super::{EditRefusal, Event, Mark, Seen, State};
+use super::{EditRefusal, Event, Mark, SeenDots, State};
 use crate::id::{ActorId, NodeId};
 use crate::limits::CLOCK_TRUNCATE_AGE_MS;
 use crate::time::WallMs;
@@ -249,8 +249,8 @@ impl<'a> Draft<'a> {
 
     /// The dots that the reader with this context has seen. Its clock lacks truncated actors. It has
     /// seen these if it was shown a state that has, or a version from after their last writes.
-    fn shown(&self, context: &CausalContext) -> Seen {
-        let mut shown = Seen::default();
+    fn shown(&self, context: &CausalContext) -> SeenDots {
+        let mut shown = SeenDots::default();
         for (actor, entry) in context.clock.vector() {
             shown.insert_up_to(Dot { actor, counter: entry.counter });
         }

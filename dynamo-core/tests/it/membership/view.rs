@@ -7,7 +7,7 @@ use dynamo_core::membership::buckets::{self, BucketError};
 use dynamo_core::membership::cluster_view::{ClusterView, SnapshotError};
 use dynamo_core::membership::judge::Refusal;
 use dynamo_core::membership::member::MemberStatus;
-use dynamo_core::membership::messages::membership::LocalStorage;
+use dynamo_core::membership::messages::membership::StorageReport;
 use dynamo_core::membership::messages::ring::RingSnapshot;
 use dynamo_core::membership::registers::StagedChange;
 use dynamo_core::membership::registers::{BucketEntry, StagedEntry, WriteStamp};
@@ -174,7 +174,7 @@ fn forged_state_of_this_node_is_overwritten() {
 #[test]
 fn reports_of_the_storage_node_become_states() {
     let mut view = cluster(3);
-    let report = LocalStorage {
+    let report = StorageReport {
         node: node(0),
         store_id: StoreId(1),
         epoch: 4,
@@ -189,16 +189,16 @@ fn reports_of_the_storage_node_become_states() {
     let said = view.my_state().store.clone().unwrap();
     assert_eq!((said.epoch, said.incarnation, said.bytes), (4, Incarnation(9), Some(1024)));
     assert_eq!(view.report(report.clone()), Ok(None), "the same again is no news");
-    let slightly_more = LocalStorage { bytes: Some(1001), ..report.clone() };
+    let slightly_more = StorageReport { bytes: Some(1001), ..report.clone() };
     assert_eq!(view.report(slightly_more), Ok(None), "neither is steady growth");
-    let other = LocalStorage { node: node(1), ..report.clone() };
+    let other = StorageReport { node: node(1), ..report.clone() };
     assert_eq!(view.report(other), Err(ReportError::OtherNode));
-    let old = LocalStorage { incarnation: Incarnation(8), ..report.clone() };
+    let old = StorageReport { incarnation: Incarnation(8), ..report.clone() };
     assert_eq!(view.report(old), Err(ReportError::Stale));
     let new_disk =
-        LocalStorage { store_id: StoreId(77), incarnation: Incarnation(1), ..report.clone() };
+        StorageReport { store_id: StoreId(77), incarnation: Incarnation(1), ..report.clone() };
     assert!(view.report(new_disk).unwrap().is_some(), "a new store counts anew");
-    let absurd = LocalStorage { epoch: u64::MAX, ..report };
+    let absurd = StorageReport { epoch: u64::MAX, ..report };
     assert!(matches!(view.report(absurd), Err(ReportError::State(_))));
 }
 
