@@ -17,7 +17,7 @@ nightly: (sim "20000")
     ATOLL_CASES=20 PROPTEST_CASES=5000 cargo test --release --locked --workspace
     tests/chaos/run
     tests/chaos/run "hostile.py copies"
-    tests/chaos/run --release many.py
+    tests/chaos/run --release many.py "space.py 400 1000"
     tests/deploy/run reliability
     tests/compat/run upgrade
     tests/compat/run names
