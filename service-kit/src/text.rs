@@ -9,14 +9,6 @@ pub fn without_bom(text: &[u8]) -> &[u8] {
     text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text)
 }
 
-/// `text` without the end of its last line, and without the blank lines after that.
-pub fn without_last_line_ends(text: &[u8]) -> &[u8] {
-    let content = text.trim_ascii_end().len();
-    let Some(end) = text[content..].iter().position(|byte| *byte == b'\n') else { return text };
-    let text = &text[..content + end];
-    text.strip_suffix(b"\r").unwrap_or(text)
-}
-
 /// Two lower-case digits for each byte.
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::with_capacity(2 * bytes.len()), |mut text, byte| {

@@ -15,6 +15,7 @@ use crate::limits::{
     API_KEY_BUCKETS_MAX, API_KEY_FILE_BYTES_MAX, API_KEY_FILES_MAX, API_KEY_VERSIONS_MAX,
     API_KEYS_MAX,
 };
+use crate::text::without_bom;
 pub use crate::time::Timestamp;
 
 /// The format that is written and read.
@@ -87,7 +88,7 @@ impl KeyFile {
     /// refused too.
     pub fn read(path: &Path) -> Result<Self, String> {
         let wrong = |reason: String| format!("{}: {reason}", path.display());
-        let bytes = read_private(path, API_KEY_FILE_BYTES_MAX)?;
+        let bytes = without_bom(&read_private(path, API_KEY_FILE_BYTES_MAX)?).to_vec();
         let file: Self = serde_json::from_slice(&bytes).map_err(|e| wrong(e.to_string()))?;
         file.check().map_err(wrong)?;
         Ok(file)

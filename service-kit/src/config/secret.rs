@@ -12,7 +12,6 @@ use super::Invalid;
 use crate::limits::{
     SECRET_FILE_BYTES_MAX, SHARED_SECRET_BYTES_MIN, SHARED_SECRET_DISTINCT_BYTES_MIN,
 };
-use crate::text::{without_bom, without_last_line_ends};
 
 /// Text that is shown in place of a secret.
 pub(super) const REDACTED: &str = "<redacted>";
@@ -57,7 +56,7 @@ impl Secret {
         Ok(())
     }
 
-    /// The secret given inline, or the content of `file` without its last line ends. `key` names the
+    /// The secret given inline, or the content of `file` without its last line end. `key` names the
     /// inline setting; the setting of the file is `{key}_file`.
     ///
     /// # Errors
@@ -72,12 +71,11 @@ impl Secret {
     }
 }
 
-/// The content without its last line end, and a text also without blank last lines.
+/// The content without its last line end. A byte-order mark and blank lines stay: hosts of earlier
+/// releases take them for a part of the secret.
 fn read_line(path: &Path) -> Result<Vec<u8>, String> {
     let mut content = read_private(path, SECRET_FILE_BYTES_MAX)?;
-    if std::str::from_utf8(&content).is_ok() {
-        content.truncate(without_last_line_ends(&content).len());
-    } else if content.last() == Some(&b'\n') {
+    if content.last() == Some(&b'\n') {
         content.pop();
         if content.last() == Some(&b'\r') {
             content.pop();
@@ -89,7 +87,7 @@ fn read_line(path: &Path) -> Result<Vec<u8>, String> {
     Ok(content)
 }
 
-/// Reads a file of at most `bytes_max` bytes that nobody else may read. Skips a byte-order mark.
+/// Reads a file of at most `bytes_max` bytes that nobody else may read.
 ///
 /// # Errors
 /// One line that names the file: it is missing, too large, or open to others.
@@ -110,7 +108,7 @@ pub(crate) fn read_private(path: &Path, bytes_max: u64) -> Result<Vec<u8>, Strin
     if content.len() as u64 > bytes_max {
         return Err(format!("{shown}: larger than {bytes_max} bytes"));
     }
-    Ok(without_bom(&content).to_vec())
+    Ok(content)
 }
 
 /// True if only the owner can read a file with these permissions, or if Kubernetes has mounted it

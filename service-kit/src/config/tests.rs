@@ -190,10 +190,8 @@ fn secret_files_must_be_private() {
     assert!(resolve("").unwrap_err().reason.contains("chmod 600"));
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).unwrap();
     assert_eq!(resolve("").unwrap().expose(), b"sesame");
-    std::fs::write(&path, "\u{feff}sesame \r\n \r\n\n").unwrap();
-    assert_eq!(resolve("").unwrap().expose(), b"sesame ");
-    std::fs::write(&path, b"\xff\n\n").unwrap();
-    assert_eq!(resolve("").unwrap().expose(), b"\xff\n", "random bytes have no lines");
+    std::fs::write(&path, "\u{feff}sesame\n\n").unwrap();
+    assert_eq!(resolve("").unwrap().expose(), "\u{feff}sesame\n".as_bytes(), "as released");
     assert!(resolve("both").unwrap_err().reason.contains("not both"));
     std::fs::write(&path, "\n").unwrap();
     assert!(resolve("").unwrap_err().reason.contains("empty"));

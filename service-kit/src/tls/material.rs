@@ -55,7 +55,7 @@ impl Material {
         }
         let pem = read_private(&files.key, TLS_FILE_BYTES_MAX)
             .map_err(|reason| Invalid::new("tls.key_file", reason))?;
-        let key = PrivateKeyDer::from_pem_slice(&pem)
+        let key = PrivateKeyDer::from_pem_slice(without_bom(&pem))
             .map_err(|_| wrong("tls.key_file", &files.key, &"no private key in PEM"))?;
         let unusable = |error: rustls::Error| match error {
             rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
