@@ -23,6 +23,10 @@ use crate::human::{parse_rfc3339, rfc3339};
 /// Content type that a get answers if none is stored. It is left out.
 const NO_TYPE: &str = "application/octet-stream";
 
+/// Ends the lines of a last-write-wins bucket. It is no field, as earlier releases refuse those that
+/// they do not know.
+const OF_LWW_BUCKET: u8 = b' ';
+
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Exported<'a> {
@@ -43,9 +47,6 @@ struct Exported<'a> {
     /// The JSON as text, like a value: a register is kept as it was written, with its line ends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     change: Option<Cow<'a, str>>,
-    /// That of the exported bucket. The default is left out.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    reconciliation: Option<Reconciliation>,
 }
 
 /// The line of one version, with its end.
@@ -74,8 +75,10 @@ pub fn write(
         value,
         value_base64,
         change,
-        reconciliation: (reconciliation != Reconciliation::default()).then_some(reconciliation),
     })?;
+    if reconciliation == Reconciliation::Lww {
+        line.push(OF_LWW_BUCKET);
+    }
     line.push(b'\n');
     Ok(line)
 }
@@ -83,6 +86,8 @@ pub fn write(
 /// The object that a line stands for, and the reconciliation of the bucket that it comes from.
 pub fn read(bucket: &str, line: &[u8]) -> Result<(Object, Reconciliation), LineError> {
     let text = std::str::from_utf8(line).map_err(|_| LineError::Encoding)?;
+    let is_lww = text.trim_end_matches(['\r', '\n']).as_bytes().ends_with(&[OF_LWW_BUCKET]);
+    let origin = if is_lww { Reconciliation::Lww } else { Reconciliation::Siblings };
     // The parser would take its elements for the fields.
     if text.trim_start().starts_with('[') {
         return Err(LineError::Exported("an array, not an object".to_owned()));
@@ -115,7 +120,7 @@ pub fn read(bucket: &str, line: &[u8]) -> Result<(Object, Reconciliation), LineE
         check_new_state(&object.value)
             .map_err(|reason| LineError::Exported(format!("change: {reason}")))?;
     }
-    Ok((object.check(bucket)?, line.reconciliation.unwrap_or_default()))
+    Ok((object.check(bucket)?, origin))
 }
 
 /// Checks that `json` is a change that makes a state of an absent key.
