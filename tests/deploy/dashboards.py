@@ -233,8 +233,9 @@ NODE = {
         Panel("Page misses", "cps", "Pages that requests and writes needed from the disk. Blocking ones made other requests wait.",
               ("{{pod}}", per_second("atoll_store_page_miss_seconds_count", "pod")),
               ("blocking, {{pod}}", per_second("atoll_store_blocking_page_miss_seconds_count", "pod")), alerts=("AtollRequestsSlow",)),
-        Panel("Time of a miss", "s", "The wait for the disk: median and p99. It grows if the disk has more reads than it can take.",
-              *quantiles("atoll_store_page_miss_seconds", "pod", of=("0.5", "0.99")), alerts=("AtollRequestsSlow",)),
+        Panel("Time of a miss", "s", "The mean wait for the disk; 0 without misses. It grows if the disk has more reads than it can take.",
+              ("{{pod}}", f'{per_second("atoll_store_page_miss_seconds_sum", "pod")} / clamp_min({per_second("atoll_store_page_miss_seconds_count", "pod")}, 0.001)'),
+              alerts=("AtollRequestsSlow",)),
         Panel("Reads under way", "none", "Each file has up to 64 for requests, and 8 for background work. Further ones wait.",
               ("{{pod}} {{file}}", "max by (pod, file) (atoll_store_readers_busy{@})")),
     ], [
