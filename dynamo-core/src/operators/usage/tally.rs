@@ -9,6 +9,7 @@ use crate::id::KeyHash;
 use crate::time::WallMs;
 use crate::versions::clock::record::{Content, Record};
 use crate::versions::edit::touched_at;
+use crate::versions::state::stored::{has_several, is_state, joined};
 
 const SLICE_BITS: u32 = 10;
 
@@ -36,6 +37,13 @@ pub struct Footprint {
 impl Footprint {
     /// The footprint of a record; `None` if it is deleted. It lasts as long as the last sibling.
     pub fn of(record: &Record) -> Option<Self> {
+        // One state may have removed all that another has.
+        if has_several(record)
+            && record.siblings().all(is_state)
+            && joined(record).is_some_and(|state| state.kind().is_none())
+        {
+            return None;
+        }
         let each = record.siblings().enumerate().filter_map(|(index, sibling)| {
             let Content::Value(value) = &sibling.content else { return None };
             // Marks of deleted and expired values have an expiry in the first second of 1970.
