@@ -150,6 +150,14 @@ pub const USAGE_INTERVAL: Duration = Duration::from_secs(10);
 /// store.
 pub const USAGE_FLUSH_INTERVAL: Duration = Duration::from_secs(600);
 
+/// Bytes of changes for which a count makes that checkpoint as soon as writes have stopped. An idle
+/// node's own notes are fewer.
+pub const USAGE_FLUSH_BYTES_MIN: u64 = 1024;
+
+/// Size of the files up to which it does so. In larger ones a checkpoint costs more, and the last
+/// changes are a small part.
+pub const USAGE_FLUSH_FILE_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
+
 /// Free bytes that a compaction needs: two commits, each with the allocator's state.
 pub const COMPACTION_ROOM_BYTES: u64 = 4 * CHECKPOINT_BYTES;
 

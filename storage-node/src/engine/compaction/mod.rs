@@ -22,8 +22,8 @@ use super::error::EngineError;
 use super::redb_engine::holes::Usage;
 use super::space::{Headroom, Level, Space};
 use crate::limits::{
-    COMPACTION_ROOM_BYTES, ROOM_PART_OF_FILE, SPACE_CHECK_INTERVAL, USAGE_FLUSH_INTERVAL,
-    USAGE_INTERVAL,
+    COMPACTION_ROOM_BYTES, ROOM_PART_OF_FILE, SPACE_CHECK_INTERVAL, USAGE_FLUSH_BYTES_MIN,
+    USAGE_FLUSH_FILE_BYTES_MAX, USAGE_FLUSH_INTERVAL, USAGE_INTERVAL,
 };
 use crate::metrics::SpaceMetrics;
 
@@ -163,11 +163,14 @@ impl Drop for Compactor {
 impl Upkeep {
     fn serve(&self) {
         let (mut measured, mut flushed) = (None::<Instant>, Instant::now());
+        let mut unflushed = 0;
         loop {
             let begun = Instant::now();
             let is_short = self.headroom().is_ok_and(|room| room.free < room.ample);
             if is_short || measured.is_none_or(|at| at.elapsed() >= USAGE_INTERVAL) {
-                let is_old = flushed.elapsed() >= USAGE_FLUSH_INTERVAL;
+                let before = std::mem::replace(&mut unflushed, self.unflushed_of_small_files());
+                let is_at_rest = unflushed == before && unflushed >= USAGE_FLUSH_BYTES_MIN;
+                let is_old = is_at_rest || flushed.elapsed() >= USAGE_FLUSH_INTERVAL;
                 (measured, flushed) = (Some(begun), if is_old { begun } else { flushed });
                 let usage = self.measure(is_old || self.space.level() != Level::Ample);
                 if let Err(error) = usage.and_then(|usage| self.relieve(usage)) {
@@ -188,6 +191,11 @@ impl Upkeep {
                 (false, false) => {}
             }
         }
+    }
+
+    fn unflushed_of_small_files(&self) -> u64 {
+        let is_small = self.control.lock().status.file_bytes <= USAGE_FLUSH_FILE_BYTES_MAX;
+        if is_small { self.engines.iter().map(|engine| engine.unflushed()).sum() } else { 0 }
     }
 
     fn is_stopped(&self) -> bool {
