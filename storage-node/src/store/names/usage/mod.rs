@@ -73,7 +73,7 @@ struct Counts {
     /// The counts of all records. They may be a little off while there is a `recount`.
     whole: Option<Tally>,
     recount: Option<Recount>,
-    /// True if the file has the row of saved counts of this life.
+    /// True if the file may have a row of saved counts. The next change removes it.
     is_saved: bool,
 }
 
@@ -99,7 +99,7 @@ impl UsageKeeper {
             None
         });
         let is_known = whole.is_some();
-        let keeper = Self(Mutex::new(Counts { whole, ..Counts::default() }));
+        let keeper = Self(Mutex::new(Counts { whole, is_saved: is_known, recount: None }));
         if !is_known {
             keeper.reload(engine);
         }
@@ -108,6 +108,8 @@ impl UsageKeeper {
 
     /// Has the records of an open file counted, unless there are none.
     pub(super) fn reload(&self, engine: &dyn Engine) {
+        // The commit that removed the row may be lost.
+        self.0.lock().is_saved = true;
         if engine.rows(RECORDS) == Ok(0) {
             let mut counts = self.0.lock();
             (counts.whole, counts.recount) = (Some(Tally::default()), None);
