@@ -46,7 +46,8 @@ def properties(root: pathlib.Path, atoll: pathlib.Path) -> Iterator[str]:
     """Properties of buckets that only the page or only the program has."""
     page = "docs/buckets.md"
     real = {name.replace("-", "_") for name in options(help_of(atoll, "bucket", "set").partition("\nConnection:")[0]) - NO_PROPERTIES}
-    return differences(page, set(re.findall(r"^\| `(\w+)` \|", (root / page).read_text(), re.MULTILINE)), real)
+    table = (root / page).read_text().partition("\n## ")[0]
+    return differences(page, set(re.findall(r"^\| `(\w+)` \|", table, re.MULTILINE)), real)
 
 
 def anchors(text: str) -> set[str]:
