@@ -2,6 +2,7 @@
 the table would show those."""
 
 import collections
+import dataclasses
 import math
 import pathlib
 import re
@@ -27,6 +28,24 @@ function request()
     return wrk.format("PUT", "/v1/kv/cost/new" .. first .. "-" .. n .. "%(query)s", nil, value)
 end""",
 }
+
+# A batch with a failed item ends wrk without its report.
+BATCH = """
+local bodies, n = {}, 0
+for first = 0, %(keys)d - %(batch)d, %(batch)d do
+    local lines = {}
+    for key = first, first + %(batch)d - 1 do
+        lines[#lines + 1] = '{"op":"%(op)s","bucket":"cost","key":"key' .. key .. ("%(op)s" == "put" and '","value":"' .. value or "") .. '"}'
+    end
+    bodies[#bodies + 1] = table.concat(lines, "\\n")
+end
+function request()
+    n = n + 1
+    return wrk.format("POST", "/v1/batch?timeout_ms=20000", nil, bodies[n %% #bodies + 1])
+end
+function response(status, headers, body)
+    if body:find('"outcome":', 1, true) then error("an item of a batch has failed") end
+end"""
 
 # The keys of `atoll bench`. wrk has no limit of requests, so the script interrupts it.
 FILL = """
@@ -101,9 +120,10 @@ class Atoll(System):
 
     def load(self, row: Row, seconds: float) -> Seen:
         """One load."""
-        script = SCRIPTS[row.operation] % {"keys": row.keys, "query": row.query}
+        script = (BATCH if row.batch else SCRIPTS[row.operation]) % {"keys": row.keys, "query": row.query, "batch": row.batch, "op": row.operation}
         target = f"http://127.0.0.1:{self.port + 1}/livez" if row.operation == "bare" else self.url()
-        return wrk(self.folder, f"value = string.rep('x', {row.value_bytes})\n{script}", [target], row, seconds)
+        seen = wrk(self.folder, f"value = string.rep('x', {row.value_bytes})\n{script}", [target], row, seconds)
+        return dataclasses.replace(seen, requests=seen.requests * max(1, row.batch))
 
     def fill(self, objects: int, query: str = "") -> Seen:
         """Writes so many new objects, as fast as 64 clients can."""

@@ -3,7 +3,7 @@
 from xml.sax.saxutils import escape
 
 ROWS = ("get", "put over a key", "put of a new key")
-COLOURS = ("#0e7c86", "#8c959f", "#c4cbd2", "#57606a")
+COLOURS = ("#0e7c86", "#8c959f", "#c4cbd2", "#57606a", "#d9a441")
 WIDTH, LEFT, BAR_MAX, LINE, MARGIN = 720, 140, 390, 22, 16
 TITLE = "Processor time of all servers for one request; shorter is better"
 

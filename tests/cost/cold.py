@@ -25,6 +25,8 @@ MEMORY, SLOW, REAL = DISKS = ("in memory", "slow disk", "real disk")
 # Puts go on until checkpoints have to keep up with them.
 GET_S, PUT_S = 3, 10
 EVICT_PAUSE_S = 0.1
+# Of Linux. It needs root, or `ulimit -l`.
+MAP_LOCKED = 0x2000
 
 
 @dataclasses.dataclass
@@ -64,12 +66,13 @@ class ColdAtoll(Atoll):
     @contextlib.contextmanager
     def on(self, disk: str) -> Iterator[None]:
         """Within the `with`, pages come from this disk."""
-        if disk != REAL:
-            # Each time: some machines drop idle pages although they have room.
-            subprocess.run(["cat", *self.data_files()], stdout=subprocess.DEVNULL, check=True)
         stop = threading.Event()
         self.control[0] = disk == SLOW
-        with ThreadPoolExecutor() as beside:
+        with ThreadPoolExecutor() as beside, contextlib.ExitStack() as locked:
+            for path in self.data_files() if disk != REAL else []:
+                # Some machines drop idle pages although they have room.
+                with path.open("rb") as file:
+                    locked.enter_context(mmap.mmap(file.fileno(), 0, mmap.MAP_SHARED | MAP_LOCKED, mmap.PROT_READ))
             evicting = beside.submit(self.evict, stop) if disk == REAL else None
             try:
                 yield

@@ -18,6 +18,7 @@ from atoll import Atoll
 from cassandra import Cassandra
 from etcd import Etcd
 from system import Row, Seen, System
+from valkey import Valkey
 
 SECONDS = 3
 # All keys are there before the first get.
@@ -30,6 +31,9 @@ ROWS = {
     "put over a key": Row("put", 64),
     "put buffered": Row("put", 64, "?durability=buffered"),
     "put of a new key": Row("new", 64),
+    # The figures are those of one item.
+    "get, batch of 100": Row("get", 8, batch=100),
+    "put, batch of 100": Row("put", 8, batch=100),
     "get, 1 client": Row("get", 1),
     "put, 1 client": Row("put", 1),
     # Ten clients that pause for 20 ms.
@@ -69,7 +73,7 @@ def compare(systems: Sequence[System], rows: dict[str, Row], rounds: int) -> dic
     for _ in range(rounds):
         for name, row in rows.items():
             for system in systems:
-                if isinstance(system, Atoll) or not (row.query or row.operation == "bare"):
+                if isinstance(system, Atoll) or not (row.query or row.batch or row.operation == "bare"):
                     turns[system.name].setdefault(name, []).append(measure(system, row))
     first = turns[systems[0].name]
     tables = {of: {name: table(first[name], seen) for name, seen in loads.items()} for of, loads in turns.items()}
@@ -98,7 +102,7 @@ def main() -> None:
     parser.add_argument("cache", type=pathlib.Path, help=argparse.SUPPRESS)
     parser.add_argument("atoll", type=pathlib.Path, help="a release build")
     parser.add_argument("--beside", type=pathlib.Path, metavar="ATOLL", action="append", default=[], help="another build; may be repeated")
-    parser.add_argument("--peers", default="", help="etcd, cassandra, or both with a comma between them")
+    parser.add_argument("--peers", default="", help="any of etcd, cassandra and valkey, with commas between them")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--rows", default="", metavar="WORD", help="only the rows that have this word")
     parser.add_argument("--json", action="store_true", help="print the tables as JSON")
@@ -107,7 +111,11 @@ def main() -> None:
     args = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="atoll-cost-") as name, contextlib.ExitStack() as running:
         folder = pathlib.Path(name)
-        known = {"etcd": lambda: Etcd(args.cache / "server", folder / "etcd"), "cassandra": lambda: Cassandra(args.cache, folder / "cassandra")}
+        known = {
+            "etcd": lambda: Etcd(args.cache / "server", folder / "etcd"),
+            "cassandra": lambda: Cassandra(args.cache, folder / "cassandra"),
+            "valkey": lambda: Valkey(args.cache / "valkey/bin", folder / "valkey"),
+        }
         first, *others = (Atoll(binary.resolve(), folder / str(place)) for place, binary in enumerate([args.atoll, *args.beside]))
         systems: list[System] = [first, *others]
         systems += [known[peer]() for peer in args.peers.split(",") if peer]

@@ -42,7 +42,7 @@ def main() -> None:
             run("perf record", [r"%.*storage_node::"], folder, PID=node)
             load.result()
         other = shutil.copy(sys.argv[1] if sys.argv[1:] else BUILT, folder / "other")
-        systems = [rf"^{system}: \d+ MB" for system in ("atoll", "other", "etcd", "cassandra")]
+        systems = [rf"^{system}: \d+ MB" for system in ("atoll", "other", "etcd", "cassandra", "valkey")]
         run("tests/cost/run target", [*systems, r"^slow disk / in memory", r"^ +20 +\d+"], OTHER_ATOLL=other)
     run("tests/cost/run tail", [r"loading 1,000,000 objects.*; 0 errors", r"a host dies, update.*; 0 errors", r"16 at once.*; 0 errors", r"^1024 GiB / 1 GiB"])
 

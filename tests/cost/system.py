@@ -41,6 +41,8 @@ class Row:
     # Only Atoll has other values for these.
     value_bytes: int = VALUE_BYTES
     keys: int = KEYS
+    # Items of a batch; 0 for single requests.
+    batch: int = 0
 
 
 @dataclasses.dataclass
