@@ -8,12 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use dynamo_core::id::NodeId;
-use dynamo_core::limits::PATIENCE_MS_MAX;
-use dynamo_core::requests::failure_detector::{
-    FailureDetector, FailureKind, PeerState, patience_with_value,
-};
+use dynamo_core::requests::failure_detector::{FailureDetector, FailureKind, PeerState};
 use dynamo_core::requests::routing::{
-    Bursts, CoordinatorOrder, NodeLoad, Purpose, aged_latency, coordinator_order,
+    Bursts, CoordinatorOrder, Coordinators, NodeLoad, Purpose, aged_latency, coordinator_order,
 };
 use dynamo_core::ring::ReplicaSets;
 use dynamo_core::time::Mono;
@@ -103,26 +100,6 @@ impl Balance {
         self.inner.lock().failures.state(node)
     }
 
-    /// Time that `node` has to answer before another coordinator is asked as well. It is zero while
-    /// the node is slow. Otherwise a write gets the maximum, and more if its
-    /// message of `bytes` is large: its slowest part is a disk, and a second coordinator creates a
-    /// second version of it.
-    pub fn patience(&self, node: NodeId, purpose: Purpose, bytes: usize) -> Duration {
-        let usual = self.inner.lock().failures.patience(node);
-        match purpose {
-            Purpose::Write if !usual.is_zero() => {
-                patience_with_value(Duration::from_millis(PATIENCE_MS_MAX), bytes)
-            }
-            _ => usual,
-        }
-    }
-
-    /// Takes one extra attempt out of the budget: a hedge, or a retry after a refusal of a live
-    /// node. False if the budget is empty.
-    pub fn may_repeat(&self, now: Mono) -> bool {
-        self.inner.lock().hedges.spend(now)
-    }
-
     /// Counts a request on its way to `node`.
     pub fn sending(&self, node: NodeId) -> InFlight<'_> {
         self.inner.lock().traffic.entry(node).or_default().in_flight += 1;
@@ -201,6 +178,20 @@ impl Balance {
         inner.failures.retain(&known);
         let is_used = |traffic: &Traffic| traffic.in_flight > 0 || traffic.watches > 0;
         inner.traffic.retain(|node, traffic| is_used(traffic) || known(*node));
+    }
+}
+
+impl Coordinators for Balance {
+    fn state(&self, node: NodeId) -> PeerState {
+        self.state(node)
+    }
+
+    fn patience(&self, node: NodeId) -> Duration {
+        self.inner.lock().failures.patience(node)
+    }
+
+    fn may_repeat(&self, now: Mono) -> bool {
+        self.inner.lock().hedges.spend(now)
     }
 }
 

@@ -7,6 +7,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | [`request`] | bytes of a request to checked values |
+//! | [`operations`] | get, put, delete, change and touch, whoever asks for them |
 //! | [`dispatch`], [`balance`], [`hedge_budget`], [`probe`] | the hop to a coordinator |
 //! | [`answer`], [`refused`] | a coordinator's answer to bytes for the client |
 //! | [`guard`], [`audit`] | API keys and what each route needs; the log of changes |
@@ -18,7 +19,8 @@
 //!
 //! Architecture invariants:
 //! - nothing here decides about replication, versions or ownership:
-//!   [`dynamo_core::requests::routing`] chooses the nodes that may coordinate, and their order;
+//!   [`dynamo_core::requests::routing`] chooses the nodes that may coordinate, their order, and
+//!   when the next is asked;
 //! - a refusal with a 4xx was decided before anything was sent, or by a coordinator that did
 //!   nothing;
 //! - a message between our own processes never reaches a client unchecked.
@@ -39,6 +41,7 @@ pub mod merge;
 pub mod metrics;
 pub mod node_answer;
 pub mod openapi;
+pub mod operations;
 pub mod probe;
 pub mod refused;
 pub mod request;

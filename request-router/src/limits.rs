@@ -3,10 +3,6 @@
 
 use std::time::Duration;
 
-/// Coordinators that one client request is sent to at most. More would turn one slow request into
-/// a storm; nodes that could not be reached at all do not count.
-pub const ATTEMPTS_MAX: usize = 3;
-
 /// Nodes that are tried for one client request, unreachable ones included.
 pub const CANDIDATES_MAX: usize = dynamo_core::limits::LIST_PREFIX_MAX;
 

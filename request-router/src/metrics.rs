@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use dynamo_core::requests::routing::ChoiceReason;
+use dynamo_core::requests::routing::{AttemptCause, ChoiceReason};
 use http::StatusCode;
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge};
 use service_kit::http::error::Problem;
@@ -24,6 +24,8 @@ metrics! {
             "Hedges that the hedge budget did not allow.";
         pub not_owner: IntCounter = "atoll_router_not_owner_total",
             "Answers of storage nodes that are no replica of the key under their ring.";
+        pub message_operations: Histogram = "atoll_router_message_operations",
+            "Operations in each message to a coordinator.", buckets(&COUNT_BUCKETS);
         pub coordination_seconds: Histogram = "atoll_router_coordination_seconds",
             "Time from the choice of a coordinator to its answer.";
         pub siblings: Histogram = "atoll_router_siblings",
@@ -61,7 +63,7 @@ metrics! {
             "Time of each item of a batch, from its begin to its result.", by(&["operation"]);
         let errors: IntCounterVec = "atoll_router_batch_item_errors_total",
             "Items of batches that ended with a status of 500 or more.", by(&["operation"]);
-        by_operation: [(Histogram, IntCounter); Operation::ALL.len()] => Operation::ALL.map(|operation| {
+        by_operation: [(Histogram, IntCounter); OperationKind::ALL.len()] => OperationKind::ALL.map(|operation| {
             let labels = [operation.as_str()];
             (seconds.with_label_values(&labels), errors.with_label_values(&labels))
         });
@@ -77,6 +79,15 @@ impl RouterMetrics {
         }
     }
 
+    /// Counts an attempt, unless it is the first of its request.
+    pub fn attempted(&self, cause: AttemptCause) {
+        match cause {
+            AttemptCause::First => {}
+            AttemptCause::Retry => self.retries.inc(),
+            AttemptCause::Hedge => self.hedges.inc(),
+        }
+    }
+
     /// Counts a refusal.
     pub fn refused(&self, problem: &Problem) {
         let labels = [problem.code().as_str(), problem.known_outcome().as_str()];
@@ -86,7 +97,7 @@ impl RouterMetrics {
 
 /// The operation of one item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Operation {
+pub enum OperationKind {
     /// Read an object.
     Get,
     /// Store one.
@@ -94,7 +105,7 @@ pub enum Operation {
     Delete,
 }
 
-impl Operation {
+impl OperationKind {
     const ALL: [Self; 3] = [Self::Get, Self::Put, Self::Delete];
 
     /// Its name in a batch, in metrics and in statistics.
@@ -109,7 +120,7 @@ impl Operation {
 
 impl BatchMetrics {
     /// Counts an item with its result.
-    pub fn answered(&self, operation: Operation, took: Duration, status: StatusCode) {
+    pub fn answered(&self, operation: OperationKind, took: Duration, status: StatusCode) {
         let (seconds, errors) = self.of(operation);
         seconds.observe(took.as_secs_f64());
         if status.is_server_error() {
@@ -118,12 +129,12 @@ impl BatchMetrics {
     }
 
     /// The durations and the errors of the items with this operation.
-    pub fn of(&self, operation: Operation) -> &(Histogram, IntCounter) {
+    pub fn of(&self, operation: OperationKind) -> &(Histogram, IntCounter) {
         let [get, put, delete] = &self.by_operation;
         match operation {
-            Operation::Get => get,
-            Operation::Put => put,
-            Operation::Delete => delete,
+            OperationKind::Get => get,
+            OperationKind::Put => put,
+            OperationKind::Delete => delete,
         }
     }
 }

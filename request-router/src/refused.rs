@@ -2,6 +2,7 @@
 
 use http::HeaderMap;
 use service_kit::http::error::Problem;
+use service_kit::peer::PeerResponse;
 
 /// A refusal by another process or by the router itself, with its headers.
 #[derive(Debug)]
@@ -12,6 +13,14 @@ pub struct Refused {
     pub headers: HeaderMap,
     /// True if another process refused, and not the router itself.
     pub by_peer: bool,
+}
+
+impl Refused {
+    /// The refusal in the answer of another process.
+    pub fn by_peer(response: PeerResponse) -> Self {
+        let problem = Problem::from_response(response.status, &response.headers, &response.body);
+        Self { problem, headers: response.headers, by_peer: true }
+    }
 }
 
 impl From<Problem> for Refused {

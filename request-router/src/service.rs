@@ -24,6 +24,7 @@ use service_kit::ring_watch::{RingWatch, RingWatchConfig, RingWatchDeps, RingWat
 use crate::audit::{Changes, enter_changes};
 use crate::balance::Balance;
 use crate::config::RouterConfig;
+use crate::dispatch::Messages;
 use crate::guard::Guard;
 use crate::limits::BATCH_READ_AHEAD_DIVISOR;
 use crate::metrics::RouterMetrics;
@@ -114,12 +115,14 @@ fn assemble(context: &ServiceContext<RouterConfig>, http: HttpMetrics) -> Result
     let keys =
         ApiKeys::of_config(&config.auth, clock.clone(), &context.registry, reloads, audit.clone())?;
     let watch = RingWatch::start(watched, peers.clone(), deps, RingView::parse, version);
+    let metrics = RouterMetrics::register(&context.registry)?;
     Ok(App(Arc::new(Router {
         budget: ByteBudget::new(config.limits.body_bytes),
         read_ahead: ByteBudget::new(config.limits.body_bytes / BATCH_READ_AHEAD_DIVISOR),
         balance: Balance::new(clock.mono()),
         watches: Watches::register(&config.limits, &peers, &context.registry)?,
-        metrics: RouterMetrics::register(&context.registry)?,
+        messages: Messages::new(peers.clone(), clock.clone(), metrics.message_operations.clone()),
+        metrics,
         requests: RecentRequests::new(http),
         hints: HintsRound::default(),
         shutdown: context.shutdown.clone(),

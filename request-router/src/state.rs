@@ -18,6 +18,7 @@ use service_kit::time::Clock;
 
 use crate::balance::Balance;
 use crate::config::{LimitsConfig, RouterConfig};
+use crate::dispatch::Messages;
 use crate::metrics::RouterMetrics;
 use crate::node_answer::HintsRound;
 use crate::ring_view::RingView;
@@ -85,6 +86,8 @@ pub struct Router {
     pub clock: Clock,
     /// Calls to storage nodes and to the membership agent.
     pub peers: PeerClient,
+    /// Operations on their way to coordinators.
+    pub messages: Arc<Messages>,
     /// The newest ring.
     pub watch: RingWatch<RingView>,
     /// State and traffic of the storage nodes.

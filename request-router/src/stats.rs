@@ -10,17 +10,17 @@ use service_kit::shutdown::Shutdown;
 use service_kit::window::{Growth, Window};
 
 use crate::limits::STATS_WINDOW_S;
-use crate::metrics::{BatchMetrics, Operation};
+use crate::metrics::{BatchMetrics, OperationKind};
 use crate::request::path::{BUCKET_ROUTE, OBJECT_ROUTE};
 
 /// Pause between two looks at the metrics.
 const TICK: Duration = Duration::from_secs(1);
 
 /// Operations, and the routes and methods that make them up, besides the items of batches.
-const OPERATIONS: [(Operation, &[(&str, &str)]); 3] = [
-    (Operation::Get, &[(OBJECT_ROUTE, "GET"), (OBJECT_ROUTE, "HEAD")]),
+const OPERATIONS: [(OperationKind, &[(&str, &str)]); 3] = [
+    (OperationKind::Get, &[(OBJECT_ROUTE, "GET"), (OBJECT_ROUTE, "HEAD")]),
     (
-        Operation::Put,
+        OperationKind::Put,
         &[
             (OBJECT_ROUTE, "PUT"),
             (OBJECT_ROUTE, "POST"),
@@ -28,7 +28,7 @@ const OPERATIONS: [(Operation, &[(&str, &str)]); 3] = [
             (BUCKET_ROUTE, "POST"),
         ],
     ),
-    (Operation::Delete, &[(OBJECT_ROUTE, "DELETE")]),
+    (OperationKind::Delete, &[(OBJECT_ROUTE, "DELETE")]),
 ];
 
 /// Recent rates and latencies of client requests at this router.
@@ -70,7 +70,7 @@ pub struct RecentRequests {
 }
 
 struct Recent {
-    operation: Operation,
+    operation: OperationKind,
     routes: &'static [(&'static str, &'static str)],
     /// Errors among the items of batches.
     item_errors: Option<IntCounter>,
@@ -116,7 +116,7 @@ impl RecentRequests {
 
 impl Recent {
     fn new(
-        (operation, routes): (Operation, &'static [(&'static str, &'static str)]),
+        (operation, routes): (OperationKind, &'static [(&'static str, &'static str)]),
         http: &HttpMetrics,
         batches: Option<&BatchMetrics>,
     ) -> Self {

@@ -20,6 +20,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::background::Permits;
 use crate::background::load::RecentLoad;
+use crate::coordinator::group::{Group, Runner};
 use crate::engine::compaction::Compactor;
 use crate::epoch::EpochKeeper;
 use crate::freshness::ResponseTimes;
@@ -74,6 +75,11 @@ pub struct Node {
 }
 
 impl Node {
+    /// Runs the operations of `group`. An orderly stop waits for them.
+    pub fn runner(&self, group: Arc<Group>) -> Runner {
+        Runner::new(group, self.clock.clone(), &self.background)
+    }
+
     /// The ring in use.
     ///
     /// # Errors

@@ -10,7 +10,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::limits::FRAME_HEADER_BYTES_MAX;
+use crate::limits::{FRAME_HEADER_BYTES_MAX, OPERATIONS_MAX};
 
 /// Media type of a frame.
 pub const FRAME_CONTENT_TYPE: &str = "application/vnd.atoll.frame";
@@ -42,6 +42,9 @@ pub enum FrameError {
     /// Object bytes that the header does not account for, or the reverse.
     #[error("frame body does not match its header")]
     Body,
+    /// More than [`OPERATIONS_MAX`].
+    #[error("a message has at most {OPERATIONS_MAX} operations")]
+    TooManyOperations,
 }
 
 /// Encodes `header` and the object bytes in one buffer.

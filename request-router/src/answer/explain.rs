@@ -12,7 +12,6 @@ use service_kit::http::error::Problem;
 
 use super::siblings::{encode, rfc3339, with_status};
 use super::{Coordinated, headers};
-use crate::dispatch::Forwarded;
 use crate::ring_view::RingView;
 
 /// The document of `?explain`.
@@ -87,8 +86,6 @@ pub fn respond(
     ring: &RingView,
     object: &ObjectKey,
     found: &Coordinated,
-    replicas: &[ReplicaView],
-    forwarded: &Forwarded,
 ) -> Result<Response, Problem> {
     let partition = ring.view.ring().partition_of(object.position());
     let list: PreferenceList<'_> = ring.view.ring().preference_list(partition);
@@ -103,8 +100,8 @@ pub fn respond(
         preference_list: list.as_slice().iter().filter_map(|node| name(*node)).collect(),
         routing: Routing {
             coordinator: evidence.coordinator.to_string(),
-            reason: forwarded.reason.as_str(),
-            attempts: forwarded.attempts,
+            reason: found.trip.reason.as_str(),
+            attempts: found.trip.attempts,
         },
         evidence: EvidenceView {
             acks: evidence.acks,
@@ -115,7 +112,11 @@ pub fn respond(
         versions: found.siblings().map(|(view, _)| version(view)).collect(),
         deleted: found.versions.deleted,
         context: found.versions.context.as_deref(),
-        replicas: replicas.iter().map(|view| Replica { name: name(view.node), view }).collect(),
+        replicas: found
+            .replicas
+            .iter()
+            .map(|view| Replica { name: name(view.node), view })
+            .collect(),
     };
     let mut head = headers::common(found);
     headers::body(&mut head);

@@ -17,7 +17,7 @@ use http::header::{
 use http::{HeaderMap, HeaderValue};
 
 use super::siblings::rfc3339;
-use super::{Coordinated, Timing};
+use super::{Coordinated, Trip};
 
 /// Room for all headers of an answer, so that the map grows once.
 const HEADERS_TYPICAL: usize = 24;
@@ -115,7 +115,7 @@ fn evidence(headers: &mut HeaderMap, evidence: &Evidence) {
     headers.insert(X_ATOLL_DURABILITY, HeaderValue::from_static(durability));
 }
 
-fn timing(headers: &mut HeaderMap, trip: Timing) {
+fn timing(headers: &mut HeaderMap, trip: Trip) {
     let mut text = String::with_capacity(48);
     let mut part = |name: &str, took: Duration| {
         let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);

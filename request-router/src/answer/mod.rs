@@ -21,8 +21,10 @@ pub mod write;
 
 use bytes::Bytes;
 use dynamo_core::id::NodeId;
-use dynamo_core::versions::messages::coordinate::{Evidence, SiblingView, VersionsView};
-use dynamo_core::wire::frame::{FrameError, Parts};
+use dynamo_core::requests::routing::ChoiceReason;
+use dynamo_core::versions::messages::coordinate::{
+    Evidence, ReplicaView, SiblingView, VersionsView,
+};
 use std::time::Duration;
 
 /// The result of a coordinator, with the values beside the descriptions of the versions.
@@ -33,15 +35,20 @@ pub struct Coordinated {
     pub values: Vec<Bytes>,
     /// The replies that the result is based on.
     pub evidence: Evidence,
-    /// The coordinator and the times, for the answer's headers.
-    pub trip: Timing,
+    /// The answer of each replica, if an explanation was asked for.
+    pub replicas: Vec<ReplicaView>,
+    pub trip: Trip,
 }
 
-/// The coordinator and the times of one request.
+/// The way of one operation to its coordinator and back.
 #[derive(Debug, Clone, Copy)]
-pub struct Timing {
+pub struct Trip {
     /// The coordinator that answered.
     pub coordinator: NodeId,
+    /// Reason for the choice of the first coordinator.
+    pub reason: ChoiceReason,
+    /// Coordinators that it was sent to.
+    pub attempts: usize,
     /// Time from the choice of a coordinator to its answer.
     pub coordination: Duration,
     /// Time in the router up to the answer, coordination included.
@@ -49,27 +56,6 @@ pub struct Timing {
 }
 
 impl Coordinated {
-    /// Takes the values of `versions` off a frame's body.
-    ///
-    /// # Errors
-    /// [`FrameError::Body`] if the body does not match.
-    pub fn read(
-        versions: VersionsView,
-        evidence: Evidence,
-        mut parts: Parts,
-        trip: Timing,
-    ) -> Result<Self, FrameError> {
-        let mut values = Vec::new();
-        if versions.values {
-            values.reserve_exact(versions.siblings.len());
-            for sibling in &versions.siblings {
-                values.push(parts.take(sibling.len)?);
-            }
-        }
-        parts.finish()?;
-        Ok(Self { versions, values, evidence, trip })
-    }
-
     /// The siblings with their values; without values if none were asked for.
     pub fn siblings(&self) -> impl Iterator<Item = (&SiblingView, Option<&Bytes>)> {
         self.versions.siblings.iter().enumerate().map(|(i, view)| (view, self.values.get(i)))

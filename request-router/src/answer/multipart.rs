@@ -78,7 +78,7 @@ mod tests {
     use http_body_util::BodyExt;
 
     use super::*;
-    use crate::answer::Timing;
+    use crate::answer::Trip;
 
     fn found(values: &[&'static [u8]]) -> Coordinated {
         let sibling = |value: &&'static [u8]| SiblingView {
@@ -110,7 +110,10 @@ mod tests {
                 coordinator: NodeId(1),
                 durability: Durability::Fsync,
             },
-            trip: Timing {
+            replicas: Vec::new(),
+            trip: Trip {
+                reason: dynamo_core::requests::routing::ChoiceReason::Burst,
+                attempts: 1,
                 coordinator: NodeId(1),
                 coordination: Duration::ZERO,
                 total: Duration::ZERO,

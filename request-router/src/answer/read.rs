@@ -34,7 +34,7 @@ pub fn respond(found: &Coordinated, wish: Wish<'_>) -> Result<Response, Refused>
         if on_read(wish.condition, None) == ReadVerdict::Failed {
             return Err(precondition_failed(found));
         }
-        return Err(refuse(found, ErrorCode::NotFound, absent(found)));
+        return Err(absent(found));
     }
     match on_read(wish.condition, found.versions.etag.as_deref()) {
         ReadVerdict::Proceed => {}
@@ -76,8 +76,14 @@ fn not_modified(found: &Coordinated) -> Response {
     with_status(StatusCode::NOT_MODIFIED, head, Body::empty())
 }
 
-fn absent(found: &Coordinated) -> &'static str {
-    if found.versions.deleted { "the key was deleted" } else { "the key does not exist" }
+/// The refusal of a read that has found no sibling.
+pub fn absent(found: &Coordinated) -> Refused {
+    let detail = if found.versions.deleted {
+        "the key was deleted, or has expired"
+    } else {
+        "the key does not exist"
+    };
+    refuse(found, ErrorCode::NotFound, detail)
 }
 
 fn precondition_failed(found: &Coordinated) -> Refused {

@@ -121,7 +121,16 @@ pub fn encode(document: &impl Serialize) -> Result<Body, Problem> {
 /// # Errors
 /// As [`encode`].
 pub fn to_json(document: &impl Serialize) -> Result<Vec<u8>, Problem> {
-    serde_json::to_vec(document).map_err(|error| {
+    let mut json = Vec::new();
+    write_json(document, &mut json).map(|()| json)
+}
+
+/// Adds a document to `out`.
+///
+/// # Errors
+/// As [`encode`].
+pub fn write_json(document: &impl Serialize, out: &mut Vec<u8>) -> Result<(), Problem> {
+    serde_json::to_writer(out, document).map_err(|error| {
         tracing::error!(%error, "an answer could not be encoded");
         Problem::new(ErrorCode::Internal, "the answer could not be encoded")
     })

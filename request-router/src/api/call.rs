@@ -9,10 +9,12 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use dynamo_core::key::Bucket;
+use dynamo_core::key::{Bucket, ObjectKey};
+use dynamo_core::params::BucketProps;
 use dynamo_core::time::Mono;
+use dynamo_core::wire::headers::REPEATED;
 use http::request::Parts;
-use http::{HeaderMap, Method};
+use http::{HeaderMap, HeaderName, Method};
 use serde::de::DeserializeOwned;
 use service_kit::auth::api_keys::Principal;
 use service_kit::auth::scope::Scope;
@@ -20,11 +22,14 @@ use service_kit::http::body::{BodyLimits, BodyReader, HeldBody};
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::{parse_strict, require_json};
 use service_kit::http::request_id::RequestId;
+use service_kit::telemetry::trace::traceparent;
 use service_kit::text::without_bom;
 
 use crate::answer::refusal;
 use crate::limits::ADMIN_BODY_BYTES_MAX;
+use crate::operations::Origin;
 use crate::refused::Refused;
+use crate::request::path;
 use crate::request::query::Query;
 use crate::state::App;
 
@@ -78,6 +83,35 @@ impl<'a> Call<'a> {
                 }
             }
         }
+    }
+
+    /// The answer to a request for objects; refusals are counted on the way out.
+    pub(super) fn conclude_object(self, result: Result<Response, impl Into<Refused>>) -> Response {
+        let result = result.map_err(Into::into);
+        if let Err(refused) = &result {
+            self.app.metrics.refused(&refused.problem);
+        }
+        self.conclude(result)
+    }
+
+    /// The request as its operations know it.
+    pub(super) fn origin(&self) -> Origin<'_> {
+        Origin {
+            started: self.started(),
+            id: self.id(),
+            trace: traceparent(self.headers()),
+            is_repeated: self.headers().contains_key(const { HeaderName::from_static(REPEATED) }),
+        }
+    }
+
+    /// The object that the path names.
+    pub(super) fn object(&self) -> Result<ObjectKey, Problem> {
+        path::object(self.path())
+    }
+
+    /// The properties of the bucket of `object`, by the newest ring.
+    pub(super) fn props(&self, object: &ObjectKey) -> Result<BucketProps, Problem> {
+        Ok(self.app.ring()?.view.bucket(object.bucket()))
     }
 
     /// A refusal as this caller may see it.

@@ -1,126 +1,115 @@
-//! Sends one object request to a coordinator and brings back its answer: the only hop that a
-//! request takes inside the ring (paper section 4.5).
+//! Sends one operation to a coordinator and brings back its answer: the only hop that a request
+//! takes inside the ring (paper section 4.5).
 //!
 //! If a coordinator cannot be reached, refuses without an effect, or is late, the router asks the
-//! next one in the order of [`dynamo_core::requests::routing`]. Sending a write twice is safe: both
-//! attempts carry the same put id, so readers see the write once. The first answer wins; the other
-//! attempts are dropped.
+//! next one. Sending a write twice is safe: both attempts carry the same put id, so readers see the
+//! write once. The first answer wins; the other attempts are dropped.
 //!
-//! A get that waits for a change goes to one node at a time ([`watch`]).
+//! | module | contents |
+//! |---|---|
+//! | `attempts` | performs the effects of the race of one operation |
+//! | `messages` | operations for one coordinator, many in one message |
+//! | `single` | one operation as a request of its own, for hosts of earlier releases |
+//! | `watch` | a get that waits for a change, at one node at a time |
 //!
-//! Not here: the order itself, and the content of the messages.
+//! Not here: the order of the coordinators, and when the next is asked
+//! ([`dynamo_core::requests::routing`]).
 
-mod race;
+mod attempts;
+mod messages;
+mod single;
 mod watch;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
+use dynamo_core::params::WriteQuorum;
 use dynamo_core::requests::failure_detector::FailureKind;
-use dynamo_core::requests::routing::{ChoiceReason, Purpose};
+use dynamo_core::requests::routing::{CoordinatorOrder, Purpose};
 use dynamo_core::time::Mono;
-use dynamo_core::wire::frame::FRAME_CONTENT_TYPE;
-use dynamo_core::wire::headers::{REPEATED, RING_VERSION};
-use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderName, HeaderValue};
-use race::Race;
-use service_kit::http::request_id::{RequestId, X_REQUEST_ID};
-use service_kit::peer::{NotSentReason, PeerError, PeerResponse};
-use service_kit::telemetry::trace::propagate;
+use dynamo_core::versions::clock::context::peek_fastest;
+use dynamo_core::versions::messages::coordinate::{Evidence, ReplicaView, VersionsView};
+use service_kit::http::error::{ErrorCode, Problem};
+use service_kit::peer::{NotSentReason, PeerError};
 
+pub use self::messages::Messages;
+use crate::answer::{Coordinated, Trip};
 use crate::balance::Balance;
+use crate::limits::CANDIDATES_MAX;
+use crate::operations::{Get, Origin, Write};
 use crate::refused::Refused;
 use crate::ring_view::RingView;
-use crate::state::Router;
 
-const X_ATOLL_RING: HeaderName = HeaderName::from_static(RING_VERSION);
-const X_ATOLL_REPEATED: HeaderName = HeaderName::from_static(REPEATED);
-
-/// Room for the headers of a message, with those that the peer client adds.
-const HEADERS_USUAL: usize = 12;
-
-/// The options of one request to a coordinator.
+/// The way of one operation to a coordinator.
 #[derive(Debug)]
-pub struct RequestOptions<'a> {
-    pub object: &'a ObjectKey,
+pub(crate) struct Forward<'a> {
+    object: &'a ObjectKey,
+    purpose: Purpose,
+    ring: Arc<RingView>,
     /// The fastest reader that the client's context names. It is preferred as coordinator.
-    pub preferred: Option<NodeId>,
+    preferred: Option<NodeId>,
     /// Time at which the client stops waiting.
-    pub deadline: Mono,
-    /// Replies or acknowledgements that the client asked for.
-    pub required: u32,
+    deadline: Mono,
+    /// Replies or acknowledgements that it needs. A refusal for a missed quorum shows them.
+    required: u8,
+    origin: Origin<'a>,
 }
 
-/// One request to a coordinator.
-#[derive(Debug)]
-pub struct Forward<'a> {
-    pub options: RequestOptions<'a>,
-    /// Read, write or watch.
-    pub purpose: Purpose,
-    /// The coordinator's route.
-    pub path: &'static str,
-    /// The headers of the client's request.
-    pub client_headers: &'a HeaderMap,
-    /// The id of the client's request.
-    pub id: Option<&'a RequestId>,
-    /// True if even the first attempt must ask the replicas about an earlier one.
-    pub asks_first: bool,
-    pub message: Bytes,
-}
+impl<'a> Forward<'a> {
+    pub(crate) fn read(get: &'a Get, ring: Arc<RingView>, origin: Origin<'a>) -> Self {
+        let Get { object, preferred, deadline, .. } = get;
+        let props = ring.view.bucket(object.bucket());
+        let required = get.r.unwrap_or(props.r).resolve(props.n).unwrap_or(props.n);
+        let (purpose, preferred, deadline) = (Purpose::Read, *preferred, *deadline);
+        Self { object, purpose, ring, preferred, deadline, required, origin }
+    }
 
-impl Forward<'_> {
-    /// The headers of one attempt under `ring`. `is_repeated` if an earlier one may have arrived.
-    fn headers(&self, ring: &RingView, is_repeated: bool) -> HeaderMap {
-        let mut headers = HeaderMap::with_capacity(HEADERS_USUAL);
-        headers.insert(CONTENT_TYPE, const { HeaderValue::from_static(FRAME_CONTENT_TYPE) });
-        headers.insert(X_ATOLL_RING, ring.version.clone());
-        if let Some(id) = self.id {
-            headers.insert(X_REQUEST_ID, id.to_header());
-        }
-        propagate(self.client_headers, &mut headers);
-        if is_repeated || self.asks_first || self.client_headers.contains_key(X_ATOLL_REPEATED) {
-            headers.insert(X_ATOLL_REPEATED, HeaderValue::from_static("true"));
-        }
-        headers
+    pub(crate) fn write(write: &'a Write, ring: Arc<RingView>, origin: Origin<'a>) -> Self {
+        let Write { object, context, deadline, .. } = write;
+        let props = ring.view.bucket(object.bucket());
+        let required = match write.w.unwrap_or(props.w) {
+            WriteQuorum::Any => 1,
+            WriteQuorum::Of(w) => w.resolve(props.n).unwrap_or(props.n),
+        };
+        let preferred = context.as_deref().and_then(peek_fastest);
+        let (purpose, deadline) = (Purpose::Write, *deadline);
+        Self { object, purpose, ring, preferred, deadline, required, origin }
+    }
+
+    /// The coordinators in the order in which they are tried.
+    fn order(&self, balance: &Balance, now: Mono) -> CoordinatorOrder {
+        let sets = self.ring.view.replica_sets(self.object);
+        let mut order = balance.order(&sets, self.purpose, self.preferred, now);
+        order.nodes.truncate(CANDIDATES_MAX);
+        order
     }
 }
 
-/// A coordinator's successful answer.
+/// The successful answer of a coordinator.
 #[derive(Debug)]
-pub struct Forwarded {
-    /// The answer; its status is 200.
-    pub response: PeerResponse,
-    /// The coordinator that gave it.
-    pub node: NodeId,
-    /// Time from the choice of the first coordinator to the answer.
-    pub took: Duration,
-    /// Coordinators that the request was sent to.
-    pub attempts: usize,
-    /// Reason for the choice of the first coordinator.
-    pub reason: ChoiceReason,
+struct Answer {
+    versions: VersionsView,
+    values: Vec<Bytes>,
+    evidence: Evidence,
+    replicas: Vec<ReplicaView>,
 }
 
-impl Router {
-    /// Sends `forward` to one coordinator after the other until an answer is final.
-    ///
-    /// # Errors
-    /// The refusal to pass on: that of a coordinator, or the router's own if none answered.
-    pub async fn forward(&self, forward: Forward<'_>) -> Result<Forwarded, Refused> {
-        self.metrics.forwards.inc();
-        if forward.purpose == Purpose::Watch {
-            // Boxed because it is rare: inline it would enlarge every request's future.
-            return Box::pin(self.forward_watch(&forward)).await;
-        }
-        let ring = self.ring()?;
-        let mut race = Race::new(self, &forward, ring);
-        self.metrics.chosen(race.reason);
-        let result = race.run().await;
-        let took = self.clock.mono().since(race.started);
-        self.metrics.coordination_seconds.observe(took.as_secs_f64());
-        result
+impl Answer {
+    fn after(self, trip: Trip) -> Coordinated {
+        let Self { versions, values, evidence, replicas } = self;
+        Coordinated { versions, values, evidence, replicas, trip }
     }
+}
+
+/// The result of one attempt.
+#[derive(Debug)]
+enum Reply {
+    Answered(Answer),
+    Refused(Refused),
+    Failed(PeerError),
 }
 
 /// Reports to the balance that `node` has not answered after `waited`, as far as `error` is evidence
@@ -131,7 +120,7 @@ fn note_failure(balance: &Balance, node: NodeId, now: Mono, waited: Duration, er
         PeerError::NotSent(NotSentReason::ConnectTimeout) => FailureKind::Timeout { waited },
         PeerError::NotSent(NotSentReason::Deadline) => FailureKind::Overloaded,
         PeerError::NotSent(NotSentReason::Invalid(text)) => {
-            tracing::warn!(%node, reason = text, "unusable address");
+            tracing::warn!(%node, reason = text, "a coordinator cannot be asked");
             return;
         }
         PeerError::Unknown(_) => FailureKind::ConnectionLost,
@@ -143,4 +132,22 @@ fn note_failure(balance: &Balance, node: NodeId, now: Mono, waited: Duration, er
         }
     };
     balance.failed(node, now, kind);
+}
+
+/// True if a refusal is about the coordinator and not about the request, so that another
+/// coordinator may do better.
+fn may_differ_elsewhere(problem: &Problem) -> bool {
+    matches!(
+        problem.code(),
+        ErrorCode::Overloaded
+            | ErrorCode::NotReady
+            | ErrorCode::StoreUnavailable
+            | ErrorCode::StoreFull
+            | ErrorCode::Internal
+            | ErrorCode::QuorumUnavailable
+            | ErrorCode::AbsenceUnconfirmed
+            | ErrorCode::WrongCluster
+            | ErrorCode::StaleIncarnation
+            | ErrorCode::ProtocolVersion
+    )
 }

@@ -5,22 +5,28 @@
 //! gets a ping now and then. If it is gone, the next one is asked with the time that is left. It
 //! begins with a read, so no change is missed.
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::requests::failure_detector::PeerState;
-use dynamo_core::requests::routing::ChoiceReason;
+use dynamo_core::requests::routing::{ChoiceReason, Purpose};
 use dynamo_core::time::Mono;
-use dynamo_core::versions::messages::watch::WATCH_ANSWER_MS;
-use http::{Method, StatusCode};
+use dynamo_core::versions::messages::watch::{
+    COORDINATE_WATCH_PATH, WATCH_ANSWER_MS, WatchAnswer, WatchMessage,
+};
+use dynamo_core::wire::frame::{FrameError, decode_frame, encode_frame};
+use http::StatusCode;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
-use service_kit::peer::{PeerError, PeerRequest, PeerResponse};
+use service_kit::http::request_id::X_REQUEST_ID;
+use service_kit::peer::{PeerError, PeerResponse};
+use service_kit::telemetry::trace::TRACEPARENT;
 
-use super::race::{may_differ_elsewhere, order};
-use super::{Forward, Forwarded, note_failure};
+use super::{Answer, Forward, may_differ_elsewhere, note_failure, single};
+use crate::answer::{Coordinated, Trip};
 use crate::limits::{RING_REFRESH_WAIT, WATCH_CHECK};
+use crate::operations::{Get, Origin};
 use crate::refused::Refused;
 use crate::ring_view::RingView;
 use crate::state::Router;
@@ -41,30 +47,43 @@ enum AfterAttempt {
 }
 
 impl Router {
-    /// Sends a watch to one node after the other until an answer is final.
+    /// Sends the watch of `get` to one node after the other until an answer is final. `None` if the
+    /// time is over, and there is nothing new.
     ///
     /// # Errors
     /// The first refusal, or the router's own if no node answered.
-    pub(super) async fn forward_watch(&self, forward: &Forward<'_>) -> Result<Forwarded, Refused> {
+    pub(crate) async fn watch(
+        &self,
+        get: &Get,
+        message: &WatchMessage,
+        origin: Origin<'_>,
+    ) -> Result<Option<Coordinated>, Refused> {
+        self.metrics.forwards.inc();
+        let message = encode_frame(message, []).map_err(|error| failed(&error))?;
+        let mut forward =
+            Forward { purpose: Purpose::Watch, ..Forward::read(get, self.ring()?, origin) };
         let started = self.clock.mono();
         let (mut tried, mut attempts) = (Vec::new(), 0);
         let mut refusal = None;
-        while !self.clock.remaining(forward.options.deadline).is_zero() {
-            let ring = self.ring()?;
-            let Some(choice) = self.choice(forward, &ring, &tried) else { break };
+        while !self.clock.remaining(forward.deadline).is_zero() {
+            forward.ring = self.ring()?;
+            let Some(choice) = self.choice(&forward, &tried) else { break };
             attempts += 1;
             tried.push(choice.node);
             let sent = self.clock.mono();
-            let end = self.attempt(forward, &ring, &choice, &tried).await;
-            match self.judge(&ring, choice.node, sent, end).await {
+            let end = self.attempt(&forward, &message, &choice, &tried).await;
+            match self.judge(&forward.ring, choice.node, sent, end).await {
                 AfterAttempt::Answer(response) => {
-                    return Ok(Forwarded {
-                        response,
-                        node: choice.node,
-                        took: self.clock.mono().since(started),
-                        attempts,
+                    let now = self.clock.mono();
+                    let trip = Trip {
+                        coordinator: choice.node,
                         reason: choice.reason,
-                    });
+                        attempts,
+                        coordination: now.since(started),
+                        total: now.since(origin.started),
+                    };
+                    let news = read(response.body).map_err(|error| failed(&error))?;
+                    return Ok(news.map(|answer| answer.after(trip)));
                 }
                 AfterAttempt::Stop(refused) => return Err(refused),
                 AfterAttempt::Next(refused) => refusal = refusal.or(refused),
@@ -75,15 +94,15 @@ impl Router {
                 refusal = None;
             }
         }
-        Err(refusal.unwrap_or_else(|| self.unanswered(forward).into()))
+        Err(refusal.unwrap_or_else(|| self.unanswered(&forward).into()))
     }
 
     /// The next node to ask: the first in order that was not tried.
-    fn choice(&self, forward: &Forward<'_>, ring: &RingView, tried: &[NodeId]) -> Option<Choice> {
-        let (nodes, reason) = order(self, forward, ring, self.clock.mono());
-        nodes.into_iter().filter(|node| !tried.contains(node)).find_map(|node| {
-            let address = ring.view.node(node)?.addresses.storage.clone()?;
-            Some(Choice { node, address, reason })
+    fn choice(&self, forward: &Forward<'_>, tried: &[NodeId]) -> Option<Choice> {
+        let order = forward.order(&self.balance, self.clock.mono());
+        order.nodes.into_iter().filter(|node| !tried.contains(node)).find_map(|node| {
+            let address = forward.ring.view.node(node)?.addresses.storage.clone()?;
+            Some(Choice { node, address, reason: order.reason })
         })
     }
 
@@ -91,45 +110,29 @@ impl Router {
     async fn attempt(
         &self,
         forward: &Forward<'_>,
-        ring: &RingView,
+        message: &Bytes,
         choice: &Choice,
         tried: &[NodeId],
     ) -> Option<Result<PeerResponse, PeerError>> {
         let _watching = self.balance.watching(choice.node);
-        let mut call = self.send_watch(forward, ring, choice);
+        let Forward { ring, origin, deadline, .. } = forward;
+        let timeout = self.clock.remaining(*deadline) + Duration::from_millis(WATCH_ANSWER_MS);
+        let mut request =
+            single::request(&choice.address, COORDINATE_WATCH_PATH, ring, message.clone(), timeout);
+        request.headers.extend(origin.id.map(|id| (X_REQUEST_ID, id.to_header())));
+        request.headers.extend(origin.trace.map(|trace| (TRACEPARENT, trace.clone())));
+        let mut call = self.watches.peers().call(request);
         loop {
             if let Ok(end) = tokio::time::timeout(WATCH_CHECK, call.as_mut()).await {
                 return Some(end);
             }
             self.balance.check_silent(choice.node, self.clock.mono());
             let is_down = self.balance.state(choice.node) == PeerState::Down;
-            let other = || self.choice(forward, ring, tried);
+            let other = || self.choice(forward, tried);
             if is_down && other().is_some_and(|o| self.balance.state(o.node) == PeerState::Up) {
                 return None;
             }
         }
-    }
-
-    fn send_watch<'r>(
-        &'r self,
-        forward: &'r Forward<'_>,
-        ring: &'r RingView,
-        choice: &'r Choice,
-    ) -> Pin<Box<dyn Future<Output = Result<PeerResponse, PeerError>> + Send + 'r>> {
-        let headers = forward.headers(ring, false);
-        let left = self.clock.remaining(forward.options.deadline);
-        let request = PeerRequest {
-            address: &choice.address,
-            // Any node that gets the writes of the key may answer.
-            receiver: None,
-            method: Method::POST,
-            path: forward.path,
-            headers,
-            body: forward.message.clone(),
-            timeout: left + Duration::from_millis(WATCH_ANSWER_MS),
-            idempotent: true,
-        };
-        Box::pin(self.watches.peers().call(request))
     }
 
     /// Decides the consequence of an ended attempt.
@@ -158,10 +161,8 @@ impl Router {
             let problem = Problem::new(ErrorCode::NotImplemented, detail);
             return AfterAttempt::Next(Some(problem.outcome(Outcome::NotApplied).into()));
         }
-        let problem = Problem::from_response(response.status, &response.headers, &response.body);
-        let is_moved = problem.code() == ErrorCode::NotOwner;
-        let refused = Refused { headers: response.headers, problem, by_peer: true };
-        if is_moved {
+        let refused = Refused::by_peer(response);
+        if refused.problem.code() == ErrorCode::NotOwner {
             self.metrics.not_owner.inc();
             self.newer_ring(ring, RING_REFRESH_WAIT).await;
             return AfterAttempt::Next(Some(refused));
@@ -175,14 +176,27 @@ impl Router {
 
     /// The refusal if no node has answered.
     fn unanswered(&self, forward: &Forward<'_>) -> Problem {
-        let problem = if self.clock.remaining(forward.options.deadline).is_zero() {
+        let problem = if self.clock.remaining(forward.deadline).is_zero() {
             let detail = "no replica of the key answered before the deadline";
             Problem::new(ErrorCode::DeadlineExceeded, detail)
         } else {
             let detail = "no replica of the key could be reached";
             let problem = Problem::new(ErrorCode::QuorumUnavailable, detail);
-            problem.counts(forward.options.required, 0)
+            problem.counts(forward.required.into(), 0)
         };
         problem.outcome(Outcome::NotApplied)
     }
+}
+
+/// The news in the answer to a watch.
+fn read(frame: Bytes) -> Result<Option<Answer>, FrameError> {
+    let (WatchAnswer { news, versions, evidence }, parts) = decode_frame(frame)?;
+    let values = single::values(&versions, parts)?;
+    Ok(news.then_some(Answer { versions, values, evidence, replicas: Vec::new() }))
+}
+
+fn failed(error: &FrameError) -> Problem {
+    tracing::warn!(%error, "a watch or its answer is no frame");
+    Problem::new(ErrorCode::Internal, "the watch or its answer could not be passed on")
+        .outcome(Outcome::NotApplied)
 }

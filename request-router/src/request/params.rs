@@ -4,14 +4,18 @@
 
 use std::time::Duration;
 
+use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX};
 use dynamo_core::params::{BucketProps, Durability, Quorum, WriteQuorum};
+use dynamo_core::time::{Mono, WallMs};
+use dynamo_core::versions::clock::context::peek_fastest;
 use http::HeaderMap;
 use service_kit::http::error::Problem;
 
 use super::query::Query;
 use super::{bad_parameter, headers};
 use crate::limits::ETAG_BYTES_MAX;
+use crate::operations::{Get, Write};
 
 /// Parameters of a get or head.
 pub const GET_PARAMETERS: [&str; 10] = [
@@ -98,9 +102,17 @@ impl GetParams {
         Ok(params)
     }
 
-    /// Number of replies that the request waits for. A refusal for a missed quorum shows it.
-    pub fn required(&self, props: &BucketProps) -> u32 {
-        self.r.unwrap_or(props.r).resolve(props.n).unwrap_or(props.n).into()
+    /// The read of `object` with these parameters, for a request that arrived at `started`.
+    pub fn get(&self, object: ObjectKey, context: Option<&str>, started: Mono) -> Get {
+        Get {
+            r: self.r,
+            pr: self.pr,
+            notfound_ok: self.notfound_ok,
+            explain: self.explain,
+            as_change: self.as_change,
+            preferred: context.and_then(peek_fastest),
+            ..Get::new(object, started.plus(self.timeout))
+        }
     }
 }
 
@@ -174,13 +186,15 @@ impl PutParams {
         })
     }
 
-    /// Number of acknowledgements that the request waits for. A refusal for a missed quorum shows
-    /// it.
-    pub fn required(&self, props: &BucketProps) -> u32 {
-        match self.w.unwrap_or(props.w) {
-            WriteQuorum::Any => 1,
-            WriteQuorum::Of(quorum) => quorum.resolve(props.n).unwrap_or(props.n).into(),
-        }
+    /// The write of `object` with these parameters, for a request that arrived at `started`.
+    pub fn write(&self, object: ObjectKey, started: Mono) -> Write {
+        let Self { w, pw, durability, return_body, .. } = *self;
+        Write { w, pw, durability, return_body, ..Write::new(object, started.plus(self.timeout)) }
+    }
+
+    /// The expiry that the time to live gives.
+    pub fn expires_at(&self, now: WallMs) -> Option<WallMs> {
+        (self.ttl_s > 0).then(|| now.plus(Duration::from_secs(self.ttl_s)))
     }
 }
 
@@ -310,7 +324,6 @@ mod tests {
         let all = get("r=all&notfound_ok&timeout_ms=60000&sibling=%22abc%22").unwrap();
         assert_eq!(all.sibling.as_deref(), Some("abc"));
         assert_eq!(all.notfound_ok, Some(true));
-        assert_eq!(all.required(&BucketProps::default()), 3);
         let put = put("durability=buffered&return_body=true&ttl_s=1m").unwrap();
         assert_eq!(put.durability, Some(Durability::Buffered));
         assert_eq!((put.return_body, put.ttl_s), (true, 60));

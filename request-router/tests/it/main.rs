@@ -12,6 +12,7 @@ mod batch;
 mod bulk;
 mod console;
 mod listing;
+mod messages;
 mod operations;
 mod origins;
 mod permissions;

@@ -9,15 +9,28 @@ use hyper::body::{Body as _, Incoming};
 use super::call::{PeerError, PeerResponse};
 use crate::http::error::{ErrorCode, Problem};
 use crate::http::problem::PROBLEM_JSON;
+use crate::pipe::BodySink;
 
-/// Reads a whole answer of at most `limit` bytes.
+/// Reads a whole answer of at most `limit` bytes. The body of a success goes to `sink`, if there is one.
 pub(super) async fn read(
     response: Response<Incoming>,
     limit: usize,
+    sink: Option<&dyn BodySink>,
 ) -> Result<PeerResponse, PeerError> {
     let (parts, mut body) = response.into_parts();
     if is_no_answer(parts.status) {
         return Err(no_answer(parts.status));
+    }
+    if let Some(sink) = sink.filter(|_| parts.status.is_success()) {
+        while let Some(frame) = body.frame().await {
+            let frame = frame.map_err(|error| PeerError::Unknown(chain(&error)))?;
+            frame.into_data().into_iter().for_each(|part| sink.receive(part));
+        }
+        return Ok(PeerResponse {
+            status: parts.status,
+            headers: parts.headers,
+            body: Bytes::new(),
+        });
     }
     let announced = body.size_hint().lower();
     if announced > limit as u64 {

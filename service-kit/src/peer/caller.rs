@@ -20,7 +20,7 @@ use super::identity::PeerIdentity;
 use super::pool::Pool;
 use crate::limits::{PIPE_RETRY, PIPE_UNKNOWN_RETRY};
 use crate::metrics::PeerMetrics;
-use crate::pipe::{self, PIPE_PATH, Pipe, PipeError, PipeLimits};
+use crate::pipe::{self, BodySink, PIPE_PATH, Pipe, PipeError, PipeLimits};
 use crate::time::Clock;
 
 pub(super) struct Caller<C> {
@@ -89,9 +89,11 @@ impl<C: Connector> Caller<C> {
         pipe: &Pipe,
         (message, body): (&mut Message, &Bytes),
         hash: Option<&BodyHash>,
+        sink: Option<Arc<dyn BodySink>>,
     ) -> Result<PeerResponse, PipeError> {
         self.identity.auth().sign(message, hash, &pool.stream);
-        let (parts, body) = pipe.ask(message, body.clone(), self.clock.mono()).await?.into_parts();
+        let answer = pipe.ask(message, body.clone(), sink, self.clock.mono()).await?;
+        let (parts, body) = answer.into_parts();
         Ok(PeerResponse { status: parts.status, headers: parts.headers, body })
     }
 }

@@ -28,7 +28,7 @@ use super::piped::Choice;
 use super::pool::Pool;
 use crate::limits::{PEER_ADDRESSES_MAX, PIPE_LONG_SILENCE_MAX};
 use crate::metrics::PeerMetrics;
-use crate::pipe::{self, Pipe, PipeError};
+use crate::pipe::{self, BodySink, Pipe, PipeError};
 use crate::time::Clock;
 use crate::tls::Tls;
 
@@ -36,8 +36,10 @@ use crate::tls::Tls;
 pub struct PeerClient<C: Connector = TcpConnector> {
     shared: Arc<Caller<C>>,
     /// [`Self::measured`]. Behind a pointer it is compiled once, and not again in each service.
-    call: for<'a> fn(&'a Self, PeerRequest<'a>) -> Answering<'a>,
+    call: for<'a> fn(&'a Self, PeerRequest<'a>, Sink) -> Answering<'a>,
 }
+
+type Sink = Option<Arc<dyn BodySink>>;
 
 type Answering<'a> = Pin<Box<dyn Future<Output = Result<PeerResponse, PeerError>> + Send + 'a>>;
 
@@ -70,6 +72,7 @@ struct Outgoing<'a> {
     pool: Arc<Pool>,
     message: Message,
     hash: Option<BodyHash>,
+    sink: Sink,
     started: Mono,
     stage: &'a mut Stage,
 }
@@ -143,7 +146,7 @@ impl<C: Connector> PeerClient<C> {
     ) -> Self {
         let pools = RwLock::default();
         let shared = Arc::new(Caller { config, identity, clock, metrics, connector, pools });
-        Self { shared, call: |client, request| Box::pin(client.measured(request)) }
+        Self { shared, call: |client, request, sink| Box::pin(client.measured(request, sink)) }
     }
 
     /// The identity that calls carry.
@@ -173,16 +176,30 @@ impl<C: Connector> PeerClient<C> {
     /// # Errors
     /// The error; it tells the outcome too ([`PeerError::outcome`]).
     pub fn call<'a>(&'a self, request: PeerRequest<'a>) -> Answering<'a> {
-        (self.call)(self, request)
+        (self.call)(self, request, None)
+    }
+
+    /// Like [`Self::call`], but the body of a success goes to `sink` as it arrives. The sink limits
+    /// its size.
+    pub fn call_into<'a>(
+        &'a self,
+        request: PeerRequest<'a>,
+        sink: Arc<dyn BodySink>,
+    ) -> Answering<'a> {
+        (self.call)(self, request, Some(sink))
     }
 
     /// Makes a call within its deadline, and counts its result.
-    async fn measured(&self, mut request: PeerRequest<'_>) -> Result<PeerResponse, PeerError> {
+    async fn measured(
+        &self,
+        mut request: PeerRequest<'_>,
+        sink: Sink,
+    ) -> Result<PeerResponse, PeerError> {
         let shared = &self.shared;
         let started = shared.clock.mono();
         let deadline = Instant::now() + request.timeout;
         let mut stage = Stage::Waiting;
-        let call = shared.call(&mut request, started, &mut stage);
+        let call = shared.call(&mut request, sink, started, &mut stage);
         let result = match tokio::time::timeout_at(deadline, call).await {
             Ok(result) => result.and_then(of_peer),
             Err(_) => Err(match stage {
@@ -203,13 +220,14 @@ impl<C: Connector> Caller<C> {
     async fn call(
         self: &Arc<Self>,
         request: &mut PeerRequest<'_>,
+        sink: Sink,
         started: Mono,
         stage: &mut Stage,
     ) -> Result<PeerResponse, PeerError> {
         let pool = self.pool(request.address)?;
         let message = self.message(request, &pool)?;
         let hash = self.identity.auth().hash(&request.body);
-        let mut call = Outgoing { request, pool, message, hash, started, stage };
+        let mut call = Outgoing { request, pool, message, hash, sink, started, stage };
         let mut signed_anew = 0;
         loop {
             let signed_for = call.pool.stream.receiver();
@@ -241,7 +259,9 @@ impl<C: Connector> Caller<C> {
         };
         *call.stage = Stage::Sent;
         let message = (&mut call.message, &request.body);
-        let maybe_sent = match self.ask(&pool, &pipe, message, call.hash.as_ref()).await {
+        let answer = self.ask(&pool, &pipe, message, call.hash.as_ref(), call.sink.clone()).await;
+        let has_begun = || call.sink.as_ref().is_some_and(|sink| sink.has_begun());
+        let maybe_sent = match answer {
             Ok(response) if is_no_answer(response.status) => {
                 return Err(no_answer(response.status));
             }
@@ -253,7 +273,7 @@ impl<C: Connector> Caller<C> {
             Err(PipeError::TooLarge) => {
                 return Err(PeerError::TooLarge { limit: self.config.response_bytes_max });
             }
-            Err(PipeError::Lost) if !request.idempotent => {
+            Err(PipeError::Lost) if !request.idempotent || has_begun() => {
                 return Err(PeerError::Unknown(ENDED.to_owned()));
             }
             Err(error) => {
@@ -390,7 +410,7 @@ impl<C: Connector> Caller<C> {
             }
         };
         let limit = self.config.response_bytes_max;
-        let answer = read(response, limit).await.map_err(Attempt::Failed)?;
+        let answer = read(response, limit, call.sink.as_deref()).await.map_err(Attempt::Failed)?;
         pool.put(connection, &self.clock, &self.config);
         Ok(answer)
     }

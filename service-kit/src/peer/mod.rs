@@ -21,6 +21,7 @@ mod piped;
 mod pool;
 
 pub use crate::metrics::PeerMetrics;
+pub use crate::pipe::BodySink;
 pub use call::{NotSentReason, PeerError, PeerRequest, PeerResponse};
 pub use client::PeerClient;
 pub use config::PeerConfig;

@@ -19,6 +19,14 @@ use super::wire::Wire;
 use crate::limits::PIPE_BODY_BYTES_MAX;
 use crate::time::Clock;
 
+/// Takes the body of a successful answer in parts, as they arrive. It must not block.
+pub trait BodySink: Send + Sync {
+    fn receive(&self, part: Bytes);
+
+    /// True once it has got a part. Then the request cannot be sent again.
+    fn has_begun(&self) -> bool;
+}
+
 /// A request that got no answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PipeError {
@@ -38,7 +46,7 @@ pub(crate) fn fits(headers: &HeaderMap, body: &Bytes) -> bool {
 type Reply = oneshot::Sender<Result<Response<Bytes>, PipeError>>;
 
 enum Order {
-    Ask { id: u32, head: BytesMut, body: Bytes, reply: Reply },
+    Ask { id: u32, head: BytesMut, body: Bytes, reply: Reply, sink: Option<Arc<dyn BodySink>> },
     Drop { id: u32 },
 }
 
@@ -104,12 +112,14 @@ impl Pipe {
         &self,
         request: &Request<B>,
         body: Bytes,
+        sink: Option<Arc<dyn BodySink>>,
         now: Mono,
     ) -> Result<Response<Bytes>, PipeError> {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let (reply, answer) = oneshot::channel();
         let head = frame::request_head(id, request, body.len());
-        self.orders.send(Order::Ask { id, head, body, reply }).map_err(|_| PipeError::Ended)?;
+        let order = Order::Ask { id, head, body, reply, sink };
+        self.orders.send(order).map_err(|_| PipeError::Ended)?;
         // Fails if another request is waiting already.
         let at = now.0.max(1);
         self.asked_at.compare_exchange(0, at, Ordering::Relaxed, Ordering::Relaxed).ok();
@@ -139,6 +149,7 @@ impl Drop for Interest<'_> {
 /// A request whose answer has not come as a whole.
 struct Waiting {
     reply: Reply,
+    sink: Option<Arc<dyn BodySink>>,
     begun: Option<(Response<Bytes>, BytesMut)>,
 }
 
@@ -182,9 +193,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Work<S> {
 
     fn take(&mut self, order: Order) {
         match order {
-            Order::Ask { id, head, body, reply } => {
+            Order::Ask { id, head, body, reply, sink } => {
                 self.wire.push_encoded(&head, &body);
-                self.waiting.insert(id, Waiting { reply, begun: None });
+                self.waiting.insert(id, Waiting { reply, sink, begun: None });
             }
             Order::Drop { id } => {
                 if self.waiting.remove(&id).is_some() {
@@ -197,14 +208,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Work<S> {
     fn hear(&mut self, frame: Frame) {
         self.asked_at.store(0, Ordering::Relaxed);
         match frame {
-            Frame::Answer { id, answer, is_whole: true } => self.answer(id, Ok(answer)),
-            Frame::Answer { id, mut answer, is_whole: false } => {
-                if let Some(waiting) = self.waiting.get_mut(&id) {
-                    let part = BytesMut::from(std::mem::take(answer.body_mut()));
-                    waiting.begun = Some((answer, part));
+            Frame::Answer { id, mut answer, is_whole } => {
+                let Some(waiting) = self.waiting.get_mut(&id) else { return };
+                if !answer.status().is_success() {
+                    waiting.sink = None;
                 }
+                if let Some(sink) = &waiting.sink {
+                    sink.receive(std::mem::take(answer.body_mut()));
+                }
+                if is_whole {
+                    return self.answer(id, Ok(answer));
+                }
+                let part = BytesMut::from(std::mem::take(answer.body_mut()));
+                waiting.begun = Some((answer, part));
             }
-            Frame::More { id, part, is_last } => self.more(id, &part, is_last),
+            Frame::More { id, part, is_last } => self.more(id, part, is_last),
             Frame::Closing => {
                 // Requests that were ordered before are still sent, and answered.
                 self.orders.close();
@@ -215,20 +233,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Work<S> {
         }
     }
 
-    fn more(&mut self, id: u32, part: &Bytes, is_last: bool) {
-        let begun = self.waiting.get_mut(&id).and_then(|waiting| waiting.begun.as_mut());
+    fn more(&mut self, id: u32, part: Bytes, is_last: bool) {
+        let Some(Waiting { sink, begun, .. }) = self.waiting.get_mut(&id) else { return };
         let Some((_, body)) = begun else { return };
-        if body.len() + part.len() > self.answer_bytes_max {
+        if let Some(sink) = sink {
+            sink.receive(part);
+        } else if body.len() + part.len() <= self.answer_bytes_max {
+            body.extend_from_slice(&part);
+        } else {
             self.answer(id, Err(PipeError::TooLarge));
-            self.wire.push(&Frame::Dropped { id });
-            return;
+            return self.wire.push(&Frame::Dropped { id });
         }
-        body.extend_from_slice(part);
-        if is_last {
-            let begun = self.waiting.get_mut(&id).and_then(|waiting| waiting.begun.take());
-            if let Some((answer, body)) = begun {
-                self.answer(id, Ok(answer.map(|_| body.freeze())));
-            }
+        if let Some((answer, body)) = begun.take_if(|_| is_last) {
+            self.answer(id, Ok(answer.map(|_| body.freeze())));
         }
     }
 

@@ -27,6 +27,7 @@ mod wire;
 use http::header::{CONNECTION, UPGRADE};
 use http::{HeaderMap, HeaderValue};
 
+pub use caller::BodySink;
 pub(crate) use caller::{Pipe, PipeError, PipeLimits, fits};
 pub(crate) use server::{Answer, serve};
 

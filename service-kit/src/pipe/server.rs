@@ -163,11 +163,12 @@ async fn send(id: u32, answer: Response, frames: &mpsc::Sender<Frame>) -> bool {
             }
         };
         let is_end = part.is_none();
+        let has_no_more = body.is_end_stream();
         let mut rest = part.unwrap_or_default();
         loop {
             let part = rest.split_to(rest.len().min(PIPE_BODY_BYTES_MAX));
             sent += part.len() as u64;
-            let is_last = is_end || (rest.is_empty() && length == Some(sent));
+            let is_last = is_end || (rest.is_empty() && (has_no_more || length == Some(sent)));
             let frame = match head.take() {
                 Some(answer) => {
                     Frame::Answer { id, answer: answer.map(|_| part), is_whole: is_last }

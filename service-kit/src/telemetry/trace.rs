@@ -19,6 +19,10 @@ use tracing_opentelemetry::OpenTelemetrySpanExt;
 /// The header that carries the trace of a request (W3C Trace Context).
 pub const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
+/// The `traceparent` of a message that is part of no trace, so that its receiver begins none.
+pub const NOT_RECORDED: HeaderValue =
+    HeaderValue::from_static("00-00000000000000000000000000000001-0000000000000001-00");
+
 /// True while spans are exported. Otherwise requests have no cost for tracing.
 pub(super) static EXPORTING: AtomicBool = AtomicBool::new(false);
 
@@ -38,17 +42,38 @@ pub(crate) fn request_span(method: &Method, headers: &mut HeaderMap) -> Option<S
         http.response.status_code = Empty,
         request_id = Empty,
     );
-    let caller = traceparent(headers).and_then(|value| value.to_str().ok());
+    continue_trace(&span, traceparent(headers).and_then(|value| value.to_str().ok()));
+    position(&span, headers);
+    span.context().span().span_context().is_sampled().then_some(span)
+}
+
+/// A span for one of the operations of a message, as [`request_span`] makes one for a request.
+pub fn operation_span(name: &'static str, caller: Option<&str>) -> Option<Span> {
+    if !EXPORTING.load(Ordering::Relaxed) {
+        return None;
+    }
+    let span = tracing::info_span!(
+        parent: None,
+        "operation",
+        otel.kind = "server",
+        otel.name = name,
+        otel.status_code = Empty,
+        http.response.status_code = Empty,
+        request_id = Empty,
+    );
+    continue_trace(&span, caller);
+    span.context().span().span_context().is_sampled().then_some(span)
+}
+
+/// Makes `span` a child of the place that a `traceparent` names.
+fn continue_trace(span: &Span, caller: Option<&str>) {
     let carrier: HashMap<String, String> = caller
         .map(|value| (TRACEPARENT.as_str().to_owned(), value.to_owned()))
         .into_iter()
         .collect();
-    let propagator = TraceContextPropagator::new();
-    if let Err(error) = span.set_parent(propagator.extract(&carrier)) {
+    if let Err(error) = span.set_parent(TraceContextPropagator::new().extract(&carrier)) {
         tracing::debug!(%error, "the caller's trace is not continued");
     }
-    position(&span, headers);
-    span.context().span().span_context().is_sampled().then_some(span)
 }
 
 /// Names the span of the request that is being handled, once its route is known.
@@ -61,8 +86,8 @@ pub(crate) fn name_request(method: &str, route: &str) {
     }
 }
 
-/// Records the result of a request.
-pub(crate) fn end_request(span: &Span, status: StatusCode, request_id: &str) {
+/// Records the result of a request or an operation.
+pub fn end_request(span: &Span, status: StatusCode, request_id: &str) {
     span.record("http.response.status_code", status.as_u16());
     span.record("request_id", request_id);
     if status.is_server_error() {

@@ -12,7 +12,7 @@ use prometheus::Registry;
 use service_kit::http::error::{ErrorCode, Outcome};
 use service_kit::http::server::{DrainReport, ServerLimits};
 use service_kit::limits::PIPE_REQUESTS_MAX;
-use service_kit::peer::{PeerClient, PeerConfig, PeerError, PeerRequest};
+use service_kit::peer::{BodySink, PeerClient, PeerConfig, PeerError, PeerRequest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -82,6 +82,39 @@ async fn answers_through_a_pipe_are_capped() {
     let error = client.call(request(&address, "/large")).await.unwrap_err();
     assert_eq!(error, PeerError::TooLarge { limit: 80_000 });
     assert!(client.call(request(&address, "/echo")).await.is_ok());
+}
+
+#[derive(Default)]
+struct Counted(AtomicUsize);
+
+impl BodySink for Counted {
+    fn receive(&self, part: Bytes) {
+        self.0.fetch_add(part.len(), Ordering::Relaxed);
+    }
+
+    fn has_begun(&self) -> bool {
+        self.0.load(Ordering::Relaxed) > 0
+    }
+}
+
+#[tokio::test]
+async fn a_sink_gets_the_body_of_a_success_only() {
+    let server = serve(routes(), ServerLimits::peer());
+    let address = server.address.to_string();
+    let whole = piping().0.call(request(&address, "/large")).await.unwrap().body.len();
+    for pipes in [false, true] {
+        let config = PeerConfig { pipes, response_bytes_max: 80_000, ..PeerConfig::default() };
+        let (client, registry) = client_with(config);
+        if pipes {
+            until_open(&client, &registry, &address).await;
+        }
+        for (path, bytes) in [("/large", whole), ("/echo", 4), ("/no-such-route", 0)] {
+            let sink = Arc::new(Counted::default());
+            let answer = client.call_into(request(&address, path), sink.clone()).await.unwrap();
+            assert_eq!(sink.0.load(Ordering::Relaxed), bytes, "{path}");
+            assert_eq!(answer.body.is_empty(), bytes > 0, "{path}");
+        }
+    }
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@
 //! | module | routes |
 //! |---|---|
 //! | [`coordinate`] | `POST /v1/coordinate/get`, `POST /v1/coordinate/put` |
+//! | [`operations`] | `POST /v1/coordinate/operations` |
 //! | [`watch`] | `POST /v1/coordinate/watch` |
 //! | [`names`] | `POST /v1/names/page` |
 //! | [`usage`] | `POST /v1/usage`, `GET /v1/host` |
@@ -21,6 +22,7 @@ pub mod compaction;
 pub mod coordinate;
 pub mod hints;
 pub mod names;
+pub mod operations;
 pub mod partitions;
 pub mod reap;
 pub mod replica;
@@ -62,6 +64,8 @@ pub struct Api {
     pub bodies: BodyReader,
     /// The same for messages of other nodes that carry records.
     pub record_bodies: BodyReader,
+    /// The operations that this node coordinates.
+    pub coordinated: AdmissionPool,
 }
 
 /// The routes of the peer API.
@@ -81,7 +85,6 @@ pub fn router(
     let bodies = BodyReader::new(BodyLimits::up_to(PEER_MESSAGE_BYTES_MAX), budget);
     let http = HttpMetrics::register(registry, "api", node.clock.clone())?;
     let pools = [
-        (Pool::Coordinate, "coordinate", limits.coordinated),
         (Pool::Replica, "replica", limits.replica_messages),
         (Pool::Names, "names", NAMES_REQUESTS_MAX),
         (Pool::Watches, "watches", WATCHES_MAX),
@@ -93,12 +96,15 @@ pub fn router(
     let door = Door::new(gate.allowing_plain(), keys, &routes::table());
     let entrance = Entrance::new(http, door);
     let never_shed = of_pool(routes::table(), Pool::Never).route_layer(entrance.clone());
-    let mut router = fallback_routes(entrance.clone()).merge(never_shed);
+    let coordinated = AdmissionPool::register("coordinate", limits.coordinated, registry)?;
+    let single = of_pool(routes::table(), Pool::Coordinate)
+        .route_layer(entrance.counted_in(coordinated.clone()));
+    let mut router = fallback_routes(entrance.clone()).merge(never_shed).merge(single);
     for (pool, name, limit) in pools {
         let pooled = entrance.counted_in(AdmissionPool::register(name, limit, registry)?);
         router = router.merge(of_pool(routes::table(), pool).route_layer(pooled));
     }
-    Ok(router.with_state(Api { node, bodies, record_bodies }))
+    Ok(router.with_state(Api { node, bodies, record_bodies, coordinated }))
 }
 
 /// The ring that a message was made with, if the header is present and readable.

@@ -13,17 +13,16 @@ use dynamo_core::repair::messages::partition::{
 use dynamo_core::repair::messages::reap::{REAP_CHECK_PATH, REAP_HORIZON_PATH, REAP_PATH};
 use dynamo_core::repair::messages::tree::{TREE_DIGESTS_PATH, TREE_KEYS_PATH};
 use dynamo_core::requests::listing::message::NAMES_PAGE_PATH;
-use dynamo_core::versions::messages::coordinate::{
-    COORDINATE_EDIT_PATH, COORDINATE_GET_PATH, COORDINATE_PUT_PATH,
-};
+use dynamo_core::versions::messages::coordinate::{COORDINATE_GET_PATH, COORDINATE_PUT_PATH};
+use dynamo_core::versions::messages::operations::COORDINATE_OPERATIONS_PATH;
 use dynamo_core::versions::messages::replica::REPLICA_BATCH_PATH;
 use dynamo_core::versions::messages::watch::COORDINATE_WATCH_PATH;
 
 use service_kit::http::{log_level, routes};
 
 use super::{
-    Api, compaction, coordinate, hints, names, partitions, reap, replica, replica_json, status,
-    tree, usage, watch,
+    Api, compaction, coordinate, hints, names, operations, partitions, reap, replica, replica_json,
+    status, tree, usage, watch,
 };
 use crate::peers::probe::PING_PATH;
 
@@ -54,7 +53,8 @@ pub enum Pool {
     Admin,
     /// Exchanges, transfers and reaping.
     Background,
-    /// No pool: probes are never shed, because a busy node must not look like a dead one.
+    /// No pool: probes are never shed, because a busy node must not look like a dead one. A message
+    /// of operations takes a slot of [`Self::Coordinate`] for each of them.
     Never,
 }
 
@@ -68,7 +68,7 @@ pub fn table() -> Vec<Route> {
     vec![
         route(COORDINATE_GET_PATH, Coordinate).post(Permitted, coordinate::get),
         route(COORDINATE_PUT_PATH, Coordinate).post(Permitted, coordinate::put),
-        route(COORDINATE_EDIT_PATH, Coordinate).post(Host, coordinate::edit),
+        route(COORDINATE_OPERATIONS_PATH, Never).post(Host, operations::operations),
         route(COORDINATE_WATCH_PATH, Watches).post(Permitted, watch::watch),
         route(NAMES_PAGE_PATH, Names).post(Host, names::page),
         route(REPLICA_BATCH_PATH, Replica).post(Permitted, replica::batch),

@@ -1,13 +1,16 @@
 //! Runs one operation: takes its events, asks its state machine for the effects and performs them.
-//! After the client has its answer, it continues in the background.
+//! After the client has its answer, it continues in its group.
 //!
 //! Not here: the meaning of events and effects. Each operation defines its own, see [`Operation`].
 
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 
 use dynamo_core::id::NodeId;
 use dynamo_core::time::Mono;
 
+use super::group::Group;
 use super::mailbox::Mailbox;
 use crate::node::Node;
 
@@ -37,6 +40,7 @@ pub(super) trait Operation: Sized + Send + 'static {
 /// The state of a running operation that all kinds share.
 pub(super) struct Run<O: Operation> {
     node: Arc<Node>,
+    group: Arc<Group>,
     events: Arc<Mailbox<O::Event>>,
     timer: Option<Mono>,
     ended: Option<Result<O::Outcome, O::Failure>>,
@@ -84,15 +88,17 @@ impl<O: Operation> Run<O> {
 }
 
 /// Runs an operation that has just been started with `effects`, until it has a result. The rest of
-/// its work continues in the background.
+/// its work is left to `group`.
 pub(super) async fn drive<O: Operation>(
     node: &Arc<Node>,
+    group: &Arc<Group>,
     operation: O,
     effects: Vec<O::Effect>,
 ) -> Result<O::Outcome, O::Failure> {
     let events = Arc::new(Mailbox::new());
-    let run = Run { node: Arc::clone(node), events, timer: None, ended: None, done: false };
-    // Boxed because it moves into the background task.
+    let (node, own) = (Arc::clone(node), Arc::clone(group));
+    let run = Run { node, group: own, events, timer: None, ended: None, done: false };
+    // Boxed because it moves into the group.
     let mut driver = Box::new(Driver { operation, run });
     driver.perform(effects).await;
     while driver.run.ended.is_none() && !driver.run.done {
@@ -100,7 +106,7 @@ pub(super) async fn drive<O: Operation>(
     }
     let ended = driver.run.ended.take();
     if !driver.run.done {
-        node.background.spawn(driver.finish());
+        group.adopt(driver.finish());
     }
     ended.expect("a machine answers or fails before it is done")
 }
@@ -119,18 +125,19 @@ impl<O: Operation> Driver<O> {
 
     /// Waits for one event and performs its effects.
     async fn step(&mut self) {
-        let Run { events, timer, node, .. } = &mut self.run;
-        let event = match (events.take(), *timer) {
-            (Some(event), _) => event,
-            (None, None) => events.next().await,
-            (None, Some(at)) => {
-                let event = tokio::time::timeout(node.clock.remaining(at), events.next()).await;
-                event.unwrap_or_else(|_| {
-                    *timer = None;
-                    O::TIMER
-                })
+        let Run { events, timer, node, group, .. } = &mut self.run;
+        let event = poll_fn(|cx| match (events.poll(cx), *timer) {
+            (Poll::Pending, Some(at)) if node.clock.mono() >= at => {
+                *timer = None;
+                Poll::Ready(O::TIMER)
             }
-        };
+            (Poll::Pending, Some(at)) => {
+                group.wake_at(at, cx.waker());
+                Poll::Pending
+            }
+            (event, _) => event,
+        })
+        .await;
         let effects = self.operation.on_event(event, &self.run.node);
         self.perform(effects).await;
     }

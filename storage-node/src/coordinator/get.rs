@@ -151,7 +151,7 @@ pub async fn gather(
         .with(|h| GetOp::start(&plan, |peer| h.state(peer), |peer| h.patience(peer), now))?;
     let replied = all.then(|| Answers::of(request.props.n));
     let get = Get { request: Arc::clone(request), op, begun: now, replied };
-    let mut outcome = drive(node, get, effects).await?;
+    let mut outcome = drive(node, &request.group, get, effects).await?;
     let rule = request.props.reconciliation;
     outcome.record = node.store.settled(&request.object, outcome.record, rule);
     Ok(outcome)
@@ -220,7 +220,7 @@ impl Get {
         }
         let (node, request) = (Arc::clone(run.node()), Arc::clone(&self.request));
         let report = run.listener(|event| event);
-        run.node().background.spawn(async move {
+        self.request.group.adopt(async move {
             node.preload_replicas(Urgency::Request, &[&request.object]).await;
             report(own_reply(&node, &request));
         });

@@ -4,44 +4,33 @@
 //! limits their number: a few of the own store, and one for each replica that it asks.
 
 use std::collections::VecDeque;
+use std::task::{Context, Poll, Waker};
 
-use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::Notify;
+use parking_lot::Mutex;
 
 /// A queue with many senders and one receiver.
-pub(super) struct Mailbox<T> {
-    events: Mutex<VecDeque<T>>,
-    arrived: Notify,
-}
+pub(super) struct Mailbox<T>(Mutex<(VecDeque<T>, Option<Waker>)>);
 
 impl<T> Mailbox<T> {
     pub(super) fn new() -> Self {
-        Self { events: Mutex::default(), arrived: Notify::new() }
+        Self(Mutex::default())
     }
 
     /// Adds an event.
     pub(super) fn post(&self, event: T) {
-        self.events().push_back(event);
-        self.arrived.notify_one();
+        let mut state = self.0.lock();
+        state.0.push_back(event);
+        let receiver = state.1.take();
+        drop(state);
+        receiver.into_iter().for_each(Waker::wake);
     }
 
-    /// The oldest event, if there is one.
-    pub(super) fn take(&self) -> Option<T> {
-        self.events().pop_front()
-    }
-
-    /// Waits for the oldest event. Dropping the future loses none.
-    pub(super) async fn next(&self) -> T {
-        loop {
-            if let Some(event) = self.take() {
-                return event;
-            }
-            self.arrived.notified().await;
-        }
-    }
-
-    fn events(&self) -> MutexGuard<'_, VecDeque<T>> {
-        self.events.lock()
+    /// The oldest event.
+    pub(super) fn poll(&self, cx: &mut Context<'_>) -> Poll<T> {
+        let (events, receiver) = &mut *self.0.lock();
+        let event = events.pop_front();
+        *receiver = event.is_none().then(|| cx.waker().clone());
+        event.map_or(Poll::Pending, Poll::Ready)
     }
 }
 
@@ -57,9 +46,9 @@ mod tests {
         let sender = Arc::clone(&mailbox);
         let thread = std::thread::spawn(move || (0..10_000).for_each(|event| sender.post(event)));
         for event in 0..10_000 {
-            assert_eq!(mailbox.next().await, event);
+            assert_eq!(std::future::poll_fn(|cx| mailbox.poll(cx)).await, event);
         }
         thread.join().unwrap();
-        assert_eq!(mailbox.take(), None);
+        assert_eq!(mailbox.poll(&mut Context::from_waker(Waker::noop())), Poll::Pending);
     }
 }

@@ -1,11 +1,13 @@
 //! Request coordination (paper section 5): one client request is one pure state machine from
-//! `dynamo_core::requests::quorum`, and one task that performs its effects.
+//! `dynamo_core::requests::quorum`, and a driver that performs its effects.
 //!
 //! | module | what |
 //! |---|---|
+//! | [`operation`] | a get, put or edit as its sender states it |
+//! | [`group`] | runs the operations of one message in one task |
 //! | [`request`] | the common part of all requests: ring, object, deadline |
 //! | `driver` | runs one operation: its events, its timer, its end, and its remaining work |
-//! | `mailbox`, `uncancelled` | the queue of its events; work that outlives its caller |
+//! | `mailbox` | the queue of its events |
 //! | [`get`], [`put`] | perform the effects of the two state machines |
 //! | [`watch`] | a get that waits until there is something new |
 //! | [`mod@write`] | puts and deletes as clients send them: contexts, and their answers |
@@ -23,11 +25,12 @@ pub mod condition;
 mod driver;
 mod edit;
 pub mod get;
+pub mod group;
 mod mailbox;
+pub mod operation;
 pub mod put;
 pub mod refusal;
 pub mod repeated;
 pub mod request;
-mod uncancelled;
 pub mod watch;
 pub mod write;

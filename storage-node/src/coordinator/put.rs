@@ -18,7 +18,6 @@ use tracing::Instrument;
 use super::driver::{Operation, Run, drive};
 use super::get::failure_of;
 use super::request::Request;
-use super::uncancelled::Uncancelled;
 use crate::freshness::Answers;
 use crate::limits::KEEP_HINT_TIME;
 use crate::node::{Node, store_code};
@@ -58,11 +57,9 @@ pub async fn write(
         answered_at: None,
         stored_by: Answers::of(request.props.n),
     };
-    let driven = {
-        let node = Arc::clone(node);
-        async move { drive(&node, put, effects).await }
-    };
-    Uncancelled::new(node.background.track_future(driven.in_current_span())).await
+    let (node, group) = (Arc::clone(node), Arc::clone(&request.group));
+    let driven = async move { drive(&node, &group, put, effects).await };
+    request.group.uncancelled(driven.in_current_span()).await
 }
 
 /// One running put.

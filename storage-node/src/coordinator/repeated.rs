@@ -13,19 +13,16 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::messages::replica::{ReplicaOp, ReplicaResult};
 use dynamo_core::versions::repetition::predates_memory;
-use dynamo_core::wire::headers::{REPEATED, SENT, number};
-use http::HeaderMap;
 use tokio::sync::mpsc;
 
 use super::request::Request;
 use crate::node::Node;
 
-/// True if another attempt of a put with these headers may have been applied, and this node may not
-/// know of it.
-pub async fn may_be_applied(node: &Node, request: &Request, headers: &HeaderMap) -> bool {
+/// True if another attempt of a put that was first `sent` at this time may have been applied, and this
+/// node may not know of it.
+pub async fn may_be_applied(node: &Node, request: &Request, sent: Option<WallMs>) -> bool {
     let now = node.clock.wall();
-    let sent = headers.get(SENT).and_then(|sent| number(sent.to_str().ok()?));
-    if headers.contains_key(REPEATED) || sent.is_some_and(|sent| is_late(WallMs(sent), now)) {
+    if sent.is_some_and(|sent| is_late(sent, now)) {
         return true;
     }
     let Some(age) = node.store.memory_age_if_young() else { return false };

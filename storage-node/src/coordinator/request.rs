@@ -12,11 +12,14 @@ use dynamo_core::ring::{ReplicaSets, RingVersion};
 use dynamo_core::time::Mono;
 use service_kit::http::error::{ErrorCode, Problem};
 
+use super::group::Group;
 use crate::node::Node;
 
 /// A client request at its coordinator.
 #[derive(Debug, Clone)]
 pub struct Request {
+    /// The operations that came with it.
+    pub group: Arc<Group>,
     /// The ring for this request.
     pub view: Arc<ClusterView>,
     pub object: ObjectKey,
@@ -39,6 +42,7 @@ impl Request {
     /// `not_ready` if no ring is known, and the problems of bad names.
     pub fn new(
         node: &Node,
+        group: Arc<Group>,
         bucket: &str,
         key: Bytes,
         deadline: Option<Mono>,
@@ -52,7 +56,7 @@ impl Request {
         let started = node.clock.mono();
         let deadline =
             deadline.unwrap_or_else(|| started.plus(Duration::from_millis(TIMEOUT_MS_DEFAULT)));
-        Ok(Self { view, object, props, replicas, started, deadline, senders_ring })
+        Ok(Self { group, view, object, props, replicas, started, deadline, senders_ring })
     }
 
     /// True if the sender used the ring that this node uses.

@@ -127,14 +127,16 @@ async fn read(
     let usual = node.clock.deadline(Duration::from_millis(TIMEOUT_MS_DEFAULT));
     let request = Arc::new(fresh_request(node, get, Some(deadline.min(usual)))?);
     let needs = GetNeeds::of(&request, get)?;
-    let mut found = gather(node, &request, needs).await.map_err(|failure| get_problem(&failure))?;
+    let mut runner = node.runner(Arc::clone(&request.group));
+    let found = runner.run(gather(node, &request, needs)).await;
+    let mut found = found.map_err(|failure| get_problem(&failure))?;
     let now = node.clock.wall();
     let mut step = next_step(seen, &found.record, now);
     if step == NextStep::AskAll {
         // A small cluster has fewer owners than N.
         let owners = u8::try_from(request.replicas.owners.len()).unwrap_or(request.props.n);
         let all = GetNeeds { r: owners, pr: owners, ..needs };
-        found = match gather(node, &request, all).await {
+        found = match runner.run(gather(node, &request, all)).await {
             Ok(found) => found,
             Err(failure) => return Ok(Read::Unconfirmed(get_problem(&failure))),
         };
@@ -155,7 +157,7 @@ fn fresh_request(
     get: &GetMessage,
     deadline: Option<Mono>,
 ) -> Result<Request, Problem> {
-    let request = Request::new(node, &get.bucket, get.key.clone(), deadline, None)?;
+    let request = Request::new(node, Arc::default(), &get.bucket, get.key.clone(), deadline, None)?;
     let replicas = &request.replicas;
     if replicas.owners.contains(&node.me) || replicas.holders.contains(&node.me) {
         Ok(request)

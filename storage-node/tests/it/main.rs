@@ -14,6 +14,7 @@ mod load;
 mod movement;
 mod names;
 mod objects;
+mod operations;
 mod permissions;
 mod quarantine;
 mod restart;

@@ -55,7 +55,7 @@ use crate::cluster::{Cluster, node};
 const ROUTES: [(&str, &str, Need); 31] = [
     ("POST", "/v1/coordinate/get", Need::Permitted),
     ("POST", "/v1/coordinate/put", Need::Permitted),
-    ("POST", "/v1/coordinate/edit", Need::Host),
+    ("POST", "/v1/coordinate/operations", Need::Host),
     ("POST", "/v1/coordinate/watch", Need::Permitted),
     ("POST", "/v1/names/page", Need::Host),
     ("POST", "/v1/replica/batch", Need::Permitted),

@@ -33,6 +33,7 @@ const CORE_DEPENDENCIES: &[&str] = &[
     "hkdf",
     "hmac",
     "md-5",
+    "memchr",
     "percent-encoding",
     "serde",
     "serde_json",

@@ -123,7 +123,7 @@ fn one_request_is_one_trace_over_all_processes_without_its_key() {
     assert_eq!(shape(router), ("request-router", route, SpanKind::Server));
     assert_eq!(text(&router.1.attributes, "http.response.status_code"), "204");
     assert_eq!(text(&router.1.attributes, "request_id"), "the-request");
-    let route = "POST /v1/coordinate/put";
+    let route = "coordinate put";
     // A second coordinator first asks the replicas for their records. One of them does nothing but
     // merge.
     let mut merged_at_both = false;

@@ -5,15 +5,19 @@
 //! of its replicas. The first choice is the fastest reader named by the client's context. If that
 //! is overloaded, it is the better of two picked at random, by requests in flight and latency.
 //! Otherwise all clients would crowd onto the fastest replica. Requests that arrive together share
-//! that choice ([`Bursts`]).
+//! that choice ([`Bursts`]). A [`Race`] decides when the next one is asked.
 //!
-//! Not here: measuring reachability, requests in flight and latency; sending and retrying.
+//! Not here: measuring reachability, requests in flight and latency; sending.
 
 mod burst;
+mod race;
 
 use std::time::Duration;
 
 pub use self::burst::Bursts;
+pub use self::race::{
+    AttemptCause, AttemptEnd, Coordinators, Race, RaceEffect, RaceEvent, RaceFailure, RaceKind,
+};
 use crate::entropy::Entropy;
 use crate::id::NodeId;
 use crate::limits::COORDINATOR_HERD_MIN;
@@ -158,28 +162,6 @@ pub fn coordinator_order(
         }
     }
     CoordinatorOrder { nodes, reason }
-}
-
-/// The reaction to a late coordinator.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Late {
-    /// Wait on: no other node would do better.
-    Wait,
-    /// Ask the next one as well. That adds load, so it needs a budget.
-    Hedge,
-    /// Ask the next one instead. That adds no load, as the late one is down.
-    Replace,
-}
-
-/// The reaction to a late coordinator. It depends on the states of that node and of the next in the
-/// order, if one is left.
-pub fn when_late(late: PeerState, next: Option<PeerState>) -> Late {
-    match (late, next) {
-        (_, None) => Late::Wait,
-        (PeerState::Down, Some(_)) => Late::Replace,
-        (_, Some(PeerState::Down)) => Late::Wait,
-        (_, Some(_)) => Late::Hedge,
-    }
 }
 
 /// The nodes that are best placed to coordinate.

@@ -256,24 +256,6 @@ fn an_empty_ring_has_no_coordinator() {
 }
 
 #[test]
-fn a_late_coordinator_is_hedged_against_or_replaced() {
-    use PeerState::{Down, Suspect, Up};
-    let cases = [
-        (Up, None, Late::Wait),
-        (Up, Some(Up), Late::Hedge),
-        (Up, Some(Suspect), Late::Hedge),
-        (Up, Some(Down), Late::Wait),
-        (Suspect, Some(Suspect), Late::Hedge),
-        (Down, None, Late::Wait),
-        (Down, Some(Up), Late::Replace),
-        (Down, Some(Down), Late::Replace),
-    ];
-    for (late, next, expected) in cases {
-        assert_eq!(when_late(late, next), expected, "{late:?}, {next:?}");
-    }
-}
-
-#[test]
 fn the_assumed_latency_falls_while_a_node_is_not_asked() {
     let slow = Duration::from_millis(80);
     let cases = [(0, 80_000), (1, 80_000), (2, 40_000), (5, 20_000), (60, 0), (10_000, 0)];

@@ -16,9 +16,6 @@ pub const COORDINATE_GET_PATH: &str = "/v1/coordinate/get";
 /// `POST` of a [`PutMessage`] frame, answered by a [`PutAnswer`] frame.
 pub const COORDINATE_PUT_PATH: &str = "/v1/coordinate/put";
 
-/// `POST` of an [`EditMessage`] frame, answered by a [`PutAnswer`] frame. Earlier releases lack it.
-pub const COORDINATE_EDIT_PATH: &str = "/v1/coordinate/edit";
-
 /// A get or head.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct GetMessage {

@@ -3,10 +3,12 @@
 //! | module | between |
 //! |---|---|
 //! | [`coordinate`] | a router or a client library, and a coordinator |
-//! | [`watch`] | the same, for a get that waits |
+//! | [`operations`] | a router and a coordinator: many of those in one message |
+//! | [`watch`] | as the first, for a get that waits |
 //! | [`replica`], [`record`] | a coordinator and the replicas |
 
 pub mod coordinate;
+pub mod operations;
 pub mod record;
 pub mod replica;
 pub mod watch;

@@ -6,6 +6,7 @@ mod codec_wire;
 mod context_tokens;
 mod golden;
 mod growth;
+mod operations;
 mod paper_versioning;
 mod params_and_names;
 mod reference_model;

@@ -1,5 +1,6 @@
 //! The line that answers one item: the status of the single request, and the content of its answer.
 
+use bytes::Bytes;
 use dynamo_core::wire::headers::{CONTEXT, DELETED};
 use http::header::RETRY_AFTER;
 use http::{HeaderValue, StatusCode};
@@ -7,7 +8,10 @@ use serde::Serialize;
 use service_kit::http::error::{Problem, ReplicaResult};
 
 use crate::answer::Coordinated;
-use crate::answer::siblings::{Sibling, Siblings, document, only_version, to_json};
+use crate::answer::siblings::{Sibling, Siblings, document, only_version, write_json};
+
+/// Room for a line without its values, so that its buffer seldom has to grow.
+const LINE_BYTES_USUAL: usize = 384;
 
 /// A write that was done.
 #[derive(Serialize)]
@@ -64,19 +68,20 @@ pub(super) fn written(found: &Coordinated) -> Result<Vec<u8>, Problem> {
     let status = StatusCode::NO_CONTENT.as_u16();
     let count = found.versions.sibling_count;
     let sibling_count = (count > 1).then_some(count);
-    line(&Written { status, context: found.versions.context.as_deref(), sibling_count })
+    line(&Written { status, context: found.versions.context.as_deref(), sibling_count }, 0)
 }
 
 /// The line of a get that has found something.
 pub(super) fn read(found: &Coordinated) -> Result<Vec<u8>, Problem> {
+    let bytes = found.values.iter().map(Bytes::len).sum();
     match only_version(found) {
         Some(version) => {
             let context = found.versions.context.as_deref();
-            line(&Value { status: StatusCode::OK.as_u16(), context, version })
+            line(&Value { status: StatusCode::OK.as_u16(), context, version }, bytes)
         }
         None => {
             let status = StatusCode::MULTIPLE_CHOICES.as_u16();
-            line(&Several { status, document: document(found) })
+            line(&Several { status, document: document(found) }, bytes)
         }
     }
 }
@@ -100,11 +105,13 @@ pub(super) fn refused(problem: &Problem) -> Vec<u8> {
         deleted: header(DELETED).is_some(),
     };
     // There are only strings and numbers, so encoding cannot fail.
-    line(&refusal).unwrap_or_default()
+    line(&refusal, 0).unwrap_or_default()
 }
 
-fn line(document: &impl Serialize) -> Result<Vec<u8>, Problem> {
-    let mut line = to_json(document)?;
+/// Encodes a line whose values have `bytes`.
+fn line(document: &impl Serialize, bytes: usize) -> Result<Vec<u8>, Problem> {
+    let mut line = Vec::with_capacity(LINE_BYTES_USUAL + bytes);
+    write_json(document, &mut line)?;
     line.push(b'\n');
     Ok(line)
 }

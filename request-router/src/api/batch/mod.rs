@@ -31,10 +31,10 @@ use utoipa::IntoParams;
 use self::parse::{Params, Parser};
 use self::run::Batch;
 use super::call::Call;
-use super::kv::item::Item;
 use super::kv::write::InFlight;
 use crate::limits::{BATCH_BODY_BYTES_MAX, BATCH_WHOLE_BYTES_MAX};
 use crate::openapi::documents::{BatchAnswerLine, BatchLine};
+use crate::operations::Operation;
 use crate::request::accept::{Accept, not_acceptable};
 use crate::request::{bad_header, digest, headers};
 use crate::state::App;
@@ -137,7 +137,7 @@ pub async fn batch(State(app): State<App>, request: Request) -> Response {
 async fn read(
     call: &Call<'_>,
     body: Body,
-) -> Result<(Vec<Item>, Duration, InFlight<App>), Problem> {
+) -> Result<(Vec<Operation>, Duration, InFlight<App>), Problem> {
     let app = call.app;
     let params = Params::read(call)?;
     check_head(call.headers())?;
@@ -151,7 +151,7 @@ async fn read(
     digest::check(call.headers(), &body)?;
     // The items have copies of their values, which are never longer than their text in the body.
     let memory = InFlight::new(app.clone(), app.budget.reserve(body.len())?);
-    let parser = Parser { app, params: &params, ring, put_id };
+    let parser = Parser { app, params: &params, ring, put_id, started: call.started() };
     let items = parser.items(&body).await?;
     app.metrics.batch.items.observe(items.len() as f64);
     Ok((items, params.timeout, memory))

@@ -14,7 +14,7 @@ use dynamo_core::id::PutId;
 use dynamo_core::key::{ObjectKey, decode_key};
 use dynamo_core::limits::META_ENTRIES_MAX;
 use dynamo_core::params::BucketProps;
-use dynamo_core::versions::clock::context::peek_fastest;
+use dynamo_core::time::Mono;
 use dynamo_core::wire::headers::{CONTEXT, EXPIRES_AT, IDEMPOTENCY_KEY, META_PREFIX};
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use serde::de::{Deserializer, MapAccess, Visitor};
@@ -22,15 +22,14 @@ use serde::{Deserialize, de};
 use serde_json::value::RawValue;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::parse_strict;
-use service_kit::rng::OsEntropy;
 use service_kit::text::without_bom;
 use sha2::{Digest, Sha256};
 
 use crate::api::call::Call;
 use crate::api::kv::edit::check_change;
-use crate::api::kv::item::{Get, Item};
-use crate::api::kv::write::{AboutValue, Write};
+use crate::api::kv::write::described_value;
 use crate::limits::{BATCH_ITEMS_MAX, BATCH_PARSED_AT_ONCE};
+use crate::operations::{Action, Operation, Value, Write};
 use crate::request::params::{GetParams, PutParams, touch_ttl_s};
 use crate::request::query::Query;
 use crate::request::{bad_header, path, ttl};
@@ -116,6 +115,8 @@ pub(super) struct Parser<'a> {
     pub(super) ring: Arc<RingView>,
     /// The client's own id of the batch.
     pub(super) put_id: Option<PutId>,
+    /// Time at which it arrived.
+    pub(super) started: Mono,
 }
 
 impl Parser<'_> {
@@ -123,7 +124,7 @@ impl Parser<'_> {
     ///
     /// # Errors
     /// 4xx that names the first wrong line.
-    pub(super) async fn items(&self, body: &Bytes) -> Result<Vec<Item>, Problem> {
+    pub(super) async fn items(&self, body: &Bytes) -> Result<Vec<Operation>, Problem> {
         let body = without_bom(body).trim_ascii_end();
         if body.is_empty() {
             return Err(bad_request("the body is empty: send one JSON object a line"));
@@ -153,7 +154,7 @@ impl Parser<'_> {
         Ok(items)
     }
 
-    fn item(&self, line: &[u8], number: usize) -> Result<Item, Problem> {
+    fn item(&self, line: &[u8], number: usize) -> Result<Operation, Problem> {
         let line = parse(line)?;
         if line.change.is_some() != (line.op == Op::Change) {
             return Err(bad_request("'change' is for the op change, which needs it"));
@@ -169,37 +170,34 @@ impl Parser<'_> {
             }
             let mut params = GetParams::read(Some(&self.params.for_reads), &head, &props)?;
             params.timeout = self.params.timeout;
-            let preferred = context.as_deref().and_then(peek_fastest);
-            let required = params.required(&props);
-            return Ok(Item::Get(Get { object, params, required, preferred }));
+            return Ok(Operation::Get(params.get(object, context.as_deref(), self.started)));
         }
         let query = Some(self.params.for_writes.as_str());
         let mut params = PutParams::read(query, &head, &props, &FOR_WRITES)?;
         params.timeout = self.params.timeout;
-        let name = crate::request::headers::put_id(&head)?;
-        let mut write = Write {
-            object,
-            required: params.required(&props),
-            params,
-            put_id: name.unwrap_or_else(|| self.id_of(number)),
-            is_named: name.or(self.put_id).is_some(),
-            context,
-            condition: None,
-        };
+        let name = crate::request::headers::put_id(&head)?.or_else(|| self.id_of(number));
+        let write = Write { name, context, ..params.write(object, self.started) };
         if line.op == Op::Delete {
             refuse_fields_of_puts(&line)?;
-            return Ok(Item::Delete(write));
+            return Ok(Operation::Write(write, Action::Delete));
         }
-        write.params.ttl_s = ttl_s(&line, &props)?;
+        params.ttl_s = ttl_s(&line, &props)?;
+        let expires_at = params.expires_at(self.app.clock.wall());
         if line.op == Op::Put {
-            let about = AboutValue::read(&head)?;
-            return Ok(Item::Put { write, about, value: self.within_limit(value(line)?)? });
+            let described = described_value(&head)?;
+            let bytes = self.within_limit(value(line)?)?;
+            return Ok(Operation::Write(
+                write,
+                Action::Put(Value { bytes, expires_at, ..described }),
+            ));
         }
         let change = line.change.as_ref().map(|json| Bytes::from(json.get().to_owned()));
         refuse_fields_of_puts(&Line { ttl_s: None, ..line })?;
-        let change = change.map(|json| self.within_limit(json)).transpose()?;
-        change.as_deref().map(check_change).transpose()?;
-        Ok(Item::Edit { write, change })
+        let Some(json) = change.map(|json| self.within_limit(json)).transpose()? else {
+            return Ok(Operation::Write(write, Action::Touch { expires_at }));
+        };
+        check_change(&json)?;
+        Ok(Operation::Write(write, Action::Change { json, expires_at, convert: false }))
     }
 
     fn within_limit(&self, value: Bytes) -> Result<Bytes, Problem> {
@@ -211,16 +209,16 @@ impl Parser<'_> {
         Ok(value)
     }
 
-    /// The id of a write without a name of its own. It is the same if the body is sent again with the same
+    /// The id of a write in a named batch. It is the same if the body is sent again with the same
     /// `Idempotency-Key`.
-    fn id_of(&self, line: usize) -> PutId {
-        let Some(batch) = self.put_id else { return PutId::random(&mut OsEntropy) };
+    fn id_of(&self, line: usize) -> Option<PutId> {
+        let batch = self.put_id?;
         let mut hash = Sha256::new();
         hash.update(b"atoll batch line v1\0");
         hash.update(batch.0.to_be_bytes());
         hash.update((line as u64).to_be_bytes());
         let digest: [u8; 32] = hash.finalize().into();
-        PutId(digest.iter().take(16).fold(0, |bits, byte| (bits << 8) | u128::from(*byte)))
+        Some(PutId(digest.iter().take(16).fold(0, |bits, byte| (bits << 8) | u128::from(*byte))))
     }
 }
 

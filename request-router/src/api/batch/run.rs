@@ -20,13 +20,14 @@ use tokio::task::{JoinError, JoinSet};
 use tracing::{Instrument, Span};
 
 use super::answer;
+use crate::answer::read::absent;
 use crate::api::call::{Call, Head};
-use crate::api::kv::item::{Get, Item};
 use crate::api::kv::write::InFlight;
 use crate::limits::{
     BATCH_PARALLEL_MAX, BATCH_SMALL_LINE_BYTES, BATCH_WAITING_BYTES_MAX, BATCH_WRITE_BYTES,
 };
-use crate::metrics::Operation;
+use crate::metrics::OperationKind;
+use crate::operations::{Get, Operation};
 use crate::refused::Refused;
 use crate::state::App;
 
@@ -40,7 +41,7 @@ struct Line {
 struct Waiting {
     /// The place of its line in the answer.
     index: usize,
-    item: Item,
+    item: Operation,
     /// True for a get whose value was dropped for lack of room.
     is_repeated: bool,
 }
@@ -90,7 +91,7 @@ enum Entry {
 
 impl Waiting {
     fn is_write(&self) -> bool {
-        self.item.operation() != Operation::Get
+        self.item.kind() != OperationKind::Get
     }
 }
 
@@ -100,7 +101,7 @@ impl Batch {
         app: App,
         head: Head,
         timeout: Duration,
-        items: Vec<Item>,
+        items: Vec<Operation>,
         body: InFlight<App>,
     ) -> Self {
         let lines = items.iter().map(|_| None).collect();
@@ -172,7 +173,8 @@ impl Batch {
                         drop(slot);
                         (index, progress)
                     };
-                    self.running.spawn(work.instrument(self.span.clone()));
+                    // Boxed, because a task is copied several times until it runs.
+                    self.running.spawn(Box::pin(work.instrument(self.span.clone())));
                 }
                 Err(problem) => {
                     self.writes_left -= usize::from(is_write);
@@ -193,7 +195,8 @@ impl Batch {
             Ok((index, Progress::NoRoom(get))) => {
                 // All writes have begun, so only gets wait.
                 let at = self.waiting.partition_point(|other| other.index < index);
-                self.waiting.insert(at, Waiting { index, item: Item::Get(get), is_repeated: true });
+                self.waiting
+                    .insert(at, Waiting { index, item: Operation::Get(get), is_repeated: true });
             }
             Err(error) => tracing::error!(%error, "an item of a batch failed unexpectedly"),
         }
@@ -225,19 +228,17 @@ impl Batch {
             return None;
         }
         self.body = None;
-        let mut taken: Option<Vec<u8>> = None;
-        while taken.as_ref().is_none_or(|lines| lines.len() < BATCH_WRITE_BYTES)
+        let (mut taken, mut bytes) = (Vec::new(), 0);
+        while bytes < BATCH_WRITE_BYTES
             && let Some(Some(line)) = self.lines.pop_front_if(|line| line.is_some())
         {
-            self.sent += 1;
-            self.bytes -= line.text.len();
-            match &mut taken {
-                Some(lines) => lines.extend_from_slice(&line.text),
-                None => taken = Some(line.text),
-            }
+            bytes += line.text.len();
+            taken.push(line.text);
             drop(line.memory);
         }
-        taken
+        self.sent += taken.len();
+        self.bytes -= bytes;
+        if taken.len() > 1 { Some(taken.concat()) } else { taken.pop() }
     }
 }
 
@@ -248,7 +249,7 @@ impl BatchContext {
 
     /// Checks and counts an item as the single request would be. The batch itself was counted as
     /// its first item, and a repeated get was counted before.
-    fn admit(&self, item: &Item, is_counted: bool, may_wait: bool) -> Result<Entry, Problem> {
+    fn admit(&self, item: &Operation, is_counted: bool, may_wait: bool) -> Result<Entry, Problem> {
         let call = self.call();
         if call.left(self.timeout).is_zero() {
             let detail = "the time of the batch was over before this item began";
@@ -278,17 +279,20 @@ impl BatchContext {
     }
 
     /// Does one item. `has_turn` if its line is the next to be sent.
-    async fn run(&self, item: Item, has_turn: bool) -> Progress {
-        let (operation, began) = (item.operation(), self.app.clock.mono());
+    async fn run(&self, item: Operation, has_turn: bool) -> Progress {
+        let (operation, began) = (item.kind(), self.app.clock.mono());
         let again = match &item {
-            Item::Get(get) if !has_turn => {
-                Some(Get { object: get.object.clone(), params: get.params.clone(), ..*get })
-            }
+            Operation::Get(get) if !has_turn => Some(get.clone()),
             _ => None,
         };
-        let is_get = operation == Operation::Get;
-        let encode = if is_get { answer::read } else { answer::written };
-        let text = item.send(&self.call()).await.and_then(|found| Ok(encode(&found)?));
+        let is_get = operation == OperationKind::Get;
+        let text = self.app.run(item, self.call().origin()).await.and_then(|found| {
+            match (is_get, found.versions.siblings.is_empty()) {
+                (true, true) => Err(absent(&found)),
+                (true, false) => Ok(answer::read(&found)?),
+                (false, _) => Ok(answer::written(&found)?),
+            }
+        });
         let mut memory = None;
         if let (Ok(text), Some(again)) = (&text, again)
             && text.len() > BATCH_SMALL_LINE_BYTES

@@ -2,62 +2,47 @@
 
 use axum::body::Body;
 use axum::response::Response;
-use bytes::Bytes;
-use dynamo_core::requests::routing::Purpose;
-use dynamo_core::versions::messages::coordinate::{
-    COORDINATE_EDIT_PATH, ContentDto, EditMessage, Evidence, PutAnswer, VersionsView,
-};
 use dynamo_core::versions::state::change::Change;
 use dynamo_core::wire::headers::{EXPIRES_AT, META_PREFIX};
 use serde::de::IgnoredAny;
-use service_kit::http::error::{ErrorCode, Outcome, Problem};
+use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::parse_strict;
 use service_kit::text::without_bom;
 
-use super::coordinate::CoordinatorMessage;
-use super::write::Write;
+use super::write::{head, read_body, with_params};
 use crate::answer::{self, Coordinated};
 use crate::api::call::Call;
+use crate::operations::{Action, Write};
 use crate::refused::Refused;
 use crate::request::accept::Accept;
 use crate::request::params::{CHANGE_PARAMETERS, PutParams};
-use crate::request::{bad_header, digest, headers};
-
-impl CoordinatorMessage for EditMessage {
-    const PATH: &'static str = COORDINATE_EDIT_PATH;
-    const PURPOSE: Purpose = Purpose::Write;
-    const UNREAD: Outcome = Outcome::Unknown;
-    type Answer = PutAnswer;
-    type Rest = ();
-
-    fn split(answer: PutAnswer) -> (VersionsView, Evidence, ()) {
-        (answer.versions, answer.evidence, ())
-    }
-}
+use crate::request::{bad_header, digest};
 
 /// Answers a POST to an object.
 pub(super) async fn change(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
-    let write =
-        Write::new(call, call.object()?, &CHANGE_PARAMETERS, headers::put_id(call.headers())?)?;
+    let (write, params) = head(call, call.object()?, &CHANGE_PARAMETERS)?;
     let accept = checked_head(call)?;
-    let (json, _in_flight) = write.value(call, body).await?;
+    let (json, _in_flight) = read_body(call, &write, body).await?;
     digest::check(call.headers(), &json)?;
     let json = json.slice_ref(without_bom(&json));
     check_change(&json)?;
-    respond(&write, &write.edit(call, Some(json)).await?, &accept)
+    let expires_at = params.expires_at(call.app.clock.wall());
+    let change = Action::Change { json, expires_at, convert: params.convert };
+    respond(&write, &call.app.write(&write, change, call.origin()).await?, &accept)
 }
 
 /// Answers a PATCH.
 pub(super) async fn touch(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
     let object = call.object()?;
     let params = PutParams::read_touch(call.query(), call.headers(), &call.props(&object)?)?;
-    let write = Write::with_params(call, object, params, headers::put_id(call.headers())?)?;
+    let write = with_params(call, object, &params)?;
     let accept = checked_head(call)?;
-    if !without_bom(&write.value(call, body).await?.0).trim_ascii().is_empty() {
+    if !without_bom(&read_body(call, &write, body).await?.0).trim_ascii().is_empty() {
         let detail = "PATCH sets the expiry and has no body; a change is sent with POST";
         return Err(Problem::new(ErrorCode::BadRequest, detail).into());
     }
-    respond(&write, &write.edit(call, None).await?, &accept)
+    let touch = Action::Touch { expires_at: params.expires_at(call.app.clock.wall()) };
+    respond(&write, &call.app.write(&write, touch, call.origin()).await?, &accept)
 }
 
 /// Refuses the headers of a put that would have no effect here.
@@ -70,7 +55,7 @@ fn checked_head(call: &Call<'_>) -> Result<Accept, Problem> {
 }
 
 fn respond(write: &Write, found: &Coordinated, accept: &Accept) -> Result<Response, Refused> {
-    if write.params.return_body {
+    if write.return_body {
         return Ok(answer::write::with_versions(found, accept)?);
     }
     Ok(answer::write::done(found))
@@ -87,48 +72,4 @@ pub fn check_change(json: &[u8]) -> Result<Change, Problem> {
         Problem::new(problem.code(), detail)
     })?;
     Change::parse(json).map_err(|error| Problem::new(ErrorCode::Unprocessable, error.to_string()))
-}
-
-impl Write {
-    /// Sends a change to a coordinator, or a touch if there is no `change`.
-    pub(in crate::api) async fn edit(
-        &self,
-        call: &Call<'_>,
-        change: Option<Bytes>,
-    ) -> Result<Coordinated, Refused> {
-        let not_yet = |who: &str| {
-            let detail = format!("changes and touches need all hosts upgraded; {who} is not");
-            Refused::from(
-                Problem::new(ErrorCode::NotImplemented, detail).outcome(Outcome::NotApplied),
-            )
-        };
-        if let Some(node) = call.app.ring()?.view.node_without_states() {
-            if node.holds.is_none() {
-                // It has told nothing yet, whatever release it runs.
-                let detail = format!("{} is starting", node.name);
-                return Err(Problem::new(ErrorCode::NotReady, detail).into());
-            }
-            return Err(not_yet(&node.name));
-        }
-        let (touch, json) = (change.is_none(), change.unwrap_or_default());
-        let write = self.message(ContentDto::Value {
-            len: json.len(),
-            content_type: None,
-            meta: Vec::new(),
-            expires_at: self.expires_at(call.app),
-            kept_expires_at: None,
-        });
-        let message =
-            EditMessage { write, touch, is_named: self.is_named, convert: self.params.convert };
-        match call.coordinate(&message, Some(&json), self.options(call)).await {
-            Ok((found, (), _)) => Ok(found),
-            Err(Refused { problem, .. })
-                if problem.code() == ErrorCode::UnknownRoute
-                    && problem.known_outcome() == Outcome::NotApplied =>
-            {
-                Err(not_yet("a replica of the key"))
-            }
-            Err(refused) => Err(refused),
-        }
-    }
 }

@@ -1,10 +1,8 @@
 //! `/v1/kv/…`: objects. The key is the rest of the raw path, so the path is parsed here and not by
 //! the patterns of the routes.
 
-mod coordinate;
 mod described;
 pub mod edit;
-pub(super) mod item;
 pub mod list;
 mod read;
 mod watch;

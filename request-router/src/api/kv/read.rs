@@ -1,33 +1,15 @@
 //! GET and HEAD of an object.
 
 use axum::response::Response;
-use dynamo_core::requests::routing::Purpose;
-use dynamo_core::versions::clock::context::peek_fastest;
-use dynamo_core::versions::messages::coordinate::{
-    COORDINATE_GET_PATH, Evidence, GetAnswer, GetMessage, ReplicaView, VersionsView,
-};
 use dynamo_core::wire::headers::CONTEXT;
-use service_kit::http::error::Outcome;
+use http::Method;
 
-use super::coordinate::CoordinatorMessage;
 use crate::answer;
 use crate::api::call::Call;
 use crate::refused::Refused;
 use crate::request::accept::{Accept, JSON, not_acceptable};
 use crate::request::conditions;
 use crate::request::params::GetParams;
-
-impl CoordinatorMessage for GetMessage {
-    const PATH: &'static str = COORDINATE_GET_PATH;
-    const PURPOSE: Purpose = Purpose::Read;
-    const UNREAD: Outcome = Outcome::NotApplied;
-    type Answer = GetAnswer;
-    type Rest = Vec<ReplicaView>;
-
-    fn split(answer: GetAnswer) -> (VersionsView, Evidence, Vec<ReplicaView>) {
-        (answer.versions, answer.evidence, answer.replicas)
-    }
-}
 
 /// Answers a GET or HEAD.
 pub(super) async fn read(call: &Call<'_>) -> Result<Response, Refused> {
@@ -39,10 +21,9 @@ pub(super) async fn read(call: &Call<'_>) -> Result<Response, Refused> {
         // An explanation shows nodes, and the answer of each of them.
         call.permit_admin()?;
     }
-    let required = params.required(&props);
     if params.watch {
         // Boxed because it is rare: inline it would enlarge every request's future.
-        return Box::pin(super::watch::watch(call, &object, &params, required)).await;
+        return Box::pin(super::watch::watch(call, object, &params)).await;
     }
     let accept = Accept::parse(call.headers())?;
     if params.explain && !accept.takes(JSON) {
@@ -50,20 +31,18 @@ pub(super) async fn read(call: &Call<'_>) -> Result<Response, Refused> {
     }
     let condition = conditions::parse(call.headers())?;
     let context = call.headers().get(CONTEXT).and_then(|value| value.to_str().ok());
-    let preferred = context.and_then(peek_fastest);
-    let coordinate = |values| call.get(&object, &params, required, preferred, values);
-    let (mut found, replicas, forwarded) =
-        coordinate((!call.is_head() || params.as_change) && !params.explain).await?;
+    let is_head = *call.method() == Method::HEAD;
+    let mut get = params.get(object, context, call.started());
+    get.values = (!is_head || params.as_change) && !params.explain;
+    let mut found = call.app.get(&get, call.origin()).await?;
     if params.explain {
-        return Ok(answer::explain::respond(&ring, &object, &found, &replicas, &forwarded)?);
+        return Ok(answer::explain::respond(&ring, &get.object, &found)?);
     }
-    drop((replicas, forwarded));
-    if call.is_head() && found.versions.siblings.len() > 1 {
+    if !get.values && found.versions.siblings.len() > 1 {
         // The length of a document of siblings is only known by writing it.
-        found = coordinate(true).await?.0;
+        get.values = true;
+        found = call.app.get(&get, call.origin()).await?;
     }
-    let siblings = u32::try_from(found.versions.sibling_count).unwrap_or(u32::MAX);
-    call.app.metrics.siblings.observe(f64::from(siblings));
     let wish =
         answer::read::Wish { params: &params, accept: &accept, condition: condition.as_ref() };
     answer::read::respond(&found, wish)

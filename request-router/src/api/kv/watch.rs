@@ -8,41 +8,25 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use dynamo_core::key::ObjectKey;
-use dynamo_core::requests::routing::Purpose;
-use dynamo_core::versions::messages::coordinate::{Condition, Evidence, GetMessage, VersionsView};
-use dynamo_core::versions::messages::watch::{COORDINATE_WATCH_PATH, WatchAnswer, WatchMessage};
+use dynamo_core::versions::messages::coordinate::Condition;
+use dynamo_core::versions::messages::watch::WatchMessage;
 use dynamo_core::wire::headers::{CONTEXT, TIMEOUT_MS};
 use http::header::{CACHE_CONTROL, CONNECTION};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use service_kit::auth::lasting::while_permitted;
 use service_kit::auth::scope::Scope;
 use service_kit::http::entrance::LongPoll;
-use service_kit::http::error::{Outcome, Problem};
+use service_kit::http::error::Problem;
 
-use super::coordinate::CoordinatorMessage;
 use crate::answer;
 use crate::answer::siblings::with_status;
 use crate::api::call::Call;
-use crate::dispatch::RequestOptions;
 use crate::limits::WATCH_MS_DEFAULT;
 use crate::refused::Refused;
 use crate::request::accept::Accept;
 use crate::request::params::{GET_PARAMETERS, GetParams};
 use crate::request::query::Query;
 use crate::request::{bad_header, bad_parameter, conditions, headers};
-
-impl CoordinatorMessage for WatchMessage {
-    const PATH: &'static str = COORDINATE_WATCH_PATH;
-    const PURPOSE: Purpose = Purpose::Watch;
-    const UNREAD: Outcome = Outcome::NotApplied;
-    type Answer = WatchAnswer;
-    /// True if there is something new.
-    type Rest = bool;
-
-    fn split(answer: WatchAnswer) -> (VersionsView, Evidence, bool) {
-        (answer.versions, answer.evidence, answer.news)
-    }
-}
 
 /// The parts of a watch that a plain GET does not have.
 #[derive(Debug, PartialEq, Eq)]
@@ -83,43 +67,32 @@ impl WatchParams {
 /// Answers a GET or HEAD with `watch`.
 pub(super) async fn watch(
     call: &Call<'_>,
-    object: &ObjectKey,
+    object: ObjectKey,
     params: &GetParams,
-    required: u32,
 ) -> Result<Response, Refused> {
     let WatchParams { context, timeout } = WatchParams::read(call.query(), call.headers(), params)?;
     let accept = Accept::parse(call.headers())?;
     let condition = conditions::parse(call.headers())?;
     let etags = known_etags(condition.as_ref())?;
     let _place = call.app.watches.enter()?;
-    let get = GetMessage {
-        bucket: object.bucket().as_str().to_owned(),
-        key: object.key().clone(),
-        r: params.r,
-        pr: params.pr,
-        notfound_ok: params.notfound_ok,
-        // Also for HEAD, which needs them for the length of several siblings.
-        values: true,
-        explain: false,
-        as_change: false,
-    };
-    let message = WatchMessage { get, context, etags };
-    let deadline = call.started().plus(timeout);
-    let options = RequestOptions { object, preferred: None, deadline, required };
-    let answered = call.coordinate(&message, None, options);
+    // With the values also for HEAD, which needs them for the length of several siblings.
+    let mut get = params.get(object, None, call.started());
+    get.deadline = call.started().plus(timeout);
+    let message = WatchMessage { get: get.message(), context, etags };
+    let answered = call.app.watch(&get, &message, call.origin());
     let answered = call.app.shutdown.unless_requested(answered);
-    let permitted = || call.permit_again(Scope::Read, object.bucket());
+    let permitted = || call.permit_again(Scope::Read, get.object.bucket());
     let answered = match while_permitted(permitted, answered).await {
         Ok(answered) => answered,
         Err(problem) => Some(Err(problem.into())),
     };
     let result = match answered {
-        Some(Ok((found, true, _))) => {
+        Some(Ok(Some(found))) => {
             let condition = condition.as_ref();
             answer::read::respond(&found, answer::read::Wish { params, accept: &accept, condition })
         }
         Some(Err(refused)) => Err(refused),
-        Some(Ok((_, false, _))) => Ok(unchanged(message.context.as_deref())),
+        Some(Ok(None)) => Ok(unchanged(message.context.as_deref())),
         None => {
             // This process stops. The client asks again elsewhere.
             let mut response = unchanged(message.context.as_deref());

@@ -3,6 +3,7 @@
 #[path = "../../../../tests/support/agent.rs"]
 mod agent;
 mod node;
+mod operations;
 mod store;
 mod worker;
 
@@ -28,6 +29,7 @@ use tokio::runtime::Runtime;
 pub(crate) use crate::bad_input::http::{Reply, request};
 pub(crate) use agent::Agents;
 pub(crate) use node::{Mode, Node};
+pub(crate) use operations::SLOW_KEY;
 
 /// The records that all storage nodes of a test share, because the router does not replicate.
 pub(crate) struct SharedRecords {

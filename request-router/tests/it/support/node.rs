@@ -14,6 +14,7 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use axum::serve::ListenerExt;
 use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{LOAD_WINDOWS_S, PEER_SIGHT_WINDOW_S};
@@ -60,6 +61,8 @@ pub(crate) enum Mode {
     AfterRefusal,
     /// It is dead, and a proxy answers in its place.
     DeadBehindProxy,
+    /// It does its work, but knows no messages of many operations.
+    EarlierRelease,
 }
 
 pub(crate) struct Node {
@@ -69,6 +72,8 @@ pub(crate) struct Node {
     actor: Mutex<Actor>,
     pub(super) shared: Arc<SharedRecords>,
     seen: AtomicUsize,
+    /// Messages of many operations that arrived here.
+    pub(crate) messages: AtomicUsize,
     pings: AtomicUsize,
     heads: Mutex<Vec<HeaderMap>>,
     /// Number of operations that it reports.
@@ -90,6 +95,7 @@ impl Node {
             actor: Mutex::new(Actor::restarted(id, 0)),
             shared,
             seen: AtomicUsize::new(0),
+            messages: AtomicUsize::new(0),
             pings: AtomicUsize::new(0),
             heads: Mutex::default(),
             load: AtomicU64::new(0),
@@ -100,6 +106,7 @@ impl Node {
         let routes = Router::new()
             .route("/v1/coordinate/get", post(coordinate_get))
             .route("/v1/coordinate/put", post(coordinate))
+            .route("/v1/coordinate/operations", post(super::operations::operations))
             .route("/v1/ping", get(ping))
             .route("/v1/hints", get(hints))
             .route(LOAD_PATH, get(load))
@@ -112,6 +119,7 @@ impl Node {
             .layer(axum::extract::DefaultBodyLimit::disable())
             .layer(axum::middleware::map_response_with_state(Arc::clone(&node), proxy))
             .with_state(Arc::clone(&node));
+        let listener = listener.tap_io(|stream| stream.set_nodelay(true).unwrap());
         tokio::spawn(async move { axum::serve(listener, routes).await.unwrap() });
         node
     }
@@ -166,7 +174,7 @@ impl Node {
         self.heads.lock().unwrap().push(headers.clone());
         let mode = self.mode.lock().unwrap().clone();
         match mode {
-            Mode::Work | Mode::LoseAnswer => None,
+            Mode::Work | Mode::LoseAnswer | Mode::EarlierRelease => None,
             Mode::DeadBehindProxy => Some(().into_response()),
             Mode::Frozen | Mode::Waits => {
                 tokio::time::sleep(Duration::from_secs(3600)).await;
@@ -259,7 +267,7 @@ async fn sync_point(State(node): State<Arc<Node>>, Path(id): Path<String>) -> Re
     Problem::new(ErrorCode::NotFound, "no such point").into_response()
 }
 
-async fn coordinate_get(
+pub(super) async fn coordinate_get(
     State(node): State<Arc<Node>>,
     headers: HeaderMap,
     body: Bytes,
@@ -292,7 +300,11 @@ async fn coordinate_get(
     )
 }
 
-async fn coordinate(State(node): State<Arc<Node>>, headers: HeaderMap, body: Bytes) -> Response {
+pub(super) async fn coordinate(
+    State(node): State<Arc<Node>>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Response {
     if let Some(answer) = node.misbehave(&headers).await {
         return answer;
     }

@@ -9,13 +9,13 @@ use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::params::Quorum;
 use dynamo_core::requests::listing::page::{Draft, NoPage, PageOp, PagePlan, Refusal};
 use dynamo_core::time::Mono;
-use dynamo_core::versions::messages::coordinate::{GetMessage, VersionsView};
+use dynamo_core::versions::messages::coordinate::VersionsView;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 
 use super::ask::Asked;
 use crate::api::call::Call;
-use crate::dispatch::RequestOptions;
 use crate::limits::{LIST_READS_MAX, RING_REFRESH_WAIT};
+use crate::operations::Get;
 use crate::refused::Refused;
 use crate::request::list::ListParams;
 
@@ -139,20 +139,13 @@ pub(super) async fn versions(
     until: Mono,
     object: &ObjectKey,
 ) -> Result<VersionsView, Refused> {
-    let message = GetMessage {
-        bucket: object.bucket().as_str().to_owned(),
-        key: object.key().clone(),
+    let get = Get {
         r: Some(Quorum::Count(params.r)),
-        pr: None,
         notfound_ok: Some(params.notfound_ok),
         values: false,
-        explain: false,
-        as_change: false,
+        ..Get::new(object.clone(), until)
     };
-    let required = params.r.into();
-    let options = RequestOptions { object, preferred: None, deadline: until, required };
-    let (found, _, _) = call.coordinate(&message, None, options).await?;
-    Ok(found.versions)
+    Ok(call.app.get(&get, call.origin()).await?.versions)
 }
 
 /// Runs the futures, at most `most` at once. The results come in the order of the futures.

@@ -1,0 +1,339 @@
+//! The attempts of one request at its coordinators. The next attempt starts when one has failed, or
+//! beside one that is late. They end with a final answer, or if no coordinator is left to ask.
+//!
+//! Invariant: a write is refused as not applied only if no attempt of it may have been applied.
+//!
+//! Not here: the order of the coordinators ([`super::coordinator_order`]), and what their answers
+//! say about their health.
+
+use std::time::Duration;
+
+use crate::id::NodeId;
+use crate::limits::{ATTEMPTS_MAX, DEADLINE_HOP_MS, PATIENCE_MS_MAX};
+use crate::requests::failure_detector::{PeerState, patience_with_value};
+use crate::requests::quorum::Outcome;
+use crate::time::Mono;
+
+const PATIENCE_MAX: Duration = Duration::from_millis(PATIENCE_MS_MAX);
+
+/// What a router knows of the coordinators.
+pub trait Coordinators {
+    fn state(&self, node: NodeId) -> PeerState;
+
+    /// The usual time of `node` for an answer, with room to spare. It is zero while the node is slow.
+    fn patience(&self, node: NodeId) -> Duration;
+
+    /// Takes one extra attempt out of the budget: a hedge, or a retry after the refusal of a live
+    /// node. False if the budget is empty.
+    fn may_repeat(&self, now: Mono) -> bool;
+}
+
+/// The kind of a request, as far as its attempts depend on it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RaceKind {
+    Read,
+    /// A put or a delete, with the bytes of its value.
+    Write(usize),
+    /// A change or a touch, with its bytes. It is not hedged: if two coordinators take a change, a
+    /// checkout may see only one of the two.
+    Edit(usize),
+}
+
+/// The end of one attempt. `R` is a refusal as the caller passes it on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AttemptEnd<R> {
+    Answered,
+    /// It has reached no node.
+    NotSent,
+    /// It was sent, and no answer came.
+    Lost,
+    /// The answer cannot be read.
+    Unusable,
+    /// The node is no replica of the key. It may use another ring than the router.
+    NotOwner {
+        has_other_ring: bool,
+    },
+    /// The node refused for a reason of its own, so another one may do better.
+    Unable {
+        refusal: R,
+        outcome: Outcome,
+    },
+    /// The request itself was refused.
+    Refused {
+        refusal: R,
+        outcome: Outcome,
+    },
+}
+
+/// Something that has happened.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RaceEvent<R> {
+    /// The time of [`Race::timer`] has come.
+    Timer,
+    Ended {
+        node: NodeId,
+        end: AttemptEnd<R>,
+    },
+    /// The answer to [`RaceEffect::RefreshRing`]: the order under a newer ring, or none.
+    Order(Vec<NodeId>),
+}
+
+/// The reason for an attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AttemptCause {
+    First,
+    /// The last coordinator has failed, or is down.
+    Retry,
+    /// The last coordinator is late.
+    Hedge,
+}
+
+/// Something to do.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RaceEffect<R> {
+    /// Send the request to `node`. `is_repeated` if an earlier attempt may have arrived.
+    Ask { node: NodeId, cause: AttemptCause, is_repeated: bool },
+    /// The node takes longer than it was given.
+    Overdue(NodeId),
+    /// The budget has allowed no hedge.
+    HedgeDenied,
+    /// Look for a newer ring, and send [`RaceEvent::Order`] before any other event.
+    RefreshRing,
+    /// Pass on the answer that has just come, and drop the other attempts.
+    Answer { cause: AttemptCause, attempts: usize },
+    /// Refuse the request, and drop the other attempts.
+    Fail { failure: RaceFailure<R>, outcome: Outcome },
+}
+
+/// The reason why a request has failed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RaceFailure<R> {
+    /// The refusal of a coordinator. Its own outcome is that of one attempt only.
+    Refused(R),
+    Deadline,
+    /// The nodes that were asked did not answer.
+    Silent,
+    /// No node that may coordinate was reached.
+    Unreachable,
+    /// An answer cannot be read.
+    Unusable,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Attempt {
+    node: NodeId,
+    cause: AttemptCause,
+    /// Time at which it counts as late, or at which a late one is looked at again.
+    due: Mono,
+    is_late: bool,
+}
+
+/// The attempts of one request.
+#[derive(Debug)]
+pub struct Race<R> {
+    kind: RaceKind,
+    deadline: Mono,
+    /// Coordinators in order; those before `next` were tried.
+    order: Vec<NodeId>,
+    next: usize,
+    running: Vec<Attempt>,
+    /// Attempts that may have reached a node.
+    sent: usize,
+    /// True if an attempt ended without telling whether it was applied.
+    is_unknown: bool,
+    has_refreshed: bool,
+    may_hedge: bool,
+    /// The refusal to pass on if no attempt succeeds. It is a final one, or else the first that
+    /// another coordinator might not have given.
+    refusal: Option<R>,
+    /// True if the request itself was refused, so that no further coordinator is asked.
+    is_final: bool,
+}
+
+impl<R> Race<R> {
+    /// Begins a request that tries the distinct nodes of `order` until `deadline`.
+    pub fn start(
+        kind: RaceKind,
+        order: Vec<NodeId>,
+        deadline: Mono,
+        nodes: &impl Coordinators,
+        now: Mono,
+    ) -> (Self, Vec<RaceEffect<R>>) {
+        let mut race = Self {
+            kind,
+            deadline,
+            order,
+            next: 0,
+            running: Vec::with_capacity(1),
+            sent: 0,
+            is_unknown: false,
+            has_refreshed: false,
+            may_hedge: !matches!(kind, RaceKind::Edit(_)),
+            refusal: None,
+            is_final: false,
+        };
+        let effect = race.ask_or_fail(AttemptCause::First, nodes, now);
+        (race, vec![effect])
+    }
+
+    /// The time of the next [`RaceEvent::Timer`]. Every event may change it.
+    pub fn timer(&self) -> Mono {
+        // An attempt that ends with the deadline says more: it may not have been sent.
+        let end = self.deadline.plus(Duration::from_millis(DEADLINE_HOP_MS));
+        let last = self.running.last().filter(|last| !last.is_late || self.next().is_some());
+        last.map_or(end, |last| last.due.min(end))
+    }
+
+    /// Returns the effects that follow from `event`. No event follows an answer or a failure.
+    pub fn on_event(
+        &mut self,
+        event: RaceEvent<R>,
+        nodes: &impl Coordinators,
+        now: Mono,
+    ) -> Vec<RaceEffect<R>> {
+        match event {
+            RaceEvent::Timer => self.on_timer(nodes, now),
+            RaceEvent::Ended { node, end } => Vec::from_iter(self.on_end(node, end, nodes, now)),
+            RaceEvent::Order(fresh) => {
+                if !fresh.is_empty() {
+                    self.order.truncate(self.next);
+                    let tried = self.order.clone();
+                    self.order.extend(fresh.into_iter().filter(|node| !tried.contains(node)));
+                }
+                Vec::from_iter(self.go_on(nodes, now))
+            }
+        }
+    }
+
+    /// Asks the next coordinator as well if that may help, because the last one is late.
+    fn on_timer(&mut self, nodes: &impl Coordinators, now: Mono) -> Vec<RaceEffect<R>> {
+        if now >= self.deadline.plus(Duration::from_millis(DEADLINE_HOP_MS)) {
+            return vec![self.give_up(now)];
+        }
+        let mut effects = Vec::new();
+        let Some(last) = self.running.last_mut().filter(|last| last.due <= now) else {
+            return effects;
+        };
+        let late = last.node;
+        last.due = now.plus(PATIENCE_MAX);
+        if !std::mem::replace(&mut last.is_late, true) {
+            effects.push(RaceEffect::Overdue(late));
+        }
+        let Some(next) = self.next() else { return effects };
+        if nodes.state(late) == PeerState::Down {
+            // This adds no load, so it needs no budget.
+            effects.extend(self.ask(AttemptCause::Retry, nodes, now));
+        } else if self.may_hedge && nodes.state(next) != PeerState::Down {
+            self.may_hedge = nodes.may_repeat(now);
+            if self.may_hedge {
+                effects.extend(self.ask(AttemptCause::Hedge, nodes, now));
+            } else {
+                effects.push(RaceEffect::HedgeDenied);
+            }
+        }
+        effects
+    }
+
+    fn on_end(
+        &mut self,
+        node: NodeId,
+        end: AttemptEnd<R>,
+        nodes: &impl Coordinators,
+        now: Mono,
+    ) -> Option<RaceEffect<R>> {
+        let at = self.running.iter().position(|attempt| attempt.node == node)?;
+        let cause = self.running.remove(at).cause;
+        match end {
+            AttemptEnd::Answered => return Some(RaceEffect::Answer { cause, attempts: self.sent }),
+            AttemptEnd::NotSent => self.sent -= 1,
+            AttemptEnd::Lost => self.is_unknown = true,
+            AttemptEnd::Unusable => {
+                self.is_unknown = true;
+                return Some(self.fail(RaceFailure::Unusable));
+            }
+            AttemptEnd::NotOwner { has_other_ring } => {
+                if has_other_ring && !std::mem::replace(&mut self.has_refreshed, true) {
+                    return Some(RaceEffect::RefreshRing);
+                }
+            }
+            AttemptEnd::Unable { refusal, outcome } => {
+                self.is_unknown |= outcome == Outcome::Unknown;
+                // The first refusal says more than that of a fallback.
+                self.refusal.get_or_insert(refusal);
+                // If all nodes shed load, asking more of them does not help.
+                let is_up = |next| nodes.state(next) != PeerState::Down;
+                let has_another = || self.next().is_some_and(is_up) && nodes.may_repeat(now);
+                if self.running.is_empty() && !has_another() {
+                    return Some(self.give_up(now));
+                }
+            }
+            AttemptEnd::Refused { refusal, outcome } => {
+                self.is_unknown |= outcome == Outcome::Unknown;
+                self.refusal = Some(refusal);
+                self.is_final = true;
+                // A running attempt may still apply a write. Its refusal waits for their end.
+                if self.kind == RaceKind::Read {
+                    return Some(self.give_up(now));
+                }
+            }
+        }
+        self.go_on(nodes, now)
+    }
+
+    /// After a failed attempt. While others run, the next one starts only when they are late.
+    fn go_on(&mut self, nodes: &impl Coordinators, now: Mono) -> Option<RaceEffect<R>> {
+        self.running.is_empty().then(|| self.ask_or_fail(AttemptCause::Retry, nodes, now))
+    }
+
+    /// The coordinator to ask next, if a further attempt is allowed.
+    fn next(&self) -> Option<NodeId> {
+        self.order.get(self.next).copied().filter(|_| self.sent < ATTEMPTS_MAX && !self.is_final)
+    }
+
+    fn ask_or_fail(
+        &mut self,
+        cause: AttemptCause,
+        nodes: &impl Coordinators,
+        now: Mono,
+    ) -> RaceEffect<R> {
+        self.ask(cause, nodes, now).unwrap_or_else(|| self.give_up(now))
+    }
+
+    fn ask(
+        &mut self,
+        cause: AttemptCause,
+        nodes: &impl Coordinators,
+        now: Mono,
+    ) -> Option<RaceEffect<R>> {
+        let node = self.next().filter(|_| now < self.deadline)?;
+        let usual = nodes.patience(node);
+        let patience = match self.kind {
+            // The slowest part of a write is a disk, and a second coordinator makes a second version.
+            RaceKind::Write(bytes) | RaceKind::Edit(bytes) if !usual.is_zero() => {
+                patience_with_value(PATIENCE_MAX, bytes)
+            }
+            _ => usual,
+        };
+        self.running.push(Attempt { node, cause, due: now.plus(patience), is_late: false });
+        self.next += 1;
+        self.sent += 1;
+        Some(RaceEffect::Ask { node, cause, is_repeated: self.sent > 1 })
+    }
+
+    fn give_up(&mut self, now: Mono) -> RaceEffect<R> {
+        let failure = match self.refusal.take() {
+            Some(refusal) => RaceFailure::Refused(refusal),
+            None if now >= self.deadline => RaceFailure::Deadline,
+            None if self.is_unknown => RaceFailure::Silent,
+            None => RaceFailure::Unreachable,
+        };
+        self.fail(failure)
+    }
+
+    fn fail(&self, failure: RaceFailure<R>) -> RaceEffect<R> {
+        let is_open = self.is_unknown || !self.running.is_empty();
+        let may_be_applied = self.kind != RaceKind::Read && is_open;
+        let outcome = if may_be_applied { Outcome::Unknown } else { Outcome::NotApplied };
+        RaceEffect::Fail { failure, outcome }
+    }
+}

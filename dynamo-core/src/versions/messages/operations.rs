@@ -1,0 +1,233 @@
+//! Router to coordinator: many operations in one message, each with its own answer.
+//!
+//! ```text
+//! message: ( [`OperationLine`] as JSON │ line feed │ bytes of its value )*
+//! answer:  ( [`AnswerLine`] as JSON    │ line feed │ bytes of its values )*
+//! ```
+//! Each line states the length of the bytes behind it. The answers come in the order in which they
+//! are ready, so a slow operation holds up no other. The path has the version of this form.
+
+use std::borrow::Cow;
+
+use bytes::{Buf, Bytes, BytesMut};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::coordinate::{ContentDto, EditMessage, GetAnswer, GetMessage, PutAnswer, PutMessage};
+use crate::limits::{FRAME_HEADER_BYTES_MAX, OPERATIONS_MAX, RECORD_MESSAGE_BYTES_MAX};
+use crate::time::WallMs;
+use crate::wire::frame::FrameError;
+
+/// `POST` of operations, answered by a stream of their answers. Earlier releases lack it.
+pub const COORDINATE_OPERATIONS_PATH: &str = "/v1/coordinate/operations";
+
+/// Media type of both bodies.
+pub const OPERATIONS_CONTENT_TYPE: &str = "application/vnd.atoll.operations";
+
+/// Bytes of a line, with its end.
+const LINE_BYTES_MAX: usize = FRAME_HEADER_BYTES_MAX + 1;
+
+/// One operation on one object.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OperationMessage {
+    Get(GetMessage),
+    /// A put or a delete.
+    Put(PutMessage),
+    /// A change or a touch.
+    Edit(EditMessage),
+}
+
+impl OperationMessage {
+    /// Bytes of the value that belongs to it.
+    pub fn value_len(&self) -> usize {
+        match self {
+            Self::Get(_) => 0,
+            Self::Put(write) | Self::Edit(EditMessage { write, .. }) => match write.content {
+                ContentDto::Value { len, .. } => len,
+                ContentDto::Tombstone => 0,
+            },
+        }
+    }
+}
+
+/// One attempt of an operation.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct OperationLine<'a> {
+    pub op: Cow<'a, OperationMessage>,
+    /// Time for it, from the arrival of the message. The deadline of the message holds too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout_ms: Option<u64>,
+    /// The id of the client's request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<Cow<'a, str>>,
+    /// Its place in a trace (W3C Trace Context).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub traceparent: Option<Cow<'a, str>>,
+    /// True if another attempt of a write may have been applied.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub repeated: bool,
+    /// Time at which the first attempt of a write began.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sent: Option<WallMs>,
+}
+
+/// The answer to one operation.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct AnswerLine {
+    /// The place of the operation in its message, from 0.
+    pub index: usize,
+    pub result: OperationResult,
+}
+
+/// What became of an operation.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OperationResult {
+    Got(GetAnswer),
+    Written(PutAnswer),
+    Refused(Refusal),
+}
+
+/// A refusal as a request of its own would get it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Refusal {
+    pub status: u16,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub headers: Vec<(String, String)>,
+    /// The problem document.
+    pub problem: serde_json::Value,
+}
+
+impl OperationResult {
+    /// The lengths of the values behind its line.
+    fn value_lens(&self) -> impl Iterator<Item = usize> {
+        let siblings = match self {
+            Self::Got(GetAnswer { versions, .. }) | Self::Written(PutAnswer { versions, .. })
+                if versions.values =>
+            {
+                &*versions.siblings
+            }
+            _ => &[],
+        };
+        siblings.iter().map(|sibling| sibling.len)
+    }
+}
+
+/// Adds a line and the values behind it to `out`.
+///
+/// # Errors
+/// The line cannot be JSON, or is too long. Then nothing is added.
+pub fn encode_line<'a>(
+    line: &impl Serialize,
+    values: impl IntoIterator<Item = &'a Bytes>,
+    out: &mut Vec<u8>,
+) -> Result<(), FrameError> {
+    let start = out.len();
+    let written = serde_json::to_writer(&mut *out, line);
+    if written.is_err() || out.len() - start > FRAME_HEADER_BYTES_MAX {
+        out.truncate(start);
+        return Err(written.map_or_else(FrameError::Header, |()| FrameError::HeaderTooLong));
+    }
+    out.push(b'\n');
+    for value in values {
+        out.extend_from_slice(value);
+    }
+    Ok(())
+}
+
+/// The operations of a message, with their values. Line ends behind a value are skipped, and the
+/// last line needs none.
+///
+/// # Errors
+/// It is not of this form, or has more than [`OPERATIONS_MAX`].
+pub fn decode_operations(
+    mut message: Bytes,
+) -> Result<Vec<(OperationLine<'static>, Bytes)>, FrameError> {
+    let mut operations = Vec::new();
+    loop {
+        message.advance(message.len() - message.trim_ascii_start().len());
+        if message.is_empty() {
+            return Ok(operations);
+        }
+        if operations.len() == OPERATIONS_MAX {
+            return Err(FrameError::TooManyOperations);
+        }
+        let end = memchr::memchr(b'\n', &message).map_or(message.len(), |at| at + 1);
+        let line: OperationLine<'static> = parse_line(message.get(..end).unwrap_or_default())?;
+        message.advance(end);
+        let length = line.op.value_len();
+        if length > message.len() {
+            return Err(FrameError::Body);
+        }
+        operations.push((line, message.split_to(length)));
+    }
+}
+
+fn parse_line<T: DeserializeOwned>(line: &[u8]) -> Result<T, FrameError> {
+    if line.len() > LINE_BYTES_MAX {
+        return Err(FrameError::HeaderTooLong);
+    }
+    // One check of the whole text is cheaper than one for each of its strings.
+    let json = str::from_utf8(line).map_err(<serde_json::Error as serde::de::Error>::custom)?;
+    Ok(serde_json::from_str(json)?)
+}
+
+/// Reads the answers out of a body that arrives in parts.
+#[derive(Debug, Default)]
+pub struct AnswerReader {
+    /// The part that is being read.
+    part: Bytes,
+    /// The start of a line, or of the values of `line`, from earlier parts.
+    begun: BytesMut,
+    /// A line whose values have not all arrived, and their bytes.
+    line: Option<(AnswerLine, usize)>,
+}
+
+impl AnswerReader {
+    /// Adds the next part. Call it once [`Self::take`] has returned `None`.
+    pub fn push(&mut self, part: Bytes) {
+        debug_assert!(self.part.is_empty(), "the last part is read");
+        self.part = part;
+    }
+
+    /// The next whole answer with its values; `None` if it needs another part.
+    ///
+    /// # Errors
+    /// The body is not of this form, or an answer is beyond a limit. The rest cannot be read then.
+    pub fn take(&mut self) -> Result<Option<(AnswerLine, Vec<Bytes>)>, FrameError> {
+        if self.line.is_none() {
+            let end = memchr::memchr(b'\n', &self.part);
+            let length = self.begun.len() + end.unwrap_or(self.part.len()) + 1;
+            if length > LINE_BYTES_MAX {
+                return Err(FrameError::HeaderTooLong);
+            }
+            let Some(json) = self.bytes(length) else { return Ok(None) };
+            let line: AnswerLine = parse_line(&json)?;
+            let bytes = line.result.value_lens().fold(0, usize::saturating_add);
+            if bytes > RECORD_MESSAGE_BYTES_MAX {
+                return Err(FrameError::Body);
+            }
+            self.line = Some((line, bytes));
+        }
+        let length = self.line.as_ref().map_or(0, |(_, bytes)| *bytes);
+        let Some(mut bytes) = self.bytes(length) else {
+            self.begun.reserve(length - self.begun.len());
+            return Ok(None);
+        };
+        Ok(self.line.take().map(|(line, _)| {
+            let values = line.result.value_lens().map(|length| bytes.split_to(length)).collect();
+            (line, values)
+        }))
+    }
+
+    /// The next `length` bytes. If fewer have arrived, it keeps them.
+    fn bytes(&mut self, length: usize) -> Option<Bytes> {
+        if self.begun.is_empty() && length <= self.part.len() {
+            return Some(self.part.split_to(length));
+        }
+        let missing = length - self.begun.len();
+        self.begun.extend_from_slice(&self.part.split_to(missing.min(self.part.len())));
+        (self.begun.len() == length).then(|| std::mem::take(&mut self.begun).freeze())
+    }
+}

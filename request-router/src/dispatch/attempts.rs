@@ -1,0 +1,254 @@
+//! Performs the effects of the [`Race`] of one operation.
+
+use std::borrow::Cow;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use dynamo_core::id::NodeId;
+use dynamo_core::limits::DEADLINE_HOP_MS;
+use dynamo_core::requests::failure_detector::FailureKind;
+use dynamo_core::requests::quorum::Outcome as Applied;
+use dynamo_core::requests::routing::{
+    AttemptCause, AttemptEnd, Race, RaceEffect, RaceEvent, RaceFailure, RaceKind,
+};
+use dynamo_core::time::{Mono, WallMs};
+use dynamo_core::versions::messages::operations::{OperationLine, OperationMessage};
+use dynamo_core::wire::headers::RING_VERSION;
+use service_kit::http::error::{ErrorCode, Outcome, Problem};
+use service_kit::http::request_id::RequestId;
+use service_kit::peer::{NotSentReason, PeerError};
+
+use super::{Answer, Forward, Reply, may_differ_elsewhere, note_failure, single};
+use crate::answer::{Coordinated, Trip};
+use crate::limits::RING_REFRESH_WAIT;
+use crate::refused::Refused;
+use crate::state::Router;
+
+/// One attempt that has not ended.
+struct Running<'a> {
+    node: NodeId,
+    sent: Mono,
+    reply: Pin<Box<dyn Future<Output = Reply> + Send + 'a>>,
+}
+
+/// The attempts of one operation.
+struct Attempts<'a> {
+    router: &'a Router,
+    forward: Forward<'a>,
+    message: &'a OperationMessage,
+    value: &'a Bytes,
+    /// Time at which a write began. The coordinators compare it with their own clocks.
+    began: Option<WallMs>,
+    running: Vec<Running<'a>>,
+    /// The answer of the attempt that has just ended, and its node.
+    answer: Option<(NodeId, Answer)>,
+}
+
+impl Router {
+    /// Sends `message` with its `value` to one coordinator after the other until an answer is final.
+    pub(crate) async fn forward(
+        &self,
+        forward: Forward<'_>,
+        message: &OperationMessage,
+        value: &Bytes,
+    ) -> Result<Coordinated, Refused> {
+        let kind = match message {
+            OperationMessage::Get(_) => RaceKind::Read,
+            OperationMessage::Put(_) => RaceKind::Write(value.len()),
+            OperationMessage::Edit(_) => RaceKind::Edit(value.len()),
+        };
+        let began = (kind != RaceKind::Read).then(|| self.clock.wall());
+        let running = Vec::with_capacity(1);
+        self.metrics.forwards.inc();
+        Attempts { router: self, forward, message, value, began, running, answer: None }
+            .run(kind)
+            .await
+    }
+}
+
+impl<'a> Attempts<'a> {
+    async fn run(&mut self, kind: RaceKind) -> Result<Coordinated, Refused> {
+        let Router { clock, balance, metrics, .. } = self.router;
+        let started = clock.mono();
+        let order = self.forward.order(balance, started);
+        metrics.chosen(order.reason);
+        let (mut race, mut effects) =
+            Race::start(kind, order.nodes, self.forward.deadline, balance, started);
+        let mut now = started;
+        loop {
+            let mut wants_ring = false;
+            for effect in effects {
+                match effect {
+                    RaceEffect::Ask { node, cause, is_repeated } => {
+                        metrics.attempted(cause);
+                        self.ask(node, is_repeated, now);
+                    }
+                    RaceEffect::Overdue(node) => balance.overdue(node, now),
+                    RaceEffect::HedgeDenied => metrics.hedges_denied.inc(),
+                    RaceEffect::RefreshRing => wants_ring = true,
+                    RaceEffect::Answer { cause, attempts } => {
+                        if cause == AttemptCause::Hedge {
+                            metrics.hedges_won.inc();
+                        }
+                        metrics.coordination_seconds.observe(now.since(started).as_secs_f64());
+                        let (coordinator, answer) = self.answer.take().expect("one has just come");
+                        return Ok(answer.after(Trip {
+                            coordinator,
+                            reason: order.reason,
+                            attempts,
+                            coordination: now.since(started),
+                            total: now.since(self.forward.origin.started),
+                        }));
+                    }
+                    RaceEffect::Fail { failure, outcome } => {
+                        metrics.coordination_seconds.observe(now.since(started).as_secs_f64());
+                        return Err(self.refusal(failure, outcome));
+                    }
+                }
+            }
+            let event = if wants_ring {
+                // Boxed because it is rare: inline it would enlarge every request's future.
+                RaceEvent::Order(Box::pin(self.newer_order()).await)
+            } else {
+                let mut timer = pin!(tokio::time::sleep(race.timer().since(now)));
+                poll_fn(|cx| match self.poll_ended(cx) {
+                    Poll::Pending => timer.as_mut().poll(cx).map(|()| RaceEvent::Timer),
+                    ended @ Poll::Ready(_) => ended,
+                })
+                .await
+            };
+            now = clock.mono();
+            effects = race.on_event(event, balance, now);
+        }
+    }
+
+    /// Sends the operation to `node`.
+    fn ask(&mut self, node: NodeId, is_repeated: bool, now: Mono) {
+        let Self { router, message, value, began, .. } = *self;
+        let Forward { origin, deadline, .. } = self.forward;
+        let ring = Arc::clone(&self.forward.ring);
+        let left_ms = u64::try_from(deadline.since(now).as_millis()).unwrap_or(u64::MAX);
+        let line = OperationLine {
+            op: Cow::Borrowed(message),
+            timeout_ms: Some(left_ms.saturating_sub(DEADLINE_HOP_MS)),
+            id: origin.id.map(RequestId::as_str).map(Cow::Borrowed),
+            traceparent: origin.trace.and_then(|trace| trace.to_str().ok()).map(Cow::Borrowed),
+            repeated: is_repeated || origin.is_repeated,
+            sent: began,
+        };
+        let counted = router.balance.sending(node);
+        let reply = Box::pin(async move {
+            let _counted = counted;
+            let info = ring.view.node(node);
+            let Some(address) = info.and_then(|info| info.addresses.storage.as_deref()) else {
+                let reason = NotSentReason::Connect("it has no address".to_owned());
+                return Reply::Failed(PeerError::NotSent(reason));
+            };
+            if info.is_some_and(|info| info.takes_operations())
+                && let Some(reply) = router.messages.send(node, &ring, &line, value, deadline).await
+            {
+                return reply;
+            }
+            let timeout = router.clock.remaining(deadline);
+            // Boxed because it is rare: inline it would enlarge every request's future.
+            Box::pin(single::send(&router.peers, address, &ring, &line, value, timeout)).await
+        });
+        self.running.push(Running { node, sent: now, reply });
+    }
+
+    /// The end of the first attempt that has one.
+    fn poll_ended(&mut self, cx: &mut Context<'_>) -> Poll<RaceEvent<Refused>> {
+        for index in 0..self.running.len() {
+            if let Poll::Ready(reply) = self.running[index].reply.as_mut().poll(cx) {
+                let Running { node, sent, .. } = self.running.remove(index);
+                return Poll::Ready(RaceEvent::Ended { node, end: self.judge(node, sent, reply) });
+            }
+        }
+        Poll::Pending
+    }
+
+    /// Reports a reply to the balance, and says what kind of end it is.
+    fn judge(&mut self, node: NodeId, sent: Mono, reply: Reply) -> AttemptEnd<Refused> {
+        let Router { clock, balance, metrics, .. } = self.router;
+        let now = clock.mono();
+        let refusal = match reply {
+            Reply::Answered(answer) => {
+                balance.answered(node, now, now.since(sent));
+                self.answer = Some((node, answer));
+                return AttemptEnd::Answered;
+            }
+            Reply::Failed(error) => {
+                note_failure(balance, node, now, now.since(sent), &error);
+                return match error {
+                    PeerError::NotSent(_) => AttemptEnd::NotSent,
+                    PeerError::Unknown(_) | PeerError::Deadline => AttemptEnd::Lost,
+                    PeerError::TooLarge { .. } | PeerError::BadResponse(_) => AttemptEnd::Unusable,
+                };
+            }
+            Reply::Refused(refusal) => refusal,
+        };
+        match refusal.problem.code() {
+            ErrorCode::Overloaded
+            | ErrorCode::NotReady
+            | ErrorCode::StoreUnavailable
+            | ErrorCode::StoreFull => balance.failed(node, now, FailureKind::Overloaded),
+            _ => balance.answered(node, now, now.since(sent)),
+        }
+        let outcome = match refusal.problem.known_outcome() {
+            Outcome::Unknown => Applied::Unknown,
+            Outcome::NotApplied => Applied::NotApplied,
+        };
+        if refusal.problem.code() == ErrorCode::NotOwner {
+            metrics.not_owner.inc();
+            let theirs = refusal.headers.get(RING_VERSION);
+            let has_other_ring = theirs.is_some_and(|ring| *ring != self.forward.ring.version);
+            AttemptEnd::NotOwner { has_other_ring }
+        } else if may_differ_elsewhere(&refusal.problem) {
+            AttemptEnd::Unable { refusal, outcome }
+        } else {
+            AttemptEnd::Refused { refusal, outcome }
+        }
+    }
+
+    /// The coordinators under a newer ring; none if there is no such ring.
+    async fn newer_order(&mut self) -> Vec<NodeId> {
+        let Some(ring) = self.router.newer_ring(&self.forward.ring, RING_REFRESH_WAIT).await else {
+            return Vec::new();
+        };
+        self.forward.ring = ring;
+        self.forward.order(&self.router.balance, self.router.clock.mono()).nodes
+    }
+
+    /// The refusal of the operation, with the `outcome` of all of its attempts.
+    fn refusal(&self, failure: RaceFailure<Refused>, outcome: Applied) -> Refused {
+        let no_quorum = |detail| {
+            let problem = Problem::new(ErrorCode::QuorumUnavailable, detail);
+            problem.counts(self.forward.required.into(), 0).into()
+        };
+        let mut refused: Refused = match failure {
+            RaceFailure::Refused(refused) => refused,
+            RaceFailure::Deadline => {
+                let detail = "no coordinator answered before the deadline";
+                Problem::new(ErrorCode::DeadlineExceeded, detail).into()
+            }
+            RaceFailure::Silent => {
+                no_quorum("the nodes that were asked to coordinate did not answer")
+            }
+            RaceFailure::Unreachable => {
+                no_quorum("no node that may coordinate this key could be reached")
+            }
+            RaceFailure::Unusable => {
+                let detail = "a storage node gave an answer that cannot be read";
+                Problem::new(ErrorCode::Internal, detail).into()
+            }
+        };
+        refused.problem = match outcome {
+            Applied::Unknown => refused.problem.beside_unknown_attempt(),
+            Applied::NotApplied => refused.problem.outcome(Outcome::NotApplied),
+        };
+        refused
+    }
+}

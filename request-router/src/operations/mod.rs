@@ -1,0 +1,151 @@
+//! The one door for operations on objects: get, put, delete, change and touch as typed values. The
+//! routes, the batch and the listing only translate to them.
+//!
+//! Not here: parsing, permissions and limits of rate. The caller has checked them.
+
+mod write;
+
+use bytes::Bytes;
+use dynamo_core::id::NodeId;
+use dynamo_core::key::ObjectKey;
+use dynamo_core::params::Quorum;
+use dynamo_core::time::Mono;
+use dynamo_core::versions::messages::coordinate::GetMessage;
+use dynamo_core::versions::messages::operations::OperationMessage;
+use http::HeaderValue;
+use service_kit::auth::scope::Scope;
+use service_kit::http::request_id::RequestId;
+
+pub(crate) use self::write::not_upgraded;
+pub use self::write::{Action, Value, Write};
+use crate::answer::Coordinated;
+use crate::dispatch::Forward;
+use crate::metrics::OperationKind;
+use crate::refused::Refused;
+use crate::state::Router;
+
+/// The client's request that an operation belongs to.
+#[derive(Debug, Clone, Copy)]
+pub struct Origin<'a> {
+    /// Time of its arrival.
+    pub started: Mono,
+    pub id: Option<&'a RequestId>,
+    /// Its well-formed `traceparent`.
+    pub trace: Option<&'a HeaderValue>,
+    /// True if the client says that it has sent it before.
+    pub is_repeated: bool,
+}
+
+/// One operation on one object.
+#[derive(Debug)]
+pub enum Operation {
+    Get(Get),
+    Write(Write, Action),
+}
+
+impl Operation {
+    pub fn object(&self) -> &ObjectKey {
+        match self {
+            Self::Get(Get { object, .. }) | Self::Write(Write { object, .. }, _) => object,
+        }
+    }
+
+    pub fn kind(&self) -> OperationKind {
+        match self {
+            Self::Get(_) => OperationKind::Get,
+            Self::Write(_, Action::Delete) => OperationKind::Delete,
+            Self::Write(..) => OperationKind::Put,
+        }
+    }
+
+    /// The scope that it needs at least.
+    pub fn scope(&self) -> Scope {
+        match self.kind() {
+            OperationKind::Get => Scope::Read,
+            OperationKind::Put => Scope::Write,
+            OperationKind::Delete => Scope::Delete,
+        }
+    }
+}
+
+/// A read. An option that is `None` has the value of the bucket.
+#[derive(Debug, Clone)]
+pub struct Get {
+    pub object: ObjectKey,
+    pub deadline: Mono,
+    /// Replies to wait for.
+    pub r: Option<Quorum>,
+    /// Replies that must come from primaries.
+    pub pr: Option<Quorum>,
+    /// True if an unconfirmed absence counts as absence.
+    pub notfound_ok: Option<bool>,
+    /// False if only the descriptions of the versions are wanted.
+    pub values: bool,
+    /// True if the result shall have the answer of each replica.
+    pub explain: bool,
+    /// True if a state is shown as the change that makes it.
+    pub as_change: bool,
+    /// The fastest reader that the client's context names.
+    pub preferred: Option<NodeId>,
+}
+
+impl Get {
+    /// A read of the values, with the options of the bucket.
+    pub fn new(object: ObjectKey, deadline: Mono) -> Self {
+        Self {
+            object,
+            deadline,
+            r: None,
+            pr: None,
+            notfound_ok: None,
+            values: true,
+            explain: false,
+            as_change: false,
+            preferred: None,
+        }
+    }
+
+    pub(crate) fn message(&self) -> GetMessage {
+        GetMessage {
+            bucket: self.object.bucket().as_str().to_owned(),
+            key: self.object.key().clone(),
+            r: self.r,
+            pr: self.pr,
+            notfound_ok: self.notfound_ok,
+            values: self.values,
+            explain: self.explain,
+            as_change: self.as_change,
+        }
+    }
+}
+
+impl Router {
+    /// Runs any operation.
+    ///
+    /// # Errors
+    /// The refusal to pass on: that of a coordinator, or the router's own if none answered.
+    pub async fn run(
+        &self,
+        operation: Operation,
+        origin: Origin<'_>,
+    ) -> Result<Coordinated, Refused> {
+        match operation {
+            Operation::Get(get) => self.get(&get, origin).await,
+            Operation::Write(write, action) => self.write(&write, action, origin).await,
+        }
+    }
+
+    /// Reads an object. An absent one is a result without siblings.
+    ///
+    /// # Errors
+    /// As for [`Self::run`].
+    pub async fn get(&self, get: &Get, origin: Origin<'_>) -> Result<Coordinated, Refused> {
+        let forward = Forward::read(get, self.ring()?, origin);
+        let message = OperationMessage::Get(get.message());
+        let found = self.forward(forward, &message, &Bytes::new()).await?;
+        self.metrics.siblings.observe(found.versions.sibling_count as f64);
+        let bytes: usize = found.values.iter().map(Bytes::len).sum();
+        self.metrics.value_bytes_out.observe(bytes as f64);
+        Ok(found)
+    }
+}

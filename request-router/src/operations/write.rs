@@ -1,0 +1,187 @@
+//! Puts, deletes, changes and touches.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use dynamo_core::id::PutId;
+use dynamo_core::key::ObjectKey;
+use dynamo_core::params::{Durability, Quorum, WriteQuorum};
+use dynamo_core::time::{Mono, WallMs};
+use dynamo_core::versions::expiry::expiry_to_ask;
+use dynamo_core::versions::messages::coordinate::{Condition, ContentDto, EditMessage, PutMessage};
+use dynamo_core::versions::messages::operations::OperationMessage;
+use dynamo_core::versions::repetition::WriteShape;
+use service_kit::http::error::{ErrorCode, Outcome, Problem};
+use service_kit::rng::OsEntropy;
+
+use super::Origin;
+use crate::answer::Coordinated;
+use crate::dispatch::Forward;
+use crate::refused::Refused;
+use crate::ring_view::RingView;
+use crate::state::Router;
+
+/// The parts that all writes have. An option that is `None` has the value of the bucket.
+#[derive(Debug, Clone)]
+pub struct Write {
+    pub object: ObjectKey,
+    pub deadline: Mono,
+    /// Acknowledgements to wait for.
+    pub w: Option<WriteQuorum>,
+    /// Acknowledgements that must come from primaries.
+    pub pw: Option<Quorum>,
+    pub durability: Option<Durability>,
+    /// True if the result shall have the values after the write.
+    pub return_body: bool,
+    /// The id, if the client has chosen one. Then this may be its retry.
+    pub name: Option<PutId>,
+    pub context: Option<String>,
+    pub condition: Option<Condition>,
+}
+
+/// What a write does.
+#[derive(Debug, Clone)]
+pub enum Action {
+    Put(Value),
+    Delete,
+    /// Applies the checked JSON of a change. With `convert` it takes over a plain value.
+    Change {
+        json: Bytes,
+        expires_at: Option<WallMs>,
+        convert: bool,
+    },
+    /// Sets the expiry, or takes it away.
+    Touch {
+        expires_at: Option<WallMs>,
+    },
+}
+
+/// A value, and the facts that are stored with it.
+#[derive(Debug, Clone, Default)]
+pub struct Value {
+    pub bytes: Bytes,
+    pub content_type: Option<String>,
+    /// Sorted by name.
+    pub meta: Vec<(String, String)>,
+    pub expires_at: Option<WallMs>,
+    /// Expiry of the versions that the client has read. It holds if nothing else sets one.
+    pub kept_expires_at: Option<WallMs>,
+}
+
+impl Write {
+    /// A write without context or condition, with the options of the bucket.
+    pub fn new(object: ObjectKey, deadline: Mono) -> Self {
+        Self {
+            object,
+            deadline,
+            w: None,
+            pw: None,
+            durability: None,
+            return_body: false,
+            name: None,
+            context: None,
+            condition: None,
+        }
+    }
+
+    fn message(&self, content: ContentDto) -> PutMessage {
+        PutMessage {
+            bucket: self.object.bucket().as_str().to_owned(),
+            key: self.object.key().clone(),
+            put_id: self.name.unwrap_or_else(|| PutId::random(&mut OsEntropy)),
+            context: self.context.clone(),
+            content,
+            w: self.w,
+            pw: self.pw,
+            durability: self.durability,
+            return_body: self.return_body,
+            condition: self.condition.clone(),
+        }
+    }
+
+    /// The message of a change, or of a touch if there is no `json`.
+    fn edit(&self, json: Option<&Bytes>, expires_at: Option<WallMs>) -> EditMessage {
+        let write = self.message(ContentDto::Value {
+            len: json.map_or(0, Bytes::len),
+            content_type: None,
+            meta: Vec::new(),
+            expires_at,
+            kept_expires_at: None,
+        });
+        EditMessage { write, touch: json.is_none(), is_named: self.name.is_some(), convert: false }
+    }
+}
+
+impl Router {
+    /// Writes an object.
+    ///
+    /// # Errors
+    /// As for [`Self::run`].
+    pub async fn write(
+        &self,
+        write: &Write,
+        action: Action,
+        origin: Origin<'_>,
+    ) -> Result<Coordinated, Refused> {
+        let mut ring = self.ring()?;
+        let props = ring.view.bucket(write.object.bucket());
+        let (message, bytes) = match action {
+            Action::Put(Value { bytes, content_type, meta, expires_at, kept_expires_at }) => {
+                self.metrics.value_bytes_in.observe(bytes.len() as f64);
+                let (len, expires_at) =
+                    (bytes.len(), expiry_to_ask(expires_at, props.ttl_s, kept_expires_at));
+                let value =
+                    ContentDto::Value { len, content_type, meta, expires_at, kept_expires_at };
+                (OperationMessage::Put(write.message(value)), bytes)
+            }
+            Action::Delete => {
+                (OperationMessage::Put(write.message(ContentDto::Tombstone)), Bytes::new())
+            }
+            Action::Change { json, expires_at, convert } => {
+                let edit = EditMessage { convert, ..write.edit(Some(&json), expires_at) };
+                (OperationMessage::Edit(edit), json)
+            }
+            Action::Touch { expires_at } => {
+                (OperationMessage::Edit(write.edit(None, expires_at)), Bytes::new())
+            }
+        };
+        let mut is_repeated = origin.is_repeated;
+        if let OperationMessage::Put(put) = &message {
+            // The first attempt of a named write cannot be told from its retry.
+            is_repeated |= write.name.is_some()
+                && WriteShape::of(put, props.reconciliation).is_harmful_twice();
+        } else if ring.view.node_without_states().is_some() {
+            // Boxed because it is rare: inline it would enlarge every request's future.
+            ring = Box::pin(self.ring_with_states(write.deadline)).await?;
+        }
+        let forward = Forward::write(write, ring, Origin { is_repeated, ..origin });
+        self.forward(forward, &message, &bytes).await
+    }
+
+    /// A ring whose hosts all read states. A host that has told nothing yet, whatever release it
+    /// runs, gets half of the time until `deadline` to do so.
+    async fn ring_with_states(&self, deadline: Mono) -> Result<Arc<RingView>, Problem> {
+        let mut changes = self.watch.subscribe();
+        let has_told = changes.wait_for(|ring| {
+            let lacking = ring.as_ref().and_then(|ring| ring.view.node_without_states());
+            lacking.is_none_or(|node| node.holds.is_some())
+        });
+        // The ring below shows if the time was enough.
+        tokio::time::timeout(self.clock.remaining(deadline) / 2, has_told).await.ok();
+        let ring = self.ring()?;
+        match ring.view.node_without_states() {
+            None => Ok(ring),
+            Some(node) if node.holds.is_some() => Err(not_upgraded(&node.name)),
+            Some(node) => {
+                let detail = format!("{} is starting", node.name);
+                Err(Problem::new(ErrorCode::NotReady, detail).retry_after_s(1))
+            }
+        }
+    }
+}
+
+/// The refusal of a change or a touch, as the host `who` runs an earlier release.
+pub(crate) fn not_upgraded(who: &str) -> Problem {
+    let detail = format!("changes and touches need all hosts upgraded; {who} is not");
+    Problem::new(ErrorCode::NotImplemented, detail).outcome(Outcome::NotApplied)
+}

@@ -1,0 +1,220 @@
+//! Many operations of a router in one message. The sender, its ring and its signature are checked
+//! once. Each operation has its own slot, deadline, trace and answer.
+//!
+//! Invariants: a malformed message has no effect. An answer leaves as soon as it is ready. A router
+//! that does not read holds up no work. If it gives the message up, the gets end, and the writes
+//! that have not begun.
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::panic::AssertUnwindSafe;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody};
+use axum::extract::State;
+use axum::response::Response;
+use bytes::Bytes;
+use dynamo_core::limits::TIMEOUT_MS_MAX;
+use dynamo_core::versions::messages::operations::{
+    AnswerLine, OPERATIONS_CONTENT_TYPE, OperationLine, OperationMessage, OperationResult, Refusal,
+    decode_operations, encode_line,
+};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, StatusCode};
+use http_body::Frame;
+use service_kit::http::body::HeldBody;
+use service_kit::http::error::{ErrorCode, Outcome, Problem};
+use service_kit::limits::PIPE_BODY_BYTES_MAX;
+use service_kit::telemetry::trace;
+use tokio::sync::mpsc;
+use tracing::{Instrument, Span};
+
+use super::Api;
+use super::caller::Caller;
+use super::coordinate::{attempt, bad_frame};
+use crate::coordinator::operation::{self, Attempt};
+
+/// Room for the line of an answer before its buffer has to grow.
+const LINE_BYTES_USUAL: usize = 512;
+
+/// The result of an operation, and the values behind its line.
+type Ended = Result<(OperationResult, Vec<Bytes>), Problem>;
+
+/// Some encoded answers.
+struct Part {
+    bytes: Bytes,
+    is_last: bool,
+}
+
+/// `POST /v1/coordinate/operations`.
+pub async fn operations(
+    State(api): State<Api>,
+    caller: Caller,
+    request: http::Request<Body>,
+) -> Result<Response, Problem> {
+    let (head, body) = request.into_parts();
+    let held = api.bodies.read(&head.headers, body).await?;
+    let operations = decode_operations(held.bytes().clone()).map_err(bad_frame)?;
+    // There is at most one part for each operation.
+    let (sender, mut parts) = mpsc::unbounded_channel();
+    let shared = attempt(&caller, &head.headers);
+    tokio::spawn(Box::pin(run_all(api, shared, operations, held, sender)));
+    let body = match parts.recv().await {
+        None => Body::empty(),
+        Some(Part { bytes, is_last: true }) => Body::from(bytes),
+        Some(first) => Body::new(Parts { first: Some(first), parts, has_ended: false }),
+    };
+    let mut response = Response::new(body);
+    let kind = const { HeaderValue::from_static(OPERATIONS_CONTENT_TYPE) };
+    response.headers_mut().insert(CONTENT_TYPE, kind);
+    Ok(response)
+}
+
+/// The task of one message.
+async fn run_all(
+    api: Api,
+    shared: Attempt,
+    operations: Vec<(OperationLine<'static>, Bytes)>,
+    held: HeldBody,
+    parts: mpsc::UnboundedSender<Part>,
+) {
+    let mut runner = api.node.runner(Arc::clone(&shared.group));
+    {
+        let arrived = api.node.clock.mono();
+        let mut running: FuturesUnordered<_> = (operations.into_iter().enumerate())
+            .map(|(index, (line, value))| {
+                let timeout = line.timeout_ms.map(|ms| ms.min(TIMEOUT_MS_MAX));
+                let own = timeout.map(|ms| arrived.plus(Duration::from_millis(ms)));
+                let deadline = own.into_iter().chain(shared.deadline).min();
+                let (is_repeated, sent) = (line.repeated, line.sent);
+                let attempt = Attempt { deadline, is_repeated, sent, ..shared.clone() };
+                run_one(&api, attempt, line, value).map(move |ended| (index, ended))
+            })
+            .collect();
+        let mut given_up = pin!(parts.closed());
+        let answering = poll_fn(|cx| {
+            if given_up.as_mut().poll(cx).is_ready() {
+                return Poll::Ready(());
+            }
+            let mut out = Vec::new();
+            loop {
+                let next = running.poll_next_unpin(cx);
+                let has_more = matches!(next, Poll::Ready(Some(_)));
+                if let Poll::Ready(Some((index, ended))) = next {
+                    encode_answer(index, ended, running.len(), &mut out);
+                }
+                let is_last = running.is_empty();
+                if !out.is_empty() && (is_last || !has_more || out.len() >= PIPE_BODY_BYTES_MAX) {
+                    // Fails if the router has just given up.
+                    parts.send(Part { bytes: std::mem::take(&mut out).into(), is_last }).ok();
+                }
+                if is_last || !has_more {
+                    return if is_last { Poll::Ready(()) } else { Poll::Pending };
+                }
+            }
+        });
+        runner.run(answering).await;
+    }
+    drop((parts, held));
+    runner.finish().await;
+}
+
+async fn run_one(api: &Api, attempt: Attempt, line: OperationLine<'static>, value: Bytes) -> Ended {
+    let OperationLine { op, id, traceparent, .. } = line;
+    let (op, id) = (op.into_owned(), id.as_deref().unwrap_or_default());
+    let name = match op {
+        OperationMessage::Get(_) => "coordinate get",
+        OperationMessage::Put(_) => "coordinate put",
+        OperationMessage::Edit(_) => "coordinate edit",
+    };
+    let span = trace::operation_span(name, traceparent.as_deref());
+    let work = AssertUnwindSafe(coordinate(api, attempt, op, value)).catch_unwind();
+    let ended = work.instrument(span.clone().unwrap_or_else(Span::none)).await;
+    let ended = ended.unwrap_or_else(|_| {
+        tracing::error!(request_id = id, "an operation panicked");
+        Err(Problem::new(ErrorCode::Internal, "the server failed unexpectedly"))
+    });
+    if let Some(span) = span {
+        trace::end_request(
+            &span,
+            ended.as_ref().map_or_else(Problem::status, |_| StatusCode::OK),
+            id,
+        );
+    }
+    ended
+}
+
+async fn coordinate(api: &Api, attempt: Attempt, op: OperationMessage, value: Bytes) -> Ended {
+    let (node, _slot) = (&api.node, api.coordinated.enter()?);
+    // Writes are boxed: inline they would enlarge the future of every get.
+    let (answer, values) = match op {
+        OperationMessage::Get(get) => {
+            let (answer, values) = operation::get(node, attempt, &get).await?;
+            return Ok((OperationResult::Got(answer), values));
+        }
+        OperationMessage::Put(put) => Box::pin(operation::put(node, attempt, put, value)).await?,
+        OperationMessage::Edit(edit) => {
+            Box::pin(operation::edit(node, attempt, edit, value)).await?
+        }
+    };
+    Ok((OperationResult::Written(answer), values))
+}
+
+/// Adds an answer to `out`. A new buffer gets room for the `others` that may follow.
+fn encode_answer(index: usize, ended: Ended, others: usize, out: &mut Vec<u8>) {
+    let (result, values) = ended.unwrap_or_else(|problem| (refused(&problem), Vec::new()));
+    let bytes = LINE_BYTES_USUAL + values.iter().map(Bytes::len).sum::<usize>();
+    let all = if out.is_empty() { bytes * (others + 1) } else { 0 };
+    out.reserve(bytes.max(all.min(PIPE_BODY_BYTES_MAX)));
+    if let Err(error) = encode_line(&AnswerLine { index, result }, &values, out) {
+        tracing::error!(%error, "an answer could not be encoded");
+        let problem = Problem::new(ErrorCode::Internal, "the answer could not be encoded");
+        let result = refused(&problem.outcome(Outcome::Unknown));
+        // A problem is short. Without its line the router would count the answer as lost.
+        encode_line(&AnswerLine { index, result }, [], out).ok();
+    }
+}
+
+fn refused(problem: &Problem) -> OperationResult {
+    let headers = problem.headers().iter();
+    OperationResult::Refused(Refusal {
+        status: problem.status().as_u16(),
+        headers: headers
+            .filter_map(|(name, value)| Some((name.to_string(), value.to_str().ok()?.to_owned())))
+            .collect(),
+        problem: serde_json::from_slice(&problem.to_json()).unwrap_or_default(),
+    })
+}
+
+/// The body of an answer whose operations end at different times.
+struct Parts {
+    first: Option<Part>,
+    parts: mpsc::UnboundedReceiver<Part>,
+    has_ended: bool,
+}
+
+impl HttpBody for Parts {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        let part = match self.first.take() {
+            Some(first) => Some(first),
+            None => ready!(self.parts.poll_recv(cx)),
+        };
+        self.has_ended = part.as_ref().is_none_or(|part| part.is_last);
+        Poll::Ready(part.map(|part| Ok(Frame::data(part.bytes))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.has_ended
+    }
+}
