@@ -219,7 +219,7 @@ impl<R> Race<R> {
         if !std::mem::replace(&mut last.is_late, true) {
             effects.push(RaceEffect::Overdue(late));
         }
-        let Some(next) = self.next() else { return effects };
+        let Some(next) = self.next_at(now) else { return effects };
         if nodes.state(late) == PeerState::Down {
             // This adds no load, so it needs no budget.
             effects.extend(self.ask(AttemptCause::Retry, nodes, now));
@@ -262,7 +262,7 @@ impl<R> Race<R> {
                 self.refusal.get_or_insert(refusal);
                 // If all nodes shed load, asking more of them does not help.
                 let is_up = |next| nodes.state(next) != PeerState::Down;
-                let has_another = || self.next().is_some_and(is_up) && nodes.may_repeat(now);
+                let has_another = || self.next_at(now).is_some_and(is_up) && nodes.may_repeat(now);
                 if self.running.is_empty() && !has_another() {
                     return Some(self.give_up(now));
                 }
@@ -290,6 +290,11 @@ impl<R> Race<R> {
         self.order.get(self.next).copied().filter(|_| self.sent < ATTEMPTS_MAX && !self.is_final)
     }
 
+    /// The same, if there is time left for it.
+    fn next_at(&self, now: Mono) -> Option<NodeId> {
+        self.next().filter(|_| now < self.deadline)
+    }
+
     fn ask_or_fail(
         &mut self,
         cause: AttemptCause,
@@ -305,7 +310,7 @@ impl<R> Race<R> {
         nodes: &impl Coordinators,
         now: Mono,
     ) -> Option<RaceEffect<R>> {
-        let node = self.next().filter(|_| now < self.deadline)?;
+        let node = self.next_at(now)?;
         let usual = nodes.patience(node);
         let patience = match self.kind {
             // The slowest part of a write is a disk, and a second coordinator makes a second version.
@@ -337,3 +342,6 @@ impl<R> Race<R> {
         RaceEffect::Fail { failure, outcome }
     }
 }
+
+#[cfg(test)]
+mod tests;
