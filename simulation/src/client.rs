@@ -1,26 +1,21 @@
-//! Simulated clients, each with the router that picks its coordinators: they read, modify and
-//! write, sometimes write blindly, delete, and retry under the same put id.
+//! Simulated clients: they read, modify and write, sometimes write blindly, and delete.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use crate::config::Workload;
-use crate::founding::object;
 use crate::history::{GetEntry, PutEnd, PutEntry};
-use crate::mutant::Mutant;
-use crate::network::{Answer, Attempt, Body, ClientOp, Message};
+use crate::network::Answer;
 use crate::retrying::is_harmful_twice;
+use crate::router::Router;
 use crate::sizes::large;
 use crate::store::Key;
 use crate::values::{put, text, text_of};
-use crate::world::{Event, World, index_of};
+use crate::world::{Event, World};
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::PutId;
-use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::Reconciliation;
 use dynamo_core::requests::quorum::Outcome;
-use dynamo_core::ring::RingVersion;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::digest::Etag;
@@ -29,12 +24,6 @@ use dynamo_core::versions::clock::expired::KEPT_BYTES_MAX;
 use dynamo_core::versions::clock::record::Content;
 use dynamo_core::versions::messages::coordinate::Condition;
 use dynamo_core::versions::replica::PutCommand;
-
-/// Time that a router waits for one coordinator.
-const ATTEMPT: Duration = Duration::from_millis(700);
-
-/// Coordinators tried for one request. Those that certainly did not get it are not counted.
-const ATTEMPTS: usize = 3;
 
 /// A client's knowledge of one key.
 #[derive(Debug, Clone, Default)]
@@ -54,33 +43,22 @@ struct Session {
 
 #[derive(Debug, Clone)]
 #[expect(clippy::large_enum_variant, reason = "one of each client exists")]
-enum Task {
+pub(super) enum Task {
     Get,
     Put(PutCommand, Option<Condition>),
 }
 
 #[derive(Debug)]
 struct Current {
-    request: u64,
     key: Key,
     task: Task,
-    /// Coordinators that were not tried yet, next first.
-    targets: Vec<usize>,
-    sent: usize,
-    /// True if the router has looked for a newer ring during this request.
-    refreshed: bool,
-    /// An attempt may have been applied.
-    unknown: bool,
     /// True if the write was acknowledged before.
     is_resent: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct Client {
-    /// Index of the node whose agent the router follows.
-    host: usize,
-    /// The ring that the router knows.
-    ring: Option<Arc<ClusterView>>,
+    pub(super) router: Router,
     left: usize,
     sessions: BTreeMap<Key, Session>,
     current: Option<Current>,
@@ -91,17 +69,12 @@ pub(super) struct Client {
 impl Client {
     pub(super) fn new(host: usize, requests: usize) -> Self {
         Self {
-            host,
-            ring: None,
+            router: Router::new(host),
             left: requests,
             sessions: BTreeMap::new(),
             current: None,
             to_resend: None,
         }
-    }
-
-    fn version(&self) -> RingVersion {
-        self.ring.as_ref().map(|ring| ring.version()).unwrap_or_default()
     }
 
     /// True if the client is sending `put` again, and a second application would do harm.
@@ -122,9 +95,6 @@ impl World {
             return;
         }
         self.clients[client].left -= 1;
-        if self.clients[client].ring.is_none() || self.rng.chance(1, 3) {
-            self.refresh_router(client);
-        }
         let resent = self.clients[client].to_resend.take_if(|_| self.rng.chance(1, 3));
         let is_resent = resent.is_some();
         let (key, task) = resent.unwrap_or_else(|| {
@@ -132,18 +102,8 @@ impl World {
             let key = self.key_in_use(key);
             (key, self.next_task(client, key))
         });
-        let targets = self.coordinators(client, key);
-        let (request, sent, unknown, refreshed) = (0, 0, false, false);
-        let current = Current { request, key, task, targets, sent, refreshed, unknown, is_resent };
-        self.clients[client].current = Some(current);
-        self.attempt(client);
-    }
-
-    /// The router takes over the ring of its host's agent.
-    fn refresh_router(&mut self, client: usize) {
-        let host = self.clients[client].host;
-        let ring = self.nodes[host].agent.view.clone();
-        self.clients[client].ring = ring.or(self.clients[client].ring.take());
+        self.clients[client].current = Some(Current { key, task: task.clone(), is_resent });
+        self.forward(client, key, task);
     }
 
     fn next_task(&mut self, client: usize, key: Key) -> Task {
@@ -179,7 +139,7 @@ impl World {
         command.content = body.as_deref().map_or(Content::Tombstone, value);
         let expires = self.config.expiry && self.rng.chance(1, 4);
         if let (true, Content::Value(value)) = (expires, &mut command.content) {
-            let host = self.clients[client].host;
+            let host = self.clients[client].router.host;
             let life = 500 + self.rng.below(4_000);
             value.expires_at = Some(WallMs(self.wall(host).0 + life));
             value.bytes = [&value.bytes[..], &[0; KEPT_BYTES_MAX]].concat().into();
@@ -191,7 +151,7 @@ impl World {
     }
 
     fn edit_task(&mut self, client: usize, key: Key, session: Session) -> Task {
-        let (host, value) = (self.clients[client].host, session.value.as_deref());
+        let (host, value) = (self.clients[client].router.host, session.value.as_deref());
         let Some(command) = self.next_edit(host, key, value, session.context) else {
             return Task::Get;
         };
@@ -201,96 +161,17 @@ impl World {
         Task::Put(command, None)
     }
 
-    /// The primaries in random order, then the fallbacks. Sometimes a fallback comes first, as for
-    /// a router that cannot reach the primaries.
-    fn coordinators(&mut self, client: usize, key: Key) -> Vec<usize> {
-        let Some(ring) = &self.clients[client].ring else { return Vec::new() };
-        let sets = ring.replica_sets(object(key));
-        let mut primaries: Vec<usize> = sets.owners.iter().map(|id| index_of(*id)).collect();
-        let mut fallbacks: Vec<usize> = sets.fallbacks.iter().map(|id| index_of(*id)).collect();
-        for index in (1..primaries.len()).rev() {
-            let other = usize::try_from(self.rng.below(index as u64 + 1)).unwrap_or(0);
-            primaries.swap(index, other);
-        }
-        if self.rng.chance(1, 12) {
-            fallbacks.extend(primaries);
-            return fallbacks;
-        }
-        primaries.append(&mut fallbacks);
-        primaries
-    }
-
-    /// Sends the request to the next coordinator, or gives up.
-    fn attempt(&mut self, client: usize) {
-        let request = self.number();
-        let ring = self.clients[client].version();
-        let wall = self.wall(self.clients[client].host);
-        let Some(current) = &mut self.clients[client].current else { return };
-        if current.targets.is_empty() || current.sent >= ATTEMPTS {
-            let end = if current.unknown { PutEnd::Info } else { PutEnd::Fail };
-            return self.finish(client, end);
-        }
-        let to = current.targets.remove(0);
-        current.sent += 1;
-        current.request = request;
-        let key = current.key;
-        let ask = match &current.task {
-            Task::Get => ClientOp::Get { key },
-            Task::Put(command, condition) => {
-                // The router cannot tell the first attempt of a named write.
-                let asks_first = self.config.is_named(command.put_id)
-                    && is_harmful_twice(command, condition.as_ref())
-                    && !self.config.is(Mutant::RetryAsksNobody);
-                let attempt = Attempt { sent: wall, repeated: current.sent > 1 || asks_first };
-                if let Some(entry) = self.history.puts.get_mut(&command.put_id) {
-                    entry.repeated = attempt.repeated;
-                }
-                let (command, condition) = (command.clone(), condition.clone());
-                ClientOp::Put { key, command, condition, ring, attempt }
-            }
-        };
-        let from = self.nodes.len() + client;
-        self.note(|| format!("client {client} to node {to}: {ask:?}"));
-        self.send(from, to, Body::ClientOp { request, ask });
-        self.after(ATTEMPT, Event::ClientTimeout { client, request });
-    }
-
-    pub(super) fn client_timeout(&mut self, client: usize, request: u64) {
-        let Some(current) = &mut self.clients[client].current else { return };
-        if current.request == request {
-            current.unknown = true;
-            self.attempt(client);
-        }
-    }
-
-    pub(super) fn client_receives(&mut self, client: usize, message: Message) {
-        let Body::Answer { request, answer } = message.body else { return };
-        let Some(current) = &mut self.clients[client].current else { return };
-        if current.request != request {
-            return;
-        }
+    /// Ends the request of a client with what its router has passed on.
+    pub(super) fn client_receives(&mut self, client: usize, answer: Answer) {
+        let Some(current) = &self.clients[client].current else { return };
         match answer {
-            Answer::Refused | Answer::NotReady => {
-                current.sent -= 1;
-                self.attempt(client);
+            Answer::Unable(Outcome::Unknown) | Answer::Refused(Outcome::Unknown) => {
+                self.finish(client, PutEnd::Info);
             }
-            Answer::Failed { not_owner: true, .. } => {
-                current.sent -= 1;
-                self.not_owner(client);
-            }
-            Answer::Failed { outcome: Outcome::Unknown, .. } => {
-                current.unknown = true;
-                if self.rng.chance(1, 2) {
-                    self.attempt(client);
-                } else {
-                    self.finish(client, PutEnd::Info);
-                }
-            }
-            Answer::Failed { outcome: Outcome::NotApplied, .. } => {
-                let is_true = !current.unknown || self.config.is(Mutant::RefusalForgetsAttempts);
-                let end = if is_true { PutEnd::Fail } else { PutEnd::Info };
-                self.finish(client, end);
-            }
+            Answer::Unable(Outcome::NotApplied)
+            | Answer::Refused(Outcome::NotApplied)
+            | Answer::NotOwner(_)
+            | Answer::Unreachable => self.finish(client, PutEnd::Fail),
             Answer::Got { versions, context, etag, primaries, began } => {
                 let key = current.key;
                 let complete = !self.config.copies && primaries >= self.config.n;
@@ -316,25 +197,6 @@ impl World {
                 self.finish(client, PutEnd::Ok);
             }
         }
-    }
-
-    /// Handles a refusal by a coordinator that knows another ring. There may be a newer one.
-    fn not_owner(&mut self, client: usize) {
-        let before = self.clients[client].version();
-        self.refresh_router(client);
-        let changed = self.clients[client].version() != before;
-        let Some(current) = &mut self.clients[client].current else { return };
-        let again = changed && !current.refreshed;
-        current.refreshed = true;
-        let key = current.key;
-        if again {
-            self.covered("router refreshed its ring");
-            let targets = self.coordinators(client, key);
-            if let Some(current) = &mut self.clients[client].current {
-                current.targets = targets;
-            }
-        }
-        self.attempt(client);
     }
 
     fn note_read(&mut self, get: GetEntry, context: Option<CausalContext>, etag: Option<Etag>) {

@@ -69,8 +69,7 @@ impl World {
         let now = self.wall(at);
         if check_condition(&condition, seen, command.put_id, puts, now).is_err() {
             self.covered("condition failed");
-            let failed = Answer::Failed { outcome: Outcome::NotApplied, not_owner: false };
-            return self.answer(at, asker, failed);
+            return self.answer(at, asker, Answer::Refused(Outcome::NotApplied));
         }
         self.covered("condition held");
         self.start_put(at, asker, (key, command), stand_in, deadline);

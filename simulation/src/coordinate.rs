@@ -65,10 +65,7 @@ impl World {
         let plan = if is_for_delete { self.plan_of_delete(plan) } else { plan };
         let (state, patience) = (|peer| node.view.state(peer), |peer| node.view.patience(peer));
         match GetOp::start(&plan, state, patience, self.now) {
-            Err(_) => {
-                let outcome = Outcome::NotApplied;
-                self.answer(at, asker, Answer::Failed { outcome, not_owner: false });
-            }
+            Err(_) => self.answer(at, asker, Answer::Unable(Outcome::NotApplied)),
             Ok((op, effects)) => {
                 if !self.sets(at, key).pending.is_empty() {
                     self.covered("read with a pending owner");
@@ -135,8 +132,11 @@ impl World {
                     if failure.kind == GetFailureKind::AbsenceUnconfirmed {
                         self.covered("absence unconfirmed");
                     }
-                    let outcome = Outcome::NotApplied;
-                    self.answer(at, run.asker, Answer::Failed { outcome, not_owner: false });
+                    let answer = match failure.kind {
+                        GetFailureKind::Deadline => Answer::Refused(Outcome::NotApplied),
+                        _ => Answer::Unable(Outcome::NotApplied),
+                    };
+                    self.answer(at, run.asker, answer);
                 }
                 GetEffect::Repair { node, record } => {
                     self.covered("read repair");
@@ -231,8 +231,7 @@ impl World {
         let node = &self.nodes[at];
         if node.gives_up(key) {
             self.covered("put refused where the partition is given up");
-            let failed = Answer::Failed { outcome: Outcome::NotApplied, not_owner: true };
-            return self.answer(at, asker, failed);
+            return self.answer(at, asker, self.not_owner(at, tries));
         }
         let (n, _, w) = self.quorums(node.agent.view.as_deref(), key);
         let plan = PutPlan {
@@ -288,9 +287,24 @@ impl World {
     }
 
     fn put_refused(&mut self, at: usize, asker: Requester, failure: &PutFailure, tries: usize) {
-        let not_owner = failure.kind == PutFailureKind::NotOwner && tries == 0;
         let outcome = if tries == 0 { failure.outcome } else { Outcome::Unknown };
-        self.answer(at, asker, Answer::Failed { outcome, not_owner });
+        let answer = match failure.kind {
+            PutFailureKind::NotOwner => self.not_owner(at, tries),
+            PutFailureKind::QuorumUnavailable
+            | PutFailureKind::Local(LocalFailure::Store { .. }) => Answer::Unable(outcome),
+            PutFailureKind::Deadline | PutFailureKind::Local(LocalFailure::Refused(_)) => {
+                Answer::Refused(outcome)
+            }
+        };
+        self.answer(at, asker, answer);
+    }
+
+    /// The refusal of a node that may not coordinate a put of which it has made `tries` versions.
+    fn not_owner(&self, at: usize, tries: usize) -> Answer {
+        match tries {
+            0 => Answer::NotOwner(self.nodes[at].agent.version()),
+            _ => Answer::Unable(Outcome::Unknown),
+        }
     }
 
     /// Makes a last-write-wins put again if replicas keep a later version that its coordinator did

@@ -22,7 +22,8 @@ pub(super) enum Event {
     GossipTick { node: usize, generation: u64 },
     GossipTimeout { node: usize, generation: u64, round: RoundId, number: u64 },
     ClientStep { client: usize },
-    ClientTimeout { client: usize, request: u64 },
+    RaceTimer { client: usize, at: Mono },
+    AttemptLost { client: usize, request: u64 },
     ListStep { lister: usize },
     ListTimeout { lister: usize, page: u64 },
     WatchStep { watcher: usize },
@@ -45,7 +46,8 @@ impl Event {
             | Self::GossipTimeout { node, generation, .. } => Some((*node, *generation)),
             Self::Deliver { .. }
             | Self::ClientStep { .. }
-            | Self::ClientTimeout { .. }
+            | Self::RaceTimer { .. }
+            | Self::AttemptLost { .. }
             | Self::ListStep { .. }
             | Self::ListTimeout { .. }
             | Self::WatchStep { .. }
@@ -77,7 +79,8 @@ impl Event {
             Self::ExchangeTimer { node, exchange, .. } => (18, *node as u64, *exchange),
             Self::Tick { node, generation } => (10, *node as u64, *generation),
             Self::ClientStep { client } => (11, *client as u64, 0),
-            Self::ClientTimeout { client, request } => (12, *client as u64, *request),
+            Self::RaceTimer { client, .. } => (24, *client as u64, 0),
+            Self::AttemptLost { client, request } => (12, *client as u64, *request),
             Self::ListStep { lister } => (20, *lister as u64, 0),
             Self::ListTimeout { lister, page } => (21, *lister as u64, *page),
             Self::WatchStep { watcher } => (22, *watcher as u64, 0),

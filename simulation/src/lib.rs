@@ -12,12 +12,13 @@
 //! - processes crash, freeze and come back;
 //! - clocks disagree.
 //!
-//! Clients read, modify and write, retry with the same put id, and record the answers.
+//! Clients read, modify and write, and record the answers. The router of each client runs the core's
+//! [`Race`](dynamo_core::requests::routing::Race), which retries and hedges with the same put id.
 //!
 //! | module | what |
 //! |---|---|
 //! | [`config`], [`mutant`] | the settings of a seed; the bugs that the checks must catch |
-//! | `network`, `store`, `node`, `client` | the simulated parts |
+//! | `network`, `store`, `node`, `client`, `router` | the simulated parts |
 //! | `world`, `event`, `faults`, `changes` | the event loop, the faults, the membership changes |
 //! | `agent`, `founding` | the membership agent beside each storage node |
 //! | `serve`, `peers`, `hints`, `coordinate`, `conditional` | the shell around the core |
@@ -85,6 +86,7 @@ mod reaping;
 mod repeats;
 mod retrying;
 pub mod ring_audit;
+mod router;
 mod serve;
 mod shedding;
 mod sizes;
@@ -148,6 +150,10 @@ pub const MUST_COVER: &[&str] = &[
     "failed sync",
     "fallback coordinates",
     "frozen node resumed",
+    "hedge denied",
+    "hedge of a read",
+    "hedge of a write",
+    "hedge won",
     "hint changed while it was on its way",
     "hint delivered again",
     "hint delivered",
@@ -156,6 +162,7 @@ pub const MUST_COVER: &[&str] = &[
     "hint kept",
     "last write chosen",
     "last write made again",
+    "late coordinator replaced",
     "late founder",
     "left-over record deleted",
     "merge that belongs elsewhere refused",
@@ -179,6 +186,9 @@ pub const MUST_COVER: &[&str] = &[
     "read repair",
     "read with a pending owner",
     "record kept for a hint alone cleared away",
+    "refusal beside an attempt that may be applied",
+    "refusal waited for another attempt",
+    "request out of time",
     "request while views differ",
     "retry made a second version",
     "ring changed",

@@ -59,7 +59,7 @@ pub enum Mutant {
     RecordBytesUnbounded,
     /// A node removes dead records after the grace period without asking any other node.
     ReapWithoutEvidence,
-    /// A router believes a refusal although another attempt still runs.
+    /// A router believes a refusal although another attempt may have been applied.
     RefusalForgetsAttempts,
     /// A last-write-wins put is acknowledged although replicas keep a later version that its
     /// coordinator did not know.

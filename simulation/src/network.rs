@@ -156,20 +156,20 @@ pub(super) enum Answer {
         context: CausalContext,
         etag: Option<Etag>,
     },
-    /// Nothing was done: the coordinator knows no ring.
-    NotReady,
-    /// For a get, `outcome` means nothing.
-    Failed {
-        outcome: Outcome,
-        not_owner: bool,
-    },
-    Refused,
+    /// The node is no replica of the key under this ring.
+    NotOwner(RingVersion),
+    /// The node refuses for a reason of its own, so another one may do better.
+    Unable(Outcome),
+    /// The request itself is refused.
+    Refused(Outcome),
+    /// Nobody listens at the other end.
+    Unreachable,
 }
 
 /// The attempt that a put belongs to.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Attempt {
-    /// Time when it was sent, by the wall clock of its sender.
+    /// Time when the first attempt was sent, by the wall clock of its sender.
     pub(super) sent: WallMs,
     /// An earlier attempt may have reached another coordinator.
     pub(super) repeated: bool,

@@ -19,7 +19,7 @@ use dynamo_core::limits::TIMEOUT_MS_DEFAULT;
 use dynamo_core::membership::member::MemberStatus;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::requests::quorum::catch_up::is_late;
-use dynamo_core::requests::quorum::{PutEvent, ReplicaReply};
+use dynamo_core::requests::quorum::{Outcome, PutEvent, ReplicaReply};
 use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::hlc::Hlc;
@@ -46,7 +46,7 @@ impl World {
             match body {
                 Body::Request { call, .. } => self.send(at, from, Body::Refused { call }),
                 Body::ClientOp { request, .. } => {
-                    self.send(at, from, Body::Answer { request, answer: Answer::Refused });
+                    self.send(at, from, Body::Answer { request, answer: Answer::Unreachable });
                 }
                 Body::Gossip { round, .. } => {
                     let clock = self.host_clock(at);
@@ -154,7 +154,7 @@ impl World {
         let deadline = self.now.plus(Duration::from_millis(TIMEOUT_MS_DEFAULT));
         let ring = self.nodes[at].agent.version();
         if self.nodes[at].agent.view.is_none() {
-            return self.answer(at, asker, Answer::NotReady);
+            return self.answer(at, asker, Answer::Unable(Outcome::NotApplied));
         }
         if self.nodes.iter().any(|other| other.agent.version() != ring) {
             self.covered("request while views differ");

@@ -16,7 +16,6 @@ use crate::values::{context_of, put};
 use crate::world::{Event, World, index_of};
 use dynamo_core::entropy::Entropy;
 use dynamo_core::limits::TIMEOUT_MS_DEFAULT;
-use dynamo_core::requests::quorum::Outcome;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::client_view::news::{KnownVersions, NextStep, next_step};
 use dynamo_core::versions::clock::context::CausalContext;
@@ -191,8 +190,7 @@ impl World {
         let me = self.nodes[at].id;
         let sets = self.sets(at, key);
         if !sets.owners.contains(&me) && !sets.holders.contains(&me) {
-            let failed = Answer::Failed { outcome: Outcome::NotApplied, not_owner: true };
-            return self.answer(at, asker, failed);
+            return self.answer(at, asker, Answer::NotOwner(self.nodes[at].agent.version()));
         }
         let seen = KnownVersions { context, etags: Vec::new() };
         let until = self.now.plus(POLL);

@@ -203,7 +203,7 @@ impl World {
                 let client = to - self.nodes.len();
                 let lister = client.checked_sub(self.clients.len());
                 match (lister, lister.and_then(|lister| lister.checked_sub(self.listers.len()))) {
-                    (None, _) => self.client_receives(client, message),
+                    (None, _) => self.router_receives(client, message),
                     (Some(lister), None) => self.lister_receives(lister, message),
                     (_, Some(watcher)) => self.watcher_receives(watcher, message),
                 }
@@ -227,7 +227,8 @@ impl World {
                 self.gossip_timed_out(node, round, number);
             }
             Event::ClientStep { client } => self.client_step(client),
-            Event::ClientTimeout { client, request } => self.client_timeout(client, request),
+            Event::RaceTimer { client, at } => self.race_timer(client, at),
+            Event::AttemptLost { client, request } => self.attempt_lost(client, request),
             Event::ListStep { lister } => self.list_step(lister),
             Event::ListTimeout { lister, page } => self.list_timeout(lister, page),
             Event::WatchStep { watcher } => self.watch_step(watcher),

@@ -243,8 +243,7 @@ impl World {
             context.is_some_and(|c| is_out_of_reach(&seen.record, c, seen.primaries, seen.n))
         };
         if is_refused {
-            let failed = Answer::Failed { outcome: Outcome::NotApplied, not_owner: false };
-            return self.answer(at, asker, failed);
+            return self.answer(at, asker, Answer::Refused(Outcome::NotApplied));
         }
         self.take_over(at, key, &seen.record);
         command.edit = command.edit.map(Edit::asked);

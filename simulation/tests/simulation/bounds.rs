@@ -1,6 +1,8 @@
 //! Bounds that hold in runs without any fault: the number of siblings of a key, and the fate of a
 //! write if no node has room for a hint.
 
+use std::collections::BTreeSet;
+
 use dynamo_core::limits::SIBLINGS_MAX;
 use simulation::history::{History, PutEnd};
 use simulation::{SimConfig, SimReport, Workload, run};
@@ -35,7 +37,13 @@ fn two_clients_that_take_turns_leave_two_siblings() {
 fn blind_writers_leave_one_sibling_for_each_put() {
     for seed in 0..10 {
         let report = calm_run(seed, Workload::Blind, 3, 8);
-        assert_eq!(siblings(&report.history), vec![24; 3], "seed {seed}");
+        // A hedge may make a second version of a put. It stays until a write supersedes the put.
+        let twins = report.history.puts.values().map(|put| put.minted as usize - 1).sum::<usize>();
+        for versions in &report.history.last[&0] {
+            let puts: BTreeSet<_> = versions.iter().map(|(put, _)| put).collect();
+            assert_eq!(puts.len(), 24, "seed {seed}");
+            assert!(versions.len() <= 24 + twins, "seed {seed}: {twins} twins, {versions:?}");
+        }
     }
 }
 

@@ -36,20 +36,21 @@ const SEEDS_MAX: u64 = 1_000;
 /// Seeds that notice a mutant which the first seeds miss. They are tried first. If a change of the
 /// core makes other runs of them, the test only takes longer.
 const NOTICED_AT: &[(Mutant, u64)] = &[
-    (Mutant::AnswerBeforeHint, 59),
+    (Mutant::AnswerBeforeHint, 139),
+    (Mutant::DeleteReadsTooFew, 11),
     (Mutant::DropChangedHint, 11),
-    (Mutant::FallbackConfirmsDelete, 8),
-    (Mutant::FirstVersionRemembered, 248),
-    (Mutant::KeepsEpochOnRemoval, 98),
-    (Mutant::LeaverDropsAll, 15),
-    (Mutant::LostLastWriteAcknowledged, 40),
-    (Mutant::NewDiskOldEpoch, 7),
-    (Mutant::NoNewEpoch, 7),
-    (Mutant::OwnClockOnly, 223),
-    (Mutant::PendingOwnerLists, 8),
-    (Mutant::PutsForgotten, 11),
-    (Mutant::ReadersAloneConfirm, 9),
-    (Mutant::TouchWithNewStamp, 20),
+    (Mutant::EmptyDeleteForgotten, 8),
+    (Mutant::FallbackConfirmsDelete, 16),
+    (Mutant::FirstVersionRemembered, 174),
+    (Mutant::KeepsEpochOnRemoval, 77),
+    (Mutant::LeaverDropsAll, 24),
+    (Mutant::LostLastWriteAcknowledged, 14),
+    (Mutant::NewDiskOldEpoch, 47),
+    (Mutant::OwnClockOnly, 131),
+    (Mutant::PutsForgotten, 8),
+    (Mutant::RaisedCountsAsHeld, 23),
+    (Mutant::ReadersAloneConfirm, 7),
+    (Mutant::WatchBeginsAfterRead, 5),
 ];
 
 /// A kind of run.

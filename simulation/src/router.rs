@@ -1,0 +1,276 @@
+//! The router of a simulated client: it performs the effects of the core's [`Race`].
+//!
+//! What it believes of the coordinators is drawn anew for each event, as no opinion may break a
+//! promise. Attempts that it drops go on at their coordinators.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::client::Task;
+use crate::founding::object;
+use crate::mutant::Mutant;
+use crate::network::{Answer, Attempt, Body, ClientOp, Message};
+use crate::retrying::is_harmful_twice;
+use crate::store::Key;
+use crate::world::{Event, World, index_of};
+use dynamo_core::entropy::Entropy;
+use dynamo_core::id::NodeId;
+use dynamo_core::limits::{PATIENCE_MS_MAX, PATIENCE_MS_MIN, TIMEOUT_MS_DEFAULT};
+use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::requests::failure_detector::PeerState;
+use dynamo_core::requests::quorum::Outcome;
+use dynamo_core::requests::routing::{
+    AttemptCause, AttemptEnd, Coordinators, Race, RaceEffect, RaceEvent, RaceFailure, RaceKind,
+};
+use dynamo_core::ring::RingVersion;
+use dynamo_core::time::{Mono, WallMs};
+use dynamo_core::versions::clock::record::Content;
+
+/// Time after which the connection of an attempt without an answer breaks.
+const ATTEMPT: Duration = Duration::from_millis(700);
+
+#[derive(Debug)]
+pub(super) struct Router {
+    /// Index of the node whose agent it follows.
+    pub(super) host: usize,
+    ring: Option<Arc<ClusterView>>,
+    forward: Option<Forward>,
+}
+
+impl Router {
+    pub(super) fn new(host: usize) -> Self {
+        Self { host, ring: None, forward: None }
+    }
+
+    fn version(&self) -> RingVersion {
+        self.ring.as_ref().map(|ring| ring.version()).unwrap_or_default()
+    }
+}
+
+/// A request on its way.
+#[derive(Debug)]
+struct Forward {
+    /// Of a refusal it keeps the outcome that its coordinator has stated.
+    race: Race<Outcome>,
+    key: Key,
+    task: Task,
+    began: WallMs,
+    /// The coordinators of the attempts that have not ended, by the numbers of their messages.
+    running: BTreeMap<u64, NodeId>,
+    timer: Option<Mono>,
+    /// The last answer of a coordinator.
+    answer: Option<Answer>,
+}
+
+/// What a router believes at one moment.
+struct Opinion {
+    /// One bit for each node.
+    down: u64,
+    patience: Duration,
+    has_budget: bool,
+}
+
+impl Opinion {
+    fn drawn(rng: &mut impl Entropy) -> Self {
+        let down = if rng.chance(1, 4) { rng.below(u64::MAX) } else { 0 };
+        let usual = PATIENCE_MS_MIN + rng.below(PATIENCE_MS_MAX - PATIENCE_MS_MIN + 1);
+        let is_slow = rng.chance(1, 12);
+        let patience = Duration::from_millis(if is_slow { 0 } else { usual });
+        Self { down, patience, has_budget: rng.chance(2, 3) }
+    }
+}
+
+impl Coordinators for Opinion {
+    fn state(&self, node: NodeId) -> PeerState {
+        if self.down >> index_of(node) & 1 == 1 { PeerState::Down } else { PeerState::Up }
+    }
+
+    fn patience(&self, _: NodeId) -> Duration {
+        self.patience
+    }
+
+    fn may_repeat(&self, _: Mono) -> bool {
+        self.has_budget
+    }
+}
+
+fn kind_of(task: &Task) -> RaceKind {
+    let Task::Put(command, _) = task else { return RaceKind::Read };
+    let bytes = match &command.content {
+        Content::Value(value) => value.bytes.len(),
+        Content::Tombstone => 0,
+    };
+    if command.edit.is_some() { RaceKind::Edit(bytes) } else { RaceKind::Write(bytes) }
+}
+
+impl World {
+    /// Begins the attempts of a client's request.
+    pub(super) fn forward(&mut self, client: usize, key: Key, task: Task) {
+        if self.clients[client].router.ring.is_none() || self.rng.chance(1, 3) {
+            self.refresh_ring(client);
+        }
+        let order = self.coordinators(client, key);
+        let deadline = self.now.plus(Duration::from_millis(TIMEOUT_MS_DEFAULT));
+        let opinion = Opinion::drawn(&mut self.rng);
+        let (race, effects) = Race::start(kind_of(&task), order, deadline, &opinion, self.now);
+        let (began, running) = (self.wall(self.clients[client].router.host), BTreeMap::new());
+        let forward = Forward { race, key, task, began, running, timer: None, answer: None };
+        self.drive_race(client, forward, effects);
+    }
+
+    pub(super) fn race_timer(&mut self, client: usize, due: Mono) {
+        let Some(forward) = &mut self.clients[client].router.forward else { return };
+        if forward.timer.take_if(|timer| *timer == due).is_some() {
+            self.race_event(client, RaceEvent::Timer);
+        }
+    }
+
+    pub(super) fn attempt_lost(&mut self, client: usize, request: u64) {
+        let Some(forward) = &mut self.clients[client].router.forward else { return };
+        if let Some(node) = forward.running.remove(&request) {
+            self.race_event(client, RaceEvent::Ended { node, end: AttemptEnd::Lost });
+        }
+    }
+
+    pub(super) fn router_receives(&mut self, client: usize, message: Message) {
+        let Body::Answer { request, answer } = message.body else { return };
+        let ring = self.clients[client].router.version();
+        let Some(forward) = &mut self.clients[client].router.forward else { return };
+        let Some(node) = forward.running.remove(&request) else { return };
+        let end = match answer {
+            Answer::Got { .. } | Answer::Stored { .. } => AttemptEnd::Answered,
+            Answer::NotOwner(theirs) => AttemptEnd::NotOwner { has_other_ring: theirs != ring },
+            Answer::Unable(outcome) => AttemptEnd::Unable { refusal: outcome, outcome },
+            Answer::Refused(outcome) => AttemptEnd::Refused { refusal: outcome, outcome },
+            Answer::Unreachable => AttemptEnd::NotSent,
+        };
+        forward.answer = Some(answer);
+        let is_final = matches!(end, AttemptEnd::Refused { .. });
+        self.note(|| format!("client {client} from node {}: {end:?}", index_of(node)));
+        self.race_event(client, RaceEvent::Ended { node, end });
+        if is_final && self.clients[client].router.forward.is_some() {
+            self.covered("refusal waited for another attempt");
+        }
+    }
+
+    fn race_event(&mut self, client: usize, event: RaceEvent<Outcome>) {
+        let Some(mut forward) = self.clients[client].router.forward.take() else { return };
+        let effects = forward.race.on_event(event, &Opinion::drawn(&mut self.rng), self.now);
+        self.drive_race(client, forward, effects);
+    }
+
+    fn drive_race(
+        &mut self,
+        client: usize,
+        mut forward: Forward,
+        effects: Vec<RaceEffect<Outcome>>,
+    ) {
+        for effect in effects {
+            match effect {
+                RaceEffect::Ask { node, cause, is_repeated } => {
+                    match (cause, &forward.task) {
+                        (AttemptCause::Hedge, Task::Get) => self.covered("hedge of a read"),
+                        (AttemptCause::Hedge, Task::Put(..)) => self.covered("hedge of a write"),
+                        _ if forward.running.is_empty() => {}
+                        _ => self.covered("late coordinator replaced"),
+                    }
+                    self.ask(client, &mut forward, node, is_repeated);
+                }
+                RaceEffect::Overdue(_) => {}
+                RaceEffect::HedgeDenied => self.covered("hedge denied"),
+                RaceEffect::RefreshRing => {
+                    let order = self.newer_order(client, forward.key);
+                    self.clients[client].router.forward = Some(forward);
+                    return self.race_event(client, RaceEvent::Order(order));
+                }
+                RaceEffect::Answer { cause, .. } => {
+                    if cause == AttemptCause::Hedge {
+                        self.covered("hedge won");
+                    }
+                    let answer = forward.answer.expect("one has just come");
+                    return self.client_receives(client, answer);
+                }
+                RaceEffect::Fail { failure, outcome } => {
+                    return self.race_failed(client, &failure, outcome);
+                }
+            }
+        }
+        let at = forward.race.timer();
+        if forward.timer.replace(at) != Some(at) {
+            self.at(at, Event::RaceTimer { client, at });
+        }
+        self.clients[client].router.forward = Some(forward);
+    }
+
+    fn race_failed(&mut self, client: usize, failure: &RaceFailure<Outcome>, mut outcome: Outcome) {
+        match failure {
+            RaceFailure::Refused(Outcome::NotApplied) if outcome == Outcome::Unknown => {
+                self.covered("refusal beside an attempt that may be applied");
+                if self.config.is(Mutant::RefusalForgetsAttempts) {
+                    outcome = Outcome::NotApplied;
+                }
+            }
+            RaceFailure::Deadline => self.covered("request out of time"),
+            _ => {}
+        }
+        self.client_receives(client, Answer::Refused(outcome));
+    }
+
+    /// Sends the request to one coordinator.
+    fn ask(&mut self, client: usize, forward: &mut Forward, node: NodeId, is_repeated: bool) {
+        let key = forward.key;
+        let ask = match forward.task.clone() {
+            Task::Get => ClientOp::Get { key },
+            Task::Put(command, condition) => {
+                // The router cannot tell the first attempt of a named write.
+                let asks_first = self.config.is_named(command.put_id)
+                    && is_harmful_twice(&command, condition.as_ref())
+                    && !self.config.is(Mutant::RetryAsksNobody);
+                let attempt = Attempt { sent: forward.began, repeated: is_repeated || asks_first };
+                if let Some(entry) = self.history.puts.get_mut(&command.put_id) {
+                    entry.repeated = attempt.repeated;
+                }
+                let ring = self.clients[client].router.version();
+                ClientOp::Put { key, command, condition, ring, attempt }
+            }
+        };
+        let (request, to) = (self.number(), index_of(node));
+        forward.running.insert(request, node);
+        self.note(|| format!("client {client} to node {to}: {ask:?}"));
+        self.send(self.nodes.len() + client, to, Body::ClientOp { request, ask });
+        self.after(ATTEMPT, Event::AttemptLost { client, request });
+    }
+
+    /// Takes over the ring of the host's agent.
+    fn refresh_ring(&mut self, client: usize) {
+        let router = &mut self.clients[client].router;
+        router.ring = self.nodes[router.host].agent.view.clone().or(router.ring.take());
+    }
+
+    /// The coordinators under a newer ring; none if there is no such ring.
+    fn newer_order(&mut self, client: usize, key: Key) -> Vec<NodeId> {
+        let before = self.clients[client].router.version();
+        self.refresh_ring(client);
+        if self.clients[client].router.version() == before {
+            return Vec::new();
+        }
+        self.covered("router refreshed its ring");
+        self.coordinators(client, key)
+    }
+
+    /// The primaries in random order, then the fallbacks. Sometimes a fallback comes first, as for
+    /// a router that cannot reach the primaries.
+    fn coordinators(&mut self, client: usize, key: Key) -> Vec<NodeId> {
+        let Some(ring) = &self.clients[client].router.ring else { return Vec::new() };
+        let sets = ring.replica_sets(object(key));
+        let mut primaries = sets.owners.clone();
+        for index in (1..primaries.len()).rev() {
+            let other = usize::try_from(self.rng.below(index as u64 + 1)).unwrap_or(0);
+            primaries.swap(index, other);
+        }
+        let (primaries, fallbacks) = (primaries.as_slice(), sets.fallbacks.as_slice());
+        if self.rng.chance(1, 12) { [fallbacks, primaries] } else { [primaries, fallbacks] }
+            .concat()
+    }
+}
