@@ -64,7 +64,10 @@ pub fn put_problem(node: &Node, request: &Request, failure: &PutFailure) -> Prob
             Problem::new(ErrorCode::DeadlineExceeded, "too few replicas took the write in time")
         }
         PutFailureKind::Local(LocalFailure::Refused(refusal)) => {
-            return put_refused(node, request, refusal);
+            let problem = put_refused(node, request, refusal);
+            // A write that is made again has left its first version.
+            let has_left_one = failure.outcome == OpOutcome::Unknown;
+            return if has_left_one { problem.beside_unknown_attempt() } else { problem };
         }
         PutFailureKind::Local(LocalFailure::Store { code }) => {
             let code = ErrorCode::parse(code).unwrap_or(ErrorCode::StoreUnavailable);
