@@ -61,10 +61,19 @@ pub fn of(error: &Error) -> Exit {
 }
 
 #[cfg(test)]
-mod tests {
-    use atoll_client::{Outcome, Problem};
+pub(crate) mod tests {
+    use atoll_client::Outcome;
 
     use super::*;
+
+    /// A refusal with this status. Those of an unavailable server may be repeated.
+    pub(crate) fn refusal(status: u16) -> Error {
+        let problem = serde_json::json!({
+            "status": status, "code": "x", "outcome": "not_applied", "retryable": status == 503,
+        });
+        let problem = Box::new(serde_json::from_value(problem).unwrap());
+        Error::Refused { problem, outcome: Outcome::NotApplied }
+    }
 
     #[test]
     fn refusals_map_by_their_status() {
@@ -81,10 +90,7 @@ mod tests {
             (504, UNAVAILABLE),
         ];
         for (status, exit) in cases {
-            let text = format!(r#"{{"status":{status},"code":"x","outcome":"unknown"}}"#);
-            let problem: Problem = serde_json::from_str(&text).unwrap();
-            let error = Error::Refused { problem: Box::new(problem), outcome: Outcome::Unknown };
-            assert_eq!(of(&error), exit, "{status}");
+            assert_eq!(of(&refusal(status)), exit, "{status}");
         }
         let text = r#"{"status":404,"code":"unknown_route","outcome":"not_applied"}"#;
         let problem = Box::new(serde_json::from_str(text).unwrap());

@@ -42,6 +42,7 @@ fn valid_lines_parse() {
         "delete carts alice --context t --pw all",
         "rm carts --prefix a/ --yes --w all",
         "rm carts --all --dry-run",
+        "delete carts alice --dry-run",
         "put carts alice x --replace",
         "list carts -0",
         "list carts",
@@ -162,7 +163,7 @@ fn invalid_lines_are_refused() {
         "load b f --key k --encoding ansi",
         "put carts alice v --replace --if-absent",
         "delete carts alice --all",
-        "delete carts alice --dry-run",
+        "delete carts alice --dry-run --if-match e",
         "load f --bucket b --key k --concurrency 0",
         "load f --bucket b --key k --start-line 0",
     ] {

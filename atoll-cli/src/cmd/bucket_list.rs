@@ -3,27 +3,26 @@
 use atoll_client::{BucketEntry, BucketList, Client};
 use serde_json::json;
 
-use crate::output::{Done, Output, cell};
+use crate::output::{Done, Output, cell, table, trimmed};
 use crate::{exit, human};
 
-/// Prints one line for each bucket. Notes say why the list may be incomplete.
+/// Prints one line for each bucket. The header is a note, as scripts take each line for a bucket.
+/// Other notes say why the list may be incomplete.
 pub(super) async fn run(client: &Client, output: Output) -> Done {
     let buckets = client.cluster().bucket_list().await?;
     if output.is_json() {
         output.document(&buckets)?;
         return Ok(exit::OK);
     }
-    let rows: Vec<_> = buckets.list.iter().map(row).collect();
-    let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
-    let [name_width, props_width, objects_width, bytes_width] = [0, 1, 2, 3].map(width);
-    for [name, props, objects, bytes] in &rows {
-        output.line(format!(
-            "{name:name_width$}  {props:props_width$}  {objects:>objects_width$}  {bytes:>bytes_width$}"
-        ))?;
+    let mut rows = table(vec!["BUCKET", "PROPERTIES", "OBJECTS", "SIZE"]);
+    rows.add_rows(buckets.list.iter().map(|entry| row(entry, buckets.complete)));
+    if let Some((header, lines)) = trimmed(&rows).split_once('\n') {
+        output.note(header);
+        output.line(lines)?;
     }
     match doubt(&buckets) {
         Some(doubt) => output.note(format!("buckets and objects may be missing: {doubt}")),
-        None if rows.is_empty() => output.note("no buckets"),
+        None if buckets.list.is_empty() => output.note("no buckets"),
         None => {}
     }
     Ok(exit::OK)
@@ -35,13 +34,16 @@ pub(super) async fn estimate(client: &Client, bucket: &str) -> Option<u64> {
     buckets.list.iter().find(|entry| entry.bucket == bucket).map(|entry| entry.objects)
 }
 
-fn row(BucketEntry { bucket, props, objects, bytes, .. }: &BucketEntry) -> [String; 4] {
+fn row(entry: &BucketEntry, is_complete: bool) -> [String; 4] {
+    let BucketEntry { bucket, props, objects, bytes, .. } = entry;
+    let is_known = is_complete || *objects > 0;
+    let known = |text: String| if is_known { text } else { "-".to_owned() };
     let reconciliation = cell(&json!(props.reconciliation));
     [
         bucket.clone(),
         format!("n={} r={} w={} {reconciliation} {}", props.n, props.r, props.w, props.durability),
-        format!("{objects} objects"),
-        human::bytes(*bytes),
+        known(objects.to_string()),
+        known(human::bytes(*bytes)),
     ]
 }
 
@@ -69,7 +71,22 @@ fn doubt(buckets: &BucketList) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use atoll_client::BucketProps;
+
     use super::*;
+
+    #[test]
+    fn a_bucket_is_empty_only_in_a_complete_list() {
+        let sizes = |objects, is_complete| {
+            let (bucket, props) = ("b".to_owned(), BucketProps::default());
+            let entry = BucketEntry { bucket, own: true, props, objects, bytes: objects };
+            row(&entry, is_complete)[2..].join(", ")
+        };
+        assert_eq!(
+            [sizes(0, true), sizes(0, false), sizes(7, false)],
+            ["0, 0 B", "-, -", "7, 7 B"]
+        );
+    }
 
     #[test]
     fn only_an_incomplete_list_is_doubted() {

@@ -2,10 +2,13 @@
 
 use atoll_client::Client;
 use clap::Args;
+use serde_json::json;
 
 use super::delete_many::DeleteMany;
 use crate::cmd::object::ContextArgs;
 use crate::cmd::put::{WriteArgs, print};
+use crate::exit;
+use crate::human::counted;
 use crate::output::{Done, Output};
 use crate::text::Key;
 
@@ -34,8 +37,8 @@ pub struct Delete {
     /// Do not ask for confirmation. With --prefix, implied when input is not a terminal.
     #[arg(long, short)]
     pub yes: bool,
-    /// Print the keys that --prefix or --all would delete, and delete nothing.
-    #[arg(long, conflicts_with = "key")]
+    /// Print the keys that would be deleted, and delete nothing. It tries no condition or context.
+    #[arg(long, conflicts_with_all = ["context", "context_file", "if_match"])]
     pub dry_run: bool,
     #[command(flatten)]
     write: WriteArgs,
@@ -50,6 +53,9 @@ impl Delete {
             let many = DeleteMany { bucket, prefix, write, yes, dry_run, with_props: false };
             return many.run(client, output).await;
         };
+        if self.dry_run {
+            return rehearse(client, &self.bucket, &key, output).await;
+        }
         if let Some(path) = self.context.missing_file() {
             output.note(format!(
                 "warning: there is no {}, so the delete takes all that it finds",
@@ -61,4 +67,17 @@ impl Delete {
         self.context.write(done.context.as_ref())?;
         print(&self.bucket, &key, "deleted", &done, output)
     }
+}
+
+/// Prints the key if it has a value.
+async fn rehearse(client: &Client, bucket: &str, key: &Key, output: Output) -> Done {
+    let read = client.bucket(bucket).get(key).notfound_ok(false).await?;
+    let count = u64::from(!read.versions.is_empty());
+    if output.is_json() {
+        output.document(&key.added_to(json!({ "bucket": bucket, "would_delete": count })))?;
+    } else if count > 0 {
+        output.line(key)?;
+    }
+    output.note(format!("would delete {} of {bucket}", counted(count, "object")));
+    Ok(exit::OK)
 }

@@ -9,6 +9,7 @@ use super::bucket_list::estimate;
 use super::confirm::{Interrupt, can_ask, is_agreed};
 use super::put::WriteArgs;
 use crate::exit;
+use crate::human::counted;
 use crate::output::{Done, Failure, Flow, Output};
 use crate::text::Key;
 
@@ -37,11 +38,13 @@ impl DeleteMany {
             keys = keys.prefix(prefix);
         }
         let first = gather(&mut keys).await?;
-        let has_props = self.with_props
+        let is_empty = self.prefix.is_none() && first.is_empty();
+        let has_props = (self.with_props || is_empty)
             && client.cluster().ring().await?.buckets.contains_key(self.bucket.as_str());
-        if self.with_props && !has_props && first.is_empty() {
+        if is_empty && !has_props {
             return Err(no_bucket(&self.bucket));
         }
+        let has_props = has_props && self.with_props;
         if self.dry_run {
             return self.rehearse(first, keys, has_props, output).await;
         }
@@ -63,7 +66,7 @@ impl DeleteMany {
         if has_props && counts.stopped.is_none() && counts.failed == 0 {
             match client.cluster().reset_bucket_props(&self.bucket).await {
                 Ok(_) => counts.is_reset = true,
-                Err(error) => counts.stop("the bucket keeps its properties", error.into()),
+                Err(error) => counts.stop("the bucket keeps its properties", error),
             }
         }
         counts.report(&self, output)
@@ -78,7 +81,7 @@ impl DeleteMany {
         };
         let (name, props) = (&self.bucket, and_props(has_props));
         let what = match &self.prefix {
-            Some(prefix) => format!("{count} objects of {name} that begin with {prefix:?}"),
+            Some(prefix) => format!("the objects of {name} that begin with {prefix:?} ({count})"),
             None => format!("all objects of {name} ({count}){props}"),
         };
         if self.prefix.is_none() && !can_ask() {
@@ -101,7 +104,7 @@ impl DeleteMany {
     ) -> Done {
         let (mut flow, mut count) = (Flow::stdout(), 0);
         while !next.is_empty() {
-            count += next.len();
+            count += next.len() as u64;
             for key in next.into_iter().filter(|_| !output.is_json()) {
                 if !flow.write(format!("{}\n", Key(key)).as_bytes())? {
                     return Ok(exit::OK);
@@ -115,7 +118,8 @@ impl DeleteMany {
             output
                 .document(&json!({ "bucket": bucket, "prefix": prefix, "would_delete": count }))?;
         }
-        output.note(format!("would delete {count} objects of {bucket}{}", and_props(has_props)));
+        let objects = counted(count, "object");
+        output.note(format!("would delete {objects} of {bucket}{}", and_props(has_props)));
         Ok(exit::OK)
     }
 
@@ -139,10 +143,12 @@ impl DeleteMany {
             match gathered {
                 Ok(keys) if keys.is_empty() => break,
                 _ if interrupt.came() => {
-                    counts.stop(EARLY, Failure::new(exit::FAILURE, "interrupted"));
+                    counts.stopped =
+                        Some(Failure::new(exit::FAILURE, format!("{EARLY}: interrupted")));
+                    counts.may_get_further = true;
                 }
                 Ok(keys) => next = keys,
-                Err(error) => counts.stop(EARLY, error.into()),
+                Err(error) => counts.stop(EARLY, error),
             }
         }
         counts
@@ -187,6 +193,8 @@ struct Counts {
     stopped: Option<Failure>,
     /// True if the bucket's properties were removed.
     is_reset: bool,
+    /// True if some failure may be gone in another run.
+    may_get_further: bool,
 }
 
 impl Counts {
@@ -197,19 +205,22 @@ impl Counts {
                 Err(error) => {
                     self.failed += 1;
                     self.unknown += u64::from(error.outcome() == Outcome::Unknown);
+                    self.may_get_further |= error.retryable();
                     self.first.get_or_insert(error);
                 }
             }
         }
     }
 
-    fn stop(&mut self, consequence: &str, failure: Failure) {
+    fn stop(&mut self, consequence: &str, error: Error) {
+        self.may_get_further |= error.retryable();
+        let failure = Failure::from(error);
         let message = format!("{consequence}: {}", failure.message);
         self.stopped = Some(Failure { message, ..failure });
     }
 
     fn report(self, wish: &DeleteMany, output: Output) -> Done {
-        let Self { deleted, failed, unknown, first, stopped, is_reset } = self;
+        let Self { deleted, failed, unknown, first, stopped, is_reset, may_get_further } = self;
         let DeleteMany { bucket, prefix, .. } = wish;
         if output.is_json() {
             output.document(&json!({
@@ -220,21 +231,44 @@ impl Counts {
                 "unknown": unknown,
             }))?;
         } else {
-            output.line(format!("deleted {deleted} objects of {bucket}{}", and_props(is_reset)))?;
+            let objects = counted(deleted, "object");
+            output.line(format!("deleted {objects} of {bucket}{}", and_props(is_reset)))?;
         }
-        let mut parts = Vec::new();
+        let (mut parts, deletes) = (Vec::new(), counted(failed, "delete"));
         match (&first, unknown) {
             (None, _) => {}
-            (Some(error), 0) => parts.push(format!("{failed} objects were not deleted: {error}")),
+            (Some(error), 0) => parts.push(format!("{deletes} failed: {error}")),
             (Some(error), _) => parts.push(format!(
-                "{failed} deletes failed, {unknown} of which may have been applied: {error}"
+                "{deletes} failed, {unknown} of which may have been applied: {error}"
             )),
         }
         if let Some(stopped) = &stopped {
             parts.push(stopped.message.clone());
         }
         let Some(failure) = stopped.or(first.map(Failure::from)) else { return Ok(exit::OK) };
-        let message = format!("{}; run it again to delete the rest", parts.join("; "));
-        Err(Failure { message, ..failure })
+        if may_get_further {
+            parts.push("run it again to delete the rest".to_owned());
+        }
+        Err(Failure { message: parts.join("; "), ..failure })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::exit::tests::refusal;
+
+    #[test]
+    fn another_run_is_advised_only_if_it_may_help() {
+        for (status, is_advised) in [(403, false), (400, false), (503, true)] {
+            let (bucket, prefix, write) = ("b".to_owned(), None, WriteArgs::default());
+            let wish =
+                DeleteMany { bucket, prefix, write, yes: true, dry_run: false, with_props: false };
+            let mut counts = Counts::default();
+            counts.add(vec![Err(refusal(status))]);
+            let message = counts.report(&wish, Output::new(false)).unwrap_err().message;
+            assert!(message.starts_with("1 delete failed"), "{message}");
+            assert_eq!(message.contains("run it again"), is_advised, "{message}");
+        }
     }
 }

@@ -84,7 +84,8 @@ impl Get {
                 let count = read.versions.len();
                 let message = format!(
                     "{}/{} has {count} concurrent versions: choose one with --sibling or \
-                     --resolve lww, or merge them and put the result with the context of this get",
+                     --resolve lww; to make one of them all, put a value with the context of this \
+                     get, or with `atoll put --replace`",
                     self.bucket, self.key
                 );
                 Err(Failure::new(exit::CONFLICT, message))

@@ -124,7 +124,11 @@ impl Put {
         }
         let done = put.await?;
         self.context.write(done.context.as_ref())?;
-        print(&self.bucket, &self.key, "stored", &done, output)
+        print(&self.bucket, &self.key, "stored", &done, output)?;
+        if done.siblings > Some(1) && !self.replace {
+            output.note("`atoll put --replace` supersedes all versions that it finds");
+        }
+        Ok(exit::OK)
     }
 }
 

@@ -1,12 +1,12 @@
 //! `atoll status`.
 
-use atoll_client::{Client, MemberView};
+use atoll_client::{Client, HostDocument, MemberView};
 use dynamo_core::membership::member::MemberStatus;
 
-use crate::exit;
 use crate::output::{Done, Output, table};
+use crate::{exit, human};
 
-/// Prints the members, and the number of nodes that the answering router reaches.
+/// Prints the members with their disks, and the number of nodes that the answering router reaches.
 pub(crate) async fn run(client: &Client, output: Output) -> Done {
     let cluster = client.cluster().status().await?;
     if output.is_json() {
@@ -16,8 +16,12 @@ pub(crate) async fn run(client: &Client, output: Output) -> Done {
     let id = cluster.cluster.map_or_else(|| "not founded yet".to_owned(), |id| id.to_string());
     let partitions = cluster.partitions.map_or_else(|| "-".to_owned(), |count| count.to_string());
     output.line(format!("cluster {id}  ring {}  partitions {partitions}", cluster.version))?;
-    // Reachability is the router's own view. The members are listed even without it.
-    if let Ok(health) = client.cluster().health().await {
+    // Reachability is the router's own view. The members are listed even without it, and without
+    // their disks, which earlier releases do not tell.
+    let asked = client.cluster();
+    let (health, hosts) = tokio::join!(asked.health(), asked.hosts());
+    let hosts = hosts.map(|hosts| hosts.nodes).unwrap_or_default();
+    if let Ok(health) = health {
         output.line(format!(
             "{}  {} of {} nodes reachable",
             health.status, health.nodes_reachable, health.nodes
@@ -25,10 +29,11 @@ pub(crate) async fn run(client: &Client, output: Output) -> Done {
     }
     let mut rows = table(vec![
         "NAME", "STATE", "ZONE", "WEIGHT", "OWNS", "REPLICAS", "HOLDS", "PENDING", "ROUTER",
-        "STORAGE", "NODE",
+        "STORAGE", "NODE", "FREE", "DISK",
     ]);
     for member in &cluster.members {
-        rows.add_row(row(member));
+        let host = hosts.iter().find(|host| host.node == member.node);
+        rows.add_row(row(member, host.and_then(|host| host.report.as_ref())));
     }
     output.table(&rows)?;
     for member in cluster.members.iter().filter(|member| member.status == MemberStatus::Removed) {
@@ -50,7 +55,7 @@ pub(crate) async fn run(client: &Client, output: Output) -> Done {
     Ok(exit::OK)
 }
 
-fn row(member: &MemberView) -> Vec<String> {
+fn row(member: &MemberView, host: Option<&HostDocument>) -> Vec<String> {
     let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "-".to_owned());
     vec![
         member.name.clone(),
@@ -64,5 +69,7 @@ fn row(member: &MemberView) -> Vec<String> {
         text(&member.addresses.router),
         text(&member.addresses.storage),
         member.node.to_string(),
+        text(&host.and_then(|host| host.free_bytes).map(human::bytes)),
+        text(&host.and_then(|host| host.disk_bytes).map(human::bytes)),
     ]
 }

@@ -177,7 +177,7 @@ mod tests {
         let mut opened = recognize(Cursor::new(bytes), expected).unwrap();
         let records = transcript(opened.records.as_mut());
         let texts = records.iter().map(|record| record.split_once(' ').unwrap().1.to_owned());
-        texts.filter(|text| text != "blank").collect()
+        texts.filter(|text| text != "blank" && text != "header").collect()
     }
 
     #[test]

@@ -63,6 +63,8 @@ pub enum Next {
     Line(Line),
     /// The number of a line of blanks.
     Blank(u64),
+    /// The number of a row that repeats the header, as where files were joined.
+    Header(u64),
     /// A line that cannot be stored.
     Bad(u64, LineError),
     End,
@@ -243,6 +245,7 @@ pub(super) mod tests {
                     format!("{number} {}", String::from_utf8_lossy(&bytes))
                 }
                 Ok(Next::Blank(number)) => format!("{number} blank"),
+                Ok(Next::Header(number)) => format!("{number} header"),
                 Ok(Next::Bad(number, LineError::TooLong)) => format!("{number} longer"),
                 Ok(Next::Bad(number, error)) => {
                     format!("{number} {}", beginning(error.to_string()))

@@ -12,6 +12,7 @@ use super::args::Options;
 use super::object::KeyHash;
 use super::source::Entry;
 use crate::exit::{self, Exit};
+use crate::human::counted;
 use crate::output::{Done, Failure, Output, complain};
 
 /// Maximum failures that are reported with their line. The others are only counted.
@@ -33,6 +34,27 @@ pub(super) enum Ending {
     Broken(String),
 }
 
+/// The reason why a line has failed. It decides what the report advises.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// The same line may succeed later.
+    Passing,
+    /// This line is wrong, or its key's present value is in the way.
+    Line,
+    /// Other lines would fail alike: the API key or an option is refused.
+    Command,
+}
+
+impl Cause {
+    fn of(error: &Error) -> Self {
+        match (error, error.problem().map(|problem| problem.status)) {
+            _ if error.retryable() => Self::Passing,
+            (Error::Name(_), _) | (_, Some(409 | 412..=414 | 422)) => Self::Line,
+            _ => Self::Command,
+        }
+    }
+}
+
 /// The results of all lines.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
@@ -43,11 +65,13 @@ pub(super) struct Counts {
     pub(super) stored: u64,
     bytes: u64,
     pub(super) blank: u64,
+    /// Rows that repeat the header.
+    pub(super) headers: u64,
     pub(super) expired: u64,
     /// Keys that now have concurrent versions. `None` if no answer told.
     concurrent: Option<HashSet<KeyHash>>,
     /// The failures that come first in the file.
-    failures: BTreeMap<u64, (String, Exit)>,
+    failures: BTreeMap<u64, (String, Exit, Cause)>,
     failed: u64,
     /// Failed lines that may have been stored all the same.
     unknown: u64,
@@ -64,9 +88,9 @@ impl Counts {
         !self.keep_going && self.failures.first_key_value().is_some_and(|(at, _)| *at < number)
     }
 
-    pub(super) fn add_failure(&mut self, number: u64, message: String, exit: Exit) {
+    pub(super) fn add_failure(&mut self, number: u64, message: String, exit: Exit, cause: Cause) {
         self.failed += 1;
-        self.failures.insert(number, (message, exit));
+        self.failures.insert(number, (message, exit, cause));
         if self.failures.len() > FAILURES_SHOWN_MAX {
             self.failures.pop_last();
         }
@@ -81,7 +105,7 @@ impl Counts {
     pub(super) fn add_taken(&mut self, entry: &Entry) {
         let key = String::from_utf8_lossy(&entry.object.key);
         let message = format!("key {key:?} has another value; --replace overwrites it");
-        self.add_failure(entry.number, message, exit::CONFLICT);
+        self.add_failure(entry.number, message, exit::CONFLICT, Cause::Line);
     }
 
     pub(super) fn add_put(&mut self, entry: &Entry, result: &Result<PutResult, Error>) {
@@ -105,7 +129,7 @@ impl Counts {
         let key = String::from_utf8_lossy(&entry.object.key);
         let message = format!("key {key:?}: {error} (outcome {outcome})");
         self.unknown += u64::from(outcome == Outcome::Unknown);
-        self.add_failure(entry.number, message, exit::of(error));
+        self.add_failure(entry.number, message, exit::of(error), Cause::of(error));
     }
 
     /// Prints the counts and the failures.
@@ -135,31 +159,48 @@ impl Counts {
             Ending::Interrupted => parts.push("interrupted".to_owned()),
             Ending::Broken(reason) => parts.push(reason.clone()),
         }
+        let lines = counted(self.failed, "line");
         match (self.failed, self.unknown) {
             (0, _) => {}
-            (failed, 0) => parts.push(format!("{failed} lines were not stored")),
-            (failed, unknown) => {
-                parts.push(format!("{failed} lines failed, {unknown} of which may be stored"));
-            }
+            (1, 0) => parts.push(format!("{lines} was not stored")),
+            (_, 0) => parts.push(format!("{lines} were not stored")),
+            (_, unknown) => parts.push(format!("{lines} failed, {unknown} of which may be stored")),
         }
-        if let Some(line) = self.next_line(ending) {
-            let other = if self.stops_before(u64::MAX) { ", or use --keep-going" } else { "" };
-            parts.push(format!("stopped: go on with --start-line {line}{other}"));
-        }
-        let exit = self.failures.values().next().map_or(exit::FAILURE, |(_, exit)| *exit);
+        parts.extend(self.next_line(ending).map(|line| self.advice(line, ending)));
+        let exit = self.failures.values().next().map_or(exit::FAILURE, |(_, exit, _)| *exit);
         (!parts.is_empty()).then(|| Failure::new(exit, parts.join("; ")))
+    }
+
+    /// Says how to go on with `line`, if that can help.
+    fn advice(&self, line: u64, ending: &Ending) -> String {
+        let go_on = match self.stored {
+            0 => "run it again".to_owned(),
+            _ => format!("go on with --start-line {line}"),
+        };
+        match (self.failures.get(&line).map(|(.., cause)| *cause), ending) {
+            (Some(Cause::Passing), _) => format!("stopped: {go_on}, or use --keep-going"),
+            (Some(Cause::Line), _) => {
+                format!(
+                    "stopped: mend line {line} and {go_on}, or skip such lines with --keep-going"
+                )
+            }
+            (Some(Cause::Command), _) => format!("stopped at line {line}"),
+            (None, Ending::Broken(_)) => format!("stopped: mend the file and {go_on}"),
+            (None, _) => format!("stopped: {go_on}"),
+        }
     }
 
     fn print_json(&self, ending: &Ending, output: Output) -> std::io::Result<()> {
         let failures: Vec<_> = self
             .failures
             .iter()
-            .map(|(line, (message, _))| json!({ "line": line, "error": message }))
+            .map(|(line, (message, ..))| json!({ "line": line, "error": message }))
             .collect();
         output.document(&json!({
             "stored": self.stored,
             "bytes": self.bytes,
             "blank": self.blank,
+            "repeated_headers": self.headers,
             "expired": self.expired,
             "concurrent": self.concurrent.as_ref().map(HashSet::len),
             "failed": self.failed,
@@ -172,23 +213,26 @@ impl Counts {
     }
 
     fn print(&self, file: &Path, output: Output) -> std::io::Result<()> {
-        for (number, (message, _)) in self.failures.iter().take(FAILURES_PRINTED_MAX) {
+        for (number, (message, ..)) in self.failures.iter().take(FAILURES_PRINTED_MAX) {
             complain(format!("{}:{number}: {message}", file.display()));
         }
         let hidden = self.failed.saturating_sub(FAILURES_PRINTED_MAX as u64);
         if hidden > 0 {
-            complain(format!("and {hidden} more failures"));
+            complain(format!("and {}", counted(hidden, "more failure")));
         }
-        let mut line = format!("stored {} objects, {} bytes", self.stored, self.bytes);
         let concurrent = self.concurrent.as_ref().map_or(0, HashSet::len) as u64;
-        for (count, what) in [
-            (self.failed, "failed"),
-            (self.blank, "blank lines"),
-            (self.expired, "had expired"),
-            (concurrent, "now have concurrent versions"),
+        let have = if concurrent == 1 { "has" } else { "have" };
+        let (objects, bytes) = (counted(self.stored, "object"), counted(self.bytes, "byte"));
+        let mut line = format!("stored {objects}, {bytes}");
+        for (count, words) in [
+            (self.failed, format!("{} failed", self.failed)),
+            (self.blank, counted(self.blank, "blank line")),
+            (self.headers, counted(self.headers, "repeated header")),
+            (self.expired, format!("{} had expired", self.expired)),
+            (concurrent, format!("{concurrent} now {have} concurrent versions")),
         ] {
             if count > 0 {
-                line.push_str(&format!(", {count} {what}"));
+                line.push_str(&format!(", {words}"));
             }
         }
         output.line(line)
@@ -198,12 +242,13 @@ impl Counts {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::exit::tests::refusal;
 
     #[test]
     fn the_line_to_go_on_with_is_the_first_that_failed_however_late_its_answer() {
-        let mut counts = Counts { last_line: 900, ..Counts::default() };
+        let mut counts = Counts { last_line: 900, stored: 6, ..Counts::default() };
         for number in (200..500).chain([7]) {
-            counts.add_failure(number, String::new(), exit::UNAVAILABLE);
+            counts.add_failure(number, String::new(), exit::UNAVAILABLE, Cause::Passing);
         }
         assert!(counts.stops_before(8) && !counts.stops_before(6));
         let failure = counts.failure(&Ending::Stopped).unwrap();
@@ -213,14 +258,33 @@ mod tests {
     }
 
     #[test]
+    fn the_advice_fits_the_cause() {
+        let rows = [
+            (403, 0, " at line 7"),
+            (403, 6, " at line 7"),
+            (503, 0, ": run it again, or use --keep-going"),
+            (413, 0, ": mend line 7 and run it again, or skip"),
+            (413, 6, ": mend line 7 and go on with --start-line 7, or skip"),
+        ];
+        for (status, stored, advice) in rows {
+            let mut counts = Counts { stored, ..Counts::default() };
+            counts.add_failure(7, String::new(), exit::FAILURE, Cause::of(&refusal(status)));
+            let message = counts.failure(&Ending::Stopped).unwrap().message;
+            let expected = format!("1 line was not stored; stopped{advice}");
+            assert!(message.starts_with(&expected), "{message}");
+        }
+    }
+
+    #[test]
     fn only_a_whole_file_is_a_success() {
-        let counts = Counts { last_line: 9, ..Counts::default() };
+        let counts = Counts { last_line: 9, stored: 9, ..Counts::default() };
         assert!(counts.failure(&Ending::Whole).is_none());
-        for (ending, reason) in
-            [(Ending::Interrupted, "interrupted"), (Ending::Broken("cut".to_owned()), "cut")]
-        {
+        for (ending, reason) in [
+            (Ending::Interrupted, "interrupted; stopped:"),
+            (Ending::Broken("cut".to_owned()), "cut; stopped: mend the file and"),
+        ] {
             let message = counts.failure(&ending).unwrap().message;
-            assert_eq!(message, format!("{reason}; stopped: go on with --start-line 10"));
+            assert_eq!(message, format!("{reason} go on with --start-line 10"));
         }
     }
 }

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 
 use super::args::{Import, Load, Options};
 use super::lane::{Job, Lane};
-use super::report::{Counts, Ending};
+use super::report::{Cause, Counts, Ending};
 use super::source::{Entry, Item, Meaning, Source};
 use crate::cmd::confirm::Interrupt;
 use crate::exit;
@@ -146,9 +146,13 @@ async fn deal(
                 counts.last_line = number;
                 counts.blank += 1;
             }
+            Item::Header(number) => {
+                counts.last_line = number;
+                counts.headers += 1;
+            }
             Item::Bad(number, error) => {
                 counts.last_line = number;
-                counts.add_failure(number, error.to_string(), exit::FAILURE);
+                counts.add_failure(number, error.to_string(), exit::FAILURE, Cause::Line);
             }
             Item::End(lines) => {
                 counts.last_line = lines;

@@ -52,6 +52,8 @@ pub(super) enum Item {
     /// Something that the user should know.
     Warning(String),
     Blank(u64),
+    /// A repeated header.
+    Header(u64),
     Bad(u64, LineError),
     /// The file has so many lines.
     End(u64),
@@ -146,6 +148,7 @@ impl Source {
                     _ => continue,
                 },
                 Ok(Next::Blank(number)) if number >= self.start_line => Item::Blank(number),
+                Ok(Next::Header(number)) if number >= self.start_line => Item::Header(number),
                 Ok(Next::Bad(number, error)) if number >= self.start_line => {
                     Item::Bad(number, error)
                 }

@@ -140,12 +140,10 @@ impl<R: Read> Table<R> {
         if json.len() > VALUE_BYTES_MAX { Err(LineError::TooLong) } else { Ok(json) }
     }
 
-    /// True if the present row is empty, or repeats the header as where files were joined.
-    fn is_blank(&self) -> bool {
-        let cells = &self.rows.cells;
+    /// True if the present row repeats the header. That of one column may be a key.
+    fn is_header(&self) -> bool {
         let header = self.header.iter().map(String::as_bytes);
-        cells.as_slice().trim_ascii().is_empty()
-            || (self.header.len() > 1 && cells.iter().map(name).eq(header))
+        self.header.len() > 1 && self.rows.cells.iter().map(name).eq(header)
     }
 }
 
@@ -156,8 +154,11 @@ impl<R: Read> Records for Table<R> {
             let reason = "a quote is not closed, or one within a cell is not doubled";
             return Ok(Next::Bad(number, LineError::Row(reason.to_owned())));
         }
-        if self.is_blank() {
+        if self.rows.cells.as_slice().trim_ascii().is_empty() {
             return Ok(Next::Blank(number));
+        }
+        if self.is_header() {
+            return Ok(Next::Header(number));
         }
         Ok(match self.object() {
             Ok(json) => Next::Line(Line { number, bytes: json.into() }),
@@ -282,7 +283,7 @@ mod tests {
             let first = format!(r#"4 {{"id":"1","v":"a{}b"}}"#, end.escape_default());
             assert_eq!(
                 transcript(&mut table),
-                [&first, "7 blank", "8 blank", r#"9 {"id":"2","v":""}"#]
+                [&first, "7 blank", "8 header", r#"9 {"id":"2","v":""}"#]
             );
         }
     }

@@ -17,6 +17,7 @@ use self::target::{Target, is_stdout};
 use super::bucket::no_bucket;
 use super::confirm::Interrupt;
 use crate::exit;
+use crate::human::counted;
 use crate::load::exported;
 use crate::output::{Done, Failure, Flow, Output};
 use crate::patience::patiently;
@@ -101,7 +102,7 @@ impl Counts {
                 "lines": lines,
             }));
         }
-        output.line(format!("{objects} objects of {bucket} in {}", file.display()))
+        output.line(format!("{} of {bucket} in {}", counted(*objects, "object"), file.display()))
     }
 }
 

@@ -10,7 +10,10 @@ use crate::scene::{hints_drain, scene};
 #[test]
 fn a_dry_run_and_a_missing_confirmation_delete_nothing() {
     let cluster = &scene(1);
-    run(cluster, &["load", "b", "--key", "id"], "id\na1\na2\nb1\n");
+    let said = run(cluster, &["load", "b", "--key", "id"], "id,v\na1,\na2,\nid,v\nb1,\n,\n");
+    assert_eq!(said, "stored 3 objects, 54 bytes, 1 blank line, 1 repeated header\n");
+    assert_eq!(run(cluster, &["delete", "b", "a1", "--dry-run"], ""), "a1\n");
+    assert_eq!(run(cluster, &["delete", "b", "a", "--dry-run"], ""), "");
     let all = "a1\na2\nb1\n";
     assert_eq!(run(cluster, &["delete", "b", "--prefix", "a", "--dry-run"], ""), "a1\na2\n");
     for command in [&["delete", "b", "--all"], &["bucket", "delete", "b"]] {
@@ -20,6 +23,12 @@ fn a_dry_run_and_a_missing_confirmation_delete_nothing() {
     }
     assert_eq!(run(cluster, &["list", "b"], ""), all);
     assert_eq!(complaint(cluster, &["bucket", "delete", "typo", "--yes"], "").0, 3);
+    let (code, said) = complaint(cluster, &["delete", "typo", "--all"], "");
+    assert!(code == 3 && said.contains("no bucket typo"), "{said}");
+    for command in [&["put", "b", "a1", "other"][..], &["get", "b", "a1"]] {
+        let (_, said) = complaint(cluster, command, "");
+        assert!(said.contains("put --replace"), "{said}");
+    }
 }
 
 #[test]
@@ -38,7 +47,14 @@ fn buckets_are_emptied_and_deleted_while_a_host_is_away() {
         lines.any(|line| line.starts_with(bucket) && line.ends_with(end))
     };
     eventually("the objects are counted", Duration::from_secs(60), || {
-        has_line("gone n=3", "lww fsync 600 objects 6.92 KiB")
+        has_line("gone n=3", "lww fsync 600 6.92 KiB")
+    });
+    assert!(complaint(cluster, &["bucket", "list"], "").1.starts_with("BUCKET "));
+    assert!(run(cluster, &["bucket", "list"], "").starts_with("emptied "), "scripts get no header");
+    eventually("the disks of two hosts are shown", Duration::from_secs(60), || {
+        let status = run(cluster, &["status"], "");
+        let hosts = status.lines().filter(|line| line.starts_with("host-"));
+        hosts.filter(|line| line.ends_with("iB")).count() == 2 && status.contains(" -\n")
     });
     let said = run(cluster, &["delete", "emptied", "--all", "--yes"], "");
     assert_eq!(said, "deleted 600 objects of emptied\n");
@@ -54,6 +70,7 @@ fn buckets_are_emptied_and_deleted_while_a_host_is_away() {
         ring["buckets"]["emptied"].is_object() && ring["buckets"]["gone"].is_null()
     });
     eventually("one empty bucket is left", Duration::from_secs(60), || {
-        has_line("emptied", " 0 objects 0 B") && !has_line("gone", "")
+        has_line("emptied", " 0 0 B") && !has_line("gone", "")
     });
+    assert_eq!(run(cluster, &["delete", "emptied", "--all"], ""), "deleted 0 objects of emptied\n");
 }

@@ -207,7 +207,7 @@ fn a_bad_line_ends_the_command_although_its_input_stays_open() {
     writeln!(input, "{}\nbad", line(0, "x")).expect("the command reads");
     eventually("it ends", Duration::from_secs(60), || import.try_wait().expect("ours").is_some());
     let said = import.wait_with_output().expect("it has ended").stdout;
-    assert_eq!(String::from_utf8_lossy(&said), "stored 1 objects, 1 bytes, 1 failed\n");
+    assert_eq!(String::from_utf8_lossy(&said), "stored 1 object, 1 byte, 1 failed\n");
 }
 
 #[test]

@@ -54,7 +54,7 @@ fn lines_of_unknown_outcome_are_repeated() {
     });
     let lines = r#"{"key":"k","value":"v"}"#;
     let said = run(cluster, &["import", "b", "--endpoint", &endpoint], lines);
-    assert_eq!(said, "stored 1 objects, 1 bytes\n");
+    assert_eq!(said, "stored 1 object, 1 byte\n");
     assert!(batches.load(Ordering::Relaxed) > LOST);
     assert_eq!(run(cluster, &["export", "b"], "").trim_end(), lines);
 }
