@@ -339,6 +339,7 @@ step('hundreds of nodes and 1,024 partitions stay usable', async () => {
   await shoot('large-buckets', {});
   await browser.press('Show all 1,000');
   await sees('#bucket-table tr', /^tenant-999/);
+  await sees('#bucket-table tr', /^tenant-000––3/);
   await page.goto(`${origin}/console/#movement`);
   await sees('#moves tbody tr', /node-/);
   assert.deepEqual(complaints, []);

@@ -25,6 +25,7 @@ export function overviewSteps(browser, cluster) {
       await browser.sees('.figure', `Release${release}`);
       await browser.sees('.figure', /on every host/);
       for (const host of [1, 2, 3]) await browser.sees('#hosts tbody tr', new RegExp(`host-${host}.*reachable${release}.*\\d+ % of .*iB.*iB[1-9]\\d*$`));
+      await browser.sees('#hosts th', /Disk, used or reserved/);
       await assertNoHostWarns(page, 3);
     }],
     ['charts have the requests of all routers, and a time axis', async () => {

@@ -71,12 +71,13 @@ export function bucketTable(filter, rerender) {
 
 // Properties that differ from the defaults stand out.
 function row({ bucket, objects, bytes: size, props }) {
-  const { defaults } = sources.buckets.data;
+  const { defaults, complete } = sources.buckets.data;
+  const known = complete || objects > 0;
   const property = (words) => (words(props) === words(defaults) ? h('span.quiet', {}, words(props)) : h('b', {}, words(props)));
   return {
     key: bucket,
     cells: [
-      h('a.entry.bucket', { href: address(bucket) }, bucket), number(objects), bytes(size),
+      h('a.entry.bucket', { href: address(bucket) }, bucket), number(known ? objects : null), bytes(known ? size : null),
       ...[({ n }) => number(n), quorums, reconciliation, ({ durability }) => durability, life].map(property),
     ],
   };

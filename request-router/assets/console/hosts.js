@@ -16,7 +16,7 @@ const COLUMNS = [
   { head: 'Host', by: (node) => node.name },
   { head: 'Reachable', by: (node) => Number(node.reachable ?? -1) },
   { head: 'Release', by: (node) => releaseOf(node) ?? '' },
-  { head: 'Disk', by: (node) => usedPercent(node.usage) ?? -1 },
+  { head: 'Disk, used or reserved', by: (node) => usedPercent(node.usage) ?? -1 },
   { head: 'Free', num: true, by: (node) => node.usage?.free_bytes ?? -1 },
   { head: 'Atoll’s files', num: true, by: (node) => node.usage?.data_bytes ?? -1 },
   { head: 'Copies of objects', num: true, by: (node) => node.usage?.objects ?? -1 },
@@ -26,6 +26,7 @@ const view = { order: new Order(COLUMNS), all: false };
 
 const releaseOf = (node) => node.usage?.version ?? (node.outdated ? 'earlier' : null);
 
+// Unlike the share of `df`, it has the blocks that the file system reserves: Atoll cannot write them.
 const usedPercent = (usage) => (usage?.disk_bytes > 0 ? 100 * (1 - usage.free_bytes / usage.disk_bytes) : null);
 const diskKind = (usage) => (usedPercent(usage) >= TIGHT_PERCENT ? 'warn' : '');
 
