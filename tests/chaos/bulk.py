@@ -24,6 +24,8 @@ KEYS_OF_A_BATCH = 4
 WRITE_PAUSE_S, READ_PAUSE_S = 0.1, 0.4
 # For watches, and for requests of many keys on a busy machine. A door waits longer.
 TIMEOUT_MS = 8000
+# The exit code of an export that finds neither objects nor properties.
+NO_BUCKET = 3
 NO_ANSWER = (OSError, http.client.HTTPException)
 
 # The values of keys, as `History.judge` takes them.
@@ -167,14 +169,16 @@ class Bulk:
         return True
 
     def export(self, _: Door, bucket: str) -> bool:
-        """Runs `atoll export`. True if it ends with 0."""
+        """Runs `atoll export`. True if it says that it is whole, or that the bucket has nothing."""
         began = time.monotonic()
         command = [self.hosts.binary, "--endpoint", self.hosts.url(random.choice(self.hosts.numbers())), "export", bucket]
         command += ["--timeout-ms", str(TIMEOUT_MS)]
         try:
             # It waits long for replicas that are away, and the other buckets would not be read meanwhile.
-            done = subprocess.run(command, capture_output=True, check=True, timeout=TIMEOUT_MS / 1000)
-        except subprocess.SubprocessError:
+            done = subprocess.run(command, capture_output=True, check=False, timeout=TIMEOUT_MS / 1000)
+        except subprocess.TimeoutExpired:
+            return False
+        if done.returncode not in (0, NO_BUCKET):
             return False
         answers = {key: [] for key in KEYS}
         for line in map(json.loads, done.stdout.splitlines()):
