@@ -84,9 +84,17 @@ impl Mark {
         Self(with_suffix(path, MARK).into())
     }
 
-    /// True if the engine has panicked over the file since its last check.
+    /// True if the engine has panicked over the file since its last check, or a check has not ended.
     pub fn is_made(&self) -> bool {
         self.0.exists()
+    }
+
+    /// Creates the mark, durably.
+    ///
+    /// # Errors
+    /// If its file cannot be written.
+    pub fn make(&self) -> io::Result<()> {
+        File::create(&self.0)?.sync_all()
     }
 
     /// Removes the mark, because the file was checked or is no longer in use.
@@ -125,7 +133,7 @@ fn install() {
     std::panic::set_hook(Box::new(move |panic| {
         let mark = IN_USE.with(|mark| mark.try_borrow().ok().and_then(|mark| mark.clone()));
         if let Some(mark) = mark
-            && let Err(error) = File::create(&mark).and_then(|file| file.sync_all())
+            && let Err(error) = Mark(Arc::clone(&mark)).make()
         {
             tracing::error!(%error, ?mark, "a file could not be marked as suspect");
         }

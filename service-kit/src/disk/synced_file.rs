@@ -9,14 +9,13 @@
 
 use std::fs::{File, OpenOptions, Permissions};
 use std::io;
-use std::ops::Bound;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 use redb::backends::FileBackend;
-use redb::{BackendError, Builder, Database, DatabaseError, StorageBackend};
+use redb::{Builder, Database, DatabaseError, StorageBackend};
 
 use crate::limits::UNSYNCED_BYTES_MAX;
 
@@ -129,6 +128,28 @@ fn open_private(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
+/// The methods of a [`StorageBackend`] that lock and close it, passed on to its field `$file`.
+#[macro_export]
+macro_rules! forward_locks {
+    ($file:ident) => {
+        $crate::forward_locks!($file: try_lock_range bool, try_lock_shared_range bool, lock_range (),
+            lock_shared_range (), unlock_range (), query_lock_range bool);
+
+        fn close(&self) -> std::io::Result<()> {
+            self.$file.close()
+        }
+    };
+    ($file:ident: $($method:ident $result:ty),+) => {$(
+        fn $method(
+            &self,
+            start: std::ops::Bound<u64>,
+            end: std::ops::Bound<u64>,
+        ) -> Result<$result, redb::BackendError> {
+            self.$file.$method(start, end)
+        }
+    )+};
+}
+
 /// An open file that keeps its writes in memory until they are on disk.
 #[derive(Debug)]
 pub struct SyncedFile<F> {
@@ -169,37 +190,7 @@ impl<F: StorageBackend> StorageBackend for SyncedFile<F> {
         Ok(())
     }
 
-    fn close(&self) -> io::Result<()> {
-        self.file.close()
-    }
-
-    fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.file.try_lock_range(start, end)
-    }
-
-    fn try_lock_shared_range(
-        &self,
-        start: Bound<u64>,
-        end: Bound<u64>,
-    ) -> Result<bool, BackendError> {
-        self.file.try_lock_shared_range(start, end)
-    }
-
-    fn lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.file.lock_range(start, end)
-    }
-
-    fn lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.file.lock_shared_range(start, end)
-    }
-
-    fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.file.unlock_range(start, end)
-    }
-
-    fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.file.query_lock_range(start, end)
-    }
+    crate::forward_locks!(file);
 }
 
 #[cfg(test)]

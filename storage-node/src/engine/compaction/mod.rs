@@ -19,6 +19,7 @@ use service_kit::time::Clock;
 
 use super::Engine;
 use super::error::EngineError;
+use super::redb_engine::RedbEngine;
 use super::redb_engine::holes::Usage;
 use super::space::{Headroom, Level, Space};
 use crate::limits::{
@@ -147,6 +148,12 @@ impl Compactor {
     /// Ends the thread, and a compaction after its present step. Blocks.
     pub fn stop(&self) {
         self.upkeep.control.lock().is_stopped = true;
+        // The thread may be waiting for a check.
+        self.upkeep
+            .engines
+            .iter()
+            .filter_map(|engine| engine.file())
+            .for_each(RedbEngine::end_checks);
         self.upkeep.changed.notify_all();
         if let Some(Err(_)) = self.thread.lock().take().map(JoinHandle::join) {
             tracing::error!("the thread of the compactor panicked");

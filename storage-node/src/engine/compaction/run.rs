@@ -7,6 +7,8 @@
 //!
 //! A copy never takes the room that values need. After each step the thread rests for as long as
 //! the step took, so requests keep most of the disk and the processor.
+//!
+//! If it finds damage, the writer of that file has it checked.
 
 use std::time::Instant;
 
@@ -55,8 +57,13 @@ impl Upkeep {
         let mut done = 0.0;
         for engine in &self.engines {
             let Some(file) = engine.file() else { continue };
-            let end = (done + file.usage(false, false)?.used as f64 / total).min(1.0);
-            self.compact_file(file, Span(done, end))?;
+            let used = file.usage(false, false).inspect_err(|error| file.note_failure(error))?.used;
+            let end = (done + used as f64 / total).min(1.0);
+            let compacted = self.compact_file(file, Span(done, end));
+            if let Err(CompactionError::Engine(error)) = &compacted {
+                file.note_failure(error);
+            }
+            compacted?;
             done = end;
         }
         Ok(())

@@ -52,7 +52,11 @@ impl Level {
 ///
 /// # Errors
 /// [`EngineError::Damaged`] if a node differs from its checksum, or the allocator takes it for free.
-pub(super) fn check(blocks: &dyn Blocks, progress: &mut dyn FnMut(f64)) -> Result<(), EngineError> {
+/// An error of `progress` ends the check.
+pub(super) fn check(
+    blocks: &dyn Blocks,
+    progress: &mut dyn FnMut(f64) -> Result<(), EngineError>,
+) -> Result<(), EngineError> {
     let commit = DurableCommit::read(blocks)?;
     let mut free = PageSet::new(commit.pages);
     let used = commit.free_pages(&mut |pages| free.insert(&pages))?;
@@ -61,7 +65,7 @@ pub(super) fn check(blocks: &dyn Blocks, progress: &mut dyn FnMut(f64)) -> Resul
     let mut done = 0;
     let mut checked = |pages: u64| {
         done += pages;
-        progress((done as f64 / total.unwrap_or(commit.pages).max(1) as f64).min(1.0));
+        progress((done as f64 / total.unwrap_or(commit.pages).max(1) as f64).min(1.0))
     };
     let mut level = Level::default();
     for table in commit.system_tables()?.into_iter().chain(commit.user_tables()?) {
@@ -83,7 +87,7 @@ fn sweep(
     commit: &DurableCommit<'_>,
     level: &Level,
     free: Option<&PageSet>,
-    checked: &mut dyn FnMut(u64),
+    checked: &mut dyn FnMut(u64) -> Result<(), EngineError>,
 ) -> Result<Level, EngineError> {
     let (mut below, mut sum, mut buffer) = (Level::default(), 0u128, Vec::new());
     for start in (0..commit.pages).step_by(CHECK_READ_PAGES as usize) {
@@ -101,7 +105,7 @@ fn sweep(
                 sum = sum.wrapping_add(term(pages.start, node.checksum));
                 node.children.into_iter().for_each(|child| below.add(child, commit.pages));
             }
-            checked(near.iter().map(|pages| pages.end - pages.start).sum());
+            checked(near.iter().map(|pages| pages.end - pages.start).sum())?;
         }
     }
     if sum == level.sum { Ok(below) } else { Err(damaged("a table")) }

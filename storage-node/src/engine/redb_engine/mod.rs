@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `file`, `tables`, `errors` | the file below redb; rows; redb's errors as ours |
 //! | `format`, `page_set` | reading redb's pages without redb |
-//! | `check` | the check of the whole file |
+//! | `check`, `suspicion` | the check of the whole file; its cause, progress and end |
 //! | `holes`, `rewrite` | returning free pages; writing all rows into full pages |
 //!
 //! Durability and quick repair are properties of each redb transaction, so both are set on every
@@ -27,6 +27,7 @@ mod format;
 pub(super) mod holes;
 mod page_set;
 pub(super) mod rewrite;
+mod suspicion;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -35,7 +36,6 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Instant;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
@@ -48,22 +48,18 @@ use self::errors::{open_error, storage_error, table_error, transaction_error, wr
 use self::file::{Blocks, DataFile, OpenFile};
 use self::holes::{Punchable, WatchedFile};
 use self::rewrite::FileCopy;
-use self::tables::{
-    OpenTables, ReadTable, ReadTables, definition, no_table, page_of, rows_of, value_of,
-};
+use self::suspicion::Suspicion;
+use self::tables::{OpenTables, ReadTable, definition, no_table, page_of, rows_of, value_of};
 use super::error::EngineError;
 use crate::engine::{Commit, Engine, KeyRange, Look, Rows, TableId, Work};
-use crate::limits::{CHECK_LOG_INTERVAL, QUICK_REPAIR_FILE_BYTES, UNSYNCED_PART_OF_FILE};
+use crate::limits::{QUICK_REPAIR_FILE_BYTES, UNSYNCED_PART_OF_FILE};
 
 /// One redb file with a fixed set of tables.
 pub struct RedbEngine {
     file: Box<dyn DataFile>,
     cache_bytes: usize,
     tables: &'static [&'static str],
-    /// Marks the file as suspect. `None` if the file has no path of its own.
-    mark: Option<Mark>,
-    /// Shows the finished fraction of a check.
-    checked: Option<Gauge>,
+    suspicion: Suspicion,
     /// `None` while the file is closed. A compaction swaps it without making readers wait.
     open: RwLock<Option<ArcSwap<Open>>>,
     /// Held during every write transaction.
@@ -134,8 +130,7 @@ impl RedbEngine {
             file,
             cache_bytes,
             tables,
-            mark,
-            checked,
+            suspicion: Suspicion::new(mark, checked),
             open: RwLock::new(None),
             writing: Mutex::default(),
             writes: AtomicU64::new(0),
@@ -151,8 +146,8 @@ impl RedbEngine {
             }
             made => made,
         })?;
-        if engine.mark.as_ref().is_some_and(Mark::is_made) {
-            tracing::warn!("the engine panicked at its last use of this file; checking the file");
+        if engine.suspicion.is_marked() {
+            tracing::warn!("this file was suspect at its last use; checking the file");
             if is_full {
                 // The check would take the half-written commit for damage.
                 engine.reopen_for_reads()?;
@@ -272,7 +267,7 @@ impl RedbEngine {
     /// Runs `work`; a panic inside redb means that it read a damaged page.
     fn guarded<T>(&self, work: impl FnOnce() -> Result<T, EngineError>) -> Result<T, EngineError> {
         let caught = || catch_unwind(AssertUnwindSafe(work));
-        let ended = match &self.mark {
+        let ended = match &self.suspicion.mark {
             Some(mark) => mark.watch(caught),
             None => caught(),
         };
@@ -397,7 +392,7 @@ impl Engine for RedbEngine {
             for name in self.tables {
                 tables.push(begun.open_table(definition(name)).map_err(table_error)?);
             }
-            look(&ReadTables { tables })
+            look(&OpenTables { tables, changes: None })
         })
     }
 
@@ -434,22 +429,7 @@ impl Engine for RedbEngine {
     fn verify(&self) -> Result<(), EngineError> {
         let slot = self.open.write();
         let open = slot.as_ref().ok_or(EngineError::Closed)?.load();
-        let show = |part: f64| self.checked.iter().for_each(|gauge| gauge.set(part));
-        let mut logged = Instant::now();
-        show(0.0);
-        let checked = check::check(open.blocks.as_ref(), &mut |part| {
-            show(part);
-            if logged.elapsed() >= CHECK_LOG_INTERVAL {
-                logged = Instant::now();
-                tracing::info!(percent = (100.0 * part) as u8, "checking the file");
-            }
-        });
-        show(1.0);
-        checked?;
-        if let Some(Err(error)) = self.mark.as_ref().map(Mark::remove) {
-            tracing::warn!(%error, "the mark of a suspect file could not be removed");
-        }
-        Ok(())
+        self.suspicion.check(open.blocks.as_ref())
     }
 
     fn rows(&self, table: TableId) -> Result<u64, EngineError> {

@@ -81,39 +81,14 @@ pub(super) fn no_table() -> EngineError {
     EngineError::Damaged("no such table".to_owned())
 }
 
-/// All tables in one read transaction.
-pub(super) struct ReadTables {
-    pub(super) tables: Vec<ReadTable>,
-}
-
-impl Snapshot for ReadTables {
-    fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        value_of(self.tables.get(table.0).ok_or_else(no_table)?, key)
-    }
-
-    fn page(
-        &self,
-        table: TableId,
-        range: KeyRange,
-        rows: usize,
-        bytes: usize,
-    ) -> Result<Rows, EngineError> {
-        page_of(self.tables.get(table.0).ok_or_else(no_table)?, &range, rows, bytes)
-    }
-
-    fn rows(&self, table: TableId) -> Result<u64, EngineError> {
-        rows_of(self.tables.get(table.0).ok_or_else(no_table)?)
-    }
-}
-
-/// All tables in one write transaction.
-pub(super) struct OpenTables<'txn> {
-    pub(super) tables: Vec<WriteTable<'txn>>,
+/// All tables in one transaction.
+pub(super) struct OpenTables<T> {
+    pub(super) tables: Vec<T>,
     /// The changes so far, if a copy of the file needs them.
     pub(super) changes: Option<Vec<Change>>,
 }
 
-impl Snapshot for OpenTables<'_> {
+impl<T: ReadableTable<&'static [u8], &'static [u8]>> Snapshot for OpenTables<T> {
     fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         value_of(self.tables.get(table.0).ok_or_else(no_table)?, key)
     }
@@ -133,7 +108,7 @@ impl Snapshot for OpenTables<'_> {
     }
 }
 
-impl OpenTables<'_> {
+impl OpenTables<WriteTable<'_>> {
     fn note(&mut self, change: impl FnOnce() -> Change) {
         if let Some(changes) = &mut self.changes {
             changes.push(change());
@@ -141,7 +116,7 @@ impl OpenTables<'_> {
     }
 }
 
-impl Tables for OpenTables<'_> {
+impl Tables for OpenTables<WriteTable<'_>> {
     fn put(&mut self, table: TableId, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
         self.note(|| Change::Row(table, key.to_vec(), Some(value.to_vec())));
         put(self.tables.get_mut(table.0).ok_or_else(no_table)?, key, value)

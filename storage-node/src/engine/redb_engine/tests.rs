@@ -138,6 +138,22 @@ fn a_start_removes_the_copy_of_an_unfinished_compaction() {
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
 }
 
+#[test]
+fn the_check_of_a_marked_file_begins_with_its_opening() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("file");
+    let (mark, checked) = (Mark::of(&path), Gauge::new("checked", "help").unwrap());
+    let _holder = open(&path);
+    for (is_marked, part) in [(false, 1.0), (true, 0.0)] {
+        if is_marked {
+            mark.make().unwrap();
+        }
+        let file = Box::new(DiskFile::new(path.clone()));
+        let opened = RedbEngine::open(file, 0, TABLES, Some(mark.clone()), Some(checked.clone()));
+        assert_eq!((opened.unwrap_err(), checked.get()), (EngineError::Locked, part));
+    }
+}
+
 /// Counts the reads of a file.
 struct Counted(std::fs::File, AtomicU64);
 
@@ -173,7 +189,11 @@ fn the_check_takes_few_reads_and_finds_what_redb_finds() {
     let check = |bytes: &[u8]| {
         std::fs::write(&copy, bytes).unwrap();
         let (file, mut parts) = (Counted(std::fs::File::open(&copy).unwrap(), 0.into()), vec![]);
-        check::check(&file, &mut |part| parts.push(part)).map(|()| (file.1.into_inner(), parts))
+        let mut note = |part| {
+            parts.push(part);
+            Ok(())
+        };
+        check::check(&file, &mut note).map(|()| (file.1.into_inner(), parts))
     };
     let (reads, parts) = check(&good).unwrap();
     assert!(reads < 50, "{reads} reads for {} pages", good.len() / 4096);

@@ -141,6 +141,7 @@ pub(crate) struct WriterParts {
 /// The handle on a writer thread.
 pub(crate) struct Writer {
     shared: Arc<WriterState>,
+    engine: Arc<dyn Engine>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -253,10 +254,10 @@ impl Writer {
             clock: parts.clock.clone(),
             metrics: parts.metrics.clone(),
         });
-        let name = parts.name.to_owned();
+        let (name, engine) = (parts.name.to_owned(), Arc::clone(&parts.engine));
         let run = Loop::new(Arc::clone(&shared), parts);
         let thread = std::thread::Builder::new().name(name).spawn(move || run.run())?;
-        Ok(Self { shared, thread: Mutex::new(Some(thread)) })
+        Ok(Self { shared, engine, thread: Mutex::new(Some(thread)) })
     }
 
     /// Queues a job; one that cannot be queued is finished at once, with the reason.
@@ -314,6 +315,9 @@ impl Writer {
     /// disk.
     pub(crate) fn stop(&self) -> bool {
         self.shared.queue.close();
+        if let Some(file) = self.engine.file() {
+            file.end_checks();
+        }
         let thread = self.thread.lock().take();
         let joined = thread.is_none_or(|thread| thread.join().is_ok());
         joined && self.state().takes_writes()

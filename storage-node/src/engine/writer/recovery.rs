@@ -7,6 +7,7 @@ use std::time::Duration;
 use dynamo_core::time::Mono;
 
 use super::super::error::{EngineError, StoreError};
+use super::super::redb_engine::RedbEngine;
 use super::super::space::Level;
 use super::super::state::StoreState;
 use super::WriteJob;
@@ -71,26 +72,28 @@ impl Loop {
 
     /// Asks if damage is suspected. If so, stops all writes and returns true.
     pub(super) fn is_in_doubt(&mut self) -> bool {
-        let error = match self.replacement.doubts() {
-            None => return false,
-            Some(SuspectedDamage::Structure) => {
-                EngineError::Damaged("a read found a damaged page".to_owned())
-            }
-            Some(SuspectedDamage::Records) => {
-                EngineError::Io("too many records are unreadable".to_owned())
-            }
-            Some(SuspectedDamage::Outdated) => {
-                self.recovery.is_outdated = true;
-                self.break_off(EngineError::Closed);
-                return true;
-            }
-            Some(SuspectedDamage::Vanished) => {
-                // This does not count as a sign of damage. If the check finds nothing, the file is
-                // good.
-                self.recovery.check = true;
-                EngineError::Io("records are missing".to_owned())
-            }
-        };
+        let in_file = self.engine.file().is_some_and(RedbEngine::take_damage);
+        let error =
+            match self.replacement.doubts().or(in_file.then_some(SuspectedDamage::Structure)) {
+                None => return false,
+                Some(SuspectedDamage::Structure) => {
+                    EngineError::Damaged("a read found a damaged page".to_owned())
+                }
+                Some(SuspectedDamage::Records) => {
+                    EngineError::Io("too many records are unreadable".to_owned())
+                }
+                Some(SuspectedDamage::Outdated) => {
+                    self.recovery.is_outdated = true;
+                    self.break_off(EngineError::Closed);
+                    return true;
+                }
+                Some(SuspectedDamage::Vanished) => {
+                    // This does not count as a sign of damage. If the check finds nothing, the file is
+                    // good.
+                    self.recovery.check = true;
+                    EngineError::Io("records are missing".to_owned())
+                }
+            };
         tracing::error!(%error, "the store takes no writes until its file is checked");
         self.break_off(error);
         true
@@ -136,6 +139,8 @@ impl Loop {
                     self.serve_again();
                     return true;
                 }
+                // The process stops, and has ended the check.
+                Err(EngineError::Closed) if !self.refuse_for(Duration::ZERO) => return false,
                 Err(error) if self.is_beyond_use(&error) => {
                     return self.quarantine(&error.to_string());
                 }

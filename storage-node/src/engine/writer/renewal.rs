@@ -20,7 +20,7 @@ use crate::engine::Engine;
 /// Suspected damage: the reason to reopen a file although no commit failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SuspectedDamage {
-    /// A read found a damaged page.
+    /// A read or a compaction found a damaged page.
     Structure,
     /// Too many records are unreadable to repair them one by one.
     Records,

@@ -13,6 +13,7 @@ use dynamo_core::ring::{PartitionSet, Partitions};
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::actor::Actor;
 use prometheus::Registry;
+use service_kit::disk::suspect::Mark;
 use service_kit::time::Clock;
 
 use super::super::names::tests::check as check_names;
@@ -26,7 +27,7 @@ use crate::config::StoreSettings;
 use crate::data_dir::{OpenedDir, open_data_dir};
 use crate::engine::Commit;
 use crate::engine::aside::{FilePlace, Place, count_aside};
-use crate::engine::error::StoreError;
+use crate::engine::error::{EngineError, StoreError};
 use crate::engine::space::Space;
 use crate::engine::test_disk::{Fault, FaultyDisk};
 use crate::engine::writer::{Location, RenewStep, ReplacementPolicy, StoreState};
@@ -158,6 +159,21 @@ fn a_damaged_file_is_replaced_while_the_process_runs() {
     assert_eq!((opened.file.store_id, opened.file.epoch), (after.store_id, after.epoch));
     assert_eq!(opened.inventory, None);
     assert_eq!(texts(&store.read(&object("k1")).unwrap().unwrap()), ["new"]);
+}
+
+#[test]
+fn a_stop_ends_a_check_and_the_next_start_repeats_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let mark = Mark::of(&dir.path().join(RECORDS_FILE));
+    let (store, _, _) = open(dir.path(), 1);
+    put(&store, "k", command(1, "v", None), Durability::Fsync).unwrap();
+    assert_eq!((store.engine.verify(), mark.is_made()), (Ok(()), false));
+    assert!(store.writer.stop());
+    assert_eq!((store.engine.verify(), mark.is_made()), (Err(EngineError::Closed), true));
+    store.engine.close();
+    let (store, _, _) = open(dir.path(), 2);
+    assert!(!mark.is_made());
+    assert_eq!(texts(&store.read(&object("k")).unwrap().unwrap()), ["v"]);
 }
 
 #[test]

@@ -12,13 +12,15 @@ use service_kit::time::Clock;
 use super::super::Store;
 use super::super::merge::MergeRequest;
 use super::super::put::PutError;
+use super::super::tables::EXPIRIES;
 use super::faults::wait_for;
 use super::{ME, block_on, command, context, object, put, store_at, texts};
 use crate::engine::compaction::{CompactionError, CompactionOutcome, Compactor};
-use crate::engine::error::StoreError;
+use crate::engine::error::{EngineError, StoreError};
 use crate::engine::space::Level;
 use crate::engine::test_disk::FaultyDisk;
 use crate::engine::writer::StoreState;
+use crate::engine::{Commit, Tables};
 
 const MIB: u64 = 1024 * 1024;
 
@@ -173,6 +175,26 @@ fn a_compaction_needs_little_room_and_says_if_it_lacks_that() {
     assert_eq!(compactor.start(), Err(CompactionError::NoRoom { needed, free: 0 }));
     compactor.stop();
     assert_eq!(compactor.start(), Err(CompactionError::Stopped));
+}
+
+#[test]
+fn a_file_in_which_a_compaction_finds_damage_is_checked_and_replaced() {
+    let (disk, dir) = (FaultyDisk::default(), tempfile::tempdir().unwrap());
+    let engine = disk.open().unwrap();
+    // Nothing but the compaction reads this table here.
+    let keys = [b"row one", b"row two"];
+    let work = &mut |tables: &mut dyn Tables| {
+        keys.iter().try_for_each(|key| tables.put(EXPIRIES, *key, b""))
+    };
+    engine.transact(Commit::Durable, work).unwrap();
+    engine.close();
+    assert!(disk.replace(b"row onerow two", b"row tworow one") > 0);
+    let (store, compactor) = compacted(&disk, dir.path(), 64 * MIB);
+    let error = compact(&compactor).error;
+    assert!(matches!(error, Some(CompactionError::Engine(EngineError::Damaged(_)))), "{error:?}");
+    eventually("the file is set aside", || (disk.times_aside() == 1).then_some(()));
+    wait_for(&store, StoreState::Healthy);
+    assert_eq!(compact(&compactor).error, None);
 }
 
 /// True if every value that [`fill`] wrote can be read. They are more than fit in memory.

@@ -1,0 +1,87 @@
+//! The suspicion that a file is damaged, from the first sign to the end of its check.
+//!
+//! Invariant: the file has its mark until a check has passed. So the next start repeats a check that
+//! a stop or a crash has ended.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use prometheus::Gauge;
+use service_kit::disk::suspect::Mark;
+
+use super::super::error::EngineError;
+use super::RedbEngine;
+use super::check::check;
+use super::file::Blocks;
+use crate::limits::CHECK_LOG_INTERVAL;
+
+pub(super) struct Suspicion {
+    /// `None` if the file has no path of its own.
+    pub(super) mark: Option<Mark>,
+    /// Shows the finished fraction of a check.
+    checked: Option<Gauge>,
+    /// See [`RedbEngine::note_failure`].
+    is_raised: AtomicBool,
+    /// See [`RedbEngine::end_checks`].
+    is_stopping: AtomicBool,
+}
+
+impl Suspicion {
+    /// The opening of a marked file counts as a part of its check: a stop waits for neither.
+    pub(super) fn new(mark: Option<Mark>, checked: Option<Gauge>) -> Self {
+        let suspicion = Self { mark, checked, is_raised: false.into(), is_stopping: false.into() };
+        suspicion.show(if suspicion.is_marked() { 0.0 } else { 1.0 });
+        suspicion
+    }
+
+    pub(super) fn is_marked(&self) -> bool {
+        self.mark.as_ref().is_some_and(Mark::is_made)
+    }
+
+    fn show(&self, part: f64) {
+        self.checked.iter().for_each(|gauge| gauge.set(part));
+    }
+
+    /// Checks the file, and shows the progress.
+    pub(super) fn check(&self, blocks: &dyn Blocks) -> Result<(), EngineError> {
+        if let Some(Err(error)) = self.mark.as_ref().map(Mark::make) {
+            tracing::warn!(%error, "a file could not be marked as suspect");
+        }
+        let mut logged = Instant::now();
+        self.show(0.0);
+        let checked = check(blocks, &mut |part| {
+            self.show(part);
+            if logged.elapsed() >= CHECK_LOG_INTERVAL {
+                logged = Instant::now();
+                tracing::info!(percent = (100.0 * part) as u8, "checking the file");
+            }
+            if self.is_stopping.load(Ordering::Acquire) { Err(EngineError::Closed) } else { Ok(()) }
+        });
+        self.show(1.0);
+        checked?;
+        if let Some(Err(error)) = self.mark.as_ref().map(Mark::remove) {
+            tracing::warn!(%error, "the mark of a suspect file could not be removed");
+        }
+        Ok(())
+    }
+}
+
+impl RedbEngine {
+    /// Tells the writer of a failure in other work than its own, if that is a sign of damage.
+    pub(crate) fn note_failure(&self, error: &EngineError) {
+        if matches!(error, EngineError::Damaged(_)) {
+            self.suspicion.is_raised.store(true, Ordering::Release);
+        }
+    }
+
+    /// True if [`Self::note_failure`] has seen damage since the last call.
+    pub(crate) fn take_damage(&self) -> bool {
+        self.suspicion.is_raised.swap(false, Ordering::AcqRel)
+    }
+
+    /// Ends a running check and all later ones with [`EngineError::Closed`]. For a process that
+    /// stops, since a check may take hours.
+    pub(crate) fn end_checks(&self) {
+        self.suspicion.is_stopping.store(true, Ordering::Release);
+    }
+}
