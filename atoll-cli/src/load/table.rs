@@ -50,8 +50,14 @@ impl Layout {
         if let Some((_, layout)) = best {
             return Ok(layout);
         }
-        let first = separators.iter().flat_map(|separator| rows(*separator).take(10));
-        let header = first.min_by_key(|row| !width(row)).unwrap_or_default();
+        // The likely header is the first row of the usual length. Titles and broken rows have others.
+        let first = separators.iter().flat_map(|&separator| {
+            let first: Vec<_> = rows(separator).take(10).collect();
+            let alike = |row: &ByteRecord| first.iter().filter(|it| it.len() == row.len()).count();
+            first.iter().map(|row| (alike(row), row.clone())).collect::<Vec<_>>()
+        });
+        let likely = first.min_by_key(|(alike, row)| (width(row) < 2, !*alike, !row.len()));
+        let header = likely.map(|(_, row)| row).unwrap_or_default();
         if std::str::from_utf8(header.as_slice()).is_err() {
             return Err(LineError::Encoding.to_string());
         }
@@ -323,6 +329,7 @@ mod tests {
     fn a_table_without_a_usable_header_is_refused() {
         let rows = [
             ("ID;name\n1;a", r#"no column "id"; its columns: ["ID", "name"]"#),
+            ("ID,v\n1,a\n2,b,c", r#"its columns: ["ID", "v"]"#),
             ("a,b\nid,c\n1,2", "no column"),
             ("id,v,v\n", r#"the column "v" twice"#),
             ("id:v\n", "--separator"),
