@@ -174,7 +174,7 @@ impl<'a> Attempts<'a> {
     fn judge(&mut self, node: NodeId, sent: Mono, reply: Reply) -> AttemptEnd<Refused> {
         let Router { clock, balance, metrics, .. } = self.router;
         let now = clock.mono();
-        let refusal = match reply {
+        let (refusal, is_resent) = match reply {
             Reply::Answered(answer) => {
                 balance.answered(node, now, now.since(sent));
                 self.answer = Some((node, answer));
@@ -188,7 +188,7 @@ impl<'a> Attempts<'a> {
                     PeerError::TooLarge { .. } | PeerError::BadResponse(_) => AttemptEnd::Unusable,
                 };
             }
-            Reply::Refused(refusal) => refusal,
+            Reply::Refused { refusal, is_resent } => (refusal, is_resent),
         };
         match refusal.problem.code() {
             ErrorCode::Overloaded
@@ -198,11 +198,14 @@ impl<'a> Attempts<'a> {
             _ => balance.answered(node, now, now.since(sent)),
         }
         let outcome = match refusal.problem.known_outcome() {
-            Outcome::Unknown => Applied::Unknown,
-            Outcome::NotApplied => Applied::NotApplied,
+            Outcome::NotApplied if !is_resent => Applied::NotApplied,
+            _ => Applied::Unknown,
         };
         if refusal.problem.code() == ErrorCode::NotOwner {
             metrics.not_owner.inc();
+            if is_resent {
+                return AttemptEnd::Lost;
+            }
             let theirs = refusal.headers.get(RING_VERSION);
             let has_other_ring = theirs.is_some_and(|ring| *ring != self.forward.ring.version);
             AttemptEnd::NotOwner { has_other_ring }

@@ -30,7 +30,6 @@ use tokio::sync::oneshot;
 
 use super::single::{request, unreadable, unsendable};
 use super::{Answer, Reply};
-use crate::refused::Refused;
 use crate::ring_view::RingView;
 
 /// Room for a line before its buffer has to grow.
@@ -168,7 +167,8 @@ impl Messages {
         // Each operation has its own place in a trace.
         headers.insert(TRACEPARENT, NOT_RECORDED);
         let replies = replies.into_iter().map(Some).collect();
-        let answers = Arc::new(Answers(Mutex::new(Waiting { replies, reader: None })));
+        let answers =
+            Arc::new(Answers(Mutex::new(Waiting { replies, reader: None, is_resent: false })));
         let mut call = self.peers.call_into(request, Arc::clone(&answers) as _);
         let end = tokio::select! {
             biased;
@@ -185,9 +185,12 @@ impl Messages {
         match end {
             Ok(response) if response.status.is_success() => waiting.replies.clear(),
             // A host that has just gone back to an earlier release.
-            Ok(response) if response.status == StatusCode::NOT_FOUND => waiting.end_all(|| None),
+            Ok(response) if response.status == StatusCode::NOT_FOUND => {
+                let lost = || Reply::Failed(PeerError::Unknown("the host has changed".to_owned()));
+                waiting.end_all(|| response.is_resent.then(lost));
+            }
             Ok(response) => {
-                waiting.end_all(|| Some(Reply::Refused(Refused::by_peer(response.clone()))));
+                waiting.end_all(|| Some(Reply::refused(response.clone())));
             }
             Err(error) => waiting.end_all(|| Some(Reply::Failed(error.clone()))),
         }
@@ -202,6 +205,7 @@ struct Waiting {
     replies: Vec<Option<ReplySender>>,
     /// `None` before the first part.
     reader: Option<AnswerReader>,
+    is_resent: bool,
 }
 
 impl BodySink for Answers {
@@ -215,6 +219,10 @@ impl BodySink for Answers {
     fn has_begun(&self) -> bool {
         self.0.lock().reader.is_some()
     }
+
+    fn note_resent(&self) {
+        self.0.lock().is_resent = true;
+    }
 }
 
 impl Waiting {
@@ -227,7 +235,10 @@ impl Waiting {
         while let Some((line, values)) = reader.take()? {
             let reply = self.replies.get_mut(line.index).and_then(Option::take);
             // Fails if the operation has had another answer, or its client is gone.
-            reply.ok_or(FrameError::Body)?.send(Some(reply_of(line.result, values))).ok();
+            reply
+                .ok_or(FrameError::Body)?
+                .send(Some(reply_of(line.result, values, self.is_resent)))
+                .ok();
         }
         Ok(())
     }
@@ -240,7 +251,7 @@ impl Waiting {
     }
 }
 
-fn reply_of(result: OperationResult, values: Vec<Bytes>) -> Reply {
+fn reply_of(result: OperationResult, values: Vec<Bytes>, is_resent: bool) -> Reply {
     match result {
         OperationResult::Got(GetAnswer { versions, evidence, replicas }) => {
             Reply::Answered(Answer { versions, values, evidence, replicas })
@@ -250,13 +261,14 @@ fn reply_of(result: OperationResult, values: Vec<Bytes>) -> Reply {
         }
         OperationResult::Refused(Refusal { status, headers, problem }) => {
             let headers = headers.into_iter();
-            Reply::Refused(Refused::by_peer(PeerResponse {
+            Reply::refused(PeerResponse {
                 status: StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
                 headers: headers
                     .filter_map(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?)))
                     .collect(),
                 body: problem.to_string().into(),
-            }))
+                is_resent,
+            })
         }
     }
 }

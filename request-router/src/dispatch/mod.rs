@@ -33,7 +33,7 @@ use dynamo_core::time::Mono;
 use dynamo_core::versions::clock::context::peek_fastest;
 use dynamo_core::versions::messages::coordinate::{Evidence, ReplicaView, VersionsView};
 use service_kit::http::error::{ErrorCode, Problem};
-use service_kit::peer::{NotSentReason, PeerError};
+use service_kit::peer::{NotSentReason, PeerError, PeerResponse};
 
 pub use self::messages::Messages;
 use crate::answer::{Coordinated, Trip};
@@ -108,8 +108,18 @@ impl Answer {
 #[derive(Debug)]
 enum Reply {
     Answered(Answer),
-    Refused(Refused),
+    /// `is_resent` if it is the answer to a second copy of the message, after the first was lost.
+    Refused {
+        refusal: Refused,
+        is_resent: bool,
+    },
     Failed(PeerError),
+}
+
+impl Reply {
+    fn refused(response: PeerResponse) -> Self {
+        Self::Refused { is_resent: response.is_resent, refusal: Refused::by_peer(response) }
+    }
 }
 
 /// Reports to the balance that `node` has not answered after `waited`, as far as `error` is evidence

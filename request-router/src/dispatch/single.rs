@@ -18,7 +18,6 @@ use service_kit::telemetry::trace::TRACEPARENT;
 
 use super::{Answer, Reply};
 use crate::operations::not_upgraded;
-use crate::refused::Refused;
 use crate::ring_view::RingView;
 
 /// Sends one attempt to the node at `address`.
@@ -34,7 +33,8 @@ pub(super) async fn send(
         OperationMessage::Get(get) => (COORDINATE_GET_PATH, encode_frame(get, [value])),
         OperationMessage::Put(put) => (COORDINATE_PUT_PATH, encode_frame(put, [value])),
         OperationMessage::Edit(_) => {
-            return Reply::Refused(not_upgraded("a replica of the key").into());
+            let refusal = not_upgraded("a replica of the key").into();
+            return Reply::Refused { refusal, is_resent: false };
         }
     };
     let body = match body {
@@ -54,7 +54,7 @@ pub(super) async fn send(
     match peers.call(request).await {
         Ok(response) if response.status.is_success() => read(response.body)
             .map_or_else(|error| Reply::Failed(unreadable(&error)), Reply::Answered),
-        Ok(response) => Reply::Refused(Refused::by_peer(response)),
+        Ok(response) => Reply::refused(response),
         Err(error) => Reply::Failed(error),
     }
 }

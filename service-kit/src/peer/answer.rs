@@ -26,11 +26,7 @@ pub(super) async fn read(
             let frame = frame.map_err(|error| PeerError::Unknown(chain(&error)))?;
             frame.into_data().into_iter().for_each(|part| sink.receive(part));
         }
-        return Ok(PeerResponse {
-            status: parts.status,
-            headers: parts.headers,
-            body: Bytes::new(),
-        });
+        return Ok(PeerResponse::new(parts.status, parts.headers, Bytes::new()));
     }
     let announced = body.size_hint().lower();
     if announced > limit as u64 {
@@ -58,7 +54,7 @@ pub(super) async fn read(
         rest.extend_from_slice(&data);
     }
     let body = if rest.is_empty() { first } else { rest.freeze() };
-    Ok(PeerResponse { status: parts.status, headers: parts.headers, body })
+    Ok(PeerResponse::new(parts.status, parts.headers, body))
 }
 
 /// True for a redirect, and for anything that comes before an answer.

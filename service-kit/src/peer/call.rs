@@ -37,9 +37,15 @@ pub struct PeerResponse {
     pub headers: HeaderMap,
     /// The whole body.
     pub body: Bytes,
+    /// True if the request was sent twice. The first may have had an effect, whatever this says.
+    pub is_resent: bool,
 }
 
 impl PeerResponse {
+    pub fn new(status: StatusCode, headers: HeaderMap, body: Bytes) -> Self {
+        Self { status, headers, body, is_resent: false }
+    }
+
     /// Returns the answer if its status is 2xx, else the peer's refusal.
     ///
     /// # Errors

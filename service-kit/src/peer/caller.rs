@@ -94,6 +94,6 @@ impl<C: Connector> Caller<C> {
         self.identity.auth().sign(message, hash, &pool.stream);
         let answer = pipe.ask(message, body.clone(), sink, self.clock.mono()).await?;
         let (parts, body) = answer.into_parts();
-        Ok(PeerResponse { status: parts.status, headers: parts.headers, body })
+        Ok(PeerResponse::new(parts.status, parts.headers, body))
     }
 }

@@ -73,6 +73,8 @@ struct Outgoing<'a> {
     message: Message,
     hash: Option<BodyHash>,
     sink: Sink,
+    /// True once it is sent again after an attempt that may have arrived.
+    is_resent: bool,
     started: Mono,
     stage: &'a mut Stage,
 }
@@ -227,11 +229,18 @@ impl<C: Connector> Caller<C> {
         let pool = self.pool(request.address)?;
         let message = self.message(request, &pool)?;
         let hash = self.identity.auth().hash(&request.body);
-        let mut call = Outgoing { request, pool, message, hash, sink, started, stage };
+        let mut call =
+            Outgoing { request, pool, message, hash, sink, is_resent: false, started, stage };
         let mut signed_anew = 0;
         loop {
             let signed_for = call.pool.stream.receiver();
-            let response = self.exchange(&mut call).await?;
+            let response = match self.exchange(&mut call).await {
+                Ok(response) => PeerResponse { is_resent: call.is_resent, ..response },
+                Err(error @ PeerError::NotSent(_)) if call.is_resent => {
+                    return Err(PeerError::Unknown(error.to_string()));
+                }
+                Err(error) => return Err(error),
+            };
             if call.hash.is_none()
                 || signed_anew == SIGNED_ANEW_MAX
                 || !self.identity.auth().learn(&call.pool.stream, signed_for, &response)
@@ -239,7 +248,9 @@ impl<C: Connector> Caller<C> {
                 return Ok(response);
             }
             // Refused unread, because the message had an old receiver number or time.
-            *call.stage = Stage::Waiting;
+            if !call.is_resent {
+                *call.stage = Stage::Waiting;
+            }
             signed_anew += 1;
         }
     }
@@ -311,16 +322,14 @@ impl<C: Connector> Caller<C> {
         call: &mut Outgoing<'_>,
         maybe_sent: bool,
     ) -> Result<PeerResponse, PeerError> {
-        // A message that is sent again may have had an effect already. If the new connection fails,
-        // that does not make it "not sent", unless it provably never left.
-        if !maybe_sent {
+        call.is_resent |= maybe_sent;
+        if call.is_resent {
+            call.sink.iter().for_each(|sink| sink.note_resent());
+        } else {
             *call.stage = Stage::Connecting;
         }
-        let not_sent = |error: PeerError| {
-            if maybe_sent { PeerError::Unknown(error.to_string()) } else { error }
-        };
         // Boxed because it is rare: inline it would enlarge every request's future.
-        let connection = Box::pin(self.connect(call.request.address)).await.map_err(not_sent)?;
+        let connection = Box::pin(self.connect(call.request.address)).await?;
         *call.stage = Stage::Sent;
         call.state_deadline(self.clock.mono());
         match self.attempt(call, connection, false).await {
@@ -328,7 +337,7 @@ impl<C: Connector> Caller<C> {
             Ok(_) => {
                 self.leave(&call.pool, call.request.address);
                 let reason = NotSentReason::Connect(ELSEWHERE.to_owned());
-                Err(not_sent(PeerError::NotSent(reason)))
+                Err(PeerError::NotSent(reason))
             }
             Err(Attempt::Failed(error)) => Err(error),
             Err(Attempt::Stale { error, .. }) => Err(PeerError::Unknown(error)),

@@ -25,6 +25,9 @@ pub trait BodySink: Send + Sync {
 
     /// True once it has got a part. Then the request cannot be sent again.
     fn has_begun(&self) -> bool;
+
+    /// The request is sent again. The first may have had an effect, whatever the parts say.
+    fn note_resent(&self);
 }
 
 /// A request that got no answer.
@@ -180,6 +183,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Work<S> {
             let written = self.wire.poll_write(cx)?;
             while let Poll::Ready(frame) = self.wire.poll_frame(cx)? {
                 let Some(frame) = frame else { return Poll::Ready(Ok(())) };
+                if matches!(frame, Frame::Closing) {
+                    // The end of the orders shows only when they are polled again.
+                    cx.waker().wake_by_ref();
+                }
                 self.hear(frame);
             }
             if self.is_closing && self.waiting.is_empty() && written.is_ready() {

@@ -248,9 +248,9 @@ async fn a_stale_connection_is_replaced_once_for_idempotent_calls() {
     })
     .await;
     let (client, registry) = client_with(PeerConfig::default());
-    client.call(request(&address, "/echo")).await.unwrap();
+    assert!(!client.call(request(&address, "/echo")).await.unwrap().is_resent);
     let answer = client.call(request(&address, "/echo")).await.unwrap();
-    assert_eq!(&answer.body[..], b"ok");
+    assert_eq!((&answer.body[..], answer.is_resent), (&b"ok"[..], true));
     assert_eq!(metric(&registry, "atoll_peer_stale_retries_total"), "1");
 
     let once_only = PeerRequest { idempotent: false, ..request(&address, "/echo") };

@@ -95,6 +95,10 @@ impl BodySink for Counted {
     fn has_begun(&self) -> bool {
         self.0.load(Ordering::Relaxed) > 0
     }
+
+    fn note_resent(&self) {
+        panic!("no connection is lost here");
+    }
 }
 
 #[tokio::test]
@@ -130,6 +134,15 @@ async fn a_host_of_an_earlier_release_gets_single_calls() {
     assert_eq!(metric(&registry, "atoll_peer_pipes_total"), "0");
     // One for the calls, and one for a single question.
     assert_eq!(metric(&registry, "atoll_peer_connects_total"), "2");
+}
+
+#[tokio::test]
+async fn an_idle_pipe_does_not_hold_up_a_stop() {
+    let server = serve(routes(), ServerLimits::peer());
+    let (client, registry) = piping();
+    until_open(&client, &registry, &server.address.to_string()).await;
+    server.shutdown.request();
+    assert_eq!(server.task.await.unwrap(), DrainReport { aborted: 0 });
 }
 
 /// A restart would refuse requests otherwise.

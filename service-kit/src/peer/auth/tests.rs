@@ -212,6 +212,7 @@ fn sender_with_a_wrong_clock_learns_the_time_of_its_receiver() {
         let refused = receiver.auth.check(sender.message(&receiver, stream, b"x")).unwrap_err();
         assert_eq!(refused.code(), ErrorCode::ClockSkew);
         PeerResponse {
+            is_resent: false,
             status: refused.status(),
             headers: refused.headers().clone(),
             body: Bytes::new(),
