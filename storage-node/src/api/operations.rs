@@ -22,13 +22,14 @@ use dynamo_core::versions::messages::operations::{
     AnswerLine, OPERATIONS_CONTENT_TYPE, OperationLine, OperationMessage, OperationResult, Refusal,
     decode_operations, encode_line,
 };
+use dynamo_core::wire::frame::FrameError;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
 use http_body::Frame;
 use service_kit::http::body::HeldBody;
-use service_kit::http::error::{ErrorCode, Outcome, Problem};
+use service_kit::http::error::{ErrorCode, Outcome, Problem, escape_echo};
 use service_kit::limits::PIPE_BODY_BYTES_MAX;
 use service_kit::telemetry::trace;
 use tokio::sync::mpsc;
@@ -59,7 +60,7 @@ pub async fn operations(
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     let held = api.bodies.read(&head.headers, body).await?;
-    let operations = decode_operations(held.bytes().clone()).map_err(bad_frame)?;
+    let operations = decode_operations(held.bytes().clone()).map_err(malformed)?;
     // There is at most one part for each operation.
     let (sender, mut parts) = mpsc::unbounded_channel();
     let shared = attempt(&caller, &head.headers);
@@ -75,6 +76,15 @@ pub async fn operations(
     Ok(response)
 }
 
+/// The refusal of a message. People may have typed it, so it says what the parser has missed.
+fn malformed(error: FrameError) -> Problem {
+    let FrameError::Header(cause) = &error else { return bad_frame(error) };
+    let cause = cause.to_string();
+    let cause = cause.split(" at line ").next().unwrap_or_default();
+    let detail = format!("a line is no operation: {}", escape_echo(cause.as_bytes()));
+    Problem::new(ErrorCode::BadFrame, detail)
+}
+
 /// The task of one message.
 async fn run_all(
     api: Api,
@@ -86,10 +96,15 @@ async fn run_all(
     let mut runner = api.node.runner(Arc::clone(&shared.group));
     {
         let arrived = api.node.clock.mono();
+        let timeouts = operations.iter().filter_map(|(line, _)| line.timeout_ms);
+        let longest = Duration::from_millis(timeouts.max().unwrap_or(0).min(TIMEOUT_MS_MAX));
+        // The lines stay as they are if a message waits or is sent again. Only its head tells that.
+        let spent = shared.deadline.map_or(Duration::ZERO, |end| arrived.plus(longest).since(end));
         let mut running: FuturesUnordered<_> = (operations.into_iter().enumerate())
             .map(|(index, (line, value))| {
                 let timeout = line.timeout_ms.map(|ms| ms.min(TIMEOUT_MS_MAX));
-                let own = timeout.map(|ms| arrived.plus(Duration::from_millis(ms)));
+                let own =
+                    timeout.map(|ms| arrived.plus(Duration::from_millis(ms).saturating_sub(spent)));
                 let deadline = own.into_iter().chain(shared.deadline).min();
                 let (is_repeated, sent) = (line.repeated, line.sent);
                 let attempt = Attempt { deadline, is_repeated, sent, ..shared.clone() };
@@ -151,6 +166,10 @@ async fn run_one(api: &Api, attempt: Attempt, line: OperationLine<'static>, valu
 
 async fn coordinate(api: &Api, attempt: Attempt, op: OperationMessage, value: Bytes) -> Ended {
     let (node, _slot) = (&api.node, api.coordinated.enter()?);
+    if attempt.deadline.is_some_and(|deadline| node.clock.remaining(deadline).is_zero()) {
+        let detail = "the time of the operation was over before it began";
+        return Err(Problem::new(ErrorCode::DeadlineExceeded, detail).outcome(Outcome::NotApplied));
+    }
     // Writes are boxed: inline they would enlarge the future of every get.
     let (answer, values) = match op {
         OperationMessage::Get(get) => {

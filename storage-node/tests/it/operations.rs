@@ -60,8 +60,9 @@ async fn each_operation_has_its_own_answer_and_all_replicas_get_the_writes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_malformed_message_has_no_effect() {
     let cluster = Cluster::start(1).await;
-    let refused = send(cluster.address(1), &[put("a", 1, "v"), "{".to_owned()]).await.unwrap_err();
+    let refused = send(cluster.address(1), &[put("a", 1, "v"), "{}".to_owned()]).await.unwrap_err();
     assert_eq!(refused.code(), ErrorCode::BadFrame);
+    assert_eq!(refused.detail(), "a line is no operation: missing field `op`");
     let read = Client::new(2).get(cluster.address(1), "a", crate::client::r(1)).await.unwrap();
     assert_eq!(read.answer.versions.context, None);
 }
@@ -89,4 +90,13 @@ async fn each_operation_takes_a_slot() {
         send(cluster.address(1), &[get("a", "", 20_000)]).await.unwrap(),
         [(0, String::new())]
     );
+}
+
+/// The message has 50 of its 60 seconds left.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_whose_time_has_passed_on_the_way_is_not_applied() {
+    let cluster = Cluster::start(3).await;
+    let late = put("a", 1, "v").replace("}}}}", r#"}}},"timeout_ms":9000}"#);
+    let answers = send(cluster.address(1), &[late, get("a", "", 60_000)]).await.unwrap();
+    assert_eq!(texts(answers), ["\"deadline_exceeded\"", ""]);
 }
