@@ -21,8 +21,8 @@ def fill(cluster: Atoll, keys: range) -> None:
     def send(key: int) -> None:
         body = "".join(LINE % (bucket, key) for bucket in range(BUCKETS)).encode()
         with urllib.request.urlopen(f"{cluster.url()}/v1/batch?durability=buffered&timeout_ms=60000", body, timeout=70) as answer:
-            if answer.read().count(b'"status":204') != BUCKETS:
-                raise SystemExit(f"key {key} was not written into all buckets")
+            if failed := [line for line in answer if b'"status":204' not in line]:
+                raise SystemExit(f"{len(failed)} puts have failed, such as {failed[0].decode()}")
 
     with ThreadPoolExecutor(4) as senders:
         list(senders.map(send, keys))
