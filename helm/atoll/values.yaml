@@ -150,8 +150,6 @@ storage:
   drainSeconds: 10
   ## @param storage.handoverSeconds Time that a stopping host takes at most to deliver the writes that it keeps for others, so that a rolling upgrade goes on without them waiting
   handoverSeconds: 10
-  ## @param storage.compression Compress records on disk; earlier releases cannot open the volumes afterwards
-  compression: false
   ## @param storage.config Further settings, merged over the generated file
   config: {}
   ## @param storage.resources [object] Resources; an eighth of the memory is the page cache (`store.cache_bytes`), a quarter is for messages (`limits.body_bytes`)

@@ -22,9 +22,6 @@ pub struct Args {
     /// File with the secret that all nodes of the cluster share
     #[arg(long, value_name = "FILE")]
     cluster_secret_file: Option<PathBuf>,
-    /// Compress records on disk. Releases without this flag cannot open the store afterwards
-    #[arg(long)]
-    store_compression: bool,
 }
 
 /// Runs the service until it is told to stop.
@@ -34,7 +31,6 @@ pub fn main(args: Args) -> ExitCode {
         ("data_dir", args.data_dir.map(path)),
         ("membership", args.membership),
         ("cluster_secret_file", args.cluster_secret_file.map(path)),
-        ("store.compression", args.store_compression.then(|| true.to_string())),
     ];
     let overrides = named
         .into_iter()

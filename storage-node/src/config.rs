@@ -90,9 +90,6 @@ pub struct StoreSettings {
     /// Keep the Merkle tree. Without it replicas are not compared and nothing is scrubbed. Switch
     /// it off only to measure its cost.
     pub tree: bool,
-    /// Compress records with LZ4 when they are written. Releases without this setting cannot open
-    /// the store afterwards, even if it is switched off again.
-    pub compression: bool,
 }
 
 /// Settings of the hints.
@@ -196,12 +193,7 @@ impl Default for StorageConfig {
 
 impl Default for StoreSettings {
     fn default() -> Self {
-        Self {
-            engine: EngineKind::default(),
-            cache_bytes: STORE_CACHE_BYTES_DEFAULT,
-            tree: true,
-            compression: false,
-        }
+        Self { engine: EngineKind::default(), cache_bytes: STORE_CACHE_BYTES_DEFAULT, tree: true }
     }
 }
 

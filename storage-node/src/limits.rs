@@ -397,12 +397,3 @@ pub const FRESHNESS_INTERVAL: Duration = Duration::from_secs(10);
 /// Pause before nodes are asked again if this store is too old, and between two looks at its time in
 /// use.
 pub const AGE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Bytes of a record below which it is not compressed: LZ4 finds little in it.
-pub const COMPRESSED_BYTES_MIN: usize = 256;
-
-/// Bytes of a record above which it is not compressed. A damaged row thus allocates no more.
-pub const COMPRESSED_BYTES_MAX: usize = 128 * 1024 * 1024;
-
-/// Part of a record that compression must save. Less is not worth decompression at every read.
-pub const COMPRESSION_GAIN_PART: usize = 16;

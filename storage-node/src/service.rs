@@ -169,7 +169,10 @@ impl Parts {
             metrics.records_file.clone(),
         )
         .map_err(|error| RunError::io("the store's writer", error))?;
-        store.configure(&config.store);
+        if !config.store.tree {
+            tracing::warn!("the Merkle tree is off: replicas are neither compared nor scrubbed");
+            store.disable_tree();
+        }
         let hints = start_hints(context, hints, home(HINTS_FILE), &metrics)?;
         let identity =
             PeerIdentity::new(me, file.incarnation, ProcessRole::Storage, file.cluster_id)

@@ -20,7 +20,6 @@ router:
   extraVolumeMounts: [{name: scratch, mountPath: /scratch}]
   startupProbe: {failureThreshold: 90}
 storage:
-  compression: true
   config: {store: {cache_bytes: 268435456}, hints: {max_age_s: 7200}}
   resources: {requests: {cpu: "1", memory: 1Gi}, limits: {memory: 2Gi}}
 membershipSvc: {config: {weight: 200, gossip_interval_ms: 500}}

@@ -98,15 +98,9 @@ storage.toml:
   cluster_secret_file: /etc/atoll/cluster-secret/{{ $v.clusterSecret.key }}
   hints:
     handover_s: {{ int $v.storage.handoverSeconds }}
-  {{- $cache := include "atoll.memoryPart" (dict "values" $v.storage "part" 8 "least" 1048576) }}
-  {{- if or $cache $v.storage.compression }}
+  {{- with include "atoll.memoryPart" (dict "values" $v.storage "part" 8 "least" 1048576) }}
   store:
-    {{- with $cache }}
     cache_bytes: {{ . }}
-    {{- end }}
-    {{- if $v.storage.compression }}
-    compression: true
-    {{- end }}
   {{- end }}
   {{- with include "atoll.memoryPart" (dict "values" $v.storage "part" 4 "least" 16777216) }}
   limits:

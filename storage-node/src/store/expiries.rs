@@ -17,10 +17,10 @@ use bytes::Bytes;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::expired::shed;
+use dynamo_core::versions::codec::record::encode_record;
 use tokio::sync::oneshot;
 
 use super::Store;
-use super::record_row::plain_bytes;
 use super::shared::{Derived, StoreShared};
 use super::tables::{EXPIRIES, RECORDS};
 use crate::engine::error::{EngineError, StoreError};
@@ -82,7 +82,7 @@ impl ShedJob {
         let (before, after) = (Derived::of(&record), Derived::of(&marked));
         let freed = record.payload_bytes().saturating_sub(marked.payload_bytes());
         if freed > 0 {
-            tables.put_owned(RECORDS, key, self.shared.encode(key, &marked))?;
+            tables.put_owned(RECORDS, key, encode_record(key, &marked))?;
             self.shared.record_changed(&object, key, Some(before), Some(after), tables)?;
         }
         change(key, None, after.shed_at, tables)?;
@@ -151,9 +151,7 @@ impl Store {
         for (row, _) in due {
             // This thread waits for the pages, so that the writer finds them in memory.
             let stored = self.engine.get(RECORDS, record_key(&row));
-            bytes += stored
-                .map_err(|error| self.read_failed(&error))?
-                .map_or(0, |all| plain_bytes(&all));
+            bytes += stored.map_err(|error| self.read_failed(&error))?.map_or(0, |all| all.len());
             rows.push(row);
             if bytes >= STEP_BYTES {
                 break;

@@ -8,6 +8,7 @@ use dynamo_core::time::Mono;
 use dynamo_core::versions::actor::Completeness;
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::codec::record::encode_record;
 use dynamo_core::versions::name_state::NameState;
 use dynamo_core::versions::replica::merge_in;
 use dynamo_core::versions::state::stored::is_delete;
@@ -107,7 +108,7 @@ impl MergeJob {
             shared.epochs.end(seen, "another replica shows a write of this node that it lost");
         }
         if merged.changed {
-            tables.put_owned(RECORDS, &key, shared.encode(&key, &merged.record))?;
+            tables.put_owned(RECORDS, &key, encode_record(&key, &merged.record))?;
             let after = Some(Derived::of(&merged.record));
             shared.record_changed(&request.object, &key, before, after, tables)?;
             shared.corrupt.heal(&key);

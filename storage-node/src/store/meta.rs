@@ -6,7 +6,7 @@
 //!
 //! | key | value |
 //! |---|---|
-//! | `format` | version of the format of this file, in decimal |
+//! | `format` | version of the format of this file, in decimal, [`STORE_FORMAT`] |
 //! | `store` | id of the store |
 //! | `seal` | format and store id with a checksum, see [`super::seal`] |
 //! | `node` | copy of `node.json` as of the last start, in case that file is lost |
@@ -17,8 +17,7 @@
 //! | `names` | life of the node in which the index of names was complete, see [`super::names`] |
 //! | `held` | text form of a set of partitions held, in files of earlier builds |
 //!
-//! Format 2 has a [`tree`](super::tree). A file of format 1 is accepted and gets one. Format 3
-//! may have compressed records.
+//! Format 2 has a [`tree`](super::tree). A file of format 1 is accepted and gets one.
 
 use std::str::FromStr;
 
@@ -26,12 +25,13 @@ use dynamo_core::id::StoreId;
 use dynamo_core::repair::transfer::{Inventory, StoredInventory};
 use dynamo_core::ring::PartitionSet;
 
-use super::seal_row::{FORMAT_KEY, SEAL_KEY, Seal, format_of, write_seal};
-use super::tables::{META, STORE_FORMAT_COMPRESSED};
+use super::seal_row::{Seal, write_seal};
+use super::tables::{META, STORE_FORMAT};
 use crate::engine::error::EngineError;
 use crate::engine::{Commit, Engine, Tables};
 use crate::node_file::NodeFile;
 
+const FORMAT_KEY: &[u8] = b"format";
 const STORE_KEY: &[u8] = b"store";
 const NODE_KEY: &[u8] = b"node";
 const HELD_KEY: &[u8] = b"held";
@@ -47,7 +47,7 @@ const INVENTORY_CRC_KEY: &[u8] = b"inventory_crc";
 pub fn stored_id(engine: &dyn Engine) -> Result<Option<StoreId>, EngineError> {
     let Some(format) = engine.get(META, FORMAT_KEY)? else { return Ok(None) };
     let format: u8 = parse(&format, "store format")?;
-    if format > STORE_FORMAT_COMPRESSED {
+    if format > STORE_FORMAT {
         return Err(EngineError::Format(format));
     }
     engine.get(META, STORE_KEY)?.map(|id| parse(&id, "store id")).transpose()
@@ -76,19 +76,7 @@ pub fn stored_node(engine: &dyn Engine) -> Result<Option<NodeFile>, EngineError>
 
 /// Writes the version of the format that this build writes.
 pub(super) fn write_format(tables: &mut dyn Tables) -> Result<(), EngineError> {
-    let format = format_of(tables)?;
-    tables.put(META, FORMAT_KEY, format.to_string().as_bytes())
-}
-
-/// Raises the format to that of compressed records, also in the seal. An earlier build then refuses
-/// the file, instead of taking its records or its format for damaged.
-pub(super) fn raise_format(tables: &mut dyn Tables) -> Result<(), EngineError> {
-    if format_of(tables)? == STORE_FORMAT_COMPRESSED {
-        return Ok(());
-    }
-    tables.put(META, FORMAT_KEY, STORE_FORMAT_COMPRESSED.to_string().as_bytes())?;
-    let seal = tables.get(META, SEAL_KEY)?.and_then(|stored| Seal::decode(&stored));
-    seal.map_or(Ok(()), |seal| write_seal(tables, seal))
+    tables.put(META, FORMAT_KEY, STORE_FORMAT.to_string().as_bytes())
 }
 
 /// Writes the inventory of partitions.
@@ -181,7 +169,7 @@ mod tests {
     #[test]
     fn newer_and_unreadable_forms_are_refused() {
         let cases: [(&[u8], EngineError); 2] = [
-            (b"4", EngineError::Format(4)),
+            (b"3", EngineError::Format(3)),
             (b"x", EngineError::Damaged("store format is unreadable".to_owned())),
         ];
         for (format, expected) in cases {

@@ -4,7 +4,6 @@
 //! | module | subject |
 //! |---|---|
 //! | [`put`], [`merge`] | the two ways in which a record changes |
-//! | `record_row` | the row of a record, plain or compressed |
 //! | [`preload`] | the rows that reads and writes will need |
 //! | [`applied`] | deduplication: the puts of the last minutes, so that a repeated one is not applied twice |
 //! | [`hints`], [`hint_form`] | replicas kept for other nodes, in a file of their own |
@@ -46,7 +45,6 @@ pub mod watchers;
 mod corrupt;
 mod hint_accounts;
 mod hint_jobs;
-mod record_row;
 mod replacement;
 pub mod seal;
 mod seal_row;
@@ -88,7 +86,6 @@ use self::tree::commit_hook::TreeHook;
 use self::tree::jobs::{TreeChange, TreeJob};
 use self::tree::{Opened, TreeKeeper, TreeStats};
 use self::watchers::Watchers;
-use crate::config::StoreSettings;
 use crate::engine::Engine;
 use crate::engine::writer::{Location, StoreState, Writer, WriterParts};
 use crate::epoch::EpochKeeper;
@@ -160,7 +157,6 @@ impl Store {
             damaged: AtomicBool::new(false),
             vanished: AtomicBool::new(false),
             outdated: AtomicBool::new(false),
-            compresses: AtomicBool::new(false),
         });
         let on_failure = Box::new(move || epochs.end(0, "a commit failed"));
         let writer = Writer::start(WriterParts {
@@ -183,29 +179,12 @@ impl Store {
         Ok(store)
     }
 
-    /// Applies the settings. Call it before the first write.
-    pub fn configure(&self, settings: &StoreSettings) {
-        if settings.compression {
-            self.enable_compression();
-        }
-        if !settings.tree {
-            tracing::warn!("the Merkle tree is off: replicas are neither compared nor scrubbed");
-            self.disable_tree();
-        }
-    }
-
     /// Disables the Merkle tree, and with it the scrub and the comparison with other replicas. Only
     /// for measuring the cost of the tree. Call it before the first write. The next start without
     /// this call rebuilds the tree.
     pub fn disable_tree(&self) {
         self.shared.tree.disable();
         self.reset_tree();
-    }
-
-    /// Compresses the records that are written from now on. With the next commit the file gets a
-    /// format that earlier builds refuse.
-    pub fn enable_compression(&self) {
-        self.shared.compresses.store(true, Ordering::Release);
     }
 
     /// Resets the tree, without waiting for the result.
@@ -345,7 +324,6 @@ impl Store {
         let range = (Bound::Included(from), to);
         let rows = self.engine.page(RECORDS, range, SCAN_ROWS_MAX, SCAN_BYTES_MAX);
         let rows = rows.map_err(|error| self.read_failed(&error))?;
-        let rows = record_row::within(rows, SCAN_BYTES_MAX);
         // The smallest key after the last one of this page.
         let next = rows.last().map(|(key, _)| [key.as_ref(), &[0]].concat());
         let mut records = Vec::with_capacity(rows.len());

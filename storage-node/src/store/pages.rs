@@ -11,7 +11,6 @@ use dynamo_core::versions::clock::record::Record;
 
 use super::Store;
 use super::partitions::records_of;
-use super::record_row::within;
 use super::tables::RECORDS;
 use crate::engine::error::StoreError;
 
@@ -69,7 +68,7 @@ impl Store {
             let range = (from, to.clone());
             let (rows_max, bytes_max) = (TRANSFER_PAGE_RECORDS_MAX, TRANSFER_PAGE_BYTES_MAX);
             let rows = self.engine.page(RECORDS, range, rows_max, bytes_max);
-            let rows = within(rows.map_err(|error| self.read_failed(&error))?, bytes_max);
+            let rows = rows.map_err(|error| self.read_failed(&error))?;
             let Some((last, _)) = rows.last() else {
                 page.next = None;
                 return Ok(page);

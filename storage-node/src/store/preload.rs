@@ -8,12 +8,12 @@ use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::versions::clock::expired::next_shed;
 use dynamo_core::versions::clock::record::Content;
+use dynamo_core::versions::codec::record::decode_record;
 use dynamo_core::versions::name_state::NameState;
 
 use super::hint_form::{hint_key, index_key};
 use super::hints::{BY_TARGET, HINTS, HintStore, hints_of};
 use super::names::row_key;
-use super::record_row::decode_record;
 use super::tables::{EXPIRIES, NAMES, RECORDS, TREE};
 use super::{Store, expiries};
 use crate::engine::Engine;

@@ -10,6 +10,7 @@ use dynamo_core::time::Mono;
 use dynamo_core::versions::actor::Completeness;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::codec::record::encode_record;
 use dynamo_core::versions::dedup_cache::{AppliedPut, fingerprint};
 use dynamo_core::versions::replica::{Minted, PutCommand, PutRefusal, coordinate_put_in};
 
@@ -167,7 +168,7 @@ impl WriteJob for PutJob {
             Err(error) => self.refused = Some(error),
             Ok(minted) => {
                 if !minted.replayed {
-                    tables.put_owned(RECORDS, &key, self.shared.encode(&key, &minted.record))?;
+                    tables.put_owned(RECORDS, &key, encode_record(&key, &minted.record))?;
                     let (object, after) = (&self.request.object, Derived::of(&minted.record));
                     self.shared.record_changed(object, &key, before, Some(after), tables)?;
                     self.note_siblings(&local, &minted.record);

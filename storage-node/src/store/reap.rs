@@ -14,6 +14,7 @@ use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::clock::truncate::truncate;
+use dynamo_core::versions::codec::record::encode_record;
 use tokio::sync::oneshot;
 
 use super::Store;
@@ -98,7 +99,7 @@ impl ReapJob {
                 let before = Some(Derived::of(&record));
                 let mut shorter = record;
                 truncate(&mut shorter, actors);
-                tables.put(RECORDS, &key, &shared.encode(&key, &shorter))?;
+                tables.put(RECORDS, &key, &encode_record(&key, &shorter))?;
                 let after = Some(Derived::of(&shorter));
                 shared.record_changed(&item.object, &key, before, after, tables)?;
                 shared.metrics.partitions.truncated.inc();

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use dynamo_core::id::StoreId;
+use dynamo_core::versions::codec::record::decode_record;
 use dynamo_core::versions::dedup_cache::DedupCache;
 use service_kit::rng::OsEntropy;
 use tokio::sync::oneshot;
 
 use super::meta;
 use super::names::BuildJob;
-use super::record_row::decode_record;
 use super::seal::seal_open;
 use super::shared::StoreShared;
 use super::tables::RECORDS;

@@ -20,7 +20,6 @@ use dynamo_core::versions::clock::digest::RecordDigest;
 use tokio::sync::oneshot;
 
 use super::Store;
-use super::record_row::decode_record;
 use super::shared::StoreShared;
 use super::tables::RECORDS;
 use super::tree::disk::{TreeReadError, read_head, read_sums};
@@ -305,7 +304,7 @@ fn add_leaf(
             found.records += 1;
             found.bytes += (key.len() + stored.len()) as u64;
             let read = ObjectKey::from_storage_key(&key).and_then(|object| {
-                let record = decode_record(&key, stored)?;
+                let record = dynamo_core::versions::codec::record::decode_record(&key, stored)?;
                 Ok((object, RecordDigest::of(&record)))
             });
             match read {

@@ -174,10 +174,10 @@ mod tests {
         let engine = fresh();
         let seal = Seal::new(StoreId(7), Incarnation(1), false);
         assert_eq!(identify(&engine), Ok(Some(Identity { store: StoreId(7), seal: Some(seal) })));
-        put(&engine, b"format", b"4");
+        put(&engine, b"format", b"3");
         assert!(matches!(identify(&engine), Err(EngineError::Damaged(_))), "a flipped digit");
-        put(&engine, SEAL_KEY, Seal { format: 4, ..seal }.encode().as_bytes());
-        assert_eq!(identify(&engine), Err(EngineError::Format(4)), "a newer build");
+        put(&engine, SEAL_KEY, Seal { format: 3, ..seal }.encode().as_bytes());
+        assert_eq!(identify(&engine), Err(EngineError::Format(3)), "a newer build");
         let engine = fresh();
         put(&engine, b"store", b"00000000000000000000000000000017");
         assert!(matches!(identify(&engine), Err(EngineError::Damaged(_))));

@@ -2,13 +2,12 @@
 
 use dynamo_core::id::{Incarnation, StoreId};
 
-use super::tables::{META, STORE_FORMAT, STORE_FORMAT_COMPRESSED};
+use super::tables::{META, STORE_FORMAT};
 use crate::engine::error::EngineError;
 use crate::engine::{Snapshot, Tables};
 use crate::node_file::NodeFile;
 
 pub(super) const SEAL_KEY: &[u8] = b"seal";
-pub(super) const FORMAT_KEY: &[u8] = b"format";
 
 /// The content of the seal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,15 +69,6 @@ pub(super) fn life_of(tables: &dyn Snapshot) -> Result<u64, EngineError> {
     Ok(stored.and_then(|stored| Seal::decode(&stored)).map_or(0, |seal| seal.life.0))
 }
 
-/// The format that this build writes into the file.
-pub(super) fn format_of(tables: &dyn Snapshot) -> Result<u8, EngineError> {
-    let stored = tables.get(META, FORMAT_KEY)?;
-    let is_raised = stored.is_some_and(|stored| stored[..] == [b'0' + STORE_FORMAT_COMPRESSED]);
-    Ok(if is_raised { STORE_FORMAT_COMPRESSED } else { STORE_FORMAT })
-}
-
-/// Writes `seal` with the format of the file.
 pub(super) fn write_seal(tables: &mut dyn Tables, seal: Seal) -> Result<(), EngineError> {
-    let seal = Seal { format: format_of(tables)?, ..seal };
     tables.put(META, SEAL_KEY, seal.encode().as_bytes())
 }

@@ -11,6 +11,7 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::expired::next_shed;
 use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::codec::record::decode_record;
 use dynamo_core::versions::dedup_cache::DedupCache;
 use dynamo_core::versions::name_state::NameState;
 use parking_lot::Mutex;
@@ -19,7 +20,6 @@ use service_kit::time::Clock;
 use super::corrupt::CorruptKeys;
 use super::expiries;
 use super::names::NamesKeeper;
-use super::record_row::{decode_record, encode_record};
 use super::tree::{Suspicion, TreeKeeper, leaf_of};
 use super::watchers::Watchers;
 use crate::engine::Tables;
@@ -48,8 +48,6 @@ pub(crate) struct StoreShared {
     pub(crate) vanished: AtomicBool,
     /// True if the file comes from an old snapshot and must be replaced.
     pub(crate) outdated: AtomicBool,
-    /// True if records are compressed when they are written.
-    pub(crate) compresses: AtomicBool,
 }
 
 /// The values that the store derives from a record and keeps beside it.
@@ -108,11 +106,6 @@ impl StoreShared {
     pub(super) fn show_corrupt(&self) {
         let keys = i64::try_from(self.corrupt.len()).unwrap_or(i64::MAX);
         self.metrics.corrupt_keys.set(keys);
-    }
-
-    /// The row of a record.
-    pub(super) fn encode(&self, key: &[u8], record: &Record) -> Bytes {
-        encode_record(key, record, self.compresses.load(Ordering::Acquire))
     }
 
     /// Verifies and decodes a stored record. If it is unreadable, counts and logs it and ends the

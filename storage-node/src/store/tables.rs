@@ -18,6 +18,3 @@ pub(crate) const EXPIRIES: TableId = TableId(4);
 
 /// The version of the format that this build writes.
 pub(crate) const STORE_FORMAT: u8 = 2;
-
-/// The format of a file that may have compressed records. It never goes back.
-pub(crate) const STORE_FORMAT_COMPRESSED: u8 = 3;

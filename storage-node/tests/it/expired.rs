@@ -6,8 +6,8 @@ use crate::client::{Client, r, w};
 use crate::cluster::{Cluster, until};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn expired_values_give_up_their_bytes_also_if_compressed() {
-    let cluster = Cluster::start_with(3, |config| config.store.compression = true).await;
+async fn expired_values_give_up_their_bytes() {
+    let cluster = Cluster::start(3).await;
     let (client, text) = (Client::new(45), "x".repeat(10_000));
     client.put(cluster.address(1), "lasting", &text, w(3)).await.unwrap();
     cluster.agents.set_bucket("b", BucketProps { ttl_s: 1, ..BucketProps::default() });

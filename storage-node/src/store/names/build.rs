@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dynamo_core::key::ObjectKey;
+use dynamo_core::versions::codec::record::decode_record;
 use dynamo_core::versions::name_state::NameState;
 use tokio::sync::oneshot;
 
@@ -21,7 +22,6 @@ use crate::engine::error::{EngineError, StoreError};
 use crate::engine::writer::WriteJob;
 use crate::engine::{Newest, Snapshot, Tables};
 use crate::limits::{NAMES_BUILD_BYTES, NAMES_BUILD_ROWS};
-use crate::store::record_row::decode_record;
 
 /// The result of looking at one page.
 struct PageChanges {

@@ -1,7 +1,6 @@
 //! Tests of the whole store: against a model, with crashes, failing disks and flipped bits.
 
 mod cold;
-mod compression;
 mod crash;
 mod expiries;
 mod faults;

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use dynamo_core::repair::merkle::{BlockIndex, Tree};
 
@@ -23,10 +22,6 @@ pub(crate) struct TreeHook(pub(crate) Arc<StoreShared>);
 
 impl CommitHook for TreeHook {
     fn seal(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
-        // In the commit of the first compressed record, also in a file that replaces a damaged one.
-        if self.0.compresses.load(Ordering::Acquire) {
-            meta::raise_format(tables)?;
-        }
         let tree = &self.0.tree;
         seal(&tree.committed(), &mut tree.pending(), tables)
     }

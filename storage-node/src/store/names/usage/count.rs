@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::operators::usage::tally::Footprint;
+use dynamo_core::versions::codec::record::decode_record;
 use tokio::sync::oneshot;
 
 use super::UsageKeeper;
@@ -15,7 +16,6 @@ use crate::engine::writer::WriteJob;
 use crate::engine::{Newest, Rows, Snapshot, Tables};
 use crate::limits::{NAMES_BUILD_BYTES, NAMES_BUILD_ROWS};
 use crate::store::Store;
-use crate::store::record_row::decode_record;
 use crate::store::shared::StoreShared;
 use crate::store::tables::RECORDS;
 
