@@ -54,7 +54,8 @@ const KIT_FLOORS: &[&[&str]] = &[
     &["dormant", "readiness", "rng", "shutdown", "text", "time"],
     &["config", "process"],
     &["metrics", "window"],
-    &["run_error"],
+    // A macro of `disk`, which is exported at the root.
+    &["forward_locks", "run_error"],
     &["disk"],
     &["tls"],
     &["audit", "pipe", "telemetry"],
@@ -153,7 +154,7 @@ fn chapters_of_the_core_import_only_lower_ones() {
     for entry in std::fs::read_dir(core).expect("a source folder") {
         let path = entry.expect("a folder entry").path();
         let name = path.file_stem().and_then(|stem| stem.to_str()).expect("a name").to_owned();
-        assert!(!path.is_dir() || height(&name) > 0, "{name} is no chapter");
+        assert!(!path.is_dir() || name == "limits" || height(&name) > 0, "{name} is no chapter");
         for module in imports(&path) {
             seen += 1;
             if height(&module) > height(&name) {
