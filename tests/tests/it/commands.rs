@@ -151,7 +151,7 @@ fn writes_that_may_have_happened_are_not_called_undone() {
         let changed = run(cluster, &["list", command[1]], "").lines().count().abs_diff(before);
         assert!(changed as u64 <= unknown, "{changed} have changed: {said}");
         let complaint = String::from_utf8_lossy(&done.stderr);
-        assert_eq!(complaint.contains("were not"), unknown == 0, "{complaint}");
+        assert_eq!(complaint.contains("of which may"), unknown > 0, "{complaint}");
     }
 }
 
