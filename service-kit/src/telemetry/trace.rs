@@ -47,7 +47,7 @@ pub(crate) fn request_span(method: &Method, headers: &mut HeaderMap) -> Option<S
     span.context().span().span_context().is_sampled().then_some(span)
 }
 
-/// A span for one of the operations of a message, as [`request_span`] makes one for a request.
+/// A span for one of the operations of a message, like that of a request.
 pub fn operation_span(name: &'static str, caller: Option<&str>) -> Option<Span> {
     if !EXPORTING.load(Ordering::Relaxed) {
         return None;
