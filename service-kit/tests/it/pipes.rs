@@ -9,7 +9,7 @@ use axum::body::Bytes;
 use axum::routing::{any, post};
 use http::StatusCode;
 use prometheus::Registry;
-use service_kit::http::error::{ErrorCode, Outcome};
+use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::server::{DrainReport, ServerLimits};
 use service_kit::limits::PIPE_REQUESTS_MAX;
 use service_kit::peer::{BodySink, PeerClient, PeerConfig, PeerError, PeerRequest};
@@ -103,7 +103,8 @@ impl BodySink for Counted {
 
 #[tokio::test]
 async fn a_sink_gets_the_body_of_a_success_only() {
-    let server = serve(routes(), ServerLimits::peer());
+    let refuse = any(|| async { Problem::new(ErrorCode::NotFound, "there is none") });
+    let server = serve(routes().route("/refused", refuse), ServerLimits::peer());
     let address = server.address.to_string();
     let whole = piping().0.call(request(&address, "/large")).await.unwrap().body.len();
     for pipes in [false, true] {
@@ -112,7 +113,7 @@ async fn a_sink_gets_the_body_of_a_success_only() {
         if pipes {
             until_open(&client, &registry, &address).await;
         }
-        for (path, bytes) in [("/large", whole), ("/echo", 4), ("/no-such-route", 0)] {
+        for (path, bytes) in [("/large", whole), ("/echo", 4), ("/refused", 0)] {
             let sink = Arc::new(Counted::default());
             let answer = client.call_into(request(&address, path), sink.clone()).await.unwrap();
             assert_eq!(sink.0.load(Ordering::Relaxed), bytes, "{path}");
