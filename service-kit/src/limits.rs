@@ -24,6 +24,10 @@ pub const KEEP_ALIVE_IDLE: Duration = Duration::from_secs(620);
 /// the connection is closed.
 pub const ANSWER_READ_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Silence of a connection without an idle limit after which the system probes its client, as
+/// Redis does. So a client that has vanished gives its slot back.
+pub const SILENCE_BEFORE_PROBES: Duration = Duration::from_secs(300);
+
 /// Time after the request to stop in which a connection still gets an answer to its next request,
 /// with `Connection: close`. If it were closed at once, a request might already be on its way.
 pub const LAST_REQUEST_GRACE: Duration = Duration::from_millis(500);

@@ -45,8 +45,11 @@ impl AddressRate {
         Ok(Self(Arc::new(AddressBudgets { addresses, clock, refused })))
     }
 
-    /// Counts a request of `source`; 429 if it has sent too many.
-    fn admit(&self, source: IpAddr) -> Result<(), Problem> {
+    /// Counts a request of `source`.
+    ///
+    /// # Errors
+    /// 429 if it has sent too many.
+    pub fn admit(&self, source: IpAddr) -> Result<(), Problem> {
         let Some(addresses) = &self.0.addresses else { return Ok(()) };
         if source.to_canonical().is_loopback() {
             return Ok(());

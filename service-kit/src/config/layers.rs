@@ -30,8 +30,8 @@ const ENV_ALLOWED: [&str; 7] = [
 ];
 
 /// Settings that are addresses, or tables or lists of them.
-const ADDRESSES: [&str; 6] =
-    ["listen", "metrics_listen", "membership", "storage", "seeds", "advertise"];
+const ADDRESSES: [&str; 7] =
+    ["listen", "metrics_listen", "membership", "storage", "seeds", "advertise", "redis.listen"];
 
 /// Settings that are refused: one line, naming the key and its source.
 #[derive(Debug, thiserror::Error)]
@@ -132,7 +132,13 @@ where
     for flag in &sources.flags {
         layers.lay_text::<T>(&flag.key, &flag.value, &flag.source)?;
     }
-    ADDRESSES.iter().for_each(|key| layers.table.get_mut(*key).into_iter().for_each(add_brackets));
+    for key in ADDRESSES {
+        let value = match key.split_once('.') {
+            Some((table, key)) => layers.table.get_mut(table).and_then(|table| table.get_mut(key)),
+            None => layers.table.get_mut(key),
+        };
+        value.into_iter().for_each(add_brackets);
+    }
     let settings: T = layers
         .table
         .try_into()

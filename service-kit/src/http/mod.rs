@@ -1,6 +1,7 @@
 //! HTTP/1.1 as every Atoll process serves it: one accept loop with limits, strict requests, bounded
 //! bodies, one error table.
 
+pub mod accept;
 mod activity;
 pub mod admin;
 pub mod admission;

@@ -1,11 +1,10 @@
-//! The accept loop that serves an axum router over HTTP/1.1, with every bound that `axum::serve`
-//! leaves open: connections in total and per address, time for a head, idle time, requests and
-//! lifetime of a connection, and size of a head. It also stops in an orderly way.
+//! Serves an axum router over HTTP/1.1, with every bound that `axum::serve` leaves open: time for a
+//! head, idle time, requests and lifetime of a connection, and size of a head.
 //!
-//! Invariants: there is no HTTP/2. At most one request of a connection runs at a time. After
-//! `serve` returns, no task of the server is left.
+//! Invariants: there is no HTTP/2. At most one request of a connection runs at a time.
+//!
+//! Not here: the number of connections, and their handshakes ([`super::accept`]).
 
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -17,12 +16,10 @@ use hyper::service::service_fn;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use prometheus::IntGauge;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
+use super::accept::Acceptor;
+pub use super::accept::{BoundListener, DrainReport};
 use super::activity::{Activity, DueAction, PhaseLimits};
 use super::connection::ConnectionIo;
 use super::origins::Origins;
@@ -30,9 +27,9 @@ use super::service::{ConnectionContext, Way};
 use super::slots::Slots;
 use crate::dormant::WakeOnNotify;
 use crate::limits::{
-    ACCEPT_RETRY, CLIENT_CONNECTION_LIFETIME, CLIENT_REQUESTS_PER_CONNECTION_MAX, CONNECTIONS_MAX,
+    CLIENT_CONNECTION_LIFETIME, CLIENT_REQUESTS_PER_CONNECTION_MAX, CONNECTIONS_MAX,
     CONNECTIONS_PER_IP_MAX, HEAD_BYTES_MAX, HEADER_READ_TIMEOUT, KEEP_ALIVE_IDLE,
-    LAST_REQUEST_GRACE, LISTEN_BACKLOG, PEER_HEAD_BYTES_MAX, PEER_REQUESTS_PER_CONNECTION_MAX,
+    LAST_REQUEST_GRACE, PEER_HEAD_BYTES_MAX, PEER_REQUESTS_PER_CONNECTION_MAX,
 };
 pub use crate::metrics::ServerMetrics;
 use crate::pipe;
@@ -48,38 +45,6 @@ const LIFETIME_JITTER_PERCENT: u32 = 20;
 /// is sent.
 const FULL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nretry-after: 1\r\nconnection: close\r\n\
     content-length: 0\r\n\r\n";
-
-/// A listening socket that is bound but not served yet, so that its port is known before it is
-/// announced.
-#[derive(Debug)]
-pub struct BoundListener {
-    listener: TcpListener,
-    address: SocketAddr,
-}
-
-impl BoundListener {
-    /// Binds `address`; port 0 takes a free one. Must be called inside the runtime.
-    ///
-    /// # Errors
-    /// If the address is in use or does not belong to this host.
-    pub fn bind(address: SocketAddr) -> io::Result<Self> {
-        let domain = socket2::Domain::for_address(address);
-        let socket = socket2::Socket::new(domain, socket2::Type::STREAM, None)?;
-        // A restarted process must get its port back while old connections are in TIME_WAIT.
-        socket.set_reuse_address(true)?;
-        socket.set_nonblocking(true)?;
-        socket.bind(&address.into())?;
-        socket.listen(LISTEN_BACKLOG)?;
-        let listener = TcpListener::from_std(socket.into())?;
-        let address = listener.local_addr()?;
-        Ok(Self { listener, address })
-    }
-
-    /// The address that was actually bound.
-    pub fn local_addr(&self) -> SocketAddr {
-        self.address
-    }
-}
 
 /// Bounds of one listener. The reasons are with the constants in [`crate::limits`].
 #[derive(Debug, Clone)]
@@ -141,27 +106,26 @@ impl ServerLimits {
 #[derive(Debug, Clone)]
 pub struct HttpServer {
     limits: ServerLimits,
-    metrics: ServerMetrics,
+    acceptor: Acceptor,
     clock: Clock,
-    handshakes: Option<Handshakes>,
-}
-
-/// The result of stopping a server.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DrainReport {
-    /// Connections that were aborted because they did not end in time.
-    pub aborted: usize,
 }
 
 impl HttpServer {
     /// A server with these bounds.
     pub fn new(limits: ServerLimits, metrics: ServerMetrics, clock: Clock) -> Self {
-        Self { limits, metrics, clock, handshakes: None }
+        let slots = Slots::new(limits.connections_max, limits.connections_per_ip_max);
+        Self { limits, acceptor: Acceptor { slots, metrics, handshakes: None }, clock }
     }
 
     /// The same server, with TLS on its listener.
-    pub(crate) fn secured_by(self, handshakes: Handshakes) -> Self {
-        Self { handshakes: Some(handshakes), ..self }
+    pub(crate) fn secured_by(mut self, handshakes: Option<Handshakes>) -> Self {
+        self.acceptor.handshakes = handshakes;
+        self
+    }
+
+    /// The slots of its connections, for a listener that shares them.
+    pub(crate) fn slots(&self) -> Slots {
+        self.acceptor.slots.clone()
     }
 
     /// Serves until `shutdown` is requested. Then it stops accepting. For up to `drain` it answers
@@ -176,91 +140,16 @@ impl HttpServer {
         shutdown: Shutdown,
         drain: Duration,
     ) -> std::pin::Pin<Box<dyn Future<Output = DrainReport> + Send>> {
-        Box::pin(self.accept(listener, router, shutdown, drain))
-    }
-
-    async fn accept(
-        self,
-        listener: BoundListener,
-        router: Router,
-        shutdown: Shutdown,
-        drain: Duration,
-    ) -> DrainReport {
-        let tasks = TaskTracker::new();
-        let abort = CancellationToken::new();
-        let slots = Slots::new(self.limits.connections_max, self.limits.connections_per_ip_max);
         // Done once here instead of once per request.
-        let router = router.with_state(());
-        while let Some(accepted) = shutdown.unless_requested(listener.listener.accept()).await {
-            match accepted {
-                Ok((stream, client)) => {
-                    let Some(slot) = slots.take(client.ip()) else {
-                        self.metrics.over_cap.inc();
-                        if self.handshakes.is_none() {
-                            refuse_over_cap(&stream);
-                        }
-                        continue;
-                    };
-                    self.metrics.accepted.inc();
-                    let connection =
-                        self.clone().connection(stream, client, router.clone(), shutdown.clone());
-                    let abort = abort.clone();
-                    tasks.spawn(async move {
-                        tokio::select! {
-                            biased;
-                            () = connection => {}
-                            () = WakeOnNotify::new(abort.cancelled()) => {}
-                        }
-                        drop(slot);
-                    });
-                }
-                Err(error) => {
-                    self.metrics.accept_errors.inc();
-                    tracing::warn!(%error, "accept failed");
-                    if shutdown.unless_requested(tokio::time::sleep(ACCEPT_RETRY)).await.is_none() {
-                        break;
-                    }
-                }
+        let router: Router = router.with_state(());
+        let (acceptor, stop) = (self.acceptor.clone(), shutdown.clone());
+        let speak = move |opened, client| async move {
+            match opened {
+                Opened::Tls(stream, peer) => self.speak(stream, (client, peer), router, stop).await,
+                Opened::Clear(stream) => self.speak(stream, (client, None), router, stop).await,
             }
-        }
-        drop(listener);
-        tasks.close();
-        if tokio::time::timeout(drain, tasks.wait()).await.is_ok() {
-            return DrainReport { aborted: 0 };
-        }
-        let aborted = tasks.len();
-        tracing::warn!(connections = aborted, "connections did not end in time");
-        abort.cancel();
-        tasks.wait().await;
-        DrainReport { aborted }
-    }
-
-    /// Runs one connection to its end.
-    async fn connection(
-        self,
-        stream: TcpStream,
-        client: SocketAddr,
-        router: Router,
-        shutdown: Shutdown,
-    ) {
-        let _open = OpenConnection::enter(&self.metrics.open);
-        if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%error, "the client left before it was served");
-            return;
-        }
-        let Some(handshakes) = &self.handshakes else {
-            return self.speak(stream, (client, None), router, shutdown).await;
         };
-        let handshake = handshakes.perform(stream, client);
-        match shutdown.unless_requested(handshake).await.flatten() {
-            Some(Opened::Tls(stream, peer)) => {
-                self.speak(stream, (client, peer), router, shutdown).await;
-            }
-            Some(Opened::Clear(stream)) => {
-                self.speak(stream, (client, None), router, shutdown).await;
-            }
-            None => {}
-        }
+        Box::pin(acceptor.run(listener, FULL, speak, shutdown, drain))
     }
 
     /// Speaks HTTP over a stream until the connection ends.
@@ -272,7 +161,7 @@ impl HttpServer {
         shutdown: Shutdown,
     ) {
         let activity = Activity::new(self.clock.clone());
-        let metrics = self.metrics.clone();
+        let metrics = self.acceptor.metrics.clone();
         let way = Arc::new(Way { router, metrics, client, peer });
         let context = Arc::new(ConnectionContext {
             way: Arc::clone(&way),
@@ -354,7 +243,7 @@ impl HttpServer {
                             limits.head
                         }
                         DueAction::Drop => {
-                            self.metrics.dropped.inc();
+                            self.acceptor.metrics.dropped.inc();
                             return;
                         }
                     };
@@ -397,28 +286,5 @@ where
 {
     fn drain(self: std::pin::Pin<&mut Self>) {
         self.graceful_shutdown();
-    }
-}
-
-/// Counts a connection as open until dropped.
-struct OpenConnection<'a>(&'a IntGauge);
-
-impl<'a> OpenConnection<'a> {
-    fn enter(gauge: &'a IntGauge) -> Self {
-        gauge.inc();
-        Self(gauge)
-    }
-}
-
-impl Drop for OpenConnection<'_> {
-    fn drop(&mut self) {
-        self.0.dec();
-    }
-}
-
-/// Best effort: if the socket does not accept the answer at once, it is not worth waiting.
-fn refuse_over_cap(stream: &TcpStream) {
-    if let Err(error) = stream.try_write(FULL) {
-        tracing::debug!(%error, "a refused client did not read its answer");
     }
 }

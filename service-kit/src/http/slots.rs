@@ -13,7 +13,7 @@ type PerIp = Arc<Mutex<HashMap<IpAddr, usize>>>;
 /// The free slots for connections of a listener, in total and per address. Loopback is exempt from
 /// the limit per address.
 #[derive(Debug, Clone)]
-pub(super) struct Slots {
+pub(crate) struct Slots {
     free: Arc<Semaphore>,
     per_ip: PerIp,
     per_ip_max: usize,

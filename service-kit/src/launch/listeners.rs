@@ -1,18 +1,22 @@
-//! The two listeners of every service, their addresses, and serving both until the process stops.
+//! The listeners of a service, their addresses, and serving them until the process stops. Every
+//! service has one for its API, and one for metrics and health.
 
 use std::net::SocketAddr;
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use prometheus::Registry;
 use serde::{Deserialize, Serialize};
+use tokio::task::JoinHandle;
 
 use super::{ServiceConfig, ServiceContext};
 use crate::config::checks::within;
 use crate::config::{Invalid, Protection, Validate};
 use crate::disk::datadir::write_atomic;
+use crate::http::accept::{Acceptor, DrainReport, Protocol};
 use crate::http::admin;
 use crate::http::server::{BoundListener, HttpServer, ServerLimits, ServerMetrics};
 use crate::limits::{DRAIN_TIMEOUT_MS, KEEP_ALIVE_IDLE};
@@ -119,7 +123,11 @@ impl BaseSettings<'_> {
         ))
     }
 
-    fn address(&self, key: &str, text: &str) -> Result<SocketAddr, Invalid> {
+    /// The address of a listener in the setting `key`.
+    ///
+    /// # Errors
+    /// If it is no address, or one that strangers can reach without authentication.
+    pub fn address(&self, key: &str, text: &str) -> Result<SocketAddr, Invalid> {
         let address: SocketAddr = text.parse().map_err(|_| {
             Invalid::new(key, "expected an IP address and a port, 127.0.0.1:7700").with_value(text)
         })?;
@@ -159,9 +167,35 @@ impl Validate for BaseSettings<'_> {
 pub struct Listeners {
     api: BoundListener,
     admin: BoundListener,
+    other: Option<OtherListener>,
+}
+
+/// A listener for clients that speak another protocol than HTTP.
+#[derive(Debug)]
+struct OtherListener {
+    name: &'static str,
+    listener: BoundListener,
+    protocol: Arc<dyn Protocol>,
 }
 
 impl Listeners {
+    /// Adds a listener for `protocol`, whose name in metrics is `name`. It has the certificates of
+    /// the API, and shares its limit of connections.
+    ///
+    /// # Errors
+    /// If the operating system refuses the address.
+    pub fn add(
+        &mut self,
+        name: &'static str,
+        address: SocketAddr,
+        protocol: Arc<dyn Protocol>,
+    ) -> Result<(), RunError> {
+        let listener = bind(address)?;
+        listener.probe_silent_clients().map_err(|e| RunError::io(format!("bind {address}"), e))?;
+        self.other = Some(OtherListener { name, listener, protocol });
+        Ok(())
+    }
+
     /// The address on which the API actually listens.
     pub fn api_addr(&self) -> SocketAddr {
         self.api.local_addr()
@@ -194,10 +228,7 @@ impl<C: ServiceConfig> ServiceContext<C> {
             let setting = base.protection.setting;
             tracing::warn!(%api, "{setting} is \"none\": everyone who can connect is trusted");
         }
-        let bind = |address: SocketAddr| {
-            BoundListener::bind(address).map_err(|e| RunError::io(format!("bind {address}"), e))
-        };
-        Ok(Listeners { api: bind(api)?, admin: bind(admin)? })
+        Ok(Listeners { api: bind(api)?, admin: bind(admin)?, other: None })
     }
 
     /// Serves `api` and the metrics and health routes until the process stops. The API is drained
@@ -228,6 +259,8 @@ impl<C: ServiceConfig> ServiceContext<C> {
             admin_stop.clone(),
             Duration::from_secs(1),
         ));
+        let other_task =
+            listeners.other.map(|other| self.serve_other(other, &api_server)).transpose()?;
         let api_task =
             tokio::spawn(api_server.serve(listeners.api, api, self.shutdown.clone(), drain));
         let announced = self.announce(api_addr, admin_addr);
@@ -239,16 +272,41 @@ impl<C: ServiceConfig> ServiceContext<C> {
         self.shutdown.requested().await;
         self.readiness.clear(LISTENING, "stopping");
         let api_ended = api_task.await;
+        let other_ended = match other_task {
+            Some(task) => task.await.map(drop),
+            None => Ok(()),
+        };
         admin_stop.request();
         let admin_ended = admin_task.await;
         let (keys_ended, certificates_ended) = (keys.await, certificates.await);
         announced?;
-        let ended = [api_ended.map(drop), admin_ended.map(drop), keys_ended, certificates_ended];
+        let ended = [
+            api_ended.map(drop),
+            other_ended,
+            admin_ended.map(drop),
+            keys_ended,
+            certificates_ended,
+        ];
         for ended in ended {
             ended.map_err(|error| RunError::Failed(format!("a task ended: {error}")))?;
         }
         tracing::info!("stopped");
         Ok(())
+    }
+
+    fn serve_other(
+        &self,
+        OtherListener { name, listener, protocol }: OtherListener,
+        api: &HttpServer,
+    ) -> Result<JoinHandle<DrainReport>, RunError> {
+        let acceptor = Acceptor {
+            slots: api.slots(),
+            metrics: ServerMetrics::register(&self.registry, name)?,
+            handshakes: self.handshakes(Listener::Other(name), &self.registry)?,
+        };
+        tracing::info!(address = %listener.local_addr(), "listening for {name}");
+        let drain = self.config.base().runtime.drain();
+        Ok(tokio::spawn(acceptor.serve(listener, protocol, self.shutdown.clone(), drain)))
     }
 
     /// Serves the metrics and health routes until `work` is done, for a long start. Call it before
@@ -261,8 +319,7 @@ impl<C: ServiceConfig> ServiceContext<C> {
         work: impl Future<Output = T>,
     ) -> Result<T, RunError> {
         let (_, address) = self.config.base().addresses()?;
-        let listener =
-            BoundListener::bind(address).map_err(|e| RunError::io(format!("bind {address}"), e))?;
+        let listener = bind(address)?;
         // The server that follows registers the same metrics.
         let server = self.server(Listener::Admin, ServerLimits::admin(), &Registry::new())?;
         let routes = admin::router(self.registry.clone(), self.readiness.clone());
@@ -285,16 +342,24 @@ impl<C: ServiceConfig> ServiceContext<C> {
     ) -> Result<HttpServer, RunError> {
         let metrics = ServerMetrics::register(registry, listener.as_str())?;
         let server = HttpServer::new(limits, metrics, self.clock.clone());
+        Ok(server.secured_by(self.handshakes(listener, registry)?))
+    }
+
+    /// The handshakes of a listener; `None` if it has no TLS.
+    fn handshakes(
+        &self,
+        listener: Listener,
+        registry: &Registry,
+    ) -> Result<Option<Handshakes>, RunError> {
         let secured = match listener {
-            Listener::Api => self.tls.is_on(),
+            Listener::Api | Listener::Other(_) => self.tls.is_on(),
             Listener::Admin => self.config.base().tls.metrics,
         };
         if !secured {
-            return Ok(server);
+            return Ok(None);
         }
         let metrics = HandshakeMetrics::of(listener, registry)?;
-        let (tls, clock) = (self.tls.clone(), self.clock.clone());
-        Ok(server.secured_by(Handshakes::new(tls, listener, metrics, clock)))
+        Ok(Some(Handshakes::new(self.tls.clone(), listener, metrics, self.clock.clone())))
     }
 
     fn announce(&self, listen: SocketAddr, metrics_listen: SocketAddr) -> Result<(), RunError> {
@@ -303,6 +368,10 @@ impl<C: ServiceConfig> ServiceContext<C> {
         let ports = Ports { service: self.name, pid: std::process::id(), listen, metrics_listen };
         write_ports(path, &ports).map_err(|e| RunError::io(format!("{}", path.display()), e))
     }
+}
+
+fn bind(address: SocketAddr) -> Result<BoundListener, RunError> {
+    BoundListener::bind(address).map_err(|e| RunError::io(format!("bind {address}"), e))
 }
 
 /// Limit of API connections for a process with this limit of open files. The rest is for data

@@ -92,12 +92,14 @@ impl Failure {
     }
 }
 
-/// One of the two listeners of a process.
+/// A listener of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Listener {
     Api,
     /// The listener of metrics and health.
     Admin,
+    /// A listener for clients beside the API, with the name of its protocol.
+    Other(&'static str),
 }
 
 impl Listener {
@@ -106,6 +108,7 @@ impl Listener {
         match self {
             Self::Api => "api",
             Self::Admin => "admin",
+            Self::Other(name) => name,
         }
     }
 }
@@ -121,7 +124,7 @@ impl HandshakeMetrics {
     }
 }
 
-/// An accepted connection that is ready for HTTP.
+/// An accepted connection that is ready for its protocol.
 #[derive(Debug)]
 pub(crate) enum Opened {
     /// A TLS connection, and the certificate of the other side.
@@ -152,7 +155,7 @@ impl Handshakes {
         Self { tls, listener, metrics, free, log: Arc::new(log) }
     }
 
-    /// Prepares a connection for HTTP; `None` if that failed, which is counted and logged already.
+    /// Prepares a connection; `None` if that failed, which is counted and logged already.
     pub(crate) async fn perform(&self, stream: TcpStream, client: SocketAddr) -> Option<Opened> {
         let config = self.tls.server(self.listener)?;
         if self.tls.is_optional() {

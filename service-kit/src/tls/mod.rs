@@ -151,7 +151,7 @@ impl Tls {
     fn server(&self, listener: Listener) -> Option<Arc<ServerConfig>> {
         let material = self.0.as_ref()?.material.current();
         Some(match listener {
-            Listener::Api => Arc::clone(&material.api),
+            Listener::Api | Listener::Other(_) => Arc::clone(&material.api),
             Listener::Admin => Arc::clone(&material.admin),
         })
     }

@@ -263,7 +263,23 @@ impl ApiKeys {
         headers: &HeaderMap,
         source: IpAddr,
     ) -> Result<Arc<Principal>, Problem> {
-        self.verify(headers).map_err(|denial| self.denied(denial, source))
+        self.verify(bearer(headers)).map_err(|denial| self.denied(denial, source))
+    }
+
+    /// Authenticates a client that gives its key as a password.
+    ///
+    /// # Errors
+    /// As [`Self::authenticate`].
+    pub fn authenticate_password(&self, password: &str, source: IpAddr) -> Result<(), Problem> {
+        self.verify(Ok(password)).map(drop).map_err(|denial| self.denied(denial, source))
+    }
+
+    /// The permissions of a password that was accepted earlier, by the keys that are in force now.
+    ///
+    /// # Errors
+    /// 401 if the key is no longer valid.
+    pub fn principal_now(&self, password: &str) -> Result<Arc<Principal>, Problem> {
+        self.verify_again(Ok(password))
     }
 
     /// Checks a request that was admitted earlier against the keys that are in force now. A refusal
@@ -277,10 +293,7 @@ impl ApiKeys {
         scope: Scope,
         bucket: &str,
     ) -> Result<(), Problem> {
-        let principal = self.verify(headers).map_err(|denial| {
-            self.count(denial.as_str());
-            Problem::new(ErrorCode::Unauthorized, REFUSAL)
-        })?;
+        let principal = self.verify_again(bearer(headers))?;
         if principal.permits(scope, bucket) {
             Ok(())
         } else {
@@ -288,8 +301,15 @@ impl ApiKeys {
         }
     }
 
-    fn verify(&self, headers: &HeaderMap) -> Result<Arc<Principal>, Denial> {
-        self.0.file.current().verify(bearer(headers)?, self.0.clock.wall()).map(Arc::clone)
+    fn verify(&self, key: Result<&str, Denial>) -> Result<Arc<Principal>, Denial> {
+        self.0.file.current().verify(key?, self.0.clock.wall()).map(Arc::clone)
+    }
+
+    fn verify_again(&self, key: Result<&str, Denial>) -> Result<Arc<Principal>, Problem> {
+        self.verify(key).map_err(|denial| {
+            self.count(denial.as_str());
+            Problem::new(ErrorCode::Unauthorized, REFUSAL)
+        })
     }
 
     /// Counts a request towards the limits of its key.

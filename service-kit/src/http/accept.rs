@@ -1,0 +1,218 @@
+//! The accept loop of every listener. It limits connections in total and per address, performs the
+//! TLS handshake, and stops in an orderly way.
+//!
+//! Invariant: after [`Acceptor::run`] returns, no task of a connection is left.
+
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use prometheus::IntGauge;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+pub(crate) use super::slots::Slots;
+use crate::dormant::WakeOnNotify;
+use crate::limits::{ACCEPT_RETRY, LISTEN_BACKLOG, SILENCE_BEFORE_PROBES};
+use crate::metrics::ServerMetrics;
+use crate::shutdown::Shutdown;
+use crate::tls::{Handshakes, Opened};
+
+/// A listening socket that is bound but not served yet, so that its port is known before it is
+/// announced.
+#[derive(Debug)]
+pub struct BoundListener {
+    listener: TcpListener,
+    address: SocketAddr,
+}
+
+impl BoundListener {
+    /// Binds `address`; port 0 takes a free one. Must be called inside the runtime.
+    ///
+    /// # Errors
+    /// If the address is in use or does not belong to this host.
+    pub fn bind(address: SocketAddr) -> io::Result<Self> {
+        let domain = socket2::Domain::for_address(address);
+        let socket = socket2::Socket::new(domain, socket2::Type::STREAM, None)?;
+        // A restarted process must get its port back while old connections are in TIME_WAIT.
+        socket.set_reuse_address(true)?;
+        socket.set_nonblocking(true)?;
+        socket.bind(&address.into())?;
+        socket.listen(LISTEN_BACKLOG)?;
+        let listener = TcpListener::from_std(socket.into())?;
+        let address = listener.local_addr()?;
+        Ok(Self { listener, address })
+    }
+
+    /// The address that was actually bound.
+    pub fn local_addr(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Lets the system find out if the client of a silent connection is gone. Accepted sockets
+    /// inherit it.
+    pub(crate) fn probe_silent_clients(&self) -> io::Result<()> {
+        let probes = TcpKeepalive::new().with_time(SILENCE_BEFORE_PROBES);
+        SockRef::from(&self.listener).set_tcp_keepalive(&probes)
+    }
+}
+
+/// The result of stopping a server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DrainReport {
+    /// Connections that were aborted because they did not end in time.
+    pub aborted: usize,
+}
+
+/// A connection, with or without TLS.
+pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+/// A protocol other than HTTP.
+pub trait Protocol: std::fmt::Debug + Send + Sync {
+    /// The answer to a connection beyond the limit.
+    fn full(&self) -> &'static [u8];
+
+    /// Runs one connection to its end. It must end soon after the process is asked to stop.
+    fn speak(
+        self: Arc<Self>,
+        stream: Box<dyn Stream>,
+        client: SocketAddr,
+    ) -> Pin<Box<dyn Future<Output = ()> + Send>>;
+}
+
+/// Accepts the connections of one listener.
+#[derive(Debug, Clone)]
+pub(crate) struct Acceptor {
+    pub(crate) slots: Slots,
+    pub(crate) metrics: ServerMetrics,
+    pub(crate) handshakes: Option<Handshakes>,
+}
+
+impl Acceptor {
+    /// Serves `protocol` as [`Self::run`] does.
+    pub(crate) async fn serve(
+        self,
+        listener: BoundListener,
+        protocol: Arc<dyn Protocol>,
+        shutdown: Shutdown,
+        drain: Duration,
+    ) -> DrainReport {
+        let full = protocol.full();
+        let speak = move |opened, client| match opened {
+            Opened::Tls(stream, _) => protocol.speak(stream, client),
+            Opened::Clear(stream) => protocol.speak(Box::new(stream), client),
+        };
+        self.run(listener, full, speak, shutdown, drain).await
+    }
+
+    /// Gives each connection to `speak` until `shutdown` is requested, and answers `full` to those
+    /// beyond the limit. Then it waits up to `drain` for their end, and aborts the rest.
+    pub(super) async fn run<F: Future<Output = ()> + Send + 'static>(
+        self,
+        listener: BoundListener,
+        full: &[u8],
+        speak: impl FnOnce(Opened, SocketAddr) -> F + Clone + Send + 'static,
+        shutdown: Shutdown,
+        drain: Duration,
+    ) -> DrainReport {
+        let tasks = TaskTracker::new();
+        let abort = CancellationToken::new();
+        while let Some(accepted) = shutdown.unless_requested(listener.listener.accept()).await {
+            match accepted {
+                Ok((stream, client)) => {
+                    let Some(slot) = self.slots.take(client.ip()) else {
+                        self.refuse(&stream, full);
+                        continue;
+                    };
+                    self.metrics.accepted.inc();
+                    let connection =
+                        self.clone().connection(stream, client, speak.clone(), shutdown.clone());
+                    let abort = abort.clone();
+                    tasks.spawn(async move {
+                        tokio::select! {
+                            biased;
+                            () = connection => {}
+                            () = WakeOnNotify::new(abort.cancelled()) => {}
+                        }
+                        drop(slot);
+                    });
+                }
+                Err(error) => {
+                    self.metrics.accept_errors.inc();
+                    tracing::warn!(%error, "accept failed");
+                    if shutdown.unless_requested(tokio::time::sleep(ACCEPT_RETRY)).await.is_none() {
+                        break;
+                    }
+                }
+            }
+        }
+        drop(listener);
+        tasks.close();
+        if tokio::time::timeout(drain, tasks.wait()).await.is_ok() {
+            return DrainReport { aborted: 0 };
+        }
+        let aborted = tasks.len();
+        tracing::warn!(connections = aborted, "connections did not end in time");
+        abort.cancel();
+        tasks.wait().await;
+        DrainReport { aborted }
+    }
+
+    /// Runs one connection to its end.
+    async fn connection<F: Future<Output = ()>>(
+        self,
+        stream: TcpStream,
+        client: SocketAddr,
+        speak: impl FnOnce(Opened, SocketAddr) -> F,
+        shutdown: Shutdown,
+    ) {
+        let _open = OpenConnection::enter(&self.metrics.open);
+        if let Err(error) = stream.set_nodelay(true) {
+            tracing::debug!(%error, "the client left before it was served");
+            return;
+        }
+        let opened = match &self.handshakes {
+            Some(handshakes) => {
+                shutdown.unless_requested(handshakes.perform(stream, client)).await.flatten()
+            }
+            None => Some(Opened::Clear(stream)),
+        };
+        if let Some(opened) = opened {
+            speak(opened, client).await;
+        }
+    }
+
+    /// Best effort: if the socket does not accept the answer at once, it is not worth waiting.
+    fn refuse(&self, stream: &TcpStream, full: &[u8]) {
+        self.metrics.over_cap.inc();
+        if self.handshakes.is_none()
+            && let Err(error) = SockRef::from(stream).send(full)
+        {
+            tracing::debug!(%error, "a refused client did not read its answer");
+        }
+    }
+}
+
+/// Counts a connection as open until dropped.
+#[derive(Debug)]
+pub struct OpenConnection<'a>(&'a IntGauge);
+
+impl<'a> OpenConnection<'a> {
+    pub fn enter(gauge: &'a IntGauge) -> Self {
+        gauge.inc();
+        Self(gauge)
+    }
+}
+
+impl Drop for OpenConnection<'_> {
+    fn drop(&mut self) {
+        self.0.dec();
+    }
+}
