@@ -1,19 +1,23 @@
 //! Settings of the router.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use dynamo_core::limits::VALUE_BYTES_MAX;
+use dynamo_core::key::Bucket;
+use dynamo_core::limits::{TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX, VALUE_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 use service_kit::auth::config::AuthConfig;
 use service_kit::config::{Invalid, Validate, checks};
 use service_kit::http::origins::Origins;
-use service_kit::launch::RuntimeConfig;
+use service_kit::launch::{RuntimeConfig, ServiceConfig};
 use service_kit::limits::{BODY_BUDGET_BYTES, CONNECTIONS_MAX, CONNECTIONS_PER_IP_MAX};
 use service_kit::peer::auth::PeerAuthConfig;
 use service_kit::telemetry::TelemetryConfig;
 use service_kit::tls::config::{Callers, TlsConfig};
 
-use crate::limits::{ADMIN_REQUESTS_IN_FLIGHT_MAX, LONG_POLLS_MAX, REQUESTS_IN_FLIGHT_MAX};
+use crate::limits::{
+    ADMIN_REQUESTS_IN_FLIGHT_MAX, LONG_POLLS_MAX, REDIS_DATABASES_MAX, REQUESTS_IN_FLIGHT_MAX,
+};
 
 /// Largest settable number of requests at once.
 const IN_FLIGHT_MAX: usize = 1_000_000;
@@ -43,6 +47,8 @@ pub struct RouterConfig {
     pub allowed_origins: Vec<String>,
     /// Limits.
     pub limits: LimitsConfig,
+    /// The listener for session stores that speak the Redis protocol.
+    pub redis: RedisConfig,
     /// Authentication of clients.
     pub auth: AuthConfig,
     /// Authentication of peers.
@@ -78,6 +84,64 @@ pub struct LimitsConfig {
     pub requests_per_s_per_address: u32,
 }
 
+/// The `[redis]` table.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RedisConfig {
+    /// `address:port` of the listener, such as `0.0.0.0:7702`; without one it is off. It has the TLS
+    /// settings, API keys and limits of the client API.
+    pub listen: Option<String>,
+    /// The bucket of each database, from number 0 on.
+    pub databases: Vec<String>,
+    /// Beginnings of the keys on which commands work although they are not atomic: `SET NX`,
+    /// `RENAME`, `INCR` and their like. `*` stands for all keys.
+    pub relaxed_prefixes: Vec<String>,
+    /// Milliseconds for each read or write of a command.
+    pub timeout_ms: u64,
+}
+
+impl Default for RedisConfig {
+    fn default() -> Self {
+        let sessions = [":1:django.contrib.sessions.cache", "spring:session:", "authelia-session"];
+        Self {
+            listen: None,
+            // As many as Redis has, so that every URL keeps its number.
+            databases: (0..16).map(|number| format!("redis-{number}")).collect(),
+            relaxed_prefixes: sessions.map(str::to_owned).into(),
+            timeout_ms: TIMEOUT_MS_DEFAULT,
+        }
+    }
+}
+
+impl RedisConfig {
+    /// The buckets of the databases, at least one.
+    pub(crate) fn buckets(&self) -> Result<Vec<Bucket>, Invalid> {
+        const KEY: &str = "redis.databases";
+        if !(1..=REDIS_DATABASES_MAX).contains(&self.databases.len()) {
+            return Err(Invalid::new(KEY, format!("expected 1 to {REDIS_DATABASES_MAX} buckets")));
+        }
+        let bucket = |name: &String| {
+            name.parse::<Bucket>().map_err(|e| Invalid::new(KEY, e.to_string()).with_value(name))
+        };
+        self.databases.iter().map(bucket).collect()
+    }
+
+    /// True if commands on `key` need not be atomic.
+    pub(crate) fn is_relaxed(&self, key: &[u8]) -> bool {
+        self.relaxed_prefixes.iter().any(|p| p == "*" || key.starts_with(p.as_bytes()))
+    }
+
+    fn validate(&self) -> Result<(), Invalid> {
+        let is_pattern = |prefix: &&String| prefix.len() > 1 && prefix.ends_with('*');
+        if let Some(pattern) = self.relaxed_prefixes.iter().find(is_pattern) {
+            let reason = "expected the beginning of a key, without a '*' behind it";
+            return Err(Invalid::new("redis.relaxed_prefixes", reason).with_value(pattern));
+        }
+        checks::within("redis.timeout_ms", self.timeout_ms, 1..=TIMEOUT_MS_MAX)?;
+        self.buckets().map(drop)
+    }
+}
+
 impl Default for RouterConfig {
     fn default() -> Self {
         Self {
@@ -89,6 +153,7 @@ impl Default for RouterConfig {
             audit_file: None,
             allowed_origins: Vec::new(),
             limits: LimitsConfig::default(),
+            redis: RedisConfig::default(),
             auth: AuthConfig::default(),
             peer_auth: PeerAuthConfig::default(),
             tls: TlsConfig::default(),
@@ -117,6 +182,12 @@ impl RouterConfig {
     pub(crate) fn origins(&self) -> Result<Origins, Invalid> {
         Origins::parse("allowed_origins", &self.allowed_origins)
     }
+
+    /// The address of the Redis listener; `None` if it is off.
+    pub(crate) fn redis_address(&self) -> Result<Option<SocketAddr>, Invalid> {
+        let listen = self.redis.listen.as_deref().filter(|listen| !listen.is_empty());
+        listen.map(|listen| self.base().address("redis.listen", listen)).transpose()
+    }
 }
 
 impl Validate for RouterConfig {
@@ -124,6 +195,8 @@ impl Validate for RouterConfig {
         checks::host_port("membership", &self.membership)?;
         self.auth.validate()?;
         self.origins()?;
+        self.redis.validate()?;
+        self.redis_address()?;
         let limits = &self.limits;
         // Storage nodes accept no larger values.
         checks::within("limits.value_bytes", limits.value_bytes, 1..=VALUE_BYTES_MAX)?;
@@ -155,7 +228,12 @@ mod tests {
     #[test]
     fn wrong_settings_are_named() {
         type Edit = fn(&mut RouterConfig);
-        let cases: [(&str, Edit); 8] = [
+        let cases: [(&str, Edit); 13] = [
+            ("redis.listen", |c| c.redis.listen = Some("0.0.0.0:7702".to_owned())),
+            ("redis.databases", |c| c.redis.databases.clear()),
+            ("redis.databases", |c| c.redis.databases[1] = "Sessions".to_owned()),
+            ("redis.relaxed_prefixes", |c| c.redis.relaxed_prefixes[0] = "a:*".to_owned()),
+            ("redis.timeout_ms", |c| c.redis.timeout_ms = 0),
             ("allowed_origins", |c| c.allowed_origins = vec!["app.example".to_owned()]),
             ("membership", |c| c.membership = String::new()),
             ("limits.value_bytes", |c| c.limits.value_bytes = VALUE_BYTES_MAX + 1),

@@ -8,10 +8,12 @@
 //! |---|---|
 //! | [`request`] | bytes of a request to checked values |
 //! | [`operations`] | get, put, delete, change and touch, whoever asks for them |
+//! | `listing` | one page of the keys of a bucket |
 //! | [`dispatch`], [`balance`], [`hedge_budget`], [`probe`] | the hop to a coordinator |
 //! | [`answer`], [`refused`] | a coordinator's answer to bytes for the client |
 //! | [`guard`], [`audit`] | API keys and what each route needs; the log of changes |
 //! | [`api`], [`routes`], [`openapi`] | the routes and their description |
+//! | [`redis`] | the listener for session stores that speak the Redis protocol |
 //! | [`console`] | the web console |
 //! | [`agent`], [`fan_out`], [`node_answer`], [`merge`] | the membership agent, all nodes at once, records put back |
 //! | [`stats`] | what clients experienced lately |
@@ -37,12 +39,14 @@ pub mod fan_out;
 pub mod guard;
 pub mod hedge_budget;
 pub mod limits;
+mod listing;
 pub mod merge;
 pub mod metrics;
 pub mod node_answer;
 pub mod openapi;
 pub mod operations;
 pub mod probe;
+pub mod redis;
 pub mod refused;
 pub mod request;
 pub mod ring_view;

@@ -149,3 +149,67 @@ pub const BATCH_WRITE_BYTES: usize = 64 * 1024;
 /// Bytes of the answer to a batch that is sent as a whole, with its length. A longer one is
 /// streamed, so that it is never in memory at once.
 pub const BATCH_WHOLE_BYTES_MAX: usize = 256 * 1024;
+
+/// Strings of one Redis command; more: an error. A hash or set has no more entries.
+pub const REDIS_ARGUMENTS_MAX: usize = 10_000;
+
+/// Bytes that a Redis command may have besides one value; more: an error. It is room for a
+/// thousand of the longest keys.
+pub const REDIS_EXTRA_BYTES_MAX: usize = 1024 * 1024;
+
+/// Bytes of a Redis command that is typed as a line; longer: the connection ends.
+pub const REDIS_LINE_BYTES_MAX: usize = 4096;
+
+/// Largest length that a Redis client may announce, as in Redis; more: the connection ends. A
+/// shorter command that is too large is skipped, so that its client gets to read the error.
+pub const REDIS_LENGTH_MAX: i64 = 512 * 1024 * 1024;
+
+/// Strings of a command, and commands of a connection, before the client has shown an API key;
+/// more: the connection ends. The handshake of every known client fits.
+pub const REDIS_STRANGER_COMMANDS_MAX: usize = 16;
+
+/// Time in which a Redis client must show an API key; later: the connection ends.
+pub const REDIS_STRANGER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Time for one command to arrive, and for the client to take waiting replies; longer: the
+/// connection ends. An idle connection stays, as the pools of clients expect it.
+pub const REDIS_STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Time between two checks of these times, and of the API key of an idle connection.
+pub const REDIS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Commands of one connection between arrival and reply. Beyond it nothing more is read.
+pub const REDIS_PIPELINE_MAX: usize = 128;
+
+/// Bytes of these commands, and of their finished replies. Beyond it nothing more is read or begun.
+pub const REDIS_PIPELINE_BYTES_MAX: usize = 1024 * 1024;
+
+/// Commands of one connection that run at once, and keys of one command that are worked on at once.
+pub const REDIS_PARALLEL_MAX: usize = 32;
+
+/// Bytes of a command that needs no share of `limits.body_bytes`, so that uploads stop no read.
+pub const REDIS_SMALL_COMMAND_BYTES: usize = 1024;
+
+/// Bytes of a reply that may wait for its turn without a share of the memory for reading ahead.
+pub const REDIS_SMALL_REPLY_BYTES: usize = REDIS_PIPELINE_BYTES_MAX / REDIS_PARALLEL_MAX;
+
+/// Bytes of the reply to `MGET` or `KEYS`; more: an error. It is in memory as a whole.
+pub const REDIS_REPLY_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// Commands between `MULTI` and `EXEC`; more: `EXECABORT`. All of them must make one write.
+pub const REDIS_QUEUED_MAX: usize = 16;
+
+/// Keys that `KEYS` looks at; more: an error. It holds up its connection meanwhile.
+pub const REDIS_KEYS_MAX: usize = 100_000;
+
+/// Cursors of `SCAN` that a router remembers; the oldest is forgotten. Each takes the bytes of a key.
+pub const REDIS_CURSORS_MAX: usize = 4096;
+
+/// Bytes of a pattern; longer: an error. Matching takes up to this many steps for each byte of a key.
+pub const REDIS_PATTERN_BYTES_MAX: usize = 512;
+
+/// Databases of the Redis listener: as many buckets can have properties of their own.
+pub const REDIS_DATABASES_MAX: usize = 1024;
+
+/// Time for which a bucket that cannot become a database is not looked at again.
+pub const REDIS_REFUSAL_MEMORY: Duration = Duration::from_secs(2);

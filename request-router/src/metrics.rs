@@ -38,6 +38,7 @@ metrics! {
             "Bytes of request bodies that are in memory.";
         pub list: ListMetrics;
         pub batch: BatchMetrics;
+        pub redis: RedisMetrics;
         let reasons: IntCounterVec = "atoll_router_coordinator_choices_total",
             "Requests by the reason for the choice of their first coordinator.", by(&["reason"]);
         choices: [IntCounter; ChoiceReason::ALL.len()] =>
@@ -63,10 +64,20 @@ metrics! {
             "Time of each item of a batch, from its begin to its result.", by(&["operation"]);
         let errors: IntCounterVec = "atoll_router_batch_item_errors_total",
             "Items of batches that ended with a status of 500 or more.", by(&["operation"]);
-        by_operation: [(Histogram, IntCounter); OperationKind::ALL.len()] => OperationKind::ALL.map(|operation| {
-            let labels = [operation.as_str()];
-            (seconds.with_label_values(&labels), errors.with_label_values(&labels))
-        });
+        pub operations: OperationMetrics => OperationMetrics::new(&seconds, &errors);
+    }
+
+    pub struct RedisMetrics {
+        pub connections: IntGauge = "atoll_redis_connections", "Redis connections that are open.";
+        pub commands: IntCounterVec = "atoll_redis_commands_total",
+            "Redis commands by result: ok, refused, denied, unavailable (nothing was applied), or \
+             unknown.", by(&["command", "result"]);
+        let seconds: HistogramVec = "atoll_redis_command_seconds",
+            "Time of each Redis command about data, from its begin to its result.",
+            by(&["operation"]);
+        let errors: IntCounterVec = "atoll_redis_command_errors_total",
+            "Redis commands that began, and that the cluster could not do.", by(&["operation"]);
+        pub operations: OperationMetrics => OperationMetrics::new(&seconds, &errors);
     }
 }
 
@@ -95,7 +106,14 @@ impl RouterMetrics {
     }
 }
 
-/// The operation of one item.
+impl BatchMetrics {
+    /// Counts an item with its result.
+    pub fn answered(&self, operation: OperationKind, took: Duration, status: StatusCode) {
+        self.operations.observe(operation, took, status.is_server_error());
+    }
+}
+
+/// The kind of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OperationKind {
     /// Read an object.
@@ -118,19 +136,30 @@ impl OperationKind {
     }
 }
 
-impl BatchMetrics {
-    /// Counts an item with its result.
-    pub fn answered(&self, operation: OperationKind, took: Duration, status: StatusCode) {
+/// Durations and errors, by operation, of work that is no HTTP request of its own.
+#[derive(Debug, Clone)]
+pub struct OperationMetrics([(Histogram, IntCounter); OperationKind::ALL.len()]);
+
+impl OperationMetrics {
+    fn new(seconds: &HistogramVec, errors: &IntCounterVec) -> Self {
+        Self(OperationKind::ALL.map(|operation| {
+            let labels = [operation.as_str()];
+            (seconds.with_label_values(&labels), errors.with_label_values(&labels))
+        }))
+    }
+
+    /// Counts an operation. `has_failed` if that is the cluster's fault.
+    pub fn observe(&self, operation: OperationKind, took: Duration, has_failed: bool) {
         let (seconds, errors) = self.of(operation);
         seconds.observe(took.as_secs_f64());
-        if status.is_server_error() {
+        if has_failed {
             errors.inc();
         }
     }
 
-    /// The durations and the errors of the items with this operation.
+    /// The durations and the errors of this operation.
     pub fn of(&self, operation: OperationKind) -> &(Histogram, IntCounter) {
-        let [get, put, delete] = &self.by_operation;
+        let [get, put, delete] = &self.0;
         match operation {
             OperationKind::Get => get,
             OperationKind::Put => put,

@@ -1,5 +1,6 @@
 //! Puts a router together and runs it: ring watch, probes, listeners.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router as HttpRouter;
@@ -30,6 +31,7 @@ use crate::limits::BATCH_READ_AHEAD_DIVISOR;
 use crate::metrics::RouterMetrics;
 use crate::node_answer::HintsRound;
 use crate::probe;
+use crate::redis::Redis;
 use crate::ring_view::RingView;
 use crate::routes::{self, Pool};
 use crate::state::{App, Router, Watches};
@@ -51,9 +53,13 @@ impl Service for RequestRouter {
 
     async fn run(context: ServiceContext<RouterConfig>) -> Result<(), RunError> {
         context.readiness.require(RING);
-        let listeners = context.bind()?;
+        let mut listeners = context.bind()?;
         let http = HttpMetrics::register(&context.registry, "api", context.clock.clone())?;
         let app = assemble(&context, http.clone())?;
+        let (api, redis) = entrances(&context, &app, &http)?;
+        if let Some((address, redis)) = redis {
+            listeners.add("redis", address, Arc::new(redis))?;
+        }
         let follower = tokio::spawn(follow_ring(app.clone(), context.readiness.clone()));
         let prober = tokio::spawn(probe::run(app.clone()));
         let keys = app.keys.clone().map(|keys| keys.follow(context.shutdown.clone()));
@@ -64,14 +70,13 @@ impl Service for RequestRouter {
         });
         let counter = tokio::spawn({
             let app = app.clone();
-            async move { stats::run(&app.requests, &app.metrics.batch, &app.shutdown).await }
+            async move { stats::run(&app.requests, &app.metrics, &app.shutdown).await }
         });
         let limits = ServerLimits {
             connections_per_ip_max: context.config.limits.connections_per_address,
             origins: context.config.origins()?,
             ..ServerLimits::client()
         };
-        let api = http_router(&context, app, &http)?;
         let served = context.serve_pair(listeners, api, limits).await;
         for task in [follower, prober, counter, keys] {
             if let Err(error) = task.await {
@@ -135,24 +140,26 @@ fn assemble(context: &ServiceContext<RouterConfig>, http: HttpMetrics) -> Result
     })))
 }
 
-/// The routes of the client port behind their entrance, each in its pool.
-fn http_router(
+/// The routes of the client port behind their entrance, each in its pool. Also the Redis listener
+/// with its address, if there is one: it shares the limits of the routes for objects.
+fn entrances(
     context: &ServiceContext<RouterConfig>,
-    app: App,
+    app: &App,
     http: &HttpMetrics,
-) -> Result<HttpRouter, RunError> {
+) -> Result<(HttpRouter, Option<(SocketAddr, Redis)>), RunError> {
     let limits = &app.config.limits;
+    let pool = |name, limit| AdmissionPool::register(name, limit, &context.registry);
+    let objects = pool("objects", limits.requests)?;
     let pools = [
-        (Pool::Objects, "objects", limits.requests),
-        (Pool::Admin, "admin", limits.admin_requests),
-        (Pool::Polls, "polls", limits.long_polls),
+        (Pool::Objects, objects.clone()),
+        (Pool::Admin, pool("admin", limits.admin_requests)?),
+        (Pool::Polls, pool("polls", limits.long_polls)?),
     ];
     let (per_s, clock) = (limits.requests_per_s_per_address, app.clock.clone());
     let rate = AddressRate::register(per_s, clock, &context.registry)?;
-    let entrance = Entrance::new(http.clone(), (rate, app.keys.clone().map(Guard::new)));
+    let entrance = Entrance::new(http.clone(), (rate.clone(), app.keys.clone().map(Guard::new)));
     let mut router = fallback_routes(entrance.clone());
-    for (pool, name, limit) in pools {
-        let admission = AdmissionPool::register(name, limit, &context.registry)?;
+    for (pool, admission) in pools {
         let routes = of_pool(routes::table(), pool);
         router = router.merge(if app.audit.is_on() {
             // Write the audit entry first, so that requests refused for overload are logged too.
@@ -165,7 +172,11 @@ fn http_router(
             routes.route_layer(entrance.counted_in(admission))
         });
     }
-    Ok(router.with_state(app))
+    let redis = match app.config.redis_address()? {
+        Some(address) => Some((address, Redis::new(app.clone(), objects, rate)?)),
+        None => None,
+    };
+    Ok((router.with_state(app.clone()), redis))
 }
 
 /// Applies each new ring: sets the cluster that our messages name, forgets nodes that are gone, and

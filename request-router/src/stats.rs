@@ -10,13 +10,13 @@ use service_kit::shutdown::Shutdown;
 use service_kit::window::{Growth, Window};
 
 use crate::limits::STATS_WINDOW_S;
-use crate::metrics::{BatchMetrics, OperationKind};
+use crate::metrics::{OperationKind, OperationMetrics, RouterMetrics};
 use crate::request::path::{BUCKET_ROUTE, OBJECT_ROUTE};
 
 /// Pause between two looks at the metrics.
 const TICK: Duration = Duration::from_secs(1);
 
-/// Operations, and the routes and methods that make them up, besides the items of batches.
+/// Operations, and the routes and methods that make them up, besides batches and Redis commands.
 const OPERATIONS: [(OperationKind, &[(&str, &str)]); 3] = [
     (OperationKind::Get, &[(OBJECT_ROUTE, "GET"), (OBJECT_ROUTE, "HEAD")]),
     (
@@ -39,7 +39,7 @@ pub struct Stats {
     /// Requests of all kinds that are being answered.
     in_flight: i64,
     /// By operation: `get` (HEAD included), `put` (POST and PATCH included), `delete`. Each item of a
-    /// batch counts.
+    /// batch counts, and each Redis command.
     operations: Vec<OperationStats>,
 }
 
@@ -72,8 +72,8 @@ pub struct RecentRequests {
 struct Recent {
     operation: OperationKind,
     routes: &'static [(&'static str, &'static str)],
-    /// Errors among the items of batches.
-    item_errors: Option<IntCounter>,
+    /// Errors among the items of batches and the Redis commands.
+    item_errors: Vec<IntCounter>,
     seconds: Window,
     errors: Growth,
 }
@@ -81,13 +81,14 @@ struct Recent {
 impl RecentRequests {
     /// Statistics of the requests that `http` measures.
     pub fn new(http: HttpMetrics) -> Self {
-        let operations = OPERATIONS.map(|entry| Recent::new(entry, &http, None));
+        let operations = OPERATIONS.map(|entry| Recent::new(entry, &http, &[]));
         Self { http, operations: Mutex::new(operations.into()) }
     }
 
-    /// Counts the items of batches, too. What was counted before is forgotten.
-    fn add_items(&self, batches: &BatchMetrics) {
-        let operations = OPERATIONS.map(|entry| Recent::new(entry, &self.http, Some(batches)));
+    /// Counts the items of batches and the Redis commands, too. What was counted before is forgotten.
+    fn add_items(&self, metrics: &RouterMetrics) {
+        let items = [&metrics.batch.operations, &metrics.redis.operations];
+        let operations = OPERATIONS.map(|entry| Recent::new(entry, &self.http, &items));
         *self.operations.lock() = operations.into();
     }
 
@@ -97,7 +98,7 @@ impl RecentRequests {
             recent.seconds.tick();
             let errors = recent.routes.iter();
             let errors = errors.map(|(route, method)| self.http.server_errors(route, method));
-            let of_items = recent.item_errors.as_ref().map_or(0, IntCounter::get);
+            let of_items: u64 = recent.item_errors.iter().map(IntCounter::get).sum();
             recent.errors.tick(errors.sum::<u64>() + of_items);
         }
     }
@@ -118,10 +119,10 @@ impl Recent {
     fn new(
         (operation, routes): (OperationKind, &'static [(&'static str, &'static str)]),
         http: &HttpMetrics,
-        batches: Option<&BatchMetrics>,
+        items: &[&OperationMetrics],
     ) -> Self {
-        let items = batches.map(|batches| batches.of(operation).clone());
-        let (of_items, failed) = items.unzip();
+        let items = items.iter().map(|items| items.of(operation).clone());
+        let (of_items, failed): (Vec<_>, _) = items.unzip();
         let sources = routes.iter().map(|(route, method)| http.seconds(route, method));
         Self {
             operation,
@@ -151,8 +152,8 @@ impl Recent {
 }
 
 /// Takes snapshots until the process stops.
-pub async fn run(requests: &RecentRequests, batches: &BatchMetrics, shutdown: &Shutdown) {
-    requests.add_items(batches);
+pub async fn run(requests: &RecentRequests, metrics: &RouterMetrics, shutdown: &Shutdown) {
+    requests.add_items(metrics);
     loop {
         requests.tick();
         if shutdown.unless_requested(tokio::time::sleep(TICK)).await.is_none() {

@@ -7,11 +7,10 @@ use dynamo_core::versions::state::change::Kind;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::page::{all, versions};
 use crate::answer::siblings::rfc3339;
 use crate::answer::value::content_type;
 use crate::api::call::Call;
-use crate::limits::LIST_READS_MAX;
+use crate::listing::versions;
 use crate::request::list::ListParams;
 
 /// One key of a listing. The other fields come with `details`, unless the key could not be read in
@@ -68,8 +67,7 @@ fn common<T: PartialEq>(mut items: impl Iterator<Item = T>) -> Option<T> {
 pub(super) async fn read(call: &Call<'_>, params: &ListParams, page: &Draft) -> Vec<ListedKey> {
     let until = call.app.clock.mono().plus(params.timeout);
     let objects: Vec<&ObjectKey> = page.candidates.iter().map(|key| &key.object).collect();
-    let reads: Vec<_> = objects.iter().map(|key| versions(call, params, until, key)).collect();
-    let found = all(reads.into_iter(), LIST_READS_MAX).await;
+    let found = versions(call.app, call.origin(), params, until, &objects).await;
     let keys = objects.into_iter().zip(found);
     keys.map(|(object, found)| ListedKey::new(object, found.as_ref().ok())).collect()
 }

@@ -17,10 +17,11 @@ use service_kit::auth::scope::Scope;
 use service_kit::http::error::Problem;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
-use super::{LINES, details, page};
+use super::{LINES, details};
 use crate::answer::siblings::to_json;
 use crate::api::call::Call;
 use crate::limits::LIST_RETRY_PAUSE;
+use crate::listing;
 use crate::refused::Refused;
 use crate::request::list::ListParams;
 use crate::state::App;
@@ -94,7 +95,7 @@ const INCOMPLETE: &str = "{\"done\":true,\"complete\":false}\n";
 async fn next(call: &Call<'_>, bucket: &Bucket, params: &ListParams) -> Result<Draft, Refused> {
     let until = call.app.clock.mono().plus(params.timeout);
     loop {
-        let refused = match page::page(call, bucket, params).await {
+        let refused = match listing::page(call.app, call.origin(), bucket, params).await {
             Ok(page) => return Ok(page),
             Err(refused) => refused,
         };

@@ -2,18 +2,13 @@
 //!
 //! | module | does |
 //! |---|---|
-//! | [`page`] | one page, with its doubtful keys read |
-//! | [`ask`] | the questions to the holders |
 //! | [`details`] | size, age, expiry and siblings of the keys of a page |
 //! | [`lines`] | page after page in one answer |
 //!
-//! Not here: the answers that count, and the names that follow from them
-//! ([`dynamo_core::requests::listing`]).
+//! Not here: the making of a page ([`crate::listing`]).
 
-mod ask;
 pub(crate) mod details;
 mod lines;
-mod page;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -30,6 +25,7 @@ use self::details::ListedKey;
 use super::described::BucketPath;
 use crate::api::call::Call;
 use crate::api::fresh_json;
+use crate::listing;
 use crate::openapi::documents::ListingLine;
 use crate::refused::Refused;
 use crate::request::accept::{Accept, JSON, not_acceptable};
@@ -134,7 +130,7 @@ async fn answer(call: &Call<'_>, for_lines: Option<Parts>) -> Result<Response, R
     if for_lines.is_none() && !accept.takes(JSON) {
         return Err(not_acceptable(&format!("{JSON} or {LINES}")).into());
     }
-    let first = page::page(call, &bucket, &params).await?;
+    let first = listing::page(call.app, call.origin(), &bucket, &params).await?;
     if let Some(parts) = for_lines {
         return Ok(lines::respond(call.app, parts, bucket, params, first));
     }

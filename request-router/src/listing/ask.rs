@@ -12,11 +12,11 @@ use service_kit::http::body::ByteReservation;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::request_id::X_REQUEST_ID;
 use service_kit::peer::{PeerRequest, PeerResponse};
-use service_kit::telemetry::trace::propagate;
+use service_kit::telemetry::trace::TRACEPARENT;
 use tokio::task::JoinSet;
 
-use crate::api::call::Call;
 use crate::limits::{LIST_LINGER, LIST_PATIENCE_DOWN};
+use crate::operations::Origin;
 use crate::ring_view::RingView;
 use crate::state::App;
 
@@ -25,7 +25,8 @@ type Answer = Result<(NamesPage, ByteReservation), NoPage>;
 
 /// The questions of one page.
 pub(super) struct Asked<'c> {
-    call: &'c Call<'c>,
+    app: &'c App,
+    origin: Origin<'c>,
     until: Mono,
     /// Those without an answer.
     calls: JoinSet<(NodeId, Answer)>,
@@ -34,8 +35,8 @@ pub(super) struct Asked<'c> {
 }
 
 impl<'c> Asked<'c> {
-    pub(super) fn new(call: &'c Call<'c>, until: Mono) -> Self {
-        Self { call, until, calls: JoinSet::new(), held: Vec::new() }
+    pub(super) fn new(app: &'c App, origin: Origin<'c>, until: Mono) -> Self {
+        Self { app, origin, until, calls: JoinSet::new(), held: Vec::new() }
     }
 
     /// Asks each node its question.
@@ -52,7 +53,7 @@ impl<'c> Asked<'c> {
                 op.on_failure(node, NoPage::Silent);
                 continue;
             };
-            let (app, headers, until) = (self.call.app.clone(), self.headers(), self.until);
+            let (app, headers, until) = (self.app.clone(), self.headers(), self.until);
             self.calls.spawn(async move {
                 (node, ask(&app, node, &address, headers, body.into(), until).await)
             });
@@ -89,10 +90,12 @@ impl<'c> Asked<'c> {
     fn headers(&self) -> HeaderMap {
         let mut headers = HeaderMap::with_capacity(16);
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        if let Some(id) = self.call.id() {
+        if let Some(id) = self.origin.id {
             headers.insert(X_REQUEST_ID, id.to_header());
         }
-        propagate(self.call.headers(), &mut headers);
+        if let Some(trace) = self.origin.trace {
+            headers.insert(TRACEPARENT, trace.clone());
+        }
         headers
     }
 }

@@ -1,38 +1,42 @@
 //! One page of a listing. Asks all holders at once, and reads the keys on which they differ.
+//!
+//! Not here: the answers that count, and the names that follow from them
+//! ([`dynamo_core::requests::listing`]).
 
-use std::future::poll_fn;
-use std::pin::Pin;
+mod ask;
+
 use std::sync::Arc;
-use std::task::Poll;
 
 use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::params::Quorum;
 use dynamo_core::requests::listing::page::{Draft, NoPage, PageOp, PagePlan, Refusal};
 use dynamo_core::time::Mono;
 use dynamo_core::versions::messages::coordinate::VersionsView;
+use futures_util::{StreamExt, stream};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 
-use super::ask::Asked;
-use crate::api::call::Call;
+use self::ask::Asked;
 use crate::limits::{LIST_READS_MAX, RING_REFRESH_WAIT};
-use crate::operations::Get;
+use crate::operations::{Get, Origin};
 use crate::refused::Refused;
 use crate::request::list::ListParams;
+use crate::state::App;
 
 /// The page that begins where the range of `params` does.
 ///
 /// # Errors
 /// The refusal for the client.
-pub(super) async fn page(
-    call: &Call<'_>,
+pub(crate) async fn page(
+    app: &App,
+    origin: Origin<'_>,
     bucket: &Bucket,
     params: &ListParams,
 ) -> Result<Draft, Refused> {
-    let (clock, metrics) = (&call.app.clock, &call.app.metrics.list);
+    let (clock, metrics) = (&app.clock, &app.metrics.list);
     let began = clock.mono();
     let until = began.plus(params.timeout);
-    let result = match ask_holders(call, bucket, params, until).await {
-        Ok(draft) => read_doubtful(call, params, until, draft).await,
+    let result = match ask_holders(app, origin, bucket, params, until).await {
+        Ok(draft) => read_doubtful(app, origin, params, until, draft).await,
         Err(problem) => Err(problem.into()),
     };
     metrics.seconds.observe(clock.mono().since(began).as_secs_f64());
@@ -46,12 +50,13 @@ pub(super) async fn page(
 }
 
 async fn ask_holders(
-    call: &Call<'_>,
+    app: &App,
+    origin: Origin<'_>,
     bucket: &Bucket,
     params: &ListParams,
     until: Mono,
 ) -> Result<Draft, Problem> {
-    let mut ring = call.app.ring()?;
+    let mut ring = app.ring()?;
     if ring.view.ring().is_empty() {
         return Err(Problem::new(ErrorCode::NotReady, "the ring has no members yet"));
     }
@@ -63,15 +68,15 @@ async fn ask_holders(
         incomplete_ok: params.notfound_ok,
     };
     let (mut op, questions) = PageOp::start(plan, &ring.view);
-    let mut asked = Asked::new(call, until);
+    let mut asked = Asked::new(app, origin, until);
     asked.send(&mut op, &ring, questions);
     let mut has_refreshed = false;
     loop {
         if op.is_outdated() && !has_refreshed {
             has_refreshed = true;
-            call.app.newer_ring(&ring, RING_REFRESH_WAIT).await;
+            app.newer_ring(&ring, RING_REFRESH_WAIT).await;
         }
-        let newest = call.app.ring()?;
+        let newest = app.ring()?;
         if !Arc::ptr_eq(&newest, &ring) {
             ring = newest;
             let questions = op.on_view(&ring.view);
@@ -112,96 +117,38 @@ fn refused(refusal: Refusal) -> Problem {
 /// Reads the keys that live at one replica and are deleted at another. That also brings the stale
 /// replica up to date.
 async fn read_doubtful(
-    call: &Call<'_>,
+    app: &App,
+    origin: Origin<'_>,
     params: &ListParams,
     until: Mono,
     draft: Draft,
 ) -> Result<Draft, Refused> {
-    let doubtful: Vec<ObjectKey> = draft
-        .candidates
-        .iter()
-        .filter(|candidate| candidate.doubtful)
-        .map(|candidate| candidate.object.clone())
-        .collect();
+    let doubtful = draft.candidates.iter().filter(|candidate| candidate.doubtful);
+    let doubtful: Vec<&ObjectKey> = doubtful.map(|candidate| &candidate.object).collect();
     if doubtful.is_empty() {
         return Ok(draft);
     }
-    call.app.metrics.list.conflicts.inc_by(doubtful.len() as u64);
-    let reads = doubtful.iter().map(|object| versions(call, params, until, object));
-    let mut results = all(reads, LIST_READS_MAX).await.into_iter();
+    app.metrics.list.conflicts.inc_by(doubtful.len() as u64);
+    let mut results = versions(app, origin, params, until, &doubtful).await.into_iter();
     draft.settle(|_| results.next().map_or(Ok(true), |found| Ok(found?.sibling_count > 0)))
 }
 
-/// The versions that a read finds, without their values.
-pub(super) async fn versions(
-    call: &Call<'_>,
+/// The versions that reads of `objects` find, without their values, in the same order.
+pub(crate) async fn versions(
+    app: &App,
+    origin: Origin<'_>,
     params: &ListParams,
     until: Mono,
-    object: &ObjectKey,
-) -> Result<VersionsView, Refused> {
-    let get = Get {
-        r: Some(Quorum::Count(params.r)),
-        notfound_ok: Some(params.notfound_ok),
-        values: false,
-        ..Get::new(object.clone(), until)
-    };
-    Ok(call.app.get(&get, call.origin()).await?.versions)
-}
-
-/// Runs the futures, at most `most` at once. The results come in the order of the futures.
-pub(super) async fn all<F: Future>(
-    futures: impl Iterator<Item = F>,
-    most: usize,
-) -> Vec<F::Output> {
-    let mut waiting = futures.enumerate();
-    let mut running: Vec<(usize, Pin<Box<F>>)> = Vec::with_capacity(most);
-    let mut done: Vec<(usize, F::Output)> = Vec::new();
-    poll_fn(|cx| {
-        loop {
-            let free = most.saturating_sub(running.len());
-            running.extend(waiting.by_ref().take(free).map(|(i, future)| (i, Box::pin(future))));
-            if running.is_empty() {
-                return Poll::Ready(());
-            }
-            let before = done.len();
-            running.retain_mut(|(index, future)| match future.as_mut().poll(cx) {
-                Poll::Ready(output) => {
-                    done.push((*index, output));
-                    false
-                }
-                Poll::Pending => true,
-            });
-            if done.len() == before {
-                return Poll::Pending;
-            }
-        }
-    })
-    .await;
-    done.sort_by_key(|(index, _)| *index);
-    done.into_iter().map(|(_, output)| output).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::atomic::{AtomicUsize, Ordering};
-    use std::time::Duration;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn futures_run_side_by_side_up_to_a_limit() {
-        let (running, most) = (AtomicUsize::new(0), AtomicUsize::new(0));
-        let work = |number: u64| {
-            let (running, most) = (&running, &most);
-            async move {
-                most.fetch_max(running.fetch_add(1, Ordering::Relaxed) + 1, Ordering::Relaxed);
-                tokio::time::sleep(Duration::from_millis(20 - number % 3 * 9)).await;
-                running.fetch_sub(1, Ordering::Relaxed);
-                number
-            }
+    objects: &[&ObjectKey],
+) -> Vec<Result<VersionsView, Refused>> {
+    let read = |index: usize| async move {
+        let get = Get {
+            r: Some(Quorum::Count(params.r)),
+            notfound_ok: Some(params.notfound_ok),
+            values: false,
+            ..Get::new(objects[index].clone(), until)
         };
-        assert_eq!(all((0..10).map(work), 4).await, (0..10).collect::<Vec<_>>());
-        assert_eq!(most.load(Ordering::Relaxed), 4);
-        assert_eq!(all((0..0).map(work), 4).await, Vec::<u64>::new());
-    }
+        Ok(app.get(&get, origin).await?.versions)
+    };
+    stream::iter(0..objects.len()).map(read).buffered(LIST_READS_MAX).collect().await
 }

@@ -1,0 +1,289 @@
+//! Hashes, sets and numbers as the maps, sets and counters of Atoll. Each write reads its key first:
+//! the reply depends on what is there.
+//!
+//! The value of a field is a register with a JSON string, or with `{"base64":"…"}` if it is not
+//! UTF-8. Names of fields and members of sets are text.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use dynamo_core::limits::STATE_NAME_BYTES_MAX;
+use dynamo_core::time::WallMs;
+use dynamo_core::versions::state::change::{Change, Kind};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+use service_kit::http::error::{ErrorCode, Outcome, Problem};
+
+use super::command::{Addition, HashRead, SetRead};
+use super::failure::Failure;
+use super::reply::Reply;
+use super::run::{Found, Run};
+use super::wire::integer;
+use crate::operations::Action;
+
+/// The fields of a hash, each as the change that makes it.
+type Fields = BTreeMap<Bytes, Change>;
+
+impl Found {
+    pub(super) fn into_string(self) -> Result<Bytes, Failure> {
+        if self.view.kind.is_none() {
+            return Ok(self.bytes);
+        }
+        match self.change()? {
+            Change::Counter(number) => Ok(number.to_string().into()),
+            Change::Register(json) => Ok(json),
+            Change::Set { .. } | Change::Map { .. } => Err(Failure::wrong_type()),
+        }
+    }
+
+    fn change(&self) -> Result<Change, Failure> {
+        if self.view.kind.is_none() {
+            return Err(Failure::wrong_type());
+        }
+        Change::parse(&self.bytes).map_err(|error| {
+            tracing::error!(%error, "a coordinator has shown a state that cannot be read");
+            let problem = Problem::new(ErrorCode::Internal, "the value cannot be read");
+            problem.outcome(Outcome::NotApplied).into()
+        })
+    }
+}
+
+fn fields(found: Option<&Found>) -> Result<Fields, Failure> {
+    match found.map(Found::change).transpose()? {
+        None => Ok(Fields::new()),
+        Some(Change::Map { update, .. }) => Ok(update.unwrap_or_default()),
+        Some(_) => Err(Failure::wrong_type()),
+    }
+}
+
+fn members(found: Option<&Found>) -> Result<BTreeSet<Bytes>, Failure> {
+    match found.map(Found::change).transpose()? {
+        None => Ok(BTreeSet::new()),
+        Some(Change::Set { add, .. }) => Ok(add.unwrap_or_default()),
+        Some(_) => Err(Failure::wrong_type()),
+    }
+}
+
+/// The JSON of a register for these bytes.
+fn register(bytes: &[u8]) -> Value {
+    std::str::from_utf8(bytes)
+        .map_or_else(|_| json!({"base64": STANDARD.encode(bytes)}), Value::from)
+}
+
+/// The bytes of a field. What was written over HTTP and is no string reads as its JSON.
+fn field_value(field: &Change) -> Bytes {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Binary {
+        base64: String,
+    }
+    match field {
+        Change::Counter(number) => number.to_string().into(),
+        Change::Register(json) => {
+            let bytes = match json.first() {
+                Some(b'"') => serde_json::from_slice(json).ok().map(String::into_bytes),
+                Some(b'{') => serde_json::from_slice(json)
+                    .ok()
+                    .and_then(|binary: Binary| STANDARD.decode(binary.base64).ok()),
+                _ => None,
+            };
+            bytes.map_or_else(|| json.clone(), Bytes::from)
+        }
+        Change::Set { add, .. } => {
+            let members = add.iter().flatten().map(|member| String::from_utf8_lossy(member));
+            members.collect::<Value>().to_string().into()
+        }
+        // A map has one level.
+        Change::Map { .. } => Bytes::new(),
+    }
+}
+
+/// The name of a field, or a member.
+fn name(bytes: &[u8]) -> Result<&str, Failure> {
+    let text = std::str::from_utf8(bytes).ok().filter(|text| text.len() <= STATE_NAME_BYTES_MAX);
+    text.ok_or_else(|| {
+        Failure::refused(format_args!(
+            "the name of a field and a member of a set are UTF-8 of at most \
+             {STATE_NAME_BYTES_MAX} bytes"
+        ))
+    })
+}
+
+/// The change for an addition to the value `found`, and its reply if nobody else writes.
+fn plan(addition: &Addition, found: Option<&Found>) -> Result<(Value, Reply), Failure> {
+    match addition {
+        Addition::Fields { pairs, replies_number } => {
+            let present = fields(found)?;
+            let (mut update, mut drop) = (Map::new(), BTreeSet::new());
+            for pair in pairs.chunks_exact(2) {
+                update.insert(name(&pair[0])?.to_owned(), json!({"set": register(&pair[1])}));
+                if present.get(&pair[0]).is_some_and(|field| field.kind() != Kind::Register) {
+                    drop.insert(name(&pair[0])?);
+                }
+            }
+            let new = update.keys().filter(|name| !present.contains_key(name.as_bytes())).count();
+            let reply = if *replies_number { Reply::count(new) } else { Reply::OK };
+            Ok((json!({"update": update, "drop": drop}), reply))
+        }
+        Addition::Members(added) => {
+            let present = members(found)?;
+            let added: BTreeSet<&str> = added.iter().map(|m| name(m)).collect::<Result<_, _>>()?;
+            let new = added.iter().filter(|member| !present.contains(member.as_bytes())).count();
+            Ok((json!({"add": added}), Reply::count(new)))
+        }
+        Addition::Increment(amount) => {
+            let before = match found {
+                None => 0,
+                Some(plain) if plain.view.kind.is_none() => {
+                    integer(&plain.bytes).ok_or_else(Failure::no_integer)?
+                }
+                Some(state) => match state.change()? {
+                    Change::Counter(number) => number,
+                    _ => return Err(Failure::wrong_type()),
+                },
+            };
+            let after = before.checked_add(*amount).ok_or_else(Failure::overflow)?;
+            Ok((json!({"increment": amount}), Reply::Number(after)))
+        }
+        Addition::FieldIncrement(field, amount) => {
+            let (present, field) = (fields(found)?.remove(field), name(field)?);
+            let before = present.as_ref().map_or(Some(0), |field| integer(&field_value(field)));
+            let before = before.ok_or_else(|| Failure::refused("hash value is not an integer"))?;
+            let after = before.checked_add(*amount).ok_or_else(Failure::overflow)?;
+            let change = match present {
+                None | Some(Change::Counter(_)) => {
+                    json!({"update": {field: {"increment": amount}}})
+                }
+                Some(_) => json!({"drop": [field], "update": {field: {"increment": after}}}),
+            };
+            Ok((change, Reply::Number(after)))
+        }
+    }
+}
+
+impl Run<'_> {
+    pub(super) async fn read_hash(&self, key: &Bytes, read: &HashRead) -> Result<Reply, Failure> {
+        let all = fields(self.find(key, true).await?.as_ref())?;
+        let value = |field| Reply::Bulk(field_value(field));
+        let one = |name| all.get(name).map_or(Reply::Nil, value);
+        Ok(match read {
+            HashRead::One(name) => one(name),
+            HashRead::Some(names) => {
+                // One name may be asked for many times.
+                let mut replies = super::run::Replies::new(self.app());
+                names.iter().try_for_each(|name| replies.push(one(name)))?;
+                replies.into_array()
+            }
+            HashRead::Has(name) => Reply::flag(all.contains_key(name)),
+            HashRead::All => Reply::Map(
+                all.iter()
+                    .flat_map(|(name, field)| [Reply::Bulk(name.clone()), value(field)])
+                    .collect(),
+            ),
+            HashRead::Names => Reply::Array(all.keys().cloned().map(Reply::Bulk).collect()),
+            HashRead::Values => Reply::Array(all.values().map(value).collect()),
+            HashRead::Count => Reply::count(all.len()),
+        })
+    }
+
+    pub(super) async fn read_set(&self, key: &Bytes, read: &SetRead) -> Result<Reply, Failure> {
+        let all = members(self.find(key, true).await?.as_ref())?;
+        Ok(match read {
+            SetRead::Has(member) => Reply::flag(all.contains(member)),
+            SetRead::All => Reply::Set(all.into_iter().map(Reply::Bulk).collect()),
+            SetRead::Count => Reply::count(all.len()),
+        })
+    }
+
+    pub(super) async fn add(
+        &self,
+        key: &Bytes,
+        addition: &Addition,
+        expires_at: Option<WallMs>,
+    ) -> Result<Reply, Failure> {
+        let mut found = self.read(key, true).await?;
+        let emptied = found.take_if(|found| found.is_emptied());
+        let (change, reply) = plan(addition, found.as_ref())?;
+        let convert = found.as_ref().is_some_and(|found| found.view.kind.is_none());
+        let change = Action::Change { json: self.encoded(&change)?, expires_at, convert };
+        if let Some(emptied) = emptied {
+            // Its type and its expiry must not pass to the new value.
+            self.write(key, Action::Delete, emptied.context, false).await??;
+        }
+        let counts = matches!(addition, Addition::Increment(_) | Addition::FieldIncrement(..));
+        let context = found.filter(|_| !convert).and_then(|found| found.context);
+        let written = self.write(key, change, context, counts).await??;
+        // The coordinator may know of increments that came since the read.
+        let value = written.values.first().and_then(|json| serde_json::from_slice(json).ok());
+        let number = value.and_then(|value: Value| match addition {
+            Addition::FieldIncrement(field, _) => value.get(name(field).ok()?)?.as_i64(),
+            _ => value.as_i64(),
+        });
+        Ok(number.map_or(reply, Reply::Number))
+    }
+
+    /// Removes fields or members. The key goes with the last one.
+    pub(super) async fn remove(
+        &self,
+        key: &Bytes,
+        kind: Kind,
+        names: &[Bytes],
+    ) -> Result<Reply, Failure> {
+        let Some(found) = self.find(key, true).await? else { return Ok(Reply::count(0)) };
+        let (word, present) = match kind {
+            Kind::Map => ("drop", fields(Some(&found))?.into_keys().collect()),
+            _ => ("remove", members(Some(&found))?),
+        };
+        let gone = names.iter().filter(|name| present.contains(*name)).map(|bytes| name(bytes));
+        let gone: BTreeSet<&str> = gone.collect::<Result<_, _>>()?;
+        let action = match gone.len() {
+            0 => return Ok(Reply::count(0)),
+            all if all == present.len() => Action::Delete,
+            _ => {
+                let json = self.encoded(&json!({word: gone}))?;
+                Action::Change { json, expires_at: None, convert: false }
+            }
+        };
+        self.write(key, action, found.context, false).await??;
+        Ok(Reply::count(gone.len()))
+    }
+
+    fn encoded(&self, change: &Value) -> Result<Bytes, Failure> {
+        let (json, most) = (change.to_string(), self.app().config.limits.value_bytes);
+        if json.len() > most {
+            return Err(Failure::refused(format_args!(
+                "a hash or set has at most {most} bytes as JSON, with binary values in base64"
+            )));
+        }
+        Ok(json.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn fields_have_a_fixed_form() {
+        assert_eq!(register(b"a\n").to_string(), r#""a\n""#);
+        assert_eq!(register(b"\xac\xed").to_string(), r#"{"base64":"rO0="}"#);
+        for json in ["1.5", "[\"rO0=\"]", r#"{"base64":"?"}"#, r#"{"base64":"rO0=","a":1}"#] {
+            assert_eq!(field_value(&Change::Register(json.into())), json);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_bytes_come_back(
+            bytes in prop_oneof![vec(any::<u8>(), 0..20), any::<String>().prop_map(String::into_bytes)],
+        ) {
+            let stored = Change::Register(register(&bytes).to_string().into());
+            prop_assert_eq!(field_value(&stored), bytes);
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! Commands with checked arguments, and what each needs.
+
+use bytes::Bytes;
+use dynamo_core::time::WallMs;
+use service_kit::auth::scope::Scope;
+
+use super::glob::Pattern;
+use crate::metrics::OperationKind;
+
+/// What a client asks for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Request {
+    /// The session answers it, from its arguments.
+    Local(Local),
+    Data(Command),
+}
+
+/// A command about the connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Local {
+    Hello,
+    Auth,
+    Select,
+    Ping,
+    Echo,
+    Quit,
+    Info,
+    Client,
+    Multi,
+    Exec,
+    Discard,
+    Unwatch,
+}
+
+/// A command about stored data.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Command {
+    Key(Bytes, Verb),
+    MGet(Vec<Bytes>),
+    Exists(Vec<Bytes>),
+    Del(Vec<Bytes>),
+    Rename { from: Bytes, to: Bytes },
+    Scan { cursor: u64, pattern: Pattern },
+    Keys(Pattern),
+    FlushDb,
+}
+
+/// What a command does with its one key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Verb {
+    Get,
+    Type,
+    /// The time to live, in units of so many milliseconds.
+    Ttl(u64),
+    Set {
+        value: Bytes,
+        expires_at: Option<WallMs>,
+    },
+    /// `SET NX`, or `SETNX` if the reply is a number.
+    SetNew {
+        value: Bytes,
+        expires_at: Option<WallMs>,
+        replies_number: bool,
+    },
+    /// With `only_first`, a key that has an expiry keeps it.
+    Expire {
+        at: WallMs,
+        only_first: bool,
+    },
+    Persist,
+    GetEx(Option<WallMs>),
+    ReadHash(HashRead),
+    ReadSet(SetRead),
+    /// With the expiry that a transaction gives the key.
+    Add(Addition, Option<WallMs>),
+    RemoveFields(Vec<Bytes>),
+    RemoveMembers(Vec<Bytes>),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum HashRead {
+    One(Bytes),
+    Some(Vec<Bytes>),
+    Has(Bytes),
+    All,
+    Names,
+    Values,
+    Count,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum SetRead {
+    Has(Bytes),
+    All,
+    Count,
+}
+
+/// A write that becomes a change, and creates its key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Addition {
+    /// Names and values in turn. `HSET` replies a number, `HMSET` does not.
+    Fields {
+        pairs: Vec<Bytes>,
+        replies_number: bool,
+    },
+    Members(Vec<Bytes>),
+    Increment(i64),
+    FieldIncrement(Bytes, i64),
+}
+
+impl Command {
+    /// The keys that it names; none if it is about the whole database.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        let (keys, further) = match self {
+            Self::Key(key, _) => (std::slice::from_ref(key), None),
+            Self::MGet(keys) | Self::Exists(keys) | Self::Del(keys) => (keys.as_slice(), None),
+            Self::Rename { from, to } => (std::slice::from_ref(from), Some(to)),
+            Self::Scan { .. } | Self::Keys(_) | Self::FlushDb => (&[][..], None),
+        };
+        keys.iter().chain(further)
+    }
+
+    pub(super) fn kind(&self) -> OperationKind {
+        match self {
+            Self::Del(_) | Self::FlushDb => OperationKind::Delete,
+            Self::Key(_, Verb::Get | Verb::Type | Verb::Ttl(_))
+            | Self::Key(_, Verb::ReadHash(_) | Verb::ReadSet(_))
+            | Self::MGet(_)
+            | Self::Exists(_)
+            | Self::Scan { .. }
+            | Self::Keys(_) => OperationKind::Get,
+            Self::Key(..) | Self::Rename { .. } => OperationKind::Put,
+        }
+    }
+
+    /// The scopes that it needs. A write whose reply tells of stored values needs `read` too.
+    pub(super) fn scopes(&self) -> &'static [Scope] {
+        match (self, self.kind()) {
+            (Self::Scan { .. } | Self::Keys(_), _) => &[Scope::List],
+            (Self::FlushDb, _) => &[Scope::List, Scope::Delete],
+            (Self::Rename { .. }, _) => &[Scope::Read, Scope::Write, Scope::Delete],
+            (Self::Key(_, Verb::Set { .. } | Verb::Expire { .. } | Verb::Persist), _) => {
+                &[Scope::Write]
+            }
+            (_, OperationKind::Get) => &[Scope::Read],
+            (_, OperationKind::Put) => &[Scope::Read, Scope::Write],
+            (_, OperationKind::Delete) => &[Scope::Delete],
+        }
+    }
+
+    /// Why it is not atomic here as it is in Redis; `None` if nothing depends on that.
+    pub(super) fn race(&self) -> Option<&'static str> {
+        match self {
+            Self::Key(_, Verb::SetNew { .. } | Verb::Expire { only_first: true, .. }) => {
+                Some("with NX two clients can both succeed, so it is no lock")
+            }
+            Self::Key(_, Verb::Add(Addition::Increment(_) | Addition::FieldIncrement(..), _)) => {
+                Some("two clients can get the same number, so it makes no id, lock or exact limit")
+            }
+            Self::Rename { .. } => Some("it copies and then deletes, so both keys can exist"),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! Reads the commands of one connection, writes their replies, and ends it.
+//!
+//! Invariants: a command that was taken runs to its end, even if its client has left. Nothing is read
+//! while the pipeline is full, so a client that takes no replies fills no memory.
+
+use std::io;
+use std::net::IpAddr;
+
+use bytes::BytesMut;
+use dynamo_core::time::Mono;
+use service_kit::dormant::WakeOnNotify;
+use service_kit::http::accept::{OpenConnection, Stream};
+use service_kit::http::body::ByteReservation;
+use service_kit::limits::LAST_REQUEST_GRACE;
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Redis;
+use super::failure::Failure;
+use super::pipeline::{Arrival, Pipeline};
+use super::session::Session;
+use super::table::Name;
+use super::wire::{self, Input, Parser};
+use crate::limits::{
+    REDIS_CHECK_INTERVAL, REDIS_SMALL_COMMAND_BYTES, REDIS_SMALL_REPLY_BYTES, REDIS_STALL_TIMEOUT,
+    REDIS_STRANGER_TIMEOUT,
+};
+
+/// Bytes that are read at once.
+const READ_BYTES: usize = 8 * 1024;
+
+/// Runs one connection to its end.
+pub(super) async fn serve(redis: &Redis, stream: Box<dyn Stream>, source: IpAddr) {
+    let _open = OpenConnection::enter(&redis.app.metrics.redis.connections);
+    let (mut reader, mut writer) = tokio::io::split(stream);
+    let mut connection = Connection::new(redis, source);
+    let mut stop = WakeOnNotify::new(redis.app.shutdown.requested());
+    let mut check = WakeOnNotify::new(sleep(REDIS_CHECK_INTERVAL));
+    loop {
+        connection.advance();
+        let Connection { session, pipeline, input, output, is_reading, .. } = &mut connection;
+        if session.is_over && pipeline.is_empty() && !output.is_pending {
+            break;
+        }
+        let wants_input = *is_reading && !session.is_over && pipeline.has_room();
+        if wants_input && input.capacity() - input.len() < READ_BYTES / 2 {
+            input.reserve(READ_BYTES);
+        }
+        tokio::select! {
+            biased;
+            () = &mut stop, if *is_reading => *is_reading = false,
+            () = &mut check => {
+                connection.check();
+                check.change().reset(Instant::now() + REDIS_CHECK_INTERVAL);
+            }
+            // Before the writer, so that replies which are ready together share a write.
+            Some(ended) = pipeline.next(), if pipeline.is_running() => pipeline.end(ended),
+            written = output.write(&mut writer), if output.is_pending => {
+                connection.output_since = None;
+                if let Err(error) = written {
+                    tracing::debug!(%error, "a Redis client has left before its replies");
+                    connection.output.give_up();
+                }
+            }
+            read = reader.read_buf(input), if wants_input => *is_reading = matches!(read, Ok(1..)),
+        }
+    }
+    // A socket that is closed with unread bytes is reset, which can take the last replies with it.
+    let close = async {
+        writer.shutdown().await?;
+        tokio::io::copy(&mut reader, &mut tokio::io::sink()).await
+    };
+    timeout(LAST_REQUEST_GRACE, close).await.ok();
+}
+
+struct Connection<'r> {
+    redis: &'r Redis,
+    session: Session<'r>,
+    pipeline: Pipeline<'r>,
+    parser: Parser,
+    input: BytesMut,
+    /// False once no further bytes are read. The commands in `input` still run.
+    is_reading: bool,
+    /// The shares of the budget for the command that is arriving, and their bytes.
+    memory: Vec<ByteReservation>,
+    reserved: usize,
+    output: Output,
+    opened: Mono,
+    /// The first check that found the present command incomplete, and the present replies untaken.
+    input_since: Option<Mono>,
+    output_since: Option<Mono>,
+}
+
+impl<'r> Connection<'r> {
+    fn new(redis: &'r Redis, source: IpAddr) -> Self {
+        Self {
+            redis,
+            session: Session::new(redis, source),
+            pipeline: Pipeline::new(redis),
+            parser: Parser::default(),
+            input: BytesMut::new(),
+            is_reading: true,
+            memory: Vec::new(),
+            reserved: 0,
+            output: Output::default(),
+            opened: redis.app.clock.mono(),
+            input_since: None,
+            output_since: None,
+        }
+    }
+
+    /// Does all that needs no waiting.
+    fn advance(&mut self) {
+        loop {
+            while !self.session.is_over && self.pipeline.has_room() && self.take_command() {}
+            self.pipeline.begin();
+            if !self.output.fill(&mut self.pipeline) {
+                return;
+            }
+        }
+    }
+
+    /// Moves one command from the input to the pipeline; false if none is complete.
+    fn take_command(&mut self) -> bool {
+        let (mut name, mut bytes) = (Name::Unknown, 0);
+        let words = match self.parser.next(&mut self.input, &self.session.limits()) {
+            Ok(Some(Input::Command(words))) => {
+                (name, bytes) = (Name::of(&words[0]), wire::size(&words));
+                self.reserve(bytes).map(|()| words)
+            }
+            Ok(Some(Input::TooLarge)) => Err(self.session.too_large()),
+            Ok(None) => {
+                let Err(failure) = self.reserve(self.parser.announced()) else {
+                    self.session.is_over = !self.is_reading;
+                    return false;
+                };
+                self.parser.skip();
+                Err(failure)
+            }
+            Err(malformed) => {
+                self.session.is_over = true;
+                Err(Failure::refused(malformed))
+            }
+        };
+        if bytes > READ_BYTES {
+            // Otherwise the large buffer would serve all further commands.
+            self.input = BytesMut::from(&self.input[..]);
+        }
+        let mut memory = std::mem::take(&mut self.memory);
+        (self.reserved, self.input_since) = (0, None);
+        let task = words.and_then(|words| self.session.take(name, words, &mut memory));
+        if let Err(failure) = &task {
+            self.session.refused(failure);
+            memory.clear();
+        }
+        self.pipeline.push(Arrival { name, version: self.session.version, bytes, memory }, task);
+        true
+    }
+
+    /// Grows the share of the arriving command to `bytes`.
+    fn reserve(&mut self, bytes: usize) -> Result<(), Failure> {
+        if bytes > self.reserved.max(REDIS_SMALL_COMMAND_BYTES) {
+            self.memory.push(self.redis.app.budget.reserve(bytes - self.reserved)?);
+            self.reserved = bytes;
+        }
+        Ok(())
+    }
+
+    /// Ends a connection that has stalled, or that has no valid API key.
+    fn check(&mut self) {
+        let now = self.redis.app.clock.mono();
+        let has_stalled = |since: &mut Option<Mono>, is_waiting: bool| {
+            *since = is_waiting.then(|| since.unwrap_or(now));
+            since.is_some_and(|since| now.since(since) >= REDIS_STALL_TIMEOUT)
+        };
+        let is_arriving = self.parser.is_inside() || !self.input.is_empty();
+        if has_stalled(&mut self.input_since, is_arriving && self.pipeline.has_room()) {
+            self.session.is_over = true;
+        }
+        if has_stalled(&mut self.output_since, self.output.is_pending) {
+            self.session.is_over = true;
+            self.output.give_up();
+        }
+        let is_new = self.session.is_stranger() && now.since(self.opened) < REDIS_STRANGER_TIMEOUT;
+        if !is_new && self.session.check_key().is_err() {
+            self.session.is_over = true;
+        }
+    }
+}
+
+/// Replies on their way to the client.
+#[derive(Default)]
+struct Output {
+    bytes: Vec<u8>,
+    written: usize,
+    memory: Vec<ByteReservation>,
+    /// True until all bytes are written and flushed.
+    is_pending: bool,
+    /// True if nobody takes replies any more.
+    is_lost: bool,
+}
+
+impl Output {
+    /// Takes replies that are ready, as far as there is room. False if it took none.
+    fn fill(&mut self, pipeline: &mut Pipeline<'_>) -> bool {
+        let mut has_taken = false;
+        while self.bytes.len() < REDIS_SMALL_REPLY_BYTES
+            && let Some(memory) = pipeline.take_reply(&mut self.bytes)
+        {
+            self.memory.extend(memory);
+            (has_taken, self.is_pending) = (true, true);
+            if self.is_lost {
+                self.give_up();
+            }
+        }
+        has_taken
+    }
+
+    /// Writes some bytes, and flushes behind the last. Safe to cancel.
+    async fn write(&mut self, writer: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+        if self.written < self.bytes.len() {
+            match writer.write(&self.bytes[self.written..]).await? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                count => self.written += count,
+            }
+        }
+        if self.written == self.bytes.len() {
+            writer.flush().await?;
+            self.bytes.clear();
+            self.bytes.shrink_to(2 * REDIS_SMALL_REPLY_BYTES);
+            self.memory.clear();
+            (self.written, self.is_pending) = (0, false);
+        }
+        Ok(())
+    }
+
+    fn give_up(&mut self) {
+        *self = Self { is_lost: true, ..Self::default() };
+    }
+}

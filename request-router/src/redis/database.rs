@@ -1,0 +1,108 @@
+//! The bucket behind the number of a database. Redis has one value for a key, so the bucket must be
+//! `lww`. The first write makes it so, if nobody has used or set up the bucket before.
+
+use std::time::Duration;
+
+use dynamo_core::key::Bucket;
+use dynamo_core::params::{BucketProps, Reconciliation};
+use dynamo_core::time::Mono;
+use http::Method;
+use service_kit::audit::Event;
+use service_kit::http::error::{ErrorCode, Outcome, Problem};
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+use super::failure::Failure;
+use super::run::Run;
+use crate::agent::AgentRequest;
+use crate::answer::siblings::to_json;
+use crate::limits::{REDIS_REFUSAL_MEMORY, RING_REFRESH_WAIT};
+use crate::request::path::BUCKETS_PREFIX;
+use crate::ring_view::RingView;
+
+#[derive(Debug)]
+pub(super) struct Database {
+    pub(super) bucket: Bucket,
+    /// Held while the bucket is set up. It has the time at which the bucket was found in use.
+    setup: Mutex<Option<Mono>>,
+}
+
+impl Database {
+    pub(super) fn new(bucket: Bucket) -> Self {
+        Self { bucket, setup: Mutex::default() }
+    }
+
+    pub(super) fn is_lww(&self, ring: &RingView) -> bool {
+        ring.view.bucket(&self.bucket).reconciliation == Reconciliation::Lww
+    }
+
+    /// The refusal for a bucket that keeps siblings.
+    pub(super) fn keeps_siblings(&self) -> Failure {
+        let bucket = &self.bucket;
+        Failure::refused(format_args!(
+            "this database is the bucket '{bucket}', which keeps siblings; if the last write \
+             shall win there, run: atoll bucket set {bucket} --reconciliation lww"
+        ))
+    }
+}
+
+impl Run<'_> {
+    /// Makes the bucket `lww`, unless it has objects or properties of its own.
+    pub(super) async fn set_up(&self) -> Result<(), Failure> {
+        let (app, database) = (self.app(), self.job.database);
+        let late = || {
+            let detail = format!("the bucket '{}' is being set up", database.bucket);
+            Problem::new(ErrorCode::NotReady, detail)
+        };
+        let mut in_use =
+            timeout(self.timeout(), database.setup.lock()).await.map_err(|_| late())?;
+        let ring = app.ring()?;
+        if database.is_lww(&ring) {
+            return Ok(());
+        }
+        if ring.view.buckets().any(|(bucket, _)| *bucket == database.bucket)
+            || in_use.is_some_and(|at| app.clock.mono().since(at) < REDIS_REFUSAL_MEMORY)
+        {
+            return Err(database.keeps_siblings());
+        }
+        if !self.is_empty().await? {
+            // Another router may just have set it up, and written to it.
+            if self.becomes_lww(10 * RING_REFRESH_WAIT).await {
+                return Ok(());
+            }
+            *in_use = Some(app.clock.mono());
+            return Err(database.keeps_siblings());
+        }
+        self.set_props(BucketProps { reconciliation: Reconciliation::Lww, ..ring.view.defaults() })
+            .await
+            .map_err(|problem| problem.outcome(Outcome::NotApplied))?;
+        if self.becomes_lww(self.timeout()).await { Ok(()) } else { Err(late().into()) }
+    }
+
+    async fn set_props(&self, props: BucketProps) -> Result<(), Problem> {
+        let (app, bucket) = (self.app(), &self.job.database.bucket);
+        let path = format!("{BUCKETS_PREFIX}{bucket}");
+        let event = Event {
+            source: self.job.source.to_string(),
+            action: format!("PUT {path}"),
+            outcome: "asked for by the first Redis write".to_owned(),
+            ..Event::default()
+        };
+        app.audit.record(event).await.map_err(|error| {
+            tracing::error!(%error, "the audit log cannot be written: a bucket is not set up");
+            Problem::new(ErrorCode::StoreUnavailable, "the audit log cannot be written")
+        })?;
+        let body = to_json(&props)?.into();
+        let ask = AgentRequest { method: Method::PUT, path: &path, body, if_match: None, id: None };
+        app.call_agent(ask).await.map_err(|refused| self.problem(refused))?;
+        tracing::info!(%bucket, "the bucket of a Redis database is now lww");
+        Ok(())
+    }
+
+    async fn becomes_lww(&self, wait: Duration) -> bool {
+        let mut changes = self.app().watch.subscribe();
+        let is_lww = changes
+            .wait_for(|ring| ring.as_ref().is_some_and(|ring| self.job.database.is_lww(ring)));
+        matches!(timeout(wait, is_lww).await, Ok(Ok(_)))
+    }
+}

@@ -1,0 +1,121 @@
+//! The listener for session stores that speak the Redis protocol, RESP2 and RESP3. It translates
+//! their commands to [operations](crate::operations), and refuses what these cannot promise.
+//!
+//! | module | does |
+//! |---|---|
+//! | [`wire`], `reply`, `failure` | bytes to commands; replies and errors to bytes |
+//! | `table`, `command`, `unsupported` | the commands and their arguments; the reasons for refusals |
+//! | `connection` | reads, writes, and the limits of time |
+//! | `session`, `transaction` | the key, database and `MULTI` of a connection |
+//! | `pipeline` | the order of commands and of their replies |
+//! | `run`, `collections`, `scan`, `glob` | a command as operations |
+//! | `database` | the bucket behind a number |
+//!
+//! Invariants: `TRYAGAIN` is said only if nothing was applied. Nil is said only for a confirmed
+//! absence.
+
+mod collections;
+mod command;
+mod connection;
+mod database;
+mod failure;
+mod glob;
+mod pipeline;
+mod reply;
+mod run;
+mod scan;
+mod session;
+mod table;
+mod transaction;
+mod unsupported;
+pub mod wire;
+
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
+
+use prometheus::IntCounter;
+use service_kit::auth::address_rate::AddressRate;
+use service_kit::config::Invalid;
+use service_kit::http::accept::{Protocol, Stream};
+use service_kit::http::admission::AdmissionPool;
+
+use self::database::Database;
+use self::failure::{Cause, Failure};
+use self::reply::Reply;
+use self::scan::Cursors;
+use self::table::{COMMANDS, Name};
+use crate::state::App;
+
+/// The state that all Redis connections of a router share.
+#[derive(Debug)]
+pub struct Redis {
+    app: App,
+    databases: Vec<Database>,
+    /// The pool of requests for objects, and the rate of addresses: those of HTTP.
+    requests: AdmissionPool,
+    rate: AddressRate,
+    cursors: Cursors,
+    /// Number of connections so far.
+    connections: AtomicI64,
+    /// The counter of successes for each row of [`COMMANDS`].
+    successes: Vec<IntCounter>,
+}
+
+impl Redis {
+    /// A listener with the settings of `app`.
+    ///
+    /// # Errors
+    /// If a database is no bucket.
+    pub fn new(app: App, requests: AdmissionPool, rate: AddressRate) -> Result<Self, Invalid> {
+        let commands = &app.metrics.redis.commands;
+        // Create each result at the start, so that alerts see the first failure as an increase.
+        for cause in Cause::ALL {
+            for name in ["get", "set"] {
+                commands.with_label_values(&[name, cause.as_str()]);
+            }
+        }
+        let successes = COMMANDS.iter().map(|row| commands.with_label_values(&[row.name, "ok"]));
+        Ok(Self {
+            databases: app.config.redis.buckets()?.into_iter().map(Database::new).collect(),
+            successes: successes.collect(),
+            cursors: Cursors::default(),
+            connections: AtomicI64::new(0),
+            requests,
+            rate,
+            app,
+        })
+    }
+
+    /// Counts the result of a command, and makes it a reply.
+    fn conclude(&self, name: Name, result: Result<Reply, Failure>) -> Reply {
+        match result {
+            Ok(reply) => {
+                if let Name::Supported(row) = name {
+                    self.successes[row].inc();
+                }
+                reply
+            }
+            Err(failure) => {
+                let labels = [name.as_str(), failure.cause.as_str()];
+                self.app.metrics.redis.commands.with_label_values(&labels).inc();
+                Reply::Error(failure.text)
+            }
+        }
+    }
+}
+
+impl Protocol for Redis {
+    fn full(&self) -> &'static [u8] {
+        b"-ERR max number of clients reached\r\n"
+    }
+
+    fn speak(
+        self: Arc<Self>,
+        stream: Box<dyn Stream>,
+        client: SocketAddr,
+    ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        Box::pin(async move { connection::serve(&self, stream, client.ip()).await })
+    }
+}

@@ -1,0 +1,410 @@
+//! Runs one command: its admission, the operations that all commands are made of, and the commands
+//! for strings, expiries and whole keys.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use dynamo_core::key::ObjectKey;
+use dynamo_core::time::WallMs;
+use dynamo_core::versions::messages::coordinate::SiblingView;
+use dynamo_core::versions::state::change::Kind;
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use service_kit::auth::api_keys::{Admitted, ApiKeys, Principal};
+use service_kit::auth::scope::Scope;
+use service_kit::http::admission::Slot;
+use service_kit::http::body::ByteReservation;
+use service_kit::http::error::{ErrorCode, Outcome, Problem};
+
+use super::Redis;
+use super::command::{Command, Verb};
+use super::failure::{Cause, Failure};
+use super::reply::Reply;
+use super::session::Job;
+use crate::answer::{Coordinated, refusal};
+use crate::limits::{REDIS_PARALLEL_MAX, REDIS_PIPELINE_BYTES_MAX, REDIS_REPLY_BYTES_MAX};
+use crate::metrics::OperationKind;
+use crate::operations::{Action, Get, Origin, Value, Write};
+use crate::refused::Refused;
+use crate::state::App;
+
+/// The right to run a command: its slots in the router and in its API key.
+#[derive(Debug)]
+pub(super) struct Permit {
+    _slots: (Slot, Option<Admitted>),
+}
+
+impl Permit {
+    /// Checks and counts a command as HTTP would a request for each of its keys. `None` if its API
+    /// key has no slot and it `may_wait` for one.
+    pub(super) fn ask(
+        redis: &Redis,
+        job: &Job<'_>,
+        may_wait: bool,
+    ) -> Result<Option<Self>, Failure> {
+        let run = Run { redis, job };
+        let caller = run.permit(job.command.scopes())?;
+        let of_key = match &caller {
+            Some((keys, who)) => match keys.slot(who) {
+                None if may_wait => return Ok(None),
+                None => return Err(keys.no_slot().into()),
+                slot => slot,
+            },
+            None => None,
+        };
+        for _ in 0..job.command.keys().count().max(1) {
+            redis.rate.admit(job.source)?;
+            if let Some((keys, who)) = &caller {
+                keys.count_request(who)?;
+            }
+        }
+        Ok(Some(Self { _slots: (redis.requests.enter()?, of_key) }))
+    }
+}
+
+/// Runs an admitted command.
+pub(super) async fn run(redis: &Redis, job: &Job<'_>) -> Result<Reply, Failure> {
+    let (run, app, kind) = (Run { redis, job }, &redis.app, job.command.kind());
+    let began = app.clock.mono();
+    let result = async {
+        if kind != OperationKind::Get && !job.database.is_lww(&*app.ring()?) {
+            Box::pin(run.set_up()).await?;
+        }
+        match &job.command {
+            Command::Key(key, Verb::Get) => match run.find(key, true).await? {
+                Some(found) => found.into_string().map(Reply::Bulk),
+                None => Ok(Reply::Nil),
+            },
+            Command::Key(key, Verb::Set { value, expires_at }) => {
+                run.set(key, value, *expires_at).await.map(|()| Reply::OK)
+            }
+            // Boxed: inline they would enlarge the future of every command.
+            Command::Key(key, verb) => Box::pin(run.on_key(key, verb)).await,
+            command => Box::pin(run.on_keys(command)).await,
+        }
+    };
+    let result = result.await;
+    let cause = result.as_ref().err().map(|failure| failure.cause);
+    let has_failed = matches!(cause, Some(Cause::Unavailable | Cause::Unknown));
+    app.metrics.redis.operations.observe(kind, app.clock.mono().since(began), has_failed);
+    result
+}
+
+/// The value of a key.
+#[derive(Debug)]
+pub(super) struct Found {
+    pub(super) view: SiblingView,
+    /// The plain value, or the change that makes the state. Empty if it was not asked for.
+    pub(super) bytes: Bytes,
+    pub(super) context: Option<String>,
+}
+
+impl Found {
+    /// True for a hash or set without entries, which Redis does not have. Removals that meet leave one.
+    pub(super) fn is_emptied(&self) -> bool {
+        let is_empty = match &self.bytes[..] {
+            b"" => self.view.len == "{}".len(),
+            change => change == br#"{"update":{}}"# || change == br#"{"add":[]}"#,
+        };
+        matches!(self.view.kind, Some(Kind::Map | Kind::Set)) && is_empty
+    }
+}
+
+/// One command while it runs.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Run<'a> {
+    pub(super) redis: &'a Redis,
+    pub(super) job: &'a Job<'a>,
+}
+
+impl<'a> Run<'a> {
+    pub(super) fn app(&self) -> &'a App {
+        &self.redis.app
+    }
+
+    /// The time for one operation.
+    pub(super) fn timeout(&self) -> Duration {
+        Duration::from_millis(self.app().config.redis.timeout_ms)
+    }
+
+    /// The origin of an operation that begins now.
+    pub(super) fn origin(&self) -> Origin<'static> {
+        Origin { started: self.app().clock.mono(), id: None, trace: None, is_repeated: false }
+    }
+
+    /// Checks that the API key is valid now, and has `scopes`. `None` if this router asks for none.
+    pub(super) fn permit(
+        &self,
+        scopes: &[Scope],
+    ) -> Result<Option<(&'a ApiKeys, Arc<Principal>)>, Failure> {
+        let Some(keys) = &self.app().keys else { return Ok(None) };
+        let who = keys.principal_now(self.job.password.as_deref().ok_or_else(Failure::no_key)?)?;
+        let bucket = self.job.database.bucket.as_str();
+        match scopes.iter().find(|scope| !who.permits(**scope, bucket)) {
+            Some(scope) => {
+                let problem = keys.forbidden(&who, *scope);
+                let reason = format!("{}, in the bucket '{bucket}'", problem.detail());
+                Err(Failure::denied("NOPERM", reason))
+            }
+            None => Ok(Some((keys, who))),
+        }
+    }
+
+    /// Counts a refusal, and leaves what a client may see of it.
+    pub(super) fn problem(&self, refused: Refused) -> Problem {
+        self.app().metrics.refused(&refused.problem);
+        refusal::for_caller(refused, false)
+    }
+
+    /// The failure of an operation that only reads.
+    pub(super) fn read_failure(&self, refused: Refused) -> Failure {
+        self.problem(refused).outcome(Outcome::NotApplied).into()
+    }
+
+    fn object(&self, key: &Bytes) -> Result<ObjectKey, Failure> {
+        ObjectKey::new(self.job.database.bucket.clone(), key.clone()).map_err(Failure::refused)
+    }
+
+    /// Reads a key, also an emptied one.
+    pub(super) async fn read(&self, key: &Bytes, values: bool) -> Result<Option<Found>, Failure> {
+        // A name that cannot be written has no value.
+        let Ok(object) = self.object(key) else { return Ok(None) };
+        let origin = self.origin();
+        let get = Get {
+            values,
+            as_change: values,
+            notfound_ok: Some(false),
+            ..Get::new(object, origin.started.plus(self.timeout()))
+        };
+        let mut found = self.app().get(&get, origin).await.map_err(|e| self.read_failure(e))?;
+        let index = match found.versions.siblings.len() {
+            0 => return Ok(None),
+            1 => 0,
+            _ if self.job.database.is_lww(&*self.app().ring()?) => found.latest().unwrap_or(0),
+            _ => return Err(self.job.database.keeps_siblings()),
+        };
+        Ok(Some(Found {
+            view: found.versions.siblings.swap_remove(index),
+            bytes: found.values.get_mut(index).map(std::mem::take).unwrap_or_default(),
+            context: found.versions.context,
+        }))
+    }
+
+    /// Reads a key as Redis would have it.
+    pub(super) async fn find(&self, key: &Bytes, values: bool) -> Result<Option<Found>, Failure> {
+        Ok(self.read(key, values).await?.filter(|found| !found.is_emptied()))
+    }
+
+    /// Writes a key. With the `context` of a read, a removal takes only what that has shown.
+    pub(super) async fn write(
+        &self,
+        key: &Bytes,
+        action: Action,
+        context: Option<String>,
+        return_body: bool,
+    ) -> Result<Result<Coordinated, Problem>, Failure> {
+        let origin = self.origin();
+        let deadline = origin.started.plus(self.timeout());
+        let write = Write { context, return_body, ..Write::new(self.object(key)?, deadline) };
+        Ok(self.app().write(&write, action, origin).await.map_err(|e| self.problem(e)))
+    }
+
+    pub(super) async fn apply(&self, key: &Bytes, action: Action) -> Result<(), Failure> {
+        self.write(key, action, None, false).await??;
+        Ok(())
+    }
+
+    fn is_past(&self, expires_at: Option<WallMs>) -> bool {
+        expires_at.is_some_and(|at| at <= self.app().clock.wall())
+    }
+
+    async fn set(&self, key: &Bytes, value: &Bytes, at: Option<WallMs>) -> Result<(), Failure> {
+        let most = self.app().config.limits.value_bytes;
+        if value.len() > most {
+            return Err(Failure::refused(format_args!("a value has at most {most} bytes")));
+        }
+        let value = Value { bytes: value.clone(), expires_at: at, ..Value::default() };
+        self.apply(key, if self.is_past(at) { Action::Delete } else { Action::Put(value) }).await
+    }
+
+    /// True if the key had a value. The delete also takes one that this read has not seen.
+    async fn delete(&self, key: &Bytes) -> Result<bool, Failure> {
+        let had_value = self.find(key, false).await?.is_some();
+        if self.object(key).is_ok() {
+            self.apply(key, Action::Delete).await?;
+        }
+        Ok(had_value)
+    }
+
+    /// Sets the expiry. False if the key has no value.
+    async fn touch(&self, key: &Bytes, expires_at: Option<WallMs>) -> Result<bool, Failure> {
+        if self.is_past(expires_at) {
+            self.permit(&[Scope::Delete])?;
+            return self.delete(key).await;
+        }
+        if self.object(key).is_err() {
+            return Ok(false);
+        }
+        match self.write(key, Action::Touch { expires_at }, None, false).await? {
+            Ok(_) => Ok(true),
+            Err(problem) if problem.code() == ErrorCode::NotFound => Ok(false),
+            Err(problem) if problem.code() == ErrorCode::WrongType => {
+                let detail = "a host has not heard yet that the bucket is lww";
+                Err(Problem::new(ErrorCode::NotReady, detail).into())
+            }
+            Err(problem) => Err(problem.into()),
+        }
+    }
+
+    /// The expiry of a key; `None` if it has no value.
+    async fn expiry(&self, key: &Bytes) -> Result<Option<Option<WallMs>>, Failure> {
+        Ok(self.find(key, false).await?.map(|found| found.view.expires_at))
+    }
+
+    async fn on_key(&self, key: &Bytes, verb: &Verb) -> Result<Reply, Failure> {
+        Ok(match verb {
+            Verb::Type => Reply::Status(match self.find(key, false).await?.map(|f| f.view.kind) {
+                None => "none",
+                Some(Some(Kind::Map)) => "hash",
+                Some(Some(Kind::Set)) => "set",
+                Some(_) => "string",
+            }),
+            Verb::Ttl(unit) => Reply::Number(match self.expiry(key).await? {
+                None => -2,
+                Some(None) => -1,
+                Some(Some(at)) => {
+                    let left = at.0.saturating_sub(self.app().clock.wall().0);
+                    i64::try_from(left.saturating_add(unit / 2) / unit).unwrap_or(i64::MAX)
+                }
+            }),
+            Verb::SetNew { value, expires_at, replies_number } => {
+                let is_new = self.find(key, false).await?.is_none();
+                if is_new {
+                    self.set(key, value, *expires_at).await?;
+                }
+                match (replies_number, is_new) {
+                    (true, _) => Reply::flag(is_new),
+                    (false, true) => Reply::OK,
+                    (false, false) => Reply::Nil,
+                }
+            }
+            Verb::Expire { at, only_first } => {
+                let is_due = !only_first || self.expiry(key).await? == Some(None);
+                Reply::flag(is_due && self.touch(key, Some(*at)).await?)
+            }
+            Verb::Persist => {
+                let has_expiry = self.expiry(key).await?.flatten().is_some();
+                Reply::flag(has_expiry && self.touch(key, None).await?)
+            }
+            Verb::GetEx(at) => match self.find(key, true).await? {
+                Some(found) => {
+                    let value = found.into_string()?;
+                    Reply::optional(self.touch(key, *at).await?.then_some(value))
+                }
+                None => Reply::Nil,
+            },
+            Verb::ReadHash(read) => self.read_hash(key, read).await?,
+            Verb::ReadSet(read) => self.read_set(key, read).await?,
+            Verb::Add(addition, expires_at) => self.add(key, addition, *expires_at).await?,
+            Verb::RemoveFields(names) => self.remove(key, Kind::Map, names).await?,
+            Verb::RemoveMembers(names) => self.remove(key, Kind::Set, names).await?,
+            Verb::Get | Verb::Set { .. } => unreachable!("`run` does these itself"),
+        })
+    }
+
+    async fn on_keys(&self, command: &Command) -> Result<Reply, Failure> {
+        match command {
+            Command::MGet(keys) => {
+                let mut found = each(keys.len(), |index| self.find(&keys[index], true));
+                let mut replies = Replies::new(self.app());
+                while let Some(found) = found.try_next().await? {
+                    replies.push(Reply::optional(found.and_then(|f| f.into_string().ok())))?;
+                }
+                Ok(replies.into_array())
+            }
+            Command::Exists(keys) => {
+                let found = each(keys.len(), |index| self.expiry(&keys[index]));
+                let found: Vec<_> = found.try_collect().await?;
+                Ok(Reply::count(found.iter().flatten().count()))
+            }
+            Command::Del(keys) => {
+                let mut keys = keys.clone();
+                keys.sort_unstable();
+                keys.dedup();
+                let deleted = each(keys.len(), |index| self.delete(&keys[index]));
+                let deleted: Result<Vec<bool>, _> = deleted.try_collect().await;
+                let deleted = deleted.map_err(|e| if keys.len() > 1 { e.after_write() } else { e });
+                Ok(Reply::count(deleted?.into_iter().filter(|had_value| *had_value).count()))
+            }
+            Command::Rename { from, to } => self.rename(from, to).await.map(|()| Reply::OK),
+            Command::Scan { cursor, pattern } => self.scan(*cursor, pattern).await,
+            Command::Keys(pattern) => self.keys(pattern).await,
+            Command::FlushDb => self.flush().await.map(|()| Reply::OK),
+            Command::Key(..) => unreachable!("`run` gives these to `on_key`"),
+        }
+    }
+
+    /// Copies, and then deletes.
+    async fn rename(&self, from: &Bytes, to: &Bytes) -> Result<(), Failure> {
+        let found = self.find(from, true).await?;
+        let Found { view, bytes, .. } = found.ok_or_else(|| Failure::refused("no such key"))?;
+        if from == to {
+            return Ok(());
+        }
+        let SiblingView { content_type, meta, expires_at, kind, .. } = view;
+        if kind.is_none() {
+            let value = Value { bytes, content_type, meta, expires_at, kept_expires_at: None };
+            self.apply(to, Action::Put(value)).await?;
+        } else {
+            // A change would join what is there.
+            let is_taken = self.read(to, false).await?.is_some();
+            if is_taken {
+                self.apply(to, Action::Delete).await?;
+            }
+            let copied = self.apply(to, Action::Change { json: bytes, expires_at, convert: false });
+            copied.await.map_err(|e| if is_taken { e.after_write() } else { e })?;
+        }
+        self.apply(from, Action::Delete).await.map_err(Failure::after_write)
+    }
+}
+
+/// The results of `work` for the numbers below `count`, in their order. Several run at once.
+pub(super) fn each<F: Future>(
+    count: usize,
+    work: impl FnMut(usize) -> F,
+) -> impl Stream<Item = F::Output> {
+    stream::iter(0..count).map(work).buffered(REDIS_PARALLEL_MAX)
+}
+
+/// A reply of many parts that is being collected, within its limit and the memory of the router.
+#[derive(Debug)]
+pub(super) struct Replies<'a> {
+    app: &'a App,
+    all: Vec<Reply>,
+    bytes: usize,
+    memory: Vec<ByteReservation>,
+}
+
+impl<'a> Replies<'a> {
+    pub(super) fn new(app: &'a App) -> Self {
+        Self { app, all: Vec::new(), bytes: 0, memory: Vec::new() }
+    }
+
+    pub(super) fn push(&mut self, reply: Reply) -> Result<(), Failure> {
+        self.bytes += reply.size();
+        if self.bytes > REDIS_REPLY_BYTES_MAX {
+            return Err(Failure::refused(format_args!(
+                "the reply would have more than {REDIS_REPLY_BYTES_MAX} bytes; ask for fewer keys"
+            )));
+        }
+        if self.bytes > 2 * REDIS_PIPELINE_BYTES_MAX {
+            self.memory.push(self.app.read_ahead.reserve(reply.size())?);
+        }
+        self.all.push(reply);
+        Ok(())
+    }
+
+    pub(super) fn into_array(self) -> Reply {
+        Reply::Array(self.all)
+    }
+}

@@ -1,0 +1,171 @@
+//! `MULTI` and `EXEC`. Only one write is atomic here, so the commands of a transaction must fold
+//! into one. Otherwise none of them runs.
+//!
+//! Invariant: `MULTI` itself is never refused. Clients send the whole block at once, and its
+//! commands would then run one by one.
+
+use bytes::Bytes;
+use dynamo_core::time::WallMs;
+use service_kit::http::body::ByteReservation;
+
+use super::command::{Command, Request, Verb};
+use super::failure::{Cause, Failure};
+use super::reply::Reply;
+use super::table::Name;
+use crate::limits::REDIS_QUEUED_MAX;
+
+/// The commands since `MULTI`. They are read at `EXEC`, from which their times count.
+#[derive(Debug, Default)]
+pub(super) struct Transaction {
+    queued: Vec<(Name, Vec<Bytes>)>,
+    pub(super) memory: Vec<ByteReservation>,
+    /// The first reason for which `EXEC` will be refused.
+    doom: Option<Failure>,
+}
+
+/// The replies to the commands that were folded into the first one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Folded(Vec<Reply>);
+
+impl Transaction {
+    pub(super) fn queue(&mut self, name: Name, words: Vec<Bytes>, memory: Vec<ByteReservation>) {
+        if self.queued.len() == REDIS_QUEUED_MAX {
+            self.doom(&not_one_write());
+        }
+        if self.doom.is_none() {
+            self.queued.push((name, words));
+            self.memory.extend(memory);
+        }
+    }
+
+    pub(super) fn doom(&mut self, failure: &Failure) {
+        *self =
+            Self { doom: self.doom.take().or_else(|| Some(failure.clone())), ..Self::default() };
+    }
+
+    /// The one command that does it all; `None` if nothing was queued.
+    pub(super) fn fold(&self, now: WallMs) -> Result<Option<(Command, Folded)>, Failure> {
+        if let Some(failure) = &self.doom {
+            return Err(aborted(failure));
+        }
+        let requests = self.queued.iter().map(|(name, words)| name.read(words, now));
+        let requests = requests.collect::<Result<Vec<_>, _>>();
+        requests.and_then(|requests| fold(requests, now)).map_err(|failure| aborted(&failure))
+    }
+}
+
+impl Folded {
+    /// The reply to `EXEC`, from the result of the one command.
+    pub(super) fn reply(&self, result: Result<Reply, Failure>) -> Result<Reply, Failure> {
+        match result {
+            Ok(first) => Ok(Reply::Array([std::slice::from_ref(&first), &self.0].concat())),
+            Err(failure) if failure.cause != Cause::Refused => Err(failure),
+            Err(failure) if self.0.is_empty() => Ok(Reply::Array(vec![Reply::Error(failure.text)])),
+            Err(failure) => Err(aborted(&failure)),
+        }
+    }
+}
+
+pub(super) fn aborted(failure: &Failure) -> Failure {
+    let reason = failure.text.strip_prefix("ERR ").unwrap_or(&failure.text);
+    Failure::of_kind("EXECABORT", format_args!("Transaction discarded because of: {reason}"))
+}
+
+fn not_one_write() -> Failure {
+    Failure::refused(
+        "Atoll runs a transaction only if it is one command on one key, or a write of one key \
+         followed by its expiry",
+    )
+}
+
+fn fold(requests: Vec<Request>, now: WallMs) -> Result<Option<(Command, Folded)>, Failure> {
+    let mut requests = requests.into_iter();
+    let mut command = match requests.next() {
+        None => return Ok(None),
+        Some(Request::Data(command)) if command.keys().count() == 1 => command,
+        Some(_) => return Err(not_one_write()),
+    };
+    let mut replies = Vec::new();
+    for request in requests {
+        let reply = match (&mut command, request) {
+            (Command::Key(key, first), Request::Data(Command::Key(same, next))) if *key == same => {
+                absorb(first, next, now)
+            }
+            _ => None,
+        };
+        replies.push(reply.ok_or_else(not_one_write)?);
+    }
+    Ok(Some((command, Folded(replies))))
+}
+
+/// Makes `next` a part of `first`, and returns its reply; `None` if they are two writes.
+fn absorb(first: &mut Verb, next: Verb, now: WallMs) -> Option<Reply> {
+    match (&mut *first, next) {
+        (Verb::Set { .. }, next @ Verb::Set { .. }) => {
+            *first = next;
+            Some(Reply::OK)
+        }
+        (
+            Verb::Set { expires_at: Some(at), .. },
+            Verb::Expire { only_first: false, .. } | Verb::Persist,
+        ) if *at <= now => Some(Reply::flag(false)),
+        (Verb::Set { expires_at, .. }, Verb::Persist) => {
+            Some(Reply::flag(expires_at.take().is_some()))
+        }
+        (Verb::Add(..), Verb::Expire { at, .. }) if at <= now => None,
+        (
+            Verb::Set { expires_at, .. } | Verb::Add(_, expires_at),
+            Verb::Expire { at, only_first: false },
+        ) => {
+            *expires_at = Some(at);
+            Some(Reply::flag(true))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::redis::table::tests::read;
+
+    fn folded(lines: &str) -> Result<Option<(Command, Folded)>, Failure> {
+        fold(lines.split("; ").map(|line| read(line).unwrap()).collect(), WallMs(1_000_000))
+    }
+
+    #[test]
+    fn a_write_and_its_expiry_are_one_command() {
+        let cases = [
+            ("SET k v; PEXPIREAT k 2000000", "SET k v PXAT 2000000", vec![Reply::flag(true)]),
+            ("SET k a EX 5; SET k b", "SET k b", vec![Reply::OK]),
+            ("SET k v EX 5; PERSIST k", "SET k v", vec![Reply::flag(true)]),
+            ("SET k v PXAT 1; EXPIRE k 5", "SET k v PXAT 1", vec![Reply::flag(false)]),
+            ("DEL k", "DEL k", vec![]),
+        ];
+        for (lines, as_one, replies) in cases {
+            let (command, others) = folded(lines).unwrap().unwrap();
+            assert_eq!((Ok(Request::Data(command)), others), (read(as_one), Folded(replies)));
+        }
+        let (hash, _) = folded("HSET k a 1; EXPIRE k 5").unwrap().unwrap();
+        assert!(matches!(hash, Command::Key(_, Verb::Add(_, Some(WallMs(1_005_000))))), "{hash:?}");
+    }
+
+    #[test]
+    fn all_else_is_refused() {
+        let cases = [
+            "SET a v; SET b v",
+            "SET a v; EXPIRE b 5",
+            "GET k; SET k v",
+            "GET k; DEL k",
+            "DEL a b",
+            "FLUSHDB",
+            "SELECT 1",
+            "SET k v NX; EXPIRE k 5",
+            "INCR k; EXPIRE k 5 NX",
+            "HSET k a 1; EXPIRE k 0",
+        ];
+        for lines in cases {
+            assert_eq!(folded(lines), Err(not_one_write()), "{lines}");
+        }
+    }
+}

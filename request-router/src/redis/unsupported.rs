@@ -1,0 +1,87 @@
+//! The commands of Redis that Atoll refuses, each with its reason.
+
+use service_kit::text::escape_echo;
+
+use super::failure::Failure;
+use super::table::is;
+
+const COMPARES: &str =
+    "hosts take writes without agreeing, so there is no lock and no compare-and-set";
+
+/// Reasons, and the commands that they are for.
+const REFUSED: &[(&str, &str)] = &[
+    (COMPARES, "watch getset getdel delifeq hsetnx msetnx renamenx"),
+    (
+        "nothing is atomic over several keys; send one command for each key",
+        "mset copy move smove sdiff sinter sunion sdiffstore sinterstore sunionstore sort swapdb",
+    ),
+    (
+        "scripts need one server that runs them alone",
+        "eval evalsha eval_ro evalsha_ro script function fcall fcall_ro",
+    ),
+    (
+        "queues and sorted data need one order of all writes",
+        "lpush rpush lpushx rpushx lpop rpop blpop brpop lmove blmove rpoplpush brpoplpush lmpop \
+         blmpop llen lrange lindex linsert lset lrem ltrim lpos spop xadd xread xreadgroup xgroup \
+         xack xlen xrange xrevrange xdel xtrim xpending xclaim xautoclaim xinfo zadd zrem zcard \
+         zcount zscore zincrby zrange zrevrange zrangebyscore zrevrangebyscore zremrangebyscore \
+         zremrangebyrank zrank zpopmin zpopmax bzpopmin bzpopmax zscan",
+    ),
+    (
+        "a string is written as a whole, and counters have whole numbers",
+        "append setrange setbit bitop bitfield incrbyfloat hincrbyfloat pfadd pfmerge",
+    ),
+    (
+        "no messages pass between clients, and there are no events",
+        "publish spublish subscribe psubscribe ssubscribe unsubscribe punsubscribe sunsubscribe \
+         pubsub monitor",
+    ),
+    (
+        "every router serves every key; connect as to a single server",
+        "cluster sentinel readonly readwrite asking replicaof slaveof role sync psync",
+    ),
+    ("the bucket says how many hosts have a write before its reply", "wait waitaof"),
+    ("use FLUSHDB for each database", "flushall"),
+    (
+        "the cluster is run with the command atoll; `atoll bucket list` counts keys",
+        "config dbsize acl command debug memory object save bgsave bgrewriteaof shutdown slowlog",
+    ),
+];
+
+/// The name and the reason of a refused command.
+pub(super) fn find(word: &[u8]) -> Option<(&'static str, &'static str)> {
+    REFUSED.iter().find_map(|(reason, names)| {
+        names.split(' ').find(|name| is(word, name)).map(|name| (name, *reason))
+    })
+}
+
+/// The refusal of a command that is not in the table of supported ones.
+pub(super) fn refusal(word: &[u8]) -> Failure {
+    match find(word) {
+        Some((name, reason)) => not_supported(&name.to_ascii_uppercase(), reason),
+        None => Failure::refused(format_args!(
+            "unknown command '{}'; Atoll has only the commands of session stores",
+            escape_echo(word)
+        )),
+    }
+}
+
+/// The refusal of a word behind the value of a `SET`.
+pub(super) fn option_of_set(word: &[u8]) -> Failure {
+    match ["XX", "GET", "KEEPTTL", "IFEQ"].into_iter().find(|name| is(word, name)) {
+        Some(name) => not_supported(&format!("SET {name}"), COMPARES),
+        None => Failure::syntax(),
+    }
+}
+
+/// The refusal of a word behind the time of an `EXPIRE`.
+pub(super) fn option_of_expire(word: &[u8]) -> Failure {
+    match ["XX", "GT", "LT"].into_iter().find(|name| is(word, name)) {
+        Some(name) => not_supported(&format!("EXPIRE {name}"), COMPARES),
+        None => Failure::refused(format_args!("Unsupported option {}", escape_echo(word))),
+    }
+}
+
+fn not_supported(what: &str, reason: &str) -> Failure {
+    Failure::refused(format_args!("{what} is not supported by Atoll: {reason}"))
+}
