@@ -12,7 +12,7 @@ import { promisify } from 'node:util';
 const run = promisify(execFile);
 
 // Ports of one host, relative to its first, and the distance between hosts.
-const OFFSETS = [0, 1, 10, 11, 20, 21, 30, 31];
+const OFFSETS = [0, 1, 2, 10, 11, 20, 21, 30, 31];
 const STRIDE = 100;
 const WORKER = 30;
 // No host listens here. A test does, to reserve the ports of that host.

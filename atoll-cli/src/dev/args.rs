@@ -46,6 +46,10 @@ pub struct ClusterArgs {
     /// Let web pages of this origin use the cluster in this run. May be repeated.
     #[arg(long, value_name = "ORIGIN")]
     pub allow_origin: Vec<String>,
+    /// Let Redis commands that are not atomic work on keys with this prefix in this run, besides those
+    /// of sessions. May be repeated.
+    #[arg(long, value_name = "PREFIX")]
+    pub relaxed_prefix: Vec<String>,
     /// Delete the directory's cluster first.
     #[arg(long)]
     pub fresh: bool,

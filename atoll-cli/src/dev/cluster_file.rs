@@ -64,6 +64,9 @@ pub struct ClusterFile {
     /// Origins of web pages that may use the routers. They are not stored.
     #[serde(skip)]
     pub origins: Vec<String>,
+    /// Further relaxed prefixes of the Redis listeners. They are not stored.
+    #[serde(skip)]
+    pub relaxed_prefixes: Vec<String>,
 }
 
 /// A data directory that only this process may use, until it ends.
@@ -103,7 +106,11 @@ impl DataDir {
         }
         let existing = path.join(FILE).is_file();
         let stored = if existing { read(&path)? } else { create(args)? };
-        let cluster = ClusterFile { origins: args.allow_origin.clone(), ..stored };
+        let cluster = ClusterFile {
+            origins: args.allow_origin.clone(),
+            relaxed_prefixes: args.relaxed_prefix.clone(),
+            ..stored
+        };
         for (name, asked, there) in
             [("hosts", args.hosts, cluster.hosts), ("base-port", args.base_port, cluster.base_port)]
         {
@@ -239,6 +246,7 @@ fn create(args: &ClusterArgs) -> Result<ClusterFile, Failure> {
     let hosts = args.hosts.unwrap_or(HOSTS_DEFAULT);
     Ok(ClusterFile {
         origins: Vec::new(),
+        relaxed_prefixes: Vec::new(),
         kind: MARKER.to_owned(),
         format: FORMAT,
         secret: service_kit::text::hex(&secret),
@@ -260,6 +268,7 @@ mod tests {
     fn args(data: &Path) -> ClusterArgs {
         ClusterArgs {
             allow_origin: Vec::new(),
+            relaxed_prefix: Vec::new(),
             hosts: None,
             base_port: None,
             data: data.to_owned(),

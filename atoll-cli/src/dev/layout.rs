@@ -3,6 +3,7 @@
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
+use request_router::config::RedisConfig;
 use serde::Serialize;
 use service_kit::launch::RuntimeConfig;
 
@@ -32,6 +33,9 @@ pub struct Place {
     pub listen: String,
     /// `address:port` of its metrics and health.
     pub metrics: String,
+    /// `address:port` of the Redis listener of a router.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub redis: Option<String>,
     /// Its data directory.
     pub data_dir: PathBuf,
     /// Its settings.
@@ -57,6 +61,7 @@ impl Place {
             service,
             listen: address(cluster, host, service, 0),
             metrics: address(cluster, host, service, 1),
+            redis: (service == Service::Router).then(|| address(cluster, host, service, 2)),
             data_dir: dir.join(data_name),
             config: dir.join(format!("{name}.toml")),
             log: dir.join(format!("{name}.log")),
@@ -83,12 +88,14 @@ impl Place {
             Service::Router => {
                 line("membership", quoted(&agent));
                 line("expose_replicas", "true".to_owned());
-                let origins: Vec<String> = cluster.origins.iter().map(|o| quoted(o)).collect();
-                line("allowed_origins", format!("[{}]", origins.join(", ")));
+                line("allowed_origins", list(&cluster.origins));
                 if cluster.secure {
                     let file = host_dir(&self.root, self.host).join("audit.log");
                     line("audit_file", quoted(&file.to_string_lossy()));
                 }
+                line("\n[redis]\nlisten", quoted(self.redis.as_deref().unwrap_or_default()));
+                let of_sessions = RedisConfig::default().relaxed_prefixes;
+                line("relaxed_prefixes", list(of_sessions.iter().chain(&cluster.relaxed_prefixes)));
             }
             Service::StorageNode => {
                 line("membership", quoted(&agent));
@@ -103,9 +110,9 @@ impl Place {
                 line("name", quoted(&node_name(self.host)));
                 let seeds: Vec<String> = (1..=cluster.hosts)
                     .filter(|host| *host != self.host)
-                    .map(|host| quoted(&address(cluster, host, Service::Membership, 0)))
+                    .map(|host| address(cluster, host, Service::Membership, 0))
                     .collect();
-                line("seeds", format!("[{}]", seeds.join(", ")));
+                line("seeds", list(&seeds));
                 line("gossip_interval_ms", "250".to_owned());
                 line(
                     "\n[advertise]\nrouter",
@@ -153,7 +160,13 @@ pub fn node_name(host: u16) -> String {
     format!("host-{host}")
 }
 
-/// `address:port` of a process: of its API (`listener` 0) or of its metrics (`listener` 1).
+/// Texts as an array of TOML.
+fn list<'a>(texts: impl IntoIterator<Item = &'a String>) -> String {
+    let texts: Vec<String> = texts.into_iter().map(|text| quoted(text)).collect();
+    format!("[{}]", texts.join(", "))
+}
+
+/// `address:port` of a process: of its API (`listener` 0), its metrics (1), or of Redis (2).
 fn address(cluster: &ClusterFile, host: u16, service: Service, listener: u16) -> String {
     let offset = match service {
         Service::Router => 0,
@@ -187,6 +200,7 @@ mod tests {
     fn cluster() -> ClusterFile {
         ClusterFile {
             origins: vec!["http://localhost:3000".to_owned()],
+            relaxed_prefixes: vec!["rate:".to_owned()],
             kind: String::new(),
             format: 1,
             secret: "ab".repeat(32),

@@ -79,7 +79,7 @@ impl Supervisor {
     /// Names the first port that is taken.
     pub(crate) fn check_ports(&self, places: &[Place]) -> Result<(), Failure> {
         for place in places {
-            for address in [&place.listen, &place.metrics] {
+            for address in [&place.listen, &place.metrics].into_iter().chain(&place.redis) {
                 if let Err(error) = std::net::TcpListener::bind(address) {
                     return Err(Failure::new(
                         exit::FAILURE,

@@ -17,7 +17,7 @@ export const PATIENT_MS = 60_000;
 
 const BINARY = process.env.ATOLL_BINARY;
 const HOSTS = [1, 2, 3];
-const PORT_OFFSETS = [0, 1, 10, 11, 20, 21, 30, 31];
+const PORT_OFFSETS = [0, 1, 2, 10, 11, 20, 21, 30, 31];
 // No host listens here. All tests of the repository do, to reserve the ports of that host.
 const RESERVATION = 99;
 

@@ -4,7 +4,7 @@ use std::net::TcpListener;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 /// Ports that one host uses, relative to its first.
-const OFFSETS: [u16; 8] = [0, 1, 10, 11, 20, 21, 30, 31];
+const OFFSETS: [u16; 9] = [0, 1, 2, 10, 11, 20, 21, 30, 31];
 
 /// Distance between the first ports of two hosts.
 const HOST_STRIDE: u16 = 100;

@@ -19,6 +19,7 @@ mod listing;
 mod load;
 mod modes;
 mod operations;
+mod redis;
 mod restart;
 mod retries;
 mod rolling;

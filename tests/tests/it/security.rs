@@ -30,7 +30,7 @@ pub(crate) const RELOAD: Duration = Duration::from_secs(30);
 /// Ports for the metrics of a host, as offsets.
 pub(crate) const METRICS: [u16; 4] = [1, 11, 21, 31];
 
-fn keys(cluster: &Cluster, args: &[&str]) -> String {
+pub(crate) fn keys(cluster: &Cluster, args: &[&str]) -> String {
     let file = cluster.data().join("keys.json").display().to_string();
     let mut all = vec!["keys"];
     all.extend_from_slice(args);

@@ -1,0 +1,145 @@
+//! A client of the Redis protocol that shows replies as text.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tests::harness::{Cluster, eventually};
+use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+
+pub(super) trait Stream: Read + Write {}
+
+impl<S: Read + Write> Stream for S {}
+
+pub(super) struct Client(BufReader<Box<dyn Stream>>);
+
+pub(super) fn encoded(words: &[&[u8]]) -> Vec<u8> {
+    let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
+    for word in words {
+        bytes.extend([format!("${}\r\n", word.len()).as_bytes(), word, b"\r\n"].concat());
+    }
+    bytes
+}
+
+fn words(command: &str) -> Vec<&[u8]> {
+    command.split(' ').map(str::as_bytes).collect()
+}
+
+/// True for the replies that a stall of the machine causes.
+fn is_passing(reply: &str) -> bool {
+    let kinds = ["-TRYAGAIN", "-ERR the write may", "-ERR the command may"];
+    kinds.iter().any(|kind| reply.starts_with(kind))
+}
+
+fn connect(cluster: &Cluster, host: u16) -> TcpStream {
+    let stream = TcpStream::connect(cluster.url(host, 2).split_once("//").unwrap().1).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream
+}
+
+impl Client {
+    pub(super) fn new(cluster: &Cluster, host: u16) -> Self {
+        Self(BufReader::new(Box::new(connect(cluster, host))))
+    }
+
+    pub(super) fn with_tls(cluster: &Cluster) -> Self {
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_file(cluster.ca_file()).unwrap()).unwrap();
+        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        let tls = ClientConnection::new(Arc::new(config), "localhost".try_into().unwrap()).unwrap();
+        Self(BufReader::new(Box::new(StreamOwned::new(tls, connect(cluster, 1)))))
+    }
+
+    pub(super) fn stream(&mut self) -> &mut dyn Stream {
+        self.0.get_mut().as_mut()
+    }
+
+    /// The next reply; `None` if the router has closed the connection.
+    pub(super) fn reply(&mut self) -> Option<String> {
+        let mut line = Vec::new();
+        if self.0.read_until(b'\n', &mut line).expect("a reply or the end comes") == 0 {
+            return None;
+        }
+        let line = String::from_utf8_lossy(&line).trim_end().to_owned();
+        let length = line.get(1..).and_then(|digits| digits.parse::<usize>().ok());
+        Some(match (line.as_bytes()[0], length) {
+            (b'$', None) | (b'_', _) => "nil".to_owned(),
+            (b'$', Some(length)) => {
+                let mut bytes = vec![0; length + 2];
+                self.0.read_exact(&mut bytes).unwrap();
+                bytes[..length].escape_ascii().to_string()
+            }
+            (mark @ (b'*' | b'%'), Some(length)) => {
+                let count = if mark == b'%' { 2 * length } else { length };
+                let all: Vec<String> = (0..count).map(|_| self.reply().unwrap()).collect();
+                format!("[{}]", all.join(" "))
+            }
+            _ => line,
+        })
+    }
+
+    /// Sends all commands at once, and reads their replies.
+    pub(super) fn pipeline(&mut self, commands: &[impl AsRef<str>]) -> Vec<String> {
+        let bytes = commands.iter().flat_map(|command| encoded(&words(command.as_ref())));
+        self.stream().write_all(&bytes.collect::<Vec<u8>>()).unwrap();
+        commands.iter().map(|_| self.reply().expect("the connection stays")).collect()
+    }
+
+    pub(super) fn call(&mut self, command: &str) -> String {
+        self.pipeline(&[command]).remove(0)
+    }
+
+    /// Repeats the pipeline until the cluster has done all of it.
+    pub(super) fn sure_pipeline(&mut self, commands: &[String]) -> Vec<String> {
+        let mut replies = Vec::new();
+        eventually("the pipeline is done", PATIENCE, || {
+            replies = self.pipeline(commands);
+            !replies.iter().any(|reply| is_passing(reply))
+        });
+        replies
+    }
+
+    /// Repeats a command until the cluster has done it. Also tells if an attempt may have been applied.
+    fn repeat(&mut self, words: &[&[u8]]) -> (String, bool) {
+        let (mut reply, mut is_in_doubt) = (String::new(), false);
+        eventually(&format!("{} is done", words[0].escape_ascii()), PATIENCE, || {
+            self.stream().write_all(&encoded(words)).unwrap();
+            reply = self.reply().expect("the connection stays");
+            is_in_doubt |= is_passing(&reply) && reply.starts_with("-ERR");
+            !is_passing(&reply)
+        });
+        (reply, is_in_doubt)
+    }
+
+    pub(super) fn sure(&mut self, command: &str) -> String {
+        self.repeat(&words(command)).0
+    }
+
+    /// Checks the reply of each command. Of an error it checks the beginning.
+    pub(super) fn check(&mut self, script: &[(&str, &str)]) {
+        for (command, expected) in script {
+            self.check_bytes(&words(command), expected);
+        }
+    }
+
+    pub(super) fn check_bytes(&mut self, words: &[&[u8]], expected: &str) {
+        let (reply, is_in_doubt) = self.repeat(words);
+        let fits = match expected.starts_with('-') {
+            true => reply.starts_with(expected),
+            // The repetition of a write finds that it is there.
+            false => reply == expected || (is_in_doubt && !reply.starts_with('-')),
+        };
+        let command = words.join(&b' ').escape_ascii().to_string();
+        assert!(fits, "{command:.80}: {reply:.400} instead of {expected}");
+    }
+}
