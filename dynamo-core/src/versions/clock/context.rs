@@ -61,7 +61,8 @@ pub enum ContextError {
 /// The keys that sign and verify contexts, derived from the cluster secrets.
 #[derive(Clone)]
 pub struct ContextKeys {
-    keys: Vec<[u8; 32]>,
+    /// Each has hashed its key already, which is about half of the work for one token.
+    keys: Vec<Hmac<Sha256>>,
 }
 
 impl std::fmt::Debug for ContextKeys {
@@ -74,14 +75,14 @@ impl ContextKeys {
     /// Keys from the cluster secrets, the signing one first; the others verify during a rotation.
     /// `None` if no secret is given.
     pub fn derive<'a>(secrets: impl IntoIterator<Item = &'a [u8]>) -> Option<Self> {
-        let keys: Vec<[u8; 32]> = secrets
+        let keys: Vec<_> = secrets
             .into_iter()
             .map(|secret| {
                 let mut key = [0u8; 32];
                 Hkdf::<Sha256>::new(None, secret)
                     .expand(b"atoll causal context v1", &mut key)
                     .expect("32 bytes are a valid HKDF-SHA256 output length");
-                key
+                Hmac::new_from_slice(&key).expect("HMAC takes keys of any length")
             })
             .collect();
         (!keys.is_empty()).then_some(Self { keys })
@@ -197,8 +198,8 @@ fn parse(form: Bytes) -> Result<CausalContext, DecodeError> {
     Ok(CausalContext { clock, stamp, fastest })
 }
 
-fn mac(key: &[u8; 32], object: &ObjectKey, form: &[u8]) -> [u8; MAC_BYTES] {
-    let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes keys of any length");
+fn mac(key: &Hmac<Sha256>, object: &ObjectKey, form: &[u8]) -> [u8; MAC_BYTES] {
+    let mut mac = key.clone();
     // Lengths first, so that no two (bucket, key, form) triples share one input.
     mac.update(&(object.bucket().as_str().len() as u64).to_be_bytes());
     mac.update(object.bucket().as_str().as_bytes());
