@@ -93,20 +93,20 @@ impl<T> Participants<T> {
         let spare = spare().filter(up).map(with_patience).collect();
         let mut participants = Self {
             asks: Vec::with_capacity(plan.places.len()),
-            places: plan.places,
+            places: Vec::new(),
             backed: plan.backed,
             spare,
             suspects,
             unreachable: Vec::new(),
         };
-        for place in participants.places.clone() {
+        for &place in &plan.places {
             if up(&place) {
                 participants.plan(place, place, patience(place));
             } else {
                 participants.unreachable.push(place);
             }
         }
-        participants
+        Self { places: plan.places, ..participants }
     }
 
     /// Makes `node` the first of the fallbacks.

@@ -134,10 +134,10 @@ impl GetOp {
         let participants_plan = ParticipantsPlan { me: plan.me, places, backed, fallbacks };
         let mut participants = Participants::new(participants_plan, state, patience);
         participants.replace_unreachable();
-        let counted = participants.backed_places().to_vec();
         let at_rest = plan.replicas.is_at_rest() && !participants.lacks_any();
         let enough = at_rest && !plan.all && !plan.explain;
         let needed = plan.replicas.readers_needed(plan.r);
+        let tally = Tally::of_read(participants.backed_places(), needed, plan.pr);
         let op = Self {
             me: plan.me,
             n: plan.n,
@@ -148,10 +148,10 @@ impl GetOp {
             reconciliation: plan.reconciliation,
             deadline: plan.deadline,
             replicas: plan.replicas.clone(),
-            tally: Tally::of_read(counted.clone(), needed, plan.pr),
-            confirmed: Tally::of_read(counted.clone(), needed, plan.pr),
-            found: Tally::of_read(counted.clone(), needed, plan.pr),
-            replied: Tally::of_read(counted, plan.r, plan.pr),
+            confirmed: tally.clone(),
+            found: tally.clone(),
+            tally,
+            replied: Tally::of_read(participants.backed_places(), plan.r, plan.pr),
             asks_others: !participants.places().contains(&plan.me),
             enough: enough.then_some(plan.r.max(plan.pr)),
             participants,

@@ -44,9 +44,10 @@ impl WriteGoal {
 }
 
 /// One set in which a quorum is needed.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct QuorumSet {
-    members: Vec<NodeId>,
+    /// Its members have this bit in [`Place::sets`].
+    bit: u8,
     needed: usize,
     primaries_needed: usize,
 }
@@ -61,11 +62,20 @@ pub enum FilledBy {
     StandIn,
 }
 
-/// The kinds of nodes that have filled a place so far.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Fill {
+/// A place, and the kinds of nodes that have filled it so far.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Place {
+    node: NodeId,
+    /// The sets of which it is a member. It may be filled without being in any.
+    sets: u8,
     by_itself: bool,
     by_stand_in: bool,
+}
+
+impl Place {
+    fn is_filled(&self) -> bool {
+        self.by_itself || self.by_stand_in
+    }
 }
 
 /// The answers that may still come for a place that is not filled.
@@ -80,8 +90,8 @@ pub struct Open {
 /// The count of one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tally {
-    sets: Vec<QuorumSet>,
-    fills: Vec<(NodeId, Fill)>,
+    sets: [Option<QuorumSet>; 2],
+    places: Vec<Place>,
     /// True if there is a copy that fills no place: that of a coordinator that is no fallback for
     /// any.
     extra: bool,
@@ -90,9 +100,10 @@ pub struct Tally {
 
 impl Tally {
     /// The tally of a get: `r` of the `places`, `pr` of them by their own nodes.
-    pub fn of_read(places: Vec<NodeId>, r: u8, pr: u8) -> Self {
-        let set = QuorumSet { members: places, needed: r.into(), primaries_needed: pr.into() };
-        Self { sets: vec![set], fills: Vec::new(), extra: false, any: false }
+    pub fn of_read(places: &[NodeId], r: u8, pr: u8) -> Self {
+        let mut tally = Self::without_sets(false);
+        tally.add_set(places, r.into(), pr.into());
+        tally
     }
 
     /// The tally of a put. The goal must be met among the owners and, if these are other nodes,
@@ -100,32 +111,46 @@ impl Tally {
     /// all remaining holders are enough for the second set. Otherwise a partition that lost two of
     /// three disks could not be written until it is restored.
     pub fn of_write(replicas: &ReplicaSets, goal: WriteGoal, pw: u8) -> Self {
-        let sets = replicas
-            .write_sets()
-            .into_iter()
-            .enumerate()
-            .map(|(index, members)| {
-                let most = if index == 0 { usize::MAX } else { members.len() };
-                let needed = match goal {
-                    WriteGoal::Any => 0,
-                    WriteGoal::Count(count) => usize::from(count).min(most),
-                };
-                QuorumSet { needed, primaries_needed: usize::from(pw).min(most), members }
-            })
-            .collect();
-        Self { sets, fills: Vec::new(), extra: false, any: goal == WriteGoal::Any }
+        let mut tally = Self::without_sets(goal == WriteGoal::Any);
+        for (index, members) in replicas.write_sets().iter().enumerate() {
+            let most = if index == 0 { usize::MAX } else { members.len() };
+            let needed = match goal {
+                WriteGoal::Any => 0,
+                WriteGoal::Count(count) => usize::from(count).min(most),
+            };
+            tally.add_set(members, needed, usize::from(pw).min(most));
+        }
+        tally
+    }
+
+    fn without_sets(any: bool) -> Self {
+        Self { sets: [None; 2], places: Vec::new(), extra: false, any }
+    }
+
+    fn add_set(&mut self, members: &[NodeId], needed: usize, primaries_needed: usize) {
+        let index = self.sets().count();
+        let (free, bit) = (self.sets.get_mut(index), 1 << index);
+        *free.expect("there are only owners and holders") =
+            Some(QuorumSet { bit, needed, primaries_needed });
+        for member in members {
+            self.place(*member).sets |= bit;
+        }
+    }
+
+    /// The place of `node`. It is added if it is new.
+    fn place(&mut self, node: NodeId) -> &mut Place {
+        if !self.places.iter().any(|place| place.node == node) {
+            self.places.push(Place { node, sets: 0, by_itself: false, by_stand_in: false });
+        }
+        self.places.iter_mut().find(|place| place.node == node).expect("it was just added")
     }
 
     /// Fills `place`. Filling it the same way again changes nothing.
     pub fn fill(&mut self, place: NodeId, filler: FilledBy) {
-        if !self.is_filled(place) {
-            self.fills.push((place, Fill::default()));
-        }
-        for (_, fill) in self.fills.iter_mut().filter(|(other, _)| *other == place) {
-            match filler {
-                FilledBy::Itself => fill.by_itself = true,
-                FilledBy::StandIn => fill.by_stand_in = true,
-            }
+        let place = self.place(place);
+        match filler {
+            FilledBy::Itself => place.by_itself = true,
+            FilledBy::StandIn => place.by_stand_in = true,
         }
     }
 
@@ -136,12 +161,12 @@ impl Tally {
 
     /// True if the place is filled, by its own node or by a fallback.
     pub fn is_filled(&self, place: NodeId) -> bool {
-        self.fills.iter().any(|(other, _)| *other == place)
+        self.filled().any(|filled| filled.node == place)
     }
 
     /// True if every quorum is reached.
     pub fn is_reached(&self) -> bool {
-        let somewhere = !self.any || self.extra || !self.fills.is_empty();
+        let somewhere = !self.any || self.extra || self.filled().next().is_some();
         somewhere && self.holds_with(|_| Open::default())
     }
 
@@ -149,8 +174,7 @@ impl Tally {
     pub fn is_possible(&self, open: impl Fn(NodeId) -> Open) -> bool {
         let somewhere = !self.any
             || self.extra
-            || !self.fills.is_empty()
-            || self.members().any(|place| open(place) != Open::default());
+            || self.places.iter().any(|at| at.is_filled() || open(at.node) != Open::default());
         somewhere && self.holds_with(open)
     }
 
@@ -158,9 +182,9 @@ impl Tally {
     /// one that needed more counts.
     pub fn acks(&self) -> u8 {
         if self.any {
-            return small(self.fills.len().max(usize::from(self.extra)));
+            return small(self.filled().count().max(usize::from(self.extra)));
         }
-        let counts = self.sets.iter().map(|set| (set, self.counts(set, &|_| Open::default()).0));
+        let counts = self.sets().map(|set| (set, self.counts(set, &|_| Open::default()).0));
         let worst = counts.min_by_key(|(set, filled)| {
             let gap = set.needed.saturating_sub(*filled);
             (Reverse(gap), Reverse(set.needed), *filled)
@@ -172,7 +196,7 @@ impl Tally {
     /// answer came. If only primaries are missing, both numbers are about primaries.
     pub fn prospects(&self, open: impl Fn(NodeId) -> Open) -> (u8, u8) {
         let mut worst = (0, if self.any { (1, self.acks().into()) } else { (0, 0) });
-        for set in &self.sets {
+        for set in self.sets() {
             let (total, own) = self.counts(set, &open);
             for (needed, got) in [(set.needed, total), (set.primaries_needed, own)] {
                 let gap = needed.saturating_sub(got);
@@ -187,16 +211,16 @@ impl Tally {
 
     /// Places of the first set (the owners, for a put) that their own nodes filled.
     pub fn primaries(&self) -> u8 {
-        small(self.sets.first().map_or(0, |set| self.counts(set, &|_| Open::default()).1))
+        small(self.sets().next().map_or(0, |set| self.counts(set, &|_| Open::default()).1))
     }
 
     /// True if the place's own node filled it.
     pub fn by_itself(&self, place: NodeId) -> bool {
-        self.fills.iter().any(|(other, fill)| *other == place && fill.by_itself)
+        self.filled().any(|filled| filled.node == place && filled.by_itself)
     }
 
     fn holds_with(&self, open: impl Fn(NodeId) -> Open) -> bool {
-        self.sets.iter().all(|set| {
+        self.sets().all(|set| {
             let (total, own) = self.counts(set, &open);
             total >= set.needed && own >= set.primaries_needed
         })
@@ -205,16 +229,20 @@ impl Tally {
     /// Places of the set that are filled or open, and those of them that count as primaries.
     fn counts(&self, set: &QuorumSet, open: &impl Fn(NodeId) -> Open) -> (usize, usize) {
         let (mut total, mut own) = (0, 0);
-        for member in &set.members {
-            let open = open(*member);
-            total += usize::from(self.is_filled(*member) || open.itself || open.stand_in);
-            own += usize::from(self.by_itself(*member) || open.itself);
+        for member in self.places.iter().filter(|place| place.sets & set.bit != 0) {
+            let open = open(member.node);
+            total += usize::from(member.is_filled() || open.itself || open.stand_in);
+            own += usize::from(member.by_itself || open.itself);
         }
         (total, own)
     }
 
-    fn members(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.sets.iter().flat_map(|set| set.members.iter().copied())
+    fn sets(&self) -> impl Iterator<Item = &QuorumSet> {
+        self.sets.iter().flatten()
+    }
+
+    fn filled(&self) -> impl Iterator<Item = &Place> {
+        self.places.iter().filter(|place| place.is_filled())
     }
 }
 

@@ -43,7 +43,7 @@ fn a_place_counts_once_whoever_fills_it() {
 
 #[test]
 fn unknown_nodes_do_not_count() {
-    check(Tally::of_read(nodes(&[1, 2]), 1, 0), &[9, -9, 2], &[(0, false), (0, false), (1, true)]);
+    check(Tally::of_read(&nodes(&[1, 2]), 1, 0), &[9, -9, 2], &[(0, false), (0, false), (1, true)]);
 }
 
 #[test]
