@@ -11,16 +11,14 @@ use std::panic::AssertUnwindSafe;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
 use axum::extract::State;
 use axum::response::Response;
 use bytes::Bytes;
-use dynamo_core::limits::TIMEOUT_MS_MAX;
 use dynamo_core::versions::messages::operations::{
-    AnswerLine, OPERATIONS_CONTENT_TYPE, OperationLine, OperationMessage, OperationResult, Refusal,
-    decode_operations, encode_line,
+    AnswerLine, Deadlines, OPERATIONS_CONTENT_TYPE, OperationLine, OperationMessage,
+    OperationResult, Refusal, decode_operations, encode_line,
 };
 use dynamo_core::wire::frame::FrameError;
 use futures_util::stream::FuturesUnordered;
@@ -64,8 +62,20 @@ pub async fn operations(
     // There is at most one part for each operation.
     let (sender, mut parts) = mpsc::unbounded_channel();
     let shared = attempt(&caller, &head.headers);
-    tokio::spawn(Box::pin(run_all(api, shared, operations, held, sender)));
-    let body = match parts.recv().await {
+    let mut work = Box::pin(run_all(api, shared, operations, held, sender));
+    // Most messages of gets end with their first part. Only the others need a task of their own.
+    let (first, has_ended) = poll_fn(|cx| {
+        let has_ended = work.as_mut().poll(cx).is_ready();
+        match parts.try_recv().ok() {
+            None if !has_ended => Poll::Pending,
+            first => Poll::Ready((first, has_ended)),
+        }
+    })
+    .await;
+    if !has_ended {
+        tokio::spawn(work);
+    }
+    let body = match first {
         None => Body::empty(),
         Some(Part { bytes, is_last: true }) => Body::from(bytes),
         Some(first) => Body::new(Parts { first: Some(first), parts, has_ended: false }),
@@ -85,7 +95,7 @@ fn malformed(error: FrameError) -> Problem {
     Problem::new(ErrorCode::BadFrame, detail)
 }
 
-/// The task of one message.
+/// All work of one message.
 async fn run_all(
     api: Api,
     shared: Attempt,
@@ -94,49 +104,49 @@ async fn run_all(
     parts: mpsc::UnboundedSender<Part>,
 ) {
     let mut runner = api.node.runner(Arc::clone(&shared.group));
-    {
-        let arrived = api.node.clock.mono();
-        let timeouts = operations.iter().filter_map(|(line, _)| line.timeout_ms);
-        let longest = Duration::from_millis(timeouts.max().unwrap_or(0).min(TIMEOUT_MS_MAX));
-        // The lines stay as they are if a message waits or is sent again. Only its head tells that.
-        let spent = shared.deadline.map_or(Duration::ZERO, |end| arrived.plus(longest).since(end));
-        let mut running: FuturesUnordered<_> = (operations.into_iter().enumerate())
-            .map(|(index, (line, value))| {
-                let timeout = line.timeout_ms.map(|ms| ms.min(TIMEOUT_MS_MAX));
-                let own =
-                    timeout.map(|ms| arrived.plus(Duration::from_millis(ms).saturating_sub(spent)));
-                let deadline = own.into_iter().chain(shared.deadline).min();
-                let (is_repeated, sent) = (line.repeated, line.sent);
-                let attempt = Attempt { deadline, is_repeated, sent, ..shared.clone() };
-                run_one(&api, attempt, line, value).map(move |ended| (index, ended))
-            })
-            .collect();
-        let mut given_up = pin!(parts.closed());
-        let answering = poll_fn(|cx| {
-            if given_up.as_mut().poll(cx).is_ready() {
-                return Poll::Ready(());
-            }
-            let mut out = Vec::new();
-            loop {
-                let next = running.poll_next_unpin(cx);
-                let has_more = matches!(next, Poll::Ready(Some(_)));
-                if let Poll::Ready(Some((index, ended))) = next {
-                    encode_answer(index, ended, running.len(), &mut out);
-                }
-                let is_last = running.is_empty();
-                if !out.is_empty() && (is_last || !has_more || out.len() >= PIPE_BODY_BYTES_MAX) {
-                    // Fails if the router has just given up.
-                    parts.send(Part { bytes: std::mem::take(&mut out).into(), is_last }).ok();
-                }
-                if is_last || !has_more {
-                    return if is_last { Poll::Ready(()) } else { Poll::Pending };
-                }
-            }
-        });
-        runner.run(answering).await;
-    }
-    drop((parts, held));
+    let timeouts = operations.iter().filter_map(|(line, _)| line.timeout_ms);
+    let deadlines = Deadlines::new(timeouts, api.node.clock.mono(), shared.deadline);
+    let running = operations.into_iter().map(|(line, value)| {
+        let (deadline, is_repeated) = (deadlines.of(line.timeout_ms), line.repeated);
+        let attempt = Attempt { deadline, is_repeated, sent: line.sent, ..shared.clone() };
+        run_one(&api, attempt, line, value)
+    });
+    runner.run(answer_all(running, parts)).await;
+    drop(held);
     runner.finish().await;
+}
+
+/// Runs operations side by side, until all are answered or the router gives up.
+async fn answer_all(
+    operations: impl IntoIterator<Item = impl Future<Output = Ended>>,
+    parts: mpsc::UnboundedSender<Part>,
+) {
+    let mut running: FuturesUnordered<_> = (operations.into_iter().enumerate())
+        .map(|(index, operation)| operation.map(move |ended| (index, ended)))
+        .collect();
+    let mut given_up = pin!(parts.closed());
+    poll_fn(|cx| {
+        if given_up.as_mut().poll(cx).is_ready() {
+            return Poll::Ready(());
+        }
+        let mut out = Vec::new();
+        loop {
+            let next = running.poll_next_unpin(cx);
+            let has_more = matches!(next, Poll::Ready(Some(_)));
+            if let Poll::Ready(Some((index, ended))) = next {
+                encode_answer(index, ended, running.len(), &mut out);
+            }
+            let is_last = running.is_empty();
+            if !out.is_empty() && (is_last || !has_more || out.len() >= PIPE_BODY_BYTES_MAX) {
+                // Fails if the router has just given up.
+                parts.send(Part { bytes: std::mem::take(&mut out).into(), is_last }).ok();
+            }
+            if is_last || !has_more {
+                return if is_last { Poll::Ready(()) } else { Poll::Pending };
+            }
+        }
+    })
+    .await;
 }
 
 async fn run_one(api: &Api, attempt: Attempt, line: OperationLine<'static>, value: Bytes) -> Ended {
@@ -148,12 +158,8 @@ async fn run_one(api: &Api, attempt: Attempt, line: OperationLine<'static>, valu
         OperationMessage::Edit(_) => "coordinate edit",
     };
     let span = trace::operation_span(name, traceparent.as_deref());
-    let work = AssertUnwindSafe(coordinate(api, attempt, op, value)).catch_unwind();
+    let work = contained(coordinate(api, attempt, op, value), id);
     let ended = work.instrument(span.clone().unwrap_or_else(Span::none)).await;
-    let ended = ended.unwrap_or_else(|_| {
-        tracing::error!(request_id = id, "an operation panicked");
-        Err(Problem::new(ErrorCode::Internal, "the server failed unexpectedly"))
-    });
     if let Some(span) = span {
         trace::end_request(
             &span,
@@ -162,6 +168,16 @@ async fn run_one(api: &Api, attempt: Attempt, line: OperationLine<'static>, valu
         );
     }
     ended
+}
+
+/// Turns a panic of one operation into its refusal, so that the others go on.
+fn contained(work: impl Future<Output = Ended>, id: &str) -> impl Future<Output = Ended> {
+    AssertUnwindSafe(work).catch_unwind().map(move |ended| {
+        ended.unwrap_or_else(|_| {
+            tracing::error!(request_id = id, "an operation panicked");
+            Err(Problem::new(ErrorCode::Internal, "the server failed unexpectedly"))
+        })
+    })
 }
 
 async fn coordinate(api: &Api, attempt: Attempt, op: OperationMessage, value: Bytes) -> Ended {
@@ -235,5 +251,39 @@ impl HttpBody for Parts {
 
     fn is_end_stream(&self) -> bool {
         self.has_ended
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dynamo_core::limits::FRAME_HEADER_BYTES_MAX;
+    use dynamo_core::versions::messages::operations::AnswerReader;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// An operation whose answer has a text of `length`. It panics if there is none.
+    async fn operation(length: Option<usize>) -> Ended {
+        tokio::task::yield_now().await;
+        let problem = json!({"code": "x".repeat(length.expect("a panic on purpose"))});
+        let refusal = Refusal { status: 400, headers: Vec::new(), problem };
+        Ok((OperationResult::Refused(refusal), Vec::new()))
+    }
+
+    #[tokio::test]
+    async fn a_panic_or_an_answer_beyond_the_limit_costs_only_its_own_operation() {
+        let lengths = [Some(1), None, Some(FRAME_HEADER_BYTES_MAX), Some(2)];
+        let (sender, mut parts) = mpsc::unbounded_channel();
+        answer_all(lengths.map(|length| contained(operation(length), "")), sender).await;
+        let (mut reader, mut seen) = (AnswerReader::default(), [const { Value::Null }; 4]);
+        while let Some(part) = parts.recv().await {
+            reader.push(part.bytes);
+            while let Some((AnswerLine { index, result }, _)) = reader.take().unwrap() {
+                let OperationResult::Refused(Refusal { problem, .. }) = result else { continue };
+                seen[index] = json!([problem["code"], problem["outcome"]]);
+            }
+        }
+        let unknown = json!(["internal", "unknown"]);
+        assert_eq!(seen, [json!(["x", null]), unknown.clone(), unknown, json!(["xx", null])]);
     }
 }

@@ -89,26 +89,29 @@ impl<O: Operation> Run<O> {
 
 /// Runs an operation that has just been started with `effects`, until it has a result. The rest of
 /// its work is left to `group`.
-pub(super) async fn drive<O: Operation>(
+///
+/// No `async fn`: that would keep a second copy of the operation.
+pub(super) fn drive<O: Operation>(
     node: &Arc<Node>,
     group: &Arc<Group>,
     operation: O,
     effects: Vec<O::Effect>,
-) -> Result<O::Outcome, O::Failure> {
-    let events = Arc::new(Mailbox::new());
-    let (node, own) = (Arc::clone(node), Arc::clone(group));
-    let run = Run { node, group: own, events, timer: None, ended: None, done: false };
+) -> impl Future<Output = Result<O::Outcome, O::Failure>> + use<O> {
+    let (node, group, events) = (Arc::clone(node), Arc::clone(group), Arc::new(Mailbox::new()));
+    let run = Run { node, group, events, timer: None, ended: None, done: false };
     // Boxed because it moves into the group.
     let mut driver = Box::new(Driver { operation, run });
-    driver.perform(effects).await;
-    while driver.run.ended.is_none() && !driver.run.done {
-        driver.step().await;
+    async move {
+        driver.perform(effects).await;
+        while driver.run.ended.is_none() && !driver.run.done {
+            driver.step().await;
+        }
+        let ended = driver.run.ended.take();
+        if !driver.run.done {
+            Arc::clone(&driver.run.group).adopt(driver.finish());
+        }
+        ended.expect("a machine answers or fails before it is done")
     }
-    let ended = driver.run.ended.take();
-    if !driver.run.done {
-        group.adopt(driver.finish());
-    }
-    ended.expect("a machine answers or fails before it is done")
 }
 
 struct Driver<O: Operation> {

@@ -183,7 +183,7 @@ impl Operation for Get {
         self.op.on_event(event, now)
     }
 
-    async fn perform(&mut self, effect: GetEffect, run: &mut Run<Self>) {
+    fn perform(&mut self, effect: GetEffect, run: &mut Run<Self>) -> impl Future<Output = ()> {
         match effect {
             GetEffect::Read { node, unless } => self.read(node, unless, run),
             GetEffect::Answer(outcome) => run.end(Ok(outcome)),
@@ -199,6 +199,7 @@ impl Operation for Get {
                 run.finish();
             }
         }
+        std::future::ready(())
     }
 }
 

@@ -57,9 +57,7 @@ pub async fn write(
         answered_at: None,
         stored_by: Answers::of(request.props.n),
     };
-    let (node, group) = (Arc::clone(node), Arc::clone(&request.group));
-    let driven = async move { drive(&node, &group, put, effects).await };
-    request.group.uncancelled(driven.in_current_span()).await
+    request.group.uncancelled(drive(node, &request.group, put, effects).in_current_span()).await
 }
 
 /// One running put.

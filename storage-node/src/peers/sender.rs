@@ -217,8 +217,11 @@ impl Inner {
     /// Sends the pending operations until none is left.
     async fn run(self: Arc<Self>, node: NodeId, peer: Arc<Peer>, kind: LaneKind) {
         loop {
-            // Let other ready tasks run first: their operations join this message.
-            tokio::task::yield_now().await;
+            // Where several operations wait, more are likely to arrive, and they join this message.
+            // For a lone one the look at the connections would be a system call in vain.
+            if peer.lane(kind).pending.len() > 1 {
+                tokio::task::yield_now().await;
+            }
             let (batch, expired) = peer.lane(kind).take(self.clock.mono());
             for pending in expired {
                 pending.end(Err(ReplicaFailure::Timeout));
@@ -305,7 +308,7 @@ impl Inner {
         let view = self.view.load_full().ok_or(SendError::NoAddress)?;
         let address = view
             .node(node)
-            .and_then(|info| info.addresses.storage.clone())
+            .and_then(|info| info.addresses.storage.as_deref())
             .ok_or(SendError::NoAddress)?;
         let mut headers = HeaderMap::with_capacity(12);
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(FRAME_CONTENT_TYPE));
@@ -319,7 +322,7 @@ impl Inner {
             trace::position(span, &mut headers);
         }
         let request = PeerRequest {
-            address: &address,
+            address,
             receiver: Some(node),
             method: Method::POST,
             path: REPLICA_BATCH_PATH,

@@ -8,14 +8,17 @@
 //! are ready, so a slow operation holds up no other. The path has the version of this form.
 
 use std::borrow::Cow;
+use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::coordinate::{ContentDto, EditMessage, GetAnswer, GetMessage, PutAnswer, PutMessage};
-use crate::limits::{FRAME_HEADER_BYTES_MAX, OPERATIONS_MAX, RECORD_MESSAGE_BYTES_MAX};
-use crate::time::WallMs;
+use crate::limits::{
+    FRAME_HEADER_BYTES_MAX, OPERATIONS_MAX, RECORD_MESSAGE_BYTES_MAX, TIMEOUT_MS_MAX,
+};
+use crate::time::{Mono, WallMs};
 use crate::wire::frame::FrameError;
 
 /// `POST` of operations, answered by a stream of their answers. Earlier releases lack it.
@@ -70,6 +73,40 @@ pub struct OperationLine<'a> {
     /// Time at which the first attempt of a write began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sent: Option<WallMs>,
+}
+
+/// The deadlines of the operations of one message.
+///
+/// The lines stay as they are if a message waits or is sent again. Only its head tells the time that
+/// is left: that of its longest operation. So the difference is spent, for all of its operations.
+#[derive(Debug, Clone, Copy)]
+pub struct Deadlines {
+    arrived: Mono,
+    spent: Duration,
+    of_message: Option<Mono>,
+}
+
+impl Deadlines {
+    /// For a message with these [`OperationLine::timeout_ms`], whose head has stated `of_message`.
+    pub fn new(
+        timeouts_ms: impl IntoIterator<Item = u64>,
+        arrived: Mono,
+        of_message: Option<Mono>,
+    ) -> Self {
+        let longest = timeout(timeouts_ms.into_iter().max().unwrap_or(0));
+        let spent = of_message.map_or(Duration::ZERO, |end| arrived.plus(longest).since(end));
+        Self { arrived, spent, of_message }
+    }
+
+    /// The deadline of the operation with `timeout_ms`; `None` if nobody has stated one.
+    pub fn of(&self, timeout_ms: Option<u64>) -> Option<Mono> {
+        let own = timeout_ms.map(|ms| self.arrived.plus(timeout(ms).saturating_sub(self.spent)));
+        own.into_iter().chain(self.of_message).min()
+    }
+}
+
+fn timeout(ms: u64) -> Duration {
+    Duration::from_millis(ms.min(TIMEOUT_MS_MAX))
 }
 
 /// The answer to one operation.

@@ -1,9 +1,10 @@
 //! Messages of many operations, and their answers. The texts here are the golden files of the form.
 
 use bytes::Bytes;
-use dynamo_core::limits::{FRAME_HEADER_BYTES_MAX, OPERATIONS_MAX};
+use dynamo_core::limits::{FRAME_HEADER_BYTES_MAX, OPERATIONS_MAX, TIMEOUT_MS_MAX};
+use dynamo_core::time::Mono;
 use dynamo_core::versions::messages::operations::{
-    AnswerLine, AnswerReader, decode_operations, encode_line,
+    AnswerLine, AnswerReader, Deadlines, decode_operations, encode_line,
 };
 use dynamo_core::wire::frame::FrameError;
 use proptest::prelude::*;
@@ -98,5 +99,23 @@ proptest! {
             let operations = decode_operations(body.into()).map_or(0, |all| all.len());
             prop_assert!(answers <= 3 && operations <= 4);
         }
+    }
+}
+
+/// All numbers are milliseconds after the arrival of the message.
+#[test]
+fn time_that_a_message_has_spent_is_gone_for_each_operation() {
+    let at = |ms: u64| Mono(7_000_000 + ms * 1_000);
+    for (of_message, timeouts, expected) in [
+        (Some(900), [Some(900), Some(200)], [Some(900), Some(200)]),
+        (Some(800), [Some(900), Some(200)], [Some(800), Some(100)]),
+        (Some(500), [Some(900), Some(200)], [Some(500), Some(0)]),
+        (Some(950), [Some(900), None], [Some(900), Some(950)]),
+        (Some(TIMEOUT_MS_MAX), [Some(u64::MAX), Some(200)], [Some(TIMEOUT_MS_MAX), Some(200)]),
+        (None, [Some(u64::MAX), None], [Some(TIMEOUT_MS_MAX), None]),
+    ] {
+        let deadlines = Deadlines::new(timeouts.into_iter().flatten(), at(0), of_message.map(at));
+        let seen = timeouts.map(|timeout| deadlines.of(timeout));
+        assert_eq!(seen, expected.map(|ms| ms.map(at)), "{of_message:?} {timeouts:?}");
     }
 }
