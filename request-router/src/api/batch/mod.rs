@@ -115,14 +115,14 @@ pub async fn batch(State(app): State<App>, request: Request) -> Response {
         Err(problem) => return call.conclude_object(Err(problem)),
     };
     let mut batch = Batch::new(app.clone(), call.into_head(), timeout, items, memory);
-    let mut first = Vec::new();
+    let (mut first, mut bytes) = (Vec::new(), 0);
     let body = loop {
-        match poll_fn(|cx| batch.poll_lines(cx)).await {
-            None => break Body::from(first),
-            Some(lines) if first.is_empty() => first = lines,
-            Some(lines) => first.extend(lines),
-        }
-        if first.len() > BATCH_WHOLE_BYTES_MAX {
+        let Some(lines) = poll_fn(|cx| batch.poll_lines(cx)).await else {
+            break Body::from(joined(first));
+        };
+        bytes += lines.iter().map(Vec::len).sum::<usize>();
+        first.extend(lines);
+        if bytes > BATCH_WHOLE_BYTES_MAX {
             break Body::new(Streamed { first: Some(first), batch });
         }
     };
@@ -183,9 +183,14 @@ fn check_head(headers: &HeaderMap) -> Result<(), Problem> {
     }
 }
 
+/// Lines as one piece. A lone one may be large, and is not copied.
+fn joined(mut lines: Vec<Vec<u8>>) -> Bytes {
+    if lines.len() > 1 { lines.concat() } else { lines.pop().unwrap_or_default() }.into()
+}
+
 /// An answer that is too long to be held in memory.
 struct Streamed {
-    first: Option<Vec<u8>>,
+    first: Option<Vec<Vec<u8>>>,
     batch: Batch,
 }
 
@@ -201,7 +206,7 @@ impl HttpBody for Streamed {
             Some(first) => Poll::Ready(Some(first)),
             None => self.batch.poll_lines(cx),
         };
-        lines.map(|lines| lines.map(|lines| Ok(Frame::data(lines.into()))))
+        lines.map(|lines| lines.map(|lines| Ok(Frame::data(joined(lines)))))
     }
 }
 

@@ -125,7 +125,7 @@ impl Batch {
     }
 
     /// The next lines; `None` after the last.
-    pub(super) fn poll_lines(&mut self, cx: &mut Context<'_>) -> Poll<Option<Vec<u8>>> {
+    pub(super) fn poll_lines(&mut self, cx: &mut Context<'_>) -> Poll<Option<Vec<Vec<u8>>>> {
         loop {
             while let Poll::Ready(Some(ended)) = self.running.poll_join_next(cx) {
                 self.keep(ended);
@@ -223,7 +223,7 @@ impl Batch {
     }
 
     /// The finished lines that are next, once all writes are done.
-    fn take_lines(&mut self) -> Option<Vec<u8>> {
+    fn take_lines(&mut self) -> Option<Vec<Vec<u8>>> {
         if self.writes_left > 0 {
             return None;
         }
@@ -238,7 +238,7 @@ impl Batch {
         }
         self.sent += taken.len();
         self.bytes -= bytes;
-        if taken.len() > 1 { Some(taken.concat()) } else { taken.pop() }
+        (!taken.is_empty()).then_some(taken)
     }
 }
 
