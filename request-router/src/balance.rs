@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use dynamo_core::id::NodeId;
+use dynamo_core::limits::BURST_US_MAX;
 use dynamo_core::requests::failure_detector::{FailureDetector, FailureKind, PeerState};
 use dynamo_core::requests::routing::{
     Bursts, CoordinatorOrder, Coordinators, NodeLoad, Purpose, aged_latency, coordinator_order,
@@ -46,6 +47,25 @@ struct Traffic {
     answered: Mono,
     /// Time of the last ping on behalf of a watch.
     checked: Mono,
+    /// The last answer, and the last late request, that the failure detector was told of.
+    told_answer: Once,
+    told_late: Once,
+}
+
+/// Lets one observation of a moment pass. The operations of a message are answered together, and
+/// are late together. Counted singly, they would make the node's latency look steadier than it is,
+/// and one late message would make the node slow. Either causes needless hedges.
+#[derive(Debug, Default, Clone, Copy)]
+struct Once(Option<Mono>);
+
+impl Once {
+    fn passes(&mut self, now: Mono) -> bool {
+        let is_new = self.0.is_none_or(|at| now.since(at) >= Duration::from_micros(BURST_US_MAX));
+        if is_new {
+            self.0 = Some(now);
+        }
+        is_new
+    }
 }
 
 /// One request that a node has not answered yet. Dropping it removes it from the count.
@@ -126,7 +146,11 @@ impl Balance {
     /// `node` answered.
     pub fn answered(&self, node: NodeId, now: Mono, latency: Duration) {
         let mut inner = self.inner.lock();
-        inner.traffic.entry(node).or_default().answered = now;
+        let traffic = inner.traffic.entry(node).or_default();
+        traffic.answered = now;
+        if !traffic.told_answer.passes(now) {
+            return;
+        }
         let change = inner.failures.on_success(node, now, latency);
         drop(inner);
         report(change);
@@ -134,7 +158,11 @@ impl Balance {
 
     /// `node` did not answer.
     pub fn failed(&self, node: NodeId, now: Mono, kind: FailureKind) {
-        let change = self.inner.lock().failures.on_failure(node, now, kind, &mut OsEntropy);
+        let mut inner = self.inner.lock();
+        // The next answer is news, however soon it comes.
+        inner.traffic.entry(node).or_default().told_answer = Once::default();
+        let change = inner.failures.on_failure(node, now, kind, &mut OsEntropy);
+        drop(inner);
         report(change);
     }
 
@@ -142,7 +170,9 @@ impl Balance {
     /// So its silence does not count as a failure. A ping finds out if the node is up.
     pub fn overdue(&self, node: NodeId, now: Mono) {
         let mut inner = self.inner.lock();
-        inner.failures.on_overdue(node, now);
+        if inner.traffic.entry(node).or_default().told_late.passes(now) {
+            inner.failures.on_overdue(node, now);
+        }
         inner.doubted.insert(node);
     }
 
@@ -187,7 +217,7 @@ impl Coordinators for Balance {
     }
 
     fn patience(&self, node: NodeId) -> Duration {
-        self.inner.lock().failures.patience(node)
+        self.inner.lock().failures.coordinator_patience(node)
     }
 
     fn may_repeat(&self, now: Mono) -> bool {
@@ -242,7 +272,7 @@ fn report(change: Option<dynamo_core::requests::failure_detector::PeerChange>) {
 
 #[cfg(test)]
 mod tests {
-    use dynamo_core::limits::BURST_REQUESTS_MAX;
+    use dynamo_core::limits::{BURST_REQUESTS_MAX, PEER_SLOW_STRIKES};
 
     use super::*;
 
@@ -256,5 +286,47 @@ mod tests {
         let burst: Vec<_> = (0..BURST_REQUESTS_MAX).map(|_| send()).collect();
         assert!(burst.iter().all(|request| request.node == burst[0].node));
         assert_ne!(send().node, burst[0].node);
+    }
+
+    /// The patience with a node after messages of `operations` each. `None` is one that was late.
+    fn patience_after(messages: &[Option<u64>], operations: u64) -> Duration {
+        let (balance, node) = (Balance::new(Mono(0)), NodeId(1));
+        balance.answered(NodeId(2), Mono(0), Duration::from_millis(1));
+        for (second, latency_ms) in (1..).zip(messages) {
+            for now in (0..operations).map(|index| Mono(second * 1_000_000 + index * 10)) {
+                match latency_ms {
+                    Some(ms) => balance.answered(node, now, Duration::from_millis(*ms)),
+                    None => balance.overdue(node, now),
+                }
+            }
+        }
+        balance.patience(node)
+    }
+
+    #[test]
+    fn the_operations_of_one_message_are_one_observation() {
+        let always_late = [None; PEER_SLOW_STRIKES as usize];
+        for messages in [&[Some(10), Some(40), Some(10)][..], &[Some(10), None], &[Some(500)]] {
+            assert_eq!(patience_after(messages, 32), patience_after(messages, 1), "{messages:?}");
+        }
+        assert_eq!(patience_after(&always_late, 32), Duration::ZERO);
+    }
+
+    #[test]
+    fn a_cluster_that_is_busy_as_a_whole_is_given_its_usual_time() {
+        let (balance, latency) = (Balance::new(Mono(0)), Duration::from_millis(300));
+        for node in [1, 2, 3] {
+            balance.answered(NodeId(node), Mono(0), latency);
+        }
+        assert!(balance.patience(NodeId(1)) > latency);
+    }
+
+    #[test]
+    fn an_answer_right_after_a_failure_counts() {
+        let (balance, node, now) = (Balance::new(Mono(0)), NodeId(1), Mono(0));
+        balance.answered(node, now, Duration::ZERO);
+        balance.failed(node, now, FailureKind::Refused);
+        balance.answered(node, now, Duration::ZERO);
+        assert_eq!(balance.state(node), PeerState::Up);
     }
 }

@@ -306,6 +306,10 @@ pub const PATIENCE_MS_MIN: u64 = 30;
 /// Longest time in milliseconds that a replica is given before the next fallback is asked as well.
 pub const PATIENCE_MS_MAX: u64 = 100;
 
+/// Longest time in milliseconds that a coordinator is given while all of them usually take longer
+/// than [`PATIENCE_MS_MAX`]. Three attempts still fit into the default deadline.
+pub const PATIENCE_LOADED_MS_MAX: u64 = 400;
+
 /// Bytes of a value for which a write gets one more millisecond. With less, many clients with large
 /// values would make each write look late, and asking others as well would multiply the load.
 pub const PATIENCE_BYTES_PER_MS: u64 = 1_024;

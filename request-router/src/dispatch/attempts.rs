@@ -49,12 +49,14 @@ struct Attempts<'a> {
 
 impl Router {
     /// Sends `message` with its `value` to one coordinator after the other until an answer is final.
-    pub(crate) async fn forward(
-        &self,
-        forward: Forward<'_>,
-        message: &OperationMessage,
-        value: &Bytes,
-    ) -> Result<Coordinated, Refused> {
+    ///
+    /// No `async fn`: that would keep a second copy of the arguments.
+    pub(crate) fn forward<'a>(
+        &'a self,
+        forward: Forward<'a>,
+        message: &'a OperationMessage,
+        value: &'a Bytes,
+    ) -> impl Future<Output = Result<Coordinated, Refused>> {
         let kind = match message {
             OperationMessage::Get(_) => RaceKind::Read,
             OperationMessage::Put(_) => RaceKind::Write(value.len()),
@@ -63,9 +65,9 @@ impl Router {
         let began = (kind != RaceKind::Read).then(|| self.clock.wall());
         let running = Vec::with_capacity(1);
         self.metrics.forwards.inc();
-        Attempts { router: self, forward, message, value, began, running, answer: None }
-            .run(kind)
-            .await
+        let mut attempts =
+            Attempts { router: self, forward, message, value, began, running, answer: None };
+        async move { attempts.run(kind).await }
     }
 }
 
@@ -198,14 +200,11 @@ impl<'a> Attempts<'a> {
             _ => balance.answered(node, now, now.since(sent)),
         }
         let outcome = match refusal.problem.known_outcome() {
-            Outcome::NotApplied if !is_resent => Applied::NotApplied,
+            Outcome::NotApplied => Applied::NotApplied,
             _ => Applied::Unknown,
         };
-        if refusal.problem.code() == ErrorCode::NotOwner {
+        let end = if refusal.problem.code() == ErrorCode::NotOwner {
             metrics.not_owner.inc();
-            if is_resent {
-                return AttemptEnd::Lost;
-            }
             let theirs = refusal.headers.get(RING_VERSION);
             let has_other_ring = theirs.is_some_and(|ring| *ring != self.forward.ring.version);
             AttemptEnd::NotOwner { has_other_ring }
@@ -213,7 +212,8 @@ impl<'a> Attempts<'a> {
             AttemptEnd::Unable { refusal, outcome }
         } else {
             AttemptEnd::Refused { refusal, outcome }
-        }
+        };
+        if is_resent { end.of_resent() } else { end }
     }
 
     /// The coordinators under a newer ring; none if there is no such ring.

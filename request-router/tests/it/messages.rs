@@ -53,6 +53,24 @@ fn an_operation_without_an_answer_holds_up_no_other() {
     assert_eq!(batch(&cluster, "get", &keys, 6_000), [&[504][..], &[200; 20]].concat());
 }
 
+/// The router cannot know what became of the first copy of the message.
+#[test]
+fn the_refusal_of_a_resent_write_leaves_its_outcome_unknown() {
+    let cluster = Cluster::start(1);
+    let put = || cluster.put("/v1/kv/b/k?timeout_ms=60000", &[], b"v");
+    // A message is sent again only if it has met a connection of an earlier one.
+    let is_resent = |_| {
+        cluster.set_all(&Mode::Work);
+        assert_eq!(put().status, 204);
+        cluster.set_all(&Mode::HangUpThenRefuse);
+        let refusal = put().json();
+        assert_eq!(refusal["outcome"], "unknown", "{refusal}");
+        refusal["code"] == "overloaded"
+    };
+    assert!((0..100).any(is_resent));
+    assert_eq!(put().json()["outcome"], "not_applied", "the same refusal of a first copy");
+}
+
 #[test]
 fn hosts_of_earlier_releases_get_single_requests() {
     let cluster = Cluster::start(3);

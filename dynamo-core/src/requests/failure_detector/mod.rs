@@ -29,10 +29,10 @@ use std::time::Duration;
 use crate::entropy::Entropy;
 use crate::id::NodeId;
 use crate::limits::{
-    PATIENCE_BYTES_PER_MS, PATIENCE_MS_MAX, PATIENCE_MS_MIN, PEER_FAILURES_MAX,
-    PEER_RECOVERY_GAP_MS, PEER_SLOW_FACTOR, PEER_SLOW_FORGET_MS, PEER_SLOW_STRIKES,
-    PEER_TIMEOUT_EVIDENCE_MS, PROBE_BACKOFF_MS_MAX, PROBE_BACKOFF_MS_MIN, PROBE_TIMEOUT_MS,
-    PROBES_TO_RECOVER,
+    PATIENCE_BYTES_PER_MS, PATIENCE_LOADED_MS_MAX, PATIENCE_MS_MAX, PATIENCE_MS_MIN,
+    PEER_FAILURES_MAX, PEER_RECOVERY_GAP_MS, PEER_SLOW_FACTOR, PEER_SLOW_FORGET_MS,
+    PEER_SLOW_STRIKES, PEER_TIMEOUT_EVIDENCE_MS, PROBE_BACKOFF_MS_MAX, PROBE_BACKOFF_MS_MIN,
+    PROBE_TIMEOUT_MS, PROBES_TO_RECOVER,
 };
 use crate::requests::failure_detector::latency::Latency;
 use crate::time::Mono;
@@ -125,7 +125,7 @@ impl FailureDetector {
 
     /// True if `node` is reachable and prompt, so that it is preferred if there is a choice.
     pub fn routable(&self, node: NodeId) -> bool {
-        self.peers.get(&node).is_none_or(|peer| peer.outage.is_none() && peer.slow.is_none())
+        self.peers.get(&node).is_none_or(Peer::is_routable)
     }
 
     /// True if `node` may answer: it is reachable or suspect. For callers that lose nothing by
@@ -154,6 +154,19 @@ impl FailureDetector {
         }
         let usual = peer.latency.usual().unwrap_or(most);
         usual.clamp(Duration::from_millis(PATIENCE_MS_MIN), most)
+    }
+
+    /// Time to wait for the coordinator `node` before another one is asked as well. If every node
+    /// usually takes longer than [`Self::patience`], it is the time of the fastest, up to
+    /// [`PATIENCE_LOADED_MS_MAX`]. An earlier hedge could not win, and would add to the load.
+    pub fn coordinator_patience(&self, node: NodeId) -> Duration {
+        let patience = self.patience(node);
+        if patience < Duration::from_millis(PATIENCE_MS_MAX) {
+            return patience;
+        }
+        let prompt = self.peers.values().filter(|peer| peer.is_routable());
+        let fastest = prompt.filter_map(|peer| peer.latency.usual()).min().unwrap_or(patience);
+        fastest.clamp(patience, Duration::from_millis(PATIENCE_LOADED_MS_MAX))
     }
 
     /// Smoothed latency of `node`; `None` before its first answer.
@@ -315,6 +328,10 @@ impl FailureDetector {
 }
 
 impl Peer {
+    fn is_routable(&self) -> bool {
+        self.outage.is_none() && self.slow.is_none()
+    }
+
     fn strike(&mut self, now: Mono) {
         self.prompt_answers = 0;
         self.slow_strikes = self.slow_strikes.saturating_add(1);

@@ -4,8 +4,8 @@ use super::{FailureDetector, FailureKind, PeerChange, PeerState, patience_with_v
 use crate::entropy::SplitMix;
 use crate::id::NodeId;
 use crate::limits::{
-    PATIENCE_MS_MAX, PATIENCE_MS_MIN, PEER_RECOVERY_GAP_MS, PEER_SLOW_FORGET_MS, PEER_SLOW_STRIKES,
-    PROBE_BACKOFF_MS_MAX,
+    PATIENCE_LOADED_MS_MAX, PATIENCE_MS_MAX, PATIENCE_MS_MIN, PEER_RECOVERY_GAP_MS,
+    PEER_SLOW_FORGET_MS, PEER_SLOW_STRIKES, PROBE_BACKOFF_MS_MAX,
 };
 use crate::time::Mono;
 
@@ -308,6 +308,26 @@ fn patience_follows_the_latency_within_its_bounds() {
     assert!((ms(60)..ms(70)).contains(&view.patience(B)), "{:?}", view.patience(B));
     assert_eq!(view.latency(A), Some(ms(1)));
     assert!(view.latency(NodeId(9)).is_none());
+}
+
+#[test]
+fn a_coordinator_is_not_late_before_the_fastest_would_answer() {
+    for (latencies, is_b_down, expected) in [
+        ([1, 250, 250], false, PATIENCE_MS_MIN),
+        ([250, 250, 80], false, PATIENCE_MS_MAX),
+        ([250, 200, 300], false, 200),
+        ([250, 80, 300], true, 250),
+        ([900, 900, 900], false, PATIENCE_LOADED_MS_MAX),
+        ([900, 1, 1], false, 0),
+    ] {
+        let mut view = FailureDetector::new();
+        assert_eq!(view.coordinator_patience(A), ms(PATIENCE_MS_MAX));
+        for (node, latency) in [A, B, C].into_iter().zip(latencies).cycle().take(300) {
+            view.on_success(node, at(0), ms(latency));
+        }
+        play(&mut view, B, 0, if is_b_down { "r" } else { "" });
+        assert_eq!(view.coordinator_patience(A).as_millis(), u128::from(expected), "{latencies:?}");
+    }
 }
 
 #[test]

@@ -63,6 +63,8 @@ pub(crate) enum Mode {
     DeadBehindProxy,
     /// It does its work, but knows no messages of many operations.
     EarlierRelease,
+    /// It breaks the connection of one message without a word, and then refuses as overloaded.
+    HangUpThenRefuse,
 }
 
 pub(crate) struct Node {
@@ -174,7 +176,7 @@ impl Node {
         self.heads.lock().unwrap().push(headers.clone());
         let mode = self.mode.lock().unwrap().clone();
         match mode {
-            Mode::Work | Mode::LoseAnswer | Mode::EarlierRelease => None,
+            Mode::Work | Mode::LoseAnswer | Mode::EarlierRelease | Mode::HangUpThenRefuse => None,
             Mode::DeadBehindProxy => Some(().into_response()),
             Mode::Frozen | Mode::Waits => {
                 tokio::time::sleep(Duration::from_secs(3600)).await;

@@ -15,7 +15,7 @@ use dynamo_core::wire::frame::{decode_frame, encode_frame};
 use http::HeaderMap;
 use http_body::Frame;
 use http_body_util::BodyExt;
-use service_kit::http::error::{ErrorCode, Problem};
+use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use tokio::sync::mpsc;
 
 use super::node::{Mode, Node, coordinate, coordinate_get};
@@ -32,6 +32,11 @@ pub(super) async fn operations(
 ) -> Response {
     if matches!(node.mode(), Mode::EarlierRelease) {
         return Problem::new(ErrorCode::UnknownRoute, "no such route").into_response();
+    }
+    if matches!(node.mode(), Mode::HangUpThenRefuse) {
+        node.set(Mode::Refuse(ErrorCode::Overloaded, Outcome::NotApplied));
+        // This ends the task of the connection.
+        std::panic::resume_unwind(Box::new(()));
     }
     node.messages.fetch_add(1, Ordering::Relaxed);
     let (sender, parts) = mpsc::unbounded_channel();

@@ -65,6 +65,20 @@ pub enum AttemptEnd<R> {
     },
 }
 
+impl<R> AttemptEnd<R> {
+    /// The same end for a message that was sent twice, after its connection broke. A refusal tells
+    /// only about the second copy. The first may have been applied.
+    pub fn of_resent(self) -> Self {
+        let outcome = Outcome::Unknown;
+        match self {
+            Self::NotSent | Self::NotOwner { .. } => Self::Lost,
+            Self::Unable { refusal, .. } => Self::Unable { refusal, outcome },
+            Self::Refused { refusal, .. } => Self::Refused { refusal, outcome },
+            Self::Answered | Self::Lost | Self::Unusable => self,
+        }
+    }
+}
+
 /// Something that has happened.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RaceEvent<R> {
@@ -315,7 +329,7 @@ impl<R> Race<R> {
         let patience = match self.kind {
             // The slowest part of a write is a disk, and a second coordinator makes a second version.
             RaceKind::Write(bytes) | RaceKind::Edit(bytes) if !usual.is_zero() => {
-                patience_with_value(PATIENCE_MAX, bytes)
+                patience_with_value(usual.max(PATIENCE_MAX), bytes)
             }
             _ => usual,
         };

@@ -31,11 +31,18 @@ struct Setting {
     order: &'static [u128],
     down: &'static [u128],
     slow: &'static [u128],
+    usual_ms: u64,
     budget: usize,
 }
 
-const READ: Setting =
-    Setting { kind: RaceKind::Read, order: &[1, 2, 3, 4, 5], down: &[], slow: &[], budget: 9 };
+const READ: Setting = Setting {
+    kind: RaceKind::Read,
+    order: &[1, 2, 3, 4, 5],
+    down: &[],
+    slow: &[],
+    usual_ms: USUAL,
+    budget: 9,
+};
 const WRITE: Setting = Setting { kind: RaceKind::Write(0), ..READ };
 const EDIT: Setting = Setting { kind: RaceKind::Edit(0), ..READ };
 
@@ -50,7 +57,8 @@ impl Coordinators for Known {
     }
 
     fn patience(&self, node: NodeId) -> Duration {
-        Duration::from_millis(if self.setting.slow.contains(&node.0) { 0 } else { USUAL })
+        let Setting { slow, usual_ms, .. } = self.setting;
+        Duration::from_millis(if slow.contains(&node.0) { 0 } else { usual_ms })
     }
 
     fn may_repeat(&self, _: Mono) -> bool {
@@ -138,6 +146,7 @@ fn a_write_gets_more_time_unless_its_node_is_slow() {
     let hedged = [overdue(1), again(2, Hedge)];
     let large = RaceKind::Write(7 * usize::try_from(PATIENCE_BYTES_PER_MS).unwrap());
     check(WRITE, &[(MOST, Timer, &hedged)]);
+    check(Setting { usual_ms: 3 * MOST, ..WRITE }, &[(3 * MOST, Timer, &hedged)]);
     check(Setting { kind: large, ..WRITE }, &[(MOST + 7, Timer, &hedged)]);
     check(Setting { kind: large, slow: &[1], ..WRITE }, &[(0, Timer, &hedged)]);
 }
@@ -286,6 +295,20 @@ fn the_final_refusal_of_a_write_waits_for_running_attempts() {
 }
 
 #[test]
+fn a_write_that_was_sent_twice_is_never_refused_as_not_applied() {
+    for (setting, end, effect) in [
+        (WRITE, refused("no", NotApplied), pass_on("no", Unknown)),
+        (EDIT, unable("busy", NotApplied), pass_on("busy", Unknown)),
+        (WRITE, OTHER_RING, fail(RaceFailure::Silent, Unknown)),
+        (WRITE, NotSent, fail(RaceFailure::Silent, Unknown)),
+        (WRITE, Answered, answer(First, 1)),
+        (READ, refused("no", NotApplied), pass_on("no", NotApplied)),
+    ] {
+        check(Setting { order: &[1], ..setting }, &[(1, ended(1, end.of_resent()), &[effect])]);
+    }
+}
+
+#[test]
 fn the_final_refusal_of_a_read_does_not_wait() {
     check(
         READ,
@@ -343,6 +366,7 @@ fn any_setting(rng: &mut SplitMix) -> Setting {
         order: one_of(rng, &sets[1..]),
         down: one_of(rng, &sets),
         slow: one_of(rng, &sets),
+        usual_ms: USUAL,
         budget: one_of(rng, &[0, 9, 9]),
     }
 }
