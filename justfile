@@ -12,9 +12,15 @@ quick *COMMIT:
 sim COUNT="2000":
     ATOLL_SIM_SEEDS={{COUNT}} cargo test --release --locked -p simulation -- --nocapture
 
+# Fuzzers on the parsers: `just fuzz [SECONDS] [TARGET...]`. Each takes ten minutes of CPU time by default.
+fuzz *ARGS:
+    tests/fuzz/run {{ARGS}}
+
 # Random tests with many more cases, and the scenarios that continuous integration leaves out. Needs root, and hours.
 nightly: (sim "20000")
     ATOLL_CASES=20 PROPTEST_CASES=5000 cargo test --release --locked --workspace
+    tests/fuzz/run 60
+    tests/sessions/run all
     tests/chaos/run
     tests/chaos/run "hostile.py copies"
     tests/chaos/run --release many.py "space.py 400 1000"
@@ -50,6 +56,10 @@ cost *ARGS:
 # The web console in a real browser; writes screenshots.
 console *ARGS:
     tests/console/run {{ARGS}}
+
+# Real applications and a real Valkey beside the Redis listener.
+sessions *ARGS:
+    tests/sessions/run {{ARGS}}
 
 # Bill of materials and licences of a release, for the image.
 supply *DIR:

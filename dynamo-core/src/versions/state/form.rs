@@ -39,7 +39,7 @@ pub(super) fn request_of(bytes: &[u8]) -> Option<u128> {
     rest.first_chunk().map(|request| u128::from_be_bytes(*request))
 }
 
-pub(super) fn encode(state: &State, request: u128) -> Bytes {
+pub fn encode(state: &State, request: u128) -> Bytes {
     let actors: Vec<ActorId> = state.seen.0.keys().copied().collect();
     let nodes = NodeTable::of(actors.iter().copied());
     let mut form = Encoder { out: Writer::with_capacity(256), actors };
@@ -137,7 +137,7 @@ impl Encoder {
     }
 }
 
-pub(super) fn decode(bytes: Bytes) -> Result<State, DecodeError> {
+pub fn decode(bytes: Bytes) -> Result<State, DecodeError> {
     let mut form = Decoder { input: Reader::new(bytes), seen: Vec::new() };
     match form.input.u8()? {
         VERSION => form.input.u128()?,

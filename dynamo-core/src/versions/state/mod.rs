@@ -30,6 +30,9 @@ use bytes::Bytes;
 use self::change::{Change, Kind, short};
 use self::field::{Field, write_text};
 pub use self::form::STATE_CONTENT_TYPE;
+// For tests/fuzz.
+#[doc(hidden)]
+pub use self::form::{decode, encode};
 use self::receipts::{Attempt, Receipts};
 use crate::id::ActorId;
 use crate::limits::STATE_ENTRIES_MAX;

@@ -1,0 +1,87 @@
+//! The contexts that clients send back.
+//!
+//! An input is tried as a header. Then each of its parts is signed as the form of a token.
+
+#![no_main]
+
+use std::sync::LazyLock;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use dynamo_core::key::ObjectKey;
+use dynamo_core::limits::CONTEXT_TOKENS_MAX;
+use dynamo_core::versions::clock::context::{CausalContext, ContextKeys, peek_fastest};
+use fuzz::{in_proportion, parts};
+use hkdf::Hkdf;
+use hmac::{Hmac, KeyInit, Mac};
+use sha2::Sha256;
+
+const SECRET: &[u8] = b"the secret of the fuzzer";
+const MAC_BYTES: usize = 16;
+
+static CLUSTER: LazyLock<Cluster> = LazyLock::new(Cluster::new);
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    let cluster = &*CLUSTER;
+    if let Ok(header) = str::from_utf8(data) {
+        peek_fastest(header);
+        assert_eq!(cluster.decode(header), None, "nobody has signed it");
+    }
+    let tokens: Vec<String> = parts(data).iter().map(|form| cluster.sign(form)).collect();
+    let alone: Option<Vec<_>> = tokens.iter().map(|token| cluster.check_token(token)).collect();
+    let together = cluster.decode(&tokens.join("."));
+    let alone = alone.filter(|all| all.len() <= CONTEXT_TOKENS_MAX);
+    assert_eq!(together.is_some(), alone.is_some());
+    if let (Some(together), Some(alone)) = (together, alone) {
+        assert_eq!(together.fastest, alone[0].fastest);
+        let mut backwards = CausalContext { fastest: together.fastest, ..CausalContext::default() };
+        for context in alone.iter().rev() {
+            assert!(together.clock.descends(&context.clock));
+            backwards.clock.merge(&context.clock);
+            backwards.stamp = backwards.stamp.max(context.stamp);
+        }
+        assert_eq!(backwards, together);
+    }
+});
+
+struct Cluster {
+    keys: ContextKeys,
+    object: ObjectKey,
+    other: ObjectKey,
+    /// The MAC of a token of `object`, before its form.
+    mac: Hmac<Sha256>,
+}
+
+impl Cluster {
+    fn new() -> Self {
+        let mut key = [0; 32];
+        Hkdf::<Sha256>::new(None, SECRET).expand(b"atoll causal context v1", &mut key).unwrap();
+        let mut mac = Hmac::<Sha256>::new_from_slice(&key).unwrap();
+        mac.update(b"\0\0\0\0\0\0\0\x05carts\0\0\0\0\0\0\0\x03bob");
+        let [object, other] = ["bob", "eve"].map(|key| ObjectKey::parse("carts", key).unwrap());
+        let cluster = Self { keys: ContextKeys::derive([SECRET]).unwrap(), object, other, mac };
+        let empty = cluster.sign(&[1, 0, 0, 0, 0, 0]);
+        assert!(cluster.decode(&empty).is_some(), "the target gets behind the MAC");
+        cluster
+    }
+
+    fn sign(&self, form: &[u8]) -> String {
+        let tag = self.mac.clone().chain_update(form).finalize().into_bytes();
+        URL_SAFE_NO_PAD.encode([form, &tag[..MAC_BYTES]].concat())
+    }
+
+    fn decode(&self, header: &str) -> Option<CausalContext> {
+        in_proportion(header.len(), || self.keys.decode(&self.object, header)).ok()
+    }
+
+    fn check_token(&self, token: &str) -> Option<CausalContext> {
+        let (fastest, context) = (peek_fastest(token), self.decode(token)?);
+        assert_eq!(fastest, context.fastest);
+        assert!(self.keys.decode(&self.other, token).is_err());
+        // The order of its nodes may change, and make it too long.
+        if let Ok(again) = self.keys.encode(&self.object, &context) {
+            assert_eq!(self.decode(&again).as_ref(), Some(&context));
+        }
+        Some(context)
+    }
+}

@@ -1,0 +1,147 @@
+//! The stored bytes of counters, sets, registers and maps, and the JSON of their changes.
+//!
+//! The first part of an input is a state that three replicas have. Each further part is another
+//! state, or a step of one replica: a byte that chooses the replica and the step, and a change.
+//! A first part that is no state is a plain value, which the first step converts.
+
+#![no_main]
+
+use bytes::Bytes;
+use dynamo_core::id::{NodeId, PutId};
+use dynamo_core::params::Reconciliation::Siblings;
+use dynamo_core::time::WallMs;
+use dynamo_core::versions::actor::Actor;
+use dynamo_core::versions::client_view::read_context;
+use dynamo_core::versions::clock::dvv::Dvv;
+use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
+use dynamo_core::versions::clock::{dot::Dot, hlc::Hlc};
+use dynamo_core::versions::edit::{ChangeEdit, Edit};
+use dynamo_core::versions::replica::{PutCommand, coordinate_put};
+use dynamo_core::versions::state::change::{Change, Kind};
+use dynamo_core::versions::state::stored::{is_state, joined};
+use dynamo_core::versions::state::{STATE_CONTENT_TYPE, State, decode, encode};
+use fuzz::{in_proportion, parts};
+use serde_json::value::RawValue;
+
+/// Before the expiry of the golden state.
+const NOW: WallMs = WallMs(1_000_100);
+
+/// Each step encodes a whole state. More of them would make the fuzzer slow.
+const STEPS_MAX: usize = 24;
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    let parts = parts(data);
+    let Some(state) = decoded(&parts[0]) else { return check_conversion(&parts) };
+    let own = state.join(&state);
+    assert_eq!((own.to_json(), own.join(&own)), (state.to_json(), own));
+    let mut replicas = Replicas::with(&parts[0], Some(STATE_CONTENT_TYPE));
+    for (turn, part) in parts.iter().enumerate().skip(1).take(STEPS_MAX) {
+        match decoded(part) {
+            Some(other) => check_strangers(&state, &other),
+            None => replicas.step(turn, part),
+        }
+    }
+    if parts.len() > 1 {
+        replicas.check_joins();
+    }
+});
+
+fn decoded(bytes: &Bytes) -> Option<State> {
+    let state = in_proportion(bytes.len(), || decode(bytes.clone())).ok()?;
+    check_round_trip(&state);
+    drop((state.to_json(), state.to_change()));
+    Some(state)
+}
+
+fn check_round_trip(state: &State) {
+    assert_eq!(decode(encode(state, 0)).as_ref(), Ok(state));
+}
+
+/// Two such states may give one dot two amounts, which replicas never do. So their counters may
+/// depend on the order of the join.
+fn check_strangers(one: &State, other: &State) {
+    let (forth, back) = (one.join(other), other.join(one));
+    check_round_trip(&forth);
+    assert_eq!((forth.kind(), forth.expires_at()), (back.kind(), back.expires_at()));
+    let is_equal = forth.to_json() == back.to_json();
+    assert!(is_equal || matches!(forth.kind(), Some(Kind::Counter | Kind::Map)));
+}
+
+fn check_conversion(parts: &[Bytes]) {
+    let [plain, step, ..] = parts else { return };
+    let mut replicas = Replicas::with(plain, None);
+    replicas.step(1, step);
+    for state in replicas.records.iter().filter_map(joined) {
+        serde_json::from_slice::<&RawValue>(&state.to_json()).expect("a reader gets JSON");
+        if state.kind().is_some() {
+            Change::parse(&state.to_change()).expect("an export can be loaded");
+        }
+    }
+}
+
+struct Replicas {
+    actors: [Actor; 3],
+    records: [Record; 3],
+}
+
+impl Replicas {
+    fn with(state: &Bytes, content_type: Option<&str>) -> Self {
+        // Nodes that the state does not know: they must not mint one of its dots again.
+        let base = u128::from(crc32c::crc32c(state)) << 96;
+        let [first, actors @ ..] = [0, 1, 2, 3].map(|n| Actor::resumed(NodeId(base | n), 1));
+        let content_type = content_type.map(str::to_owned);
+        let sibling = Sibling {
+            dot: Dot { actor: first.id(), counter: 1 },
+            put_id: PutId(0),
+            stamp: Hlc::at(NOW),
+            content: Content::Value(Value {
+                bytes: state.clone(),
+                content_type,
+                ..Value::default()
+            }),
+        };
+        let record = Record::new(Dvv::new(), [sibling]);
+        Self { actors, records: [record.clone(), record.clone(), record] }
+    }
+
+    fn step(&mut self, turn: usize, part: &Bytes) {
+        let Some(choice) = part.first().map(|byte| usize::from(*byte)) else { return };
+        let (at, next, json) = (choice % 3, (choice + 1) % 3, part.slice(1..));
+        let value = |bytes| Content::Value(Value { bytes, ..Value::default() });
+        let (step, is_repeated) = (choice / 3 % 4, choice / 12 % 2 == 1);
+        let (content, edit) = match step {
+            0 => {
+                let Ok(change) = in_proportion(json.len(), || Change::parse(&json)) else { return };
+                let (bytes_max, has_asked, converts) = (usize::MAX, true, true);
+                let edit = ChangeEdit { change, bytes_max, is_repeated, has_asked, converts };
+                (value(json), Some(Edit::Change(Box::new(edit))))
+            }
+            1 => (value(Bytes::new()), Some(Edit::Touch)),
+            2 => (Content::Tombstone, None),
+            _ => return self.records[at] = self.records[at].sync(&self.records[next]),
+        };
+        let command = PutCommand {
+            put_id: PutId((turn - usize::from(is_repeated)) as u128),
+            context: read_context(&self.records[at], None),
+            content,
+            edit,
+            reconciliation: Siblings,
+            after: None,
+        };
+        if let Ok(put) = coordinate_put(&self.records[at], &command, &mut self.actors[at], NOW) {
+            let was_state = self.records[at].siblings().all(is_state);
+            assert!(!was_state || put.delta.siblings().all(is_state), "a state stays a state");
+            let is_read = joined(&put.record).is_some();
+            assert_eq!(is_read, put.delta.siblings().all(is_state), "what is written can be read");
+            self.records[at] = put.record;
+        }
+    }
+
+    fn check_joins(&self) {
+        let [a, b, c] = self.records.each_ref().map(|record| joined(record).expect("a state"));
+        assert_eq!(a.join(&b), b.join(&a), "commutative");
+        let all = a.join(&b).join(&c);
+        assert_eq!(all, a.join(&b.join(&c)), "associative");
+        check_round_trip(&all);
+    }
+}
