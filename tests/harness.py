@@ -10,7 +10,7 @@ from typing import Self
 
 PORTS_PER_HOST = 100
 # The ports of one host of `atoll dev`, from its first on.
-PORTS = (0, 1, 10, 11, 20, 21, 30, 31)
+PORTS = (0, 1, 2, 10, 11, 20, 21, 30, 31)
 # A busy machine gets time to start and to stop a cluster.
 START_S, STOP_S = 120, 60
 

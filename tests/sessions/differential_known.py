@@ -1,0 +1,128 @@
+"""Every way in which a reply of Atoll may differ from that of Valkey, and how replies are compared. docs/redis.md tells users the same."""
+
+import re
+import time
+from collections.abc import Callable
+from typing import NamedTuple
+
+from differential_commands import REFUSED, Command
+from resp import OK, Reply
+
+NAME_BYTES_MAX = 1024
+PUTS, EXPIRES = {b"SET", b"SETEX", b"PSETEX"}, {b"EXPIRE", b"PEXPIRE", b"EXPIREAT", b"PEXPIREAT"}
+ADDITIONS = {b"HSET", b"HMSET", b"HINCRBY", b"SADD", b"INCR", b"INCRBY", b"DECR", b"DECRBY"}
+NOT_ONE_WRITE = b"runs a transaction only"
+WRONG = re.compile(b"wrong number|syntax error|not an integer|overflow|invalid expire|WRONGTYPE|Unsupported option|not supported by|1024 bytes")
+
+
+class Case(NamedTuple):
+    """A command, and the reply of Atoll."""
+
+    command: Command
+    ours: Reply
+
+    @property
+    def name(self) -> str:
+        return self.command[0].upper().decode()
+
+    def has_option(self, first: int, *options: bytes) -> bool:
+        return any(word.upper() in options for word in self.command[first:])
+
+
+def is_unpromised(case: Case) -> bool:
+    return (
+        case.name in {form.split()[0] for form in REFUSED}
+        or (case.name == "SET" and case.has_option(3, b"XX", b"GET", b"KEEPTTL"))
+        or ("EXPIRE" in case.name and case.has_option(3, b"XX", b"GT", b"LT"))
+    )
+
+
+def has_odd_key(case: Case) -> bool:
+    return any(not 0 < len(key) <= NAME_BYTES_MAX for key in case.command[1:2]) and b"key" in case.ours.body
+
+
+def has_odd_name(case: Case) -> bool:
+    names = {"HSET": case.command[2::2], "HMSET": case.command[2::2], "HINCRBY": case.command[2:3], "SADD": case.command[2:]}.get(case.name, ())
+    return any(len(name) > NAME_BYTES_MAX or name.decode(errors="ignore").encode() != name for name in names)
+
+
+def is_future(command: Command) -> bool:
+    """Whether the time of EXPIRE or of one of its kin is."""
+    name, unit = command[0].upper(), 1000 if command[0].upper().startswith(b"P") else 1
+    return command[2:] != () and command[2].isdigit() and int(command[2]) > name.endswith(b"AT") * unit * time.time()
+
+
+def is_too_far(case: Case) -> bool:
+    return case.ours.body.endswith(b"100 years away") and any(word.isdigit() and int(word) > 10**15 for word in case.command[2:])
+
+
+# Atoll answers an error and changes nothing. Valkey does not get such a command, so the commands after it show whether that is true.
+REFUSALS: dict[str, Callable[[Case], bool]] = {
+    "commands and options that need atomicity are refused": is_unpromised,
+    "a key that is written has 1 to 1,024 bytes": has_odd_key,
+    "a field's name or a member that is written is UTF-8 of up to 1,024 bytes": has_odd_name,
+    "an expiry is at most 100 years away": is_too_far,
+}
+
+
+def is_one_write(queued: tuple[Command, ...]) -> bool:
+    """One command on one key; SET followed by SET or expiries; an addition followed by expiries in the future."""
+    if len(queued) < 2:
+        return not any(words[0].upper() in (b"DEL", b"EXISTS") and len(words) > 2 for words in queued)
+    if len({words[1:2] for words in queued}) > 1 or any(word.upper() == b"NX" for words in queued for word in words[3:]):
+        return False
+    first, *others = (words[0].upper() for words in queued)
+    if first in PUTS:
+        return set(others) <= {*PUTS, *EXPIRES, b"PERSIST"}
+    return first in ADDITIONS and set(others) <= EXPIRES and all(map(is_future, queued[1:]))
+
+
+# The same for the commands between MULTI and EXEC, and the text of an EXECABORT.
+ABORTS: dict[str, Callable[[tuple[Command, ...], bytes], bool]] = {
+    "a transaction that is not one write is aborted": lambda queued, text: NOT_ONE_WRITE in text and not is_one_write(queued),
+    "a wrong argument or type aborts a whole transaction, and EXECABORT says why": lambda _, text: NOT_ONE_WRITE not in text and bool(WRONG.search(text)),
+}
+
+
+def is_other_server(case: Case, theirs: Reply) -> bool:
+    def shape(hello: Reply) -> list:
+        names, values = hello.body[::2], hello.body[1::2]
+        return [hello.kind, *((name, value.kind if name.body in (b"server", b"version", b"id", b"modules") else value) for name, value in zip(names, values, strict=True))]
+
+    if case.ours.kind != theirs.kind or theirs.is_error():
+        return False
+    if case.name == "INFO":
+        return all(line in case.ours.body for line in (b"role:master\r\n", b"loading:0\r\n") if line in theirs.body)
+    return shape(case.ours) == shape(theirs) if case.name == "HELLO" else (case.name, case.command[-1].upper()) == ("CLIENT", b"ID")
+
+
+# Both answer, and not the same.
+REPLIES: dict[str, Callable[[Case, Reply], bool]] = {
+    "HELLO, INFO and CLIENT ID describe another server": is_other_server,
+    "the error of an unknown command ends with other words": lambda case, theirs: all(
+        reply.is_error(b"ERR unknown command '%b'" % case.command[0]) for reply in (case.ours, theirs)
+    ),
+    "without API keys, AUTH takes any password": lambda case, theirs: case.ours == OK and theirs.is_error(b"ERR AUTH <password> called without"),
+    "CLIENT SETINFO takes any attribute and value": lambda case, theirs: (
+        case.ours == OK and case.name == "CLIENT" and case.command[1].upper() == b"SETINFO" and len(case.command) == 4
+    ),
+    "SELECT has one error for all numbers that are no database": lambda case, theirs: (
+        case.ours.is_error(b"ERR DB index is out of range") and theirs.is_error(b"ERR value is out of range")
+    ),
+}
+
+
+def in_order(name: str, reply: Reply) -> Reply:
+    """A reply whose order means nothing, sorted."""
+    if not isinstance(reply.body, tuple):
+        return reply
+    if name == "HGETALL":
+        return reply._replace(body=tuple(item for pair in sorted(zip(reply.body[::2], reply.body[1::2], strict=True)) for item in pair))
+    return reply._replace(body=tuple(sorted(reply.body))) if name in ("HKEYS", "HVALS", "SMEMBERS", "KEYS", "SCAN") else reply
+
+
+def is_same(case: Case, theirs: Reply, late_s: float) -> bool:
+    """Whether the replies are equal, but for their order, and for the time by which one server was asked later than the other."""
+    if case.name in ("TTL", "PTTL") and case.ours.kind == theirs.kind == ":" and min(int(case.ours.body), int(theirs.body)) > 0:
+        return abs(int(case.ours.body) - int(theirs.body)) <= (late_s + 1) * (1000 if case.name == "PTTL" else 1)
+    return in_order(case.name, case.ours) == in_order(case.name, theirs)
