@@ -30,16 +30,23 @@ def share(le: str) -> str:
     return (f'1 - sum(rate(atoll_versions_per_read_bucket{{le=~"{le}([.]0)?",@}}[R])) / sum(rate(atoll_versions_per_read_count{{@}}[R]))')
 
 
-AVAILABILITY = (f'1 - (sum(rate(atoll_http_requests_total{{{KV},status="5xx"}}[R])) or vector(0))'
-                f" / sum(rate(atoll_http_requests_total{{{KV}}}[R]))")
-P999 = quantiles("atoll_http_request_seconds", matchers=KV, of=("0.999",))[0][1]
+def requests(http: str = "", redis: str = "") -> str:
+    """Object requests per second over both protocols, with further matchers for each. A cluster may have either one alone."""
+    return f"sum(rate(atoll_http_requests_total{{{KV}{http}}}[R]) or rate(atoll_redis_commands_total{{@{redis}}}[R]))"
+
+
+FAILED = requests(',status="5xx"', ',result=~"unavailable|unknown"')
+AVAILABILITY = f"1 - ({FAILED} or vector(0)) / {requests()}"
+HTTP_P999 = quantiles("atoll_http_request_seconds", matchers=KV, of=("0.999",))[0][1]
+REDIS_P999 = quantiles("atoll_redis_command_seconds", of=("0.999",))[0][1]
+P999 = f'max({HTTP_P999} or label_replace({REDIS_P999}, "protocol", "redis", "", ""))'
 
 OVERVIEW = {
     "Now": [[
-        stat("Requests", "reqps", "Object requests per second, all routers.", per_second("atoll_http_requests_total", matchers=KV)),
-        stat("Availability", "percentunit", "Share of the object requests that did not end with 5xx.", AVAILABILITY, maximum=1,
-             steps=(("red", None), ("orange", 0.99), ("green", 0.999)), alerts=("AtollRequestsRefused",)),
-        stat("p99.9", "s", "99.9 % of the object requests are answered within this time.", P999,
+        stat("Requests", "reqps", "Object requests and Redis commands per second, all routers.", requests()),
+        stat("Availability", "percentunit", "Share of the object requests and Redis commands that the cluster did not fail.", AVAILABILITY, maximum=1,
+             steps=(("red", None), ("orange", 0.99), ("green", 0.999)), alerts=("AtollRequestsRefused", "AtollRedisCommandsFail")),
+        stat("p99.9", "s", "99.9 % of the object requests are answered within this time: over HTTP or the Redis protocol, whichever is slower.", P999,
              steps=(("green", None), ("orange", 0.1), ("red", 0.3)), alerts=("AtollRequestsSlow",)),
         stat("Members", "none", "Members of the ring.", 'max(atoll_membership_nodes{status="member",@})'),
         stat("Unreachable", "none", "Peers that some host does not reach.", 'max(atoll_peers{state="down",@})', steps=BAD_IF_ANY,
@@ -48,12 +55,12 @@ OVERVIEW = {
              steps=WARN_IF_ANY, alerts=("AtollPartitionsPending",)),
     ]],
     "Requests": [[
-        Panel("Requests by outcome", "reqps", "Object requests by method and class of status.",
+        Panel("Requests by outcome", "reqps", "Object requests over HTTP, by method and class of status.",
               ("{{method}} {{status}}", per_second("atoll_http_requests_total", "method, status", KV)), alerts=("AtollRequestsRefused",)),
-        Panel("Latency", "s", "Time from the head of an object request to the head of its answer, at the routers.",
+        Panel("Latency", "s", "Time from the head of an object request over HTTP to the head of its answer, at the routers.",
               *quantiles("atoll_http_request_seconds", matchers=KV), alerts=("AtollRequestsSlow",)),
-        Panel("Availability over time", "percentunit", "Share of the object requests that did not end with 5xx.",
-              ("available", AVAILABILITY), minimum=None, maximum=1, alerts=("AtollRequestsRefused",)),
+        Panel("Availability over time", "percentunit", "Share of the object requests and Redis commands that the cluster did not fail.",
+              ("available", AVAILABILITY), minimum=None, maximum=1, alerts=("AtollRequestsRefused", "AtollRedisCommandsFail")),
     ], [
         Panel("Errors by code", "reqps", "Refusals by the code that clients see, and whether a write may have happened; docs/errors.md says what each means.",
               ("{{code}}, {{outcome}}", per_second("atoll_router_refusals_total", "code, outcome") + " > 0"), alerts=("AtollRequestsRefused",)),
@@ -62,6 +69,17 @@ OVERVIEW = {
         Panel("Coordinated requests by outcome", "reqps", "How requests ended at their coordinators.",
               ("{{operation}} {{outcome}}", per_second("atoll_coordinator_seconds_count", "operation, outcome") + " > 0"),
               alerts=("AtollRequestsRefused",)),
+    ]],
+    "Redis": [[
+        Panel("Redis commands", "reqps", "Commands on the Redis port. This row is empty while that is off.",
+              ("{{command}}", per_second("atoll_redis_commands_total", "command") + " > 0")),
+        Panel("Redis commands that did not succeed", "reqps",
+              "refused: wrong or not supported. denied: for the API key or a rate. unavailable: nothing was applied. unknown: the write may have happened.",
+              ("{{command}} {{result}}", per_second("atoll_redis_commands_total", "command, result", 'result!="ok",@') + " > 0"),
+              alerts=("AtollRedisCommandsFail",)),
+        Panel("Redis latency", "s", "Time of the commands that read or write, at the routers.",
+              *quantiles("atoll_redis_command_seconds", "operation"), alerts=("AtollRequestsSlow",)),
+        Panel("Redis connections", "none", "Open connections by host.", ("{{pod}}", "sum by (pod) (atoll_redis_connections{@})")),
     ]],
     "Versions and quorums": [[
         Panel("Versions per read", "percentunit", "Share of the reads that returned more than one version, and more than two.",
@@ -88,7 +106,7 @@ OVERVIEW = {
         Panel("Value sizes", "bytes", "Bytes of the values written and read.",
               *((f"written {n}", q) for n, q in quantiles("atoll_router_value_bytes_in", of=("0.5", "0.99"))),
               *((f"read {n}", q) for n, q in quantiles("atoll_router_value_bytes_out", of=("0.5", "0.99")))),
-        Panel("In flight", "none", "Requests that are being answered, by process.",
+        Panel("In flight", "none", "Requests of HTTP that are being answered, by process.",
               ("{{container}}", "sum by (container) (atoll_http_requests_in_flight{@})"), alerts=("AtollShedding",)),
     ]],
 }
@@ -339,7 +357,7 @@ NODE = {
     ], [
         Panel("Connections", "none", "Open connections by process.",
               ("{{pod}} {{container}}", "sum by (pod, container) (atoll_http_connections{@})")),
-        Panel("Requests in flight", "none", "Requests that are being answered, by process.",
+        Panel("Requests in flight", "none", "Requests of HTTP that are being answered, by process.",
               ("{{pod}} {{container}}", "sum by (pod, container) (atoll_http_requests_in_flight{@})"), alerts=("AtollShedding",)),
         Panel("Panics and refused clients", "cps",
               "Handlers that panicked, connections over the cap or dropped as too slow, requests of addresses that send too many.",

@@ -22,6 +22,7 @@ from typing import Self
 
 from cluster import Answer
 from harness import PORTS_PER_HOST, Dev, free_base, until
+from resp import Connection
 
 # Processes by the name that `atoll dev` and Kubernetes give them, with the offset of their metrics port.
 CONTAINERS = {"request-router": 1, "storage-node": 11, "membership-svc": 21, "anti-entropy-worker": 31}
@@ -105,6 +106,11 @@ class DevCluster:
         except http.client.HTTPException as error:
             raise OSError(f"{connection.port}: {error!r}") from error
 
+    def redis(self, host: int, *commands: tuple[str, ...]) -> None:
+        """A pipeline of commands to the router of a host, on a connection of its own."""
+        with Connection("127.0.0.1", self.router(host) + 2, self.tls()) as link:
+            link.pipeline([("AUTH", self.key()), *commands])
+
     def health(self) -> str:
         """What the first router says of the cluster."""
         return self.ask(1, "GET", "/v1/cluster/health").json()["status"]
@@ -143,7 +149,7 @@ class Client:
 
 
 class Traffic:
-    """Clients of the first `hosts` routers: reads, writes, siblings, deletes, and requests that are refused."""
+    """Clients of the first `hosts` routers: reads, writes, siblings, deletes, sessions, and requests that are refused."""
 
     def __init__(self, cluster: DevCluster, hosts: int = 2, clients: int = 3):
         self.cluster, self.hosts = cluster, hosts
@@ -189,6 +195,8 @@ class Traffic:
         if dice.random() < 0.1:
             ask(host, "GET", f"{key}?no_such_parameter=1")
             ask(host, "PUT", f"{key}?pw=3&w=3&timeout_ms=300", b"all of them")
+        if dice.random() < 0.2:
+            self.cluster.redis(host, ("SET", key, "alice", "EX", "60"), ("GET", key), ("EXPIRE", key, "60"), ("LPUSH", key, "refused"))
         self.done += 1
 
     def progress(self, what: str, turns: int = 30) -> None:

@@ -48,6 +48,47 @@ tests:
       - eval_time: 20m
         alertname: AtollRequestsRefused
         exp_alerts: []
+  - name: AtollRedisCommandsFail fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_redis_commands_total{namespace="shop",command="get",result="ok"}', values: '0+900x60'}
+      - {series: 'atoll_redis_commands_total{namespace="shop",command="get",result="unavailable"}', values: '0+60x60'}
+      - {series: 'atoll_redis_commands_total{namespace="shop",command="set",result="unknown"}', values: '0+40x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollRedisCommandsFail
+        exp_alerts:
+          - exp_labels: {namespace: shop, severity: critical}
+            exp_annotations:
+              summary: "More than 1 % of the Redis commands fail"
+              description: "10% of the Redis commands fail for a reason in the cluster. `atoll health` says which partitions lack a quorum."
+              runbook_url: docs/runbooks/AtollRedisCommandsFail.md
+  - name: AtollRedisCommandsFail rests
+    interval: 1m
+    input_series:
+      - {series: 'atoll_redis_commands_total{namespace="shop",command="get",result="ok"}', values: '0+1000x60'}
+      - {series: 'atoll_redis_commands_total{namespace="shop",command="get",result="unavailable"}', values: '0+1x60'}
+      - {series: 'atoll_redis_commands_total{namespace="shop",command="set",result="refused"}', values: '0+1000x60'}
+      - {series: 'atoll_redis_commands_total{namespace="shop",command="set",result="denied"}', values: '0+1000x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollRedisCommandsFail
+        exp_alerts: []
+  - name: AtollRequestsSlow fires for the Redis protocol
+    interval: 1m
+    input_series:
+      - {series: 'atoll_redis_command_seconds_bucket{namespace="shop",operation="get",le="0.4"}', values: '0+90x60'}
+      - {series: 'atoll_redis_command_seconds_bucket{namespace="shop",operation="get",le="0.8"}', values: '0+100x60'}
+      - {series: 'atoll_redis_command_seconds_bucket{namespace="shop",operation="get",le="+Inf"}', values: '0+100x60'}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: AtollRequestsSlow
+        exp_alerts:
+          - exp_labels: {namespace: shop, severity: warning}
+            exp_annotations:
+              summary: "The p99.9 of object requests is above 300 ms"
+              description: "p99.9 is 796ms. Compare `atoll_store_commit_seconds` and `atoll_replica_message_seconds` by pod to find the slow host."
+              runbook_url: docs/runbooks/AtollRequestsSlow.md
   - name: AtollRequestsSlow fires
     interval: 1m
     input_series:

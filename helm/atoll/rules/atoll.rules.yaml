@@ -22,9 +22,21 @@ groups:
           summary: More than 1 % of the object requests fail
           description: "{{ $value | humanizePercentage }} of the object requests end with 5xx. `atoll_router_refusals_total` says with which code; `atoll health` says which partitions lack a quorum."
           runbook_url: docs/runbooks/AtollRequestsRefused.md
+      - alert: AtollRedisCommandsFail
+        # A failure with an unknown outcome counts; the mistakes of clients do not.
+        expr: |
+          sum by (namespace) (rate(atoll_redis_commands_total{result=~"unavailable|unknown"}[5m]))
+            / sum by (namespace) (rate(atoll_redis_commands_total[5m])) > 0.01
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: More than 1 % of the Redis commands fail
+          description: "{{ $value | humanizePercentage }} of the Redis commands fail for a reason in the cluster. `atoll health` says which partitions lack a quorum."
+          runbook_url: docs/runbooks/AtollRedisCommandsFail.md
       - alert: AtollRequestsSlow
         expr: |
           histogram_quantile(0.999, sum by (namespace, le) (rate(atoll_http_request_seconds_bucket{route=~"/v1/kv/.*"}[5m]))) > 0.3
+            or histogram_quantile(0.999, sum by (namespace, le) (rate(atoll_redis_command_seconds_bucket[5m]))) > 0.3
         for: 10m
         labels: {severity: warning}
         annotations:
