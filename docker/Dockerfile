@@ -30,8 +30,8 @@ COPY LICENSE \
 ENV PATH=/usr/local/bin
 WORKDIR /var/lib/atoll
 USER 65532:65532
-# Client API and its metrics, storage, membership, anti-entropy.
-EXPOSE 7700 7701 7710 7711 7720 7721 7730 7731
+# Client API and its metrics, the Redis protocol, storage, membership, anti-entropy.
+EXPOSE 7700 7701 7702 7710 7711 7720 7721 7730 7731
 # Whichever processes run here; there is no shell and no curl to ask them with.
 HEALTHCHECK --interval=5s --timeout=3s --start-period=15s --retries=3 \
     CMD ["/usr/local/bin/atoll", "health", "--local"]

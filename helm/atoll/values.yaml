@@ -89,6 +89,8 @@ ports:
   router: 7700
   ## @param ports.routerMetrics Metrics and health of request-router
   routerMetrics: 7701
+  ## @param ports.redis Redis protocol of request-router, with redis.enabled; the client Service has the same number
+  redis: 7702
   ## @param ports.storage Peer API of storage-node
   storage: 7710
   ## @param ports.storageMetrics Metrics and health of storage-node
@@ -101,6 +103,16 @@ ports:
   antiEntropy: 7730
   ## @param ports.antiEntropyMetrics Metrics and health of anti-entropy-worker
   antiEntropyMetrics: 7731
+
+## @section Redis protocol
+
+redis:
+  ## @param redis.enabled Whether routers speak the Redis protocol, for session stores; with the API keys and the TLS of the client API
+  enabled: false
+  ## @param redis.databases [array,nullable] Bucket of each database number, from 0 on; without it `redis-0` to `redis-15`
+  databases: null
+  ## @param redis.relaxedPrefixes [array,nullable] Prefixes of the keys for which SET NX, RENAME and INCR work, though not atomically; without it those of the sessions of Django, Spring and Authelia. `[]` is no key, `["*"]` every key
+  relaxedPrefixes: null
 
 ## @section Processes
 ## Each probe may set single fields; the others keep the chart's defaults.

@@ -31,7 +31,7 @@ def probes(r: Rendered, sources: Sources) -> None:
     names = [port["name"] for c in r.containers().values() for port in c["ports"]]
     assert len(names) == len(set(names)) and all(len(name) <= 15 for name in names), names
     for c in r.containers().values():
-        (_, metrics) = c["ports"]
+        (_, metrics, *_) = c["ports"]
         assert metrics["name"].endswith("-metrics")
         for probe, path in [("startupProbe", "/livez"), ("livenessProbe", "/livez"), ("readinessProbe", "/readyz")]:
             get = c[probe]["httpGet"]
@@ -50,7 +50,7 @@ def settings_files(r: Rendered, sources: Sources) -> None:
     files = r.settings()
     for name, (crate, file) in SERVICES.items():
         container, settings = r.containers()[name], files[file]
-        api, metrics = (p["containerPort"] for p in container["ports"])
+        api, metrics = (p["containerPort"] for p in container["ports"][:2])
         assert int(settings["listen"].rsplit(":", 1)[1]) == api, name
         assert int(settings["metrics_listen"].rsplit(":", 1)[1]) == metrics, name
         mount = next(m for m in container["volumeMounts"] if m["name"] == "data")
@@ -266,6 +266,11 @@ def encryption(r: Rendered, sources: Sources) -> None:
             assert settings["tls"]["cluster_name"].startswith(f"{r.workload()['spec']['serviceName']}."), file
 
 
+def redis_ports(r: Rendered) -> list[int]:
+    """The router's port of the Redis protocol, if it has one."""
+    return [p["containerPort"] for p in r.containers()["request-router"]["ports"] if p["name"] == "redis"]
+
+
 def services(r: Rendered, sources: Sources) -> None:
     """Target ports exist; peers find each other before they are ready."""
     ports = {p["name"] for c in r.containers().values() for p in c["ports"]}
@@ -277,7 +282,7 @@ def services(r: Rendered, sources: Sources) -> None:
     between_hosts = [p for p in peers["spec"]["ports"] if p["name"] != "http"]
     assert [p["appProtocol"] for p in between_hosts] == ["tcp"] * 3, "a mesh would take the ports between hosts for HTTP"
     opaque = r.pod()["metadata"]["annotations"]["config.linkerd.io/opaque-ports"]
-    assert set(opaque.split(",")) == {str(p["port"]) for p in between_hosts}, opaque
+    assert set(opaque.split(",")) == {str(port) for port in [*(p["port"] for p in between_hosts), *redis_ports(r)]}, opaque
     assert r.workload()["spec"]["serviceName"] == peers["metadata"]["name"]
     for monitor in r.of("PodMonitor"):
         scraped = [e["port"] for e in monitor["spec"]["podMetricsEndpoints"]]
@@ -319,7 +324,7 @@ def network(r: Rendered, sources: Sources) -> None:
     numbers = lambda rule: sorted(p["port"] for p in rule["ports"])
     assert numbers(ring) == sorted(port[n] for n in ("http", "storage", "gossip", "sync"))
     assert [matches(f["podSelector"], r.pod()["metadata"]["labels"]) for f in ring["from"]] == [True]
-    assert numbers(clients) == [port["http"]]
+    assert numbers(clients) == sorted([port["http"], *redis_ports(r)])
     # Nobody else reaches a storage node, unless the values name them.
     assert all(numbers(rule) == [port["storage"]] and rule["from"] for rule in direct), direct
     assert numbers(metrics) == sorted(n for name, n in port.items() if name.endswith("-metrics"))

@@ -25,6 +25,7 @@ READ = {
     ("docs/install.md", "sudo systemctl"): "package",
     ("docs/install.md", "export ATOLL_API_KEY"): "package",
     ("docs/install.md", "curl"): "package",
+    ("docs/install.md", "ROUTER_OPTIONS="): "package",
     ("docs/install.md", "export ATOLL_ENDPOINT"): "package",
     ("docs/install.md", "sudo tar"): "package",
     ("docs/install.md", "cargo install"): "crates",

@@ -137,6 +137,28 @@ def defaults(chart: Chart) -> str:
     return "ports, version"
 
 
+def redis(chart: Chart) -> str:
+    """The Redis protocol is off, until one value opens its port everywhere. Lists that are not given are those of the router."""
+    assert "redis" not in chart.render().text.lower(), "the Redis protocol is on by default"
+    # Releases from before it may use its number.
+    chart.render("--set", "ports.router=7702")
+    default, full = {"listen": "0.0.0.0:7702"}, {"listen": "0.0.0.0:6379", "databases": ["sessions", "logins"], "relaxed_prefixes": ["", "spring:session:"]}
+    cases = [
+        (["--set", "redis.enabled=true"], default, "redis://:API_KEY@rel-atoll.shop.svc.cluster.local:7702/0"),
+        (["--set", "redis.enabled=true,tls.enabled=true,auth.enabled=false,ports.redis=null"], default, "rediss://rel-atoll.shop.svc.cluster.local:7702/0"),
+        (["--set", "redis.enabled=true", "--set-json", "redis.relaxedPrefixes=[]"], default | {"relaxed_prefixes": []}, ":7702/0"),
+        (["-f", chart.path / "ci/full-values.yaml"], full, "@rel-store.shop.svc.k8s.example.org:6379/0"),
+    ]
+    for args, wanted, url in cases:
+        r, port = chart.render(*args), int(wanted["listen"].split(":")[1])
+        assert r.settings()["router.toml"]["redis"] == wanted, (args, r.settings()["router.toml"])
+        served = [(p["port"], p["targetPort"], p["appProtocol"]) for o in r.of("Service") for p in o["spec"]["ports"] if p["name"] == "redis"]
+        assert assertions.redis_ports(r) == [port] and served == [(port, "redis", "tcp")], (args, served)
+        text = chart.helm("helm4", "install", "rel", chart.path, "-n", "shop", "--dry-run=client", *args).stdout.split("\nNOTES:\n")[-1]
+        assert f"{url}\n" in text, text
+    return f"{len(cases)} renderings"
+
+
 def mesh(chart: Chart) -> str:
     """The values of the README add their rules to the policy, and change no other."""
     page = "helm/atoll/README.md"
@@ -390,7 +412,7 @@ def dockerfile(chart: Chart) -> str:
     return "hadolint"
 
 
-STEPS = [lint, matrix, refused, defaults, mesh, restarts, releases, lookups, notes, schema, queries, panels, dockerfile]
+STEPS = [lint, matrix, refused, defaults, redis, mesh, restarts, releases, lookups, notes, schema, queries, panels, dockerfile]
 
 
 def main() -> int:

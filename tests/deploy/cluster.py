@@ -13,6 +13,7 @@ import uuid
 from typing import Self
 
 from harness import until
+from resp import OK, Connection, Reply
 
 # The routers that the composition publishes.
 COMPOSED = {"h1": ("127.0.0.1", 7700), "h2": ("127.0.0.1", 7800), "h3": ("127.0.0.1", 7900)}
@@ -42,7 +43,7 @@ class Door:
     """Where routers are, and how they are spoken to: in clear and without a key, unless a CA and a key are given."""
 
     def __init__(self, ca: pathlib.Path | None = None, key: str | None = None, hosts: dict[str, tuple[str, int]] = COMPOSED):
-        self.hosts = hosts
+        self.hosts, self.key = hosts, key
         self.tls = ssl.create_default_context(cafile=ca) if ca else None
         self.headers = {"Authorization": f"Bearer {key}"} if key else {}
 
@@ -51,6 +52,19 @@ class Door:
         if self.tls:
             return http.client.HTTPSConnection(address, port, timeout=timeout, context=self.tls)
         return http.client.HTTPConnection(address, port, timeout=timeout)
+
+    def redis(self, host: str, *command: str) -> Reply:
+        """One command on a new connection to the port of the Redis protocol, which is two above that of HTTP."""
+        address, port = self.hosts[host]
+        with Connection(address, port + 2, self.tls) as link:
+            return link.pipeline([*[("AUTH", self.key)] * bool(self.key), command])[-1]
+
+    def has_redis(self, host: str) -> bool:
+        """Whether anything answers there."""
+        try:
+            return bool(self.redis(host, "PING"))
+        except ConnectionError:
+            return False
 
 
 OPEN = Door()
@@ -69,6 +83,15 @@ def ask(
         raise OSError(f"{host}: {error!r}") from error
     finally:
         connection.close()
+
+
+def share_session(door: Door, key: str) -> None:
+    """A session that one host takes over the Redis protocol is there at all hosts, also over HTTP."""
+    first = next(iter(door.hosts))
+    until("a session is stored", 60, lambda: (reply := door.redis(first, "SET", key, "alice", "EX", "1800")) == OK or reply)
+    for host in door.hosts:
+        until(f"{host} has the session", 60, lambda host=host: (reply := door.redis(host, "GET", key)) == Reply("$", b"alice") or reply)
+    assert ask(first, "GET", f"/v1/kv/redis-0/{key}?timeout_ms={READ_S * 1000}", timeout=READ_S + 10, door=door).body == b"alice"
 
 
 class Load:

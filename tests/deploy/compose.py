@@ -17,7 +17,7 @@ from collections.abc import Iterator
 import image as packing
 import pods
 import yaml
-from cluster import OPEN, Answer, Door, Load, ask, lost, until
+from cluster import OPEN, Answer, Door, Load, ask, lost, share_session, until
 from lab import COMPOSE, DOCKER, LAB, Engine, Outside, run, walk
 from rendered import Rendered
 from sources import SERVICES
@@ -26,6 +26,7 @@ IMAGE = "atoll:test"
 PROMETHEUS = "prom/prometheus:test"
 # The second goes on top of the first.
 COMPOSITION = ["compose.yaml", "compose.secure.yaml"]
+REDIS = "compose.redis.yaml"
 HOSTS = ["h1", "h2", "h3"]
 PROCESSES = ["membership", "storage", "router", "worker"]
 RULES = "helm/atoll/rules/atoll.rules.yaml"
@@ -328,10 +329,21 @@ def ended(lab: Lab, services: list[str]) -> None:
     assert not bad, bad
 
 
+def redis(lab: Lab) -> str:
+    """The Redis protocol is off, until one more file switches it on."""
+    assert not any(OPEN.has_redis(host) for host in HOSTS)
+    lab.compose("stop")
+    lab.files = [*lab.files, REDIS]
+    lab.compose("up", "-d")
+    until("healthy with the Redis protocol", 120, lab.healthy)
+    share_session(OPEN, "plain")
+    return "a session through all hosts"
+
+
 def secure(lab: Lab) -> str:
     """The same cluster with API keys, signatures and TLS: what was written is there for who has a key, and for nobody else."""
     lab.compose("stop")
-    lab.files = COMPOSITION
+    lab.files = [*COMPOSITION, REDIS]
     lab.door = Door(lab.secrets / "ca.crt", (lab.secrets / "admin-key").read_text().strip())
     lab.compose("up", "-d")
     until("healthy with TLS", 120, lab.healthy)
@@ -349,7 +361,9 @@ def secure(lab: Lab) -> str:
     key = f"ATOLL_API_KEY={(lab.secrets / 'admin-key').read_text().strip()}"
     lab.docker("exec", "-e", key, lab.id("h1-router"), "atoll", "smoke")
     further_key(lab)
-    return f"{len(answers)} commands of the page, atoll smoke; no answer in clear, 401 without a key; a new key works"
+    share_session(lab.door, "secure")
+    assert Door(lab.secrets / "ca.crt").redis("h1", "GET", "secure").is_error(b"NOAUTH")
+    return f"{len(answers)} commands of the page, atoll smoke; no answer in clear, 401 without a key; a new key works; Redis over TLS"
 
 
 def further_key(lab: Lab) -> None:
@@ -413,7 +427,7 @@ def stand_in(lab: Lab) -> None:
     lab.docker("import", "-c", 'ENTRYPOINT ["/usr/bin/prometheus"]', archive, PROMETHEUS)
 
 
-STEPS = [settings, image, start, tour, rate, failures, stop, secure, monitoring, remove, *pods.QUICK]
+STEPS = [settings, image, start, tour, rate, failures, stop, redis, secure, monitoring, remove, *pods.QUICK]
 
 
 def inside(root: pathlib.Path, cache: pathlib.Path, bins: pathlib.Path, steps: list) -> int:

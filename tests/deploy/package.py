@@ -8,7 +8,7 @@ import re
 import shutil
 import sys
 
-from cluster import Door, Load, ask, lost, until
+from cluster import Door, Load, ask, lost, share_session, until
 from lab import LAB, Outside, run, walk
 from machine import Machine, bridge
 from reader import Reader
@@ -150,6 +150,19 @@ def healthy(lab: Lab) -> bool | str:
     return True
 
 
+def redis(lab: Lab) -> str:
+    """The Redis protocol is off, until the line of the page switches it on. It asks for API keys."""
+    for machine in lab.machines:
+        assert not lab.door.has_redis(machine.name), machine.name
+        with machine.file(SETTINGS).open("a") as file:
+            file.write(lab.reader.text(INSTALL, "ROUTER_OPTIONS="))
+        machine.run("systemctl", "restart", "atoll-router")
+    share_session(lab.door, "s1")
+    assert Door(hosts=lab.door.hosts).redis("host-1", "GET", "s1").is_error(b"NOAUTH")
+    until("healthy", 60, lambda: healthy(lab))
+    return "a session through each host, NOAUTH without a key"
+
+
 def upgrade(lab: Lab) -> str:
     """One host after the other gets a newer package, while clients write."""
     settings = [machine.file(SETTINGS).read_bytes() for machine in lab.machines]
@@ -240,7 +253,7 @@ def read(lab: Lab) -> str:
     return ""
 
 
-STEPS = [install, refused, found, upgrade, own_unit, restart, remove, unpacked, read]
+STEPS = [install, refused, found, redis, upgrade, own_unit, restart, remove, unpacked, read]
 
 
 def packages(root: pathlib.Path, folder: pathlib.Path, binary: list[str]) -> None:

@@ -1,12 +1,12 @@
 """The examples of docs/proxies.md as they stand, but for addresses. Each proxy passes on what is long, large or refused. Hosts are
-stopped and killed behind it, and no client notices.
+stopped and killed behind it, and no client notices. HAProxy also balances the Redis protocol.
 Usage: proxies.py ROOT ATOLL"""
 
 import concurrent.futures
+import contextlib
 import json
 import pathlib
 import re
-import socket
 import subprocess
 import sys
 import time
@@ -14,7 +14,9 @@ from typing import NamedTuple
 
 from cluster import Answer, Door, Load, ask, lost, until
 from devcluster import in_clear
+from harness import free_ports
 from lab import walk
+from resp import OK, Connection, Reply
 
 HOSTS = 3
 # The limits of docs/api.md.
@@ -28,6 +30,7 @@ class Proxied(NamedTuple):
 
     atoll: pathlib.Path
     data: pathlib.Path
+    base: int
     door: Door
     bucket: str
 
@@ -48,27 +51,27 @@ class Proxied(NamedTuple):
         health = [self.atoll, "--endpoint", self.url, "health", "--strict"]
         until("it is back", 60, lambda: subprocess.run(health, check=False, capture_output=True).returncode == 0)
 
+    def redis_connections(self, host: int) -> int:
+        """Those of one router; hosts count from 0."""
+        metrics = ask("router", "GET", "/metrics", door=Door(hosts={"router": ("127.0.0.1", self.base + 100 * host + 1)})).body
+        return int(re.search(rb"^atoll_redis_connections (\d+)", metrics, re.MULTILINE)[1])
+
     def serves(self) -> None:
         """Requests succeed at once, whichever host has its turn."""
         statuses = [self.ask("GET", "/v1/ring").status for _ in range(2 * HOSTS)]
         assert set(statuses) == {200}, f"other clients get {statuses}"
 
 
-def free_port() -> int:
-    """One that nobody uses now."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
-
-
 def example(root: pathlib.Path, language: str, base: int, port: int) -> str:
-    """The block of that language, for a cluster of this machine."""
-    (text,) = re.findall(rf"^```{language}\n(.*?)^```", (root / "docs/proxies.md").read_text(), re.MULTILINE | re.DOTALL)
+    """The blocks of that language, for a cluster of this machine."""
+    text = "".join(re.findall(rf"^```{language}\n(.*?)^```", (root / "docs/proxies.md").read_text(), re.MULTILINE | re.DOTALL))
     for host in range(HOSTS):
         router = base + 100 * host
-        text = text.replace(f"10.0.0.{host + 1}:7700 check port 7701", f"127.0.0.1:{router} check port {router + 1}")
+        for offset in (0, 2):
+            text = text.replace(f"10.0.0.{host + 1}:{7700 + offset} check port 7701", f"127.0.0.1:{router + offset} check port {router + 1}")
         text = text.replace(f"10.0.0.{host + 1}:7700", f"127.0.0.1:{router}")
     assert "10.0.0" not in text, text
+    text = text.replace("bind :7702", f"bind 127.0.0.1:{port + 2}")
     return text.replace("listen 80;", f"listen 127.0.0.1:{port};").replace("bind :80", f"bind 127.0.0.1:{port}")
 
 
@@ -151,7 +154,42 @@ def failover(proxied: Proxied) -> str:
     return f"{load.count()} writes, none failed or lost, none twice"
 
 
-STEPS = [as_sent, batch, watches, refusal, failover]
+def sessions(proxied: Proxied) -> str:
+    """Over the Redis protocol: a host stops, dies or hangs. Its connections end, the others stay, and new ones find the session."""
+    address, port = proxied.door.hosts["proxy"]
+
+    def is_open(link: Connection) -> bool:
+        # A connection that stays and hangs is a TimeoutError.
+        with contextlib.suppress(ConnectionError):
+            return link.ask("PING") == Reply("+", b"PONG")
+        return False
+
+    def spread(stack: contextlib.ExitStack) -> list[Connection]:
+        """Connects until every router has a connection."""
+        links = []
+
+        def one_more() -> bool:
+            links.append(stack.enter_context(Connection(address, port + 2)))
+            return is_open(links[-1]) and all(proxied.redis_connections(host) for host in range(HOSTS))
+
+        until("every router has a connection", 60, one_more)
+        return links
+
+    for fault, remedy in ((("stop", "2"), "start"), (("stop", "3", "--kill"), "start"), (("pause", "1"), "resume")):
+        with contextlib.ExitStack() as stack:
+            links, value = spread(stack), " ".join(fault)
+            until("a session is stored", 60, lambda value=value: proxied.door.redis("proxy", "SET", "session", value, "EX", "1800") == OK)
+            proxied.dev(*fault)
+            left = [link for link in links if is_open(link)]
+            assert 0 < len(left) < len(links), f"{value}: {len(left)} of {len(links)} connections are left"
+            for _ in range(2 * HOSTS):
+                reply = proxied.door.redis("proxy", "GET", "session")
+                assert reply == Reply("$", value.encode()), f"{value}: {reply}"
+            proxied.dev(remedy, fault[1])
+    return "a session through a stop, a death and a hang"
+
+
+STEPS = {"nginx": [as_sent, batch, watches, refusal, failover], "haproxy": [as_sent, batch, watches, refusal, failover, sessions]}
 
 
 def main() -> int:
@@ -160,13 +198,13 @@ def main() -> int:
     with in_clear(atoll, HOSTS) as (base, folder):
         # Workers of nginx have another user.
         folder.chmod(0o755)
-        for proxy in ("nginx", "haproxy"):
-            port = free_port()
+        for proxy, steps in STEPS.items():
+            port = free_ports("127.0.0.1", (0, 2))
             with open(folder / f"{proxy}.log", "wb") as log:
                 process = subprocess.Popen(command(proxy, example(root, proxy, base, port), folder), stdout=log, stderr=log)
             try:
                 print(f"-- {proxy}", flush=True)
-                if walk(STEPS, Proxied(atoll, folder / "data", Door(hosts={"proxy": ("127.0.0.1", port)}), proxy)):
+                if walk(steps, Proxied(atoll, folder / "data", base, Door(hosts={"proxy": ("127.0.0.1", port)}), proxy)):
                     bad += 1
                     print((folder / f"{proxy}.log").read_text()[-1000:], flush=True)
             finally:

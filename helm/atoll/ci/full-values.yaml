@@ -10,6 +10,8 @@ minReadySeconds: 10
 terminationGracePeriodSeconds: 120
 ring: {partitions: 256, replicationFactor: 3}
 membership: {extraSeeds: ["far.example.org:7720"]}
+ports: {redis: 6379}
+redis: {enabled: true, databases: [sessions, logins], relaxedPrefixes: ["", "spring:session:"]}
 router:
   logLevel: debug
   drainSeconds: 20

@@ -131,6 +131,12 @@ router.toml:
     {{- else }}
     mode: none
     {{- end }}
+  {{- with include "atoll.redisPort" . }}
+  redis:
+    listen: {{ printf "%s:%s" $v.listenAddress . | quote }}
+    databases: {{ toJson $v.redis.databases }}
+    relaxed_prefixes: {{ toJson $v.redis.relaxedPrefixes }}
+  {{- end }}
 anti-entropy.toml:
   {{- include "atoll.commonSettings" (dict "root" . "values" $v.antiEntropy "port" $v.ports.antiEntropy "metricsPort" $v.ports.antiEntropyMetrics "data" "worker") | nindent 2 }}
   membership: {{ $agent | quote }}

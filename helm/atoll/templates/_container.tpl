@@ -1,5 +1,5 @@
 {{/* One of the four processes as a container. Call with a dict: root, name, values (its section),
-port and metricsPort (dicts of name and number), config (its file), dataPath, sidecar (bool),
+port and metricsPort (dicts of name and number), config (its file), dataPath, sidecar (bool), redisPort,
 env (list), mounts (list), lifecycle (dict). */}}
 {{- define "atoll.container" -}}
 {{- $root := .root -}}
@@ -31,6 +31,11 @@ env (list), mounts (list), lifecycle (dict). */}}
     - name: {{ .metricsPort.name }}
       containerPort: {{ int .metricsPort.number }}
       protocol: TCP
+    {{- with .redisPort }}
+    - name: redis
+      containerPort: {{ . }}
+      protocol: TCP
+    {{- end }}
   startupProbe:
     {{- include "atoll.probe" (dict "root" $root "path" "/livez" "port" .metricsPort.name "values" .values.startupProbe "defaults" (dict "periodSeconds" 1 "failureThreshold" 60 "timeoutSeconds" 2)) | nindent 4 }}
   livenessProbe:

@@ -120,6 +120,11 @@ do not. Storage nodes refuse to ask clients for keys otherwise: whoever has none
 {{- include "atoll.encrypted" . | empty | ternary "http" "https" -}}
 {{- end -}}
 
+{{/* The port of the Redis protocol; nothing where it is off. `--reuse-values` brings the values of an earlier chart, without these. */}}
+{{- define "atoll.redisPort" -}}
+{{- if (.Values.redis).enabled -}}{{ int (default 7702 .Values.ports.redis) }}{{- end -}}
+{{- end -}}
+
 {{/* What pods that speak as an administrator need in their container: the key, and the CA to believe;
 nothing where neither is asked for. */}}
 {{- define "atoll.adminAccess" -}}
@@ -243,12 +248,17 @@ defaults, so that it would switch TLS off without a word. */}}
 {{- end -}}
 {{- include "atoll.validateLive" . -}}
 {{- $ports := dict -}}
-{{- range $name, $port := .Values.ports -}}
+{{- $used := omit .Values.ports "redis" -}}
+{{- with include "atoll.redisPort" . }}{{ $_ := set $used "redis" . }}{{ end -}}
+{{- range $name, $port := $used -}}
 {{- $key := toString (int $port) -}}
 {{- if hasKey $ports $key -}}
 {{- fail (printf "ports.%s and ports.%s are both %s: the processes of a pod share one network" $name (get $ports $key) $key) -}}
 {{- end -}}
 {{- $_ := set $ports $key $name -}}
+{{- end -}}
+{{- if eq (include "atoll.redisPort" .) (toString (int .Values.service.port)) -}}
+{{- fail (printf "service.port and ports.redis are both %d: the client Service has both" (int .Values.service.port)) -}}
 {{- end -}}
 {{- range $value := list "metrics" "optional" -}}
 {{- if and (get $.Values.tls $value) (not $.Values.tls.enabled) -}}

@@ -32,6 +32,9 @@ spec:
     # Clients.
     - ports:
         - {port: {{ int $ports.router }}, protocol: TCP}
+        {{- with include "atoll.redisPort" . }}
+        - {port: {{ . }}, protocol: TCP}
+        {{- end }}
       {{- if not $policy.allowExternal }}
       from:
         - podSelector:

@@ -27,3 +27,11 @@ spec:
       targetPort: http
       protocol: TCP
       appProtocol: {{ include "atoll.scheme" . }}
+    {{- with include "atoll.redisPort" . }}
+    - name: redis
+      port: {{ . }}
+      targetPort: redis
+      protocol: TCP
+      # A mesh must not take it for Redis itself, and repeat or route commands.
+      appProtocol: tcp
+    {{- end }}

@@ -40,6 +40,7 @@ spec:
         checksum/config: {{ include "atoll.configFiles" . | sha256sum }}
         {{- end }}
         {{- $opaque := printf "%d,%d,%d" (int $v.ports.storage) (int $v.ports.membership) (int $v.ports.antiEntropy) }}
+        {{- with include "atoll.redisPort" . }}{{ $opaque = printf "%s,%s" $opaque . }}{{ end }}
         {{- range $key, $value := merge (dict) $v.podAnnotations $v.commonAnnotations (dict "config.linkerd.io/opaque-ports" $opaque) }}
         {{ $key }}: {{ $value | toString | quote }}
         {{- end }}
@@ -128,6 +129,7 @@ spec:
               "root" . "name" "request-router" "values" $v.router "sidecar" false
               "port" (dict "name" "http" "number" $v.ports.router)
               "metricsPort" (dict "name" "http-metrics" "number" $v.ports.routerMetrics)
+              "redisPort" (include "atoll.redisPort" .)
               "config" "router.toml" "dataPath" "/var/lib/atoll/router"
               "mounts" $authMounts
               "lifecycle" $lifecycle) | nindent 8 }}

@@ -1,0 +1,2 @@
+# expect: databases
+redis: {enabled: true, databases: []}
