@@ -1,0 +1,155 @@
+"""The applications of `apps/`: how each is started, and a browser for their five routes."""
+
+import collections
+import contextlib
+import http.client
+import os
+import subprocess
+import time
+import urllib.parse
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import NamedTuple
+
+from harness import eventually, free_ports
+
+SOURCES = Path(__file__).resolve().parent / "apps"
+# A busy machine can stand still for seconds.
+PATIENCE_S = 60
+# All applications start at once, two JVMs among them. One that ends is noticed sooner.
+START_S = 300
+
+
+class Kind(NamedTuple):
+    """The command of an application, and what it stores at a request that only reads: the `whole` session, its `expiry`, or a `field`."""
+
+    command: str
+    slides_by: str
+    # It answers 200 although its write or delete has failed.
+    hides_errors: bool = False
+
+
+KINDS = {
+    "django": Kind("{cache}/python/bin/python {sources}/python/django_app.py", "whole"),
+    "flask": Kind("{cache}/python/bin/python {sources}/python/flask_app.py", "whole"),
+    "express": Kind("node {cache}/node/node-redis.mjs", "expiry"),
+    "ioredis": Kind("node {cache}/node/ioredis.mjs", "expiry"),
+    "spring": Kind("java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -jar {cache}/spring/target/app.jar", "field"),
+    "scs": Kind("{cache}/go/app", "whole"),
+    "php": Kind("php -c {sources}/php/php.ini -S 127.0.0.1:{port} {sources}/php/plain.php", "expiry"),
+    "laravel": Kind("php -d display_errors=0 -S 127.0.0.1:{port} {sources}/php/laravel.php", "whole"),
+    "rails": Kind("ruby {sources}/ruby/rails_app.rb", "whole", hides_errors=True),
+}
+
+
+class App(NamedTuple):
+    """An application that runs: one instance for each server. It has a database of its own."""
+
+    name: str
+    database: int
+    ports: list[int]
+    # The answers other than 200.
+    failures: collections.Counter
+
+
+def save_path(url: str) -> str:
+    """The URL as PHP's handler of sessions spells it."""
+    parts = urllib.parse.urlsplit(url)
+    scheme = {"redis": "tcp", "rediss": "tls"}[parts.scheme]
+    return f"{scheme}://{parts.hostname}:{parts.port}?database={parts.path[1:]}" + (f"&auth={parts.password}" if parts.password else "")
+
+
+@contextlib.contextmanager
+def running(names: list[str], servers: list[str], cache: Path, folder: Path, **environment: str) -> Iterator[list[App]]:
+    """These applications, each once for each server: `redis://HOST:PORT`. A failure shows the ends of their logs."""
+    ports = iter(range(free_ports("127.0.0.1", range(len(names) * len(servers))), 2**16))
+    apps = [App(name, database, [next(ports) for _ in servers], collections.Counter()) for database, name in enumerate(names)]
+    processes = {}
+    try:
+        for app in apps:
+            for port, server in zip(app.ports, servers, strict=True):
+                url, log = f"{server}/{app.database}", folder / f"{app.name}-{port}.log"
+                command = [word.format(cache=cache, sources=SOURCES, port=port) for word in KINDS[app.name].command.split()]
+                settings = {"REDIS_URL": url, "SAVE_PATH": save_path(url), "SESSION_DRIVER": "redis", "PORT": str(port)}
+                # Python compiles its libraries once, in the cache.
+                settings["PYTHONDONTWRITEBYTECODE"] = ""
+                with open(log, "wb") as output:
+                    processes[log] = subprocess.Popen(
+                        command, cwd=folder, env=os.environ | settings | environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output
+                    )
+
+        def all_listen() -> bool:
+            assert not (ended := [log.stem for log, process in processes.items() if process.poll() is not None]), f"ended: {ended}"
+            for port in (port for app in apps for port in app.ports):
+                with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
+                    connection.connect()
+            return True
+
+        eventually("the applications listen", all_listen, START_S)
+        yield apps
+    except Exception:
+        for log in processes:
+            print(f"--- {log.stem}", log.read_text(errors="replace")[-1_500:], sep="\n")
+        raise
+    finally:
+        for process in processes.values():
+            process.kill()
+            process.wait()
+
+
+def each(things: list, work: Callable) -> list:
+    """Does the work for all at once."""
+    with ThreadPoolExecutor(len(things)) as threads:
+        return list(threads.map(work, things))
+
+
+class Browser:
+    """A user of an application. It keeps the cookie of its login whatever it is told later, as a thief of that cookie would."""
+
+    def __init__(self, app: App, user: str):
+        self.app, self.user, self.note, self.cookie = app, user, "none", ""
+
+    def __repr__(self) -> str:
+        return f"{self.user} of {self.app.name}"
+
+    def ask(self, instance: int, path: str) -> tuple[int, str, str]:
+        """One request: the status, the text, and the cookie that the browser should have now. A failure is counted."""
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.app.ports[instance], timeout=PATIENCE_S)) as connection:
+            connection.request("GET", path, headers={"Cookie": self.cookie} if self.cookie else {})
+            answer = connection.getresponse()
+            cookie = (answer.headers.get_all("Set-Cookie") or [self.cookie])[-1].partition(";")[0]
+            if answer.status != 200:
+                self.app.failures[f"{answer.status}{'' if cookie == self.cookie else ' with another cookie'}"] += 1
+            return answer.status, answer.read().decode(errors="replace"), cookie
+
+    def insist(self, instance: int, path: str) -> tuple[str, str]:
+        """Repeats a request until it succeeds: a stall of the machine can fail any. The text and the cookie."""
+        deadline = time.monotonic() + PATIENCE_S
+        while True:
+            status, text, cookie = self.ask(instance, path)
+            if status == 200:
+                return text, cookie
+            assert time.monotonic() < deadline, f"{self}: {path}: {status} {text[:300]}"
+            time.sleep(0.2)
+
+    def log_in(self, instance: int) -> None:
+        """Gets the form, and with it a session. The login gives that a new id."""
+        _, self.cookie = self.insist(instance, "/form")
+        anonymous, (_, self.cookie) = self.cookie, self.insist(instance, f"/login?user={self.user}")
+        assert self.cookie != anonymous, f"{self} has kept its id"
+
+    def write(self, instance: int, note: str) -> None:
+        """Changes the session."""
+
+        def is_written() -> bool:
+            self.insist(instance, f"/note?text={note}")
+            return not KINDS[self.app.name].hides_errors or self.insist(instance, "/me")[0].endswith(note)
+
+        eventually(f"{self} writes {note}", is_written)
+        self.note = note
+
+    def is_known(self, instance: int) -> None:
+        """The session is there, with its last change."""
+        text, _ = self.insist(instance, "/me")
+        assert text == f"{self.user} {self.note}", f"{self} with the note {self.note} is told {text!r}"

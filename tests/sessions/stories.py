@@ -1,0 +1,335 @@
+"""Real applications keep their sessions in Atoll while hosts die and the network is cut.
+Usage: stories.py ATOLL CACHE STORY APPLICATION...   (STORY is three, five, balancer or secure)"""
+
+import contextlib
+import re
+import signal
+import ssl
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import urllib.parse
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from apps import KINDS, App, Browser, each, running
+from harness import Dev, eventually, free_base, free_ports
+from hosts import SUBNET, Hosts, get_json
+from resp import Connection, Reply
+
+REDIS = 7702
+SETTINGS = {"router": {"redis.listen": f"0.0.0.0:{REDIS}"}}
+# The two instances of each application.
+NEAR, FAR = 0, 1
+DOCS = Path(__file__).resolve().parents[2] / "docs"
+BEGUN = time.monotonic()
+
+Ask = Callable[..., Reply]
+
+
+def passed(what: str, apps: list[App]) -> None:
+    """Says so, with the answers other than 200 since the last time."""
+    print(f"ok   {what} [{time.monotonic() - BEGUN:.0f} s]", flush=True)
+    for app in apps:
+        if app.failures:
+            print(f"     {app.name} answered {', '.join(f'{answer} ({count})' for answer, count in app.failures.items())}", flush=True)
+            app.failures.clear()
+
+
+def server(address: str, port: int = REDIS, tls: ssl.SSLContext | None = None, key: str = "") -> Ask:
+    """Asks a router about the database of an application, until the reply is no error."""
+
+    def once(app: App, words: tuple) -> Reply:
+        with Connection(address, port, tls) as connection:
+            replies = connection.pipeline([*([("AUTH", key)] if key else []), ("SELECT", str(app.database)), words])
+        if errors := [str(reply) for reply in replies if reply.is_error()]:
+            raise OSError(errors)
+        return replies[-1]
+
+    return lambda app, *words: eventually(f"{address} answers {words}", lambda: once(app, words))
+
+
+class User(Browser):
+    """A browser that has logged in, and the key of its session."""
+
+    def __init__(self, app: App, user: str, ask: Ask):
+        super().__init__(app, user)
+
+        def keys() -> set[bytes]:
+            return {key.body for key in ask(app, "KEYS", "*").body}
+
+        # A request that had to be repeated can have left a second session, or lost the one of the form.
+        for _ in range(3):
+            before, self.cookie = keys(), ""
+            self.log_in(NEAR)
+            if len(new := keys() - before) == 1 and self.ask(NEAR, "/me")[1] == f"{user} none":
+                (self.key,) = new
+                return
+        raise AssertionError(f"{self}: a login leaves {new}")
+
+    def is_stored(self, ask: Ask) -> bool:
+        return ask(self.app, "EXISTS", self.key).body == b"1"
+
+    def slides(self, instance: int, ask: Ask) -> None:
+        """A request that only reads moves the end of the session."""
+
+        def end() -> tuple[float, float]:
+            """The earliest and the latest time that it can be."""
+            before, left_ms, after = time.monotonic(), int(ask(self.app, "PTTL", self.key).body), time.monotonic()
+            assert left_ms > 0, f"{self}: PTTL is {left_ms}"
+            return before + left_ms / 1000, after + left_ms / 1000
+
+        # By a second: more than hosts differ, or stores round.
+        later = end()[1] + 1
+        eventually(f"the session of {self} slides", lambda: self.is_known(instance) or end()[0] > later)
+
+    def log_out(self, instance: int, ask: Ask) -> None:
+        """Repeats a logout that fails: it may have removed the session all the same."""
+
+        def is_done() -> bool:
+            status, _, _ = self.ask(instance, "/logout")
+            if status == 200:
+                return not KINDS[self.app.name].hides_errors or self.ask(instance, "/me")[0] == 401
+            return status == 401 and not self.is_stored(ask)
+
+        eventually(f"{self} logs out", is_done)
+
+    def is_refused(self, instance: int, *paths: str) -> None:
+        """None of these requests succeeds."""
+        for path in paths:
+            assert self.ask(instance, path)[0] != 200, f"{self}: {path} succeeds"
+
+    def is_gone(self, asks: list[Ask]) -> None:
+        """No router has the session, and no instance takes its cookie."""
+        assert not any(stored := [self.is_stored(ask) for ask in asks]), f"the session of {self} is back: {stored}"
+        for instance in range(len(self.app.ports)):
+
+            def is_unknown(instance: int = instance) -> bool:
+                status, _, _ = self.ask(instance, "/me")
+                assert status != 200, f"{self} is logged in again"
+                return status == 401
+
+            eventually(f"{self} is asked to log in", is_unknown)
+
+    def is_kept(self, asks: list[Ask]) -> None:
+        """Every router has the session, and every instance knows it."""
+        assert all(stored := [self.is_stored(ask) for ask in asks]), f"the session of {self} is lost: {stored}"
+        for instance in range(len(self.app.ports)):
+            self.is_known(instance)
+
+
+def whole_life(app: App, ask: Ask) -> User:
+    """Logs in at one instance, changes the session at the last one, slides it and logs out."""
+    user = User(app, "carol", ask)
+    user.write(-1, "tea")
+    user.is_known(NEAR)
+    user.slides(NEAR, ask)
+    user.log_out(-1, ask)
+    return user
+
+
+@contextlib.contextmanager
+def browsing(users: list[User]) -> Iterator[None]:
+    """The users ask all the time, and a few times more at the end."""
+    over = threading.Event()
+
+    def browse(user: User) -> None:
+        left = 5
+        while left := left - over.is_set():
+            user.is_known(NEAR)
+            time.sleep(0.05)
+
+    with ThreadPoolExecutor(1) as thread:
+        done = thread.submit(each, users, browse)
+        try:
+            yield
+        finally:
+            over.set()
+        done.result()
+
+
+def settled(hosts: Hosts) -> None:
+    """Whatever a host has kept to itself has reached the others."""
+    eventually("all hints are delivered", lambda: hosts.hints() == 0, 120)
+    eventually("the replicas are equal", lambda: not hosts.unequal(), 120, None)
+
+
+@contextlib.contextmanager
+def cluster(atoll: Path, cache: Path, names: list[str], count: int, far: int) -> Iterator[tuple[Hosts, list[App], list[Ask]]]:
+    """Hosts, the applications at the first of them and at `far`, and all routers."""
+    with (
+        Hosts(atoll, count, settings=SETTINGS) as hosts,
+        running(names, [f"redis://{hosts.address(k, REDIS)}" for k in (1, far)], cache, Path(hosts.folder.name)) as apps,
+    ):
+        yield hosts, apps, [server(hosts.ip(k)) for k in hosts.numbers()]
+
+
+def three(atoll: Path, cache: Path, names: list[str]) -> None:
+    """Three hosts with the default quorums: one is killed, then another one is cut off."""
+    with cluster(atoll, cache, names, 3, far=2) as (hosts, apps, asks):
+        leaving, staying, parted = (each(apps, lambda app, name=name: User(app, name, asks[0])) for name in ("alice", "bob", "dave"))
+        passed("logins", apps)
+
+        with browsing(staying):
+            hosts.kill(3)
+        each(staying, lambda user: user.write(FAR, "coffee"))
+        each(leaving, lambda user: user.log_out(NEAR, asks[0]))
+        passing = each(apps, lambda app: whole_life(app, asks[0]))
+        passed("a host is killed: sessions stay, begin, change, slide and end", apps)
+        hosts.start(3)
+        hosts.ready(3)
+        settled(hosts)
+        each(leaving + passing, lambda user: user.is_gone(asks))
+        each(staying, lambda user: user.is_kept(asks))
+        passed("it is back with its old sessions: logouts hold", apps)
+
+        hosts.cut([1, 3], [2])
+        each(parted, lambda user: user.log_out(NEAR, asks[0]))
+        each(staying, lambda user: user.write(NEAR, "milk"))
+        passed("a host is cut off: the others go on", apps)
+        attempts = [(user, path) for user in parted for path in ("/me", "/note?text=late")] + [(user, "/logout") for user in staying]
+        each(attempts, lambda attempt: attempt[0].is_refused(FAR, attempt[1]))
+        passed("it takes no session, and confirms no logout", apps)
+        hosts.heal()
+        settled(hosts)
+        each(parted, lambda user: user.is_gone(asks))
+        each(staying, lambda user: user.is_kept(asks))
+        passed("the cut has ended: logouts hold on every host", apps)
+
+
+SIDES = ([1, 2, 3], [4, 5])
+
+
+def divided(hosts: Hosts, app: App, ask: Ask, each_way: int) -> dict[int, list[User]]:
+    """Users whose sessions have replicas on both sides, by the side that has two of the three."""
+    found = {NEAR: [], FAR: []}
+    for number in range(200):
+        user = User(app, f"user{number}", ask)
+        told = get_json(f"{hosts.url(1)}/v1/kv/redis-{app.database}/{urllib.parse.quote(user.key, safe='')}?explain", 60)
+        near = sum(f"host-{k}" in told["preference_list"][:3] for k in SIDES[NEAR])
+        if near in (1, 2):
+            found[NEAR if near == 2 else FAR].append(user)
+        if all(len(users) >= each_way for users in found.values()):
+            return {side: users[:each_way] for side, users in found.items()}
+    raise AssertionError(f"{app.name}: too few sessions lie on both sides: {found}")
+
+
+def with_fallbacks(hosts: Hosts, apps: list[App], asks: list[Ask]) -> None:
+    """With the default quorums both sides serve a session. Only a later write of it undoes a logout."""
+    found = each(apps, lambda app: divided(hosts, app, asks[0], 2))
+    # Spring reads a session again after it has deleted it. One replica cannot confirm that it is gone, so there its logout fails.
+    pairs = [users for sides in found for side, users in sides.items() if side == NEAR or users[0].app.name != "spring"]
+    readers, writers = ([users[which] for users in pairs] for which in (0, 1))
+    settled(hosts)
+    hosts.cut(*SIDES)
+    each(readers + writers, lambda user: user.log_out(NEAR, asks[0]))
+    each(readers, lambda user: user.is_known(FAR))
+    each(writers, lambda user: user.write(FAR, "late"))
+    passed("default quorums: the other side of a cut does not see a logout", apps)
+    hosts.heal()
+    settled(hosts)
+
+    def outcome(user: User) -> None:
+        slides_by = KINDS[user.app.name].slides_by
+        if slides_by == "field":
+            # The fields that were written late, which are no session.
+            user.is_refused(NEAR, "/me")
+            user.is_refused(FAR, "/me")
+        elif slides_by == "whole" or user in writers:
+            user.is_kept(asks)
+        else:
+            user.is_gone(asks)
+
+    each(readers + writers, outcome)
+    passed("after the cut it holds against a new expiry or field, but not against a write of the whole session", apps)
+
+
+def without_fallbacks(hosts: Hosts, apps: list[App], asks: list[Ask]) -> None:
+    """With the command of docs/redis.md, a session lives only on the side that has two of its replicas."""
+    command = re.search(r"`atoll (bucket set redis-0 [^`]+)`", (DOCS / "redis.md").read_text())[1]
+    for app in apps:
+        hosts.atoll(*command.replace("redis-0", f"redis-{app.database}").split(), "--timeout-ms", "60000")
+    found = each(apps, lambda app: divided(hosts, app, asks[0], 2))
+    leaving, staying = ([(side, users[which]) for sides in found for side, users in sides.items()] for which in (0, 1))
+    settled(hosts)
+    hosts.cut(*SIDES)
+    each(leaving, lambda at: at[1].log_out(at[0], asks[SIDES[at[0]][0] - 1]))
+    each(staying, lambda at: at[1].write(at[0], "milk"))
+    passed("pr=2 pw=2: the side with two replicas of a session goes on", apps)
+    each(leaving, lambda at: at[1].is_refused(1 - at[0], "/me", "/note?text=late"))
+    each(staying, lambda at: at[1].is_refused(1 - at[0], "/logout"))
+    passed("the other side does not take it, and confirms no logout", apps)
+    hosts.heal()
+    settled(hosts)
+    each(leaving, lambda at: at[1].is_gone(asks))
+    each(staying, lambda at: at[1].is_kept(asks))
+    passed("after the cut, logouts hold on every host", apps)
+    hosts.kill(3)
+    each(each(apps, lambda app: whole_life(app, asks[0])), lambda user: user.is_gone(asks[:2] + asks[3:]))
+    passed("a host is killed: sessions begin, change, slide and end", apps)
+
+
+def five(atoll: Path, cache: Path, names: list[str]) -> None:
+    """Five hosts are cut into three and two, so that each side has fallbacks."""
+    with cluster(atoll, cache, names, 5, far=5) as parts:
+        with_fallbacks(*parts)
+        without_fallbacks(*parts)
+
+
+@contextlib.contextmanager
+def haproxy(hosts: Hosts) -> Iterator[int]:
+    """Its port. It has the settings of docs/proxies.md, at other addresses."""
+    port, file = free_ports("127.0.0.1", [0]), Path(hosts.folder.name) / "haproxy.cfg"
+    (text,) = (block for block in re.findall(r"```haproxy\n(.*?)```", (DOCS / "proxies.md").read_text(), re.DOTALL) if "mode tcp" in block)
+    file.write_text(text.replace(f"bind :{REDIS}", f"bind 127.0.0.1:{port}").replace("10.0.0.", f"{SUBNET}."))
+    with subprocess.Popen(["haproxy", "-q", "-db", "-f", file]) as process:
+        try:
+            yield port
+        finally:
+            process.kill()
+
+
+def balancer(atoll: Path, cache: Path, names: list[str]) -> None:
+    """Behind HAProxy each host dies in turn, and then hangs: so does the one that an application is connected to."""
+    with Hosts(atoll, 3, settings=SETTINGS) as hosts, haproxy(hosts) as port:
+        ask = server("127.0.0.1", port)
+        with running(names, [f"redis://127.0.0.1:{port}"], cache, Path(hosts.folder.name)) as apps:
+            users = each(apps, lambda app: User(app, "alice", ask))
+            faults = {"killed": (hosts.kill, hosts.start), "frozen": [lambda k, s=s: hosts.signal(k, s) for s in (signal.SIGSTOP, signal.SIGCONT)]}
+            for fault, (begin, end) in faults.items():
+                for k in hosts.numbers():
+                    with browsing(users):
+                        begin(k)
+                    each(users, lambda user, note=f"{fault}{k}": user.write(NEAR, note))
+                    end(k)
+                    hosts.ready(k)
+                    settled(hosts)
+                passed(f"each host is {fault} in turn: the applications connect again, and sessions stay", apps)
+            each(users, lambda user: user.log_out(NEAR, ask))
+            each(users, lambda user: user.is_gone([server(hosts.ip(k)) for k in hosts.numbers()]))
+            passed("logouts", apps)
+
+
+def secure(atoll: Path, cache: Path, names: list[str]) -> None:
+    """`atoll dev --secure`: TLS, and an API key as the password."""
+    with tempfile.TemporaryDirectory(prefix="atoll-sessions-") as name:
+        base, folder = free_base(3), Path(name)
+        with Dev(atoll, folder / "data", "--base-port", base, "--secure"):
+            key, ca = (folder / "data/admin-key").read_text().strip(), str(folder / "data/ca.crt")
+            trust = {"SSL_CERT_FILE": ca, "NODE_EXTRA_CA_CERTS": ca}
+            if "spring" in names:
+                store = ["-keystore", folder / "trust.p12", "-storepass", "for-tests"]
+                subprocess.run(["keytool", "-importcert", "-noprompt", "-file", ca, *store], check=True, capture_output=True)
+                trust["JAVA_TOOL_OPTIONS"] = f"-Djavax.net.ssl.trustStore={folder}/trust.p12 -Djavax.net.ssl.trustStorePassword=for-tests"
+            ask = server("127.0.0.1", base + 2, ssl.create_default_context(cafile=ca), key)
+            with running(names, [f"rediss://:{key}@localhost:{base + 2}"], cache, folder, **trust) as apps:
+                each(apps, lambda app: whole_life(app, ask).is_gone([ask]))
+                passed("with TLS and an API key, sessions begin, change, slide and end", apps)
+
+
+if __name__ == "__main__":
+    story = {story.__name__: story for story in (three, five, balancer, secure)}[sys.argv[3]]
+    story(Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[4:])
