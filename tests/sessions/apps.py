@@ -17,7 +17,7 @@ from harness import eventually, free_ports
 SOURCES = Path(__file__).resolve().parent / "apps"
 # A busy machine can stand still for seconds.
 PATIENCE_S = 60
-# All applications start at once, two JVMs among them. One that ends is noticed sooner.
+# Two JVMs can take minutes to start on a busy machine. An application that ends is noticed sooner.
 START_S = 300
 
 
