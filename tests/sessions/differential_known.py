@@ -103,9 +103,6 @@ REPLIES: dict[str, Callable[[Case, Reply], bool]] = {
         reply.is_error(b"ERR unknown command '%b'" % case.command[0]) for reply in (case.ours, theirs)
     ),
     "without API keys, AUTH takes any password": lambda case, theirs: case.ours == OK and theirs.is_error(b"ERR AUTH <password> called without"),
-    "CLIENT SETINFO takes any attribute and value": lambda case, theirs: (
-        case.ours == OK and case.name == "CLIENT" and case.command[1].upper() == b"SETINFO" and len(case.command) == 4
-    ),
     "SELECT has one error for all numbers that are no database": lambda case, theirs: (
         case.ours.is_error(b"ERR DB index is out of range") and theirs.is_error(b"ERR value is out of range")
     ),

@@ -122,6 +122,7 @@ impl New {
     fn run(self, now: WallMs, output: Output) -> Done {
         let path = self.file.file.clone();
         let text = mint(&self.id, &mut OsEntropy);
+        let is_new_file = !path.exists();
         let (id, version) = change(&path, |file| {
             let version = KeyVersion {
                 version: 1,
@@ -137,6 +138,11 @@ impl New {
         if output.is_json() {
             output.document(&json!({ "id": id, "version": version, "key": text }))?;
         } else {
+            if is_new_file {
+                let path = path.display();
+                output
+                    .note(format!("created {path}; only routers that read this file know the key"));
+            }
             output.note(format!("key '{id}' version {version}; it is shown only this once:"));
             output.line(text)?;
         }

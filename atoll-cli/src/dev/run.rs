@@ -175,9 +175,10 @@ fn announce(
         .line(format!("  atoll status\n  export {variables}   # for `atoll` in another folder"))?;
     let redis = routers().next().and_then(|place| place.redis.as_deref()).unwrap_or_default();
     output.line(match &access.ca_file {
-        Some(_) => format!(
-            "sessions over the Redis protocol: rediss://:$(cat {})@{redis}/0",
-            admin_key_file(root).display()
+        Some(ca) => format!(
+            "sessions over the Redis protocol: rediss://:$(cat {})@{redis}/0   # trust the CA {}",
+            admin_key_file(root).display(),
+            ca.display()
         ),
         None => format!("sessions over the Redis protocol: redis://{redis}/0"),
     })?;

@@ -71,7 +71,7 @@ impl Failure {
     }
 
     pub(super) fn no_key() -> Self {
-        Self::denied("NOAUTH", "Authentication required. The password is a valid API key of Atoll.")
+        Self::denied("NOAUTH", "Authentication required. Send an API key as the password.")
     }
 
     /// The same failure, of a command that may have written something before.

@@ -168,8 +168,9 @@ impl<'r> Session<'r> {
             && let Some(key) = command.keys().find(|key| !settings.is_relaxed(key))
         {
             return Err(Failure::refused(format_args!(
-                "this command is not atomic in Atoll: {race}. If that does no harm, add a prefix \
-                 of the key '{}' to the setting redis.relaxed_prefixes",
+                "this command is not atomic in Atoll: {race}. Keep locks, limits and caches in a \
+                 real Redis. If the key '{}' is a session, add all before its random id to the \
+                 setting redis.relaxed_prefixes (atoll dev --relaxed-prefix)",
                 escape_echo(key)
             )));
         }
@@ -241,7 +242,9 @@ impl<'r> Session<'r> {
         let password = String::from_utf8_lossy(password);
         keys.authenticate_password(&password, self.source).map_err(|problem| {
             if problem.code() == ErrorCode::Unauthorized {
-                Failure::denied("WRONGPASS", "the password is no valid API key of Atoll")
+                let reason = "the password is no valid API key of Atoll; in a URL it follows a \
+                              colon: rediss://:API_KEY@HOST";
+                Failure::denied("WRONGPASS", reason)
             } else {
                 problem.into()
             }

@@ -16,11 +16,11 @@ const REFUSED: &[(&str, &str)] = &[
         "mset copy move smove sdiff sinter sunion sdiffstore sinterstore sunionstore sort swapdb",
     ),
     (
-        "scripts need one server that runs them alone",
+        "scripts need one server that runs them alone; keep them in a real Redis",
         "eval evalsha eval_ro evalsha_ro script function fcall fcall_ro",
     ),
     (
-        "queues and sorted data need one order of all writes",
+        "queues and sorted data need one order of all writes; keep them in a real Redis",
         "lpush rpush lpushx rpushx lpop rpop blpop brpop lmove blmove rpoplpush brpoplpush lmpop \
          blmpop llen lrange lindex linsert lset lrem ltrim lpos spop xadd xread xreadgroup xgroup \
          xack xlen xrange xrevrange xdel xtrim xpending xclaim xautoclaim xinfo zadd zrem zcard \
@@ -42,9 +42,10 @@ const REFUSED: &[(&str, &str)] = &[
     ),
     ("the bucket says how many hosts have a write before its reply", "wait waitaof"),
     ("use FLUSHDB for each database", "flushall"),
+    ("`atoll bucket list` counts keys", "dbsize"),
     (
-        "the cluster is run with the command atoll; `atoll bucket list` counts keys",
-        "config dbsize acl command debug memory object save bgsave bgrewriteaof shutdown slowlog",
+        "the cluster is run with the command atoll, and has settings of its own",
+        "config acl command debug memory object save bgsave bgrewriteaof shutdown slowlog",
     ),
 ];
 

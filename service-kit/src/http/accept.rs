@@ -3,10 +3,13 @@
 //!
 //! Invariant: after [`Acceptor::run`] returns, no task of a connection is left.
 
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use prometheus::IntGauge;
@@ -96,7 +99,7 @@ pub(crate) struct Acceptor {
 }
 
 impl Acceptor {
-    /// Serves `protocol` as [`Self::run`] does.
+    /// Serves `protocol` as [`Self::run`] does. A panic ends its connection, and is counted.
     pub(crate) async fn serve(
         self,
         listener: BoundListener,
@@ -105,9 +108,19 @@ impl Acceptor {
         drain: Duration,
     ) -> DrainReport {
         let full = protocol.full();
-        let speak = move |opened, client| match opened {
-            Opened::Tls(stream, _) => protocol.speak(stream, client),
-            Opened::Clear(stream) => protocol.speak(Box::new(stream), client),
+        let panics = self.metrics.panics.clone();
+        let speak = move |opened, client| {
+            let mut speech = match opened {
+                Opened::Tls(stream, _) => protocol.speak(stream, client),
+                Opened::Clear(stream) => protocol.speak(Box::new(stream), client),
+            };
+            poll_fn(move |cx| {
+                catch_unwind(AssertUnwindSafe(|| speech.as_mut().poll(cx))).unwrap_or_else(|_| {
+                    panics.inc();
+                    tracing::error!(%client, "a connection panicked");
+                    Poll::Ready(())
+                })
+            })
         };
         self.run(listener, full, speak, shutdown, drain).await
     }
@@ -214,5 +227,47 @@ impl<'a> OpenConnection<'a> {
 impl Drop for OpenConnection<'_> {
     fn drop(&mut self) {
         self.0.dec();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt;
+
+    use super::*;
+
+    #[derive(Debug)]
+    struct Broken;
+
+    impl Protocol for Broken {
+        fn full(&self) -> &'static [u8] {
+            b""
+        }
+
+        fn speak(
+            self: Arc<Self>,
+            _: Box<dyn Stream>,
+            _: SocketAddr,
+        ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+            Box::pin(async { panic!("on purpose") })
+        }
+    }
+
+    #[tokio::test]
+    async fn a_panic_of_another_protocol_is_counted() {
+        let metrics = ServerMetrics::register(&prometheus::Registry::new(), "other").unwrap();
+        let panics = metrics.panics.clone();
+        let acceptor = Acceptor { slots: Slots::new(8, 8), metrics, handshakes: None };
+        let listener = BoundListener::bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let (address, shutdown) = (listener.local_addr(), Shutdown::new());
+        let drain = Duration::from_secs(60);
+        let server =
+            tokio::spawn(acceptor.serve(listener, Arc::new(Broken), shutdown.clone(), drain));
+
+        let mut client = TcpStream::connect(address).await.unwrap();
+        assert_eq!(client.read(&mut [0]).await.unwrap(), 0);
+        shutdown.request();
+        assert_eq!(server.await.unwrap(), DrainReport { aborted: 0 });
+        assert_eq!(panics.get(), 1);
     }
 }

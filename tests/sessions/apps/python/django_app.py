@@ -9,8 +9,10 @@ from django.urls import path
 
 url = os.environ["REDIS_URL"]
 
-CACHES = {"default": {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": url}}
+CACHES = {"default": {"BACKEND": "django.core.cache.backends.locmem.LocMemCache"}}
+CACHES["sessions"] = {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": url}
 SESSION_ENGINE = "django.contrib.sessions.backends.cache"
+SESSION_CACHE_ALIAS = "sessions"
 # Without it, sessions of Django do not slide.
 SESSION_SAVE_EVERY_REQUEST = True
 MIDDLEWARE = ["django.contrib.sessions.middleware.SessionMiddleware"]
