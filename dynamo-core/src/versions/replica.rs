@@ -179,8 +179,12 @@ fn edited(
     }
     let draft = Draft::of(local, command, now)?;
     draft.supersede(&mut past);
-    let stamp = Hlc::after(stamp_floor(local, command).max(local.latest_stamp()), now);
-    let content = draft.finish(dot, stamp)?;
+    let floor = stamp_floor(local, command).max(local.latest_stamp());
+    let content = draft.finish(dot, Hlc::after(floor, now))?;
+    // A touch only just outranks the state that it copies, so that it loses against a later put.
+    let is_copy =
+        command.edit == Some(Edit::Touch) && command.reconciliation == Reconciliation::Lww;
+    let stamp = Hlc::after(floor, if is_copy { WallMs::default() } else { now });
     Ok((Record::new(past, [Sibling { dot, put_id: command.put_id, stamp, content }]), dot))
 }
 

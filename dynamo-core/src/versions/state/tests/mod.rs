@@ -369,7 +369,7 @@ fn a_touch_extends_the_changes_that_it_has_not_seen() {
 
 #[test]
 fn a_touch_undoes_no_delete_and_no_write() {
-    for (is_state, later) in [(true, None), (false, None), (false, Some("2"))] {
+    for (is_state, later) in [(true, None), (false, None), (true, Some("2")), (false, Some("2"))] {
         let mut replicas = Replicas::new(Lww);
         if is_state {
             replicas.count(0, 1)
@@ -377,6 +377,7 @@ fn a_touch_undoes_no_delete_and_no_write() {
             replicas.put(0, Some("1"))
         }
         replicas.heal();
+        replicas.now.0 += 10;
         replicas.put(0, later);
         replicas.touch(2, 1_000).unwrap();
         replicas.heal();
