@@ -60,6 +60,20 @@ pub fn set(
     Ok(Some(Delta { buckets, ..Delta::default() }))
 }
 
+/// Gives a bucket these properties, unless it has some of its own. They get the least stamp that
+/// outranks what this agent knows. So they lose against an administrator's that it has not heard of.
+pub fn propose(
+    view: &Membership,
+    bucket: &Bucket,
+    props: BucketProps,
+) -> Result<Option<Delta>, BucketError> {
+    let known = view.registers().buckets.get(bucket.as_str());
+    if known.is_some_and(|entry| entry.props.is_some()) {
+        return Ok(None);
+    }
+    set(view, bucket, Some(props), WallMs::default())
+}
+
 /// Warnings about properties that are legal but may surprise.
 pub fn warnings(view: &Membership, props: &BucketProps) -> Vec<String> {
     let mut warnings = Vec::new();

@@ -7,7 +7,7 @@ use axum::extract::{Path, RawQuery, State};
 use dynamo_core::key::{Bucket, NameError};
 use dynamo_core::membership::buckets::{self, BucketError};
 use dynamo_core::membership::messages::membership::{BucketDocument, BucketsDocument};
-use dynamo_core::membership::view::Membership;
+use dynamo_core::membership::view::{Delta, Membership};
 use dynamo_core::params::BucketProps;
 use http::StatusCode;
 use service_kit::http::error::{ErrorCode, Problem};
@@ -46,6 +46,7 @@ pub async fn get(
 }
 
 /// `PUT /v1/buckets/{bucket}`: replaces all properties. Absent ones get their documented default.
+/// With `?unless_set` they are only [proposed](buckets::propose).
 ///
 /// # Errors
 /// 400 for an invalid name, 422 for properties that do not fit together or the cluster.
@@ -55,9 +56,14 @@ pub async fn put(
     RawQuery(query): RawQuery,
     StrictJson(props): StrictJson<BucketProps>,
 ) -> Result<Json<BucketDocument>, Problem> {
-    no_query(query.as_deref())?;
-    let bucket = parse(&name)?;
-    set(&state, &bucket, Some(props)).await?;
+    let is_proposal = query.as_deref() == Some("unless_set");
+    no_query(query.as_deref().filter(|_| !is_proposal))?;
+    let (bucket, wall) = (parse(&name)?, state.agent.clock.wall());
+    let decide = |view: &Membership| match is_proposal {
+        true => buckets::propose(view, &bucket, props),
+        false => buckets::set(view, &bucket, Some(props), wall),
+    };
+    set(&state, &bucket, true, decide).await?;
     document(&state.agent.view(), &bucket).map(Json)
 }
 
@@ -71,17 +77,22 @@ pub async fn delete(
     RawQuery(query): RawQuery,
 ) -> Result<StatusCode, Problem> {
     no_query(query.as_deref())?;
-    set(&state, &parse(&name)?, None).await?;
+    let (bucket, wall) = (parse(&name)?, state.agent.clock.wall());
+    set(&state, &bucket, false, |view| buckets::set(view, &bucket, None, wall)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn set(state: &ApiState, bucket: &Bucket, props: Option<BucketProps>) -> Result<(), Problem> {
+async fn set(
+    state: &ApiState,
+    bucket: &Bucket,
+    own: bool,
+    decide: impl FnOnce(&Membership) -> Result<Option<Delta>, BucketError> + Send,
+) -> Result<(), Problem> {
     let agent = &state.agent;
-    let wall = agent.clock.wall();
-    let setting = agent.change(|view| buckets::set(view, bucket, props, wall));
+    let setting = agent.change(decide);
     let changed = setting.await.map_err(|error| problem(error, |error| refused(&error)))?;
     if changed {
-        tracing::info!(target: "audit", %bucket, own = props.is_some(), "bucket properties set");
+        tracing::info!(target: "audit", %bucket, own, "bucket properties set");
         crate::gossip::announce(agent, &state.client).await;
     }
     Ok(())

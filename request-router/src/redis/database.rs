@@ -81,7 +81,8 @@ impl Run<'_> {
 
     async fn set_props(&self, props: BucketProps) -> Result<(), Problem> {
         let (app, bucket) = (self.app(), &self.job.database.bucket);
-        let path = format!("{BUCKETS_PREFIX}{bucket}");
+        // This host may not have heard yet of properties that an administrator has set.
+        let path = format!("{BUCKETS_PREFIX}{bucket}?unless_set");
         let event = Event {
             source: self.job.source.to_string(),
             action: format!("PUT {path}"),
@@ -95,7 +96,7 @@ impl Run<'_> {
         let body = to_json(&props)?.into();
         let ask = AgentRequest { method: Method::PUT, path: &path, body, if_match: None, id: None };
         app.call_agent(ask).await.map_err(|refused| self.problem(refused))?;
-        tracing::info!(%bucket, "the bucket of a Redis database is now lww");
+        tracing::info!(%bucket, "the bucket of a Redis database is set up");
         Ok(())
     }
 

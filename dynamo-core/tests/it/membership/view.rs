@@ -203,6 +203,20 @@ fn reports_of_the_storage_node_become_states() {
 }
 
 #[test]
+fn proposed_properties_lose_against_those_of_an_administrator() {
+    let (mut view, bucket) = (cluster(3), "redis-0".parse().unwrap());
+    let props = |n| BucketProps { n, ..BucketProps::default() };
+    let chosen = buckets::set(&view, &bucket, Some(props(2)), WALL).unwrap().unwrap();
+    let proposed = buckets::propose(&view, &bucket, props(1)).unwrap().unwrap();
+    view.apply(proposed.clone(), NOW).unwrap();
+    assert_eq!(view.bucket(&bucket), Some(props(1)));
+    assert!(view.registers().bucket_is_news("redis-0", &chosen.buckets["redis-0"]));
+    view.apply(chosen, NOW).unwrap();
+    assert!(!view.registers().bucket_is_news("redis-0", &proposed.buckets["redis-0"]));
+    assert_eq!(buckets::propose(&view, &bucket, props(1)), Ok(None));
+}
+
+#[test]
 fn bucket_properties_fit_the_cluster() {
     let mut view = cluster(3);
     let bucket = "carts".parse().unwrap();
