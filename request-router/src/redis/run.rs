@@ -52,7 +52,14 @@ impl Permit {
             },
             None => None,
         };
-        for _ in 0..job.command.keys().count().max(1) {
+        let requests = job.command.keys().count().max(1);
+        let bursts = [redis.rate.burst(job.source), caller.as_ref().and_then(|c| c.1.burst())];
+        // It would never pass, and would use up the rate each time.
+        if let Some(most) = bursts.into_iter().flatten().find(|most| requests > *most as usize) {
+            let reason = format!("at its rate, this client may name {most} keys in a command");
+            return Err(Failure::denied("ERR", reason));
+        }
+        for _ in 0..requests {
             redis.rate.admit(job.source)?;
             if let Some((keys, who)) = &caller {
                 keys.count_request(who)?;
@@ -223,8 +230,12 @@ impl<'a> Run<'a> {
         if value.len() > most {
             return Err(Failure::refused(format_args!("a value has at most {most} bytes")));
         }
+        if self.is_past(at) {
+            self.permit(&[Scope::Delete])?;
+            return self.apply(key, Action::Delete).await;
+        }
         let value = Value { bytes: value.clone(), expires_at: at, ..Value::default() };
-        self.apply(key, if self.is_past(at) { Action::Delete } else { Action::Put(value) }).await
+        self.apply(key, Action::Put(value)).await
     }
 
     /// True if the key had a value. The delete also takes one that this read has not seen.

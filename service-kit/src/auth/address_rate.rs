@@ -29,6 +29,7 @@ pub struct AddressRate(Arc<AddressBudgets>);
 #[derive(Debug)]
 struct AddressBudgets {
     addresses: Option<Mutex<Sources>>,
+    burst: u32,
     clock: Clock,
     refused: IntCounter,
 }
@@ -42,7 +43,12 @@ impl AddressRate {
         let AddressRateMetrics { refused } = AddressRateMetrics::register(registry)?;
         let rate = Rate { burst: per_s, per_s };
         let addresses = (per_s > 0).then(|| Mutex::new(Sources::new(rate, RATED_ADDRESSES_MAX)));
-        Ok(Self(Arc::new(AddressBudgets { addresses, clock, refused })))
+        Ok(Self(Arc::new(AddressBudgets { addresses, burst: per_s, clock, refused })))
+    }
+
+    /// The most requests that `source` may send at once; `None` if it has no limit.
+    pub fn burst(&self, source: IpAddr) -> Option<u32> {
+        (self.0.burst > 0 && !source.to_canonical().is_loopback()).then_some(self.0.burst)
     }
 
     /// Counts a request of `source`.

@@ -52,6 +52,11 @@ impl Principal {
         &self.id
     }
 
+    /// The most requests that its rate admits at once; `None` if it has no rate.
+    pub fn burst(&self) -> Option<u32> {
+        self.rate.map(|rate| rate.burst)
+    }
+
     /// True if the key permits this kind of effect in `bucket`.
     pub fn permits(&self, scope: Scope, bucket: &str) -> bool {
         self.scopes.contains(&scope) && self.buckets.iter().any(|b| b.matches(bucket))

@@ -31,6 +31,7 @@ fn the_port_is_guarded_as_http_is() {
         ("SET k v", "+OK"),
         ("DEL k", "-NOPERM"),
         ("EXPIRE k 0", "-NOPERM"),
+        ("SET k v PXAT 1", "-NOPERM"),
         ("FLUSHDB", "-NOPERM"),
         ("KEYS *", "-NOPERM"),
         ("SELECT 1", "+OK"),
@@ -44,8 +45,11 @@ fn the_port_is_guarded_as_http_is() {
     let audit = std::fs::read_to_string(cluster.data().join("host-1/audit.log")).unwrap();
     assert!(audit.contains("PUT /v1/buckets/redis-0"), "{audit}");
 
-    let reply = login(cluster, &slow).call("MGET a b c d e f g h i j");
-    assert!(reply.starts_with("-TRYAGAIN too many requests per second"), "{reply}");
+    let reply = login(cluster, &slow).call("MGET a b");
+    assert!(reply.starts_with("-ERR at its rate"), "{reply}");
+    let replies = login(cluster, &slow).pipeline(&gets);
+    let is_limited = |reply: &String| reply.starts_with("-TRYAGAIN too many requests per second");
+    assert!(replies.iter().any(is_limited), "{replies:?}");
 
     let mut idle = login(cluster, &app);
     new("revoke app");
