@@ -73,7 +73,8 @@ fn an_oversized_record_is_refilled_saved_restored_and_resolved() {
     cluster.atoll_ok(&["backup", "--out", &backup]);
     cluster.atoll_ok(&["restore", &backup]);
     let export = cluster.data().join("export");
-    cluster.atoll_ok(&["export", "files", "--out", &export.display().to_string()]);
+    let file = export.display().to_string();
+    cluster.atoll_ok(&["export", "files", "--out", &file, "--timeout-ms", "30000"]);
     assert!(std::fs::metadata(export).unwrap().len() > (siblings * VALUE_BYTES_MAX) as u64);
 
     let url = format!("{}?timeout_ms=30000", cluster.object(2, NAME));
