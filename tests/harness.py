@@ -9,8 +9,9 @@ from pathlib import Path
 from typing import Self
 
 PORTS_PER_HOST = 100
+PORTS_PER_REGION = 2000
 # The ports of one host of `atoll dev`, from its first on.
-PORTS = (0, 1, 2, 10, 11, 20, 21, 30, 31)
+PORTS = (0, 1, 2, 3, 10, 11, 20, 21, 30, 31)
 # A busy machine gets time to start and to stop a cluster.
 START_S, STOP_S = 120, 60
 
@@ -55,9 +56,10 @@ def free_ports(address: str, offsets: Iterable[int]) -> int:
     raise RuntimeError("no free ports")
 
 
-def free_base(hosts: int) -> int:
-    """A base port for so many hosts of `atoll dev`."""
-    return free_ports("127.0.0.1", (PORTS_PER_HOST * host + port for host in range(hosts) for port in PORTS))
+def free_base(hosts: int, regions: int = 1) -> int:
+    """A base port for so many hosts of `atoll dev`, in each of its regions."""
+    firsts = [PORTS_PER_REGION * region + PORTS_PER_HOST * host for region in range(regions) for host in range(hosts)]
+    return free_ports("127.0.0.1", (first + port for first in firsts for port in PORTS))
 
 
 class Dev:

@@ -1,10 +1,12 @@
 //! The settings of a worker. Everything tunable is here with its default; the bounds of the
 //! protocol are not tunable.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use dynamo_core::limits::{TOMBSTONE_GRACE_MS_DEFAULT, TOMBSTONE_GRACE_MS_MIN};
+use dynamo_core::limits::{LINKS_MAX, TOMBSTONE_GRACE_MS_DEFAULT, TOMBSTONE_GRACE_MS_MIN};
+use dynamo_core::membership::links::check_name;
 use dynamo_core::membership::member::check_address;
 use serde::{Deserialize, Serialize};
 use service_kit::config::{Invalid, Validate};
@@ -15,7 +17,8 @@ use service_kit::tls::config::TlsConfig;
 
 use crate::limits::{
     EXCHANGE_INTERVAL_S_DEFAULT, EXCHANGE_INTERVAL_S_MAX, EXCHANGE_INTERVAL_S_MIN,
-    EXCHANGES_MAX_DEFAULT, PARALLEL_MAX, TOMBSTONE_GRACE_S_MAX,
+    EXCHANGES_MAX_DEFAULT, PARALLEL_MAX, REGION_INTERVAL_S_DEFAULT, REGION_INTERVAL_S_MAX,
+    TOMBSTONE_GRACE_S_MAX,
 };
 
 /// The settings.
@@ -36,6 +39,11 @@ pub struct WorkerConfig {
     pub exchange_interval_s: u64,
     /// Minimum number of seconds for which a tombstone or an expired object is kept.
     pub tombstone_grace_s: u64,
+    /// Seconds between two comparisons with another region. The loss of a host starts one at once.
+    pub region_interval_s: u64,
+    /// The other regions by their names: a table `[regions.NAME]` for each, with `routers`, `ca_file`
+    /// and `key_file`.
+    pub regions: BTreeMap<String, RegionSettings>,
     /// The `[limits]` table.
     pub limits: LimitSettings,
     /// Authentication of peers.
@@ -46,6 +54,42 @@ pub struct WorkerConfig {
     pub runtime: RuntimeConfig,
     /// The `[telemetry]` table.
     pub telemetry: TelemetryConfig,
+}
+
+/// The way to another region.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RegionSettings {
+    /// URLs of its routers, or of a load balancer before them.
+    pub routers: Vec<String>,
+    /// PEM file with the CA of their certificates; needed for `https`.
+    pub ca_file: Option<PathBuf>,
+    /// File with an API key of that cluster that has the scope `replicate`.
+    pub key_file: Option<PathBuf>,
+}
+
+impl RegionSettings {
+    fn validate(&self, name: &str) -> Result<(), Invalid> {
+        let invalid =
+            |field: &str, why: String| Invalid::new(format!("regions.{name}{field}"), why);
+        check_name(name).map_err(|error| invalid("", error.to_string()))?;
+        let is_base = |text: &String| {
+            reqwest::Url::parse(text).is_ok_and(|url| {
+                matches!(url.scheme(), "http" | "https")
+                    && url.path() == "/"
+                    && url.query().is_none()
+                    && url.password().is_none()
+            })
+        };
+        if self.routers.is_empty() || !self.routers.iter().all(is_base) {
+            let why = "expected URLs such as https://atoll.us.example:7700";
+            return Err(invalid(".routers", why.to_owned()));
+        }
+        if self.ca_file.is_none() && self.routers.iter().any(|url| url.starts_with("https")) {
+            return Err(invalid(".ca_file", "https needs the CA of the routers".to_owned()));
+        }
+        Ok(())
+    }
 }
 
 /// Limits of concurrent work.
@@ -66,6 +110,8 @@ impl Default for WorkerConfig {
             storage: "127.0.0.1:7710".to_owned(),
             exchange_interval_s: EXCHANGE_INTERVAL_S_DEFAULT,
             tombstone_grace_s: TOMBSTONE_GRACE_MS_DEFAULT / 1000,
+            region_interval_s: REGION_INTERVAL_S_DEFAULT,
+            regions: BTreeMap::new(),
             limits: LimitSettings::default(),
             peer_auth: PeerAuthConfig::default(),
             tls: TlsConfig::default(),
@@ -119,6 +165,11 @@ impl Validate for WorkerConfig {
             TOMBSTONE_GRACE_MS_MIN.div_ceil(1000),
             TOMBSTONE_GRACE_S_MAX,
         )?;
+        between("region_interval_s", self.region_interval_s, 1, REGION_INTERVAL_S_MAX)?;
+        if self.regions.len() > LINKS_MAX {
+            return Err(Invalid::new("regions", format!("at most {LINKS_MAX} other regions")));
+        }
+        self.regions.iter().try_for_each(|(name, region)| region.validate(name))?;
         between("limits.exchanges", self.limits.exchanges as u64, 1, PARALLEL_MAX as u64)
     }
 }
@@ -133,7 +184,15 @@ mod tests {
     fn each_wrong_setting_is_named() {
         type Edit = fn(&mut WorkerConfig);
         assert_eq!(WorkerConfig::default().validate(), Ok(()));
-        let cases: [(Edit, &str); 6] = [
+        fn region(config: &mut WorkerConfig, name: &str, router: &str) {
+            let settings =
+                RegionSettings { routers: vec![router.to_owned()], ..Default::default() };
+            config.regions.insert(name.to_owned(), settings);
+        }
+        let cases: [(Edit, &str); 9] = [
+            (|c| region(c, "US", "http://a:7700"), "regions.US"),
+            (|c| region(c, "us", "a:7700"), "regions.us.routers"),
+            (|c| region(c, "us", "https://a:7700"), "regions.us.ca_file"),
             (|c| c.data_dir = PathBuf::new(), "data_dir"),
             (|c| c.membership.clear(), "membership"),
             (|c| c.storage = "no-port".to_owned(), "storage"),

@@ -14,6 +14,7 @@
 //! | [`exchange`] | comparing replicas and repairing them |
 //! | [`movement`], [`progress`] | transfers of partitions, and their saved progress |
 //! | [`reaper`] | removing tombstones and old clock entries |
+//! | [`regions`] | sending writes to other regions, and comparing with them |
 //! | [`metrics`], [`limits`] | the metrics, and every bound |
 //!
 //! All decisions about replication, versions and ownership are in `dynamo-core`. This crate
@@ -31,6 +32,7 @@ pub mod pause;
 pub mod peers;
 pub mod progress;
 pub mod reaper;
+pub mod regions;
 pub mod service;
 pub mod worker;
 

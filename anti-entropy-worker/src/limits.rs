@@ -108,3 +108,33 @@ pub const ADMIN_REQUESTS_MAX: usize = 64;
 /// Number of requested repairs that are remembered. Beyond it the oldest finished one is forgotten.
 /// If none is finished, the request is refused.
 pub const REPAIRS_MAX: usize = 64;
+
+/// Default and largest number of seconds between two comparisons with another region. The outbox
+/// brings nearly all writes there, and a lost host starts a comparison at once.
+pub const REGION_INTERVAL_S_DEFAULT: u64 = 60 * 60;
+pub const REGION_INTERVAL_S_MAX: u64 = 7 * 24 * 60 * 60;
+
+/// The longest pause after a comparison with another region that did not end in agreement. The
+/// first is short, as a tree that is being built is the usual cause.
+pub const REGION_COMPARE_RETRY_MAX: Duration = Duration::from_secs(30);
+
+/// Time between two greetings of a region whose link is up. A changed bucket is noticed by then.
+pub const REGION_GREET_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Pause before anything that has failed between regions is tried again.
+pub const REGION_RETRY: Duration = Duration::from_secs(1);
+
+/// Time to connect to a router of another region, TLS included; then the next one is tried.
+pub const REGION_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Time that such a router may be silent in a call. It waits up to 20 s for its storage nodes.
+pub const REGION_SILENCE_MAX: Duration = Duration::from_secs(30);
+
+/// Pause after the last page of the outbox, so that a message carries many writes.
+pub const OUTBOX_GATHER: Duration = Duration::from_millis(20);
+
+/// Pause before rows that a region has refused are sent again, a page at a time.
+pub const OUTBOX_REFUSED_RETRY: Duration = Duration::from_secs(5);
+
+/// Time between two looks for rows of forgotten regions.
+pub const FORGOTTEN_INTERVAL: Duration = Duration::from_secs(10);

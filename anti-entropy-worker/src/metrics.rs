@@ -3,10 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynamo_core::id::PartitionId;
+use dynamo_core::regions::messages::RegionStatus;
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::merkle::exchange::{ExchangeCounts, ExchangeEnd, ExchangeResult};
 use dynamo_core::repair::messages::worker::TransferState;
-use prometheus::{Gauge, GaugeVec, Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
+use prometheus::core::Collector;
+use prometheus::{
+    Gauge, GaugeVec, Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
+};
 use service_kit::metrics;
 
 /// The kinds of work that a worker does.
@@ -21,6 +25,27 @@ metrics! {
         pub exchanges: ExchangeMetrics;
         pub transfers: TransferMetrics;
         pub reap: ReapMetrics;
+        pub regions: RegionMetrics;
+    }
+
+    pub struct RegionMetrics {
+        up: IntGaugeVec = "atoll_region_up", "1 if the link with the region is up.", by(&["region"]);
+        lag: GaugeVec = "atoll_region_lag_seconds",
+            "Age of the oldest write that is being sent to the region.", by(&["region"]);
+        waiting: IntGaugeVec = "atoll_region_waiting",
+            "Keys in the outbox for the region.", by(&["region"]);
+        last_equal: GaugeVec = "atoll_region_last_equal_timestamp_seconds",
+            "The region has all that this host had at this time; 0 if no comparison has shown that.",
+            by(&["region"]);
+        dead_kept: IntGaugeVec = "atoll_region_dead_kept",
+            "Dead records beyond their grace that stay, as some region cannot be asked.",
+            by(&["region"]);
+        sent: IntCounterVec = "atoll_region_sent_total",
+            "Records for the region: ok or refused from the outbox, repaired by a comparison. Also \
+             messages that failed.", by(&["region", "result"]);
+        delivery: HistogramVec = "atoll_region_delivery_seconds",
+            "Time from the first unsent write of a key until a quorum of the region has it.",
+            by(&["region"]);
     }
 
     /// Calls to the storage nodes of other hosts.
@@ -109,6 +134,47 @@ metrics! {
             "Keys whose clock lost its oldest entries.";
         pub postponed: IntCounter = "atoll_reap_postponed_keys_total",
             "Keys for which the evidence was not complete.";
+    }
+}
+
+/// The counts of what is sent to one region.
+#[derive(Debug)]
+pub struct SentMetrics {
+    pub sent: IntCounter,
+    pub refused: IntCounter,
+    pub repaired: IntCounter,
+    pub failed: IntCounter,
+    pub delivery: Histogram,
+}
+
+impl RegionMetrics {
+    pub fn of(&self, region: &str) -> SentMetrics {
+        let [sent, refused, repaired, failed] = ["ok", "refused", "repaired", "failed"]
+            .map(|result| self.sent.with_label_values(&[region, result]));
+        let delivery = self.delivery.with_label_values(&[region]);
+        SentMetrics { sent, refused, repaired, failed, delivery }
+    }
+
+    /// Shows these regions, and no others.
+    pub fn show(&self, regions: &[RegionStatus]) {
+        // A scrape at this moment misses the gauges once. They are reset only if a region has gone.
+        if self.up.collect().iter().map(|family| family.get_metric().len()).sum::<usize>()
+            > regions.len()
+        {
+            [&self.up, &self.waiting, &self.dead_kept].into_iter().for_each(IntGaugeVec::reset);
+            [&self.lag, &self.last_equal].into_iter().for_each(GaugeVec::reset);
+        }
+        let count = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
+        for status in regions {
+            let region = [status.region.as_str()];
+            self.up.with_label_values(&region).set(status.reachable.into());
+            self.lag.with_label_values(&region).set(status.lag_ms as f64 / 1000.0);
+            self.waiting.with_label_values(&region).set(count(status.waiting));
+            let equal_ms = status.last_equal_ms.unwrap_or_default().0;
+            self.last_equal.with_label_values(&region).set(equal_ms as f64 / 1000.0);
+            self.dead_kept.with_label_values(&region).set(count(status.dead_kept));
+            self.of(&status.region);
+        }
     }
 }
 

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use dynamo_core::id::PartitionId;
@@ -29,6 +30,7 @@ use crate::limits::{
 };
 use crate::metrics::ReapMetrics;
 use crate::peers::call::CallError;
+use crate::regions::Regions;
 
 /// The reason why the scan of a partition was aborted.
 #[derive(Debug, thiserror::Error)]
@@ -56,6 +58,9 @@ struct Visit {
 pub struct Reaper {
     runner: Runner,
     rounds: Arc<Rounds>,
+    regions: Arc<Regions>,
+    /// Dead records that the present scan has left, as a region cannot be asked.
+    kept: AtomicU64,
     grace: Duration,
     /// Maximum age of the comparison that found the owners equal.
     fresh: Duration,
@@ -68,11 +73,20 @@ impl Reaper {
     /// `fresh` ago.
     pub fn new(
         runner: Runner,
-        rounds: Arc<Rounds>,
+        (rounds, regions): (Arc<Rounds>, Arc<Regions>),
         (grace, fresh): (Duration, Duration),
         metrics: ReapMetrics,
     ) -> Self {
-        Self { runner, rounds, grace, fresh, metrics, visits: BTreeMap::new() }
+        Self {
+            runner,
+            rounds,
+            regions,
+            kept: AtomicU64::new(0),
+            grace,
+            fresh,
+            metrics,
+            visits: BTreeMap::new(),
+        }
     }
 
     /// Runs until shutdown.
@@ -154,6 +168,7 @@ impl Reaper {
         } else {
             self.look_at_keys(view, partition).await
         };
+        self.regions.note_dead_kept(partition, self.kept.swap(0, Ordering::Relaxed));
         let now = self.runner.clock.mono();
         let Some(visit) = self.visits.get(&partition).copied() else { return };
         let next = |interval| now.plus(jittered(interval, VISIT_JITTER_PERCENT, &mut OsEntropy));
@@ -249,8 +264,30 @@ impl Reaper {
         Ok(())
     }
 
-    /// Performs one round.
+    /// Performs a round for the candidates that stay here, and one for those of all regions.
     async fn reap(
+        &self,
+        view: &Arc<ClusterView>,
+        partition: PartitionId,
+        candidates: Vec<Candidate>,
+    ) -> Result<(), Interrupted> {
+        let (shared, own): (Vec<_>, Vec<_>) =
+            candidates.into_iter().partition(|candidate| candidate.is_in_other_regions(view));
+        self.round(view, partition, own).await?;
+        if self.regions.are_up(view) {
+            match self.round(view, partition, shared.clone()).await {
+                Err(Interrupted::NotNow(NotNow::Unanswered(node))) if view.node(node).is_none() => {
+                }
+                other => return other,
+            }
+        }
+        // The scan goes on, to count them.
+        let dead = shared.iter().filter(|candidate| candidate.is_dead()).count();
+        self.kept.fetch_add(dead as u64, Ordering::Relaxed);
+        Ok(())
+    }
+
+    async fn round(
         &self,
         view: &Arc<ClusterView>,
         partition: PartitionId,

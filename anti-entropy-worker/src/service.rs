@@ -5,12 +5,14 @@
 //! from their last saved progress. So a shutdown waits only for the API.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use dynamo_core::id::{Incarnation, NodeId};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::messages::ring::RING_PATH;
 use dynamo_core::repair::admission::Kind;
+use service_kit::config::Invalid;
 use service_kit::http::server::ServerLimits;
 use service_kit::launch::{Listeners, RunError, Service, ServiceContext};
 use service_kit::peer::{PeerClient, PeerIdentity, ProcessRole};
@@ -29,9 +31,11 @@ use crate::movement::Movement;
 use crate::pause::PauseSwitch;
 use crate::peers::call::Caller;
 use crate::peers::reach::Reach;
+use crate::peers::region;
 use crate::peers::stores::Stores;
 use crate::progress::ProgressFile;
 use crate::reaper::Reaper;
+use crate::regions::Regions;
 use crate::worker::Worker;
 
 /// File in the data directory with the last ring that was seen.
@@ -61,6 +65,9 @@ pub async fn run(
     on_bound: impl FnOnce(&Listeners) + Send,
 ) -> Result<(), RunError> {
     context.readiness.require(RING_READY);
+    for (name, settings) in &context.config.regions {
+        region::client(settings).map_err(|why| Invalid::new(format!("regions.{name}"), why))?;
+    }
     let listeners = context.bind()?;
     on_bound(&listeners);
     let Some(parts) = Parts::build(&context).await? else { return Ok(()) };
@@ -95,7 +102,8 @@ impl Parts {
             Arc::clone(&view),
             Arc::clone(&reach),
             metrics.calls.clone(),
-        );
+        )
+        .with_regions(&config.regions);
         let pause = PauseSwitch::default();
         let runner = |kind| Runner {
             stores: Stores::new(caller.clone(), kind),
@@ -116,9 +124,19 @@ impl Parts {
             metrics.transfers.clone(),
             metrics.exchanges.clone(),
         )?;
+        let agent = (config.membership.clone(), client.clone());
+        let interval = Duration::from_secs(config.region_interval_s);
+        let regions = Regions::new(
+            runner(Kind::Exchange),
+            Arc::clone(&view),
+            agent,
+            interval,
+            metrics.regions,
+        );
+        let regions = Arc::new(regions);
         let reaper = Reaper::new(
             runner(Kind::Reap),
-            Arc::clone(&rounds),
+            (Arc::clone(&rounds), Arc::clone(&regions)),
             (config.tombstone_grace(), config.exchange_interval() * FRESH_INTERVALS),
             metrics.reap.clone(),
         );
@@ -131,6 +149,7 @@ impl Parts {
             rounds,
             repairs: Arc::default(),
             movement: Arc::new(movement),
+            regions,
         });
         Ok(Some(Self { worker, client, caller, reach, progress, reaper }))
     }
@@ -204,6 +223,7 @@ impl Parts {
         let comparing = rounds.run(config.exchange_interval(), stop.clone());
         let moving =
             Arc::clone(&worker.movement).run(Arc::clone(&worker.rounds.wake), stop.clone());
+        spawn_forever(&mut tasks, Arc::clone(&worker.regions).run(stop.clone()));
         let showing = show(worker, stop.clone());
         spawn_forever(&mut tasks, caller.probe(stop.clone()));
         spawn_forever(&mut tasks, repairing);
@@ -230,6 +250,7 @@ async fn show(worker: Arc<Worker>, stop: Shutdown) {
     while stop.unless_requested(tokio::time::sleep(SHOW_INTERVAL)).await.is_some() {
         worker.rounds.show_ages();
         worker.movement.show();
+        worker.regions.show();
     }
 }
 

@@ -13,6 +13,7 @@ use crate::exchange::repairs::Repairs;
 use crate::exchange::rounds::Rounds;
 use crate::movement::Movement;
 use crate::pause::PauseSwitch;
+use crate::regions::Regions;
 
 #[derive(Debug)]
 pub struct Worker {
@@ -30,6 +31,8 @@ pub struct Worker {
     pub repairs: Arc<Repairs>,
     /// The transfers of partitions.
     pub movement: Arc<Movement>,
+    /// The links with other regions.
+    pub regions: Arc<Regions>,
 }
 
 impl Worker {

@@ -202,6 +202,9 @@ pub enum Command {
     AntiEntropy,
     /// Show the response times of the nodes as their peers see them, to find a slow host
     Peers,
+    /// List and forget other regions
+    #[command(subcommand)]
+    Region(cmd::region::RegionCommand),
     /// Compare all replicas now, and make them equal
     Repair(cmd::repair::Repair),
     /// Return the free space in the files to the file system

@@ -13,7 +13,8 @@ use dynamo_core::membership::messages::membership::{
 use dynamo_core::membership::messages::ring::{RING_PATH, RingSnapshot};
 use dynamo_core::operators::messages::usage::{BucketList, ClusterHosts, HOSTS_PATH};
 use dynamo_core::operators::usage::estimate::Estimate;
-use dynamo_core::params::BucketProps;
+use dynamo_core::params::{BucketProps, Regions};
+use dynamo_core::regions::messages::{BucketRegions, REGIONS_PATH, RegionStatus};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use reqwest::Method;
 use serde::de::DeserializeOwned;
@@ -255,6 +256,38 @@ impl Cluster {
     pub async fn reset_bucket_props(&self, bucket: &str) -> Result<(), Error> {
         let request = Request::new(Method::DELETE, bucket_path(bucket)?, Kind::NamedWrite);
         self.send::<Value>(request).await.map(drop)
+    }
+
+    /// Chooses if the objects of a bucket go to other regions.
+    ///
+    /// # Errors
+    /// Those of any call, and [`Error::Name`]; 501 if some host runs an earlier release.
+    pub async fn set_bucket_regions(
+        &self,
+        bucket: &str,
+        regions: Regions,
+    ) -> Result<BucketDocument, Error> {
+        let path = bucket_path(bucket)? + "/regions";
+        let mut request = Request::new(Method::PUT, path, Kind::NamedWrite);
+        json_body(&mut request, &BucketRegions { regions })?;
+        self.send(request).await
+    }
+
+    /// The other regions, and how far each is behind.
+    ///
+    /// # Errors
+    /// Those of any call.
+    pub async fn regions(&self) -> Result<Vec<RegionStatus>, Error> {
+        self.read(REGIONS_PATH).await
+    }
+
+    /// Gives up a region for good. Its cluster is refused from then on.
+    ///
+    /// # Errors
+    /// Those of any call; 404 if no region has this name.
+    pub async fn forget_region(&self, name: &str) -> Result<(), Error> {
+        let path = format!("{REGIONS_PATH}/{}", percent_encode(name.as_bytes(), NON_ALPHANUMERIC));
+        self.send::<Value>(Request::new(Method::DELETE, path, Kind::NamedWrite)).await.map(drop)
     }
 
     /// Buckets that have properties of their own.

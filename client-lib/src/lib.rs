@@ -65,7 +65,9 @@ pub use dynamo_core::operators::messages::peers::{ClusterPeers, NodeSight};
 pub use dynamo_core::operators::messages::usage::{
     BucketEntry, BucketList, ClusterHosts, HostDocument,
 };
+pub use dynamo_core::params::Regions;
 pub use dynamo_core::params::{BucketProps, Durability, Quorum, Reconciliation, WriteQuorum};
+pub use dynamo_core::regions::messages::RegionStatus;
 pub use dynamo_core::repair::messages::worker::{
     RepairRequest, RepairState, TransferState, TransferView,
 };

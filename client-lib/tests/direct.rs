@@ -157,6 +157,7 @@ impl Cluster {
         let ring = RingSnapshot {
             format: RING_FORMAT,
             local_buckets: BTreeSet::new(),
+            links: Vec::new(),
             cluster: ClusterId(9),
             version: RingVersion { number: 1, hash: 1 },
             partitions,

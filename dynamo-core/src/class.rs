@@ -45,6 +45,11 @@ impl Class {
         self.0 % LOCAL
     }
 
+    /// True if its objects stay in their region.
+    pub const fn is_local(self) -> bool {
+        self.0 > LOCAL
+    }
+
     /// A hash of the classes of all buckets. Two trees can be compared only if theirs are equal.
     pub fn hash_of(classes: &ByBucket<Self>) -> u64 {
         xxh3_64(&serde_json::to_vec(classes).expect("names and numbers are always JSON"))

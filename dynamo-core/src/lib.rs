@@ -15,6 +15,7 @@
 //! | [`membership`] | the members of the cluster, and the agreement of all nodes on them |
 //! | [`requests`] | one get or put over several replicas |
 //! | [`repair`] | hints, comparison of replicas, moves of partitions, removal of old deletes |
+//! | [`regions`] | clusters that merge each other's records |
 //! | [`operators`] | answers to the people who run the cluster |
 //!
 //! Rules, checked by tests and lints:
@@ -35,6 +36,7 @@ pub mod limits;
 pub mod membership;
 pub mod operators;
 pub mod params;
+pub mod regions;
 pub mod repair;
 pub mod requests;
 pub mod ring;

@@ -79,8 +79,12 @@ impl Guard {
             Some(Need::Admin) if !principal.is_admin() => {
                 return Err(self.keys.forbidden(&principal, Scope::Admin));
             }
+            Some(Need::Replicate) if !principal.may_replicate() => {
+                return Err(self.keys.forbidden(&principal, Scope::Replicate));
+            }
             // If there is no such route or method, the answer says so to any caller with a key.
-            Some(Need::Nothing | Need::Known | Need::Items | Need::Admin) | None => {}
+            Some(Need::Nothing | Need::Known | Need::Items | Need::Admin | Need::Replicate)
+            | None => {}
         }
         Ok(Some(principal))
     }

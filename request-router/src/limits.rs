@@ -65,6 +65,13 @@ pub const WORKER_TIMEOUT: Duration = Duration::from_secs(1);
 /// it may be spent waiting for a background permit.
 pub const BULK_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Time for a storage node to merge writes of another region. The answer to that region does not wait
+/// for more than a quorum, so this bounds what piles up for a frozen node.
+pub const LINK_MERGE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Bytes of the JSON of another region: a thousand of the longest keys, escaped. More: 413.
+pub const LINK_JSON_BYTES_MAX: usize = 4 * 1024 * 1024;
+
 /// Bytes of the body of a merge: the largest message with records. More: 413.
 pub const MERGE_BODY_BYTES_MAX: usize = dynamo_core::limits::RECORD_MESSAGE_BYTES_MAX;
 

@@ -1,5 +1,5 @@
-//! Merges records into all their replicas, for a restore. The records are grouped by node, and sent
-//! in batches to all nodes at once. Each batch is background work.
+//! Merges records into all their replicas, for a restore or for another region. The records are
+//! grouped by node, and sent in batches to all nodes at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use dynamo_core::operators::messages::operations::{MergedAt, MergedDocument};
 use dynamo_core::params::Durability;
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::survey::spread::Spread;
+use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::ring::ReplicaSets;
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::messages::replica::{
@@ -26,7 +27,8 @@ use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::peer::PeerRequest;
 use tokio::task::JoinSet;
 
-use crate::limits::BULK_TIMEOUT;
+use crate::dispatch::note_failure;
+use crate::limits::{BULK_TIMEOUT, LINK_MERGE_TIMEOUT};
 use crate::ring_view::RingView;
 use crate::state::App;
 
@@ -46,27 +48,13 @@ pub async fn merge_everywhere(
     ring: &Arc<RingView>,
     records: Vec<(ObjectKey, Record)>,
 ) -> MergedDocument {
-    let sets: Vec<ReplicaSets> =
-        records.iter().map(|(object, _)| ring.view.replica_sets(object)).collect();
-    let mut of_node: BTreeMap<NodeId, Vec<usize>> = BTreeMap::new();
-    for (place, sets) in sets.iter().enumerate() {
-        for node in sets.write_targets() {
-            of_node.entry(node).or_default().push(place);
-        }
-    }
-    let records = Arc::new(records);
-    let mut calls = JoinSet::new();
-    for (node, places) in of_node {
-        let (app, ring, records) = (app.clone(), Arc::clone(ring), Arc::clone(&records));
-        calls.spawn(async move { merge_at(&app, &ring, node, &records, places).await });
-    }
+    let count = records.len();
+    let (sets, calls) = begin(app, ring, records, Some(Kind::Backup), |_| true);
     let mut taken = calls.join_all().await;
     taken.sort_by_key(|taken| taken.node);
-    let mut document =
-        MergedDocument { records: records.len() as u64, ..MergedDocument::default() };
-    for (place, sets) in sets.iter().enumerate() {
-        let took = |node| taken.iter().any(|t| t.node == node && t.merged.contains(&place));
-        match Spread::of(sets, took) {
+    let mut document = MergedDocument { records: count as u64, ..MergedDocument::default() };
+    for spread in spreads(&sets, &taken) {
+        match spread {
             Spread::Everywhere => document.everywhere += 1,
             Spread::Quorum => document.quorum += 1,
             Spread::Short => document.short += 1,
@@ -85,12 +73,63 @@ pub async fn merge_everywhere(
     document
 }
 
+/// Merges every record at those of its nodes that are up. Returns as soon as a quorum has each; the
+/// slower nodes go on. `work` is the kind of background work, if it is any.
+pub async fn merge_at_quorum(
+    app: &App,
+    ring: &Arc<RingView>,
+    records: Vec<(ObjectKey, Record)>,
+    work: Option<Kind>,
+) -> Vec<Spread> {
+    let is_up = |node| app.balance.state(node) != PeerState::Down;
+    let (sets, mut calls) = begin(app, ring, records, work, is_up);
+    let mut taken = Vec::new();
+    while spreads(&sets, &taken).any(|spread| spread == Spread::Short)
+        && let Some(outcome) = calls.join_next().await
+    {
+        taken.extend(outcome.ok());
+    }
+    calls.detach_all();
+    spreads(&sets, &taken).collect()
+}
+
+/// Starts the merges at the nodes that are `wanted`. Also returns the replicas of each record.
+fn begin(
+    app: &App,
+    ring: &Arc<RingView>,
+    records: Vec<(ObjectKey, Record)>,
+    work: Option<Kind>,
+    wanted: impl Fn(NodeId) -> bool,
+) -> (Vec<ReplicaSets>, JoinSet<MergeOutcome>) {
+    let sets: Vec<ReplicaSets> =
+        records.iter().map(|(object, _)| ring.view.replica_sets(object)).collect();
+    let mut of_node: BTreeMap<NodeId, Vec<usize>> = BTreeMap::new();
+    for (place, sets) in sets.iter().enumerate() {
+        for node in sets.write_targets() {
+            of_node.entry(node).or_default().push(place);
+        }
+    }
+    let records = Arc::new(records);
+    let mut calls = JoinSet::new();
+    for (node, places) in of_node.into_iter().filter(|(node, _)| wanted(*node)) {
+        let (app, ring, records) = (app.clone(), Arc::clone(ring), Arc::clone(&records));
+        calls.spawn(async move { merge_at(&app, &ring, (node, work), &records, places).await });
+    }
+    (sets, calls)
+}
+
+fn spreads(sets: &[ReplicaSets], taken: &[MergeOutcome]) -> impl Iterator<Item = Spread> {
+    sets.iter().enumerate().map(move |(place, sets)| {
+        Spread::of(sets, |node| taken.iter().any(|t| t.node == node && t.merged.contains(&place)))
+    })
+}
+
 /// Merges the records with these indexes at one node, batch after batch. If a batch gets no answer,
 /// the rest is not tried: the caller repeats the page anyway.
 async fn merge_at(
     app: &App,
     ring: &RingView,
-    node: NodeId,
+    (node, work): (NodeId, Option<Kind>),
     records: &[(ObjectKey, Record)],
     places: Vec<usize>,
 ) -> MergeOutcome {
@@ -107,7 +146,7 @@ async fn merge_at(
             }
         };
         let (batch, later) = rest.split_at(length);
-        match merge_batch(app, ring, node, body, length).await {
+        match merge_batch(app, ring, (node, work), body, length).await {
             Ok(results) => {
                 for (place, result) in batch.iter().zip(results) {
                     match result {
@@ -176,12 +215,12 @@ fn encode_batch(
 async fn merge_batch(
     app: &App,
     ring: &RingView,
-    node: NodeId,
+    (node, work): (NodeId, Option<Kind>),
     body: Bytes,
     expected: usize,
 ) -> Result<Vec<ReplicaResult>, Problem> {
     let (path, form) = (REPLICA_BATCH_PATH, FRAME_CONTENT_TYPE);
-    let answer = app.ask_bulk(ring, node, Kind::Backup, path, (form, body)).await?;
+    let answer = app.ask_bulk(ring, node, work, path, (form, body)).await?;
     decode_response(answer, expected).map_err(|error| {
         tracing::warn!(%node, %error, "the answer to a batch of records cannot be read");
         Problem::new(ErrorCode::BadFrame, "a storage node gave an unreadable answer")
@@ -205,10 +244,10 @@ impl App {
             tracing::error!(%error, "a question could not be encoded");
             Problem::new(ErrorCode::Internal, "the question could not be encoded")
         })?;
-        self.ask_bulk(ring, node, kind, path, ("application/json", Bytes::from(body))).await
+        self.ask_bulk(ring, node, Some(kind), path, ("application/json", Bytes::from(body))).await
     }
 
-    /// One request of background work to one storage node.
+    /// One request to one storage node. With a `kind` it is background work, and waits for a permit.
     ///
     /// # Errors
     /// The node's refusal; 503 `not_ready` if it does not answer. Repeating the request is safe.
@@ -216,7 +255,7 @@ impl App {
         &self,
         ring: &RingView,
         node: NodeId,
-        kind: Kind,
+        kind: Option<Kind>,
         path: &str,
         (form, body): (&'static str, Bytes),
     ) -> Result<Bytes, Problem> {
@@ -228,8 +267,12 @@ impl App {
         let address = address.ok_or_else(silent)?;
         let mut headers = HeaderMap::new();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(form));
-        let kind = HeaderValue::from_static(kind.as_str());
-        headers.insert(HeaderName::from_static(BACKGROUND), kind);
+        if let Some(kind) = kind {
+            headers.insert(
+                HeaderName::from_static(BACKGROUND),
+                HeaderValue::from_static(kind.as_str()),
+            );
+        }
         let request = PeerRequest {
             address,
             receiver: Some(node),
@@ -237,11 +280,19 @@ impl App {
             path,
             headers,
             body,
-            timeout: BULK_TIMEOUT,
+            timeout: if kind.is_some() { BULK_TIMEOUT } else { LINK_MERGE_TIMEOUT },
             idempotent: true,
         };
+        let began = self.clock.mono();
         let response = self.peers.call(request).await.map_err(|error| {
             tracing::warn!(%node, %error, "a storage node did not answer a bulk request");
+            note_failure(
+                &self.balance,
+                node,
+                self.clock.mono(),
+                self.clock.mono().since(began),
+                &error,
+            );
             silent()
         })?;
         Ok(response.into_success()?.body)

@@ -4,12 +4,17 @@
 
 use dynamo_core::operators::messages::compaction::COMPACTION_PATH;
 use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
+use dynamo_core::regions::messages::{
+    LINK_CHECK_PATH, LINK_DIGESTS_PATH, LINK_HELLO_PATH, LINK_KEYS_PATH, LINK_REAP_PATH,
+    LINK_RECORDS_PATH, REGIONS_PATH,
+};
 use service_kit::auth::scope::Scope;
 use service_kit::http::routes;
 
+use crate::api::regions::link;
 use crate::api::{
     anti_entropy, batch, buckets, bulk, cluster, compaction, health, hints, kv, load, log_level,
-    ring, transfers, usage,
+    regions, ring, transfers, usage,
 };
 use crate::request::path::{BUCKET_ROUTE, OBJECT_ROUTE};
 use crate::state::App;
@@ -39,6 +44,8 @@ pub enum Need {
     InBucket(Scope),
     /// The scope of administrators.
     Admin,
+    /// The scope of other regions.
+    Replicate,
 }
 
 /// One route of the client port.
@@ -46,6 +53,27 @@ pub type Route = routes::Route<App, Need, Pool>;
 
 /// All routes.
 pub fn table() -> Vec<Route> {
+    of_cluster().into_iter().chain(of_regions()).collect()
+}
+
+fn of_regions() -> Vec<Route> {
+    use Need::{Admin as Operator, Known, Replicate};
+    use Pool::{Admin, Objects};
+    let route = Route::new;
+    vec![
+        route(REGIONS_PATH, Admin).get(Known, regions::list),
+        route("/v1/regions/{name}", Admin).delete(Operator, regions::forget),
+        route("/v1/buckets/{bucket}/regions", Admin).put(Operator, regions::of_bucket),
+        route(LINK_HELLO_PATH, Admin).post(Replicate, link::hello),
+        route(LINK_DIGESTS_PATH, Objects).post(Replicate, link::digests),
+        route(LINK_KEYS_PATH, Objects).post(Replicate, link::keys),
+        route(LINK_RECORDS_PATH, Objects).post(Replicate, link::records),
+        route(LINK_CHECK_PATH, Objects).post(Replicate, link::check),
+        route(LINK_REAP_PATH, Objects).post(Replicate, link::reap),
+    ]
+}
+
+fn of_cluster() -> Vec<Route> {
     use Need::{Admin as Operator, InBucket, Items, Known, Nothing};
     use Pool::{Admin, Objects, Polls};
     let route = Route::new;

@@ -28,6 +28,7 @@
 //! | `shedding` | expired values that give up their bytes |
 //! | `clocks` | wrong clocks, and the time that a node uses |
 //! | `worker`, `compare`, `reaping`, `work` | the background worker of each storage node |
+//! | [`regions`] | several clusters with their links, in a simulation of their own |
 //! | [`audit`], [`ring_audit`] | the rules that must hold after every step |
 //! | `ending` | the quiet period, and the comparison of all replicas |
 //! | [`history`], [`check`] | the operations as clients saw them, and their checks |
@@ -83,6 +84,7 @@ mod network;
 mod node;
 mod peers;
 mod reaping;
+pub mod regions;
 mod repeats;
 mod retrying;
 pub mod ring_audit;

@@ -157,7 +157,7 @@ impl World {
         }
         let node = &self.nodes[at];
         let (ring, store, epoch) = (node.agent.version(), node.store_id, node.actor.id().epoch);
-        WorkAnswer::Checked(ReapCheckAnswer { ring, store, epoch, presence })
+        WorkAnswer::Checked(ReapCheckAnswer { ring, store, epoch, presence, actors: Vec::new() })
     }
 
     pub(super) fn reap_items(

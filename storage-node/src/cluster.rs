@@ -166,6 +166,7 @@ pub async fn follow(
 /// to fit the new ring.
 async fn adopt(node: &Node, view: &Arc<ClusterView>) -> Result<(), StoreError> {
     node.adopt_inventory(view).await?;
+    node.store.follow_links(view);
     node.view.store(Some(Arc::clone(view)));
     // Set after the view, so that the metric never names a ring that is not in use yet.
     let number = i64::try_from(view.version().number).unwrap_or(i64::MAX);

@@ -397,3 +397,10 @@ pub const FRESHNESS_INTERVAL: Duration = Duration::from_secs(10);
 /// Pause before nodes are asked again if this store is too old, and between two looks at its time in
 /// use.
 pub const AGE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time that a request for an empty outbox waits for a write. An orderly stop waits as long.
+pub const OUTBOX_WAIT: Duration = Duration::from_secs(1);
+
+/// Rows of the outbox that are counted for one of several regions, for each page. If it has more,
+/// the number of all rows stands for them.
+pub const OUTBOX_COUNTED_MAX: usize = 10_000;

@@ -68,6 +68,7 @@ NOWHERE = {
     ("README.md", "cargo test"): "is the first part of continuous integration itself",
     ("docker/README.md", "docker/make-profile"): "compiles everything twice, optimized",
     ("docs/errors.md", "json"): "an answer; `cargo test -p service-kit` writes the page",
+    ("docs/regions.md", "toml"): "needs two sites; `atoll dev --regions 2` writes such a table",
     ("docs/sizing.md", "bytes per host"): "a formula",
     ("helm/atoll/README.md", "yaml apiVersion"): "needs cert-manager",
     ("helm/atoll/UPGRADING.md", "helm uninstall"): "needs a cluster of Kubernetes with a wrong storage class",

@@ -39,16 +39,16 @@ def in_clear(atoll: pathlib.Path, hosts: int) -> Iterator[tuple[int, pathlib.Pat
 
 
 class DevCluster:
-    """Hosts of `atoll dev --secure`, numbered from 1."""
+    """Hosts of `atoll dev --secure`, numbered from 1. They are linked with a second region."""
 
     def __init__(self, atoll: pathlib.Path, hosts: int = 3, spare: int = 1):
         self.atoll, self.hosts = atoll, hosts
-        self.base = free_base(hosts + spare)
+        self.base = free_base(hosts + spare, regions=2)
 
     def __enter__(self) -> Self:
         with contextlib.ExitStack() as stack:
             self.folder = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="atoll-monitoring-", ignore_cleanup_errors=True)))
-            stack.enter_context(Dev(self.atoll, self.folder / "data", "--hosts", self.hosts, "--base-port", self.base, "--secure"))
+            stack.enter_context(Dev(self.atoll, self.folder / "data", "--hosts", self.hosts, "--base-port", self.base, "--secure", "--regions", 2))
             until("the cluster is healthy", 60, lambda: self.health() == "healthy" or self.health())
             self._running = stack.pop_all()
         return self
@@ -202,7 +202,7 @@ class Traffic:
     def progress(self, what: str, turns: int = 30) -> None:
         """So many turns more."""
         goal = self.done + turns
-        until(f"load while {what}", 60, lambda: self.done >= goal)
+        until(f"load while {what}", 180, lambda: self.done >= goal)
 
 
 class Prometheus:

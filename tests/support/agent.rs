@@ -76,6 +76,7 @@ impl Agents {
         let mut ring = RingSnapshot {
             format: RING_FORMAT,
             local_buckets: BTreeSet::new(),
+            links: Vec::new(),
             cluster: CLUSTER,
             version: RingVersion { number: 1, hash: 7 },
             partitions: Partitions::new(partitions).unwrap(),

@@ -3,7 +3,7 @@
 //!
 //! | module | routes |
 //! |---|---|
-//! | [`status`] | `GET /v1/ping`, `GET /v1/anti-entropy`, `POST …/pause`, `POST …/resume` |
+//! | [`status`] | `GET /v1/ping`, `GET /v1/anti-entropy`, `POST …/pause`, `POST …/resume`, `GET /v1/regions` |
 //! | [`repair`] | `POST /v1/anti-entropy/repair`, `PUT`, `GET …/repair/{id}` |
 //! | [`transfers`] | `GET /v1/transfers`, `POST /v1/transfers/accept-loss` |
 //!

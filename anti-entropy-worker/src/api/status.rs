@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use dynamo_core::id::{ClusterId, Incarnation, NodeId, PartitionId};
+use dynamo_core::regions::messages::RegionStatus;
 use dynamo_core::repair::messages::worker::{
     AntiEntropyDocument, PartitionAgreement, PeerExchange,
 };
@@ -24,6 +25,11 @@ pub struct PingDocument {
     pub incarnation: Incarnation,
     /// The ring in use.
     pub ring: Option<RingVersion>,
+}
+
+/// `GET /v1/regions`.
+pub async fn regions(State(worker): State<Arc<Worker>>) -> JsonAnswer<Vec<RegionStatus>> {
+    JsonAnswer(worker.regions.statuses())
 }
 
 /// `GET /v1/ping`.

@@ -2,8 +2,11 @@
 //! names its kind of work, and the node may make it wait for admission. A call that is refused as
 //! `overloaded` is repeated after growing pauses.
 //!
+//! Another region is called like a node, under the id that its link gives it.
+//!
 //! Invariant: every call here is idempotent: a read, a merge, or a command that can be repeated.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +15,8 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::regions::far::mesh;
+use dynamo_core::regions::messages::{self, link_path};
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::requests::failure_detector::FailureKind;
 use dynamo_core::wire::frame::FrameError;
@@ -26,6 +31,8 @@ use service_kit::time::Clock;
 use tokio::task::JoinSet;
 
 use super::reach::Reach;
+use super::region::Routers;
+use crate::config::RegionSettings;
 use crate::limits::{
     CALL_TIMEOUT, OVERLOADED_PAUSE_MAX, OVERLOADED_PAUSE_MIN, OVERLOADED_TRIES_MAX, PROBE_TICK,
     PROBE_TIMEOUT,
@@ -50,6 +57,9 @@ pub enum CallError {
     /// No answer.
     #[error(transparent)]
     Call(#[from] PeerError),
+    /// No router of another region answered.
+    #[error("{0}")]
+    Region(String),
     /// The node refused.
     #[error("{0}")]
     Refused(Problem),
@@ -71,7 +81,7 @@ impl CallError {
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused(problem) => Some(problem.code()),
-            Self::NoAddress | Self::Call(_) | Self::TooLarge | Self::BadAnswer(_) => None,
+            _ => None,
         }
     }
 
@@ -83,7 +93,7 @@ impl CallError {
 
     /// True if the call got no answer from the node.
     pub fn is_unreachable(&self) -> bool {
-        matches!(self, Self::NoAddress | Self::Call(_))
+        matches!(self, Self::NoAddress | Self::Call(_) | Self::Region(_))
     }
 }
 
@@ -97,8 +107,9 @@ impl From<FrameError> for CallError {
 /// The request of a call.
 #[derive(Debug, Clone)]
 pub struct Ask {
-    /// The kind of background work.
-    pub work: Kind,
+    /// The kind of background work; `None` for the last step of clients' writes, which waits for no
+    /// permit.
+    pub work: Option<Kind>,
     pub method: Method,
     /// Path and query.
     pub path: String,
@@ -116,6 +127,7 @@ pub struct Caller {
     clock: Clock,
     view: Arc<ArcSwapOption<ClusterView>>,
     reach: Arc<Reach>,
+    regions: Arc<BTreeMap<String, Arc<Routers>>>,
     metrics: CallMetrics,
 }
 
@@ -136,7 +148,29 @@ impl Caller {
         reach: Arc<Reach>,
         metrics: CallMetrics,
     ) -> Self {
-        Self { me, local: local.into(), client, clock, view, reach, metrics }
+        Self {
+            me,
+            local: local.into(),
+            client,
+            clock,
+            view,
+            reach,
+            regions: Arc::default(),
+            metrics,
+        }
+    }
+
+    /// The same, with the routers of these regions by their names.
+    pub fn with_regions(self, regions: &BTreeMap<String, RegionSettings>) -> Self {
+        let routers = |(name, settings): (&String, &RegionSettings)| {
+            (name.clone(), Arc::new(Routers::new(settings.clone(), self.me.0 as usize)))
+        };
+        Self { regions: Arc::new(regions.iter().map(routers).collect()), ..self }
+    }
+
+    /// The routers of other regions, by name.
+    pub fn regions(&self) -> &BTreeMap<String, Arc<Routers>> {
+        &self.regions
     }
 
     /// The node of this worker.
@@ -171,10 +205,18 @@ impl Caller {
 
     async fn once(&self, node: NodeId, ask: &Ask) -> Result<Bytes, CallError> {
         let view = self.view.load_full().ok_or(CallError::NoAddress)?;
+        if let Some(link) = view.links().find(|link| link.as_node() == node) {
+            let routers = self.regions.get(&link.name).zip(link_path(&ask.path));
+            let (routers, path) = routers.ok_or(CallError::NoAddress)?;
+            let ends =
+                messages::Caller { from: view.cluster(), to: link.cluster, mesh: mesh(&view) };
+            return routers.call(path, Some(ends), ask).await;
+        }
         let address = self.address(&view, node).ok_or(CallError::NoAddress)?;
         let mut headers = HeaderMap::with_capacity(16);
-        let work = HeaderValue::from_static(ask.work.as_str());
-        headers.insert(X_ATOLL_BACKGROUND, work);
+        if let Some(work) = ask.work {
+            headers.insert(X_ATOLL_BACKGROUND, HeaderValue::from_static(work.as_str()));
+        }
         if !ask.body.is_empty() {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static(ask.content_type));
         }
@@ -203,8 +245,8 @@ impl Caller {
         })?;
         // A refusal is an answer too, so the node is alive.
         self.reach.on_success(node, now, waited);
-        if node != self.me {
-            self.metrics.count(ask.work, ask.body.len(), answer.body.len());
+        if let Some(work) = ask.work.filter(|_| node != self.me) {
+            self.metrics.count(work, ask.body.len(), answer.body.len());
         }
         answer.into_success().map(|answer: PeerResponse| answer.body).map_err(CallError::Refused)
     }

@@ -8,4 +8,5 @@
 
 pub mod call;
 pub mod reach;
+pub mod region;
 pub mod stores;

@@ -6,6 +6,7 @@ use dynamo_core::class::Class;
 use dynamo_core::id::{NodeId, PartitionId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::Durability;
+use dynamo_core::regions::messages::{OUTBOX_PATH, OutboxPage, OutboxRequest};
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::merkle::exchange::{MergeAnswer, ReadAnswer, RecordRead};
 use dynamo_core::repair::merkle::{KeyEntry, Leaf, Prefix};
@@ -41,13 +42,23 @@ const JSON: &str = "application/json";
 #[derive(Debug, Clone)]
 pub struct Stores {
     caller: Caller,
-    work: Kind,
+    work: Option<Kind>,
 }
 
 impl Stores {
     /// Calls for `work`.
     pub fn new(caller: Caller, work: Kind) -> Self {
-        Self { caller, work }
+        Self { caller, work: Some(work) }
+    }
+
+    /// Calls that wait for no permit.
+    pub fn in_foreground(&self) -> Self {
+        Self { caller: self.caller.clone(), work: None }
+    }
+
+    /// A page of the outbox of this host.
+    pub async fn outbox(&self, request: &OutboxRequest) -> Result<OutboxPage, CallError> {
+        self.post(self.caller.me(), OUTBOX_PATH, request).await
     }
 
     /// The client that makes the calls.

@@ -247,6 +247,7 @@ impl Store {
             recent: false,
         };
         ReapCheckAnswer {
+            actors: Vec::new(),
             ring: self.agents.snapshot().version,
             store: content.id,
             epoch: 1,

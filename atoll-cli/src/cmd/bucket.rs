@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use atoll_client::{
-    BucketDocument, BucketProps, Client, Durability, Quorum, Reconciliation, WriteQuorum,
+    BucketDocument, BucketProps, Client, Durability, Quorum, Reconciliation, Regions, WriteQuorum,
 };
 use clap::{Args, Subcommand};
 use dynamo_core::key::Bucket;
@@ -148,6 +148,9 @@ pub struct Set {
     /// Allow the answer "not there" without confirmation by enough primaries: true or false.
     #[arg(long)]
     pub notfound_ok: Option<bool>,
+    /// Regions that get the objects: all, or none but this one.
+    #[arg(long, value_parser = regions)]
+    pub regions: Option<Regions>,
     #[command(flatten)]
     pub wait: Wait,
 }
@@ -158,6 +161,10 @@ fn reconciliation(text: &str) -> Result<Reconciliation, String> {
         "lww" => Ok(Reconciliation::Lww),
         _ => Err("expected siblings or lww".to_owned()),
     }
+}
+
+fn regions(text: &str) -> Result<Regions, String> {
+    serde_json::from_value(json!(text)).map_err(|_| "expected all or none".to_owned())
 }
 
 impl Set {
@@ -190,6 +197,10 @@ impl BucketCommand {
                 let props = set.apply(before).validated().map_err(|(name, error)| {
                     Failure::new(exit::USAGE, format!("{name} {error}"))
                 })?;
+                // First, so that a bucket which stays here may get an n that the others do not have.
+                if let Some(regions) = set.regions {
+                    cluster.set_bucket_regions(&set.bucket, regions).await?;
+                }
                 let bucket = cluster.set_bucket_props(&set.bucket, &props).await?;
                 return set.wait.after(client, &bucket, before.n, output).await;
             }
@@ -227,6 +238,9 @@ fn print(document: &BucketDocument, output: Output) -> Result<(), Failure> {
         for (name, value) in fields {
             rows.add_row(vec![name, cell(&value)]);
         }
+    }
+    if !document.regions.is_all() {
+        rows.add_row(vec!["regions", "none"]);
     }
     output.table(&rows)?;
     for warning in &document.warnings {

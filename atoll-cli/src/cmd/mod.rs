@@ -29,6 +29,7 @@ pub(crate) mod peers;
 pub(crate) mod plan;
 pub(crate) mod put;
 pub(crate) mod ready;
+pub(crate) mod region;
 pub(crate) mod repair;
 pub(crate) mod ring;
 pub(crate) mod safe_to_stop;
@@ -120,6 +121,7 @@ async fn run_with_client(command: Command, global: &Global, output: Output) -> D
         Command::LogLevel(args) => args.run(&client, output).await,
         Command::AntiEntropy => anti_entropy::run(&client, output).await,
         Command::Peers => peers::run(&client, output).await,
+        Command::Region(command) => command.run(&client, output).await,
         Command::Compact(args) => args.run(&client, output).await,
         Command::Repair(args) => args.run(&client, output).await,
         Command::Verify(args) => verify::run(args, &client, output).await,

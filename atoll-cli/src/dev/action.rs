@@ -20,6 +20,8 @@ pub(super) async fn run(action: Action, output: Output) -> Done {
             (data, Request::Resume { host, service })
         }
         Action::AddHost(data) => (data, Request::AddHost),
+        Action::Cut(data) => (data, Request::Link { is_cut: true }),
+        Action::Heal(data) => (data, Request::Link { is_cut: false }),
         Action::List(data) => (data, Request::List),
     };
     let (message, processes) = ask(&data.data, &request).await?;

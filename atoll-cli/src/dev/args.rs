@@ -43,6 +43,13 @@ pub struct ClusterArgs {
     /// long as the directory's cluster exists.
     #[arg(long)]
     pub secure: bool,
+    /// Number of linked clusters. The second has its ports 2,000 higher, and its data in the folder
+    /// region-2 of the directory. Default: 1, or that of the data.
+    #[arg(long, value_parser = clap::value_parser!(u8).range(1..=2))]
+    pub regions: Option<u8>,
+    /// Milliseconds that a round trip between the regions takes in this run.
+    #[arg(long, value_name = "MS", default_value_t = 0)]
+    pub round_trip_ms: u16,
     /// Let web pages of this origin use the cluster in this run. May be repeated.
     #[arg(long, value_name = "ORIGIN")]
     pub allow_origin: Vec<String>,
@@ -68,6 +75,10 @@ pub enum Action {
     Resume(HostArgs),
     /// Start one host more, for `atoll stage join`
     AddHost(DataArgs),
+    /// Cut the link between the two regions
+    Cut(DataArgs),
+    /// Heal the link between the two regions
+    Heal(DataArgs),
     /// List hosts and processes
     List(DataArgs),
 }

@@ -10,6 +10,7 @@ use service_kit::disk::datadir::{create_private_dir, write_atomic};
 use service_kit::http::origins::Origins;
 
 use crate::dev::args::{ClusterArgs, HOSTS_MAX, PORTS_PER_HOST};
+use crate::dev::regions::OtherRegion;
 use crate::dev::security;
 use crate::exit;
 use crate::output::Failure;
@@ -67,6 +68,9 @@ pub struct ClusterFile {
     /// Further relaxed prefixes of the Redis listeners. They are not stored.
     #[serde(skip)]
     pub relaxed_prefixes: Vec<String>,
+    /// The region that it is linked with. It is not stored.
+    #[serde(skip)]
+    pub other_region: Option<OtherRegion>,
 }
 
 /// A data directory that only this process may use, until it ends.
@@ -247,6 +251,7 @@ fn create(args: &ClusterArgs) -> Result<ClusterFile, Failure> {
     Ok(ClusterFile {
         origins: Vec::new(),
         relaxed_prefixes: Vec::new(),
+        other_region: None,
         kind: MARKER.to_owned(),
         format: FORMAT,
         secret: service_kit::text::hex(&secret),
@@ -269,6 +274,8 @@ mod tests {
         ClusterArgs {
             allow_origin: Vec::new(),
             relaxed_prefix: Vec::new(),
+            regions: None,
+            round_trip_ms: 0,
             hosts: None,
             base_port: None,
             data: data.to_owned(),

@@ -38,6 +38,7 @@ pub(crate) enum Request {
     Pause { host: u16, service: Option<Service> },
     Resume { host: u16, service: Option<Service> },
     AddHost,
+    Link { is_cut: bool },
     List,
 }
 

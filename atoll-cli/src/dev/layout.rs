@@ -9,6 +9,7 @@ use service_kit::launch::RuntimeConfig;
 
 use crate::dev::args::{PORTS_PER_HOST, Service};
 use crate::dev::cluster_file::ClusterFile;
+use crate::dev::regions::OtherRegion;
 use crate::dev::security;
 
 /// The address that everything listens on.
@@ -105,6 +106,9 @@ impl Place {
                 line("membership", quoted(&agent));
                 line("storage", quoted(&address(cluster, self.host, Service::StorageNode, 0)));
                 line("exchange_interval_s", EXCHANGE_INTERVAL_S.to_string());
+                if let Some(region) = &cluster.other_region {
+                    link(region, &mut line);
+                }
             }
             Service::Membership => {
                 line("name", quoted(&node_name(self.host)));
@@ -160,6 +164,15 @@ pub fn node_name(host: u16) -> String {
     format!("host-{host}")
 }
 
+/// The settings of a worker for the other region.
+fn link(region: &OtherRegion, line: &mut impl FnMut(&str, String)) {
+    line(&format!("\n[regions.{}]\nrouters", region.name), list([&region.url]));
+    if let Some((ca, key)) = &region.credentials {
+        line("ca_file", quoted(&ca.to_string_lossy()));
+        line("key_file", quoted(&key.to_string_lossy()));
+    }
+}
+
 /// Texts as an array of TOML.
 fn list<'a>(texts: impl IntoIterator<Item = &'a String>) -> String {
     let texts: Vec<String> = texts.into_iter().map(|text| quoted(text)).collect();
@@ -200,6 +213,7 @@ mod tests {
     fn cluster() -> ClusterFile {
         ClusterFile {
             origins: vec!["http://localhost:3000".to_owned()],
+            other_region: None,
             relaxed_prefixes: vec!["rate:".to_owned()],
             kind: String::new(),
             format: 1,

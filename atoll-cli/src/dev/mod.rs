@@ -8,6 +8,7 @@
 //! | [`child`] | one process |
 //! | [`supervisor`] | all processes and their states |
 //! | [`control`] | requests of other `atoll dev` commands to the supervisor |
+//! | `regions` | a second cluster, and the link between the two |
 //! | `here` | the cluster of the current folder |
 //! | [`founding`], [`ready`] | from processes to a cluster that answers |
 //! | [`run`](mod@run), [`action`] | the commands |
@@ -24,6 +25,7 @@ mod founding;
 pub(crate) mod here;
 pub mod layout;
 mod ready;
+mod regions;
 mod run;
 mod security;
 mod supervisor;

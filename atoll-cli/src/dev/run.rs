@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use crate::dev::action::process_table;
 use crate::dev::args::{ClusterArgs, Service};
@@ -13,6 +13,7 @@ use crate::dev::control::{self, ControlCall};
 use crate::dev::founding::found;
 use crate::dev::layout::Place;
 use crate::dev::ready::wait_until_ready;
+use crate::dev::regions;
 use crate::dev::security::{Access, admin_key_file};
 use crate::dev::supervisor::Supervisor;
 use crate::exit;
@@ -52,13 +53,27 @@ impl Stop {
 }
 
 pub(super) async fn run(args: ClusterArgs, output: Output) -> Done {
+    let mut first = DataDir::open(&args)?;
+    let Some(second) = regions::second(&mut first, &args)? else {
+        return run_cluster(first, None, output).await;
+    };
+    let (link, delay) =
+        (watch::Sender::new(false), Duration::from_millis(args.round_trip_ms.into()) / 2);
+    for dir in [&first, &second] {
+        regions::serve_link(dir, delay, link.subscribe()).await?;
+    }
+    let [first, second] = [first, second].map(|dir| run_cluster(dir, Some(link.clone()), output));
+    // If one fails, the processes of the other end with this one.
+    tokio::try_join!(first, second).map(|(code, _)| code)
+}
+
+async fn run_cluster(dir: DataDir, link: Option<watch::Sender<bool>>, output: Output) -> Done {
     let started = Instant::now();
     // Listen before the first child starts, so that no signal is missed from then on.
     let mut stop = Stop::listen()?;
-    let dir = DataDir::open(&args)?;
     let is_new = dir.is_new;
     let access = if dir.cluster.secure { Access::to(&dir.path)? } else { Access::default() };
-    let mut supervisor = Supervisor::new(dir, output);
+    let mut supervisor = Supervisor::new(dir, link, output);
     let places = supervisor.places();
     supervisor.check_ports(&places)?;
     let (asked, mut requests) = mpsc::channel::<ControlCall>(REQUESTS_MAX);
@@ -182,5 +197,9 @@ fn announce(
         ),
         None => format!("sessions over the Redis protocol: redis://{redis}/0"),
     })?;
+    if let Some(other) = &supervisor.dir().cluster.other_region {
+        let try_it = "atoll region list; atoll dev cut; atoll dev heal";
+        output.line(format!("linked with {}: {try_it}\n", other.name))?;
+    }
     Ok(())
 }

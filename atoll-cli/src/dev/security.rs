@@ -21,6 +21,9 @@ use crate::output::Failure;
 /// The id of the key with all permissions.
 const ADMIN: &str = "dev";
 
+/// The id of the key of the other region.
+const LINK: &str = "region";
+
 /// Validity of certificates: longer than anybody keeps a development cluster.
 const LIFETIME: time::Duration = time::Duration::days(3650);
 
@@ -92,23 +95,9 @@ pub(super) fn ensure(root: &Path) -> Result<(), Failure> {
     if keys_file(root).exists() {
         return Ok(());
     }
-    let id: KeyId = ADMIN.parse().expect("a short word is an id");
-    let text = mint(&id, &mut OsEntropy);
-    let version = KeyVersion {
-        version: 1,
-        sha256: KeyDigest::of(&text),
-        created_at: Timestamp(Clock::system().wall()),
-        expires_at: None,
-        revoked_at: None,
-    };
-    let entry = KeyEntry {
-        id,
-        scopes: Scope::ALL.to_vec(),
-        buckets: vec!["*".parse().expect("a star is a pattern")],
-        requests_per_s: None,
-        requests_at_once: None,
-        versions: vec![version],
-    };
+    // Without `replicate`, which earlier releases refuse.
+    let scopes = Scope::ALL.into_iter().filter(|scope| *scope != Scope::Replicate);
+    let (entry, text) = new_key(ADMIN, scopes.collect());
     let file = KeyFile { format: KEY_FILE_FORMAT, keys: vec![entry] };
     let json = file.to_json().map_err(std::io::Error::from)?;
     write_atomic(&admin_key_file(root), format!("{text}\n").as_bytes())?;
@@ -120,6 +109,44 @@ pub(super) fn ensure(root: &Path) -> Result<(), Failure> {
     // This file is written last: if it exists, all others do too.
     write_atomic(&keys_file(root), &json)?;
     Ok(())
+}
+
+/// Creates the API key of the other region if it is missing. Returns the file with its text.
+pub(super) fn ensure_link_key(root: &Path) -> Result<PathBuf, Failure> {
+    let text_file = root.join("link-key");
+    if text_file.exists() {
+        return Ok(text_file);
+    }
+    let mut file =
+        KeyFile::read_all(&keys_file(root)).map_err(|e| Failure::new(exit::CONFIG, e))?;
+    let (entry, text) = new_key(LINK, vec![Scope::Replicate]);
+    file.keys.retain(|key| key.id != entry.id);
+    file.keys.push(entry);
+    write_atomic(&keys_file(root), &file.to_json().map_err(std::io::Error::from)?)?;
+    write_atomic(&text_file, format!("{text}\n").as_bytes())?;
+    Ok(text_file)
+}
+
+/// A key for all buckets, and its text.
+fn new_key(id: &str, scopes: Vec<Scope>) -> (KeyEntry, String) {
+    let id: KeyId = id.parse().expect("a short word is an id");
+    let text = mint(&id, &mut OsEntropy);
+    let version = KeyVersion {
+        version: 1,
+        sha256: KeyDigest::of(&text),
+        created_at: Timestamp(Clock::system().wall()),
+        expires_at: None,
+        revoked_at: None,
+    };
+    let entry = KeyEntry {
+        id,
+        scopes,
+        buckets: vec!["*".parse().expect("a star is a pattern")],
+        requests_per_s: None,
+        requests_at_once: None,
+        versions: vec![version],
+    };
+    (entry, text)
 }
 
 /// Creates the CA and the hosts' certificate. The CA's private key is not kept, so other

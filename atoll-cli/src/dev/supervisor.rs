@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use service_kit::disk::datadir::write_atomic;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::dev::args::Service;
 use crate::dev::child::{self, ChildHandle, Ended, Order};
@@ -39,6 +39,8 @@ struct Process {
 pub(crate) struct Supervisor {
     dir: DataDir,
     output: Output,
+    /// True while the link between two regions is cut; `None` if there is only one.
+    link: Option<watch::Sender<bool>>,
     processes: BTreeMap<(u16, Service), Process>,
     ended_sender: mpsc::UnboundedSender<Ended>,
     ended: mpsc::UnboundedReceiver<Ended>,
@@ -54,10 +56,10 @@ enum Answer {
 }
 
 impl Supervisor {
-    pub(crate) fn new(dir: DataDir, output: Output) -> Self {
+    pub(crate) fn new(dir: DataDir, link: Option<watch::Sender<bool>>, output: Output) -> Self {
         // The channel is unbounded, but it holds at most one message per started child.
         let (ended_sender, ended) = mpsc::unbounded_channel();
-        Self { dir, output, processes: BTreeMap::new(), ended_sender, ended }
+        Self { dir, output, link, processes: BTreeMap::new(), ended_sender, ended }
     }
 
     pub(crate) fn dir(&self) -> &DataDir {
@@ -216,6 +218,13 @@ impl Supervisor {
         match request {
             Request::List => Answer::Now(self.done(String::new())),
             Request::AddHost => self.add_host(),
+            Request::Link { is_cut } => Answer::Now(match &self.link {
+                Some(link) => {
+                    link.send_replace(is_cut);
+                    self.done(format!("the link is {}", if is_cut { "cut" } else { "healed" }))
+                }
+                None => refused("there is one region; start with --regions 2".to_owned()),
+            }),
             Request::Stop { host, service, kill } => self.stop(host, service, kill).await,
             Request::Start { host, service } => self.restart(host, service),
             Request::Pause { host, service } => {

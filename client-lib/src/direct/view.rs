@@ -199,6 +199,7 @@ mod tests {
         RingSnapshot {
             format: RING_FORMAT,
             local_buckets: BTreeSet::new(),
+            links: Vec::new(),
             cluster: ClusterId(1),
             version: RingVersion { number, hash: number },
             partitions: Partitions::new(8).unwrap(),

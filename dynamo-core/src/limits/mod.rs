@@ -1,8 +1,10 @@
 //! Every bound of the system, with its reason and the effect of reaching it. A bound that is
 //! tunable has its default here and its setting in the service's configuration.
 
+mod regions;
 mod repair;
 
+pub use self::regions::*;
 pub use self::repair::*;
 
 /// Bytes of a bucket name. Names are typed by people and appear in every log line; longer: 400.

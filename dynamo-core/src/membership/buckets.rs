@@ -1,11 +1,12 @@
 //! Properties of buckets, as an administrator sets them. They are checked against the cluster,
 //! stamped, and then gossiped with the membership.
 
+use super::links::is_fact;
 use super::registers::BucketEntry;
 use super::view::{Delta, Membership};
 use crate::key::Bucket;
 use crate::limits::BUCKETS_MAX;
-use crate::params::{BucketProps, ParamError};
+use crate::params::{BucketProps, ParamError, Regions};
 use crate::time::WallMs;
 
 /// Why properties are refused.
@@ -51,9 +52,7 @@ pub fn set(
     if known.and_then(|entry| entry.props) == props {
         return Ok(None);
     }
-    if known.is_none() && view.registers().buckets.len() >= BUCKETS_MAX {
-        return Err(BucketError::TooMany);
-    }
+    check_room(view, bucket)?;
     let kept = known.filter(|_| props.is_some()).map(|entry| entry.regions);
     let entry = BucketEntry { stamp: view.stamp(wall), props, regions: kept.unwrap_or_default() };
     let buckets = [(bucket.to_string(), entry)].into();
@@ -72,6 +71,30 @@ pub fn propose(
         return Ok(None);
     }
     set(view, bucket, Some(props), WallMs::default())
+}
+
+/// Sets the regions that get the objects of a bucket, which has its own properties from then on.
+/// Returns `None` if nothing changes.
+pub fn set_regions(
+    view: &Membership,
+    bucket: &Bucket,
+    regions: Regions,
+    wall: WallMs,
+) -> Result<Option<Delta>, BucketError> {
+    let props = Some(view.bucket(bucket).ok_or(BucketError::NotFounded)?);
+    let known = view.registers().buckets.get(bucket.as_str());
+    if known.map_or(Regions::All, |entry| entry.regions) == regions {
+        return Ok(None);
+    }
+    check_room(view, bucket)?;
+    let entry = BucketEntry { stamp: view.stamp(wall), props, regions };
+    Ok(Some(Delta { buckets: [(bucket.to_string(), entry)].into(), ..Delta::default() }))
+}
+
+fn check_room(view: &Membership, bucket: &Bucket) -> Result<(), BucketError> {
+    let known = &view.registers().buckets;
+    let is_full = known.keys().filter(|name| !is_fact(name)).count() >= BUCKETS_MAX;
+    if is_full && !known.contains_key(bucket.as_str()) { Err(BucketError::TooMany) } else { Ok(()) }
 }
 
 /// Warnings about properties that are legal but may surprise.

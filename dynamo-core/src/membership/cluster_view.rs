@@ -12,6 +12,7 @@ use crate::class::Class;
 use crate::id::{ClusterId, NodeId, PartitionId, StoreId};
 use crate::key::{Bucket, NameError, ObjectKey};
 use crate::limits::{BUCKETS_MAX, NODES_KNOWN_MAX};
+use crate::membership::links::Link;
 use crate::membership::member::MemberError;
 use crate::membership::messages::ring::RING_FORMAT;
 use crate::params::{BucketProps, ParamError};
@@ -71,6 +72,8 @@ pub struct ClusterView {
     buckets: BTreeMap<Bucket, BucketProps>,
     /// Buckets whose objects stay in this region.
     local: BTreeSet<Bucket>,
+    /// The other regions, forgotten ones included.
+    links: Vec<Link>,
     /// Every N in use, ascending: that of the defaults and those of the buckets.
     copies: Vec<u8>,
     /// Every class in use, ascending.
@@ -140,6 +143,7 @@ impl ClusterView {
             defaults,
             buckets,
             local,
+            links: snapshot.links,
             copies: copies.into_iter().collect(),
             classes: classes.into_iter().collect(),
         })
@@ -161,11 +165,22 @@ impl ClusterView {
             buckets: self.buckets.iter().map(|(b, props)| (b.to_string(), *props)).collect(),
             buckets_changed: self.buckets_changed,
             local_buckets: self.local.iter().map(Bucket::to_string).collect(),
+            links: self.links.clone(),
         }
     }
 
     pub fn cluster(&self) -> ClusterId {
         self.cluster
+    }
+
+    /// The other regions.
+    pub fn links(&self) -> impl Iterator<Item = &Link> {
+        self.links.iter().filter(|link| !link.forgotten)
+    }
+
+    /// The regions that were given up.
+    pub fn forgotten_links(&self) -> impl Iterator<Item = &Link> {
+        self.links.iter().filter(|link| link.forgotten)
     }
 
     /// The ring's version.

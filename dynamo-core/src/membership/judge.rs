@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 
 use super::history::{Event, HistoryError};
+use super::links::is_fact;
 use super::registers::{BucketEntry, StagedEntry};
 use super::state::{NodeState, Stamp, StateError};
 use super::view::{Delta, Membership};
 use crate::id::{ClusterId, NodeId};
 use crate::key::Bucket;
-use crate::limits::BUCKETS_MAX;
+use crate::limits::{BUCKETS_MAX, LINKS_KNOWN_MAX};
 
 /// Why a part of a delta was not accepted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -112,10 +113,17 @@ impl Membership {
     }
 
     fn judge_buckets(&self, buckets: BTreeMap<String, BucketEntry>, judged: &mut Judged) {
-        let mut room = BUCKETS_MAX.saturating_sub(self.registers.buckets.len());
+        // Each link has two facts. They have room of their own, so that one can always be forgotten.
+        let facts = self.registers.buckets.keys().filter(|name| is_fact(name)).count();
+        let mut for_facts = (4 * LINKS_KNOWN_MAX).saturating_sub(facts);
+        let mut for_buckets = BUCKETS_MAX.saturating_sub(self.registers.buckets.len() - facts);
         for (name, entry) in buckets {
-            let valid = name.parse::<Bucket>().is_ok()
-                && entry.props.is_none_or(|props| props.validated().is_ok());
+            let (valid, room) = if is_fact(&name) {
+                (entry.props.is_none() && entry.regions.is_all(), &mut for_facts)
+            } else {
+                let fits = entry.props.is_none_or(|props| props.validated().is_ok());
+                (fits && name.parse::<Bucket>().is_ok(), &mut for_buckets)
+            };
             let new = !self.registers.buckets.contains_key(&name);
             if !valid {
                 judged.refused.push(Refusal::Bucket);
@@ -123,10 +131,10 @@ impl Membership {
                 judged.refused.push(Refusal::Stamp);
             } else if !self.registers.bucket_is_news(&name, &entry) {
                 judged.known += 1;
-            } else if new && room == 0 {
+            } else if new && *room == 0 {
                 judged.refused.push(Refusal::TooManyBuckets);
             } else {
-                room -= usize::from(new);
+                *room -= usize::from(new);
                 judged.accept.buckets.insert(name, entry);
             }
         }

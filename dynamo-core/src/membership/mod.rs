@@ -9,6 +9,7 @@
 //! | [`state`] | the state that each node publishes: addresses, incarnation, partitions |
 //! | [`registers`] | bucket properties and staged changes: last writer wins |
 //! | [`buckets`] | bucket properties as an administrator sets them |
+//! | [`links`] | the other regions of this cluster |
 //! | [`view`], [`judge`] | all of it together, as one agent knows it; checks of incoming data |
 //! | [`stage`](mod@stage), [`plan`](mod@plan) | stage, plan, commit |
 //! | [`auto_join`](mod@auto_join) | joining without an administrator, once |
@@ -36,6 +37,7 @@ pub mod gossip;
 pub mod history;
 mod host_addresses;
 pub mod judge;
+pub mod links;
 pub mod member;
 pub mod messages;
 pub mod moves;

@@ -34,7 +34,7 @@ pub struct BucketEntry {
     /// The properties; absent after a delete, which must be remembered to win over older writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub props: Option<BucketProps>,
-    /// The regions that get its objects. No command sets it yet. A change of the properties keeps it.
+    /// The regions that get its objects. A change of the properties keeps it.
     #[serde(default, skip_serializing_if = "Regions::is_all")]
     pub regions: Regions,
 }
@@ -149,7 +149,7 @@ impl StagedEntry {
 /// All registers of one agent.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Registers {
-    /// Bucket properties by name, deleted ones included.
+    /// Bucket properties by name, deleted ones included; also the facts of [`super::links`].
     pub buckets: BTreeMap<String, BucketEntry>,
     /// The staged changes, if there ever were any.
     pub staged: Option<StagedEntry>,

@@ -419,6 +419,7 @@ impl Membership {
                 .filter(|(_, entry)| !entry.regions.is_all())
                 .map(|(name, _)| name.clone())
                 .collect(),
+            links: super::links::links(&self.registers),
         })
     }
 }

@@ -168,6 +168,7 @@ mod tests {
         ClusterView::from_snapshot(RingSnapshot {
             format: RING_FORMAT,
             local_buckets: std::collections::BTreeSet::new(),
+            links: Vec::new(),
             cluster: ClusterId(1),
             version: RingVersion { number: 1, hash: 1 },
             partitions,

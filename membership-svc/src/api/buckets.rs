@@ -6,9 +6,11 @@ use axum::Json;
 use axum::extract::{Path, RawQuery, State};
 use dynamo_core::key::{Bucket, NameError};
 use dynamo_core::membership::buckets::{self, BucketError};
+use dynamo_core::membership::links::check_hosts;
 use dynamo_core::membership::messages::membership::{BucketDocument, BucketsDocument};
 use dynamo_core::membership::view::{Delta, Membership};
 use dynamo_core::params::BucketProps;
+use dynamo_core::regions::messages::BucketRegions;
 use http::StatusCode;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::StrictJson;
@@ -82,6 +84,26 @@ pub async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// `PUT /v1/buckets/{bucket}/regions`.
+///
+/// # Errors
+/// 400 for an invalid name, 501 if a host runs an earlier release.
+pub async fn put_regions(
+    State(state): State<ApiState>,
+    Path(name): Path<String>,
+    StrictJson(BucketRegions { regions }): StrictJson<BucketRegions>,
+) -> Result<Json<BucketDocument>, Problem> {
+    let (agent, bucket) = (&state.agent, parse(&name)?);
+    check_hosts(&agent.view()).map_err(|error| super::regions::refused(&error))?;
+    let wall = agent.clock.wall();
+    let setting = agent.change(|view| buckets::set_regions(view, &bucket, regions, wall));
+    if setting.await.map_err(|error| problem(error, |error| refused(&error)))? {
+        tracing::info!(target: "audit", %bucket, ?regions, "the regions of a bucket are set");
+        crate::gossip::announce(agent, &state.client).await;
+    }
+    document(&agent.view(), &bucket).map(Json)
+}
+
 async fn set(
     state: &ApiState,
     bucket: &Bucket,
@@ -105,6 +127,7 @@ fn document(view: &Membership, bucket: &Bucket) -> Result<BucketDocument, Proble
         bucket: bucket.to_string(),
         own: entry.is_some_and(|entry| entry.props.is_some()),
         props,
+        regions: entry.map(|entry| entry.regions).unwrap_or_default(),
         warnings: buckets::warnings(view, &props),
     })
 }

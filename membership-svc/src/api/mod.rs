@@ -6,6 +6,7 @@
 //! | [`ring`] | `GET /v1/ring` |
 //! | [`cluster`] | `GET /v1/cluster`, `…/plan`, `POST …/stage`, `…/commit`, `DELETE …/stage` |
 //! | [`buckets`] | `/v1/buckets` |
+//! | [`regions`] | `/v1/regions` |
 //! | [`node`] | `GET /v1/node`, `POST /v1/local/storage` |
 //! | [`gossip`] | `POST /v1/gossip` |
 //!
@@ -15,6 +16,7 @@ pub mod buckets;
 pub mod cluster;
 pub mod gossip;
 pub mod node;
+pub mod regions;
 pub mod ring;
 pub mod routes;
 

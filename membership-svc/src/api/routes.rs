@@ -10,7 +10,7 @@ use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
 use service_kit::http::routes::Host;
 use service_kit::http::{log_level, routes};
 
-use super::{ApiState, buckets, cluster, gossip, node, ring};
+use super::{ApiState, buckets, cluster, gossip, node, regions, ring};
 
 /// The pool of requests in flight that a route belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,6 +44,8 @@ pub fn table() -> Vec<Route> {
             .get(Host, buckets::get)
             .put(Host, buckets::put)
             .delete(Host, buckets::delete),
+        route("/v1/buckets/{bucket}/regions", Admin).put(Host, buckets::put_regions),
+        route("/v1/regions/{name}", Admin).put(Host, regions::link).delete(Host, regions::forget),
         route(NODE_PATH, Local).get(Host, node::view),
         route(LOCAL_STORAGE_PATH, Local).post(Host, node::storage),
     ]

@@ -11,6 +11,7 @@
 //! | [`transfers`], [`anti_entropy`] | what the workers of all hosts do |
 //! | [`bulk`] | `/v1/admin/…`: reading and writing everything |
 //! | [`compaction`], [`log_level`] | `/v1/admin/…`: files and logs of the nodes |
+//! | [`regions`] | `/v1/regions…`, `/v1/link/…`: other regions, and their requests |
 //! | [`batch`] | many requests for objects in one body |
 
 pub mod anti_entropy;
@@ -25,6 +26,7 @@ pub mod hints;
 pub mod kv;
 pub mod load;
 pub mod log_level;
+pub mod regions;
 pub mod ring;
 pub mod transfers;
 pub mod usage;

@@ -124,7 +124,13 @@ impl Reply {
 
 /// Reports to the balance that `node` has not answered after `waited`, as far as `error` is evidence
 /// against it.
-fn note_failure(balance: &Balance, node: NodeId, now: Mono, waited: Duration, error: &PeerError) {
+pub(crate) fn note_failure(
+    balance: &Balance,
+    node: NodeId,
+    now: Mono,
+    waited: Duration,
+    error: &PeerError,
+) {
     let kind = match error {
         PeerError::NotSent(NotSentReason::Connect(_)) => FailureKind::Refused,
         PeerError::NotSent(NotSentReason::ConnectTimeout) => FailureKind::Timeout { waited },

@@ -15,7 +15,7 @@ use shared::SharedComponents;
 use crate::answer::siblings::with_status;
 use crate::api::{
     anti_entropy, batch, buckets, bulk, cluster, compaction, health, hints, kv, load, log_level,
-    ring, transfers, usage,
+    regions, ring, transfers, usage,
 };
 
 /// The description.
@@ -31,6 +31,7 @@ use crate::api::{
         (name = "objects", description = "Storing and reading objects"),
         (name = "buckets", description = "Buckets, their sizes and their properties"),
         (name = "cluster", description = "Members, ring, health, hints, movements and repairs"),
+        (name = "regions", description = "Other clusters that get the same objects"),
         (name = "admin", description = "Everything that is stored, for backups and verification")
     ),
     paths(
@@ -42,6 +43,8 @@ use crate::api::{
         transfers::transfers, transfers::accept_loss,
         anti_entropy::anti_entropy, anti_entropy::repair, anti_entropy::repair_status,
         bulk::records, bulk::keys, bulk::digest, bulk::merge,
+        regions::list, regions::forget, regions::of_bucket, regions::link::hello, regions::link::digests,
+        regions::link::keys, regions::link::records, regions::link::check, regions::link::reap,
         compaction::status, compaction::start, log_level::read, log_level::change, document,
     ),
     components(schemas(shared::Problem, shared::ReplicaResult)),

@@ -24,10 +24,11 @@ type Needed = &'static [Scope];
 const READ: Needed = &[Scope::Read];
 const WRITE: Needed = &[Scope::Write];
 const ADMIN: Needed = &[Scope::Admin];
+const REPLICATE: Needed = &[Scope::Replicate];
 
 /// The scopes that each route needs. They are written by hand, so that a change of the router's
 /// table is noticed.
-const ROUTES: [(&str, &str, Needed); 43] = [
+const ROUTES: [(&str, &str, Needed); 52] = [
     ("GET", "/v1/kv/{bucket}/{*key}", READ),
     ("HEAD", "/v1/kv/{bucket}/{*key}", READ),
     ("PUT", "/v1/kv/{bucket}/{*key}", WRITE),
@@ -69,6 +70,15 @@ const ROUTES: [(&str, &str, Needed); 43] = [
     ("POST", "/v1/admin/compaction", ADMIN),
     ("GET", "/v1/admin/log-level", ADMIN),
     ("PUT", "/v1/admin/log-level", ADMIN),
+    ("GET", "/v1/regions", &[]),
+    ("DELETE", "/v1/regions/{name}", ADMIN),
+    ("PUT", "/v1/buckets/{bucket}/regions", ADMIN),
+    ("POST", "/v1/link/hello", REPLICATE),
+    ("POST", "/v1/link/digests", REPLICATE),
+    ("POST", "/v1/link/keys", REPLICATE),
+    ("POST", "/v1/link/records", REPLICATE),
+    ("POST", "/v1/link/check", REPLICATE),
+    ("POST", "/v1/link/reap", REPLICATE),
     ("GET", "/v1/stats", &[]),
     ("GET", "/openapi.json", &[]),
 ];
@@ -148,6 +158,7 @@ fn everybody() -> Vec<Who> {
         ),
         Who::new("admin", &[Scope::Admin], "*"),
         Who::new("root", &Scope::ALL, "*"),
+        Who::new("region", &[Scope::Replicate], "*"),
     ]
 }
 
@@ -172,7 +183,8 @@ fn ask(cluster: &Cluster, key: &str, method: &str, target: &str, more: &[(&str, 
 
 /// A pattern with values for its placeholders.
 fn target(pattern: &str) -> String {
-    let places = [("{bucket}", "b"), ("{*key}", "k"), ("{partition}", "0"), ("{id}", "1")];
+    let places =
+        [("{bucket}", "b"), ("{*key}", "k"), ("{partition}", "0"), ("{id}", "1"), ("{name}", "us")];
     places.iter().fold(pattern.to_owned(), |target, (place, value)| target.replace(place, value))
 }
 

@@ -147,7 +147,9 @@ impl KeyEntry {
         if self.scopes.is_empty() {
             return Err("no scopes".to_owned());
         }
-        if self.buckets.is_empty() && self.scopes.iter().any(|scope| *scope != Scope::Admin) {
+        if self.buckets.is_empty()
+            && self.scopes.iter().any(|scope| !matches!(scope, Scope::Admin | Scope::Replicate))
+        {
             return Err("no buckets".to_owned());
         }
         if self.buckets.len() > API_KEY_BUCKETS_MAX {

@@ -22,10 +22,14 @@ pub enum Scope {
     /// Change and inspect the cluster; not bound to buckets. This includes backups, which contain
     /// everything.
     Admin,
+    /// Act as another region: compare, read, merge and remove the records of all buckets that take
+    /// part. It is not bound to buckets, and earlier releases refuse a file of keys that has it.
+    Replicate,
 }
 
 impl Scope {
-    pub const ALL: [Self; 5] = [Self::Read, Self::Write, Self::Delete, Self::List, Self::Admin];
+    pub const ALL: [Self; 6] =
+        [Self::Read, Self::Write, Self::Delete, Self::List, Self::Admin, Self::Replicate];
 
     /// Its name.
     pub fn as_str(self) -> &'static str {
@@ -35,6 +39,7 @@ impl Scope {
             Self::Delete => "delete",
             Self::List => "list",
             Self::Admin => "admin",
+            Self::Replicate => "replicate",
         }
     }
 }
@@ -46,7 +51,7 @@ impl FromStr for Scope {
         Self::ALL
             .into_iter()
             .find(|scope| scope.as_str() == text)
-            .ok_or_else(|| "a scope is read, write, delete, list or admin".to_owned())
+            .ok_or_else(|| "a scope is read, write, delete, list, admin or replicate".to_owned())
     }
 }
 

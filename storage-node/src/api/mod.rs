@@ -23,6 +23,7 @@ pub mod coordinate;
 pub mod hints;
 pub mod names;
 pub mod operations;
+pub mod outbox;
 pub mod partitions;
 pub mod reap;
 pub mod replica;

@@ -46,7 +46,7 @@ pub async fn check(
     .await?
     .map_err(store_problem)?;
     let (store, epoch) = (api.node.epochs.file().store_id, api.node.epochs.actor().epoch);
-    Ok(JsonAnswer(ReapCheckAnswer { ring, store, epoch, presence }))
+    Ok(JsonAnswer(ReapCheckAnswer { ring, store, epoch, presence, actors: Vec::new() }))
 }
 
 /// `GET /v1/reap/horizon`.

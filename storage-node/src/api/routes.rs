@@ -6,6 +6,7 @@ use dynamo_core::operators::messages::load::LOAD_PATH;
 use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
 use dynamo_core::operators::messages::peers::PEERS_PATH;
 use dynamo_core::operators::messages::usage::{HOST_PATH, USAGE_PATH};
+use dynamo_core::regions::messages::OUTBOX_PATH;
 use dynamo_core::repair::messages::partition::{
     PARTITION_PAGE_PATH, PARTITIONS_DROP_PATH, PARTITIONS_HOLD_PATH, PARTITIONS_PATH,
     PARTITIONS_RELEASE_PATH,
@@ -21,8 +22,8 @@ use dynamo_core::versions::messages::watch::COORDINATE_WATCH_PATH;
 use service_kit::http::{log_level, routes};
 
 use super::{
-    Api, compaction, coordinate, hints, names, operations, partitions, reap, replica, replica_json,
-    status, tree, usage, watch,
+    Api, compaction, coordinate, hints, names, operations, outbox, partitions, reap, replica,
+    replica_json, status, tree, usage, watch,
 };
 use crate::peers::probe::PING_PATH;
 
@@ -95,6 +96,7 @@ pub fn table() -> Vec<Route> {
         route(REAP_CHECK_PATH, Background).post(Host, reap::check),
         route(REAP_PATH, Background).post(Host, reap::reap),
         route(REAP_HORIZON_PATH, Admin).get(Host, reap::horizon),
+        route(OUTBOX_PATH, Replica).post(Host, outbox::page),
         route(PING_PATH, Never).get(Known, status::ping),
     ]
 }

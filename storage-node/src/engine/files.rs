@@ -21,10 +21,11 @@ use crate::limits::{LOG_BYTES_MAX, LOG_BYTES_MIN, LOG_PART_OF_CACHE, LOG_PART_OF
 
 /// The tables of the main file. redb finds them by name. The commit log has only their places in
 /// this list, so a new one comes last: an earlier build then skips its changes in the log.
-pub(crate) const TABLES: &[&str] = &["records", "meta", "tree", "names", "expiries"];
+pub(crate) const TABLES: &[&str] = &["records", "meta", "tree", "names", "expiries", "outbox"];
 
 /// The tables of the main file with a commit log, which needs a table of its own.
-pub(crate) const LOGGED_TABLES: &[&str] = &["records", "meta", "tree", "names", "expiries", "log"];
+pub(crate) const LOGGED_TABLES: &[&str] =
+    &["records", "meta", "tree", "names", "expiries", "outbox", "log"];
 
 /// Name of the main file in the data directory.
 pub const RECORDS_FILE: &str = "records.redb";

@@ -89,6 +89,8 @@ metrics! {
             "Stored records that failed their checksum.";
         pub shed_bytes: IntCounter = "atoll_store_expired_bytes_total",
             "Bytes that expired values have given up.";
+        pub outbox_overflows: IntCounter = "atoll_store_outbox_overflows_total",
+            "Writes that a full outbox did not take. A comparison brings them to the other regions.";
         pub corrupt_keys: IntGauge = "atoll_corrupt_keys",
             "Keys whose record is unreadable and not repaired yet.";
         pub read_failures: IntCounter = "atoll_store_read_failures_total",

@@ -10,6 +10,7 @@
 //! | [`tree`], [`keys`] | the Merkle tree over the records, and the keys of its leaves |
 //! | [`names`] | the index of names, for listings |
 //! | [`expiries`] | the index of expiries, by which expired values give up their bytes |
+//! | [`outbox`] | the keys that wait to be sent to other regions |
 //! | [`scrub`] | comparison of tree and records |
 //! | `corrupt`, `replacement` | records that failed their checksum; the file that replaces a damaged one |
 //! | [`partitions`], [`pages`] | partitions held, released and dropped; partitions read page by page |
@@ -33,6 +34,7 @@ pub mod keys;
 pub mod merge;
 pub mod meta;
 pub mod names;
+pub mod outbox;
 pub mod pages;
 pub mod partitions;
 pub mod preload;
@@ -151,6 +153,7 @@ impl Store {
             tree,
             names,
             watchers: Arc::default(),
+            outbox: outbox::Outbox::default(),
             metrics,
             life: Arc::default(),
             tree_preloaded: AtomicU64::new(0),

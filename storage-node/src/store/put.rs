@@ -70,6 +70,8 @@ pub(crate) struct PutJob {
     minted: Option<Box<Minted>>,
     /// The dot to remove from the deduplication cache if the commit fails.
     remembered: Option<Dot>,
+    /// True if another region waits for the put.
+    is_in_outbox: bool,
 }
 
 impl PutJob {
@@ -78,7 +80,15 @@ impl PutJob {
         request: PutRequest,
         listener: PutListener,
     ) -> Self {
-        Self { shared, request, listener, refused: None, minted: None, remembered: None }
+        Self {
+            shared,
+            request,
+            listener,
+            refused: None,
+            minted: None,
+            remembered: None,
+            is_in_outbox: false,
+        }
     }
 
     fn decide(&mut self, local: &Record) -> Result<Minted, PutError> {
@@ -174,6 +184,9 @@ impl WriteJob for PutJob {
                     self.note_siblings(&local, &minted.record);
                     self.remember(&minted);
                 }
+                // A repetition too: the coordinator of the first attempt may be gone.
+                let object = (&self.request.object, &key[..]);
+                self.is_in_outbox = self.shared.note_for_regions(object, &minted.record, tables)?;
                 self.minted = Some(Box::new(minted));
             }
         }
@@ -193,6 +206,9 @@ impl WriteJob for PutJob {
         }
         if committed.is_ok() && self.remembered.is_some() {
             self.shared.watchers.wake(self.request.object.position());
+        }
+        if self.is_in_outbox {
+            self.shared.outbox.written.notify_waiters();
         }
         let result = match self.refused.take() {
             Some(refused) => Err(refused),

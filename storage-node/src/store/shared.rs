@@ -20,6 +20,7 @@ use service_kit::time::Clock;
 use super::corrupt::CorruptKeys;
 use super::expiries;
 use super::names::NamesKeeper;
+use super::outbox::Outbox;
 use super::tree::{Suspicion, TreeKeeper, leaf_of};
 use super::watchers::Watchers;
 use crate::engine::Tables;
@@ -37,6 +38,7 @@ pub(crate) struct StoreShared {
     pub(crate) tree: TreeKeeper,
     pub(crate) names: NamesKeeper,
     pub(crate) watchers: Arc<Watchers>,
+    pub(crate) outbox: Outbox,
     pub(crate) metrics: StoreMetrics,
     /// Number of times that the file was replaced, see [`Store::life`](super::Store::life).
     pub(crate) life: Arc<AtomicU64>,

@@ -16,5 +16,8 @@ pub(crate) const NAMES: TableId = TableId(3);
 /// The index of expiries, see [`expiries`](super::expiries).
 pub(crate) const EXPIRIES: TableId = TableId(4);
 
+/// The keys that wait for other regions, see [`outbox`](super::outbox).
+pub(crate) const OUTBOX: TableId = TableId(5);
+
 /// The version of the format that this build writes.
 pub(crate) const STORE_FORMAT: u8 = 2;

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use super::eventually;
 use super::http::Http;
-use super::ports::free_block;
+use super::ports::{free_block, free_pair};
 
 /// A process type of one host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,6 +45,7 @@ pub struct Cluster {
     hosts: u16,
     base: u16,
     secure: bool,
+    has_regions: bool,
     env: Vec<(&'static str, String)>,
     dev: Option<Child>,
     /// A client for requests to it.
@@ -57,7 +58,7 @@ impl Cluster {
     /// # Panics
     /// If the cluster does not come up.
     pub fn start(binary: &str, hosts: u16) -> Self {
-        Self::start_with(binary, hosts, false, Vec::new())
+        Self::unlaunched(binary, hosts, free_block(hosts)).launched()
     }
 
     /// Like [`Self::start`], with TLS and keys.
@@ -65,7 +66,19 @@ impl Cluster {
     /// # Panics
     /// If the cluster does not come up.
     pub fn start_secure(binary: &str, hosts: u16) -> Self {
-        Self::start_with(binary, hosts, true, Vec::new())
+        let mut cluster = Self::unlaunched(binary, hosts, free_block(hosts));
+        cluster.secure = true;
+        cluster.launched()
+    }
+
+    /// Starts two regions with 80 ms between them. The methods are about the first.
+    ///
+    /// # Panics
+    /// If the first does not come up.
+    pub fn start_regions(binary: &str, hosts: u16, secure: bool) -> Self {
+        let mut cluster = Self::unlaunched(binary, hosts, free_pair(hosts));
+        (cluster.secure, cluster.has_regions) = (secure, true);
+        cluster.launched()
     }
 
     /// Like [`Self::start`], with variables in the environment of every process.
@@ -73,28 +86,29 @@ impl Cluster {
     /// # Panics
     /// If the cluster does not come up.
     pub fn start_in(binary: &str, hosts: u16, env: Vec<(&'static str, String)>) -> Self {
-        Self::start_with(binary, hosts, false, env)
+        let mut cluster = Self::unlaunched(binary, hosts, free_block(hosts));
+        cluster.env = env;
+        cluster.launched()
     }
 
-    fn start_with(
-        binary: &str,
-        hosts: u16,
-        secure: bool,
-        env: Vec<(&'static str, String)>,
-    ) -> Self {
+    fn launched(mut self) -> Self {
+        self.launch();
+        self
+    }
+
+    fn unlaunched(binary: &str, hosts: u16, base: u16) -> Self {
         let folder = tempfile::Builder::new().prefix("atoll-it-").tempdir().expect("a temp dir");
-        let mut cluster = Self {
+        Self {
             binary: binary.into(),
             folder,
             hosts,
-            base: free_block(hosts),
-            secure,
-            env,
+            base,
+            secure: false,
+            has_regions: false,
+            env: Vec::new(),
             dev: None,
             http: Http::new(),
-        };
-        cluster.launch();
-        cluster
+        }
     }
 
     /// The cluster's data directory.
@@ -208,6 +222,9 @@ impl Cluster {
             .arg("--data")
             .arg(self.data())
             .args(self.secure.then_some("--secure"))
+            .args(
+                self.has_regions.then_some(["--regions=2", "--round-trip-ms=80"]).iter().flatten(),
+            )
             .envs(self.env.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("a second handle on the log"))

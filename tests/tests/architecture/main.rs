@@ -46,7 +46,7 @@ const CORE_DEPENDENCIES: &[&str] = &[
 
 /// Chapters of the core, the lowest first. The modules beside them are below all chapters.
 const CHAPTERS: &[&str] =
-    &["wire", "ring", "versions", "membership", "requests", "repair", "operators"];
+    &["wire", "ring", "versions", "membership", "requests", "repair", "regions", "operators"];
 
 /// Floors of the kit, the lowest first. A module imports only from lower floors.
 const KIT_FLOORS: &[&[&str]] = &[

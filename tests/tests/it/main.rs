@@ -20,6 +20,7 @@ mod load;
 mod modes;
 mod operations;
 mod redis;
+mod regions;
 mod restart;
 mod retries;
 mod rolling;

@@ -23,7 +23,7 @@ use crate::principal::{Principal, Shown, Signed, Who};
 /// The routes of the membership agent and of the worker; all are for hosts. The list is written by
 /// hand, so that a change of their tables is noticed. Storage nodes have such a list in their own
 /// tests.
-const ROUTES: [(Process, &str, &str); 26] = [
+const ROUTES: [(Process, &str, &str); 30] = [
     (Process::Membership, "POST", "/v1/gossip"),
     (Process::Membership, "GET", "/v1/ring"),
     (Process::Membership, "GET", "/v1/cluster"),
@@ -37,6 +37,9 @@ const ROUTES: [(Process, &str, &str); 26] = [
     (Process::Membership, "GET", "/v1/buckets/{bucket}"),
     (Process::Membership, "PUT", "/v1/buckets/{bucket}"),
     (Process::Membership, "DELETE", "/v1/buckets/{bucket}"),
+    (Process::Membership, "PUT", "/v1/buckets/{bucket}/regions"),
+    (Process::Membership, "PUT", "/v1/regions/{name}"),
+    (Process::Membership, "DELETE", "/v1/regions/{name}"),
     (Process::Membership, "GET", "/v1/node"),
     (Process::Membership, "POST", "/v1/local/storage"),
     (Process::Worker, "GET", "/v1/anti-entropy"),
@@ -49,6 +52,7 @@ const ROUTES: [(Process, &str, &str); 26] = [
     (Process::Worker, "PUT", "/v1/anti-entropy/repair/{id}"),
     (Process::Worker, "GET", "/v1/transfers"),
     (Process::Worker, "POST", "/v1/transfers/accept-loss"),
+    (Process::Worker, "GET", "/v1/regions"),
     (Process::Worker, "GET", "/v1/ping"),
 ];
 

@@ -249,7 +249,13 @@ impl Principal {
         } else {
             Bytes::new()
         };
-        let places = [("{bucket}", "b"), ("{*key}", "k"), ("{partition}", "0"), ("{id}", "1")];
+        let places = [
+            ("{bucket}", "b"),
+            ("{*key}", "k"),
+            ("{partition}", "0"),
+            ("{id}", "1"),
+            ("{name}", "us"),
+        ];
         let path = places
             .iter()
             .fold(pattern.to_owned(), |path, (place, value)| path.replace(place, value));

@@ -21,6 +21,7 @@ use std::ops::RangeInclusive;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{ClusterId, Incarnation, NodeId};
+use crate::membership::links::is_fact;
 use crate::membership::registers::{BucketEntry, WriteStamp};
 use crate::membership::state::{NodeState, STATE_RANGES, Stamp};
 use crate::membership::view::Delta;
@@ -33,12 +34,13 @@ pub const GOSSIP_PATH: &str = "/v1/gossip";
 pub const GOSSIP_PROTOCOL: u32 = 1;
 
 /// The version that also has [`BucketEntry::regions`]. Only messages with a bucket that stays in its
-/// region are written in it. This build passes such a bucket on, and lets nobody make one.
+/// region are written in it.
 pub const GOSSIP_PROTOCOL_REGIONS: u32 = 2;
 
 /// The version that also has [`StoreState::buckets`](crate::membership::state::StoreState::buckets).
 /// It is written only to an agent that has said in this round that it reads it, in the header
-/// [`GOSSIP_READS`](crate::wire::headers::GOSSIP_READS) or by using it.
+/// [`GOSSIP_READS`](crate::wire::headers::GOSSIP_READS) or by using it. It also has the facts of
+/// [links](crate::membership::links), which are made only if all agents read it.
 pub const GOSSIP_PROTOCOL_BUCKETS: u32 = 3;
 
 /// The versions that this build reads. A release that brings a new form reads it and writes the old
@@ -126,7 +128,8 @@ impl GossipBody {
         let mut states = delta.into_iter().flat_map(|delta| &delta.states);
         let mut buckets = delta.into_iter().flat_map(|delta| delta.buckets.values());
         let wants_buckets = matches!(self, Self::Push { want, .. } if want.with_buckets);
-        if wants_buckets || states.any(NodeState::has_buckets) {
+        let has_links = delta.is_some_and(|delta| delta.buckets.keys().any(|name| is_fact(name)));
+        if wants_buckets || has_links || states.any(NodeState::has_buckets) {
             GOSSIP_PROTOCOL_BUCKETS
         } else if buckets.all(|entry: &BucketEntry| entry.regions.is_all()) {
             GOSSIP_PROTOCOL

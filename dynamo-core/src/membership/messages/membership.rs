@@ -11,7 +11,7 @@ use crate::membership::history::Change;
 use crate::membership::member::{Addresses, MemberStatus};
 use crate::membership::registers::StagedChange;
 use crate::membership::state::StoreState;
-use crate::params::BucketProps;
+use crate::params::{BucketProps, Regions};
 use crate::ring::{PartitionSet, RingVersion};
 
 /// `GET`: the node and the state of its agent, a [`NodeView`].
@@ -300,6 +300,9 @@ pub struct BucketDocument {
     pub own: bool,
     /// The properties.
     pub props: BucketProps,
+    /// `none` if its objects stay in this region.
+    #[serde(default, skip_serializing_if = "Regions::is_all")]
+    pub regions: Regions,
     /// Warnings about properties that are legal but may surprise.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,

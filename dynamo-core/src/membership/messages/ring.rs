@@ -13,6 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::by_bucket::ByBucket;
 use crate::id::{ClusterId, Incarnation, NodeId, StoreId};
+use crate::membership::links::Link;
 use crate::membership::member::{Addresses, MemberStatus};
 use crate::membership::state::NodeState;
 use crate::params::{BucketProps, Durability, Quorum, Reconciliation, WriteQuorum};
@@ -119,6 +120,9 @@ pub struct RingSnapshot {
     /// Buckets whose objects stay in this region.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub local_buckets: BTreeSet<String>,
+    /// The other regions, forgotten ones included.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub links: Vec<Link>,
     /// Hybrid time of the latest change of any bucket's properties.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub buckets_changed: Option<u64>,

@@ -71,6 +71,7 @@ fn view(partitions: u32, before: u32, owners: u32) -> ClusterView {
             defaults: props(3),
             buckets: BUCKETS[1..].iter().map(|(name, n)| ((*name).into(), props(*n))).collect(),
             local_buckets: BTreeSet::new(),
+            links: Vec::new(),
             buckets_changed: None,
         })
         .unwrap()

@@ -91,6 +91,7 @@ mod tests {
         let snapshot = RingSnapshot {
             format: RING_FORMAT,
             local_buckets: BTreeSet::new(),
+            links: Vec::new(),
             cluster: ClusterId(1),
             version: RingVersion { number: 1, hash: 1 },
             partitions,

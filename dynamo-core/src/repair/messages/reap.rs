@@ -104,6 +104,9 @@ pub struct ReapCheckAnswer {
     pub epoch: u64,
     /// One per object, in the order of the request.
     pub presence: Vec<ReapPresence>,
+    /// In the answer of a whole region: its nodes with their present epochs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub actors: Vec<(NodeId, u64)>,
 }
 
 impl ReapCheckAnswer {

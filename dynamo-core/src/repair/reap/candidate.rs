@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::id::ActorId;
 use crate::key::ObjectKey;
 use crate::limits::CLOCK_ACTORS_THRESHOLD;
+use crate::membership::cluster_view::ClusterView;
 use crate::repair::merkle::KeyEntry;
 use crate::repair::messages::reap::ReapAction;
 use crate::time::WallMs;
@@ -67,8 +68,13 @@ impl Candidate {
         self.digest
     }
 
+    /// True if another region may have the key.
+    pub fn is_in_other_regions(&self, view: &ClusterView) -> bool {
+        view.links().next().is_some() && !view.class(self.object.bucket()).is_local()
+    }
+
     /// True if it is to be removed, not truncated.
-    pub(super) fn is_dead(&self) -> bool {
+    pub fn is_dead(&self) -> bool {
         self.reason == Reason::Dead
     }
 

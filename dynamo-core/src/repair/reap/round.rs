@@ -4,6 +4,9 @@
 //! from nodes that are no owners but have a copy, then from the owners, last from this node. If the
 //! round is interrupted, this node still has all records. As it leads the next round, too, it can
 //! try again.
+//!
+//! Another region takes part like one more owner, and is ordered first. Any region may begin a round.
+//! Two rounds at once do no harm: each removes only copies of the very record that all have.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,6 +15,7 @@ use super::candidate::Candidate;
 use crate::id::{ActorId, NodeId, PartitionId};
 use crate::limits::REAP_KEYS_MAX;
 use crate::membership::cluster_view::ClusterView;
+use crate::membership::links::Link;
 use crate::repair::messages::reap::{ReapCheckAnswer, ReapItem, ReapResult};
 use crate::ring::RingVersion;
 use crate::time::WallMs;
@@ -129,12 +133,17 @@ impl ReapRound {
         };
         let (mut candidates, moving): (Vec<_>, Vec<_>) =
             candidates.into_iter().filter(here).partition(is_settled);
+        // No other region hears of the keys that stay here. They wait for a round of their own.
+        let is_shared = |candidate: &Candidate| candidate.is_in_other_regions(&view);
+        let asks_regions = candidates.iter().any(is_shared);
+        candidates.retain(|candidate| is_shared(candidate) == asks_regions);
         candidates.truncate(REAP_KEYS_MAX);
         if candidates.is_empty() {
             return Err(if moving.is_empty() { NotNow::NothingAllowed } else { NotNow::Unsettled });
         }
+        let nodes = view.nodes().filter(|node| node.status.may_hold()).map(|node| node.id);
         let nodes: BTreeSet<NodeId> =
-            view.nodes().filter(|node| node.status.may_hold()).map(|node| node.id).collect();
+            nodes.chain(view.links().filter(|_| asks_regions).map(Link::as_node)).collect();
         let objects: Vec<_> = candidates.iter().map(|c| c.object().clone()).collect();
         let check = |node: &NodeId| ReapEffect::Check { node: *node, objects: objects.clone() };
         let effects = nodes.iter().map(check).collect();
@@ -168,7 +177,7 @@ impl ReapRound {
                 let open_is_empty = open.is_empty();
                 match answer.filter(|answer| answer.check(self.candidates.len()).is_ok()) {
                     None => self.over(Err(NotNow::Unanswered(node))),
-                    Some(answer) if answer.ring != self.view.version() => {
+                    Some(answer) if answer.ring != self.view.version() && !self.is_region(node) => {
                         self.over(Err(NotNow::OtherRing(node)))
                     }
                     Some(answer) => {
@@ -188,11 +197,10 @@ impl ReapRound {
 
     /// All nodes have answered: decides the removals, and the order of the nodes.
     fn decide(&mut self) -> Vec<ReapEffect> {
-        let current: BTreeSet<ActorId> = self
-            .answers
-            .iter()
-            .map(|(node, answer)| ActorId { node: *node, epoch: answer.epoch })
-            .collect();
+        let here = self.answers.iter().map(|(node, answer)| (*node, answer.epoch));
+        let there = self.answers.values().flat_map(|answer| answer.actors.iter().copied());
+        let current: BTreeSet<ActorId> =
+            here.chain(there).map(|(node, epoch)| ActorId { node, epoch }).collect();
         for (index, candidate) in self.candidates.iter().enumerate() {
             let Some(having) = self.evidence(index, candidate) else { continue };
             let Some(action) = candidate.action(&current, self.now) else { continue };
@@ -206,7 +214,7 @@ impl ReapRound {
         let place = |node: &NodeId| owners.iter().position(|owner| owner == node);
         let mut order: Vec<NodeId> = all.into_iter().collect();
         // The last node of the list comes first. This node is the first owner, so it comes last.
-        order.sort_by_key(|node| (place(node).unwrap_or(usize::MAX), *node));
+        order.sort_by_key(|node| (self.is_region(*node), place(node).unwrap_or(usize::MAX), *node));
         debug_assert!(order.is_empty() || order.first() == Some(&self.me));
         self.order_next(order)
     }
@@ -228,11 +236,15 @@ impl ReapRound {
                     having.insert(*node);
                 }
                 Some(_) => return None,
-                None if owners.contains(node) => return None,
+                None if owners.contains(node) || self.is_region(*node) => return None,
                 None => {}
             }
         }
         owners.iter().all(|owner| having.contains(owner)).then_some(having)
+    }
+
+    fn is_region(&self, node: NodeId) -> bool {
+        self.view.links().any(|link| link.as_node() == node)
     }
 
     fn on_reaped(&mut self, node: NodeId, results: Option<Vec<ReapResult>>) -> Vec<ReapEffect> {

@@ -72,6 +72,7 @@ fn view(held: &[u8], members: usize) -> ClusterView {
     let snapshot = RingSnapshot {
         format: RING_FORMAT,
         local_buckets: BTreeSet::new(),
+        links: Vec::new(),
         cluster: ClusterId(7),
         version: RingVersion { number: 1, hash: 1 },
         partitions: partitions(),

@@ -8,6 +8,7 @@ mod golden;
 mod gossip;
 mod history;
 mod host_addresses;
+mod links;
 mod plan;
 mod support;
 mod view;

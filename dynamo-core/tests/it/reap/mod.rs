@@ -66,6 +66,7 @@ fn view(holders: &[u128]) -> Arc<ClusterView> {
     let snapshot = RingSnapshot {
         format: RING_FORMAT,
         local_buckets: BTreeSet::new(),
+        links: Vec::new(),
         cluster: ClusterId(1),
         version: RING,
         partitions,
@@ -102,7 +103,7 @@ fn candidate(record: &Record) -> Candidate {
 
 fn answer(digest: Option<RecordDigest>, hint: bool) -> ReapCheckAnswer {
     let presence = vec![ReapPresence { digest, hint, recent: false }];
-    ReapCheckAnswer { ring: RING, store: StoreId(1), epoch: 1, presence }
+    ReapCheckAnswer { ring: RING, store: StoreId(1), epoch: 1, presence, actors: Vec::new() }
 }
 
 /// Starts a round for `record` and answers for every node. Returns the resulting effects.

@@ -68,6 +68,7 @@ pub(crate) fn snapshot(number: u64, nodes: &[(NodeId, SocketAddr)]) -> RingSnaps
     RingSnapshot {
         format: RING_FORMAT,
         local_buckets: std::collections::BTreeSet::new(),
+        links: Vec::new(),
         cluster: ClusterId(7),
         version: RingVersion { number, hash: number },
         partitions,

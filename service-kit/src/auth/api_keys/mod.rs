@@ -67,6 +67,11 @@ impl Principal {
         self.is_admin() || self.buckets.iter().any(|pattern| pattern.matches(bucket))
     }
 
+    /// True if the key is that of another region.
+    pub fn may_replicate(&self) -> bool {
+        self.scopes.contains(&Scope::Replicate)
+    }
+
     /// True if the key may change and inspect the cluster.
     pub fn is_admin(&self) -> bool {
         self.scopes.contains(&Scope::Admin)

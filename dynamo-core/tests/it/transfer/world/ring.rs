@@ -52,6 +52,7 @@ pub(super) fn view_of(
     ClusterView::from_snapshot(RingSnapshot {
         format: RING_FORMAT,
         local_buckets: std::collections::BTreeSet::new(),
+        links: Vec::new(),
         cluster: ClusterId(1),
         version: RingVersion { number, hash: number },
         partitions: partitions(),

@@ -1,0 +1,84 @@
+//! Greets a region now and then. The link is up if both clusters have linked each other, and their
+//! buckets fit together.
+
+use bytes::Bytes;
+use dynamo_core::id::ClusterId;
+use dynamo_core::regions::far::{Unwelcome, check_copies};
+use dynamo_core::regions::messages::{Greeting, Hello, LINK_HELLO_PATH, LinkRequest, REGIONS_PATH};
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue, Method};
+use service_kit::peer::PeerRequest;
+use tokio::time::{sleep, timeout};
+
+use super::{Far, Region, Regions};
+use crate::limits::{CALL_TIMEOUT, REGION_GREET_INTERVAL, REGION_RETRY};
+use crate::peers::call::{Ask, CallError};
+
+const JSON: &str = "application/json";
+
+impl Regions {
+    pub(super) async fn greet(&self, region: &Region) {
+        loop {
+            let link = self.look_at(region).await;
+            let is_up = link.is_ok();
+            if *region.link.borrow() != link {
+                match &link {
+                    Ok(far) => tracing::info!(region.name, %far.cluster, "the link is up"),
+                    Err(why) => tracing::warn!(region.name, why, "the link is down"),
+                }
+                region.link.send_modify(|known| *known = link);
+            }
+            if is_up {
+                timeout(REGION_GREET_INTERVAL, region.doubted.notified()).await.ok();
+            } else {
+                region.routers.reload();
+                sleep(REGION_RETRY).await;
+            }
+        }
+    }
+
+    async fn look_at(&self, region: &Region) -> Result<Far, String> {
+        let view = self.view.load_full().ok_or("this host has no ring yet")?;
+        let greeting = serde_json::to_vec(&Greeting { from: view.cluster() });
+        let body = greeting.map_err(|error| error.to_string())?.into();
+        let (path, method) = (LINK_HELLO_PATH.to_owned(), Method::POST);
+        let ask = Ask { work: None, method, path, content_type: JSON, body };
+        let greeted = timeout(CALL_TIMEOUT, region.routers.call(LINK_HELLO_PATH, None, &ask)).await;
+        let answer =
+            greeted.map_err(|_| "it does not answer in time")?.map_err(|error| match error {
+                CallError::Refused(problem) => format!("it refuses: {problem}"),
+                other => other.to_string(),
+            })?;
+        let hello: Hello =
+            serde_json::from_slice(&answer).map_err(|_| "the answer is not that of a router")?;
+        check_copies(&view, &hello).map_err(|why| why.to_string())?;
+        if self.linked(&view, region) != Some(hello.cluster) {
+            self.link(region, hello.cluster).await?;
+            return Err("it is being linked".to_owned());
+        }
+        if !hello.is_linked {
+            return Err(format!("it refuses: {}", Unwelcome::Unlinked(view.cluster())));
+        }
+        Ok(Far { cluster: hello.cluster, partitions: hello.partitions })
+    }
+
+    /// Asks the agent to link `cluster`. The next ring has the link.
+    async fn link(&self, region: &Region, cluster: ClusterId) -> Result<(), String> {
+        let (address, client) = &self.agent;
+        let body =
+            serde_json::to_vec(&LinkRequest { cluster }).map_err(|error| error.to_string())?;
+        let request = PeerRequest {
+            address,
+            receiver: None,
+            method: Method::PUT,
+            path: &format!("{REGIONS_PATH}/{}", region.name),
+            headers: HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(JSON))]),
+            body: Bytes::from(body),
+            timeout: CALL_TIMEOUT,
+            idempotent: true,
+        };
+        let answer = client.call(request).await;
+        let answer = answer.map_err(|error| format!("the agent of this host: {error}"))?;
+        answer.into_success().map(drop).map_err(|problem| problem.detail().to_owned())
+    }
+}

@@ -1,0 +1,198 @@
+//! The work of this host for other regions ([`dynamo_core::regions`]). Each region in the settings
+//! has four tasks, which end only with the process.
+//!
+//! | module | task |
+//! |---|---|
+//! | `greet` | finds out who answers there, links that cluster, and says if the link is up |
+//! | `send` | sends the outbox: one task for fresh rows, one for refused ones |
+//! | `compare` | sends what the trees show to be missing |
+
+mod compare;
+mod greet;
+mod send;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwapOption;
+use dynamo_core::id::{ClusterId, NodeId, PartitionId};
+use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::regions::messages::RegionStatus;
+use dynamo_core::regions::outbox::Lane;
+use dynamo_core::ring::Partitions;
+use dynamo_core::time::WallMs;
+use parking_lot::Mutex;
+use service_kit::peer::PeerClient;
+use service_kit::shutdown::Shutdown;
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+
+use crate::exchange::run::Runner;
+use crate::metrics::RegionMetrics;
+use crate::peers::region::Routers;
+
+/// The cluster at the other end of a link that is up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Far {
+    cluster: ClusterId,
+    partitions: Partitions,
+}
+
+impl Far {
+    fn as_node(self) -> NodeId {
+        NodeId(self.cluster.0)
+    }
+}
+
+/// One region of the settings.
+#[derive(Debug)]
+struct Region {
+    name: String,
+    routers: Arc<Routers>,
+    /// The other end, or the reason why the link is down.
+    link: watch::Sender<Result<Far, String>>,
+    /// Notified after a call has failed, so that the region is greeted at once.
+    doubted: Notify,
+    progress: Mutex<Progress>,
+}
+
+#[derive(Debug, Default, Clone, Copy)]
+struct Progress {
+    /// The time of the oldest write in the page that is being sent.
+    oldest: Option<WallMs>,
+    waiting: u64,
+    is_refusing: bool,
+    last_equal: Option<(ClusterId, WallMs)>,
+}
+
+impl Region {
+    fn far(&self) -> Option<Far> {
+        self.link.borrow().as_ref().ok().copied()
+    }
+}
+
+/// All regions, and what their tasks share.
+pub struct Regions {
+    regions: Vec<Region>,
+    runner: Runner,
+    view: Arc<ArcSwapOption<ClusterView>>,
+    /// The membership agent of this host, and a client for it.
+    agent: (String, PeerClient),
+    interval: Duration,
+    /// Dead records that the reaper has left in each partition, as a region could not be asked.
+    dead_kept: Mutex<BTreeMap<PartitionId, u64>>,
+    metrics: RegionMetrics,
+}
+
+impl std::fmt::Debug for Regions {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_list().entries(&self.regions).finish()
+    }
+}
+
+impl Regions {
+    /// The regions that the caller of `runner` has routers of. They are compared every `interval`.
+    pub fn new(
+        runner: Runner,
+        view: Arc<ArcSwapOption<ClusterView>>,
+        agent: (String, PeerClient),
+        interval: Duration,
+        metrics: RegionMetrics,
+    ) -> Self {
+        let region = |(name, routers): (&String, &Arc<Routers>)| Region {
+            name: name.clone(),
+            routers: Arc::clone(routers),
+            link: watch::Sender::new(Err("it has not been greeted yet".to_owned())),
+            doubted: Notify::new(),
+            progress: Mutex::default(),
+        };
+        let regions = runner.stores.caller().regions().iter().map(region).collect();
+        Self { regions, runner, view, agent, interval, dead_kept: Mutex::default(), metrics }
+    }
+
+    /// Runs until shutdown.
+    pub async fn run(self: Arc<Self>, shutdown: Shutdown) {
+        let mut tasks = JoinSet::new();
+        for index in 0..self.regions.len() {
+            let all = Arc::clone(&self);
+            tasks.spawn(async move {
+                let region = &all.regions[index];
+                tokio::join!(
+                    all.greet(region),
+                    all.send(region, Lane::Fresh),
+                    all.send(region, Lane::Refused),
+                    all.compare(region),
+                );
+            });
+        }
+        let ended = async {
+            tokio::select! {
+                Some(Err(error)) = tasks.join_next() => std::panic::resume_unwind(error.into_panic()),
+                () = self.drop_forgotten() => {}
+            }
+        };
+        shutdown.unless_requested(ended).await;
+    }
+
+    /// True if every region that `view` is linked with takes calls.
+    pub fn are_up(&self, view: &ClusterView) -> bool {
+        let is_up =
+            |cluster| self.regions.iter().any(|r| r.far().is_some_and(|f| f.cluster == cluster));
+        view.links().all(|link| is_up(link.cluster))
+    }
+
+    /// Notes the dead records that the last scan of a partition has left for a region.
+    pub fn note_dead_kept(&self, partition: PartitionId, count: u64) {
+        self.dead_kept.lock().insert(partition, count);
+    }
+
+    /// The links as this host sees them.
+    pub fn statuses(&self) -> Vec<RegionStatus> {
+        let (now, view) = (self.runner.clock.wall(), self.view.load_full());
+        let me = self.runner.stores.caller().me();
+        let mut dead_kept = self.dead_kept.lock();
+        let is_led =
+            |p: PartitionId| view.as_ref().is_some_and(|v| v.wanting(p).first() == Some(&me));
+        dead_kept.retain(|partition, count| *count > 0 && is_led(*partition));
+        let status = |region: &Region| {
+            let (progress, link) = (*region.progress.lock(), region.link.borrow().clone());
+            let cluster = view.as_deref().and_then(|view| self.linked(view, region));
+            let lag = progress.oldest.map(|at| now.0.saturating_sub(at.0));
+            RegionStatus {
+                region: region.name.clone(),
+                cluster,
+                reachable: link.is_ok(),
+                problem: link.err(),
+                lag_ms: lag.unwrap_or(0),
+                waiting: progress.waiting,
+                refusing: progress.is_refusing,
+                last_equal_ms: progress.last_equal.filter(|e| Some(e.0) == cluster).map(|e| e.1),
+                dead_kept: dead_kept.values().sum(),
+                silent: Vec::new(),
+            }
+        };
+        self.regions.iter().map(status).collect()
+    }
+
+    /// Updates the metrics.
+    pub fn show(&self) {
+        let statuses = self.statuses();
+        let view = self.view.load_full();
+        let links = view.iter().flat_map(|view| view.links());
+        // A link that the settings lack is down, and keeps the dead.
+        let unset = links.filter(|link| statuses.iter().all(|status| status.region != link.name));
+        let dead_kept = self.dead_kept.lock().values().sum();
+        let unset = unset.map(|link| RegionStatus {
+            region: link.name.clone(),
+            dead_kept,
+            ..RegionStatus::default()
+        });
+        self.metrics.show(&unset.chain(statuses.iter().cloned()).collect::<Vec<_>>());
+    }
+
+    /// The cluster that is linked under the name of `region`.
+    fn linked(&self, view: &ClusterView, region: &Region) -> Option<ClusterId> {
+        view.links().find(|link| link.name == region.name).map(|link| link.cluster)
+    }
+}

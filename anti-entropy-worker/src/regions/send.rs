@@ -1,0 +1,205 @@
+//! Sends the outbox of this host's storage node, page by page.
+//!
+//! Invariant: a record is read after its row, and is not kept for another try. So what is sent is
+//! never older than its row, nor than one call.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use dynamo_core::id::{ClusterId, NodeId};
+use dynamo_core::key::ObjectKey;
+use dynamo_core::limits::REPLICA_BATCH_MAX;
+use dynamo_core::regions::messages::{OutboxPage, OutboxRequest, Waiting};
+use dynamo_core::regions::outbox::{Lane, destinations};
+use dynamo_core::repair::merkle::exchange::{MergeAnswer, ReadAnswer, RecordRead};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::{Far, Region, Regions};
+use crate::limits::{FORGOTTEN_INTERVAL, OUTBOX_GATHER, OUTBOX_REFUSED_RETRY, REGION_RETRY};
+use crate::peers::call::CallError;
+use crate::peers::stores::Stores;
+
+impl Regions {
+    pub(super) async fn send(&self, region: &Region, lane: Lane) {
+        let stores = self.runner.stores.in_foreground();
+        let mut next: Option<OutboxRequest> = None;
+        loop {
+            let linked = self.view.load().as_deref().and_then(|view| self.linked(view, region));
+            let Some(cluster) = linked else {
+                *region.progress.lock() = super::Progress::default();
+                sleep(REGION_RETRY).await;
+                continue;
+            };
+            let request = next.take().filter(|request| request.region == cluster);
+            let request = request.unwrap_or_else(|| OutboxRequest::first(cluster, lane));
+            let pause = match self.send_page(&stores, region, &request).await {
+                Ok((request, pause)) => {
+                    next = Some(request);
+                    pause
+                }
+                Err(error) => {
+                    tracing::debug!(region.name, %error, "the outbox cannot be read");
+                    REGION_RETRY
+                }
+            };
+            sleep(pause).await;
+        }
+    }
+
+    /// Gets a page, and sends it. Returns the request for the next one, and the pause before it.
+    async fn send_page(
+        &self,
+        stores: &Stores,
+        region: &Region,
+        request: &OutboxRequest,
+    ) -> Result<(OutboxRequest, std::time::Duration), CallError> {
+        let OutboxPage { rows, next, read_at, waiting } = stores.outbox(request).await?;
+        {
+            let mut progress = region.progress.lock();
+            match request.lane {
+                Lane::Fresh => {
+                    progress.waiting = waiting;
+                    progress.oldest = rows.iter().map(|Waiting(_, row)| row.since).min();
+                }
+                Lane::Refused => progress.is_refusing = !rows.is_empty() || request.after.is_some(),
+            }
+        }
+        let mut report =
+            OutboxRequest { read_at, ..OutboxRequest::first(request.region, request.lane) };
+        let Some(far) = region.far().filter(|far| far.cluster == request.region) else {
+            return Ok((report, REGION_RETRY));
+        };
+        let is_empty = rows.is_empty();
+        let view = self.view.load_full().ok_or(CallError::NoAddress)?;
+        let is_wanted = |Waiting(object, _): &Waiting| {
+            object.bucket.parse().is_ok_and(|bucket| destinations(&view, &bucket).next().is_some())
+        };
+        // The bucket of a row may have been told to stay here since.
+        let (rows, dropped) = rows.into_iter().partition(is_wanted);
+        report.sent = dropped;
+        let has_failed = !self.deliver_all(stores, (region, far), rows, &mut report).await?;
+        let pause = match request.lane {
+            _ if has_failed => REGION_RETRY,
+            Lane::Refused if next.is_none() || !report.refused.is_empty() => OUTBOX_REFUSED_RETRY,
+            Lane::Fresh if next.is_none() && !is_empty => OUTBOX_GATHER,
+            _ => std::time::Duration::ZERO,
+        };
+        Ok((OutboxRequest { after: next, ..report }, pause))
+    }
+
+    /// Sends the records of `rows`, and enters the answers in `report`. False if some got none.
+    async fn deliver_all(
+        &self,
+        stores: &Stores,
+        (region, far): (&Region, Far),
+        rows: Vec<Waiting>,
+        report: &mut OutboxRequest,
+    ) -> Result<bool, CallError> {
+        let objects = rows.iter().map(|Waiting(object, _)| ObjectKey::try_from(object));
+        let objects: Arc<[ObjectKey]> =
+            objects.collect::<Result<_, _>>().map_err(CallError::bad)?;
+        let mut batches = JoinSet::new();
+        for first in (0..rows.len()).step_by(REPLICA_BATCH_MAX) {
+            let (stores, objects) = (stores.clone(), Arc::clone(&objects));
+            let all = first..objects.len().min(first + REPLICA_BATCH_MAX);
+            batches.spawn(async move { deliver(&stores, far.as_node(), &objects, all).await });
+        }
+        let (mut is_whole, metrics) = (true, self.metrics.of(&region.name));
+        while let Some(batch) = batches.join_next().await {
+            let (answers, failure) = batch.map_err(CallError::bad)?;
+            let now = self.runner.clock.wall();
+            for (index, answer) in answers {
+                let Some(row) = rows.get(index).cloned() else { continue };
+                if answer == MergeAnswer::Merged {
+                    metrics.sent.inc();
+                    metrics.delivery.observe(now.since(row.1.since).as_secs_f64());
+                    report.sent.push(row);
+                } else {
+                    metrics.refused.inc();
+                    report.refused.push(row);
+                }
+            }
+            if let Some(error) = failure {
+                tracing::debug!(region.name, %error, "records were not sent");
+                metrics.failed.inc();
+                region.doubted.notify_one();
+                is_whole = false;
+            }
+        }
+        Ok(is_whole)
+    }
+
+    /// Empties the outbox of regions that were forgotten.
+    pub(super) async fn drop_forgotten(&self) {
+        loop {
+            let view = self.view.load_full();
+            for link in view.iter().flat_map(|view| view.forgotten_links()) {
+                for lane in [Lane::Refused, Lane::Fresh] {
+                    if let Err(error) = self.drop_lane(link.cluster, lane).await {
+                        tracing::debug!(link.name, %error, "the outbox cannot be emptied");
+                    }
+                }
+            }
+            sleep(FORGOTTEN_INTERVAL).await;
+        }
+    }
+
+    async fn drop_lane(&self, region: ClusterId, lane: Lane) -> Result<(), CallError> {
+        let mut request = OutboxRequest::first(region, lane);
+        loop {
+            let page = self.runner.stores.outbox(&request).await?;
+            if page.rows.is_empty() {
+                return Ok(());
+            }
+            (request.sent, request.read_at) = (page.rows, page.read_at);
+        }
+    }
+}
+
+/// Sends the records of some `objects`, in halves while they are too large for one message. Returns
+/// the answers by index, and the failure that has ended it early.
+async fn deliver(
+    stores: &Stores,
+    far: NodeId,
+    objects: &[ObjectKey],
+    all: Range<usize>,
+) -> (Vec<(usize, MergeAnswer)>, Option<CallError>) {
+    let (mut answers, mut left) = (Vec::new(), vec![all]);
+    while let Some(part) = left.pop() {
+        match deliver_at_once(stores, far, &objects[part.clone()]).await {
+            Ok(of_part) => answers.extend(part.zip(of_part)),
+            Err(error) if !error.is_too_large() => return (answers, Some(error)),
+            Err(_) if part.len() == 1 => answers.push((part.start, MergeAnswer::Refused)),
+            Err(_) => {
+                let middle = part.start + part.len() / 2;
+                left.extend([middle..part.end, part.start..middle]);
+            }
+        }
+    }
+    (answers, None)
+}
+
+async fn deliver_at_once(
+    stores: &Stores,
+    far: NodeId,
+    objects: &[ObjectKey],
+) -> Result<Vec<MergeAnswer>, CallError> {
+    let reads = objects.iter().map(|object| RecordRead { object: object.clone(), unless: None });
+    let found = stores.read(stores.caller().me(), reads.collect()).await?;
+    let (mut answers, mut places, mut records) = (Vec::new(), Vec::new(), Vec::new());
+    for (place, (object, found)) in objects.iter().zip(found).enumerate() {
+        // A record that is gone was removed in all regions, or has moved to a node that compares it.
+        let is_gone = found == ReadAnswer::Absent;
+        answers.push(if is_gone { MergeAnswer::Merged } else { MergeAnswer::Refused });
+        if let ReadAnswer::Record(record) = found {
+            places.push(place);
+            records.push((object.clone(), record));
+        }
+    }
+    if !records.is_empty() {
+        let merged = stores.merge(far, records).await?;
+        places.into_iter().zip(merged).for_each(|(place, answer)| answers[place] = answer);
+    }
+    Ok(answers)
+}

@@ -1,0 +1,177 @@
+//! The other regions that this cluster is linked with, and those that it has forgotten.
+//!
+//! Two *facts* describe a link: that it was made, and that it was forgotten. A fact is a register of
+//! a bucket without properties, under a name that no bucket can have. So it is stored and gossiped as
+//! these are.
+//!
+//! Invariant: facts are only added. A forgotten cluster stays forgotten, in any order of gossip.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::registers::{BucketEntry, Registers};
+use super::view::{Delta, Membership};
+use crate::id::{ClusterId, NodeId};
+use crate::limits::{LINKS_KNOWN_MAX, LINKS_MAX, REGION_NAME_BYTES_MAX};
+use crate::params::Regions;
+use crate::time::WallMs;
+
+/// The fact `_linked.CLUSTER.NAME`.
+const LINKED: &str = "_linked.";
+
+/// The fact `_forgotten.CLUSTER`.
+const FORGOTTEN: &str = "_forgotten.";
+
+/// Another region.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Link {
+    /// Its name in the settings of this cluster.
+    pub name: String,
+    pub cluster: ClusterId,
+    /// True if an operator has given it up.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub forgotten: bool,
+}
+
+impl Link {
+    /// The id under which the whole region takes part in comparisons and removals, like one node.
+    pub fn as_node(&self) -> NodeId {
+        NodeId(self.cluster.0)
+    }
+}
+
+/// Why a link is not made or forgotten.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum LinkError {
+    #[error("the cluster has not been founded")]
+    NotFounded,
+    #[error("regions need all hosts upgraded and started; {0} is not")]
+    NotUpgraded(String),
+    #[error("the name of a region is 1 to {REGION_NAME_BYTES_MAX} of a-z 0-9 - _")]
+    Name,
+    #[error("the routers of the region are those of this cluster")]
+    Itself,
+    #[error(
+        "the cluster {0} was forgotten, and may have objects that were deleted since; it can be \
+         linked again once it is wiped and founded anew"
+    )]
+    Forgotten(ClusterId),
+    #[error(
+        "the region '{name}' is the cluster {cluster}, but another one answers; if the former is \
+         gone for good, run: atoll region forget {name}"
+    )]
+    NameTaken { name: String, cluster: ClusterId },
+    #[error("this cluster is linked already, as the region '{0}'")]
+    OtherName(String),
+    #[error("a cluster has at most {LINKS_MAX} links, and remembers {LINKS_KNOWN_MAX}")]
+    TooMany,
+    #[error("no region has this name")]
+    Unknown,
+}
+
+/// Checks the name of a region.
+///
+/// # Errors
+/// [`LinkError::Name`].
+pub fn check_name(name: &str) -> Result<(), LinkError> {
+    let plain = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || matches!(b, b'-' | b'_');
+    let fits = (1..=REGION_NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(plain);
+    if fits { Ok(()) } else { Err(LinkError::Name) }
+}
+
+fn linked(register: &str) -> Option<(ClusterId, &str)> {
+    let (cluster, name) = register.strip_prefix(LINKED)?.split_once('.')?;
+    check_name(name).ok()?;
+    Some((cluster.parse().ok()?, name))
+}
+
+fn forgotten(register: &str) -> Option<ClusterId> {
+    register.strip_prefix(FORGOTTEN)?.parse().ok()
+}
+
+/// True if the register with this name is a fact about a link.
+pub(super) fn is_fact(register: &str) -> bool {
+    linked(register).is_some() || forgotten(register).is_some()
+}
+
+/// All links, by cluster. If two agents have linked one cluster under two names, the first counts.
+pub(super) fn links(registers: &Registers) -> Vec<Link> {
+    let names = || registers.buckets.keys();
+    let gone: BTreeSet<ClusterId> = names().filter_map(|name| forgotten(name)).collect();
+    let link = |(cluster, name): (ClusterId, &str)| Link {
+        name: name.to_owned(),
+        cluster,
+        forgotten: gone.contains(&cluster),
+    };
+    let mut links: Vec<Link> = names().filter_map(|name| linked(name)).map(link).collect();
+    links.dedup_by_key(|link| link.cluster);
+    links
+}
+
+/// Checks that all hosts know of regions. An earlier release would remove the dead without asking.
+///
+/// # Errors
+/// [`LinkError::NotFounded`], [`LinkError::NotUpgraded`].
+pub fn check_hosts(view: &Membership) -> Result<(), LinkError> {
+    let cluster = view.cluster_view().ok_or(LinkError::NotFounded)?;
+    cluster
+        .node_without_states()
+        .map_or(Ok(()), |node| Err(LinkError::NotUpgraded(node.name.clone())))
+}
+
+/// Links `cluster` as the region `name`. `None` if it is linked already.
+///
+/// # Errors
+/// [`LinkError`].
+pub fn link(
+    view: &Membership,
+    name: &str,
+    cluster: ClusterId,
+    wall: WallMs,
+) -> Result<Option<Delta>, LinkError> {
+    check_name(name)?;
+    if view.cluster() == Some(cluster) {
+        return Err(LinkError::Itself);
+    }
+    let known = links(view.registers());
+    match known.iter().find(|link| link.cluster == cluster) {
+        Some(link) if link.forgotten => return Err(LinkError::Forgotten(cluster)),
+        Some(link) if link.name != name => return Err(LinkError::OtherName(link.name.clone())),
+        Some(_) => return Ok(None),
+        None => {}
+    }
+    let active = || known.iter().filter(|link| !link.forgotten);
+    if let Some(link) = active().find(|link| link.name == name) {
+        return Err(LinkError::NameTaken { name: name.to_owned(), cluster: link.cluster });
+    }
+    if active().count() >= LINKS_MAX || known.len() >= LINKS_KNOWN_MAX {
+        return Err(LinkError::TooMany);
+    }
+    check_hosts(view)?;
+    Ok(facts(view, [format!("{LINKED}{cluster}.{name}")], wall))
+}
+
+/// Forgets the region `name`. `None` if it is forgotten already.
+///
+/// # Errors
+/// [`LinkError::Unknown`].
+pub fn forget(view: &Membership, name: &str, wall: WallMs) -> Result<Option<Delta>, LinkError> {
+    let mut known = links(view.registers());
+    known.retain(|link| link.name == name);
+    if known.is_empty() {
+        return Err(LinkError::Unknown);
+    }
+    let active = known.iter().filter(|link| !link.forgotten);
+    Ok(facts(view, active.map(|link| format!("{FORGOTTEN}{}", link.cluster)), wall))
+}
+
+fn facts(
+    view: &Membership,
+    names: impl IntoIterator<Item = String>,
+    wall: WallMs,
+) -> Option<Delta> {
+    let entry = BucketEntry { stamp: view.stamp(wall), props: None, regions: Regions::All };
+    let buckets = names.into_iter().map(|name| (name, entry)).collect();
+    Some(Delta { buckets, ..Delta::default() }).filter(|delta| !delta.is_empty())
+}

@@ -1,0 +1,221 @@
+//! A whole cluster that answers another region as if it were one node.
+
+use std::collections::BTreeMap;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::messages::{Caller, Hello};
+use crate::class::Class;
+use crate::id::{ClusterId, KeyHash, NodeId, StoreId};
+use crate::key::ObjectKey;
+use crate::limits::TREE_KEYS_MAX;
+use crate::membership::cluster_view::ClusterView;
+use crate::repair::merkle::{KeyEntry, Leaf};
+use crate::repair::messages::reap::{ReapCheckAnswer, ReapPresence, ReapResult};
+use crate::versions::clock::digest::RecordDigest;
+use crate::versions::clock::record::{Content, Record};
+use crate::versions::state::stored::is_state;
+
+/// Why a request of another region is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Unwelcome {
+    #[error("the request is for the cluster {0}, and this is another one")]
+    OtherCluster(ClusterId),
+    #[error(
+        "this cluster has forgotten the cluster {0}, which may have objects that were deleted \
+         since; wipe it and found it anew"
+    )]
+    Forgotten(ClusterId),
+    #[error("this cluster has no link with the cluster {0}; name it in the regions of its workers")]
+    Unlinked(ClusterId),
+    #[error("the two clusters are not linked with the same regions")]
+    OtherLinks,
+    #[error("{what} has n={here} here and n={there} there; both regions need the same")]
+    OtherN { what: String, here: u8, there: u8 },
+}
+
+/// A hash of this cluster and all that it is linked with. It is the same in each of them if all are
+/// linked with each other.
+pub fn mesh(view: &ClusterView) -> u64 {
+    let mut all: Vec<ClusterId> = view.links().map(|link| link.cluster).collect();
+    all.push(view.cluster());
+    all.sort_unstable();
+    xxh3_64(&all.iter().flat_map(|cluster| cluster.0.to_be_bytes()).collect::<Vec<u8>>())
+}
+
+/// Checks that `cluster` was not forgotten here.
+///
+/// # Errors
+/// [`Unwelcome::Forgotten`].
+pub fn check_remembered(view: &ClusterView, cluster: ClusterId) -> Result<(), Unwelcome> {
+    let is_gone = view.forgotten_links().any(|link| link.cluster == cluster);
+    if is_gone { Err(Unwelcome::Forgotten(cluster)) } else { Ok(()) }
+}
+
+/// Checks that `caller` may use the link. A removal must also have asked every region that this one
+/// knows.
+///
+/// # Errors
+/// [`Unwelcome`].
+pub fn admit(view: &ClusterView, caller: Caller, is_removal: bool) -> Result<(), Unwelcome> {
+    if caller.to != view.cluster() {
+        return Err(Unwelcome::OtherCluster(caller.to));
+    }
+    check_remembered(view, caller.from)?;
+    if !view.links().any(|link| link.cluster == caller.from) {
+        return Err(Unwelcome::Unlinked(caller.from));
+    }
+    if is_removal && caller.mesh != mesh(view) { Err(Unwelcome::OtherLinks) } else { Ok(()) }
+}
+
+/// The answer to a greeting of the cluster `from`.
+pub fn hello(view: &ClusterView, from: ClusterId) -> Hello {
+    let class = |(bucket, _)| (format!("{bucket}"), view.class(bucket));
+    Hello {
+        cluster: view.cluster(),
+        partitions: view.partitions(),
+        n: view.defaults().n,
+        buckets: view.buckets().map(class).collect(),
+        is_linked: view.links().any(|link| link.cluster == from),
+    }
+}
+
+/// Checks that the buckets which take part have the same N here and in the region that said `there`.
+/// N decides which tree has a key.
+///
+/// # Errors
+/// [`Unwelcome::OtherN`].
+pub fn check_copies(view: &ClusterView, there: &Hello) -> Result<(), Unwelcome> {
+    let here = hello(view, there.cluster);
+    let differ = |what, here, there| Err(Unwelcome::OtherN { what, here, there });
+    if here.n != there.n {
+        return differ("a bucket without properties".to_owned(), here.n, there.n);
+    }
+    for name in here.buckets.keys().chain(there.buckets.keys()) {
+        let of = |side: &Hello| side.buckets.get(name).copied().unwrap_or(Class::of(side.n));
+        let (here, there) = (of(&here), of(there));
+        if here != there && !here.is_local() && !there.is_local() {
+            return differ(format!("the bucket '{name}'"), here.n(), there.n());
+        }
+    }
+    Ok(())
+}
+
+/// Why a record of another region is not merged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Unwanted {
+    /// Its bucket stays in this region.
+    LocalBucket,
+    /// It has a plain value beyond the limit of this region.
+    TooLarge,
+}
+
+/// Checks a record of another region. States are exempt from `value_bytes`: merges let them grow.
+///
+/// # Errors
+/// [`Unwanted`].
+pub fn check_record(
+    view: &ClusterView,
+    (object, record): (&ObjectKey, &Record),
+    value_bytes: usize,
+) -> Result<(), Unwanted> {
+    if view.class(object.bucket()).is_local() {
+        return Err(Unwanted::LocalBucket);
+    }
+    let mut plain = record.siblings().filter(|sibling| !is_state(sibling));
+    let is_large =
+        |content: &Content| matches!(content, Content::Value(v) if v.bytes.len() > value_bytes);
+    if plain.any(|sibling| is_large(&sibling.content)) { Err(Unwanted::TooLarge) } else { Ok(()) }
+}
+
+/// The node that answers for the keys with `n` copies at `position`: the first that holds them and is
+/// up. So the questions of one comparison mostly go to one node.
+pub fn holder(
+    view: &ClusterView,
+    n: u8,
+    position: KeyHash,
+    is_up: impl Fn(NodeId) -> bool,
+) -> Option<NodeId> {
+    let partition = view.partitions().of(position);
+    let owners = view.ring().preference_list(partition).primaries(n).iter().copied();
+    let all = owners.chain(view.nodes().map(|node| node.id));
+    all.filter(|node| is_up(*node)).find(|node| view.holds_class(*node, partition, n))
+}
+
+/// The leaves from that of `after` on, in runs of which one node has all.
+pub fn runs(
+    leaves: &[Leaf],
+    after: Option<&ObjectKey>,
+    holder: impl Fn(KeyHash) -> Option<NodeId>,
+) -> Option<Vec<(NodeId, Vec<Leaf>)>> {
+    let first = after.map(|object| Leaf::of(object.position()));
+    let mut runs: Vec<(NodeId, Vec<Leaf>)> = Vec::new();
+    for leaf in leaves.iter().filter(|leaf| Some(**leaf) >= first) {
+        let node = holder(leaf.range().0)?;
+        match runs.last_mut() {
+            Some((last, run)) if *last == node => run.push(*leaf),
+            _ => runs.push((node, vec![*leaf])),
+        }
+    }
+    Some(runs)
+}
+
+/// Adds the page of one run to `keys`. Returns the end of the joined page, unless the next run
+/// belongs to it too.
+pub fn join_keys(
+    keys: &mut Vec<KeyEntry>,
+    (page, next): (Vec<KeyEntry>, Option<ObjectKey>),
+) -> Option<ObjectKey> {
+    keys.extend(page);
+    if keys.len() <= TREE_KEYS_MAX {
+        return next;
+    }
+    keys.truncate(TREE_KEYS_MAX);
+    keys.last().map(|last| last.object.clone())
+}
+
+/// The state of `objects` in the whole cluster, from the `answers` of its nodes. An object has a
+/// digest only if all its owners have that record, and no node has another. `None` unless every node
+/// that may hold anything has answered under this ring.
+pub fn presence(
+    view: &ClusterView,
+    objects: &[ObjectKey],
+    answers: &BTreeMap<NodeId, ReapCheckAnswer>,
+) -> Option<ReapCheckAnswer> {
+    let fits = |answer: &ReapCheckAnswer| {
+        answer.ring == view.version() && answer.check(objects.len()).is_ok()
+    };
+    let mut nodes = view.nodes().filter(|node| node.status.may_hold());
+    if !nodes.all(|node| answers.get(&node.id).is_some_and(fits)) {
+        return None;
+    }
+    let of = |(index, object): (usize, &ObjectKey)| {
+        let at = |node: &NodeId| answers.get(node)?.presence.get(index)?.digest;
+        let all = || answers.values().filter_map(|answer| answer.presence.get(index));
+        let sets = view.replica_sets(object);
+        let digest = sets.owners.first().and_then(at).filter(|digest| {
+            sets.is_settled()
+                && sets.owners.iter().all(|owner| at(owner) == Some(*digest))
+                && all().all(|found| found.digest.is_none_or(|other| other == *digest))
+        });
+        ReapPresence {
+            digest: Some(digest.unwrap_or(RecordDigest(0))),
+            hint: all().any(|found| found.hint),
+            recent: all().any(|found| found.recent),
+        }
+    };
+    Some(ReapCheckAnswer {
+        ring: view.version(),
+        store: StoreId(view.cluster().0),
+        epoch: 0,
+        presence: objects.iter().enumerate().map(of).collect(),
+        actors: answers.iter().map(|(node, answer)| (*node, answer.epoch)).collect(),
+    })
+}
+
+/// The result of each of `count` removals in the whole cluster, from those of all its nodes.
+pub fn reaped(count: usize, results: &[Vec<ReapResult>]) -> Vec<ReapResult> {
+    let has = |index, wanted| results.iter().any(|of_node| of_node.get(index) == Some(&wanted));
+    let of = |index| [ReapResult::Changed, ReapResult::Done].into_iter().find(|r| has(index, *r));
+    (0..count).map(|index| of(index).unwrap_or(ReapResult::Absent)).collect()
+}

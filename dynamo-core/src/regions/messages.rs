@@ -1,0 +1,260 @@
+//! The messages of regions. A worker greets a router of the other region, and then sends it the
+//! messages that it would send to a storage node, under [`link_path`].
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use super::outbox::{Lane, Row};
+use crate::class::Class;
+use crate::id::ClusterId;
+use crate::params::Regions;
+use crate::repair::messages::reap::{REAP_CHECK_PATH, REAP_PATH};
+use crate::repair::messages::tree::{ObjectDto, TREE_DIGESTS_PATH, TREE_KEYS_PATH};
+use crate::ring::Partitions;
+use crate::time::WallMs;
+use crate::versions::messages::replica::REPLICA_BATCH_PATH;
+
+/// `GET` at a router or a worker: a list of [`RegionStatus`]. `DELETE` of a name below it, at a router
+/// or an agent, forgets that region. `PUT` of a [`LinkRequest`] there, at an agent, links it.
+pub const REGIONS_PATH: &str = "/v1/regions";
+
+/// `POST` of a [`Greeting`] to a router, answered by a [`Hello`].
+pub const LINK_HELLO_PATH: &str = "/v1/link/hello";
+/// As [`TREE_DIGESTS_PATH`]. No subtree may be larger than a partition.
+pub const LINK_DIGESTS_PATH: &str = "/v1/link/digests";
+/// As [`TREE_KEYS_PATH`].
+pub const LINK_KEYS_PATH: &str = "/v1/link/keys";
+/// As [`REPLICA_BATCH_PATH`], with reads only or merges only. A merge is done at a quorum.
+pub const LINK_RECORDS_PATH: &str = "/v1/link/records";
+/// As [`REAP_CHECK_PATH`].
+pub const LINK_CHECK_PATH: &str = "/v1/link/check";
+/// As [`REAP_PATH`], under any ring.
+pub const LINK_REAP_PATH: &str = "/v1/link/reap";
+
+/// `POST` of an [`OutboxRequest`] to a storage node, answered by an [`OutboxPage`].
+pub const OUTBOX_PATH: &str = "/v1/outbox";
+
+/// The header with the [`Caller`], in every request of a link but the greeting.
+pub const CALLER_HEADER: &str = "x-atoll-link";
+
+/// The route of a region for a route of storage nodes.
+pub fn link_path(of_node: &str) -> Option<&'static str> {
+    match of_node {
+        TREE_DIGESTS_PATH => Some(LINK_DIGESTS_PATH),
+        TREE_KEYS_PATH => Some(LINK_KEYS_PATH),
+        REPLICA_BATCH_PATH => Some(LINK_RECORDS_PATH),
+        REAP_CHECK_PATH => Some(LINK_CHECK_PATH),
+        REAP_PATH => Some(LINK_REAP_PATH),
+        _ => None,
+    }
+}
+
+/// The two ends of a link. As text it is the version 1 and the fields, with spaces between them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Caller {
+    pub from: ClusterId,
+    pub to: ClusterId,
+    /// The sender's [`mesh`](super::far::mesh).
+    pub mesh: u64,
+}
+
+impl fmt::Display for Caller {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "1 {} {} {}", self.from, self.to, self.mesh)
+    }
+}
+
+impl FromStr for Caller {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let read = || match text.splitn(4, ' ').collect::<Vec<_>>()[..] {
+            ["1", from, to, mesh] => Some(Self {
+                from: from.parse().ok()?,
+                to: to.parse().ok()?,
+                mesh: mesh.parse().ok()?,
+            }),
+            _ => None,
+        };
+        read().ok_or("expected the version 1, two clusters and a number")
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Greeting {
+    pub from: ClusterId,
+}
+
+/// What a region must know of another before it sends anything.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hello {
+    pub cluster: ClusterId,
+    pub partitions: Partitions,
+    /// N of the buckets without properties, and the classes of the others.
+    pub n: u8,
+    pub buckets: BTreeMap<String, Class>,
+    /// True if it has linked the cluster that greets.
+    pub is_linked: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LinkRequest {
+    pub cluster: ClusterId,
+}
+
+/// The body of `PUT /v1/buckets/{bucket}/regions`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BucketRegions {
+    pub regions: Regions,
+}
+
+/// A row of the outbox with its key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Waiting(pub ObjectDto, pub Row);
+
+/// Reports on the page before, and asks for the next one. If the fresh lane is empty, the answer
+/// waits a moment for a write.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OutboxRequest {
+    pub region: ClusterId,
+    pub lane: Lane,
+    /// [`OutboxPage::next`] and [`OutboxPage::read_at`] of the page before.
+    pub after: Option<ObjectDto>,
+    pub read_at: WallMs,
+    /// Its rows that the region has now, and those that it has refused. Others stay as they are.
+    pub sent: Vec<Waiting>,
+    pub refused: Vec<Waiting>,
+}
+
+impl OutboxRequest {
+    /// The request for the first page.
+    pub fn first(region: ClusterId, lane: Lane) -> Self {
+        let (sent, refused) = (Vec::new(), Vec::new());
+        Self { region, lane, after: None, read_at: WallMs(0), sent, refused }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OutboxPage {
+    /// At most [`OUTBOX_PAGE_ROWS_MAX`](crate::limits::OUTBOX_PAGE_ROWS_MAX).
+    pub rows: Vec<Waiting>,
+    /// The end of this page; `None` at the end of the lane.
+    pub next: Option<ObjectDto>,
+    pub read_at: WallMs,
+    /// Rows of the region in both lanes.
+    pub waiting: u64,
+}
+
+/// One link as a host sees it, or all hosts together.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RegionStatus {
+    pub region: String,
+    /// `None` until it has been linked.
+    pub cluster: Option<ClusterId>,
+    /// True if it takes the writes of every host.
+    pub reachable: bool,
+    /// Why it does not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+    /// Age of the oldest write that is being sent.
+    pub lag_ms: u64,
+    /// Keys in the outboxes, and whether the region has refused some of them lately.
+    pub waiting: u64,
+    pub refusing: bool,
+    /// A comparison has shown that the region has all that was here at this time.
+    pub last_equal_ms: Option<WallMs>,
+    /// Dead records beyond their grace that stay, as some region cannot be asked.
+    pub dead_kept: u64,
+    /// The hosts whose workers did not answer. Their figures are missing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub silent: Vec<String>,
+}
+
+impl RegionStatus {
+    /// The links of a cluster, from the reports of its hosts by name; `None` for one that is silent.
+    /// `linked` are the names and clusters in the ring.
+    pub fn of_cluster(
+        linked: impl IntoIterator<Item = (String, ClusterId)>,
+        hosts: &[(String, Option<Vec<Self>>)],
+    ) -> Vec<Self> {
+        let reported = hosts.iter().flat_map(|(_, reports)| reports).flatten();
+        let mut regions: BTreeMap<String, Option<ClusterId>> =
+            reported.map(|report| (report.region.clone(), None)).collect();
+        regions.extend(linked.into_iter().map(|(name, cluster)| (name, Some(cluster))));
+        regions
+            .into_iter()
+            .map(|(region, cluster)| Self::of_hosts(region, cluster, hosts))
+            .collect()
+    }
+
+    fn of_hosts(
+        region: String,
+        cluster: Option<ClusterId>,
+        hosts: &[(String, Option<Vec<Self>>)],
+    ) -> Self {
+        let last_equal_ms = hosts.first().map(|_| WallMs(u64::MAX));
+        let mut all = Self { region, cluster, last_equal_ms, ..Self::default() };
+        let unset =
+            Self { problem: Some("its settings lack the region".to_owned()), ..Self::default() };
+        for (host, reports) in hosts {
+            let Some(reports) = reports else {
+                all.silent.push(host.clone());
+                all.last_equal_ms = None;
+                continue;
+            };
+            let report = reports.iter().find(|of| of.region == all.region).unwrap_or(&unset);
+            if let (None, Some(problem)) = (&all.problem, &report.problem) {
+                all.problem = Some(format!("{host}: {problem}"));
+            }
+            all.lag_ms = all.lag_ms.max(report.lag_ms);
+            all.waiting = all.waiting.saturating_add(report.waiting);
+            all.refusing |= report.refusing;
+            all.last_equal_ms = all.last_equal_ms.min(report.last_equal_ms);
+            all.dead_kept = all.dead_kept.saturating_add(report.dead_kept);
+        }
+        Self { reachable: all.problem.is_none() && all.silent.len() < hosts.len(), ..all }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_caller_has_a_fixed_text() {
+        let caller = Caller { from: ClusterId(1), to: ClusterId(2), mesh: 3 };
+        let text = format!("1 {0}1 {0}2 3", "0".repeat(31));
+        assert_eq!((caller.to_string(), text.parse()), (text.clone(), Ok(caller)));
+        assert!(text.replacen('1', "2", 1).parse::<Caller>().is_err());
+    }
+
+    #[test]
+    fn a_region_is_equal_only_as_far_as_every_host_has_seen() {
+        let report = |waiting, equal| {
+            let last_equal_ms = Some(WallMs(equal));
+            let status = RegionStatus {
+                region: "us".to_owned(),
+                waiting,
+                last_equal_ms,
+                ..RegionStatus::default()
+            };
+            Some(vec![status])
+        };
+        let of = |third| {
+            let hosts = [("a", report(1, 9)), ("b", report(2, 7)), ("c", third)];
+            RegionStatus::of_cluster([], &hosts.map(|(name, of)| (name.to_owned(), of))).remove(0)
+        };
+        let all = of(report(0, 8));
+        assert_eq!((all.reachable, all.waiting, all.last_equal_ms), (true, 3, Some(WallMs(7))));
+        let silent = of(None);
+        assert_eq!((silent.silent, silent.last_equal_ms), (vec!["c".to_owned()], None));
+        let unset = of(Some(Vec::new()));
+        assert_eq!((unset.reachable, unset.last_equal_ms), (false, None));
+        assert_eq!(unset.problem.unwrap(), "c: its settings lack the region");
+    }
+}

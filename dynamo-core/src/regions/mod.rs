@@ -1,0 +1,23 @@
+//! Regions: clusters that merge each other's records.
+//!
+//! A region sends the keys that its clients have written, from an outbox. It also compares its trees
+//! with those of the others, and sends what they lack. Nobody passes on what it has received from the
+//! outbox of another. Records carry their clocks, so one that arrives twice changes nothing.
+//!
+//! To the workers of a cluster, another region is like one node that holds everything. Its routers
+//! play that part. A comparison with it is an [`Exchange`](crate::repair::merkle::exchange::Exchange)
+//! that only pushes. A [`ReapRound`](crate::repair::reap::ReapRound) asks it like one more owner.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`outbox`] | the keys that wait to be sent |
+//! | [`compare`] | what a node compares with another region, and when |
+//! | [`far`] | a whole cluster that answers as one node |
+//! | [`messages`] | between regions, and for operators |
+//!
+//! Not here: which regions are linked ([`crate::membership::links`]).
+
+pub mod compare;
+pub mod far;
+pub mod messages;
+pub mod outbox;

@@ -1,0 +1,135 @@
+//! `/v1/link/…`: this cluster as the workers of another region see it. Each route checks its caller,
+//! and has the messages of a route of storage nodes.
+//!
+//! Not here: the questions to the nodes (`nodes`), and how their answers make one
+//! ([`dynamo_core::regions::far`]).
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Response};
+use dynamo_core::regions::far::{self, Unwelcome};
+use dynamo_core::regions::messages::{CALLER_HEADER, Caller, Greeting};
+use dynamo_core::repair::admission::Kind;
+use dynamo_core::versions::messages::replica::{decode_request, encode_response};
+use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, FrameError};
+use dynamo_core::wire::headers::BACKGROUND;
+use http::header::CONTENT_TYPE;
+use serde::de::DeserializeOwned;
+use service_kit::http::error::{ErrorCode, Problem};
+use service_kit::http::json::parse_strict;
+
+use super::nodes::Nodes;
+use crate::api::call::Call;
+use crate::api::fresh_json;
+use crate::limits::{LINK_JSON_BYTES_MAX, MERGE_BODY_BYTES_MAX};
+use crate::request::bad_header;
+use crate::state::App;
+
+/// Greet this region
+///
+/// For the workers of other regions, as are all routes below /v1/link.
+#[utoipa::path(post, operation_id = "link_hello", path = "/v1/link/hello", tag = "regions",
+    request_body(content = Object), responses(
+        (status = 200, description = "The cluster, its partitions and its buckets", body = Object),
+        (status = 409, description = "The caller's cluster was forgotten")))]
+pub async fn hello(State(app): State<App>, request: Request) -> Response {
+    let (call, body) = Call::begin(&app, request);
+    let result = async {
+        let (Greeting { from }, ring) = (json(&call, body).await?, app.ring()?);
+        far::check_remembered(&ring.view, from).map_err(unwelcome)?;
+        Ok::<_, Problem>(fresh_json(far::hello(&ring.view, from)))
+    };
+    let result = result.await;
+    call.conclude(result)
+}
+
+/// Digests of subtrees in this region
+#[utoipa::path(post, operation_id = "link_digests", path = "/v1/link/digests", tag = "regions",
+    request_body(content = Object), responses(
+        (status = 200, description = "The digests", body = Object),
+        (status = 409, description = "The caller's cluster is not linked")))]
+pub async fn digests(State(app): State<App>, request: Request) -> Response {
+    let (call, body) = Call::begin(&app, request);
+    let result = async { admitted(&call, false)?.digests(&json(&call, body).await?).await }.await;
+    call.conclude(result.map(fresh_json))
+}
+
+/// Keys of leaves in this region
+#[utoipa::path(post, operation_id = "link_keys", path = "/v1/link/keys", tag = "regions",
+    request_body(content = Object), responses(
+        (status = 200, description = "A page of keys with digests", body = Object),
+        (status = 409, description = "The caller's cluster is not linked")))]
+pub async fn keys(State(app): State<App>, request: Request) -> Response {
+    let (call, body) = Call::begin(&app, request);
+    let result = async { admitted(&call, false)?.keys(&json(&call, body).await?).await }.await;
+    call.conclude(result.map(fresh_json))
+}
+
+/// Read or merge records in this region
+#[utoipa::path(post, operation_id = "link_records", path = "/v1/link/records", tag = "regions",
+    request_body(content = Vec<u8>, content_type = "application/vnd.atoll.frame"), responses(
+        (status = 200, description = "A result for each", content_type = "application/vnd.atoll.frame"),
+        (status = 409, description = "The caller's cluster is not linked")))]
+pub async fn records(State(app): State<App>, request: Request) -> Response {
+    let (call, body) = Call::begin(&app, request);
+    let result = read_or_merge(&call, body).await;
+    call.conclude(result)
+}
+
+async fn read_or_merge(call: &Call<'_>, body: Body) -> Result<Response, Problem> {
+    let nodes = admitted(call, false)?;
+    let held = call.body(body, MERGE_BODY_BYTES_MAX).await?;
+    let bad = |error: FrameError| Problem::new(ErrorCode::BadFrame, error.to_string());
+    let operations = decode_request(held.bytes().clone()).map_err(bad)?;
+    // Writes of clients need no permit; a comparison does.
+    let work = call.headers().contains_key(BACKGROUND).then_some(Kind::Exchange);
+    let frame = encode_response(&nodes.records(operations, work).await?)
+        .map_err(|_| Problem::new(ErrorCode::PayloadTooLarge, "ask for fewer records at once"))?;
+    Ok(([(CONTENT_TYPE, FRAME_CONTENT_TYPE)], frame).into_response())
+}
+
+/// Ask all nodes of this region about dead records
+#[utoipa::path(post, operation_id = "link_check", path = "/v1/link/check", tag = "regions",
+    request_body(content = Object), responses(
+        (status = 200, description = "The state of each record", body = Object),
+        (status = 409, description = "The caller is not linked with the same regions"),
+        (status = 503, description = "Some node does not answer")))]
+pub async fn check(State(app): State<App>, request: Request) -> Response {
+    let (call, body) = Call::begin(&app, request);
+    let result = async { admitted(&call, true)?.check(&json(&call, body).await?).await }.await;
+    call.conclude(result.map(fresh_json))
+}
+
+/// Remove dead records in this region
+#[utoipa::path(post, operation_id = "link_reap", path = "/v1/link/reap", tag = "regions",
+    request_body(content = Object), responses(
+        (status = 200, description = "A result for each", body = Object),
+        (status = 409, description = "The caller is not linked with the same regions"),
+        (status = 503, description = "Some node does not answer")))]
+pub async fn reap(State(app): State<App>, request: Request) -> Response {
+    let (call, body) = Call::begin(&app, request);
+    let result = async { admitted(&call, true)?.reap(json(&call, body).await?).await }.await;
+    call.conclude(result.map(fresh_json))
+}
+
+/// The nodes of this cluster, if the caller is a region that may use them.
+fn admitted<'a>(call: &Call<'a>, is_removal: bool) -> Result<Nodes<'a>, Problem> {
+    let text = call.headers().get(CALLER_HEADER).and_then(|value| value.to_str().ok());
+    let caller: Caller =
+        text.unwrap_or_default().parse().map_err(|why| bad_header(CALLER_HEADER, why))?;
+    let ring = call.app.ring()?;
+    far::admit(&ring.view, caller, is_removal).map_err(unwelcome)?;
+    Ok(Nodes { app: call.app, ring: Arc::clone(&ring) })
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "used as the function of map_err")]
+fn unwelcome(why: Unwelcome) -> Problem {
+    Problem::new(ErrorCode::Conflict, why.to_string())
+}
+
+async fn json<T: DeserializeOwned>(call: &Call<'_>, body: Body) -> Result<T, Problem> {
+    call.no_parameters()?;
+    parse_strict(call.body(body, LINK_JSON_BYTES_MAX).await?.bytes())
+}

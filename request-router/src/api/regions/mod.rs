@@ -1,0 +1,91 @@
+//! Regions: `/v1/regions…` for operators, and [`link`] for the workers of other regions.
+
+pub mod link;
+mod nodes;
+
+use axum::body::Body;
+use axum::extract::{Path, Request, State};
+use axum::response::Response;
+use bytes::Bytes;
+use dynamo_core::membership::links::check_name;
+use dynamo_core::regions::messages::{BucketRegions, REGIONS_PATH, RegionStatus};
+use http::Method;
+use service_kit::http::error::{ErrorCode, Problem};
+
+use super::call::Call;
+use super::fresh_json;
+use crate::agent::AgentRequest;
+use crate::fan_out::{Question, reports};
+use crate::refused::Refused;
+use crate::request::path;
+use crate::state::App;
+
+/// The other regions
+///
+/// For each: whether it takes this cluster's writes, how far it is behind, and when it was last
+/// found to have everything.
+#[utoipa::path(get, operation_id = "list_regions", path = "/v1/regions", tag = "regions",
+    responses((status = 200, description = "One entry for each region", body = Vec<Object>)))]
+pub async fn list(State(app): State<App>, request: Request) -> Response {
+    let (call, _) = Call::begin(&app, request);
+    let result = statuses(&call).await.map(fresh_json);
+    call.conclude(result)
+}
+
+async fn statuses(call: &Call<'_>) -> Result<Vec<RegionStatus>, Problem> {
+    call.no_parameters()?;
+    let ring = call.app.ring()?;
+    let answers = call.app.ask_all(&ring, Question::workers(Method::GET, REGIONS_PATH)).await;
+    let hosts: Vec<_> = reports(answers).into_iter().map(|host| (host.name, host.report)).collect();
+    let linked = ring.view.links().map(|link| (link.name.clone(), link.cluster));
+    Ok(RegionStatus::of_cluster(linked, &hosts))
+}
+
+/// Forget a region
+///
+/// Nothing is kept for it any more, and its cluster is refused from now on. This cannot be undone.
+#[utoipa::path(delete, operation_id = "forget_region", path = "/v1/regions/{name}", tag = "regions",
+    params(("name" = String, Path, description = "Its name in the settings")),
+    responses((status = 204, description = "The region is forgotten"),
+              (status = 404, description = "No region has this name")))]
+pub async fn forget(
+    State(app): State<App>,
+    Path(name): Path<String>,
+    request: Request,
+) -> Response {
+    let (call, _) = Call::begin(&app, request);
+    let result = async {
+        call.no_parameters()?;
+        check_name(&name).map_err(|error| Problem::new(ErrorCode::NotFound, error.to_string()))?;
+        let (path, body) = (format!("{REGIONS_PATH}/{name}"), Bytes::new());
+        let (method, id) = (Method::DELETE, call.id());
+        app.ask_agent(AgentRequest { method, path: &path, body, if_match: None, id }).await
+    };
+    let result = result.await;
+    call.conclude(result)
+}
+
+/// Choose the regions of a bucket
+///
+/// With `none` its objects stay in this region, and those of other regions are refused.
+#[utoipa::path(put, operation_id = "put_bucket_regions", path = "/v1/buckets/{bucket}/regions",
+    tag = "regions", params(("bucket" = String, Path, description = "1 to 64 of a-z 0-9 . _ -")),
+    request_body(content = Object, description = "{\"regions\":\"none\"} or {\"regions\":\"all\"}"),
+    responses((status = 200, description = "The properties of the bucket", body = Object),
+              (status = 501, description = "Some host runs an earlier release")))]
+pub async fn of_bucket(State(app): State<App>, request: Request) -> Response {
+    let (call, body) = Call::begin(&app, request);
+    let result = set_regions(&call, body).await;
+    call.conclude(result)
+}
+
+async fn set_regions(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
+    call.no_parameters()?;
+    let bucket = call.path().strip_suffix("/regions").unwrap_or_default();
+    let bucket = path::bucket(bucket, path::BUCKETS_PREFIX)?;
+    let path = format!("{}{bucket}/regions", path::BUCKETS_PREFIX);
+    let (_, body) = call.json::<BucketRegions>(body).await?;
+    let ask =
+        AgentRequest { method: Method::PUT, path: &path, body, if_match: None, id: call.id() };
+    call.app.ask_agent(ask).await
+}

@@ -1,0 +1,208 @@
+//! Passes the requests of another region on to the storage nodes that they concern.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use dynamo_core::class::Class;
+use dynamo_core::id::{KeyHash, NodeId, StoreId};
+use dynamo_core::regions::far::{self, Unwanted};
+use dynamo_core::repair::admission::Kind;
+use dynamo_core::repair::merkle::{Prefix, TreeDigest};
+use dynamo_core::repair::messages::reap::{
+    REAP_CHECK_PATH, REAP_PATH, ReapAnswer, ReapCheckAnswer, ReapCheckRequest, ReapRequest,
+};
+use dynamo_core::repair::messages::tree::{
+    DigestsAnswer, DigestsRequest, KeysAnswer, KeysRequest, TREE_DIGESTS_PATH, TREE_KEYS_PATH,
+    TreeState,
+};
+use dynamo_core::repair::survey::spread::Spread;
+use dynamo_core::requests::failure_detector::PeerState;
+use dynamo_core::versions::messages::replica::{
+    REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response, encode_request,
+};
+use dynamo_core::wire::frame::FRAME_CONTENT_TYPE;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use service_kit::http::error::{ErrorCode, Problem};
+
+use crate::limits::FAN_OUT_PARALLEL_MAX;
+use crate::merge::merge_at_quorum;
+use crate::ring_view::RingView;
+use crate::state::App;
+
+/// The storage nodes of this cluster, under one ring.
+pub(super) struct Nodes<'a> {
+    pub(super) app: &'a App,
+    pub(super) ring: Arc<RingView>,
+}
+
+fn bad(error: impl ToString) -> Problem {
+    Problem::new(ErrorCode::BadRequest, error.to_string())
+}
+
+fn unreadable(node: NodeId, error: impl std::fmt::Display) -> Problem {
+    tracing::warn!(%node, %error, "the answer of a storage node for another region is unreadable");
+    Problem::new(ErrorCode::Internal, "a storage node gave an unreadable answer")
+}
+
+fn no_holder() -> Problem {
+    Problem::new(ErrorCode::NotReady, "no node that answers holds some partition")
+}
+
+fn refused(code: ErrorCode) -> ReplicaResult {
+    ReplicaResult::Refused { code: code.as_str().to_owned() }
+}
+
+impl Nodes<'_> {
+    fn holder(&self, n: u8, position: KeyHash) -> Option<NodeId> {
+        let is_up = |node| self.app.balance.state(node) != PeerState::Down;
+        far::holder(&self.ring.view, n, position, is_up)
+    }
+
+    async fn ask<T: DeserializeOwned>(
+        &self,
+        node: NodeId,
+        (kind, path): (Kind, &str),
+        question: &impl Serialize,
+    ) -> Result<T, Problem> {
+        let answer = self.app.ask_bulk_json(&self.ring, node, kind, path, question).await?;
+        serde_json::from_slice(&answer).map_err(|error| unreadable(node, error))
+    }
+
+    /// Asks every node that may hold anything, and needs all answers.
+    async fn ask_all<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        question: &impl Serialize,
+    ) -> Result<Vec<(NodeId, T)>, Problem> {
+        let nodes = self.ring.view.nodes().filter(|node| node.status.may_hold());
+        let nodes: Vec<NodeId> = nodes.map(|node| node.id).collect();
+        let ask =
+            |node| async move { Ok((node, self.ask(node, (Kind::Reap, path), question).await?)) };
+        stream::iter(nodes).map(ask).buffered(FAN_OUT_PARALLEL_MAX).try_collect().await
+    }
+
+    fn check_class(class: Class) -> Result<(), Problem> {
+        if class.is_local() { Err(bad("these buckets stay in their region")) } else { Ok(()) }
+    }
+
+    pub(super) async fn digests(&self, request: &DigestsRequest) -> Result<DigestsAnswer, Problem> {
+        let (view, prefixes) = (&self.ring.view, request.prefixes().map_err(bad)?);
+        Self::check_class(request.n)?;
+        let mut of_node: BTreeMap<NodeId, (Vec<usize>, Vec<Prefix>)> = BTreeMap::new();
+        for (place, prefix) in prefixes.iter().enumerate() {
+            let (first, last) = prefix.range();
+            if view.partitions().of(first) != view.partitions().of(last) {
+                return Err(bad("a subtree is larger than a partition"));
+            }
+            let node = self.holder(request.n.n(), first).ok_or_else(no_holder)?;
+            let (places, prefixes) = of_node.entry(node).or_default();
+            places.push(place);
+            prefixes.push(*prefix);
+        }
+        let (mut digests, mut state) = (vec![TreeDigest::EMPTY; prefixes.len()], TreeState::Built);
+        for (node, (places, prefixes)) in of_node {
+            let question = DigestsRequest::new(request.n, &prefixes);
+            let answer: DigestsAnswer =
+                self.ask(node, (Kind::Exchange, TREE_DIGESTS_PATH), &question).await?;
+            answer.check(places.len()).map_err(|error| unreadable(node, error))?;
+            if answer.state == TreeState::Building {
+                (digests, state) = (Vec::new(), answer.state);
+                break;
+            }
+            places.into_iter().zip(answer.digests).for_each(|(place, sum)| digests[place] = sum);
+        }
+        let store = StoreId(view.cluster().0);
+        Ok(DigestsAnswer { ring: view.version(), classes: None, store, state, digests })
+    }
+
+    pub(super) async fn keys(&self, request: &KeysRequest) -> Result<KeysAnswer, Problem> {
+        let (leaves, mut after) = request.parse().map_err(bad)?;
+        Self::check_class(request.n)?;
+        let runs = far::runs(&leaves, after.as_ref(), |at| self.holder(request.n.n(), at));
+        let mut keys = Vec::new();
+        for (node, leaves) in runs.ok_or_else(no_holder)? {
+            let question = KeysRequest::new(request.n, &leaves, after.take().as_ref());
+            let answer: KeysAnswer =
+                self.ask(node, (Kind::Exchange, TREE_KEYS_PATH), &question).await?;
+            let page = answer.parse().map_err(|error| unreadable(node, error))?;
+            if let Some(next) = far::join_keys(&mut keys, page) {
+                return Ok(KeysAnswer::new(&keys, Some(&next)));
+            }
+        }
+        Ok(KeysAnswer::new(&keys, None))
+    }
+
+    /// Reads each record at one holder, and merges each at a quorum.
+    pub(super) async fn records(
+        &self,
+        operations: Vec<ReplicaOp>,
+        work: Option<Kind>,
+    ) -> Result<Vec<ReplicaResult>, Problem> {
+        let (view, value_bytes) = (&self.ring.view, self.app.config.limits.value_bytes);
+        let mut results = vec![refused(ErrorCode::Forbidden); operations.len()];
+        let mut reads: BTreeMap<NodeId, (Vec<usize>, Vec<ReplicaOp>)> = BTreeMap::new();
+        let (mut places, mut records) = (Vec::new(), Vec::new());
+        for (place, operation) in operations.into_iter().enumerate() {
+            match operation {
+                ReplicaOp::Read { object, .. } if view.class(object.bucket()).is_local() => {}
+                ReplicaOp::Read { object, unless, .. } => {
+                    let node = self.holder(view.bucket(object.bucket()).n, object.position());
+                    let (places, reads) = reads.entry(node.ok_or_else(no_holder)?).or_default();
+                    places.push(place);
+                    reads.push(ReplicaOp::Read { object, unless, token: false, put: None });
+                }
+                ReplicaOp::Merge { object, record, .. } => {
+                    match far::check_record(view, (&object, &record), value_bytes) {
+                        Err(Unwanted::LocalBucket) => {}
+                        Err(Unwanted::TooLarge) => {
+                            results[place] = refused(ErrorCode::Unprocessable)
+                        }
+                        Ok(()) => {
+                            places.push(place);
+                            records.push((object, record));
+                        }
+                    }
+                }
+            }
+        }
+        let spreads = merge_at_quorum(self.app, &self.ring, records, work).await;
+        for (place, spread) in places.into_iter().zip(spreads) {
+            results[place] = match spread {
+                Spread::Short => refused(ErrorCode::QuorumUnavailable),
+                Spread::Quorum | Spread::Everywhere => ReplicaResult::Merged { later: None },
+            };
+        }
+        for (node, (places, reads)) in reads {
+            let body = (FRAME_CONTENT_TYPE, encode_request(&reads).map_err(bad)?);
+            let work = Some(Kind::Exchange);
+            let answer =
+                self.app.ask_bulk(&self.ring, node, work, REPLICA_BATCH_PATH, body).await?;
+            let found = decode_response(answer, reads.len()).map_err(|e| unreadable(node, e))?;
+            places.into_iter().zip(found).for_each(|(place, result)| results[place] = result);
+        }
+        Ok(results)
+    }
+
+    pub(super) async fn check(
+        &self,
+        request: &ReapCheckRequest,
+    ) -> Result<ReapCheckAnswer, Problem> {
+        let objects = request.objects().map_err(bad)?;
+        let answers = self.ask_all(REAP_CHECK_PATH, request).await?.into_iter().collect();
+        far::presence(&self.ring.view, &objects, &answers)
+            .ok_or_else(|| Problem::new(ErrorCode::NotReady, "the ring is changing"))
+    }
+
+    pub(super) async fn reap(&self, request: ReapRequest) -> Result<ReapAnswer, Problem> {
+        let items = request.items().map_err(bad)?;
+        let order = ReapRequest::new(self.ring.view.version(), &items);
+        let mut results = Vec::new();
+        for (node, answer) in self.ask_all::<ReapAnswer>(REAP_PATH, &order).await? {
+            answer.check(items.len()).map_err(|error| unreadable(node, error))?;
+            results.push(answer.results);
+        }
+        Ok(ReapAnswer { results: far::reaped(items.len(), &results) })
+    }
+}

@@ -1,0 +1,189 @@
+//! The keys that wait to be sent to other regions ([`dynamo_core::regions::outbox`]). A row is written
+//! in the commit of its put. A cluster without links has no rows.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use arc_swap::ArcSwapOption;
+use dynamo_core::id::ClusterId;
+use dynamo_core::key::ObjectKey;
+use dynamo_core::limits::{OUTBOX_PAGE_ROWS_MAX, OUTBOX_ROWS_MAX};
+use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::regions::messages::{OutboxPage, Waiting};
+use dynamo_core::regions::outbox::{Lane, Row, destinations, row_key};
+use dynamo_core::repair::messages::tree::ObjectDto;
+use dynamo_core::time::WallMs;
+use dynamo_core::versions::clock::digest::RecordDigest;
+use dynamo_core::versions::clock::record::Record;
+use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, oneshot};
+
+use super::Store;
+use super::shared::StoreShared;
+use super::tables::OUTBOX;
+use crate::engine::error::{EngineError, StoreError};
+use crate::engine::writer::WriteJob;
+use crate::engine::{Rows, Tables};
+use crate::limits::OUTBOX_COUNTED_MAX;
+
+/// The state of the outbox that is not on disk.
+#[derive(Debug, Default)]
+pub(crate) struct Outbox {
+    /// The ring, if it has links.
+    linked: ArcSwapOption<ClusterView>,
+    /// Notified after a commit that has written a row.
+    pub(super) written: Notify,
+}
+
+impl StoreShared {
+    /// Notes that a client's write has left `record` under `key`, the storage key of `object`. True
+    /// if a region waits for it.
+    pub(super) fn note_for_regions(
+        &self,
+        (object, key): (&ObjectKey, &[u8]),
+        record: &Record,
+        tables: &mut dyn Tables,
+    ) -> Result<bool, EngineError> {
+        let linked = self.outbox.linked.load();
+        let Some(view) = linked.as_deref().filter(|_| !record.is_empty()) else { return Ok(false) };
+        let (digest, mut is_noted) = (RecordDigest::of(record), false);
+        for region in destinations(view, object.bucket()) {
+            let key = row_key(region, Lane::Fresh, key);
+            let before = tables.get(OUTBOX, &key)?.map(|bytes| Row::decode(&bytes));
+            let row = Row::after_write(before, digest, self.clock.wall()).encode();
+            if before.is_some() {
+                tables.put(OUTBOX, &key, &row)?;
+            } else if tables.rows(OUTBOX)? < OUTBOX_ROWS_MAX {
+                tables.insert(OUTBOX, &key, &row)?;
+            } else {
+                self.metrics.outbox_overflows.inc();
+            }
+            is_noted = true;
+        }
+        Ok(is_noted)
+    }
+}
+
+/// The answers of a region for the rows of one page.
+#[derive(Debug)]
+pub struct Answered {
+    pub region: ClusterId,
+    pub lane: Lane,
+    pub read_at: WallMs,
+    /// Each row as it was read, and true if the region has refused it.
+    pub rows: Vec<(ObjectKey, Row, bool)>,
+}
+
+struct AnswerJob {
+    answered: Answered,
+    reply: oneshot::Sender<Result<(), StoreError>>,
+}
+
+impl WriteJob for AnswerJob {
+    fn bytes(&self) -> usize {
+        self.answered.rows.iter().map(|(object, ..)| object.key().len()).sum()
+    }
+
+    /// A row that comes back after a crash is only sent again.
+    fn is_durable(&self) -> bool {
+        false
+    }
+
+    fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
+        let Answered { region, lane, read_at, rows } = &self.answered;
+        for (object, sent, is_refused) in rows {
+            let record_key = object.storage_key();
+            let key = row_key(*region, *lane, &record_key);
+            let Some(row) = tables.get(OUTBOX, &key)? else { continue };
+            match Row::decode(&row).after_answer(*sent, *read_at) {
+                Some(left) => tables.put(OUTBOX, &key, &left.encode())?,
+                None if *is_refused && *lane == Lane::Refused => {}
+                None => {
+                    tables.remove(OUTBOX, &key)?;
+                    if *is_refused {
+                        tables.put(OUTBOX, &row_key(*region, Lane::Refused, &record_key), &row)?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
+        if self.reply.send(committed).is_err() {
+            tracing::trace!("nobody waits for these rows of the outbox any more");
+        }
+    }
+}
+
+impl Store {
+    /// From now on, writes get rows for the links of `view`.
+    pub fn follow_links(&self, view: &ClusterView) {
+        let has_links = view.links().next().is_some();
+        self.shared.outbox.linked.store(has_links.then(|| Arc::new(view.clone())));
+    }
+
+    /// Ends after the next commit that writes a row.
+    pub fn outbox_written(&self) -> Notified<'_> {
+        self.shared.outbox.written.notified()
+    }
+
+    /// Removes or moves the rows that a region has answered for.
+    ///
+    /// # Errors
+    /// [`StoreError`]; the rows then stay.
+    pub async fn answer_outbox(&self, answered: Answered) -> Result<(), StoreError> {
+        let (reply, result) = oneshot::channel();
+        self.writer.submit(Box::new(AnswerJob { answered, reply }));
+        result.await.unwrap_or(Err(StoreError::Closed))
+    }
+
+    fn outbox_rows(
+        &self,
+        from: Bound<Vec<u8>>,
+        (region, last): (ClusterId, Lane),
+        most: usize,
+    ) -> Result<Rows, StoreError> {
+        let mut end = row_key(region, last, &[]);
+        if let Some(lane) = end.last_mut() {
+            *lane += 1;
+        }
+        let rows = self.engine.page(OUTBOX, (from, Bound::Excluded(end)), most, usize::MAX);
+        rows.map_err(|error| self.read_failed(&error))
+    }
+
+    /// The rows of a lane behind `after`. Blocks.
+    ///
+    /// # Errors
+    /// [`StoreError::Unavailable`].
+    pub fn outbox_page(
+        &self,
+        region: ClusterId,
+        lane: Lane,
+        after: Option<&ObjectKey>,
+    ) -> Result<OutboxPage, StoreError> {
+        let (read_at, start) = (self.shared.clock.wall(), row_key(region, lane, &[]).len());
+        let from = row_key(region, lane, &after.map(ObjectKey::storage_key).unwrap_or_default());
+        let found =
+            self.outbox_rows(Bound::Excluded(from), (region, lane), OUTBOX_PAGE_ROWS_MAX)?;
+        let waiting = |(key, row): &(bytes::Bytes, bytes::Bytes)| {
+            let object = ObjectKey::from_storage_key(key.get(start..)?).ok()?;
+            Some(Waiting(ObjectDto::from(&object), Row::decode(row)))
+        };
+        let rows: Vec<Waiting> = found.iter().filter_map(waiting).collect();
+        let next = rows.last().filter(|_| found.len() == OUTBOX_PAGE_ROWS_MAX).map(|w| w.0.clone());
+        Ok(OutboxPage { rows, next, read_at, waiting: self.outbox_count(region)? })
+    }
+
+    /// The rows of one region. If it is one of several and has very many, those of all.
+    fn outbox_count(&self, region: ClusterId) -> Result<u64, StoreError> {
+        let all = self.engine.rows(OUTBOX).map_err(|error| self.read_failed(&error))?;
+        let linked = self.shared.outbox.linked.load();
+        if all == 0 || linked.as_deref().is_some_and(|view| view.links().count() == 1) {
+            return Ok(all);
+        }
+        let from = Bound::Included(row_key(region, Lane::Fresh, &[]));
+        let counted = self.outbox_rows(from, (region, Lane::Refused), OUTBOX_COUNTED_MAX)?.len();
+        Ok(if counted == OUTBOX_COUNTED_MAX { all } else { counted as u64 })
+    }
+}

@@ -1,0 +1,209 @@
+//! Two regions of real processes, with 80 ms between them.
+
+#![allow(clippy::unwrap_used, reason = "a test that fails should panic, also in its helpers")]
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use service_kit::disk::datadir::write_atomic;
+use tests::harness::{Answer, Cluster, Http, Service, eventually};
+
+use super::scene::ATOLL;
+
+const PATIENCE: Duration = Duration::from_secs(90);
+
+/// The first router of a region.
+struct Site {
+    http: Http,
+    url: String,
+    authorization: String,
+}
+
+impl Site {
+    fn both(cluster: &Cluster) -> [Self; 2] {
+        let of = |data: &std::path::Path, url: String| {
+            let (ca, key) = (data.join("ca.crt"), std::fs::read_to_string(data.join("admin-key")));
+            let http = Http::believing(key.is_ok().then_some(ca.as_path()));
+            Self { http, url, authorization: format!("Bearer {}", key.unwrap_or_default().trim()) }
+        };
+        let second = cluster.data().join("region-2");
+        [of(cluster.data(), cluster.router(1)), of(&second, cluster.url(1, 2_000))]
+    }
+
+    /// A request that is repeated under one name until it has an answer below 500.
+    fn call(&self, method: &str, path: &str, context: Option<&str>, body: &str) -> Answer {
+        let id = uuid::Uuid::new_v4().to_string();
+        let mut headers = vec![("authorization", self.authorization.trim())];
+        if path.starts_with("kv/") {
+            headers.extend((method != "GET").then_some(("idempotency-key", id.as_str())));
+        } else {
+            headers.extend((method == "PUT").then_some(("content-type", "application/json")));
+        }
+        headers.extend(context.map(|context| ("x-atoll-context", context)));
+        let mut last = None;
+        eventually(&format!("{method} {path} is answered"), PATIENCE, || {
+            let url = format!("{}/v1/{path}", self.url);
+            let answer = self.http.send(method, &url, &headers, body.as_bytes());
+            last = answer.ok().filter(|answer| answer.status < 500);
+            last.is_some()
+        });
+        last.unwrap()
+    }
+
+    fn write(&self, method: &str, path: &str, body: &str) {
+        let answer = self.call(method, path, None, body);
+        assert!(answer.status < 300, "{method} {path}: {}", answer.text());
+    }
+
+    fn get(&self, name: &str) -> Answer {
+        self.call("GET", &format!("kv/{name}"), None, "")
+    }
+
+    fn add(&self, cart: &str, item: &str) {
+        let change = json!({"update": {item: {"increment": 1}}});
+        self.write("POST", &format!("kv/carts/{cart}"), &change.to_string());
+    }
+
+    /// Waits until the object has this value; `None` for no value.
+    fn comes_to(&self, name: &str, value: Option<&str>) {
+        eventually(&format!("{name} is {value:?} at {}", self.url), PATIENCE, || {
+            let answer = self.get(name);
+            value.map_or(answer.status == 404, |value| answer.text() == value)
+        });
+    }
+
+    /// Waits until the status of the other region is as `wanted`.
+    fn until(&self, what: &str, wanted: impl Fn(&Value) -> bool) {
+        eventually(&format!("{} says: {what}", self.url), PATIENCE, || {
+            wanted(&self.call("GET", "regions", None, "").json()[0])
+        });
+    }
+
+    fn until_idle(&self) {
+        self.until("up and idle", |region| region["reachable"] == true && region["waiting"] == 0);
+    }
+
+    fn until_refused(&self, cause: &str) {
+        self.until(cause, |region| {
+            region["problem"].as_str().is_some_and(|why| why.contains(cause))
+        });
+    }
+}
+
+fn link(cluster: &Cluster, verb: &str) {
+    cluster.atoll_ok(&["dev", verb, "--data", &cluster.data().display().to_string()]);
+}
+
+#[test]
+fn both_sites_take_writes_and_end_equal() {
+    let mut cluster = Cluster::start_regions(ATOLL, 3, false);
+    let sites = Site::both(&cluster);
+    sites.iter().for_each(Site::until_idle);
+    a_cut_link_loses_nothing(&cluster, &sites);
+    a_refused_record_holds_up_no_other(&sites);
+    the_outbox_of_a_lost_disk_is_found(&cluster, &sites);
+    a_lost_site_is_forgotten_and_fills_again(&mut cluster, &sites);
+}
+
+fn a_cut_link_loses_nothing(cluster: &Cluster, [one, two]: &[Site; 2]) {
+    for site in [one, two] {
+        site.write("PUT", "buckets/sessions", r#"{"reconciliation":"lww"}"#);
+    }
+    one.add("bob", "book");
+    two.write("PUT", "kv/sessions/s", "bob");
+    two.comes_to("carts/bob", Some(r#"{"book":1}"#));
+    one.comes_to("sessions/s", Some("bob"));
+    // Read in one region, and used in the other.
+    let checkout = two.get("carts/bob").context();
+
+    link(cluster, "cut");
+    assert_eq!(one.call("DELETE", "kv/carts/bob", Some(&checkout), "").status, 204);
+    two.add("bob", "pen");
+    one.write("DELETE", "kv/sessions/s", "");
+    two.write("PATCH", "kv/sessions/s?ttl_s=1000", "");
+    one.write("PUT", "kv/notes/both", "one");
+    two.write("PUT", "kv/notes/both", "two");
+    for _ in 0..5 {
+        [one, two].into_iter().for_each(|site| site.add("eve", "book"));
+    }
+    one.until("down with a lag", |region| region["reachable"] == false && region["lag_ms"] != 0);
+    assert!(cluster.atoll_ok(&["region", "list"]).contains("down"));
+
+    link(cluster, "heal");
+    for site in [one, two] {
+        site.comes_to("carts/bob", Some(r#"{"pen":1}"#));
+        site.comes_to("carts/eve", Some(r#"{"book":10}"#));
+        site.comes_to("sessions/s", None);
+        eventually("both puts are siblings", PATIENCE, || site.get("notes/both").status == 300);
+    }
+}
+
+fn a_refused_record_holds_up_no_other([one, two]: &[Site; 2]) {
+    two.write("PUT", "buckets/drafts/regions", r#"{"regions":"none"}"#);
+    two.until("knows of drafts", |_| two.call("GET", "ring", None, "").text().contains("local_"));
+    one.write("PUT", "kv/drafts/refused", "v");
+    two.write("PUT", "kv/drafts/at-home", "v");
+    one.until("refusing", |region| region["refusing"] == true);
+    one.write("PUT", "kv/notes/after", "v");
+    two.comes_to("notes/after", Some("v"));
+    two.until_idle();
+    assert_eq!((two.get("drafts/refused").status, one.get("drafts/at-home").status), (404, 404));
+
+    two.write("PUT", "buckets/drafts/regions", r#"{"regions":"all"}"#);
+    two.comes_to("drafts/refused", Some("v"));
+    one.comes_to("drafts/at-home", Some("v"));
+}
+
+fn the_outbox_of_a_lost_disk_is_found(cluster: &Cluster, [one, two]: &[Site; 2]) {
+    link(cluster, "cut");
+    let names: Vec<String> = (0..30).map(|number| format!("notes/lost-{number}")).collect();
+    names.iter().for_each(|name| one.write("PUT", &format!("kv/{name}"), name));
+    cluster.kill(2, Service::Storage);
+    std::fs::remove_dir_all(cluster.data().join("host-2/storage")).unwrap();
+    cluster.revive(2, Service::Storage);
+    link(cluster, "heal");
+    names.iter().for_each(|name| two.comes_to(name, Some(name)));
+}
+
+fn a_lost_site_is_forgotten_and_fills_again(cluster: &mut Cluster, [one, two]: &[Site; 2]) {
+    assert!(cluster.shut_down().success());
+    std::fs::remove_dir_all(cluster.data().join("region-2")).unwrap();
+    cluster.launch();
+    one.until_refused("atoll region forget region-2");
+    assert!(!cluster.atoll(&["region", "forget", "region-2"]).status.success());
+    cluster.atoll_ok(&["region", "forget", "region-2", "--yes"]);
+    two.write("PUT", "buckets/sessions", r#"{"reconciliation":"lww"}"#);
+    one.until("equal", |region| region["last_equal_ms"].is_u64());
+    assert_eq!(two.get("carts/eve").text(), r#"{"book":10}"#);
+    assert_eq!((two.get("notes/lost-29").status, two.get("sessions/s").status), (200, 404));
+}
+
+#[test]
+fn a_link_is_refused_with_its_cause() {
+    let cluster = Cluster::start_regions(ATOLL, 2, true);
+    let [one, two] = &Site::both(&cluster);
+    one.write("PUT", "kv/notes/k", "v");
+    two.comes_to("notes/k", Some("v"));
+
+    // The key of an administrator is not that of a region.
+    let file = cluster.data().join("region-2/link-key");
+    let right = std::fs::read(&file).unwrap();
+    write_atomic(&file, two.authorization.trim_start_matches("Bearer ").as_bytes()).unwrap();
+    link(&cluster, "cut");
+    one.until_refused("https://");
+    link(&cluster, "heal");
+    one.until_refused("does not permit 'replicate'");
+    write_atomic(&file, &right).unwrap();
+    one.until_idle();
+
+    one.write("PUT", "buckets/pairs", r#"{"n":1}"#);
+    two.until_refused("the bucket 'pairs' has n=2 here and n=1 there");
+    one.write("DELETE", "buckets/pairs", "");
+    two.until_idle();
+
+    one.write("DELETE", "regions/region-2", "");
+    two.until_refused("has forgotten");
+    two.write("PUT", "kv/notes/late", "v");
+    two.until("a write waits", |region| region["waiting"] == 1);
+    assert_eq!(one.get("notes/late").status, 404);
+}
