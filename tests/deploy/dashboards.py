@@ -203,6 +203,18 @@ REPLICATION = {
               ("{{partition}}", "max by (partition) (atoll_anti_entropy_partition_behind_seconds{@})"), minimum=None,
               alerts=("AtollExchangesStale",)),
     ]],
+    "Regions": [[
+        Panel("Links with regions", "none", "By region: the hosts whose link with it is up. This row is empty without regions.",
+              ("{{region}}", "sum by (region) (atoll_region_up{@})"), alerts=("AtollRegionDown",)),
+        Panel("Lag of regions", "s", "Time until a write is in the other region, and the age of the oldest write that is being sent.",
+              *quantiles("atoll_region_delivery_seconds", "region", of=("0.5", "0.99")),
+              ("{{region}} oldest", "max by (region) (atoll_region_lag_seconds{@})"), alerts=("AtollRegionBehind",)),
+        Panel("Waiting for regions", "none", "Keys in the outboxes, and dead records that stay as a region cannot be asked.",
+              ("{{region}} outbox", "sum by (region) (atoll_region_waiting{@})"),
+              ("{{region}} dead", "sum by (region) (atoll_region_dead_kept{@})"), alerts=("AtollRegionDown",)),
+        Panel("Sent to regions", "cps", "Records from the outbox that were taken or refused, records that comparisons sent, and messages that failed.",
+              ("{{region}} {{result}}", per_second("atoll_region_sent_total", "region, result")), alerts=("AtollRegionBehind",)),
+    ]],
     "Tombstones and scrub": [[
         Panel("Reaped", "cps", "Dead keys: examined, removed everywhere, shortened, and postponed for want of evidence.",
               *((name, per_second(f"atoll_reap_{name}_keys_total")) for name in ("examined", "removed", "truncated", "postponed"))),

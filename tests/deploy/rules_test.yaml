@@ -249,6 +249,65 @@ tests:
       - eval_time: 40m
         alertname: AtollReplicationSlow
         exp_alerts: []
+  - name: AtollRegionDown fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_region_up{namespace="shop",pod="a",region="us"}', values: '1x60'}
+      - {series: 'atoll_region_up{namespace="shop",pod="b",region="us"}', values: '0x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollRegionDown
+        exp_alerts:
+          - exp_labels: {namespace: shop, region: us, severity: critical}
+            exp_annotations:
+              summary: "A link with another region is down"
+              description: "us takes no writes of this cluster; they wait in the outboxes. `atoll region list` has the cause."
+              runbook_url: docs/runbooks/AtollRegionDown.md
+  - name: AtollRegionDown rests
+    interval: 1m
+    input_series:
+      - {series: 'atoll_region_up{namespace="shop",pod="a",region="us"}', values: '1x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollRegionDown
+        exp_alerts: []
+  - name: AtollRegionBehind fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_region_up{namespace="shop",pod="a",region="us"}', values: '1x60'}
+      - {series: 'atoll_region_lag_seconds{namespace="shop",pod="a",region="us"}', values: '120x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollRegionBehind
+        exp_alerts:
+          - exp_labels: {namespace: shop, region: us, severity: warning}
+            exp_annotations:
+              summary: "Another region lacks writes"
+              description: "us answers, but is more than a minute behind, or refuses records. `atoll region list` shows what waits."
+              runbook_url: docs/runbooks/AtollRegionBehind.md
+  - name: AtollRegionBehind fires for refused records
+    interval: 1m
+    input_series:
+      - {series: 'atoll_region_up{namespace="shop",pod="a",region="us"}', values: '1x60'}
+      - {series: 'atoll_region_sent_total{namespace="shop",pod="a",region="us",result="refused"}', values: '0+1x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollRegionBehind
+        exp_alerts:
+          - exp_labels: {namespace: shop, region: us, severity: warning}
+            exp_annotations:
+              summary: "Another region lacks writes"
+              description: "us answers, but is more than a minute behind, or refuses records. `atoll region list` shows what waits."
+              runbook_url: docs/runbooks/AtollRegionBehind.md
+  - name: AtollRegionBehind rests
+    interval: 1m
+    input_series:
+      - {series: 'atoll_region_up{namespace="shop",pod="b",region="us"}', values: '0x60'}
+      - {series: 'atoll_region_lag_seconds{namespace="shop",pod="a",region="us"}', values: '120x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollRegionBehind
+        exp_alerts: []
   - name: AtollStoreUnhealthy fires
     interval: 1m
     input_series:

@@ -184,6 +184,25 @@ groups:
           summary: Reads may miss what was written a second before
           description: "Of the reads with r={{ $labels.r }} a second after a put with w={{ $labels.w }} (n={{ $labels.n }}), {{ $value | humanizePercentage }} see it, by what coordinators measure. Some replica gets its writes late."
           runbook_url: docs/runbooks/AtollReadsStale.md
+      - alert: AtollRegionDown
+        expr: min by (namespace, region) (atoll_region_up) == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: A link with another region is down
+          description: "{{ $labels.region }} takes no writes of this cluster; they wait in the outboxes. `atoll region list` has the cause."
+          runbook_url: docs/runbooks/AtollRegionDown.md
+      - alert: AtollRegionBehind
+        expr: |
+          (max by (namespace, region) (atoll_region_lag_seconds) > 60
+            or sum by (namespace, region) (rate(atoll_region_sent_total{result="refused"}[5m])) > 0)
+          and min by (namespace, region) (atoll_region_up) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Another region lacks writes
+          description: "{{ $labels.region }} answers, but is more than a minute behind, or refuses records. `atoll region list` shows what waits."
+          runbook_url: docs/runbooks/AtollRegionBehind.md
   - name: atoll.storage
     rules:
       - alert: AtollStoreUnhealthy
