@@ -114,6 +114,11 @@ redis:
   ## @param redis.relaxedPrefixes [array,nullable] Prefixes of the keys for which SET NX, RENAME and INCR work, though not atomically; without it those of the sessions of Django, Spring and Authelia. `[]` is no key, `["*"]` every key
   relaxedPrefixes: null
 
+## @section Regions
+
+## @param regions [object] Other regions by their names. Each has `routers`, a list of URLs, and `existingSecret`: a Secret with the `api-key` of that cluster and, for https, its `ca.crt`. The first one ends the way back to earlier releases
+regions: {}
+
 ## @section Processes
 ## Each probe may set single fields; the others keep the chart's defaults.
 

@@ -159,6 +159,20 @@ def redis(chart: Chart) -> str:
     return f"{len(cases)} renderings"
 
 
+def regions(chart: Chart) -> str:
+    """Workers get the way to each region. Its Secret is mounted where their settings say, and in no other container."""
+    given = {"us": {"routers": ["https://atoll.us.example:7700"], "existingSecret": "link-us"}, "lab": {"routers": ["http://lab:7700"]}}
+    r, folder = chart.render("--set-json", f"regions={json.dumps(given)}"), "/etc/atoll/regions/us"
+    secure = {"routers": given["us"]["routers"], "key_file": f"{folder}/api-key", "ca_file": f"{folder}/ca.crt"}
+    assert r.settings()["anti-entropy.toml"]["regions"] == {"us": secure, "lab": given["lab"]}, r.settings()["anti-entropy.toml"]
+    (pod,) = (o["spec"]["template"]["spec"] for o in r.of("StatefulSet"))
+    (volume,) = (v["name"] for v in pod["volumes"] if v.get("secret", {}).get("secretName") == "link-us")
+    containers = pod["containers"] + pod["initContainers"]
+    mounts = [(c["name"], m["mountPath"]) for c in containers for m in c["volumeMounts"] if m["name"] == volume]
+    assert mounts == [("anti-entropy-worker", folder)], mounts
+    return f"{len(given)} regions"
+
+
 def mesh(chart: Chart) -> str:
     """The values of the README add their rules to the policy, and change no other."""
     page = "helm/atoll/README.md"
@@ -412,7 +426,7 @@ def dockerfile(chart: Chart) -> str:
     return "hadolint"
 
 
-STEPS = [lint, matrix, refused, defaults, redis, mesh, restarts, releases, lookups, notes, schema, queries, panels, dockerfile]
+STEPS = [lint, matrix, refused, defaults, redis, regions, mesh, restarts, releases, lookups, notes, schema, queries, panels, dockerfile]
 
 
 def main() -> int:

@@ -141,6 +141,23 @@ anti-entropy.toml:
   {{- include "atoll.commonSettings" (dict "root" . "values" $v.antiEntropy "port" $v.ports.antiEntropy "metricsPort" $v.ports.antiEntropyMetrics "data" "worker") | nindent 2 }}
   membership: {{ $agent | quote }}
   storage: {{ printf "127.0.0.1:%d" (int $v.ports.storage) | quote }}
+  {{- with $v.regions }}
+  regions:
+    {{- range $name, $region := . }}
+    {{- $encrypted := contains "https://" (join " " $region.routers) }}
+    {{- if and $encrypted (not $region.existingSecret) }}
+    {{- fail (printf "regions.%s: https needs existingSecret, with the ca.crt of that region" $name) }}
+    {{- end }}
+    {{ quote $name }}:
+      routers: {{ toJson $region.routers }}
+      {{- if $region.existingSecret }}
+      key_file: /etc/atoll/regions/{{ $name }}/api-key
+      {{- end }}
+      {{- if $encrypted }}
+      ca_file: /etc/atoll/regions/{{ $name }}/ca.crt
+      {{- end }}
+    {{- end }}
+  {{- end }}
 {{- end -}}
 
 {{/* What a storage node would refuse to start with, of its merged settings. */}}

@@ -133,10 +133,17 @@ spec:
               "config" "router.toml" "dataPath" "/var/lib/atoll/router"
               "mounts" $authMounts
               "lifecycle" $lifecycle) | nindent 8 }}
+        {{- $regionMounts := list }}
+        {{- range $name, $region := $v.regions }}
+        {{- if $region.existingSecret }}
+        {{- $regionMounts = append $regionMounts (dict "name" (printf "region-%s" $name) "mountPath" (printf "/etc/atoll/regions/%s" $name) "readOnly" true) }}
+        {{- end }}
+        {{- end }}
         {{- include "atoll.container" (dict
               "root" . "name" "anti-entropy-worker" "values" $v.antiEntropy "sidecar" false
               "port" (dict "name" "sync" "number" $v.ports.antiEntropy)
               "metricsPort" (dict "name" "sync-metrics" "number" $v.ports.antiEntropyMetrics)
+              "mounts" $regionMounts
               "config" "anti-entropy.toml" "dataPath" "/var/lib/atoll/worker") | nindent 8 }}
       volumes:
         - name: config
@@ -178,6 +185,14 @@ spec:
             items:
               - key: {{ $v.auth.key }}
                 path: {{ $v.auth.key }}
+        {{- end }}
+        {{- range $name, $region := $v.regions }}
+        {{- with $region.existingSecret }}
+        - name: region-{{ $name }}
+          secret:
+            secretName: {{ . }}
+            defaultMode: 0400
+        {{- end }}
         {{- end }}
         - name: tmp
           emptyDir:
