@@ -9,7 +9,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use fuzz::in_proportion;
 
-#[allow(dead_code)]
+#[allow(dead_code, reason = "private source of another crate, of which only a part is fuzzed")]
 #[path = "../../../storage-node/src/engine"]
 mod engine {
     pub mod error;

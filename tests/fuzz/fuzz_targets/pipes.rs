@@ -13,10 +13,10 @@ use fuzz::{however_split, in_proportion, within};
 
 use self::frame::{Frame, FrameError};
 
-#[allow(dead_code)]
+#[allow(dead_code, reason = "private source of another crate, of which only a part is fuzzed")]
 #[path = "../../../service-kit/src/pipe/frame.rs"]
 mod frame;
-#[allow(dead_code)]
+#[expect(dead_code, reason = "the parser needs few of the limits of its crate")]
 #[path = "../../../service-kit/src/limits.rs"]
 mod limits;
 

@@ -9,10 +9,10 @@ use fuzz::{however_split, in_proportion};
 
 use self::wire::{Input, Limits, Malformed, Parser, size};
 
-#[allow(dead_code)]
+#[expect(dead_code, reason = "the parser needs few of the limits of its crate")]
 #[path = "../../../request-router/src/limits.rs"]
 mod limits;
-#[allow(dead_code)]
+#[allow(dead_code, reason = "private source of another crate, of which only a part is fuzzed")]
 #[path = "../../../request-router/src/redis/wire.rs"]
 mod wire;
 
