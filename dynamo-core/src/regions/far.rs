@@ -175,8 +175,8 @@ pub fn join_keys(
 }
 
 /// The state of `objects` in the whole cluster, from the `answers` of its nodes. An object has a
-/// digest only if all its owners have that record, and no node has another. `None` unless every node
-/// that may hold anything has answered under this ring.
+/// digest only if its bucket takes part, all its owners have that record, and no node has another.
+/// `None` unless every node that may hold anything has answered under this ring.
 pub fn presence(
     view: &ClusterView,
     objects: &[ObjectKey],
@@ -194,7 +194,8 @@ pub fn presence(
         let all = || answers.values().filter_map(|answer| answer.presence.get(index));
         let sets = view.replica_sets(object);
         let digest = sets.owners.first().and_then(at).filter(|digest| {
-            sets.is_settled()
+            !view.class(object.bucket()).is_local()
+                && sets.is_settled()
                 && sets.owners.iter().all(|owner| at(owner) == Some(*digest))
                 && all().all(|found| found.digest.is_none_or(|other| other == *digest))
         });

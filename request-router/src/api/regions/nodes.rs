@@ -9,7 +9,8 @@ use dynamo_core::regions::far::{self, Unwanted};
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::merkle::{Prefix, TreeDigest};
 use dynamo_core::repair::messages::reap::{
-    REAP_CHECK_PATH, REAP_PATH, ReapAnswer, ReapCheckAnswer, ReapCheckRequest, ReapRequest,
+    REAP_CHECK_PATH, REAP_PATH, ReapAnswer, ReapCheckAnswer, ReapCheckRequest, ReapItem,
+    ReapRequest,
 };
 use dynamo_core::repair::messages::tree::{
     DigestsAnswer, DigestsRequest, KeysAnswer, KeysRequest, TREE_DIGESTS_PATH, TREE_KEYS_PATH,
@@ -197,6 +198,8 @@ impl Nodes<'_> {
 
     pub(super) async fn reap(&self, request: ReapRequest) -> Result<ReapAnswer, Problem> {
         let items = request.items().map_err(bad)?;
+        let class = |item: &ReapItem| self.ring.view.class(item.object.bucket());
+        items.iter().map(class).try_for_each(Self::check_class)?;
         let order = ReapRequest::new(self.ring.view.version(), &items);
         let mut results = Vec::new();
         for (node, answer) in self.ask_all::<ReapAnswer>(REAP_PATH, &order).await? {
