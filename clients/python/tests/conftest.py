@@ -2,6 +2,7 @@
 
 import asyncio
 import inspect
+import socket
 import threading
 import uuid
 
@@ -70,6 +71,14 @@ def connect(request, loop):
 @pytest.fixture
 def client(connect, cluster):
     return connect(cluster.endpoints)
+
+
+@pytest.fixture
+def closed_port():
+    """An endpoint that refuses connections. The port stays bound, so that nobody else gets it."""
+    with socket.socket() as bound:
+        bound.bind(("127.0.0.1", 0))
+        yield f"http://127.0.0.1:{bound.getsockname()[1]}"
 
 
 @pytest.fixture

@@ -2,7 +2,6 @@
 
 import contextlib
 import re
-import socket
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -31,14 +30,6 @@ def is_whole(cluster):
             with Client(endpoint) as client:
                 client.bucket("probe").get("k", pr="all")
         return True
-
-
-@pytest.fixture
-def closed_port():
-    """An endpoint that refuses connections. The port stays bound, so that nobody else gets it."""
-    with socket.socket() as bound:
-        bound.bind(("127.0.0.1", 0))
-        yield f"http://127.0.0.1:{bound.getsockname()[1]}"
 
 
 @pytest.fixture

@@ -46,6 +46,12 @@ def test_without_a_valid_key_calls_are_refused(secured, key):
     assert (raised.value.code, raised.value.retryable) == ("unauthorized", False)
 
 
+def test_the_key_and_the_ca_serve_the_fallback(connect, cluster, closed_port, name):
+    key, ca = (cluster.data / "admin-key").read_text(), cluster.data / "ca.crt"
+    client = connect(closed_port.replace("http", "https"), fallback_endpoints=cluster.endpoints, api_key=key, ca_file=ca)
+    assert client.bucket(name).put("k", "v").context
+
+
 def test_another_ca_is_not_trusted(connect, cluster):
     with pytest.raises(AtollError, match="CERTIFICATE_VERIFY_FAILED") as raised:
         connect(cluster.endpoints, ca_file=certifi.where()).bucket("b").put("k", "v")
@@ -70,6 +76,9 @@ def test_settings_that_cannot_work_are_refused(connect, cluster, tmp_path):
         (secure, {}),
         ([secure, plain], {"ca_file": ca}),
         (secure, {"ca_file": tmp_path / "missing"}),
+        (plain, {"fallback_endpoints": plain + "/"}),
+        (plain, {"fallback_endpoints": ["127.0.0.1:1"]}),
+        (secure, {"fallback_endpoints": plain, "ca_file": ca}),
         (plain, {"timeout": 0}),
         (plain, {"api_key": "secret\nsecret"}),
     ]:

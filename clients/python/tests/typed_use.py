@@ -8,6 +8,8 @@ from atoll import AsyncClient, Change, Client, Delete, Get, GetResult, Put, Touc
 
 def synchronous(client: Client) -> None:
     bucket = client.bucket("b")
+    assert_type(Client("http://a", fallback_endpoints=["http://b"]).is_on_fallback, bool)
+    client.is_on_fallback = True  # type: ignore[misc]
     assert_type(bucket.get("k", r="all"), GetResult)
     assert_type(bucket.put(b"k", {"a": 1}, ttl=5), WriteResult)
     assert_type(bucket.update("k", lambda siblings: siblings[0].value if siblings else Update.KEEP), WriteResult)

@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 
@@ -39,6 +40,8 @@ class AsyncClient(BaseClient[httpx.AsyncClient]):
 
     batch = _method(_batch.batch)
 
+    _pinger: asyncio.Task[None] | None = None
+
     def bucket(self, name: str) -> "AsyncBucket":
         """The bucket of this name. Buckets need not be created."""
         return AsyncBucket(self, name)
@@ -47,6 +50,8 @@ class AsyncClient(BaseClient[httpx.AsyncClient]):
         """Closes all connections."""
         await self._calls.aclose()
         await self._watches.aclose()
+        if self._pinger is not None and self._pinger.cancel():
+            await asyncio.wait([self._pinger])
 
     async def __aenter__(self) -> Self:
         return self
@@ -66,6 +71,8 @@ class AsyncClient(BaseClient[httpx.AsyncClient]):
         step = resume(plan)
         while not isinstance(step, Done):
             step = resume(plan, await self._perform(step))
+            if self.is_on_fallback and (self._pinger is None or self._pinger.done()):
+                self._pinger = asyncio.create_task(_ping_while_gone(weakref.ref(self)))
         return step.result
 
     async def _perform(self, step: Send | Sleep) -> httpx.Response | httpx.RequestError | None:
@@ -76,6 +83,16 @@ class AsyncClient(BaseClient[httpx.AsyncClient]):
             return await self._pool_for(step).send(step.request)
         except httpx.RequestError as error:
             return error
+
+
+async def _ping_while_gone(reference: weakref.ref[AsyncClient]) -> None:
+    """Ends when the first region is back, or the client is closed or dropped."""
+    while True:
+        await asyncio.sleep(_limits.PING_INTERVAL)
+        client = reference()
+        if client is None or client._watches.is_closed or not client.is_on_fallback or await client._run(client._caller.ping()):
+            return
+        del client
 
 
 class AsyncBucket(BaseBucket):

@@ -8,12 +8,15 @@ Every write has a name, and the cluster applies a named write once. So these are
 - a refusal with 421 or 429, or with 503 unless the write may have been applied.
 
 A single write that missed its quorum half way is reported, and not repeated. `_batch` repeats such a line.
+
+With a fallback, a call that gets no answer from the first region goes on until that answers or is gone. It then begins anew in the region in use.
 """
 
 import itertools
 import random
 import time
-from collections.abc import Callable, Generator, Mapping, Sequence
+from collections import deque
+from collections.abc import Callable, Generator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
@@ -22,6 +25,7 @@ import httpx
 from . import _limits as limits
 from ._encoding import encode_headers, encode_query
 from ._errors import AtollError, refusal
+from ._regions import Region, Regions
 from ._results import CONTEXT
 
 T = TypeVar("T")
@@ -77,46 +81,89 @@ class Call(Generic[T]):
 
 
 class Caller:
-    """Makes calls at the endpoints of one client, in turn. Threads may share it: a race only changes who is asked first."""
+    """Makes the calls of one client. Threads may share it."""
 
-    def __init__(self, endpoints: Sequence[str], headers: Mapping[str, str], timeout: float) -> None:
+    def __init__(self, regions: Regions, headers: Mapping[str, str], timeout: float) -> None:
         self.timeout = _checked(timeout)
+        self.regions = regions
         self._headers = headers
-        self._avoid_until = dict.fromkeys(endpoints, 0.0)
-        self._turns = itertools.count()
 
     def call(self, call: Call[T], timeout: float | None = None) -> Plan[T]:
         deadline = time.monotonic() + (self.timeout if timeout is None else _checked(timeout))
-        route = self._route()
-        attempts = 1 if call.is_watch else max(limits.ATTEMPTS, len(route))
         errors: list[AtollError] = []
-        for attempt, endpoint in zip(range(attempts), itertools.cycle(route)):
-            left = max(deadline - time.monotonic(), 0.001)
-            # A frozen host accepts connections and stays silent. Half of the time is kept for the hosts after it.
-            wait = left / 2 if attempt + 1 < min(attempts, len(route)) else left + limits.RESPONSE_GRACE
-            try:
-                return (yield from self._attempt(call, endpoint, left, wait))
-            except AtollError as error:
-                errors.append(error)
-                call.maybe_applied |= error.outcome == "unknown"
-                pause = backoff(attempt, error)
-                if not _is_repeatable(error) or attempt + 1 == attempts or time.monotonic() + pause >= deadline:
-                    break
-            yield Sleep(pause)
+        while True:
+            region = self.regions.in_use
+            if done := (yield from self._call_in(region, call, deadline, errors)):
+                return done.result
+            if region is self.regions.in_use or not _is_repeatable(errors[-1]) or time.monotonic() >= deadline:
+                break
         # A refusal says more than a host that is away.
         failure = next((error for error in reversed(errors) if error.code != "unreachable"), errors[-1])
         failure.outcome = "unknown" if call.maybe_applied else "not_applied"
         failure.idempotency_key = call.headers.get("idempotency-key")
         raise failure
 
-    def _route(self) -> list[str]:
-        now = time.monotonic()
-        healthy = [endpoint for endpoint, until in self._avoid_until.items() if until <= now]
-        avoided = sorted((endpoint for endpoint in self._avoid_until if endpoint not in healthy), key=self._avoid_until.__getitem__)
-        first = next(self._turns) % max(len(healthy), 1)
-        return healthy[first:] + healthy[:first] + avoided
+    def ping(self, wait: float = limits.PING_TIMEOUT) -> Plan[bool]:
+        """Whether the next endpoint of the first region answers. A refusal is an answer too."""
+        first = self.regions.first
+        endpoint = first.route()[0]
+        # In the pool of watches it waits for no connection. It leaves none open, as the client may be closed meanwhile.
+        call = Call("GET", "/v1/ping", lambda _: None, headers={"connection": "close"}, is_watch=True)
+        try:
+            yield from self._attempt(call, first, endpoint, wait, wait)
+        except AtollError as error:
+            if _is_unanswered(error):
+                return False
+        first.trust(endpoint)
+        return True
 
-    def _attempt(self, call: Call[T], endpoint: str, left: float, wait: float) -> Plan[T]:
+    def _call_in(self, region: Region, call: Call[T], deadline: float, errors: list[AtollError]) -> Plan[Done[T] | None]:
+        """Makes attempts while `region` is in use. If none succeeds, `errors` has their failures."""
+        route = deque(region.route())
+        attempts = 1 if call.is_watch else max(limits.ATTEMPTS, len(route))
+        may_leave = self.regions.may_leave(region)
+        answers_pings = False
+        for attempt in itertools.count():
+            left = max(deadline - time.monotonic(), 0.001)
+            # A frozen host accepts connections and stays silent. Half of the time is kept for the hosts after it, or for the fallback.
+            is_fallback_next = may_leave and not call.is_watch and not answers_pings and left / 2 > limits.GONE_AFTER
+            wait = left / 2 if is_fallback_next or attempt + 1 < min(attempts, len(route)) else left + limits.RESPONSE_GRACE
+            try:
+                return Done((yield from self._attempt(call, region, route[0], left, wait)))
+            except AtollError as failure:
+                errors.append(error := failure)
+            route.rotate(-1)
+            call.maybe_applied |= error.outcome == "unknown"
+            if may_leave and _is_unanswered(error):
+                # A slow request or a long poll does not show whether the region is there. A ping does.
+                if call.is_watch or isinstance(error.__cause__, httpx.TimeoutException):
+                    answers_pings = yield from self._ping_until(time.monotonic() + self.timeout if call.is_watch else deadline)
+                    route = deque(region.route())
+                pause = 0 if attempt + 1 < len(route) else limits.UNANSWERED_PAUSE
+            elif _is_repeatable(error) and attempt + 1 < attempts:
+                pause = backoff(attempt, error)
+            else:
+                break
+            if region is not self.regions.in_use or time.monotonic() + pause >= deadline:
+                break
+            yield Sleep(pause)
+            if region is not self.regions.in_use:
+                break
+        return None
+
+    def _ping_until(self, deadline: float) -> Plan[bool]:
+        """True as soon as the first region answers. False if it is gone, or the time is over."""
+        next_ping = 0.0
+        while self.regions.in_use is self.regions.first and max(next_ping, time.monotonic()) + limits.UNANSWERED_PAUSE < deadline:
+            yield Sleep(max(next_ping - time.monotonic(), 0))
+            now = time.monotonic()
+            next_ping = now + limits.UNANSWERED_PAUSE
+            # Two silent pings leave almost half of the time to the fallback.
+            if (yield from self.ping(min(max(deadline - now, limits.UNANSWERED_PAUSE) / 3, limits.PING_TIMEOUT))):
+                return True
+        return False
+
+    def _attempt(self, call: Call[T], region: Region, endpoint: str, left: float, wait: float) -> Plan[T]:
         # With this mark the coordinator first asks the replicas whether they have the write.
         repeated = "true" if call.maybe_applied else call.headers.get(REPEATED)
         headers = {**self._headers, **call.headers, REPEATED: repeated, "x-atoll-timeout-ms": str(max(int(left * 1000), 1))}
@@ -130,24 +177,22 @@ class Caller:
         response: httpx.Response | httpx.RequestError = yield Send(request, call.is_watch)
         if isinstance(response, httpx.RequestError):
             if not isinstance(response, httpx.PoolTimeout):
-                self._avoid(endpoint)
+                self.regions.note_failure(region, endpoint)
             raise _unanswered(call, endpoint, response) from response
-        if response.is_success or response.status_code in (300, 304):
-            self._avoid_until[endpoint] = 0.0
+        error = None if response.is_success or response.status_code in (300, 304) else _refused(call, response)
+        if error is not None and _is_from_proxy(error):
+            self.regions.note_failure(region, endpoint)
         else:
-            error = _refused(call, response)
-            if _is_from_proxy(error):
-                self._avoid(endpoint)
-            if not (call.may_be_absent and error.code == "not_found"):
-                raise error
+            self.regions.note_answer(region)
+        if error is None:
+            region.trust(endpoint)
+        elif not (call.may_be_absent and error.code == "not_found"):
+            raise error
         try:
             return call.parse(response)
         except (ValueError, LookupError, TypeError) as cause:
             detail = f"the response of {endpoint} is not that of an Atoll router: {cause!r}"
             raise AtollError(detail, "bad_response", outcome="unknown" if call.is_write else "not_applied") from cause
-
-    def _avoid(self, endpoint: str) -> None:
-        self._avoid_until[endpoint] = time.monotonic() + limits.AVOID_TIME
 
 
 def backoff(failures: int, error: AtollError) -> float:
@@ -164,6 +209,12 @@ def _checked(timeout: float) -> float:
 
 def _is_from_proxy(error: AtollError) -> bool:
     return error.code in ("http_502", "http_503", "http_504")
+
+
+def _is_unanswered(error: AtollError) -> bool:
+    """True if the endpoint has failed. Busy connections of the client are not its failure."""
+    cause = error.__cause__
+    return _is_from_proxy(error) or (isinstance(cause, httpx.RequestError) and not isinstance(cause, httpx.PoolTimeout))
 
 
 def _is_repeatable(error: AtollError) -> bool:

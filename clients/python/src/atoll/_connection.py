@@ -11,6 +11,7 @@ import httpx
 from . import _limits as limits
 from ._call import Caller, Send
 from ._encoding import encode_headers
+from ._regions import Regions
 
 Pool = TypeVar("Pool", httpx.Client, httpx.AsyncClient)
 
@@ -22,6 +23,7 @@ class BaseClient(Generic[Pool]):
         self,
         endpoints: str | Iterable[str],
         *,
+        fallback_endpoints: str | Iterable[str] | None = None,
         api_key: str | None = None,
         ca_file: str | os.PathLike[str] | None = None,
         timeout: float = limits.TIMEOUT_DEFAULT,
@@ -30,15 +32,19 @@ class BaseClient(Generic[Pool]):
 
         Args:
             endpoints: URLs of routers. With several, calls go on if a host fails.
+            fallback_endpoints: URLs of routers of a second region. Calls go there while no router of `endpoints` answers.
             api_key: The API key to present.
-            ca_file: A PEM file with the CA of `https://` endpoints. No other CA is trusted.
+            ca_file: A PEM file with the CAs of `https://` endpoints. No other CA is trusted.
             timeout: Seconds for a call, with all its attempts. At most 60.
         """
-        urls = [_checked_endpoint(url, ca_file is not None) for url in ([endpoints] if isinstance(endpoints, str) else endpoints)]
+        urls = _checked_endpoints(endpoints, ca_file is not None)
         if not urls:
             raise ValueError("a client needs at least one endpoint")
+        fallback_urls = _checked_endpoints(fallback_endpoints or (), ca_file is not None)
+        if shared := set(urls) & set(fallback_urls):
+            raise ValueError(f"{min(shared)} is in both endpoints and fallback_endpoints")
         headers = encode_headers({"user-agent": "atoll-client-python", "authorization": None if api_key is None else f"Bearer {api_key.strip()}"})
-        self._caller = Caller(urls, headers, timeout)
+        self._caller = Caller(Regions(urls, fallback_urls), headers, timeout)
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         if ca_file is not None:
             try:
@@ -49,11 +55,20 @@ class BaseClient(Generic[Pool]):
         self._calls: Pool = self._open_pool(verify=tls, limits=_pool_limits(limits.CONNECTIONS_MAX))
         self._watches: Pool = self._open_pool(verify=tls, limits=_pool_limits(None), socket_options=_keepalive_options())
 
+    @property
+    def is_on_fallback(self) -> bool:
+        """True while the first region is gone, and calls go to `fallback_endpoints`."""
+        return self._caller.regions.in_use is self._caller.regions.fallback
+
     def _open_pool(self, **settings: Any) -> Pool:
         raise NotImplementedError
 
     def _pool_for(self, step: Send) -> Pool:
         return self._watches if step.is_watch else self._calls
+
+
+def _checked_endpoints(endpoints: str | Iterable[str], has_ca: bool) -> list[str]:
+    return [_checked_endpoint(url, has_ca) for url in ([endpoints] if isinstance(endpoints, str) else endpoints)]
 
 
 def _checked_endpoint(endpoint: str, has_ca: bool) -> str:

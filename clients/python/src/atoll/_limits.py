@@ -22,6 +22,18 @@ BACKOFF_MAX = 1.0
 # An endpoint that failed is tried last for this long. If it is frozen, calls wait for it no more often than that.
 AVOID_TIME = 30.0
 
+# The first region is gone only if its endpoints fail for this long. So the restart of one host behind a load balancer moves nobody.
+GONE_AFTER = 0.5
+
+# The pause between attempts at a first region that does not answer. A call notices soon that it is back, or gone.
+UNANSWERED_PAUSE = 0.1
+
+# A region that is gone gets a ping this often. So the client is back within seconds, at almost no cost.
+PING_INTERVAL = 2.0
+
+# A router answers a ping at once. This is time for a round trip to another continent.
+PING_TIMEOUT = 1.0
+
 # Connections for calls. A router takes 256 from one address, and watches need some of them.
 CONNECTIONS_MAX = 64
 
@@ -36,6 +48,9 @@ UPDATE_ROUNDS = 5
 
 # A watch waits this long at one router. A router that hangs is noticed after it.
 WATCH_POLL = 20.0
+
+# The same with a fallback. A watch follows the client to the other region after it.
+WATCH_POLL_WITH_FALLBACK = 5.0
 
 # A firewall forgets silent connections and tells neither side. With these TCP options the kernel notices in six seconds.
 WATCH_KEEPALIVE = {"TCP_KEEPIDLE": 3, "TCP_KEEPINTVL": 1, "TCP_KEEPCNT": 3}

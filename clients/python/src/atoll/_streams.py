@@ -83,11 +83,12 @@ class _Watch:
 
     def _wait(self) -> Plan[GetResult]:
         path, query = self._bucket._object_path(self._key), {"watch": True, "r": self._r}
+        poll = limits.WATCH_POLL if self._bucket._caller.regions.fallback is None else limits.WATCH_POLL_WITH_FALLBACK
         failures = itertools.count()
         while True:
             call = Call("GET", path, _parse_poll, query, {CONTEXT: self._context}, is_watch=True, may_be_absent=True)
             try:
-                changed, state = yield from self._bucket._caller.call(call, limits.WATCH_POLL)
+                changed, state = yield from self._bucket._caller.call(call, poll)
             except AtollError as error:
                 if not error.retryable:
                     raise

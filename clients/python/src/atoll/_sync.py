@@ -1,13 +1,16 @@
 """The synchronous client: it runs plans on the caller's thread."""
 
+import contextlib
 import functools
+import threading
 import time
+import weakref
 from collections.abc import Callable, Iterator
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 
 import httpx
 
-from . import _batch, _changes, _objects, _streams
+from . import _batch, _changes, _limits, _objects, _streams
 from ._call import Done, Plan, Send, Sleep, resume
 from ._connection import BaseClient
 from ._objects import BaseBucket
@@ -38,6 +41,9 @@ class Client(BaseClient[httpx.Client]):
 
     batch = _method(_batch.batch)
 
+    _pinger: threading.Thread | None = None
+    _pinger_lock = threading.Lock()
+
     def bucket(self, name: str) -> "Bucket":
         """The bucket of this name. Buckets need not be created."""
         return Bucket(self, name)
@@ -60,7 +66,17 @@ class Client(BaseClient[httpx.Client]):
         step = resume(plan)
         while not isinstance(step, Done):
             step = resume(plan, self._perform(step))
+            if self.is_on_fallback:
+                self._start_pinger()
         return step.result
+
+    def _start_pinger(self) -> None:
+        # A process that is ending or has too many threads starts none. The call goes on, and the next one tries again.
+        with self._pinger_lock, contextlib.suppress(RuntimeError):
+            # A fork ends the thread too.
+            if self._pinger is None or not self._pinger.is_alive():
+                self._pinger = threading.Thread(target=_ping_while_gone, args=(weakref.ref(self),), name="atoll-ping", daemon=True)
+                self._pinger.start()
 
     def _perform(self, step: Send | Sleep) -> httpx.Response | httpx.RequestError | None:
         if isinstance(step, Sleep):
@@ -70,6 +86,18 @@ class Client(BaseClient[httpx.Client]):
             return self._pool_for(step).send(step.request)
         except httpx.RequestError as error:
             return error
+
+
+def _ping_while_gone(reference: weakref.ref[Client]) -> None:
+    """Ends when the first region is back, or the client is closed or dropped."""
+    # That is what httpx raises for a closed pool.
+    with contextlib.suppress(RuntimeError):
+        while True:
+            time.sleep(_limits.PING_INTERVAL)
+            client = reference()
+            if client is None or not client.is_on_fallback or client._run(client._caller.ping()):
+                return
+            del client
 
 
 class Bucket(BaseBucket):

@@ -1,0 +1,241 @@
+"""The fallback to a second region. The link is cut, so what a client reads shows where it is."""
+
+import contextlib
+import gc
+import math
+import re
+import socket
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from atoll import AtollError, Client, Get
+from cluster import PATIENCE, Cluster, until
+from proxy import Proxy, cut
+
+BAD_GATEWAY = b"HTTP/1.1 502 Bad Gateway\r\nconnection: close\r\nretry-after: 3600\r\n\r\n"
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with Cluster(tmp_path_factory.mktemp("regions"), two_regions=True) as cluster:
+        cluster.atoll("dev", "cut")
+        for endpoint, region in zip(cluster.endpoints, ["first", "second"], strict=True):
+            with Client(endpoint, timeout=PATIENCE) as client:
+                client.bucket("where").put("k", region)
+        yield cluster
+
+
+@pytest.fixture
+def first(cluster):
+    with Proxy(cluster.ports[0], losses=0) as proxy:
+        yield proxy
+
+
+@pytest.fixture
+def second(cluster):
+    with Proxy(cluster.ports[1], losses=0) as proxy:
+        yield proxy
+
+
+@pytest.fixture
+def client(connect, first, second, monkeypatch):
+    monkeypatch.setattr("atoll._limits.PING_INTERVAL", 0.1)
+    monkeypatch.setattr("atoll._limits.WATCH_POLL_WITH_FALLBACK", 0.7)
+    return connect(first.endpoint, fallback_endpoints=second.endpoint)
+
+
+def where(client, **options):
+    return client.bucket("where").get("k", **options).text
+
+
+def take_away(proxy):
+    proxy.losses = math.inf
+    cut(*proxy.sockets)
+
+
+def unless_stalled(check):
+    """For what needs a short timeout. If the machine stalls, it is tried again."""
+    for _ in range(5):
+        with contextlib.suppress(AtollError, AssertionError, pytest.fail.Exception):
+            return check()
+    return check()
+
+
+def test_all_calls_go_to_the_fallback_and_come_back(client, first, name):
+    assert (where(client), client.is_on_fallback) == ("first", False)
+    first.substitute = BAD_GATEWAY
+    take_away(first)
+    began = time.monotonic()
+    assert (where(client), client.is_on_fallback) == ("second", True)
+    assert time.monotonic() - began >= 0.5
+
+    bucket = client.bucket(name)
+    bucket.put("a", "1")
+    bucket.update("a", lambda siblings: siblings[0].text + "2")
+    bucket.change("b", {"increment": 1})
+    assert bucket.touch("b", ttl=3600)
+    bucket.delete("b")
+    assert (list(bucket.list()), client.batch([Get(name, "a")])[0].text) == (["a"], "12")
+    assert name.encode() not in first.sent
+
+    first.losses = 0
+    until(lambda: not client.is_on_fallback)
+    assert where(client) == "first"
+
+
+def test_a_write_in_doubt_is_repeated_under_its_name(client, first, second, name):
+    take_away(first)
+    assert client.bucket(name).change_and_get("k", {"increment": 1}).json() == 1
+    assert len(set(re.findall(rb"idempotency-key: (\w+)", first.sent + second.sent))) == 1
+    assert b"x-atoll-repeated: true" in second.sent
+
+
+def test_without_both_regions_outcomes_are_true_and_the_first_is_found_again(connect, first, closed_port, name, monkeypatch):
+    monkeypatch.setattr("atoll._limits.PING_INTERVAL", 0.1)
+    client = connect(first.endpoint, fallback_endpoints=closed_port)
+    take_away(first)
+    for outcome in ["unknown", "not_applied"]:
+        with pytest.raises(AtollError) as raised:
+            client.bucket(name).put("k", "v")
+        assert (raised.value.code, raised.value.outcome) == ("unreachable", outcome)
+    first.losses = 0
+    until(lambda: not client.is_on_fallback)
+    assert where(client) == "first"
+
+
+@pytest.mark.parametrize(("fault", "count"), [("refuses", 3), ("is frozen", 1), ("drops packets", 3)])
+def test_the_first_call_of_a_client_reaches_the_fallback_in_its_time(connect, cluster, fault, count):
+    def check():
+        with contextlib.ExitStack() as sockets:
+            endpoints = []
+            for _ in range(count):
+                host = sockets.enter_context(socket.socket())
+                host.bind(("127.0.0.1", 0))
+                if fault != "refuses":
+                    host.listen(0 if fault == "drops packets" else 16)
+                if fault == "drops packets":
+                    # The queue of the listener is full with this one.
+                    sockets.enter_context(socket.create_connection(host.getsockname()))
+                endpoints.append(f"http://127.0.0.1:{host.getsockname()[1]}")
+            assert where(connect(endpoints, fallback_endpoints=cluster.endpoints[1]), timeout=2) == "second"
+
+    unless_stalled(check)
+
+
+def test_short_failures_move_nobody(client, first, second, monkeypatch):
+    monkeypatch.setattr("atoll._limits.GONE_AFTER", 3600)
+    first.losses = 4
+    assert where(client) == "first"
+    monkeypatch.setattr("atoll._limits.GONE_AFTER", 0.1)
+    first.losses = 1
+    assert (where(client), second.sent) == ("first", b"")
+
+
+def test_one_endpoint_that_answers_keeps_the_region(connect, first, second, closed_port, monkeypatch):
+    monkeypatch.setattr("atoll._limits.GONE_AFTER", 0)
+    assert where(connect([closed_port, first.endpoint], fallback_endpoints=second.endpoint)) == "first"
+
+
+def test_a_slow_request_moves_nobody(connect, cluster, first, second):
+    def check():
+        client = connect(first.endpoint, fallback_endpoints=second.endpoint)
+        with pytest.raises(AtollError):
+            where(client, timeout=1.5)
+        assert not client.is_on_fallback
+
+    cluster.atoll("dev", "pause", 1, "--service", "storage-node")
+    try:
+        unless_stalled(check)
+    finally:
+        cluster.atoll("dev", "resume", 1, "--service", "storage-node")
+        until(lambda: serves(cluster.endpoints[0]))
+    assert b"GET /v1/ping" in first.sent
+
+
+def serves(endpoint):
+    with Client(endpoint) as client, contextlib.suppress(AtollError):
+        return where(client)
+
+
+def test_a_refusal_moves_nobody(client, cluster, second, monkeypatch):
+    monkeypatch.setattr("atoll._limits.GONE_AFTER", 0)
+    cluster.atoll("dev", "stop", 1, "--kill", "--service", "storage-node")
+    try:
+        with pytest.raises(AtollError) as raised:
+            where(client)
+    finally:
+        cluster.atoll("dev", "start", 1, "--service", "storage-node")
+        until(lambda: serves(cluster.endpoints[0]))
+    assert (raised.value.status, second.sent) == (503, b"")
+
+
+def test_busy_connections_move_nobody(connect, first, second, monkeypatch):
+    monkeypatch.setattr("atoll._limits.GONE_AFTER", 0)
+    monkeypatch.setattr("atoll._limits.CONNECTIONS_MAX", 0)
+    client = connect(first.endpoint, fallback_endpoints=second.endpoint)
+    with pytest.raises(AtollError, match="stayed busy"):
+        where(client, timeout=0.2)
+    assert not client.is_on_fallback
+
+
+def test_a_quiet_watch_moves_nobody(connect, cluster, first, second, name, monkeypatch):
+    monkeypatch.setattr("atoll._limits.WATCH_POLL_WITH_FALLBACK", 0.7)
+    here = connect(cluster.endpoints[0]).bucket(name)
+
+    def check():
+        first.sent = second.sent = b""
+        context = here.update("k", lambda _: "old").context
+        states = connect(first.endpoint, fallback_endpoints=second.endpoint).bucket(name).watch("k", context=context)
+        with ThreadPoolExecutor() as pool:
+            pool.submit(next, states)
+            until(lambda: first.sent.count(b"watch=") >= 2 or second.sent)
+            here.put("k", "new", context=context)
+        assert second.sent == b""
+
+    unless_stalled(check)
+
+
+def test_a_watch_follows_the_client(client, connect, cluster, first, second, name):
+    here, there = (connect(endpoint).bucket(name) for endpoint in cluster.endpoints)
+    states = client.bucket(name).watch("k")
+    assert not next(states)
+    with ThreadPoolExecutor() as pool:
+        state = pool.submit(next, states)
+        until(lambda: b"watch=" in first.sent)
+        take_away(first)
+        there.put("k", "second")
+        assert state.result().text == "second"
+
+        second.sent = b""
+        state = pool.submit(next, states)
+        until(lambda: b"watch=" in second.sent)
+        here.put("k", "first")
+        first.losses = 0
+        assert state.result().text == "first"
+
+
+@pytest.mark.parametrize("is_closed", [True, False])
+@pytest.mark.filterwarnings("ignore::ResourceWarning")
+def test_the_pings_end_with_the_client(cluster, closed_port, is_closed, monkeypatch):
+    monkeypatch.setattr("atoll._limits.PING_INTERVAL", 0.1)
+    before = set(threading.enumerate())
+    client = Client(closed_port, fallback_endpoints=cluster.endpoints[1], timeout=PATIENCE)
+    assert where(client) == "second"
+    (pinger,) = set(threading.enumerate()) - before
+    assert pinger.daemon
+    if is_closed:
+        client.close()
+    else:
+        del client
+    until(lambda: gc.collect() >= 0 and not pinger.is_alive())
+    gc.collect()
+
+
+@pytest.mark.parametrize("empty", [None, [], ""])
+def test_an_empty_fallback_is_none(connect, first, empty):
+    take_away(first)
+    with pytest.raises(AtollError):
+        where(connect(first.endpoint, fallback_endpoints=empty))
+    assert first.sent.count(b"GET") == 3
