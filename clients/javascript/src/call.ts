@@ -8,12 +8,16 @@
 //
 // An attempt at a silent endpoint stays in flight, and the first success counts. It may still apply a write that
 // another endpoint has refused. So a refusal is held back until all attempts have ended.
+//
+// With a fallback, a call that gets no answer from the first region goes on until that answers or is gone. It then
+// begins anew in the region in use.
 
 import type { Endpoints } from './endpoints.js';
 import { AtollError, type Failure } from './error.js';
-import type { Answer, Attempt } from './exchange.js';
-import { ATTEMPTS } from './limits.js';
+import { type Answer, type Attempt, isUnanswered } from './exchange.js';
+import { ATTEMPTS, UNANSWERED_PAUSE_MS } from './limits.js';
 import { backoffMs, firstWithin } from './pause.js';
+import type { Regions } from './regions.js';
 
 export interface CallPlan {
   /** The name of a write. A read has none. */
@@ -31,44 +35,62 @@ export interface CallAnswer extends Answer {
   inDoubt: boolean;
 }
 
+type Flight = Attempt & { endpoint: string };
+
 export class Call {
   readonly #plan: CallPlan;
-  readonly #endpoints: Endpoints;
-  readonly #order: string[];
+  readonly #regions: Regions;
   readonly #deadline: number;
-  readonly #flights = new Map<string, Promise<Attempt & { endpoint: string }>>();
+  readonly #flights = new Map<string, Promise<Flight>>();
   readonly #ended = new AbortController();
+  #endpoints: Endpoints | undefined;
+  #order: string[] = [];
+  /** Attempts at `#endpoints`. */
   #attempts = 0;
+  #isRepeated = false;
+  /** True while the first region has a fallback, and gives this call no answer. */
+  #keepsTrying = false;
   #nextAttemptAt = 0;
   #isRefused = false;
   #maybeApplied = false;
   #failure: Failure | undefined;
 
-  constructor(plan: CallPlan, endpoints: Endpoints) {
+  constructor(plan: CallPlan, regions: Regions) {
     this.#plan = plan;
-    this.#endpoints = endpoints;
-    this.#order = endpoints.nextOrder();
+    this.#regions = regions;
     this.#deadline = performance.now() + plan.timeoutMs;
   }
 
   async run(): Promise<CallAnswer> {
     const { signal, graceMs, timeoutMs } = this.#plan;
     signal?.throwIfAborted();
+    let onGone = () => {};
+    let gone = [
+      new Promise<'gone'>((resolve) => {
+        onGone = () => resolve('gone');
+      }),
+    ];
+    this.#regions.onGone.add(onGone);
     try {
       this.#launch();
       while (this.#flights.size > 0 || this.#mayRepeat()) {
         const mayRepeat = this.#mayRepeat();
         const until = mayRepeat ? this.#nextAttemptAt : this.#deadline + graceMs;
-        const attempt = await firstWithin(this.#flights.values(), until - performance.now(), signal);
+        const events = [...this.#flights.values(), ...gone];
+        const attempt = await firstWithin<Flight | 'gone'>(events, until - performance.now(), signal);
+        if (attempt === 'gone') {
+          gone = [];
+          this.#nextAttemptAt = 0;
+          continue;
+        }
         if (attempt === undefined) {
-          for (const silent of this.#flights.keys()) this.#endpoints.markFailed(silent);
+          for (const silent of this.#flights.keys()) this.#regions.noteSilence(silent);
           if (!mayRepeat) break;
           this.#launch();
           continue;
         }
         this.#flights.delete(attempt.endpoint);
-        if ('failure' in attempt && attempt.unanswered) this.#endpoints.markFailed(attempt.endpoint);
-        else this.#endpoints.markAnswered(attempt.endpoint);
+        this.#noteEnd(attempt);
         if ('answer' in attempt) return { ...attempt.answer, inDoubt: this.#inDoubt() };
         this.#noteFailure(attempt.failure, attempt.unanswered);
       }
@@ -77,23 +99,42 @@ export class Call {
       const outcome = this.#inDoubt() ? 'unknown' : 'not_applied';
       throw new AtollError({ ...((isSettled && this.#failure) || timeout), outcome }, this.#plan.idempotencyKey);
     } finally {
+      this.#regions.onGone.delete(onGone);
       this.#ended.abort();
     }
   }
 
   /** Starts an attempt at the next endpoint that has none in flight. */
   #launch(): void {
+    this.#regions.lookForFirst();
+    if (this.#endpoints !== this.#regions.inUse) {
+      this.#endpoints = this.#regions.inUse;
+      this.#order = this.#endpoints.nextOrder();
+      this.#attempts = 0;
+    }
     const now = performance.now();
     this.#nextAttemptAt = now + this.#plan.patienceMs;
     const endpoint = this.#order.find((url) => !this.#flights.has(url));
     if (endpoint === undefined) return;
     this.#order.push(...this.#order.splice(this.#order.indexOf(endpoint), 1));
     const remainingMs = Math.max(1, Math.floor(this.#deadline - now));
-    const attempt = this.#plan.attempt(endpoint, remainingMs, this.#attempts++ > 0, this.#ended.signal);
+    const attempt = this.#plan.attempt(endpoint, remainingMs, this.#isRepeated, this.#ended.signal);
+    this.#attempts++;
+    this.#isRepeated = true;
+    this.#keepsTrying = this.#regions.mayLeave(endpoint);
     this.#flights.set(
       endpoint,
       attempt.then((ended) => ({ ...ended, endpoint })),
     );
+  }
+
+  #noteEnd(attempt: Flight): void {
+    const { endpoint } = attempt;
+    this.#keepsTrying = isUnanswered(attempt) && this.#regions.mayLeave(endpoint) && !this.#regions.isOnFallback;
+    if (isUnanswered(attempt)) this.#regions.noteFailure(endpoint);
+    else this.#regions.noteAnswer(endpoint);
+    // The next poll of a watch would show only at its end that the region is there.
+    if (this.#keepsTrying && this.#plan.patienceMs === Infinity) this.#regions.noteSilence(endpoint);
   }
 
   #noteFailure(failure: Failure, unanswered: boolean): void {
@@ -107,11 +148,13 @@ export class Call {
     // The other attempts of a read can change nothing.
     if (this.#isRefused && isRead) this.#flights.clear();
     const askedMs = failure.status === 429 ? failure.retryAfterMs : 0;
-    this.#nextAttemptAt = performance.now() + backoffMs(this.#attempts, askedMs);
+    const shortMs = this.#attempts < this.#order.length ? 0 : UNANSWERED_PAUSE_MS;
+    this.#nextAttemptAt = performance.now() + (this.#keepsTrying ? shortMs : backoffMs(this.#attempts, askedMs));
   }
 
   #mayRepeat(): boolean {
-    const hasAttempts = this.#attempts < Math.max(ATTEMPTS, this.#order.length);
+    const hasMoved = this.#endpoints !== this.#regions.inUse;
+    const hasAttempts = hasMoved || this.#keepsTrying || this.#attempts < Math.max(ATTEMPTS, this.#order.length);
     return !this.#isRefused && hasAttempts && Math.max(this.#nextAttemptAt, performance.now()) < this.#deadline;
   }
 

@@ -14,6 +14,11 @@ export class Client {
     this.#transport = new Transport({ ...options });
   }
 
+  /** True while the first region is gone, and calls go to `fallbackEndpoints`. */
+  get isOnFallback(): boolean {
+    return this.#transport.regions.isOnFallback;
+  }
+
   bucket(name: string): Bucket {
     return new Bucket(this.#transport, name);
   }

@@ -1,23 +1,23 @@
 import { invalid } from './error.js';
 import { AVOID_MS } from './limits.js';
 
-/** The routers of a client. They take turns, and those that have failed come last. */
+/** The routers of a region. They take turns, and those that have failed come last. */
 export class Endpoints {
-  readonly #urls: string[];
+  readonly urls: readonly string[];
   readonly #avoidedUntil = new Map<string, number>();
   #turn = 0;
 
-  constructor(urls: readonly string[]) {
-    if (!Array.isArray(urls) || urls.length === 0) throw invalid('endpoints must be an array with at least one URL');
-    this.#urls = [...new Set(urls.map(baseUrl))];
+  constructor(urls: readonly string[], option: string) {
+    if (!Array.isArray(urls) || urls.length === 0) throw invalid(`${option} must be an array with at least one URL`);
+    this.urls = [...new Set(urls.map((url, index) => baseUrl(url, `${option}[${index}]`)))];
   }
 
   /** All endpoints, in the order in which the next call asks them. */
   nextOrder(): string[] {
     const now = performance.now();
     const until = (url: string) => this.#avoidedUntil.get(url) ?? 0;
-    const good = this.#urls.filter((url) => until(url) <= now);
-    const avoided = this.#urls.filter((url) => until(url) > now).sort((a, b) => until(a) - until(b));
+    const good = this.urls.filter((url) => until(url) <= now);
+    const avoided = this.urls.filter((url) => until(url) > now).sort((a, b) => until(a) - until(b));
     const first = this.#turn++ % Math.max(good.length, 1);
     return [...good.slice(first), ...good.slice(0, first), ...avoided];
   }
@@ -31,10 +31,10 @@ export class Endpoints {
   }
 }
 
-function baseUrl(text: string, index: number): string {
+function baseUrl(text: string, name: string): string {
   const url = URL.canParse(text) ? new URL(text) : undefined;
   if (!url || !/^https?:$/.test(url.protocol) || url.username || url.password || url.search || url.hash) {
-    throw invalid(`endpoints[${index}] must be a URL like http://127.0.0.1:7700, without credentials or a query`);
+    throw invalid(`${name} must be a URL like http://127.0.0.1:7700, without credentials or a query`);
   }
   return url.origin + url.pathname.replace(/\/+$/, '');
 }

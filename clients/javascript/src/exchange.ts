@@ -12,6 +12,10 @@ export interface Answer {
 /** `unanswered` is true if the failure does not come from a router. */
 export type Attempt = { answer: Answer } | { failure: Failure; unanswered: boolean };
 
+export function isUnanswered(attempt: Attempt): boolean {
+  return 'failure' in attempt && attempt.unanswered;
+}
+
 /** Sends a request and reads its whole answer. It never throws. */
 export async function exchange(send: typeof fetch, url: string, init: RequestInit): Promise<Attempt> {
   let answer: Answer;

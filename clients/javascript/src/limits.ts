@@ -21,6 +21,27 @@ export const PATIENCE_MS_MAX = 1_000;
 /** Time for which a failed endpoint is asked last. If it is still frozen then, calls are slow for a second. */
 export const AVOID_MS = 10_000;
 
+/** The first region is gone only if it fails for this long. The restart of a host behind a balancer moves nobody. */
+export const GONE_AFTER_MS = 500;
+
+/** The pause between attempts at a first region that does not answer. A call notices soon that it is back, or gone. */
+export const UNANSWERED_PAUSE_MS = 100;
+
+/** A ping is silent after this time, a little more than `GONE_AFTER_MS`. A call still has time for the fallback. */
+export const PING_PATIENCE_MS = 600;
+
+/** A later answer counts until this time, which is enough for a TLS handshake with another continent. */
+export const PING_TIMEOUT_MS = 2_000;
+
+/** A region that is gone gets a ping this often. So the client is back within seconds, at almost no cost. */
+export const PING_INTERVAL_MS = 2_000;
+
+/**
+ * The same after a silent ping, if the client makes no calls. Node.js tries to connect for ten seconds, even for an
+ * aborted request. Without a gap between such tries the process would never end.
+ */
+export const SILENT_PING_INTERVAL_MS = 12_000;
+
 /** The pause before a retry is random, up to this time doubled for each failure. */
 export const BACKOFF_MS_BASE = 10;
 export const BACKOFF_MS_MAX = 1_000;
@@ -33,3 +54,6 @@ export const BATCH_TIMEOUT_FACTOR = 10;
 
 /** Time that a watch waits at one router. A router that hangs is noticed after it. */
 export const WATCH_POLL_MS = 20_000;
+
+/** The same with a fallback. A watch follows the client back to the first region after it. */
+export const WATCH_POLL_WITH_FALLBACK_MS = 5_000;

@@ -2,17 +2,19 @@
 
 import { Call, type CallAnswer } from './call.js';
 import { type Bytes, encodeHeaders, type Query, withQuery } from './encoding.js';
-import { Endpoints } from './endpoints.js';
 import { invalid } from './error.js';
 import { exchange } from './exchange.js';
 import { GRACE_MS, PATIENCE_MS_MAX, SLOW_GRACE_MS, TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX } from './limits.js';
 import type { CallOptions } from './options.js';
+import { Regions } from './regions.js';
 
 export interface ClientOptions {
   /** URLs of routers. With several, calls go on while a host is away. */
   endpoints: readonly string[];
+  /** URLs of routers of a second region. Calls go there while no router of `endpoints` answers. */
+  fallbackEndpoints?: readonly string[] | undefined;
   apiKey?: string | undefined;
-  /** The CA of `https://` endpoints, as PEM text. No other CA is trusted then. For Node.js only. */
+  /** The CAs of `https://` endpoints, as PEM text. No other CA is trusted then. For Node.js only. */
   ca?: string | undefined;
   /** Time for a call, retries included: 1 to 60,000. The default is 2,000. */
   timeoutMs?: number | undefined;
@@ -34,18 +36,21 @@ export interface ApiRequest {
 
 export class Transport {
   readonly timeoutMs: number;
-  readonly #endpoints: Endpoints;
+  readonly regions: Regions;
   readonly #authorization: Record<string, string>;
   readonly #ca: string | undefined;
   #fetchWithCa: Promise<typeof fetch> | undefined;
 
-  constructor({ endpoints, apiKey, ca, timeoutMs = TIMEOUT_MS_DEFAULT }: ClientOptions) {
+  constructor({ endpoints, fallbackEndpoints = [], apiKey, ca, timeoutMs = TIMEOUT_MS_DEFAULT }: ClientOptions) {
     this.timeoutMs = checkedTimeout(timeoutMs);
-    this.#endpoints = new Endpoints(endpoints);
+    this.regions = new Regions(endpoints, fallbackEndpoints, async (endpoint, signal) =>
+      exchange(await this.#fetch(), `${endpoint}/v1/ping`, { method: 'GET', headers: this.#authorization, signal }),
+    );
     this.#authorization = encodeHeaders({ authorization: apiKey ? `Bearer ${String(apiKey).trim()}` : undefined });
     if (ca !== undefined) {
       if (!String(ca).includes('-----BEGIN CERTIFICATE-----')) throw invalid('ca must be the text of a PEM file');
-      if (!endpoints.every((url) => /^https:/i.test(url))) throw invalid('with ca, all endpoints must be https://');
+      const urls = [...endpoints, ...fallbackEndpoints];
+      if (!urls.every((url) => /^https:/i.test(url))) throw invalid('with ca, all endpoints must be https://');
     }
     this.#ca = ca;
   }
@@ -67,7 +72,7 @@ export class Transport {
       patienceShare === undefined
         ? { patienceMs: Math.min(timeoutMs / 2, PATIENCE_MS_MAX), graceMs: GRACE_MS }
         : { patienceMs: timeoutMs * patienceShare, graceMs: SLOW_GRACE_MS };
-    return new Call({ idempotencyKey, timeoutMs, ...times, signal: options.signal, attempt }, this.#endpoints).run();
+    return new Call({ idempotencyKey, timeoutMs, ...times, signal: options.signal, attempt }, this.regions).run();
   }
 
   async #fetch(): Promise<typeof fetch> {

@@ -2,7 +2,7 @@
 // anything that this context does not cover. So nothing is missed while a connection is lost.
 
 import { AtollError } from './error.js';
-import { WATCH_POLL_MS } from './limits.js';
+import { WATCH_POLL_MS, WATCH_POLL_WITH_FALLBACK_MS } from './limits.js';
 import type { WatchOptions } from './options.js';
 import { backoffMs, pause } from './pause.js';
 import { contextOf, type ReadResult, readResult } from './results.js';
@@ -29,12 +29,13 @@ async function nextState(
   signal?: AbortSignal,
 ): Promise<ReadResult> {
   const poll = { ...get, query: { ...get.query, watch: true }, patienceShare: Infinity };
+  const timeoutMs = transport.regions.hasFallback ? WATCH_POLL_WITH_FALLBACK_MS : WATCH_POLL_MS;
   let context = seen;
   let failures = 0;
   for (;;) {
     try {
       const headers = { 'x-atoll-context': context };
-      const answer = await transport.send({ ...poll, headers }, { timeoutMs: WATCH_POLL_MS, signal });
+      const answer = await transport.send({ ...poll, headers }, { timeoutMs, signal });
       if (answer.status !== 304) return readResult(answer);
       context = contextOf(answer) ?? context;
       failures = 0;

@@ -1,4 +1,4 @@
-// A real `atoll dev` of three hosts, on free ports and in a folder of its own.
+// A real `atoll dev` of three hosts, or of two regions with one host each, on free ports and in a folder of its own.
 
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
@@ -16,8 +16,7 @@ export const run = promisify(execFile);
 export const PATIENT_MS = 60_000;
 
 const BINARY = process.env.ATOLL_BINARY;
-const HOSTS = [1, 2, 3];
-const PORT_OFFSETS = [0, 1, 2, 10, 11, 20, 21, 30, 31];
+const PORT_OFFSETS = [0, 1, 2, 3, 10, 11, 20, 21, 30, 31];
 // No host listens here. All tests of the repository do, to reserve the ports of that host.
 const RESERVATION = 99;
 
@@ -28,11 +27,11 @@ function listen(port) {
   });
 }
 
-async function reservePorts() {
+async function reservePorts(hosts) {
   // Linux gives ports from 32,768 on to outgoing connections.
-  for (let base = 16_000 + 100 * Math.floor(Math.random() * 140); base < 32_400; base += 400) {
+  for (let base = 16_000 + 100 * Math.floor(Math.random() * 120); base + hosts.at(-1) < 32_600; base += 400) {
     const bindAll = (offsets) =>
-      Promise.all(HOSTS.flatMap((host) => offsets.map((offset) => listen(base + 100 * (host - 1) + offset))));
+      Promise.all(hosts.flatMap((host) => offsets.map((offset) => listen(base + host + offset))));
     const reserved = await bindAll([RESERVATION]);
     const probes = reserved.every(Boolean) ? await bindAll(PORT_OFFSETS) : [undefined];
     const isFree = probes.every(Boolean);
@@ -56,13 +55,15 @@ export async function eventually(check) {
 }
 
 export class Cluster {
-  static async start({ secure = false } = {}) {
+  static async start({ secure = false, twoRegions = false } = {}) {
     const cluster = new Cluster();
     cluster.folder = await mkdtemp(join(tmpdir(), 'atoll-js-'));
     cluster.data = join(cluster.folder, '.atoll-dev');
-    const base = await reservePorts();
-    cluster.endpoints = HOSTS.map((host) => `http${secure ? 's' : ''}://127.0.0.1:${base + 100 * (host - 1)}`);
+    const hosts = twoRegions ? [0, 2000] : [0, 100, 200];
+    const base = await reservePorts(hosts);
+    cluster.endpoints = hosts.map((host) => `http${secure ? 's' : ''}://127.0.0.1:${base + host}`);
     const words = ['dev', '--base-port', String(base), '--data', cluster.data, ...(secure ? ['--secure'] : [])];
+    if (twoRegions) words.push('--regions', '2', '--hosts', '1');
     const child = spawn(BINARY, words, { stdio: ['ignore', 'pipe', 'pipe'] });
     process.once('exit', () => child.kill('SIGINT'));
     for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1));
@@ -110,8 +111,8 @@ export class Cluster {
     }
   }
 
-  dev(verb, host) {
-    return this.atoll('dev', verb, String(host), '--data', this.data);
+  dev(verb, host, ...flags) {
+    return this.atoll('dev', verb, String(host), ...flags, '--data', this.data);
   }
 
   async stop() {

@@ -5,7 +5,8 @@ import { connect, createServer } from 'node:net';
 
 /**
  * `onAnswer` gets the client's socket when the router begins to answer. The default cuts the connection.
- * `sent` has all that clients sent. The proxy ends with the test `t`.
+ * Its second argument is a function that lets the connection pass instead.
+ * `sent` has all that clients sent, and `cut` ends all connections. The proxy ends with the test `t`.
  */
 export async function losingProxy(t, endpoint, onAnswer = (socket) => socket.destroy()) {
   const proxy = { lost: 0, sent: '' };
@@ -16,14 +17,20 @@ export async function losingProxy(t, endpoint, onAnswer = (socket) => socket.des
     client.on('data', (chunk) => {
       proxy.sent += chunk;
     });
-    client.pipe(router).once('data', () => {
+    client.pipe(router).once('data', (chunk) => {
       proxy.lost++;
-      onAnswer(client);
+      onAnswer(client, () => {
+        client.write(chunk);
+        router.pipe(client);
+      });
     });
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
-  t.after(() => {
+  proxy.cut = () => {
     for (const socket of sockets) socket.destroy();
+  };
+  t.after(() => {
+    proxy.cut();
     server.close();
   });
   proxy.url = `http://127.0.0.1:${server.address().port}`;

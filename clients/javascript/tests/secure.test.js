@@ -4,6 +4,7 @@ import { after, test } from 'node:test';
 import { rootCertificates } from 'node:tls';
 import { inspect } from 'node:util';
 import { Cluster, eventually } from './cluster.js';
+import { losingProxy } from './proxy.js';
 import { runExamples } from './readme.js';
 
 const cluster = await Cluster.start({ secure: true });
@@ -34,6 +35,12 @@ test('a router of another CA gets no request', async () => {
   }
   const endpoints = [cluster.endpoints[0].replace('https', 'http')];
   assert.throws(() => bucket({ endpoints }), { code: 'invalid_argument' });
+  assert.throws(() => bucket({ fallbackEndpoints: endpoints }), { code: 'invalid_argument' });
+});
+
+test('the key and the CA serve the fallback', async (t) => {
+  const endpoints = [(await losingProxy(t, cluster.endpoints[0])).url.replace('http', 'https')];
+  assert.equal((await bucket({ endpoints, fallbackEndpoints: cluster.endpoints }).get('k')).text(), 'v');
 });
 
 test('a key is needed, and never shown', async () => {

@@ -4,6 +4,9 @@ import { type Client, DELETE, KEEP, type ReadResult } from 'atoll-client';
 
 export async function use(client: Client): Promise<ReadResult | undefined> {
   const bucket = client.bucket('b');
+  client.isOnFallback satisfies boolean;
+  // @ts-expect-error: the client decides that.
+  client.isOnFallback = true;
   const read = await bucket.get('k');
   await bucket.put('k', { json: read.json<number[]>()?.length }, { context: read.context });
   await bucket.update('k', (siblings) => (siblings.length > 1 ? DELETE : KEEP));
