@@ -51,8 +51,8 @@ files! {
     SCRIPT: "main.js", "api.js", "buckets.js", "causes.js", "changes.js", "charts.js", "cluster.js",
         "dialog.js", "dom.js", "editor.js", "format.js", "hosts.js", "json.js", "keys.js",
         "listing.js", "membership.js", "merge.js", "movement.js", "names.js", "nodes.js",
-        "object.js", "overview.js", "plan.js", "poll.js", "replicas.js", "requests.js", "ring.js",
-        "status.js", "stored.js", "value.js";
+        "object.js", "overview.js", "plan.js", "poll.js", "regions.js", "replicas.js",
+        "requests.js", "ring.js", "status.js", "stored.js", "value.js";
 }
 
 /// A file as it is sent.

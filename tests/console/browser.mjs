@@ -12,6 +12,7 @@ const PATIENCE_MS = 60_000;
 const LATE = /status of 50[34]/;
 const LATE_WORDS = /\(50[34] |no answer within|could not be read/;
 export const DESKTOP = { width: 1360, height: 900 };
+export const PHONE = { width: 360, height: 780 };
 
 export class Browser {
   static async open({ playwright, chromium, screenshots }, origin, more = {}) {

@@ -12,9 +12,11 @@ import { promisify } from 'node:util';
 const run = promisify(execFile);
 
 // Ports of one host, relative to its first, and the distance between hosts.
-const OFFSETS = [0, 1, 2, 10, 11, 20, 21, 30, 31];
+const OFFSETS = [0, 1, 2, 3, 10, 11, 20, 21, 30, 31];
 const STRIDE = 100;
 const WORKER = 30;
+// The distance between the ports of two regions.
+const REGION_STRIDE = 2000;
 // No host listens here. A test does, to reserve the ports of that host.
 const RESERVATION = 99;
 
@@ -31,11 +33,11 @@ async function free(port) {
 }
 
 // Reserves ports until this process ends: they look free before a host starts, and while it is stopped.
-async function freeBlock(hosts) {
+async function freeBlock(hosts, regions) {
   // From 32,768 on, Linux gives ports to outgoing connections, also those that a host would need later.
-  const first = 16_000 + STRIDE * Math.floor(Math.random() * 140);
-  for (let base = first; base + STRIDE * hosts <= 32_700; base += STRIDE * (hosts + 1)) {
-    const starts = Array.from({ length: hosts }, (_, host) => base + host * STRIDE);
+  const first = 16_000 + STRIDE * Math.floor(Math.random() * 120);
+  for (let base = first; base + REGION_STRIDE * (regions - 1) + STRIDE * hosts <= 32_700; base += STRIDE * (hosts + 1)) {
+    const starts = Array.from({ length: hosts * regions }, (_, index) => base + (index % hosts) * STRIDE + Math.floor(index / hosts) * REGION_STRIDE);
     const reserved = await Promise.all(starts.map((start) => listen(start + RESERVATION)));
     const ports = starts.flatMap((start) => OFFSETS.map((offset) => start + offset));
     if (reserved.every(Boolean) && (await Promise.all(ports.map(free))).every(Boolean)) return base;
@@ -46,13 +48,14 @@ async function freeBlock(hosts) {
 
 export class Cluster {
   // `room`: hosts that may be added later. `secure`: it speaks TLS and asks for API keys.
-  static async start(binary, hosts, room, { secure = false } = {}) {
+  static async start(binary, hosts, room, { secure = false, regions = 1 } = {}) {
     const cluster = new Cluster();
     Object.assign(cluster, { binary, secure });
     cluster.dir = await mkdtemp(join(tmpdir(), 'atoll-console-'));
-    cluster.base = await freeBlock(hosts + room);
+    cluster.files = join(cluster.dir, 'data');
+    cluster.base = await freeBlock(hosts + room, regions);
     const log = openSync(join(cluster.dir, 'dev.log'), 'a');
-    cluster.process = spawn(binary, ['dev', '--hosts', String(hosts), '--base-port', String(cluster.base), '--data', join(cluster.dir, 'data'), ...(secure ? ['--secure'] : [])], { stdio: ['ignore', log, log] });
+    cluster.process = spawn(binary, ['dev', '--hosts', String(hosts), '--base-port', String(cluster.base), '--regions', String(regions), '--data', cluster.files, ...(secure ? ['--secure'] : [])], { stdio: ['ignore', log, log] });
     // However this process ends, its hosts end with it.
     process.once('exit', () => cluster.process.kill('SIGINT'));
     for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1));
@@ -64,6 +67,11 @@ export class Cluster {
       throw error;
     }
     return cluster;
+  }
+
+  // The same for the second region.
+  second() {
+    return Object.assign(new Cluster(), this, { base: this.base + REGION_STRIDE, files: join(this.files, 'region-2') });
   }
 
   router(host = 1) {
@@ -98,7 +106,7 @@ export class Cluster {
 
   // Where a process of a host keeps its data.
   data(host, name) {
-    return join(this.dir, 'data', `host-${host}`, name);
+    return join(this.files, `host-${host}`, name);
   }
 
   // The number of a process of a host.
@@ -109,24 +117,24 @@ export class Cluster {
 
   // The key that may do everything, where keys are asked for.
   async adminKey() {
-    return (await readFile(join(this.dir, 'data', 'admin-key'), 'utf8')).trim();
+    return (await readFile(join(this.files, 'admin-key'), 'utf8')).trim();
   }
 
   // A further key, which may do only this.
   async newKey(name, scope, buckets) {
-    const { stdout } = await run(this.binary, ['keys', 'new', name, '--file', join(this.dir, 'data', 'keys.json'), '--scope', scope, '--bucket', buckets]);
+    const { stdout } = await run(this.binary, ['keys', 'new', name, '--file', join(this.files, 'keys.json'), '--scope', scope, '--bucket', buckets]);
     return stdout.match(/atoll_\S+/)[0];
   }
 
   // What a command of the command line prints.
   async atoll(...words) {
-    const access = this.secure ? ['--ca', join(this.dir, 'data', 'ca.crt'), '--api-key', await this.adminKey()] : [];
+    const access = this.secure ? ['--ca', join(this.files, 'ca.crt'), '--api-key', await this.adminKey()] : [];
     const { stdout } = await run(this.binary, ['--endpoint', this.router(), ...access, ...words]);
     return stdout;
   }
 
   dev(...words) {
-    return run(this.binary, ['dev', ...words, '--data', join(this.dir, 'data')]);
+    return run(this.binary, ['dev', ...words, '--data', this.files]);
   }
 
   // Waits until `holds` is true; what it throws meanwhile is part of the story.

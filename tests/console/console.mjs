@@ -1,7 +1,7 @@
 // The console as an operator uses it, in a real browser, on a real cluster.
 
 import assert from 'node:assert/strict';
-import { Browser, DESKTOP } from './browser.mjs';
+import { Browser, DESKTOP, PHONE } from './browser.mjs';
 import { Cluster } from './cluster.mjs';
 import { fillBuckets, keySteps } from './keys.mjs';
 import { largeCluster } from './large.mjs';
@@ -12,7 +12,6 @@ import { browseWithoutHost, valueSteps } from './values.mjs';
 
 const [, , playwright, chromium, binary, screenshots] = process.argv;
 
-const PHONE = { width: 360, height: 780 };
 const PAGES = ['overview', 'movement', 'keys', 'keys/orders', 'keys/orders?new=', 'keys/carts/alice', 'membership'];
 
 const cluster = await Cluster.start(binary, 3, 1);

@@ -15,6 +15,12 @@ export function overviewSteps(browser, cluster) {
   const { page, complaints } = browser;
   const chart = (title) => page.locator('.chart', { hasText: title });
   const rateOf = async (name) => Number.parseFloat(await chart('Whole cluster').locator('li', { hasText: name }).locator('b').textContent());
+  const answers = (path) => {
+    const times = [];
+    page.on('response', (answer) => answer.ok() && answer.url().endsWith(path) && times.push(Date.now()));
+    return times;
+  };
+  const [regions, peers] = [answers('/v1/regions'), answers('/v1/cluster/peers')];
 
   return [
     ['the overview leads with capacity, objects and releases', async () => {
@@ -58,6 +64,11 @@ export function overviewSteps(browser, cluster) {
       assert.ok(Math.max(...ground) < 60, `the ground is dark: ${ground}`);
       await page.emulateMedia({ colorScheme: 'light' });
       assert.deepEqual(complaints, []);
+    }],
+    ['a cluster without regions shows none, and is rarely asked for them', async () => {
+      await cluster.until('asked for some seconds', () => regions.length > 0 && peers.length > 2);
+      assert.ok(regions.length <= 1 + (Date.now() - regions[0]) / 30_000, `asked at ${regions}`);
+      assert.ok(await page.locator('#regions').isHidden());
     }],
   ];
 }

@@ -73,14 +73,15 @@ async function failure(response, quiet) {
   return result;
 }
 
-export const askJson = async (path, options) => {
-  const response = await ask(path, options);
+export async function jsonOf(response) {
   try {
     return await response.json();
   } catch {
     throw new Failure('the answer broke off or is not JSON', { status: response.status });
   }
-};
+}
+
+export const askJson = async (path, options) => jsonOf(await ask(path, options));
 
 // The path of an object.
 export const objectPath = (bucket, name) => `v1/kv/${encodeURIComponent(bucket)}/${encode(name)}`;

@@ -1,6 +1,6 @@
 // All buckets with their size and properties, and the same of one bucket.
 
-import { sources } from './cluster.js';
+import { atHome, homeBuckets, regions, sources } from './cluster.js';
 import { Order, h, note, table } from './dom.js';
 import { bytes, duration, listed, number, plural } from './format.js';
 import { address } from './names.js';
@@ -17,6 +17,7 @@ const COLUMNS = [
   { head: 'Concurrent puts', by: (entry) => entry.props.reconciliation },
   { head: 'Durability', by: (entry) => entry.props.durability },
   { head: 'Time to live', by: (entry) => entry.props.ttl_s },
+  { head: 'Regions', by: (entry) => Number(atHome(entry.bucket)) },
 ];
 
 const view = { order: new Order(COLUMNS), all: false };
@@ -25,6 +26,9 @@ const quorums = ({ r, w, pr, pw, notfound_ok: unconfirmed }) =>
   [r, w, pr && `pr ${pr}`, pw && `pw ${pw}`, unconfirmed && 'notfound_ok'].filter(Boolean).join(', ');
 const reconciliation = (props) => (props.reconciliation === 'lww' ? 'last write wins' : 'siblings');
 const life = (props) => (props.ttl_s > 0 ? duration(props.ttl_s * 1000) : 'unlimited');
+
+// Without regions, the last column is left out.
+const hasRegions = () => regions().length > 0 || homeBuckets().length > 0;
 
 // The buckets that this API key may see, or null while they are not known.
 export const bucketList = () => sources.buckets.data?.list ?? null;
@@ -59,10 +63,11 @@ export function bucketTable(filter, rerender) {
     view.all = true;
     rerender();
   };
+  const { columns, ...head } = view.order.head(rerender);
   return [
     doubt() && note('warn', doubt()),
     table({
-      caption: 'Buckets', ...view.order.head(rerender), rows: shown.map(row),
+      caption: 'Buckets', ...head, columns: hasRegions() ? columns : columns.slice(0, -1), rows: shown.map(row),
       empty: filter ? 'No bucket has such a name. Enter opens it all the same.' : 'No bucket has objects yet. A bucket begins with its first object.',
     }),
     shown.length < matching.length && h('p', {}, h('button.plain', { type: 'button', onclick: showAll }, `Show all ${number(matching.length)}`)),
@@ -79,6 +84,7 @@ function row({ bucket, objects, bytes: size, props }) {
     cells: [
       h('a.entry.bucket', { href: address(bucket) }, bucket), number(known ? objects : null), bytes(known ? size : null),
       ...[({ n }) => number(n), quorums, reconciliation, ({ durability }) => durability, life].map(property),
+      ...(hasRegions() ? [atHome(bucket) ? h('b', {}, 'at home') : h('span.quiet', {}, 'all')] : []),
     ],
   };
 }
@@ -91,5 +97,6 @@ export function bucketWords(bucket) {
   return [
     `${bucket}: about ${plural(entry.objects, 'object')}`, bytes(entry.bytes), plural(props.n, 'copy', 'copies'),
     props.reconciliation === 'lww' ? 'the last write wins' : 'keeps siblings', props.ttl_s > 0 && `values expire after ${life(props)}`,
+    hasRegions() && (atHome(bucket) ? 'stays at home' : 'goes to all regions'),
   ].filter(Boolean).join(' · ');
 }

@@ -1,6 +1,6 @@
 // The causes of trouble, one line each, with what follows from them.
 
-import { awayKind, nodes, ring, sources } from './cluster.js';
+import { awayKind, isForgotten, nodes, regions, ring, sources } from './cluster.js';
 import { h, state } from './dom.js';
 import { duration, listed, number, plural } from './format.js';
 
@@ -38,6 +38,16 @@ function removedWords(node, byId) {
   return [h('b', {}, node.name), ', whose console this is, was removed from the cluster. Its data is not used any more.', links.length > 0 && [' Others: ', links, '.']];
 }
 
+// What is wrong with another region, or null. The overview has the reason.
+function regionWords(status) {
+  const { region, reachable, refusing, waiting } = status;
+  const name = h('b', {}, region);
+  const wait = waiting > 0 && `: ${plural(waiting, 'key waits', 'keys wait')}`;
+  if (isForgotten(status)) return [name, ' is forgotten, but the settings of workers still name it.'];
+  if (!reachable) return ['The link to ', name, ' is down', wait, '.'];
+  return refusing ? [name, ' refuses some records', wait, '.'] : null;
+}
+
 // `{key, kind, words}`, the worst first.
 export function causes() {
   const { byId } = nodes();
@@ -57,6 +67,10 @@ export function causes() {
   if (slow.length > 0) add('slow', 'warn', [h('b', {}, namesOf(slow)), ` ${verb(slow, 'is', 'are')} slow for ${verb(slow, 'its', 'their')} peers.`]);
   const apart = sources.health.data?.clocks_apart_ms ?? 0;
   if (apart > CLOCKS_APART_MS) add('clocks', 'warn', [`Clocks are ${duration(apart)} apart: `, h('code', {}, 'atoll health'), ' names the host.']);
+  for (const status of regions()) {
+    const words = regionWords(status);
+    if (words) add(`region-${status.region}`, 'warn', words);
+  }
   const lost = sources.health.data ? sources.health.data.partitions - sources.health.data.partitions_quorum_ok : 0;
   if (lost > 0) add('quorum', 'bad', [h('b', {}, plural(lost, 'partition')), ` ${lost === 1 ? 'has' : 'have'} no quorum: reads of ${lost === 1 ? 'it' : 'them'} fail, fallbacks take the writes.`]);
   return found.sort((a, b) => Number(b.kind === 'bad') - Number(a.kind === 'bad'));

@@ -18,6 +18,12 @@ export const sources = {
   peers: new Source('peers', 'v1/cluster/peers', { every: 5000 }),
   hosts: new Source('hosts', 'v1/cluster/hosts', { every: 2000 }),
   buckets: new Source('buckets', 'v1/buckets', { every: 5000, wanted: on('overview', 'keys') }),
+  // Every worker answers this. A region that was never linked is not in the ring.
+  regions: new Source('regions', 'v1/regions', {
+    every: 3000,
+    absent: [],
+    idle: () => regions().length === 0 && links().every((link) => link.forgotten),
+  }),
   plan: new Source('plan', 'v1/cluster/plan', {
     every: 5000,
     wanted: () => page === 'membership' && (sources.cluster.data?.staged ?? 0) > 0,
@@ -28,7 +34,7 @@ export const sources = {
 export const NAMES = {
   health: 'health', hints: 'hints', cluster: 'members', ring: 'the ring', equal: 'equality of replicas', exchange: 'exchanges',
   transfers: 'moves', stats: 'request rates', load: 'load of the nodes', peers: 'what the nodes say of each other', plan: 'the plan',
-  hosts: 'disks and releases', buckets: 'buckets',
+  hosts: 'disks and releases', buckets: 'buckets', regions: 'regions',
 };
 
 export function start() {
@@ -144,5 +150,17 @@ export const awayKind = () => {
 };
 
 export const nameOf = (id, byId) => byId.get(id)?.name ?? sources.ring.data?.nodes.find((node) => node.id === id)?.name ?? id;
+
+export const regions = () => sources.regions.data ?? [];
+
+const links = () => sources.ring.data?.links ?? [];
+
+// A region that was forgotten stays in the list as long as the settings of a worker name it.
+export const isForgotten = ({ region, cluster }) => !cluster && links().some((link) => link.forgotten && link.name === region);
+
+// The buckets whose objects stay in this region.
+export const homeBuckets = () => sources.ring.data?.local_buckets ?? [];
+
+export const atHome = (bucket) => homeBuckets().includes(bucket);
 
 export const defaults = () => sources.ring.data?.defaults ?? sources.cluster.data?.defaults ?? null;

@@ -8,6 +8,7 @@ import { Editor } from './editor.js';
 import { focusName, leave, list } from './listing.js';
 import { address, folderOf, fromText, placeOf, shortened, textOf } from './names.js';
 import { ObjectView } from './object.js';
+import { homeButton, outcomeNote } from './regions.js';
 
 const part = (name) => document.getElementById(name);
 
@@ -16,7 +17,8 @@ let created = null;
 
 export function build(root) {
   root.append(
-    h('div.place', {}, h('nav.crumbs', { id: 'key-place', 'aria-label': 'Place' }), h('p.quiet.small', { id: 'key-words' })),
+    h('div.place', {}, h('nav.crumbs', { id: 'key-place', 'aria-label': 'Place' }), h('p.quiet.small', { id: 'key-words' }), h('div', { id: 'bucket-home' })),
+    h('div.outcome', { id: 'bucket-outcome', role: 'status' }),
     h('div', { id: 'key-view' }));
   show();
 }
@@ -25,6 +27,8 @@ export function build(root) {
 export function render() {
   const { bucket } = placeOf(location.hash);
   put(part('key-words'), bucket ? bucketWords(bucket) : summaryWords());
+  put(part('bucket-home'), part('key-form') && homeButton(bucket));
+  put(part('bucket-outcome'), outcomeNote());
   if (part('bucket-table')) put(part('bucket-table'), bucketTable(part('bucket-filter').value.trim().toLowerCase(), render));
 }
 

@@ -69,6 +69,7 @@ changes.addEventListener('change', ({ detail }) => {
   remember(detail);
   // A plan is there as soon as something is staged.
   if (detail === 'cluster' && sources.plan.wanted()) sources.plan.wake();
+  if (detail === 'ring') sources.regions.hurry();
   draw();
 });
 

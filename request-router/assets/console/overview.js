@@ -1,10 +1,11 @@
-// The first page: the hosts with their disks and objects, the requests, the ring, and the load of the nodes.
+// The first page: the hosts with their disks and objects, the other regions, the requests, the ring, and the load of the nodes.
 
 import { awayKind, nodes, ring, sources } from './cluster.js';
 import { h, put, state, swatch } from './dom.js';
 import { number, plural } from './format.js';
 import { hostsCard } from './hosts.js';
 import { nodeTable } from './nodes.js';
+import { outcomeNote, regionTable } from './regions.js';
 import { requestsCard, showRequests } from './requests.js';
 import { PartitionTable, describe, highlight, mark, partitionAt, picture } from './ring.js';
 
@@ -18,6 +19,10 @@ export function build(root) {
   const details = h('details', { ontoggle: () => showTable() }, h('summary', {}, 'The ring as a table'), h('div', { id: 'ring-table' }));
   root.append(
     h('section.card', { 'aria-labelledby': 'hosts-title', id: 'hosts' }),
+    h('section.card', { 'aria-labelledby': 'regions-title', id: 'regions', hidden: true },
+      h('div.card-head', {}, h('h2', { id: 'regions-title' }, 'Regions'), h('p.quiet.small', {}, 'How far the others are behind the writes of this one')),
+      h('div.outcome', { id: 'region-outcome', role: 'status' }),
+      h('div', { id: 'region-table' })),
     h('div.columns', {},
       requestsCard(),
       h('section.card.ring-card', { 'aria-labelledby': 'ring-title' },
@@ -34,9 +39,17 @@ export function render() {
   const { byId, zones } = nodes();
   const about = (id) => byId.get(id) ?? { name: id, color: 'var(--quiet)', zoneColor: 'var(--line)', reachable: null };
   put(document.getElementById('hosts'), hostsCard(byId, render));
+  showRegions();
   showRequests(byId, render);
   showRing(about, zones);
   put(document.getElementById('nodes'), nodeTable(byId, render, light));
+}
+
+function showRegions() {
+  const [outcome, regions] = [outcomeNote(), regionTable()];
+  document.getElementById('regions').hidden = !outcome && !regions;
+  put(document.getElementById('region-outcome'), outcome);
+  put(document.getElementById('region-table'), regions);
 }
 
 function light(node) {

@@ -1,18 +1,23 @@
 // Sources of data that are asked again and again: each with a pace, a timeout and a growing pause
 // after failures. Nothing is asked while nobody looks, and the last answer stays with its age.
 
-import { Failure, ask, askJson } from './api.js';
+import { Failure, ask, askJson, jsonOf } from './api.js';
 
 // Longest pause after failures.
 const PAUSE_MAX_MS = 30_000;
+
+// Pause of a source that has nothing to tell. It is asked at all, as that may change.
+const IDLE_MS = 60_000;
 
 export const changes = new EventTarget();
 
 export class Source {
   // `wanted()` says whether the page in view needs the source; `tagged`: unchanged answers are
-  // recognised by their entity tag, and not read again.
-  constructor(name, path, { every, wanted = () => true, tagged = false }) {
-    Object.assign(this, { name, path, every, wanted, tagged });
+  // recognised by their entity tag, and not read again. `idle()` says that there is nothing to tell:
+  // then it is asked rarely, and is never missed. `absent` stands for the answer of a router that
+  // does not know the question, or does not permit it.
+  constructor(name, path, { every, wanted = () => true, tagged = false, idle = () => false, absent = null }) {
+    Object.assign(this, { name, path, every, wanted, tagged, idle, absent });
     Object.assign(this, { data: null, at: null, error: null, failures: 0, etag: null, asking: false, timer: null, due: 0, turn: 0 });
   }
 
@@ -51,9 +56,19 @@ export class Source {
     if (this.timer === null && !this.asking) this.#plan(Math.max(0, this.due - Date.now()));
   }
 
+  // Ends the long pause of a source that is idle no more.
+  hurry() {
+    if (!this.idle() && !this.error && !this.asking && this.retryIn > this.every) this.now();
+  }
+
+  // Whether the page in view lacks something without it.
+  get needed() {
+    return this.wanted() && !this.idle();
+  }
+
   // Whether what is shown is older than it should be.
   get stale() {
-    return this.at !== null && this.wanted() && Date.now() - this.at > 3 * this.every + 3000;
+    return this.at !== null && this.needed && Date.now() - this.at > 3 * this.every + 3000;
   }
 
   get retryIn() {
@@ -63,7 +78,7 @@ export class Source {
   async #ask() {
     const { turn } = this;
     try {
-      const data = this.tagged ? await this.#askTagged() : await askJson(this.path);
+      const data = this.tagged ? await this.#askTagged() : await this.#askPlain();
       if (turn !== this.turn) return;
       Object.assign(this, { data, at: Date.now(), error: null, failures: 0 });
     } catch (error) {
@@ -75,10 +90,19 @@ export class Source {
     }
   }
 
+  async #askPlain() {
+    try {
+      return await askJson(this.path, { quiet: this.absent !== null });
+    } catch (error) {
+      if (this.absent !== null && [403, 404].includes(error.status)) return this.absent;
+      throw error;
+    }
+  }
+
   async #askTagged() {
     const response = await ask(this.path, { headers: this.etag ? { 'If-None-Match': this.etag } : {} });
     if (response.status === 304) return this.data;
-    const data = await response.json();
+    const data = await jsonOf(response);
     this.etag = response.headers.get('ETag');
     return data;
   }
@@ -90,9 +114,10 @@ export class Source {
   }
 
   #pause() {
+    if (this.failures === 0) return this.idle() ? IDLE_MS : this.every;
     const grown = this.every * 2 ** Math.min(this.failures, 10);
     // Not all browsers at once after a router has restarted.
-    return this.failures === 0 ? this.every : Math.min(grown, PAUSE_MAX_MS) * (0.8 + 0.4 * Math.random());
+    return Math.min(grown, PAUSE_MAX_MS) * (0.8 + 0.4 * Math.random());
   }
 
   sleep() {

@@ -50,13 +50,13 @@ function reachable(now) {
 
 const unknownLag = (data) => (data.silent ? `${plural(data.silent, 'worker')} silent` : 'no full round yet');
 
-const trouble = () => Object.values(sources).filter((source) => source.error && source.wanted() && !(source.name === 'plan' && gone(source.error)));
+const trouble = () => Object.values(sources).filter((source) => source.error && source.needed && !(source.name === 'plan' && gone(source.error)));
 
 // What cannot be asked, one line for each reason; the last answers stay in view.
 function alarms(failing) {
   if (failing.length === 0) return [];
   const reasons = Map.groupBy(failing, (source) => source.error.message);
-  const everything = reasons.size === 1 && failing.length > 1 && failing.length === Object.values(sources).filter((source) => source.wanted() && source.failures + Number(source.at !== null) > 0).length;
+  const everything = reasons.size === 1 && failing.length > 1 && failing.length === Object.values(sources).filter((source) => source.needed && source.failures + Number(source.at !== null) > 0).length;
   const lines = [...reasons].map(([reason, list]) => {
     const next = Math.min(...list.map((source) => source.retryIn));
     const seen = Math.max(...list.map((source) => source.at ?? 0));

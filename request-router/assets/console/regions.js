@@ -1,0 +1,100 @@
+// The other regions: how far each is behind, forgetting one, and keeping a bucket at home.
+
+import { Failure, ask } from './api.js';
+import { atHome, isForgotten, regions, sources } from './cluster.js';
+import { confirm } from './dialog.js';
+import { h, note, state, table } from './dom.js';
+import { ago, duration, listed, number } from './format.js';
+
+const COLUMNS = [
+  { head: 'Region' }, { head: 'Link' }, { head: 'Lag', num: true }, { head: 'Keys waiting', num: true },
+  { head: 'Last equal', num: true }, { head: 'Dead records kept', num: true }, { head: 'Action', label: '', num: true },
+];
+
+// How the last action ended, and the address of the page on which it was taken.
+let outcome = null;
+addEventListener('hashchange', () => { outcome = null; });
+
+export const outcomeNote = () => outcome?.place === location.hash && note(outcome.kind, outcome.words);
+
+// Sends a change, says how it ended, and asks for the news.
+async function act(path, options, done) {
+  const place = location.hash;
+  try {
+    await ask(path, { ...options, quiet: true });
+    outcome = { place, kind: 'ok', words: done };
+  } catch (error) {
+    if (!(error instanceof Failure)) console.error(error);
+    const words = error.wantsKey ? `Nothing is changed: ${error.message}. Use another key.` : `Not confirmed: ${error.message}.`;
+    outcome = { place, kind: 'bad', words };
+  }
+  for (const name of ['ring', 'regions', 'buckets']) sources[name].now();
+}
+
+function link(status) {
+  const { reachable, refusing, problem, silent = [] } = status;
+  const word = isForgotten(status) ? state('warn', 'forgotten') : reachable ? state('ok', 'up') : state('warn', 'down');
+  return [
+    word, refusing && [' · ', state('warn', 'refusing')],
+    problem && h('p.small', {}, problem),
+    refusing && h('p.small', {}, 'It refuses some records. They are tried again, and hold up no other.'),
+    silent.length > 0 && h('p.small.quiet', {}, `No answer from ${listed(silent)}: ${silent.length === 1 ? 'its' : 'their'} figures are missing.`),
+  ];
+}
+
+function row(status) {
+  const { region, cluster, reachable, problem, lag_ms: lag, last_equal_ms: equal } = status;
+  // Down without a problem: no worker has answered.
+  const figure = (words) => (reachable || problem ? words : '–');
+  return {
+    key: region,
+    cells: [
+      h('b', { title: cluster && `cluster ${cluster}` }, region), link(status),
+      reachable || lag > 0 ? (lag < 1000 ? `${number(lag)} ms` : duration(lag)) : '–',
+      figure(number(status.waiting)), equal ? ago(equal) : h('span.quiet', {}, 'not known'), figure(number(status.dead_kept)),
+      cluster && h('button.plain', { type: 'button', 'aria-label': `Forget ${region} …`, onclick: () => forget(region) }, 'Forget …'),
+    ],
+  };
+}
+
+export const regionTable = () => regions().length > 0 && table({ caption: 'Other regions', compact: true, columns: COLUMNS, rows: regions().map(row) });
+
+async function forget(region) {
+  const content = [
+    note('bad', h('b', {}, 'This cannot be undone.'), ' It is for a region that is gone for good.'),
+    regions().some((status) => status.region === region && status.reachable) && note('warn', `The link to ${region} is up.`),
+    h('ul.changes', {},
+      h('li', {}, `Writes that only ${region} has will never come here.`),
+      h('li', {}, 'The keys that wait for it are not sent, and dead records are no longer kept for it.'),
+      h('li', {}, 'Its cluster is refused from now on, until it is wiped and founded anew.')),
+    h('p.quiet.small', {}, 'Forget it in every region that is left.'),
+  ];
+  if (!(await confirm(`Forget ${region}?`, content, 'Forget', 'danger'))) return;
+  await act(`v1/regions/${encodeURIComponent(region)}`, { method: 'DELETE' }, `${region} is forgotten.`);
+}
+
+// The button that keeps a bucket at home, or shares it. Without regions there is nothing to keep it from.
+export function homeButton(bucket) {
+  const home = atHome(bucket);
+  return sources.ring.data && (home || regions().length > 0)
+    && h('button.plain', { type: 'button', 'data-key': bucket, onclick: () => (home ? share(bucket) : keep(bucket)) }, home ? 'Share with all regions …' : 'Keep at home …');
+}
+
+const choose = (bucket, choice, done) => act(`v1/buckets/${encodeURIComponent(bucket)}/regions`, { method: 'PUT', json: { regions: choice } }, done);
+
+async function keep(bucket) {
+  const content = [
+    h('p', {}, 'Its objects stay in this region, and those of other regions are refused. What was sent before stays there.'),
+    h('p', {}, 'Choose this before the first write, and in every region: one that takes part keeps trying to send its objects.'),
+    note('warn', 'Deletes will not wait for other regions. So sharing the bucket again can bring deleted objects back.'),
+  ];
+  if (await confirm(`Keep ${bucket} at home?`, content, 'Keep at home')) await choose(bucket, 'none', `${bucket} stays at home.`);
+}
+
+async function share(bucket) {
+  const content = [
+    h('p', {}, 'Its objects go to all regions, and theirs come here.'),
+    note('warn', 'Deletes in this bucket did not wait for other regions. If it has been shared before, this can bring deleted objects back.'),
+  ];
+  if (await confirm(`Share ${bucket} with all regions?`, content, 'Share', 'danger')) await choose(bucket, 'all', `${bucket} goes to all regions.`);
+}

@@ -1,0 +1,147 @@
+// The console of a cluster that is linked with another region. Both ask for API keys.
+
+import assert from 'node:assert/strict';
+import { Browser, DESKTOP, PHONE } from './browser.mjs';
+import { Cluster } from './cluster.mjs';
+
+const [, , playwright, chromium, binary, screenshots] = process.argv;
+
+const cluster = await Cluster.start(binary, 2, 0, { secure: true, regions: 2 });
+const browser = await Browser.open({ playwright, chromium, screenshots }, cluster.router(), { ignoreHTTPSErrors: true });
+const { page } = browser;
+
+const ROW = '#regions tbody tr';
+const put = (bucket, key) => cluster.until('written', () => cluster.atoll('put', bucket, key, '{"book":1}').then(() => true));
+const regionsOf = async (bucket) => JSON.parse(await cluster.atoll('bucket', 'get', bucket, '--json')).regions ?? 'all';
+const linked = async () => JSON.parse(await cluster.atoll('region', 'list', '--json'))[0].cluster !== null;
+
+async function use(key) {
+  await page.evaluate((text) => sessionStorage.setItem('atoll.key', text), key);
+  await page.reload();
+}
+
+// Wide and light, then narrow and dark.
+async function shoot(name) {
+  await browser.shoot(name, {});
+  await page.setViewportSize(PHONE);
+  await page.emulateMedia({ colorScheme: 'dark' });
+  await browser.shoot(`phone-${name}`);
+  assert.ok(await page.evaluate(() => document.scrollingElement.scrollWidth <= innerWidth), `${name} fits a phone`);
+  await page.emulateMedia({ colorScheme: 'light' });
+  await page.setViewportSize(DESKTOP);
+}
+
+const steps = [
+  ['the overview shows the other region', async () => {
+    await page.goto(`${browser.origin}/console/#overview`);
+    await use(await cluster.adminKey());
+    await browser.sees(ROW, /^region-2● up\d+ ms0.* ago0Forget …$/);
+    await browser.seesNo('#alarms li', /region-2/);
+    browser.forgive();
+  }],
+  ['a link that is cut is a cause of trouble on every page, until it is healed', async () => {
+    await cluster.dev('cut');
+    for (const key of ['alice', 'bob']) await put('carts', key);
+    await browser.sees(ROW, /^region-2▲ downhost-\d: \w/);
+    await browser.sees(`${ROW} td[data-label="Keys waiting"]`, /^[2-9]$/);
+    await shoot('region-down');
+    await browser.goTo('keys');
+    await browser.sees('#alarms li', /The link to region-2 is down: \d keys wait/);
+    await cluster.dev('heal');
+    await browser.seesNo('#alarms li', /region-2/);
+  }],
+  ['a bucket is kept at home, and shared again after a warning', async () => {
+    await browser.openKeys('/drafts');
+    await browser.press('Keep at home …');
+    await browser.press('Keep at home');
+    await browser.sees('#key-words', /stays at home/);
+    assert.equal(await regionsOf('drafts'), 'none');
+    await cluster.atoll('bucket', 'set', 'drafts', '--reconciliation', 'lww');
+    await put('drafts', 'letter');
+    await page.reload();
+    await browser.sees('#key-words', /the last write wins · stays at home/);
+    await browser.sees('.names tr', /^letter/);
+    await shoot('bucket-at-home');
+    await page.getByRole('link', { name: 'letter' }).click();
+    await browser.sees('.sibling pre', /"book": 1/);
+    await browser.sees('#key-answer', /n = 2,/);
+    await browser.goTo('movement');
+    await browser.sees('#exchanges tbody tr', /host-2/);
+    await browser.sees('#moves', /holds what it owns/);
+    await browser.goTo('keys');
+    await browser.sees('#bucket-table tr', /^drafts.*at home$/);
+    await browser.sees('#bucket-table tr', /^carts.*all$/);
+    await page.getByRole('link', { name: 'drafts' }).click();
+    await browser.press('Share with all regions …');
+    await browser.sees('dialog[open]', /can bring deleted objects back/);
+    await browser.press('Share');
+    await browser.sees('#key-words', /goes to all regions/);
+    assert.equal(await regionsOf('drafts'), 'all');
+    assert.deepEqual(browser.complaints, []);
+  }],
+  ['a region that refuses records is a cause of trouble', async () => {
+    await cluster.second().atoll('bucket', 'set', 'notes', '--regions', 'none');
+    await put('notes', 'monday');
+    await browser.goTo('overview');
+    await browser.sees('#alarms li', /region-2 refuses some records/);
+    await browser.sees(ROW, /● up · ▲ refusing/);
+  }],
+  ['a key without the scope admin sees the regions, and changes nothing', async () => {
+    const reader = await cluster.newKey('reader', 'read', 'carts');
+    await cluster.until('taken over by the router', async () => (await page.request.get(`${browser.origin}/v1/ring`, { headers: { Authorization: `Bearer ${reader}` } })).ok());
+    await browser.openKeys('/carts');
+    await use(reader);
+    await browser.sees('dialog[open]', /The key does not allow this/);
+    await page.keyboard.press('Escape');
+    await browser.press('Keep at home …');
+    await browser.press('Keep at home');
+    await browser.sees('#bucket-outcome', /Nothing is changed: .*'admin'/);
+    await browser.goTo('overview');
+    await browser.press('Forget region-2 …');
+    await browser.press('Forget');
+    await browser.sees('#regions .note', /Nothing is changed: .*'admin'/);
+    assert.deepEqual([await regionsOf('carts'), await linked()], ['all', true]);
+    browser.forgive();
+  }],
+  ['a router that does not tell of regions leaves the page as it was', async () => {
+    for (const [status, code] of [[404, 'unknown_route'], [403, 'forbidden']]) {
+      await page.route('**/v1/regions', (route) => route.fulfill({ status, contentType: 'application/problem+json', body: JSON.stringify({ status, code }) }));
+      await Promise.all([page.waitForResponse((answer) => answer.status() === status && answer.url().endsWith('/v1/regions')), use(await cluster.adminKey())]);
+      await browser.sees('#nodes tbody tr', /host-2/);
+      await browser.sees('#freshness', /live$/);
+      assert.equal(await page.locator('#regions:visible, dialog[open]').count(), 0);
+      await page.unroute('**/v1/regions');
+    }
+    browser.forgive();
+  }],
+  ['a region is forgotten only after a confirmation', async () => {
+    await browser.press('Forget region-2 …');
+    await browser.sees('dialog[open]', /cannot be undone.*will never come here/);
+    await shoot('region-forget');
+    await browser.press('Cancel');
+    assert.ok(await linked());
+    await browser.press('Forget region-2 …');
+    await browser.press('Forget');
+    await browser.sees('#regions .note', /region-2 is forgotten/);
+    await browser.sees(ROW, /^region-2▲ forgotten/);
+    await browser.sees('#alarms li', /region-2 is forgotten, but the settings of workers still name it/);
+    assert.equal(await page.locator('#regions button').count(), 0);
+    assert.ok(!await linked());
+    assert.deepEqual(browser.complaints, []);
+  }],
+  ['hosts whose figures are missing are named', async () => {
+    await cluster.dev('stop', '2');
+    await browser.sees(ROW, /No answer from host-2: its figures are missing/);
+    browser.forgive();
+  }],
+];
+
+let holds = false;
+try {
+  holds = await browser.walk(steps);
+  assert.deepEqual(browser.elsewhere, []);
+} finally {
+  await browser.close();
+  await cluster.stop();
+}
+process.exit(holds ? 0 : 1);
