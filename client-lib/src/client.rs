@@ -15,6 +15,7 @@ use crate::kv::operation::{GetOperation, PutOperation};
 use crate::kv::put::PutResult;
 use crate::kv::routed;
 use crate::limits::{ENDPOINTS_MAX, TIMEOUT_DEFAULT, TIMEOUT_MAX};
+use crate::regions::Regions;
 use crate::transport::call::{Caller, Route};
 use crate::transport::endpoints::Endpoints;
 use crate::transport::exchange::{Answer, Http, Request};
@@ -43,6 +44,7 @@ pub enum Mode {
 #[must_use = "a builder builds nothing until build() is called"]
 pub struct ClientBuilder {
     endpoints: Vec<String>,
+    fallback: Vec<String>,
     mode: Mode,
     timeout: Duration,
     api_key: Option<String>,
@@ -53,6 +55,7 @@ impl Default for ClientBuilder {
     fn default() -> Self {
         Self {
             endpoints: Vec::new(),
+            fallback: Vec::new(),
             mode: Mode::default(),
             timeout: TIMEOUT_DEFAULT,
             api_key: None,
@@ -68,6 +71,18 @@ impl ClientBuilder {
     /// them the API key.
     pub fn endpoints<S: Into<String>>(mut self, urls: impl IntoIterator<Item = S>) -> Self {
         self.endpoints = urls.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// The routers of a second region, written like the [`endpoints`](Self::endpoints). Calls on
+    /// objects go there while all endpoints are silent, after half a second of that. They return with
+    /// the first answer of an endpoint. Both regions must know the API key and share the cluster
+    /// secret, and [`ca_pem`](Self::ca_pem) must have the CAs of both.
+    pub fn fallback_endpoints<S: Into<String>>(
+        mut self,
+        urls: impl IntoIterator<Item = S>,
+    ) -> Self {
+        self.fallback = urls.into_iter().map(Into::into).collect();
         self
     }
 
@@ -108,34 +123,39 @@ impl ClientBuilder {
         let runtime = tokio::runtime::Handle::try_current()
             .map_err(|_| Error::Config("must be built within a tokio runtime".to_owned()))?;
         check_timeout(self.timeout)?;
-        if self.endpoints.is_empty() || self.endpoints.len() > ENDPOINTS_MAX {
+        if self.endpoints.is_empty() || self.endpoints.len() + self.fallback.len() > ENDPOINTS_MAX {
             return Err(Error::Config(format!("1 to {ENDPOINTS_MAX} endpoints are needed")));
         }
-        let bases = self
-            .endpoints
-            .iter()
-            .map(|text| base_url(text).map(Arc::from))
-            .collect::<Result<Vec<Arc<str>>, Error>>()?;
-        let secured = bases.iter().any(|base| base.starts_with(HTTPS));
+        let (bases, fallback) = (base_urls(&self.endpoints)?, base_urls(&self.fallback)?);
+        if let Some(both) = fallback.iter().find(|base| bases.contains(base)) {
+            return Err(Error::Config(format!("{both} is an endpoint of both regions")));
+        }
+        let secured = bases.iter().chain(&fallback).any(|base| base.starts_with(HTTPS));
         if self.ca.is_none() && secured {
             let reason = "https:// needs the CA of the routers: set ca_pem";
             return Err(Error::Config(reason.to_owned()));
         }
         let http = Http::new(self.api_key.as_deref(), self.ca.as_deref(), secured)?;
-        let endpoints = Arc::new(Endpoints::new(bases));
-        let caller = Arc::new(Caller::new(http.clone(), Arc::clone(&endpoints)));
-        let probes = probe_suspects(Arc::downgrade(&endpoints), http, caller.suspect());
-        let mut tasks = vec![runtime.spawn(probes).abort_handle()];
+        let mut tasks = Vec::new();
+        let mut routers = |bases| {
+            let endpoints = Arc::new(Endpoints::new(bases));
+            let caller = Arc::new(Caller::new(http.clone(), Arc::clone(&endpoints)));
+            let probes = probe_suspects(Arc::downgrade(&endpoints), http.clone(), caller.suspect());
+            tasks.push(runtime.spawn(probes).abort_handle());
+            caller
+        };
+        let first = routers(bases);
+        let fallback = (!fallback.is_empty()).then(|| routers(fallback));
         let direct = match self.mode {
             Mode::Routed => None,
             Mode::PartitionAware | Mode::ClientDriven => {
-                let (direct, more) = Direct::start(Arc::clone(&caller), self.mode, &runtime);
+                let (direct, more) = Direct::start(Arc::clone(&first), self.mode, &runtime);
                 tasks.extend(more);
                 Some(direct)
             }
         };
-        let timeout = self.timeout;
-        Ok(Client(Arc::new(ClientState { caller, direct, timeout, _tasks: Tasks(tasks) })))
+        let (regions, timeout) = (Regions { first, fallback }, self.timeout);
+        Ok(Client(Arc::new(ClientState { regions, direct, timeout, _tasks: Tasks(tasks) })))
     }
 }
 
@@ -146,7 +166,7 @@ pub struct Client(Arc<ClientState>);
 
 #[derive(Debug)]
 struct ClientState {
-    caller: Arc<Caller>,
+    regions: Regions,
     direct: Option<Direct>,
     timeout: Duration,
     _tasks: Tasks,
@@ -224,6 +244,16 @@ impl Client {
         self.0.direct.as_ref().map_or(Mode::Routed, Direct::mode)
     }
 
+    /// True while calls on objects go to the [fallback](ClientBuilder::fallback_endpoints).
+    #[must_use]
+    pub fn is_on_fallback(&self) -> bool {
+        self.0.regions.away().is_some()
+    }
+
+    pub(crate) fn regions(&self) -> &Regions {
+        &self.0.regions
+    }
+
     /// The timeout of a call after a check, or the client's timeout if the call has none.
     pub(crate) fn timeout_or(&self, of_call: Option<Duration>) -> Result<Duration, Error> {
         match of_call {
@@ -234,40 +264,58 @@ impl Client {
 
     /// Waits the jittered pause before retry number `retry`.
     pub(crate) async fn pause(&self, retry: usize) {
-        tokio::time::sleep(self.0.caller.dice.pause(retry)).await;
+        tokio::time::sleep(self.0.regions.first.dice.pause(retry)).await;
     }
 
     pub(crate) async fn get(&self, operation: GetOperation) -> Result<GetResult, Error> {
-        if let Some(direct) = self.0.direct.as_ref().filter(|_| !operation.as_change) {
-            return direct.get(operation).await;
-        }
-        let request = routed::get_request(&operation)?;
-        let answer = self.routed(&request, operation.timeout).await?;
-        routed::get_result(&answer)
+        let (direct, operation) = (self.0.direct.as_ref(), &operation);
+        let call = self.0.regions.call(operation.timeout, |round| async move {
+            match direct.filter(|_| round.is_first && !operation.as_change) {
+                Some(direct) => direct.get(operation).await,
+                None => routed::get_result(&round.routed(routed::get_request(operation)?).await?),
+            }
+        });
+        call.await
     }
 
     pub(crate) async fn put(&self, operation: PutOperation) -> Result<PutResult, Error> {
-        let put_id = Some(operation.put_id);
-        if let Some(direct) = self.0.direct.as_ref().filter(|_| !operation.content.is_edit()) {
-            return Ok(PutResult { put_id, ..direct.put(operation).await? });
-        }
-        let request = routed::put_request(&operation)?;
-        let answer = self.routed(&request, operation.timeout).await?;
-        Ok(PutResult { put_id, ..routed::put_result(&answer)? })
+        let (direct, operation) = (self.0.direct.as_ref(), &operation);
+        let call = self.0.regions.call(operation.timeout, |round| async move {
+            match direct.filter(|_| round.is_first && !operation.content.is_edit()) {
+                Some(direct) => direct.put(operation).await,
+                None => routed::put_result(&round.routed(routed::put_request(operation)?).await?),
+            }
+        });
+        Ok(PutResult { put_id: Some(operation.put_id), ..call.await? })
     }
 
-    /// Sends a request to any router.
+    /// Sends a read of objects to any router of the region in use.
+    pub(crate) async fn read<T>(
+        &self,
+        request: &Request,
+        timeout: Duration,
+        parse: fn(&Answer) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let call = self
+            .0
+            .regions
+            .call(timeout, |round| async move { parse(&round.routed(request.clone()).await?) });
+        call.await
+    }
+
+    /// Sends a request to any router of the first region.
     pub(crate) async fn routed(
         &self,
         request: &Request,
         timeout: Duration,
     ) -> Result<Answer, Error> {
-        self.0.caller.call(request, &AnyRouter(&self.0.caller), timeout).await
+        let routers = &self.0.regions.first;
+        routers.call(request, &AnyRouter(routers), timeout).await
     }
 
     /// The base URLs of the endpoints.
     pub(crate) fn endpoints(&self) -> Vec<Arc<str>> {
-        self.0.caller.endpoints.bases()
+        self.0.regions.first.endpoints.bases()
     }
 
     /// Sends a request to the router at `base` and to no other.
@@ -276,17 +324,18 @@ impl Client {
         base: &Arc<str>,
         request: &Request,
     ) -> Result<Answer, Error> {
-        self.0.caller.call(request, &OneRouter(base), self.0.timeout).await
+        self.0.regions.first.call(request, &OneRouter(base), self.0.timeout).await
     }
 
-    /// Sends a request to one router, which may take the whole timeout to answer.
+    /// Sends a request to one router of the region in use, which may take the whole timeout to answer.
     pub(crate) async fn routed_once(
         &self,
         request: &Request,
         repeated: bool,
         timeout: Duration,
     ) -> Result<Answer, Error> {
-        self.0.caller.once(request, &AnyRouter(&self.0.caller), repeated, timeout).await
+        let routers = self.0.regions.in_use();
+        routers.once(request, &AnyRouter(routers), repeated, timeout).await
     }
 }
 
@@ -313,6 +362,10 @@ fn check_timeout(timeout: Duration) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::Config(format!("the timeout must be 1 ms to {} s", TIMEOUT_MAX.as_secs())))
+}
+
+fn base_urls(texts: &[String]) -> Result<Vec<Arc<str>>, Error> {
+    texts.iter().map(|text| base_url(text).map(Arc::from)).collect()
 }
 
 /// The base URL `http://host:port` or `https://host:port` of an endpoint that a user wrote.
@@ -364,7 +417,9 @@ mod tests {
         let long = Client::builder().endpoints(["a:1"]).timeout(Duration::from_secs(61));
         assert!(long.build().is_err());
         assert!(Client::builder().endpoints(["https://a:1"]).build().is_err(), "without a CA");
-        assert!(Client::builder().endpoints(["a:1"]).build().is_ok());
+        let with = |fallback| Client::builder().endpoints(["a:1"]).fallback_endpoints([fallback]);
+        assert!(with("http://a:1/").build().is_err() && with("https://b:1").build().is_err());
+        assert!(with("b:1").build().is_ok());
     }
 
     #[test]

@@ -38,6 +38,7 @@ mod kv;
 pub mod limits;
 pub mod merge;
 mod operations;
+mod regions;
 mod transport;
 
 pub use client::{Client, ClientBuilder, Mode};

@@ -53,6 +53,13 @@ pub const PROBE_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// Time that a probe waits for any answer at all.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Time for which all endpoints of the first region must fail before calls go to the fallback. Behind
+/// one URL, the restart of one host breaks connections too, but the next attempts are answered.
+pub const FALLBACK_AFTER: Duration = Duration::from_millis(500);
+
+/// Pause of a call between its rounds at a first region that is silent, and not yet gone.
+pub const FALLBACK_PAUSE: Duration = Duration::from_millis(100);
+
 /// Maximum endpoints of one client. More are a mistake: use a load balancer or a direct mode.
 pub const ENDPOINTS_MAX: usize = 256;
 

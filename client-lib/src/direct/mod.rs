@@ -68,14 +68,14 @@ impl Direct {
         self.mode
     }
 
-    pub(crate) async fn get(&self, operation: GetOperation) -> Result<GetResult, Error> {
+    pub(crate) async fn get(&self, operation: &GetOperation) -> Result<GetResult, Error> {
         if self.mode == Mode::ClientDriven {
-            return self.reads.get(self, &operation).await;
+            return self.reads.get(self, operation).await;
         }
-        coordinated::get(self, &operation).await
+        coordinated::get(self, operation).await
     }
 
-    pub(crate) async fn put(&self, operation: PutOperation) -> Result<PutResult, Error> {
-        coordinated::put(self, &operation).await
+    pub(crate) async fn put(&self, operation: &PutOperation) -> Result<PutResult, Error> {
+        coordinated::put(self, operation).await
     }
 }

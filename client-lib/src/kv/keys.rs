@@ -192,11 +192,7 @@ async fn fetch(
     let timeout = client.timeout_or(timeout)?;
     let mut round = 1;
     loop {
-        let page = match client.routed(&request, timeout).await {
-            Ok(answer) => parse(&answer, Kind::Read),
-            Err(error) => Err(error),
-        };
-        match page {
+        match client.read(&request, timeout, |answer| parse(answer, Kind::Read)).await {
             Err(error) if error.retryable() && round < PAGE_ROUNDS_MAX => {
                 tracing::debug!(round, %error, "a page of keys failed; asking again");
                 client.pause(round).await;

@@ -119,7 +119,7 @@ fn request(
 }
 
 async fn present(client: &Client, request: &Request) -> Result<GetResult, Error> {
-    get_result(&client.routed(request, client.timeout_or(None)?).await?)
+    client.read(request, client.timeout_or(None)?, get_result).await
 }
 
 /// Polls until the state has changed. A poll that fails is repeated at another host, after a pause

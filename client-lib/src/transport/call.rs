@@ -126,7 +126,7 @@ impl Caller {
             Ok(Ok(answer)) => {
                 if !answer.is_from_proxy() {
                     self.endpoints.answered(&base);
-                } else if request.is_watch {
+                } else if request.is_watch || answer.status != StatusCode::GATEWAY_TIMEOUT {
                     self.failed(&base);
                 }
                 return Ok(answer);

@@ -12,7 +12,7 @@ use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::requests::routing::{NodeLoad, aged_latency};
 use parking_lot::Mutex;
 
-use crate::limits::{PROBE_PAUSE_MAX, PROBE_PAUSE_MIN};
+use crate::limits::{FALLBACK_AFTER, PROBE_PAUSE_MAX, PROBE_PAUSE_MIN};
 use crate::transport::backoff::Dice;
 
 /// Number of answers that the average latency covers.
@@ -51,12 +51,14 @@ impl Endpoint {
 #[derive(Debug, Default)]
 pub(crate) struct Endpoints {
     list: Mutex<Vec<Endpoint>>,
+    /// The first and the last failure since any of them has answered.
+    silence: Mutex<Option<(Instant, Instant)>>,
 }
 
 impl Endpoints {
     /// Endpoints that are all trusted.
     pub(crate) fn new(bases: impl IntoIterator<Item = Arc<str>>) -> Self {
-        Self { list: Mutex::new(bases.into_iter().map(Endpoint::new).collect()) }
+        Self { list: Mutex::new(bases.into_iter().map(Endpoint::new).collect()), ..Self::default() }
     }
 
     /// The base URLs of all endpoints.
@@ -99,10 +101,19 @@ impl Endpoints {
     /// Notes an answer of any kind: the endpoint is trusted again.
     pub(crate) fn answered(&self, base: &str) {
         self.with(base, |endpoint| endpoint.suspect = None);
+        *self.silence.lock() = None;
+    }
+
+    /// True if all are suspect, and have failed for [`FALLBACK_AFTER`] without any answer.
+    pub(crate) fn are_gone(&self) -> bool {
+        let is_long =
+            self.silence.lock().is_some_and(|(first, last)| last >= first + FALLBACK_AFTER);
+        is_long && self.list.lock().iter().all(|endpoint| endpoint.suspect.is_some())
     }
 
     /// Notes a failure. True if the endpoint became suspect with it.
     pub(crate) fn failed(&self, base: &str, now: Instant) -> bool {
+        self.silence.lock().get_or_insert((now, now)).1 = now;
         let mut became_suspect = false;
         self.with(base, |endpoint| {
             became_suspect = endpoint.suspect.is_none();
@@ -165,6 +176,7 @@ impl InFlight {
     /// Notes the answer to the request. The endpoint is trusted again.
     pub(crate) fn answered(&self) {
         let took = self.sent_at.elapsed();
+        *self.endpoints.silence.lock() = None;
         self.endpoints.with(&self.base, |endpoint| {
             endpoint.suspect = None;
             endpoint.answered_at = Instant::now();
@@ -234,6 +246,25 @@ mod tests {
         assert_eq!(pauses[7], PROBE_PAUSE_MAX);
         endpoints.answered("a");
         assert_eq!(endpoints.next_probe(), None);
+    }
+
+    #[test]
+    fn endpoints_are_gone_only_if_all_have_failed_for_a_while() {
+        let (endpoints, _) = set(&["a", "b"]);
+        let at = {
+            let start = Instant::now();
+            move |spans| start + FALLBACK_AFTER * spans
+        };
+        let is_gone_after = |base, spans| {
+            endpoints.failed(base, at(spans));
+            endpoints.are_gone()
+        };
+        assert!(!is_gone_after("a", 0) && !is_gone_after("a", 1), "one is left");
+        endpoints.answered("b");
+        assert!(!is_gone_after("b", 2) && !is_gone_after("a", 2), "one has just answered");
+        assert!(is_gone_after("b", 3));
+        endpoints.answered("a");
+        assert!(!endpoints.are_gone());
     }
 
     #[test]

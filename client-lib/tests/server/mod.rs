@@ -40,6 +40,7 @@ pub(crate) enum Reaction {
 struct Script {
     steps: VecDeque<Reaction>,
     seen: Vec<Seen>,
+    refuses_probes: bool,
 }
 
 /// A server that plays a script. After its end it repeats the last step. Probes of the client are
@@ -65,6 +66,11 @@ impl Server {
         format!("http://{}", self.address)
     }
 
+    /// Answers probes like a proxy that reaches no router.
+    pub(crate) fn refuse_probes(&self, refuses: bool) {
+        self.script.lock().unwrap().refuses_probes = refuses;
+    }
+
     pub(crate) fn seen(&self) -> Vec<Seen> {
         self.script.lock().unwrap().seen.clone()
     }
@@ -78,7 +84,8 @@ async fn play(
     body: Bytes,
 ) -> Response<Body> {
     if uri.path() == "/v1/ping" {
-        return Response::new(Body::empty());
+        let status = if script.lock().unwrap().refuses_probes { 502 } else { 200 };
+        return Response::builder().status(status).body(Body::empty()).unwrap();
     }
     let step = {
         let mut script = script.lock().unwrap();

@@ -19,7 +19,7 @@ use super::{BatchAnswer, Operation, line};
 use crate::client::Client;
 use crate::error::{Error, Outcome};
 use crate::kv::query::Query;
-use crate::limits::{ALONE_MAX, BATCH_ROUNDS_MAX};
+use crate::limits::{ALONE_MAX, BATCH_ROUNDS_MAX, FALLBACK_PAUSE};
 use crate::transport::exchange::{Answer, DeadlineHeader, Kind, Request};
 
 /// Answers by the index of their call.
@@ -39,7 +39,9 @@ pub(super) async fn send(
     let Group { mut calls, parameters, .. } = group;
     // True if an attempt may have been applied without an answer.
     let mut unsure = false;
-    for round in 1..=BATCH_ROUNDS_MAX {
+    let mut round = 1;
+    loop {
+        let is_at_first = !client.is_on_fallback();
         // Half of the time is for the first host, half of the rest for the next.
         let timeout = deadline.saturating_duration_since(Instant::now()) / 2;
         let failure =
@@ -71,8 +73,11 @@ pub(super) async fn send(
             };
         let asked =
             failure.as_ref().and_then(Error::problem).and_then(|refusal| refusal.retry_after);
-        let pause = asked.unwrap_or_default();
-        if round == BATCH_ROUNDS_MAX || Instant::now() + pause >= deadline {
+        // Rounds at a region that is about to be left do not count.
+        let is_leaving = is_at_first
+            && failure.as_ref().is_some_and(|error| client.regions().may_leave_after(error));
+        let pause = if is_leaving { FALLBACK_PAUSE } else { asked.unwrap_or_default() };
+        if (round == BATCH_ROUNDS_MAX && !is_leaving) || Instant::now() + pause >= deadline {
             // Calls that were refused one by one have their answers.
             if let Some(error) = failure {
                 fail(&calls, &error, unsure, answers);
@@ -81,6 +86,7 @@ pub(super) async fn send(
         }
         tokio::time::sleep(pause).await;
         client.pause(round).await;
+        round += usize::from(!is_leaving);
     }
 }
 

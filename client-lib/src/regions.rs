@@ -1,0 +1,92 @@
+//! The region of a call on objects: the first, or the fallback while the first is gone. Calls on the
+//! cluster and on the properties of buckets never leave the first.
+//!
+//! Only silence counts. A refusal may concern one key, or a quorum that the caller has asked for.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use reqwest::header::HeaderValue;
+
+use crate::client::AnyRouter;
+use crate::error::{Error, Outcome};
+use crate::limits::FALLBACK_PAUSE;
+use crate::transport::call::Caller;
+use crate::transport::exchange::{Answer, Request};
+
+/// The routers of both regions.
+#[derive(Debug)]
+pub(crate) struct Regions {
+    pub(crate) first: Arc<Caller>,
+    pub(crate) fallback: Option<Arc<Caller>>,
+}
+
+/// One try of a call at one region, with attempts of its own.
+pub(crate) struct Round<'a> {
+    routers: &'a Caller,
+    timeout: Duration,
+    /// True if an earlier round may have applied the write.
+    is_repeated: bool,
+    /// True if it is the first round, and at the first region.
+    pub(crate) is_first: bool,
+}
+
+impl Round<'_> {
+    /// Sends `request` to any router of the region.
+    pub(crate) async fn routed(&self, mut request: Request) -> Result<Answer, Error> {
+        if self.is_repeated {
+            let repeated = dynamo_core::wire::headers::REPEATED;
+            request.headers.insert(repeated, HeaderValue::from_static("true"));
+        }
+        self.routers.call(&request, &AnyRouter(self.routers), self.timeout).await
+    }
+}
+
+impl Regions {
+    /// The routers of the fallback, if the first region is gone.
+    pub(crate) fn away(&self) -> Option<&Caller> {
+        self.fallback.as_deref().filter(|_| self.first.endpoints.are_gone())
+    }
+
+    /// The routers that get calls on objects now.
+    pub(crate) fn in_use(&self) -> &Caller {
+        self.away().unwrap_or(&self.first)
+    }
+
+    /// True if a call that has failed at the first region should go on until that answers or is gone.
+    pub(crate) fn may_leave_after(&self, error: &Error) -> bool {
+        let is_silence = match error {
+            Error::Unreachable { .. } | Error::Timeout { .. } | Error::NoRing(_) => true,
+            _ => matches!(error.code(), Some("http_502" | "http_503" | "http_504")),
+        };
+        is_silence && self.fallback.is_some()
+    }
+
+    /// Makes a call. Without a fallback it has one round.
+    pub(crate) async fn call<'a, T, F: Future<Output = Result<T, Error>>>(
+        &'a self,
+        timeout: Duration,
+        make: impl Fn(Round<'a>) -> F,
+    ) -> Result<T, Error> {
+        let deadline = Instant::now() + timeout;
+        let (mut timeout, mut is_repeated, mut is_first) = (timeout, false, true);
+        loop {
+            let away = self.away();
+            let routers = away.unwrap_or(&self.first);
+            is_first &= away.is_none();
+            let error = match make(Round { routers, timeout, is_repeated, is_first }).await {
+                Ok(done) => return Ok(done),
+                Err(error) => error.or_unknown(is_repeated),
+            };
+            let is_late = Instant::now() + 2 * FALLBACK_PAUSE >= deadline;
+            if away.is_some() || is_late || !self.may_leave_after(&error) {
+                return Err(error);
+            }
+            if self.away().is_none() {
+                tokio::time::sleep(FALLBACK_PAUSE).await;
+            }
+            (is_repeated, is_first) = (error.outcome() == Outcome::Unknown, false);
+            timeout = deadline.saturating_duration_since(Instant::now());
+        }
+    }
+}

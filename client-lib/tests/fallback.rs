@@ -1,0 +1,91 @@
+//! The choice between two regions, against HTTP servers of the test.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall end")]
+
+mod server;
+
+use std::time::Duration;
+
+use atoll_client::{Client, Mode, Outcome};
+
+use server::{Reaction, Server, nobody};
+
+const VALUE: Reaction = Reaction::Answer(200, &[], "v");
+const STORED: Reaction = Reaction::Answer(204, &[], "");
+const BAD_GATEWAY: Reaction = Reaction::Answer(502, &[], "");
+const NO_QUORUM: Reaction = Reaction::Answer(
+    503,
+    &[("content-type", "application/problem+json")],
+    r#"{"status":503,"code":"quorum_unavailable","outcome":"not_applied","retryable":true}"#,
+);
+const CONFLICT: Reaction = Reaction::Answer(
+    412,
+    &[("content-type", "application/problem+json")],
+    r#"{"status":412,"code":"precondition_failed","outcome":"not_applied"}"#,
+);
+
+fn client(first: &[String], fallback: &Server, mode: Mode) -> Client {
+    let builder = Client::builder().endpoints(first).fallback_endpoints([fallback.url()]);
+    builder.mode(mode).timeout(Duration::from_secs(60)).build().unwrap()
+}
+
+#[tokio::test]
+async fn the_first_call_reaches_the_fallback_in_every_mode() {
+    let mut first = Vec::new();
+    for _ in 0..5 {
+        first.push(nobody().await);
+    }
+    let fallback = Server::start([STORED]).await;
+    for mode in [Mode::Routed, Mode::PartitionAware, Mode::ClientDriven] {
+        let client = client(&first, &fallback, mode);
+        client.bucket("b").put("k", "v").await.unwrap();
+        assert!(client.is_on_fallback());
+        assert!(client.cluster().regions().await.is_err(), "the cluster is the first one");
+    }
+    assert_eq!(fallback.seen().len(), 3);
+}
+
+#[tokio::test]
+async fn listings_batches_and_watches_reach_the_fallback() {
+    let first = [nobody().await];
+    let page = Reaction::Answer(200, &[], r#"{"keys":[]}"#);
+    let line = Reaction::Answer(200, &[], "{\"status\":204}\n");
+    let fallback = Server::start([page, line, VALUE]).await;
+    let fresh = || client(&first, &fallback, Mode::Routed);
+    assert_eq!(fresh().bucket("b").keys().next().await.unwrap(), None);
+    let client = fresh();
+    client.batch().add(client.bucket("b").put("k", "v")).await.remove(0).unwrap();
+    let state = fresh().bucket("b").watch("k").next().await.unwrap();
+    assert_eq!(state.versions.only().unwrap().value, "v");
+}
+
+#[tokio::test]
+async fn a_refusal_or_one_lost_answer_moves_nobody() {
+    let first = Server::start([BAD_GATEWAY, VALUE, NO_QUORUM]).await;
+    let fallback = Server::start([VALUE]).await;
+    let bucket = client(&[first.url()], &fallback, Mode::Routed).bucket("b");
+    bucket.get("k").await.unwrap();
+    assert_eq!(bucket.get("k").await.unwrap_err().code(), Some("quorum_unavailable"));
+    assert!(fallback.seen().is_empty());
+}
+
+#[tokio::test]
+async fn a_write_in_doubt_is_repeated_under_its_name_and_the_client_returns() {
+    let first = Server::start([BAD_GATEWAY]).await;
+    first.refuse_probes(true);
+    let fallback = Server::start([CONFLICT]).await;
+    let client = client(&[first.url()], &fallback, Mode::Routed);
+    let error = client.bucket("b").put("k", "v").await.unwrap_err();
+    assert_eq!((error.code(), error.outcome()), (Some("precondition_failed"), Outcome::Unknown));
+    let (here, there) = (&first.seen()[0], &fallback.seen()[0]);
+    assert_eq!(here.header("idempotency-key"), there.header("idempotency-key"));
+    assert_eq!(there.header("x-atoll-repeated"), Some("true"));
+
+    first.refuse_probes(false);
+    let back = async {
+        while client.is_on_fallback() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), back).await.unwrap();
+}
