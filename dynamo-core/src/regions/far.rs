@@ -10,8 +10,8 @@ use crate::id::{ClusterId, KeyHash, NodeId, StoreId};
 use crate::key::ObjectKey;
 use crate::limits::TREE_KEYS_MAX;
 use crate::membership::cluster_view::ClusterView;
-use crate::repair::merkle::{KeyEntry, Leaf};
-use crate::repair::messages::reap::{ReapCheckAnswer, ReapPresence, ReapResult};
+use crate::repair::merkle::{KeyEntry, Leaf, Prefix};
+use crate::repair::messages::reap::{ReapCheckAnswer, ReapItem, ReapPresence, ReapResult};
 use crate::versions::clock::digest::RecordDigest;
 use crate::versions::clock::record::{Content, Record};
 use crate::versions::state::stored::is_state;
@@ -126,6 +126,65 @@ pub fn check_record(
     let is_large =
         |content: &Content| matches!(content, Content::Value(v) if v.bytes.len() > value_bytes);
     if plain.any(|sibling| is_large(&sibling.content)) { Err(Unwanted::TooLarge) } else { Ok(()) }
+}
+
+/// Why a question of another region gets no answer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum NoAnswer {
+    #[error("these buckets stay in their region")]
+    LocalBucket,
+    #[error("a subtree is larger than a partition")]
+    WideSubtree,
+    #[error("no node that answers holds some partition")]
+    NoHolder,
+}
+
+/// Checks that the buckets of `class` take part.
+///
+/// # Errors
+/// [`NoAnswer::LocalBucket`].
+pub fn check_class(class: Class) -> Result<(), NoAnswer> {
+    if class.is_local() { Err(NoAnswer::LocalBucket) } else { Ok(()) }
+}
+
+/// Checks that another region may order these removals.
+///
+/// # Errors
+/// [`NoAnswer::LocalBucket`].
+pub fn check_removals(view: &ClusterView, items: &[ReapItem]) -> Result<(), NoAnswer> {
+    items.iter().try_for_each(|item| check_class(view.class(item.object.bucket())))
+}
+
+/// The node that tells another region the digest of a subtree.
+///
+/// # Errors
+/// [`NoAnswer`].
+pub fn subtree_holder(
+    view: &ClusterView,
+    class: Class,
+    prefix: Prefix,
+    is_up: impl Fn(NodeId) -> bool,
+) -> Result<NodeId, NoAnswer> {
+    check_class(class)?;
+    let (first, last) = prefix.range();
+    if view.partitions().of(first) != view.partitions().of(last) {
+        return Err(NoAnswer::WideSubtree);
+    }
+    holder(view, class.n(), first, is_up).ok_or(NoAnswer::NoHolder)
+}
+
+/// The node that shows another region the record of `object`.
+///
+/// # Errors
+/// [`NoAnswer`].
+pub fn record_holder(
+    view: &ClusterView,
+    object: &ObjectKey,
+    is_up: impl Fn(NodeId) -> bool,
+) -> Result<NodeId, NoAnswer> {
+    let class = view.class(object.bucket());
+    check_class(class)?;
+    holder(view, class.n(), object.position(), is_up).ok_or(NoAnswer::NoHolder)
 }
 
 /// The node that answers for the keys with `n` copies at `position`: the first that holds them and is

@@ -55,10 +55,18 @@ impl Row {
         Self { since: before.map_or(now, |row| row.since), digest }
     }
 
-    /// What is left of this row after the region has answered for `sent`, which was read at
-    /// `read_at`. Nothing, unless a write has come since.
-    pub fn after_answer(self, sent: Self, read_at: WallMs) -> Option<Self> {
-        (self.digest != sent.digest).then_some(Self { since: read_at, ..self })
+    /// The lane and the form of this row of `lane`, after the region has answered for `sent`, which
+    /// was read at `read_at`. It goes if the region has taken it, and no write has come since.
+    pub fn after_answer(
+        self,
+        lane: Lane,
+        (sent, is_refused): (Self, bool),
+        read_at: WallMs,
+    ) -> Option<(Lane, Self)> {
+        if self.digest != sent.digest {
+            return Some((lane, Self { since: read_at, ..self }));
+        }
+        is_refused.then_some((Lane::Refused, self))
     }
 
     pub fn encode(self) -> Vec<u8> {
@@ -94,10 +102,13 @@ mod tests {
     }
 
     #[test]
-    fn a_row_stays_if_a_write_came_after_it_was_read() {
-        assert_eq!(ROW.after_answer(ROW, WallMs(500)), None);
+    fn a_row_stays_if_it_was_refused_or_a_write_came_after_it_was_read() {
+        let left =
+            |row: Row, is_refused| row.after_answer(Lane::Fresh, (ROW, is_refused), WallMs(500));
+        assert_eq!((left(ROW, false), left(ROW, true)), (None, Some((Lane::Refused, ROW))));
         let later = Row::after_write(Some(ROW), RecordDigest(1), WallMs(600));
         assert_eq!(later.since, ROW.since);
-        assert_eq!(later.after_answer(ROW, WallMs(500)), Some(Row { since: WallMs(500), ..later }));
+        let fresh = Some((Lane::Fresh, Row { since: WallMs(500), ..later }));
+        assert_eq!((left(later, false), left(later, true)), (fresh, fresh));
     }
 }

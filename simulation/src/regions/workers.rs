@@ -8,7 +8,7 @@ use dynamo_core::id::{NodeId, StoreId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::regions::compare::{occasion, plans};
 use dynamo_core::regions::far;
-use dynamo_core::regions::outbox::Row;
+use dynamo_core::regions::outbox::{Lane, Row};
 use dynamo_core::repair::merkle::exchange::{
     Exchange, ExchangeEffect, ExchangeEnd, ExchangeEvent, MergeAnswer, ReadAnswer, RecordRead, Side,
 };
@@ -144,8 +144,10 @@ impl World {
                 let outbox = &mut self.regions[at.0].nodes[at.1].outbox;
                 for (object, sent) in rows {
                     let key = (cluster, object);
-                    let left = outbox.remove(&key).and_then(|row| row.after_answer(sent, self.now));
-                    if let Some(left) = left.filter(|_| !is_careless) {
+                    let answered =
+                        |row: Row| row.after_answer(Lane::Fresh, (sent, false), self.now);
+                    let left = outbox.remove(&key).and_then(answered);
+                    if let Some((_, left)) = left.filter(|_| !is_careless) {
                         self.covered.insert("write came after its row was read");
                         outbox.insert(key, left);
                     }

@@ -95,15 +95,10 @@ impl WriteJob for AnswerJob {
             let record_key = object.storage_key();
             let key = row_key(*region, *lane, &record_key);
             let Some(row) = tables.get(OUTBOX, &key)? else { continue };
-            match Row::decode(&row).after_answer(*sent, *read_at) {
-                Some(left) => tables.put(OUTBOX, &key, &left.encode())?,
-                None if *is_refused && *lane == Lane::Refused => {}
-                None => {
-                    tables.remove(OUTBOX, &key)?;
-                    if *is_refused {
-                        tables.put(OUTBOX, &row_key(*region, Lane::Refused, &record_key), &row)?;
-                    }
-                }
+            tables.remove(OUTBOX, &key)?;
+            let left = Row::decode(&row).after_answer(*lane, (*sent, *is_refused), *read_at);
+            if let Some((lane, row)) = left {
+                tables.put(OUTBOX, &row_key(*region, lane, &record_key), &row.encode())?;
             }
         }
         Ok(())

@@ -5,7 +5,7 @@
 mod bounds;
 mod convergence;
 mod faults;
-mod golden;
+pub(crate) mod golden;
 mod messages;
 mod support;
 mod tree;

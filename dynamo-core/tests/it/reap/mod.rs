@@ -46,7 +46,7 @@ fn object() -> ObjectKey {
 }
 
 /// Five nodes; all except the last are members. Partition 0 belongs to the first three in order.
-fn view(holders: &[u128]) -> Arc<ClusterView> {
+pub(crate) fn view(holders: &[u128]) -> Arc<ClusterView> {
     let partitions = Partitions::new(4).unwrap();
     let info = |number: u128| NodeInfo {
         id: node(number),

@@ -3,14 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use dynamo_core::class::Class;
-use dynamo_core::id::{KeyHash, NodeId, StoreId};
-use dynamo_core::regions::far::{self, Unwanted};
+use dynamo_core::id::{NodeId, StoreId};
+use dynamo_core::regions::far::{self, NoAnswer, Unwanted};
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::merkle::{Prefix, TreeDigest};
 use dynamo_core::repair::messages::reap::{
-    REAP_CHECK_PATH, REAP_PATH, ReapAnswer, ReapCheckAnswer, ReapCheckRequest, ReapItem,
-    ReapRequest,
+    REAP_CHECK_PATH, REAP_PATH, ReapAnswer, ReapCheckAnswer, ReapCheckRequest, ReapRequest,
 };
 use dynamo_core::repair::messages::tree::{
     DigestsAnswer, DigestsRequest, KeysAnswer, KeysRequest, TREE_DIGESTS_PATH, TREE_KEYS_PATH,
@@ -47,8 +45,11 @@ fn unreadable(node: NodeId, error: impl std::fmt::Display) -> Problem {
     Problem::new(ErrorCode::Internal, "a storage node gave an unreadable answer")
 }
 
-fn no_holder() -> Problem {
-    Problem::new(ErrorCode::NotReady, "no node that answers holds some partition")
+fn no_answer(why: NoAnswer) -> Problem {
+    match why {
+        NoAnswer::NoHolder => Problem::new(ErrorCode::NotReady, why.to_string()),
+        NoAnswer::LocalBucket | NoAnswer::WideSubtree => bad(why),
+    }
 }
 
 fn refused(code: ErrorCode) -> ReplicaResult {
@@ -56,9 +57,8 @@ fn refused(code: ErrorCode) -> ReplicaResult {
 }
 
 impl Nodes<'_> {
-    fn holder(&self, n: u8, position: KeyHash) -> Option<NodeId> {
-        let is_up = |node| self.app.balance.state(node) != PeerState::Down;
-        far::holder(&self.ring.view, n, position, is_up)
+    fn is_up(&self) -> impl Fn(NodeId) -> bool {
+        |node| self.app.balance.state(node) != PeerState::Down
     }
 
     async fn ask<T: DeserializeOwned>(
@@ -84,20 +84,12 @@ impl Nodes<'_> {
         stream::iter(nodes).map(ask).buffered(FAN_OUT_PARALLEL_MAX).try_collect().await
     }
 
-    fn check_class(class: Class) -> Result<(), Problem> {
-        if class.is_local() { Err(bad("these buckets stay in their region")) } else { Ok(()) }
-    }
-
     pub(super) async fn digests(&self, request: &DigestsRequest) -> Result<DigestsAnswer, Problem> {
         let (view, prefixes) = (&self.ring.view, request.prefixes().map_err(bad)?);
-        Self::check_class(request.n)?;
         let mut of_node: BTreeMap<NodeId, (Vec<usize>, Vec<Prefix>)> = BTreeMap::new();
         for (place, prefix) in prefixes.iter().enumerate() {
-            let (first, last) = prefix.range();
-            if view.partitions().of(first) != view.partitions().of(last) {
-                return Err(bad("a subtree is larger than a partition"));
-            }
-            let node = self.holder(request.n.n(), first).ok_or_else(no_holder)?;
+            let node =
+                far::subtree_holder(view, request.n, *prefix, self.is_up()).map_err(no_answer)?;
             let (places, prefixes) = of_node.entry(node).or_default();
             places.push(place);
             prefixes.push(*prefix);
@@ -120,10 +112,11 @@ impl Nodes<'_> {
 
     pub(super) async fn keys(&self, request: &KeysRequest) -> Result<KeysAnswer, Problem> {
         let (leaves, mut after) = request.parse().map_err(bad)?;
-        Self::check_class(request.n)?;
-        let runs = far::runs(&leaves, after.as_ref(), |at| self.holder(request.n.n(), at));
+        far::check_class(request.n).map_err(no_answer)?;
+        let holder = |at| far::holder(&self.ring.view, request.n.n(), at, self.is_up());
+        let runs = far::runs(&leaves, after.as_ref(), holder);
         let mut keys = Vec::new();
-        for (node, leaves) in runs.ok_or_else(no_holder)? {
+        for (node, leaves) in runs.ok_or_else(|| no_answer(NoAnswer::NoHolder))? {
             let question = KeysRequest::new(request.n, &leaves, after.take().as_ref());
             let answer: KeysAnswer =
                 self.ask(node, (Kind::Exchange, TREE_KEYS_PATH), &question).await?;
@@ -147,10 +140,12 @@ impl Nodes<'_> {
         let (mut places, mut records) = (Vec::new(), Vec::new());
         for (place, operation) in operations.into_iter().enumerate() {
             match operation {
-                ReplicaOp::Read { object, .. } if view.class(object.bucket()).is_local() => {}
                 ReplicaOp::Read { object, unless, .. } => {
-                    let node = self.holder(view.bucket(object.bucket()).n, object.position());
-                    let (places, reads) = reads.entry(node.ok_or_else(no_holder)?).or_default();
+                    let node = match far::record_holder(view, &object, self.is_up()) {
+                        Err(NoAnswer::LocalBucket) => continue,
+                        node => node.map_err(no_answer)?,
+                    };
+                    let (places, reads) = reads.entry(node).or_default();
                     places.push(place);
                     reads.push(ReplicaOp::Read { object, unless, token: false, put: None });
                 }
@@ -198,8 +193,7 @@ impl Nodes<'_> {
 
     pub(super) async fn reap(&self, request: ReapRequest) -> Result<ReapAnswer, Problem> {
         let items = request.items().map_err(bad)?;
-        let class = |item: &ReapItem| self.ring.view.class(item.object.bucket());
-        items.iter().map(class).try_for_each(Self::check_class)?;
+        far::check_removals(&self.ring.view, &items).map_err(no_answer)?;
         let order = ReapRequest::new(self.ring.view.version(), &items);
         let mut results = Vec::new();
         for (node, answer) in self.ask_all::<ReapAnswer>(REAP_PATH, &order).await? {

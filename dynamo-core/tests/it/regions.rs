@@ -1,0 +1,155 @@
+//! The messages of regions, and what a cluster refuses to another region.
+
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+
+use dynamo_core::class::Class;
+use dynamo_core::id::{ClusterId, NodeId, PartitionId, StoreId};
+use dynamo_core::key::ObjectKey;
+use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::membership::links::Link;
+use dynamo_core::params::{BucketProps, Regions};
+use dynamo_core::regions::far::{self, NoAnswer, Unwelcome};
+use dynamo_core::regions::messages::{
+    BucketRegions, CALLER_HEADER, Caller, Greeting, LINK_HELLO_PATH, LinkRequest, OutboxPage,
+    OutboxRequest, RegionStatus, Waiting, link_path,
+};
+use dynamo_core::regions::outbox::{Lane, Row};
+use dynamo_core::repair::merkle::Prefix;
+use dynamo_core::repair::messages::reap::{
+    REAP_CHECK_PATH, REAP_PATH, ReapAction, ReapCheckAnswer, ReapItem, ReapPresence,
+};
+use dynamo_core::repair::messages::tree::{ObjectDto, TREE_DIGESTS_PATH, TREE_KEYS_PATH};
+use dynamo_core::time::WallMs;
+use dynamo_core::versions::clock::digest::RecordDigest;
+use dynamo_core::versions::messages::replica::REPLICA_BATCH_PATH;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::merkle::golden::check;
+
+const LINKED: ClusterId = ClusterId(2);
+const FORGOTTEN: ClusterId = ClusterId(3);
+const DIGEST: RecordDigest = RecordDigest(0xd1);
+
+fn links() -> Vec<Link> {
+    let link = |name: &str, cluster, forgotten| Link { name: name.to_owned(), cluster, forgotten };
+    vec![link("us", LINKED, false), link("asia", FORGOTTEN, true)]
+}
+
+/// A cluster whose bucket `drafts` stays at home.
+fn view() -> ClusterView {
+    let mut ring = crate::reap::view(&[0, 1, 2, 3]).to_snapshot();
+    ring.links = links();
+    ring.buckets.insert("pairs".to_owned(), BucketProps { n: 2, ..BucketProps::default() });
+    ring.buckets.insert("drafts".to_owned(), BucketProps::default());
+    ring.local_buckets.insert("drafts".to_owned());
+    ClusterView::from_snapshot(ring).unwrap()
+}
+
+fn object(bucket: &str) -> ObjectKey {
+    ObjectKey::parse(bucket, "k").unwrap()
+}
+
+/// The answer of the cluster, if all its nodes have the same record of the object.
+fn presence(view: &ClusterView, object: ObjectKey) -> ReapCheckAnswer {
+    let answer = ReapCheckAnswer {
+        ring: view.version(),
+        store: StoreId(1),
+        epoch: 1,
+        presence: vec![ReapPresence { digest: Some(DIGEST), ..ReapPresence::default() }],
+        actors: Vec::new(),
+    };
+    let answers: BTreeMap<NodeId, _> = view.nodes().map(|n| (n.id, answer.clone())).collect();
+    far::presence(view, &[object], &answers).unwrap()
+}
+
+fn line<T: Serialize + DeserializeOwned + PartialEq + Debug>(name: &str, message: &T) -> String {
+    let json = serde_json::to_string(message).unwrap();
+    assert_eq!(&serde_json::from_str::<T>(&json).unwrap(), message);
+    format!("{name} {json}\n")
+}
+
+/// The other messages of a link are those of storage nodes, and have golden files there.
+#[test]
+fn region_messages_v1() {
+    let (view, at) = (view(), WallMs(1_700_000_000_000));
+    let caller = Caller { from: view.cluster(), to: LINKED, mesh: far::mesh(&view) };
+    let of_nodes =
+        [TREE_DIGESTS_PATH, TREE_KEYS_PATH, REPLICA_BATCH_PATH, REAP_CHECK_PATH, REAP_PATH];
+    let name = ObjectDto::from(&object("carts"));
+    let rows = vec![Waiting(name.clone(), Row { since: at, digest: DIGEST })];
+    let report = OutboxRequest {
+        after: Some(name.clone()),
+        read_at: at,
+        sent: rows.clone(),
+        ..OutboxRequest::first(LINKED, Lane::Refused)
+    };
+    let status = RegionStatus {
+        region: "us".to_owned(),
+        cluster: Some(LINKED),
+        problem: Some("why".to_owned()),
+        last_equal_ms: Some(at),
+        silent: vec!["n1".to_owned()],
+        ..RegionStatus::default()
+    };
+    let text = [
+        format!("routes {LINK_HELLO_PATH} {}\n", of_nodes.map(|p| link_path(p).unwrap()).join(" ")),
+        format!("{CALLER_HEADER}: {caller}\n"),
+        line("greeting", &Greeting { from: LINKED }),
+        line("hello", &far::hello(&view, LINKED)),
+        line("check answer", &presence(&view, object("carts"))),
+        line("link request", &LinkRequest { cluster: LINKED }),
+        line("links of a ring", &links()),
+        line("regions of a bucket", &BucketRegions { regions: Regions::None }),
+        line("outbox request", &report),
+        line("outbox page", &OutboxPage { rows, next: Some(name), read_at: at, waiting: 1 }),
+        line("status", &status),
+    ];
+    check("region_messages_v1.txt", &text.concat());
+}
+
+#[test]
+fn another_region_can_neither_read_nor_remove_what_stays_at_home() {
+    let view = view();
+    let root = Prefix::of_partition(view.partitions(), PartitionId(0));
+    for (bucket, refusal) in [("carts", None), ("drafts", Some(NoAnswer::LocalBucket))] {
+        let object = object(bucket);
+        let class = view.class(object.bucket());
+        assert_eq!(far::subtree_holder(&view, class, root, |_| true).err(), refusal);
+        assert_eq!(far::record_holder(&view, &object, |_| true).err(), refusal);
+        let digest = presence(&view, object.clone()).presence[0].digest;
+        assert_eq!(digest == Some(DIGEST), refusal.is_none());
+        let removal = ReapItem { object, digest: DIGEST, action: ReapAction::Remove };
+        assert_eq!(far::check_removals(&view, &[removal]).err(), refusal);
+    }
+}
+
+#[test]
+fn a_subtree_needs_one_holder_that_is_up() {
+    let (view, all) = (view(), Prefix::new(0, 0).unwrap());
+    let root = Prefix::of_partition(view.partitions(), PartitionId(0));
+    let holder = |prefix, is_up| far::subtree_holder(&view, Class::of(3), prefix, |_| is_up);
+    assert_eq!(holder(all, true), Err(NoAnswer::WideSubtree));
+    assert_eq!(holder(root, false), Err(NoAnswer::NoHolder));
+}
+
+#[test]
+fn only_a_linked_cluster_is_admitted() {
+    let view = view();
+    let good = Caller { from: LINKED, to: view.cluster(), mesh: far::mesh(&view) };
+    let stranger = ClusterId(9);
+    let cases = [
+        (good, None),
+        (Caller { to: stranger, ..good }, Some(Unwelcome::OtherCluster(stranger))),
+        (Caller { from: stranger, ..good }, Some(Unwelcome::Unlinked(stranger))),
+        (Caller { from: FORGOTTEN, ..good }, Some(Unwelcome::Forgotten(FORGOTTEN))),
+        (Caller { mesh: 0, ..good }, Some(Unwelcome::OtherLinks)),
+    ];
+    for (caller, refusal) in cases {
+        assert_eq!(far::admit(&view, caller, true).err(), refusal);
+    }
+    assert_eq!(far::admit(&view, Caller { mesh: 0, ..good }, false), Ok(()));
+}
