@@ -101,10 +101,15 @@ def program(command: list, environment: dict[str, str], steps: list[dict]) -> li
     return json.loads(subprocess.check_output(command, input=json.dumps(steps), text=True, env=os.environ | environment))
 
 
+def install_python(folder: Path) -> None:
+    """The Python client with its dependencies, for `PYTHONPATH`."""
+    run([sys.executable, "-m", "pip", "install", "--target", folder, "--constraint", CLIENTS / "python/requirements-check.txt", CLIENTS / "python"])
+
+
 def install(binary: str, folder: Path) -> dict[str, Client]:
     """All clients. They are built in `folder`, from the sources."""
     python, javascript = folder / "python", folder / "javascript"
-    run([sys.executable, "-m", "pip", "install", "--target", python, "--constraint", CLIENTS / "python/requirements-check.txt", CLIENTS / "python"])
+    install_python(python)
     shutil.copytree(CLIENTS / "javascript", javascript, ignore=shutil.ignore_patterns("node_modules", "dist"))
     run(["npm", "--prefix", javascript, "ci", "--no-audit", "--no-fund", "--ignore-scripts", "--prefer-offline"])
     run(["npm", "--prefix", javascript, "run", "prepack"])

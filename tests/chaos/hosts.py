@@ -69,10 +69,10 @@ class Hosts:
     one run.
     """
 
-    def __init__(self, binary, count, founders=None, settings=None, environment=None, data_dirs=None, beside=None):
+    def __init__(self, binary, count, founders=None, settings=None, environment=None, data_dirs=None, beside=None, partitions=64):
         self.binary, self.count, self.founders = str(binary), count, founders or count
         self.settings, self.environment = settings or {}, environment or {}
-        self.data_dirs = data_dirs or {}
+        self.data_dirs, self.partitions = data_dirs or {}, partitions
         self.tag = f"{beside.tag}b" if beside else f"atoll-{os.getpid()}"
         self.beside, self.offset = beside, beside.count if beside else 0
         self.folder = tempfile.TemporaryDirectory(prefix="atoll-chaos-")
@@ -85,7 +85,7 @@ class Hosts:
             self._network()
             for k in self.numbers():
                 self.start(k)
-            self._found()
+            self.found()
         except BaseException:
             for k in self.numbers():
                 for service in SERVICES:
@@ -341,7 +341,7 @@ class Hosts:
             text += "[advertise]\n"
             for name, other in [("router", ROUTER), ("storage", STORAGE), ("membership", MEMBERSHIP), ("worker", WORKER)]:
                 text += f'{name} = "{self.address(k, other)}"\n'
-            text += "[founding]\npartitions = 64\nspacing = 3\n"
+            text += f"[founding]\npartitions = {self.partitions}\nspacing = 3\n"
         # The namespaces are the fence: scenarios speak to processes as operators do.
         text += '[peer_auth]\nmode = "none"\n'
         if service == "router":
@@ -350,7 +350,7 @@ class Hosts:
         config.write_text(text)
         return config
 
-    def _found(self):
+    def found(self):
         """Stages, plans and commits the founding, as an operator would."""
         agent = self.url(1, MEMBERSHIP)
 
