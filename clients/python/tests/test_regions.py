@@ -171,6 +171,27 @@ def test_a_refusal_moves_nobody(client, cluster, second, monkeypatch):
     assert (raised.value.status, second.sent) == (503, b"")
 
 
+def test_routers_without_storage_bring_back_only_a_client_whose_fallback_is_gone(client, connect, cluster, first, closed_port):
+    stranded = connect(first.endpoint, fallback_endpoints=closed_port)
+    take_away(first)
+    assert where(client) == "second"
+    with pytest.raises(AtollError):
+        where(stranded)
+    assert stranded.is_on_fallback
+    cluster.atoll("dev", "stop", 1, "--kill", "--service", "storage-node")
+    try:
+        first.losses = 0
+        until(lambda: not stranded.is_on_fallback)
+        first.sent = b""
+        until(lambda: first.sent.count(b"GET /v1/cluster/health") >= 2 or not client.is_on_fallback)
+        assert where(client) == "second"
+    finally:
+        cluster.atoll("dev", "start", 1, "--service", "storage-node")
+        until(lambda: serves(cluster.endpoints[0]))
+    until(lambda: not client.is_on_fallback)
+    assert where(client) == "first"
+
+
 def test_busy_connections_move_nobody(connect, first, second, monkeypatch):
     monkeypatch.setattr("atoll._limits.GONE_AFTER", 0)
     monkeypatch.setattr("atoll._limits.CONNECTIONS_MAX", 0)

@@ -90,7 +90,7 @@ async def _ping_while_gone(reference: weakref.ref[AsyncClient]) -> None:
     while True:
         await asyncio.sleep(_limits.PING_INTERVAL)
         client = reference()
-        if client is None or client._watches.is_closed or not client.is_on_fallback or await client._run(client._caller.ping()):
+        if client is None or client._watches.is_closed or not client.is_on_fallback or await client._run(client._caller.look_for_first()):
             return
         del client
 

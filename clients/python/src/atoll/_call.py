@@ -103,14 +103,33 @@ class Caller:
         failure.idempotency_key = call.headers.get("idempotency-key")
         raise failure
 
-    def ping(self, wait: float = limits.PING_TIMEOUT) -> Plan[bool]:
+    def look_for_first(self) -> Plan[bool]:
+        """Whether the client is back in the first region, after asking its next endpoint if all partitions have a quorum."""
+        first = self.regions.first
+        endpoint = first.route()[0]
+        try:
+            is_ready = yield from self._probe(endpoint, "/v1/cluster/health", _has_all_quorums, limits.HEALTH_TIMEOUT)
+        except AtollError as error:
+            # A router that will not tell must not keep the client away for ever.
+            is_ready = error.status is not None and error.status < 500
+        if is_ready:
+            self.regions.note_answer(first, is_ready=True)
+        is_back = self.regions.in_use is first
+        # Another router may reach more nodes, so the next look asks that.
+        (first.trust if is_back else first.avoid)(endpoint)
+        return is_back
+
+    def _probe(self, endpoint: str, path: str, parse: Callable[[httpx.Response], T], wait: float) -> Plan[T]:
+        # In the pool of watches it waits for no connection. It leaves none open, as the client may be closed meanwhile.
+        call = Call("GET", path, parse, headers={"connection": "close"}, is_watch=True)
+        return self._attempt(call, self.regions.first, endpoint, wait, wait)
+
+    def _ping(self, wait: float) -> Plan[bool]:
         """Whether the next endpoint of the first region answers. A refusal is an answer too."""
         first = self.regions.first
         endpoint = first.route()[0]
-        # In the pool of watches it waits for no connection. It leaves none open, as the client may be closed meanwhile.
-        call = Call("GET", "/v1/ping", lambda _: None, headers={"connection": "close"}, is_watch=True)
         try:
-            yield from self._attempt(call, first, endpoint, wait, wait)
+            yield from self._probe(endpoint, "/v1/ping", lambda _: None, wait)
         except AtollError as error:
             if _is_unanswered(error):
                 return False
@@ -159,7 +178,7 @@ class Caller:
             now = time.monotonic()
             next_ping = now + limits.UNANSWERED_PAUSE
             # Two silent pings leave almost half of the time to the fallback.
-            if (yield from self.ping(min(max(deadline - now, limits.UNANSWERED_PAUSE) / 3, limits.PING_TIMEOUT))):
+            if (yield from self._ping(min(max(deadline - now, limits.UNANSWERED_PAUSE) / 3, limits.PING_TIMEOUT))):
                 return True
         return False
 
@@ -205,6 +224,11 @@ def _checked(timeout: float) -> float:
     if not 0 < timeout <= limits.TIMEOUT_MAX:
         raise ValueError(f"timeout must be more than 0 and at most {limits.TIMEOUT_MAX:g} seconds, not {timeout}")
     return timeout
+
+
+def _has_all_quorums(response: httpx.Response) -> bool:
+    health = response.json()
+    return bool(health["partitions_quorum_ok"] == health["partitions"])
 
 
 def _is_from_proxy(error: AtollError) -> bool:

@@ -28,11 +28,14 @@ GONE_AFTER = 0.5
 # The pause between attempts at a first region that does not answer. A call notices soon that it is back, or gone.
 UNANSWERED_PAUSE = 0.1
 
-# A region that is gone gets a ping this often. So the client is back within seconds, at almost no cost.
+# A region that is gone is asked for its health this often. So the client is back within seconds, at almost no cost.
 PING_INTERVAL = 2.0
 
 # A router answers a ping at once. This is time for a round trip to another continent.
 PING_TIMEOUT = 1.0
+
+# A router tells its health only after a second or two if a node hangs.
+HEALTH_TIMEOUT = 5.0
 
 # Connections for calls. A router takes 256 from one address, and watches need some of them.
 CONNECTIONS_MAX = 64

@@ -32,7 +32,10 @@ class Region:
 
 
 class Regions:
-    """The first region is gone if all its endpoints have failed, over `GONE_AFTER` and with no answer in between. Any answer brings it back."""
+    """The first region is gone if all its endpoints have failed, over `GONE_AFTER` and with no answer in between.
+
+    Its routers may be up before its storage nodes. So an answer alone brings it back only if the fallback does not answer either.
+    """
 
     def __init__(self, endpoints: Sequence[str], fallback_endpoints: Sequence[str]) -> None:
         self.first = self.in_use = Region(endpoints)
@@ -40,21 +43,27 @@ class Regions:
         self._lock = threading.Lock()
         # The first failure of each endpoint since the last answer of the region.
         self._failed_at: dict[str, float] = {}
+        self._fallback_answers = True
 
     def may_leave(self, region: Region) -> bool:
         return region is self.first and self.fallback is not None
 
-    def note_answer(self, region: Region) -> None:
-        if self.may_leave(region):
-            with self._lock:
+    def note_answer(self, region: Region, is_ready: bool = False) -> None:
+        with self._lock:
+            if region is self.fallback:
+                self._fallback_answers = True
+            elif is_ready or self.in_use is self.first or not self._fallback_answers:
                 self._failed_at.clear()
                 self.in_use = self.first
 
     def note_failure(self, region: Region, endpoint: str) -> None:
         region.avoid(endpoint)
-        if region is self.first and self.fallback is not None:
-            with self._lock:
+        with self._lock:
+            if region is self.fallback:
+                self._fallback_answers = False
+            elif self.in_use is self.first and self.fallback is not None:
                 now = time.monotonic()
                 self._failed_at.setdefault(endpoint, now)
                 if self._failed_at.keys() == region.endpoints and now - min(self._failed_at.values()) >= limits.GONE_AFTER:
                     self.in_use = self.fallback
+                    self._fallback_answers = True

@@ -95,7 +95,7 @@ def _ping_while_gone(reference: weakref.ref[Client]) -> None:
         while True:
             time.sleep(_limits.PING_INTERVAL)
             client = reference()
-            if client is None or not client.is_on_fallback or client._run(client._caller.ping()):
+            if client is None or not client.is_on_fallback or client._run(client._caller.look_for_first()):
                 return
             del client
 
