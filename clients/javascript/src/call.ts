@@ -84,7 +84,7 @@ export class Call {
           continue;
         }
         if (attempt === undefined) {
-          for (const silent of this.#flights.keys()) this.#regions.noteSilence(silent);
+          for (const silent of this.#flights.keys()) this.#regions.noteSilence(silent, !mayRepeat);
           if (!mayRepeat) break;
           this.#launch();
           continue;

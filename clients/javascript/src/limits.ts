@@ -33,6 +33,9 @@ export const PING_PATIENCE_MS = 600;
 /** A later answer counts until this time, which is enough for a TLS handshake with another continent. */
 export const PING_TIMEOUT_MS = 2_000;
 
+/** The same for a ping that asks for the health. A router tells that only after a second or two if a node hangs. */
+export const HEALTH_TIMEOUT_MS = 5_000;
+
 /** A region that is gone gets a ping this often. So the client is back within seconds, at almost no cost. */
 export const PING_INTERVAL_MS = 2_000;
 

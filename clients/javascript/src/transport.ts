@@ -43,8 +43,8 @@ export class Transport {
 
   constructor({ endpoints, fallbackEndpoints = [], apiKey, ca, timeoutMs = TIMEOUT_MS_DEFAULT }: ClientOptions) {
     this.timeoutMs = checkedTimeout(timeoutMs);
-    this.regions = new Regions(endpoints, fallbackEndpoints, async (endpoint, signal) =>
-      exchange(await this.#fetch(), `${endpoint}/v1/ping`, { method: 'GET', headers: this.#authorization, signal }),
+    this.regions = new Regions(endpoints, fallbackEndpoints, async (url, signal) =>
+      exchange(await this.#fetch(), url, { method: 'GET', headers: this.#authorization, signal }),
     );
     this.#authorization = encodeHeaders({ authorization: apiKey ? `Bearer ${String(apiKey).trim()}` : undefined });
     if (ca !== undefined) {

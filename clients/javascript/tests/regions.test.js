@@ -158,6 +158,34 @@ test('a fallback is checked like the endpoints, and an empty one is none', async
   assert.equal(first.lost, 3);
 });
 
+test('routers without storage bring back only a client whose fallback is gone', async (t) => {
+  const [first, other] = [await way(t, 0, lose), await way(t, 0, lose)];
+  const client = via([first], await way(t, 1));
+  assert.equal(await where(client), 'second');
+  const stranded = [];
+  for (const fault of [lose, silence]) {
+    const second = await way(t, 1, fault);
+    stranded.push(via([other], second));
+    await eventually(async () => {
+      await assert.rejects(where(stranded.at(-1), { timeoutMs: 1000 }));
+      assert.notEqual(second.sent, '');
+    });
+  }
+  assert.ok(stranded.every((each) => each.isOnFallback));
+
+  await cluster.dev('stop', 1, '--kill', '--service', 'storage-node');
+  try {
+    for (const proxy of [first, other]) proxy.become(pass);
+    first.sent = '';
+    await eventually(() => assert.ok(!client.isOnFallback || /health.*health/s.test(first.sent)));
+    assert.equal(await where(client), 'second');
+    await eventually(() => assert.ok(stranded.every((each) => !each.isOnFallback)));
+  } finally {
+    await cluster.dev('start', 1, '--service', 'storage-node');
+  }
+  await eventually(async () => assert.equal(await where(client), 'first'));
+});
+
 test('a slow request moves nobody, and neither does a refusal beside a lost host', async (t) => {
   const [first, lost, second] = [await way(t, 0), await way(t, 0, lose), await way(t, 1)];
   await cluster.dev('pause', 1, '--service', 'storage-node');
