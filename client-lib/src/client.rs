@@ -75,8 +75,8 @@ impl ClientBuilder {
     }
 
     /// The routers of a second region, written like the [`endpoints`](Self::endpoints). Calls on
-    /// objects go there while all endpoints are silent, after half a second of that. They return with
-    /// the first answer of an endpoint. Both regions must know the API key and share the cluster
+    /// objects go there while all endpoints are silent, after half a second of that. They return when
+    /// all partitions have a quorum again. Both regions must know the API key and share the cluster
     /// secret, and [`ca_pem`](Self::ca_pem) must have the CAs of both.
     pub fn fallback_endpoints<S: Into<String>>(
         mut self,
@@ -154,7 +154,8 @@ impl ClientBuilder {
                 Some(direct)
             }
         };
-        let (regions, timeout) = (Regions { first, fallback }, self.timeout);
+        let (regions, timeout) = (Arc::new(Regions::new(first, fallback)), self.timeout);
+        tasks.push(runtime.spawn(Arc::clone(&regions).keep_returning()).abort_handle());
         Ok(Client(Arc::new(ClientState { regions, direct, timeout, _tasks: Tasks(tasks) })))
     }
 }
@@ -166,7 +167,7 @@ pub struct Client(Arc<ClientState>);
 
 #[derive(Debug)]
 struct ClientState {
-    regions: Regions,
+    regions: Arc<Regions>,
     direct: Option<Direct>,
     timeout: Duration,
     _tasks: Tasks,

@@ -60,6 +60,12 @@ pub const FALLBACK_AFTER: Duration = Duration::from_millis(500);
 /// Pause of a call between its rounds at a first region that is silent, and not yet gone.
 pub const FALLBACK_PAUSE: Duration = Duration::from_millis(100);
 
+/// Time between two looks at the health of a first region that was left. Each asks all its nodes.
+pub const FALLBACK_RETURN_POLL: Duration = Duration::from_secs(2);
+
+/// Time for one such look. The router waits for nodes that hang.
+pub const FALLBACK_HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Maximum endpoints of one client. More are a mistake: use a load balancer or a direct mode.
 pub const ENDPOINTS_MAX: usize = 256;
 

@@ -4,21 +4,26 @@
 //! Only silence counts. A refusal may concern one key, or a quorum that the caller has asked for.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use reqwest::Method;
 use reqwest::header::HeaderValue;
 
 use crate::client::AnyRouter;
+use crate::cluster::Health;
 use crate::error::{Error, Outcome};
-use crate::limits::FALLBACK_PAUSE;
+use crate::limits::{FALLBACK_HEALTH_TIMEOUT, FALLBACK_PAUSE, FALLBACK_RETURN_POLL};
 use crate::transport::call::Caller;
-use crate::transport::exchange::{Answer, Request};
+use crate::transport::exchange::{Answer, Kind, Request};
 
 /// The routers of both regions.
 #[derive(Debug)]
 pub(crate) struct Regions {
     pub(crate) first: Arc<Caller>,
-    pub(crate) fallback: Option<Arc<Caller>>,
+    fallback: Option<Arc<Caller>>,
+    /// True from the loss of the first region until it serves again.
+    has_left: AtomicBool,
 }
 
 /// One try of a call at one region, with attempts of its own.
@@ -43,9 +48,43 @@ impl Round<'_> {
 }
 
 impl Regions {
-    /// The routers of the fallback, if the first region is gone.
+    pub(crate) fn new(first: Arc<Caller>, fallback: Option<Arc<Caller>>) -> Self {
+        Self { first, fallback, has_left: AtomicBool::new(false) }
+    }
+
+    /// The routers of the fallback, if it is in use. A first region that only answers is better than
+    /// a fallback that is gone.
     pub(crate) fn away(&self) -> Option<&Caller> {
-        self.fallback.as_deref().filter(|_| self.first.endpoints.are_gone())
+        let fallback = self.fallback.as_deref()?;
+        if self.first.endpoints.are_gone() {
+            self.has_left.store(true, Ordering::Relaxed);
+            return Some(fallback);
+        }
+        (self.has_left.load(Ordering::Relaxed) && !fallback.endpoints.are_gone())
+            .then_some(fallback)
+    }
+
+    /// Returns to the first region whenever all its partitions have a quorum again. Its routers may
+    /// answer long before.
+    pub(crate) async fn keep_returning(self: Arc<Self>) {
+        let request = Request::new(Method::GET, "/v1/cluster/health", Kind::Read);
+        while self.fallback.is_some() {
+            tokio::time::sleep(FALLBACK_RETURN_POLL).await;
+            if !self.has_left.load(Ordering::Relaxed) || self.first.endpoints.are_gone() {
+                continue;
+            }
+            let router = AnyRouter(&self.first);
+            let asked = self.first.once(&request, &router, false, FALLBACK_HEALTH_TIMEOUT).await;
+            let serves = asked.is_ok_and(|answer| match serde_json::from_slice(&answer.body) {
+                Ok(Health { partitions, partitions_quorum_ok, .. }) => {
+                    partitions_quorum_ok == partitions
+                }
+                Err(_) => !answer.status.is_server_error(),
+            });
+            if serves {
+                self.has_left.store(false, Ordering::Relaxed);
+            }
+        }
     }
 
     /// The routers that get calls on objects now.

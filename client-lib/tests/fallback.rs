@@ -23,6 +23,8 @@ const CONFLICT: Reaction = Reaction::Answer(
     &[("content-type", "application/problem+json")],
     r#"{"status":412,"code":"precondition_failed","outcome":"not_applied"}"#,
 );
+const DOWN: &str = r#"{"status":"unavailable","nodes":1,"nodes_reachable":0,"partitions":8,"partitions_all_ok":0,"partitions_quorum_ok":0,"pending_moves":0,"hints":0}"#;
+const UP: &str = r#"{"status":"healthy","nodes":1,"nodes_reachable":1,"partitions":8,"partitions_all_ok":8,"partitions_quorum_ok":8,"pending_moves":0,"hints":0}"#;
 
 fn client(first: &[String], fallback: &Server, mode: Mode) -> Client {
     let builder = Client::builder().endpoints(first).fallback_endpoints([fallback.url()]);
@@ -81,6 +83,9 @@ async fn a_write_in_doubt_is_repeated_under_its_name_and_the_client_returns() {
     assert_eq!(here.header("idempotency-key"), there.header("idempotency-key"));
     assert_eq!(there.header("x-atoll-repeated"), Some("true"));
 
+    let health = |body| Reaction::Answer(200, &[], body);
+    let before = first.seen().len();
+    first.play([health(DOWN), health(UP)]);
     first.refuse_probes(false);
     let back = async {
         while client.is_on_fallback() {
@@ -88,4 +93,5 @@ async fn a_write_in_doubt_is_repeated_under_its_name_and_the_client_returns() {
         }
     };
     tokio::time::timeout(Duration::from_secs(60), back).await.unwrap();
+    assert!(first.seen().len() >= before + 2, "it waits for the quorums");
 }

@@ -12,7 +12,7 @@ use server::{Reaction, Server, client, nobody};
 
 const FAILING: Reaction = Reaction::Answer(
     503,
-    &[],
+    &[("content-type", "application/problem+json")],
     r#"{"status":503,"code":"not_ready","outcome":"not_applied","retryable":true}"#,
 );
 const NOT_BUILT: Reaction = Reaction::Answer(

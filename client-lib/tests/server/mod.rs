@@ -66,6 +66,11 @@ impl Server {
         format!("http://{}", self.address)
     }
 
+    /// Replaces the rest of the script.
+    pub(crate) fn play(&self, steps: impl IntoIterator<Item = Reaction>) {
+        self.script.lock().unwrap().steps = steps.into_iter().collect();
+    }
+
     /// Answers probes like a proxy that reaches no router.
     pub(crate) fn refuse_probes(&self, refuses: bool) {
         self.script.lock().unwrap().refuses_probes = refuses;
