@@ -160,8 +160,8 @@ def redis(chart: Chart) -> str:
 
 
 def regions(chart: Chart) -> str:
-    """Workers get the way to each region. Its Secret is mounted where their settings say, and in no other container."""
-    given = {"us": {"routers": ["https://atoll.us.example:7700"], "existingSecret": "link-us"}, "lab": {"routers": ["http://lab:7700"]}}
+    """Workers get the way to each region, and may take it. Its Secret is mounted where their settings say, and in no other container."""
+    given = {"us": {"routers": ["https://atoll.us.example:7700"], "existingSecret": "link-us"}, "lab": {"routers": ["http://lab"]}}
     r, folder = chart.render("--set-json", f"regions={json.dumps(given)}"), "/etc/atoll/regions/us"
     secure = {"routers": given["us"]["routers"], "key_file": f"{folder}/api-key", "ca_file": f"{folder}/ca.crt"}
     assert r.settings()["anti-entropy.toml"]["regions"] == {"us": secure, "lab": given["lab"]}, r.settings()["anti-entropy.toml"]
@@ -170,6 +170,8 @@ def regions(chart: Chart) -> str:
     containers = pod["containers"] + pod["initContainers"]
     mounts = [(c["name"], m["mountPath"]) for c in containers for m in c["volumeMounts"] if m["name"] == volume]
     assert mounts == [("anti-entropy-worker", folder)], mounts
+    (policy,) = r.of("NetworkPolicy")
+    assert policy["spec"]["egress"][-2:] == [{"ports": [{"port": port, "protocol": "TCP"}]} for port in (80, 7700)], policy["spec"]["egress"]
     return f"{len(given)} regions"
 
 

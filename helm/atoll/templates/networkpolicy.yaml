@@ -88,6 +88,14 @@ spec:
         - {port: 443, protocol: TCP}
         - {port: 6443, protocol: TCP}
     {{- end }}
+    {{- range $name, $region := .Values.regions }}
+    # The routers of the region {{ $name }}.
+    - ports:
+        {{- range $region.routers }}
+        {{- $port := regexFind ":[0-9]+$" (urlParse .).host | trimPrefix ":" }}
+        - {port: {{ $port | default (ternary 443 80 (hasPrefix "https://" .)) }}, protocol: TCP}
+        {{- end }}
+    {{- end }}
     {{- with $policy.extraEgress }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
