@@ -86,6 +86,7 @@ impl Backup {
             partitions: count,
             defaults: buckets.defaults,
             buckets: buckets.buckets,
+            local_buckets: ring.local_buckets,
             hints,
             unreadable: job.unreadable.load(Ordering::Relaxed),
             files,

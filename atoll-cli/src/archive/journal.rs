@@ -74,6 +74,7 @@ mod tests {
             partitions: 8,
             defaults: dynamo_core::params::BucketProps::default(),
             buckets: std::collections::BTreeMap::new(),
+            local_buckets: std::collections::BTreeSet::new(),
             hints: None,
             unreadable: 0,
             files: Vec::new(),

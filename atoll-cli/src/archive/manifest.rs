@@ -81,6 +81,9 @@ pub struct Manifest {
     pub defaults: BucketProps,
     /// Properties of the other buckets.
     pub buckets: BTreeMap<String, BucketProps>,
+    /// Those of them that stay in their region. An earlier release refuses a backup that has any.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub local_buckets: BTreeSet<String>,
     /// Writes that waited on fallback nodes as hints when the backup began. The backup has them
     /// only if another replica had them too.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -5,7 +5,7 @@ use std::io::BufReader;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use atoll_client::{Client, Cluster, MergedDocument};
+use atoll_client::{Client, Cluster, MergedDocument, Regions};
 use clap::Args;
 use dynamo_core::id::PartitionId;
 use indicatif::ProgressBar;
@@ -161,13 +161,17 @@ fn open(path: &Path) -> Result<Reader<BufReader<File>>, ArchiveError> {
     Reader::open(BufReader::with_capacity(1 << 18, File::open(path)?))
 }
 
-/// Gives the properties in the backup to buckets that have none of their own.
+/// Gives the properties in the backup to buckets that have none of their own. A bucket that has
+/// stayed in its region does so here in any case.
 async fn restore_buckets(
     cluster: &Cluster,
     manifest: &Manifest,
     output: Output,
 ) -> Result<(), Failure> {
     let present = cluster.buckets().await?;
+    for bucket in &manifest.local_buckets {
+        cluster.set_bucket_regions(bucket, Regions::None).await?;
+    }
     for (bucket, props) in &manifest.buckets {
         match present.buckets.get(bucket) {
             Some(own) if own == props => {}
