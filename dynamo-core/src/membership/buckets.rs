@@ -34,6 +34,9 @@ pub enum BucketError {
 /// Sets the properties of a bucket, or with `None` returns it to the defaults. Returns `None` if
 /// nothing changes. An N above the spacing of the ring needs as many members. An N up to the
 /// spacing is accepted like the cluster's own default, even while the ring is still growing.
+///
+/// A bucket that stays in its region keeps doing so, with the defaults as its own properties.
+/// Otherwise its keys would leave with their tombstones.
 pub fn set(
     view: &Membership,
     bucket: &Bucket,
@@ -49,12 +52,13 @@ pub fn set(
         }
     }
     let known = view.registers().buckets.get(bucket.as_str());
+    let regions = known.map(|entry| entry.regions).unwrap_or_default();
+    let props = props.or((!regions.is_all()).then_some(fold.defaults));
     if known.and_then(|entry| entry.props) == props {
         return Ok(None);
     }
     check_room(view, bucket)?;
-    let kept = known.filter(|_| props.is_some()).map(|entry| entry.regions);
-    let entry = BucketEntry { stamp: view.stamp(wall), props, regions: kept.unwrap_or_default() };
+    let entry = BucketEntry { stamp: view.stamp(wall), props, regions };
     let buckets = [(bucket.to_string(), entry)].into();
     Ok(Some(Delta { buckets, ..Delta::default() }))
 }

@@ -62,7 +62,9 @@ pub enum LinkError {
          gone for good, run: atoll region forget {name}"
     )]
     NameTaken { name: String, cluster: ClusterId },
-    #[error("this cluster is linked already, as the region '{0}'")]
+    #[error(
+        "this cluster is linked as the region '{0}', and keeps that name; use it in the settings"
+    )]
     OtherName(String),
     #[error("a cluster has at most {LINKS_MAX} links, and remembers {LINKS_KNOWN_MAX}")]
     TooMany,

@@ -264,7 +264,7 @@ fn a_bucket_that_stays_in_its_region_has_a_class_of_its_own() {
     assert_eq!(seen(&view).class(&bucket("drafts")), Class::local(1));
     let delta = buckets::set(&view, &bucket("drafts"), None, WALL).unwrap().unwrap();
     view.apply(delta, NOW).unwrap();
-    assert_eq!(seen(&view).class(&bucket("drafts")), Class::of(3));
+    assert_eq!(seen(&view).class(&bucket("drafts")), Class::local(3), "nor does a reset");
 }
 
 #[test]
