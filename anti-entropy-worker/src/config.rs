@@ -37,7 +37,7 @@ pub struct WorkerConfig {
     pub storage: String,
     /// Seconds between two comparisons of a pair of nodes.
     pub exchange_interval_s: u64,
-    /// Minimum number of seconds for which a tombstone or an expired object is kept.
+    /// Minimum number of seconds for which a tombstone or an expired object is kept. At least 90.
     pub tombstone_grace_s: u64,
     /// Seconds between two comparisons with another region. The loss of a host starts one at once.
     pub region_interval_s: u64,

@@ -127,11 +127,15 @@ pub const REGION_RETRY: Duration = Duration::from_secs(1);
 /// Time to connect to a router of another region, TLS included; then the next one is tried.
 pub const REGION_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Time for the whole greeting of such a router, which asks nobody for its answer; then the next one
+/// is tried.
+pub const REGION_GREET_TIMEOUT: Duration = Duration::from_secs(6);
+
 /// Time that such a router may be silent in a call. It waits up to 20 s for its storage nodes.
 pub const REGION_SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// Pause after the last page of the outbox, so that a message carries many writes.
-pub const OUTBOX_GATHER: Duration = Duration::from_millis(20);
+pub const OUTBOX_GATHER: Duration = Duration::from_millis(40);
 
 /// Pause before rows that a region has refused are sent again, a page at a time.
 pub const OUTBOX_REFUSED_RETRY: Duration = Duration::from_secs(5);

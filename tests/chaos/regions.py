@@ -192,7 +192,7 @@ class Scenario:
         hosts.load("backlog", BACKLOG)
 
         def full_outbox() -> float:
-            # It has about a third of the backlog. The figure stands still while a call to the silent region hangs.
+            # It has about a third of the backlog. The figure stands still until the link counts as down.
             keys = hosts.metric(VICTIM, WORKER, "atoll_region_waiting")
             return keys if keys >= BACKLOG / 10 else 0
 
@@ -269,6 +269,7 @@ class Scenario:
         self.us.lose()
         ended = self.next_round("alone", self.eu)
         ended.check([self.eu], self.line, lost=self.us)
+        self.eu.until("down", lambda status: not status["reachable"])
         self.eu.hosts.atoll("region", "forget", self.us.name, "--yes")
         theirs = [write for write in ended.writes() if write.site == self.us.name and write.outcome == OK]
         late = sum(write.began >= self.line.cuts[-1][0] for write in theirs)

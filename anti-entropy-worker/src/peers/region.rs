@@ -17,7 +17,7 @@ use service_kit::tls::plain_client;
 
 use super::call::{Ask, CallError};
 use crate::config::RegionSettings;
-use crate::limits::{REGION_CONNECT_TIMEOUT, REGION_SILENCE_MAX};
+use crate::limits::{REGION_CONNECT_TIMEOUT, REGION_GREET_TIMEOUT, REGION_SILENCE_MAX};
 
 /// The routers of one region. Calls stay with a router until it fails.
 #[derive(Debug)]
@@ -33,7 +33,8 @@ impl Routers {
         Self { settings, client: ArcSwapOption::empty(), current: AtomicUsize::new(first) }
     }
 
-    /// Sends `ask` to `path`. If a router does not answer, the others are tried once each.
+    /// Sends `ask` to `path`. If a router does not answer, the others are tried once each. Only a
+    /// greeting has no `caller`.
     pub async fn call(
         &self,
         path: &str,
@@ -77,9 +78,10 @@ impl Routers {
         };
         self.client.store(Some(Arc::clone(&client)));
         let mut request = client.post(url).header(CONTENT_TYPE, ask.content_type);
-        if let Some(caller) = caller {
-            request = request.header(CALLER_HEADER, caller.to_string());
-        }
+        request = match caller {
+            Some(caller) => request.header(CALLER_HEADER, caller.to_string()),
+            None => request.timeout(REGION_GREET_TIMEOUT),
+        };
         if let Some(work) = ask.work {
             request = request.header(BACKGROUND, work.as_str());
         }
@@ -134,4 +136,29 @@ fn failed(error: reqwest::Error) -> CallError {
         std::iter::successors(Some(&error as &dyn Error), |error| (*error).source()).last();
     let router = error.url().map(|url| url.origin().ascii_serialization()).unwrap_or_default();
     CallError::Region(format!("{router}: {}", deepest.unwrap_or(&error)))
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::routing::post;
+    use http::Method;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_greeting_passes_a_router_that_hangs() {
+        let hanging = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let good = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let routers = [&hanging, &good].map(|at| format!("http://{}", at.local_addr().unwrap()));
+        let app = axum::Router::new().route("/hello", post(async || "hello"));
+        tokio::spawn(async move { axum::serve(good, app).await });
+
+        let settings = RegionSettings { routers: routers.into(), ca_file: None, key_file: None };
+        let (path, body) = (String::new(), Bytes::new());
+        let ask = Ask { work: None, method: Method::POST, path, content_type: "text/plain", body };
+        let routers = Routers::new(settings, 0);
+        let greeting = tokio::time::timeout(REGION_SILENCE_MAX, routers.call("/hello", None, &ask));
+        assert_eq!(greeting.await.unwrap().unwrap(), "hello");
+    }
 }

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use dynamo_core::id::ClusterId;
-use dynamo_core::regions::far::{Unwelcome, check_copies};
+use dynamo_core::regions::far::{Unwelcome, compare_buckets};
 use dynamo_core::regions::messages::{Greeting, Hello, LINK_HELLO_PATH, LinkRequest, REGIONS_PATH};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method};
@@ -43,15 +43,19 @@ impl Regions {
         let body = greeting.map_err(|error| error.to_string())?.into();
         let (path, method) = (LINK_HELLO_PATH.to_owned(), Method::POST);
         let ask = Ask { work: None, method, path, content_type: JSON, body };
-        let greeted = timeout(CALL_TIMEOUT, region.routers.call(LINK_HELLO_PATH, None, &ask)).await;
-        let answer =
-            greeted.map_err(|_| "it does not answer in time")?.map_err(|error| match error {
-                CallError::Refused(problem) => format!("it refuses: {problem}"),
-                other => other.to_string(),
-            })?;
+        let greeted = region.routers.call(LINK_HELLO_PATH, None, &ask).await;
+        let answer = greeted.map_err(|error| match error {
+            CallError::Refused(problem) => format!("it refuses: {problem}"),
+            other => other.to_string(),
+        })?;
         let hello: Hello =
             serde_json::from_slice(&answer).map_err(|_| "the answer is not that of a router")?;
-        check_copies(&view, &hello).map_err(|why| why.to_string())?;
+        let unlike = compare_buckets(&view, &hello).map_err(|why| why.to_string())?;
+        *region.local_buckets.lock() = hello.local_buckets().cloned().collect();
+        let before = std::mem::replace(&mut region.progress.lock().unlike, unlike.clone());
+        if before != unlike && !unlike.is_empty() {
+            tracing::warn!(region.name, ?unlike, "buckets have other properties there");
+        }
         if self.linked(&view, region) != Some(hello.cluster) {
             self.link(region, hello.cluster).await?;
             return Err("it is being linked".to_owned());

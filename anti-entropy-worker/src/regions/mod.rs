@@ -11,7 +11,7 @@ mod compare;
 mod greet;
 mod send;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -55,14 +55,19 @@ struct Region {
     /// Notified after a call has failed, so that the region is greeted at once.
     doubted: Notify,
     progress: Mutex<Progress>,
+    /// The buckets that stay at home there.
+    local_buckets: Mutex<BTreeSet<String>>,
 }
 
-#[derive(Debug, Default, Clone, Copy)]
+#[derive(Debug, Default, Clone)]
 struct Progress {
     /// The time of the oldest write in the page that is being sent.
     oldest: Option<WallMs>,
     waiting: u64,
     is_refusing: bool,
+    /// Why some records of the last page of fresh rows got no answer.
+    failure: Option<String>,
+    unlike: Vec<String>,
     last_equal: Option<(ClusterId, WallMs)>,
 }
 
@@ -106,6 +111,7 @@ impl Regions {
             link: watch::Sender::new(Err("it has not been greeted yet".to_owned())),
             doubted: Notify::new(),
             progress: Mutex::default(),
+            local_buckets: Mutex::default(),
         };
         let regions = runner.stores.caller().regions().iter().map(region).collect();
         Self { regions, runner, view, agent, interval, dead_kept: Mutex::default(), metrics }
@@ -156,19 +162,21 @@ impl Regions {
             |p: PartitionId| view.as_ref().is_some_and(|v| v.wanting(p).first() == Some(&me));
         dead_kept.retain(|partition, count| *count > 0 && is_led(*partition));
         let status = |region: &Region| {
-            let (progress, link) = (*region.progress.lock(), region.link.borrow().clone());
+            let (progress, link) = (region.progress.lock().clone(), region.link.borrow().clone());
             let cluster = view.as_deref().and_then(|view| self.linked(view, region));
             let lag = progress.oldest.map(|at| now.0.saturating_sub(at.0));
+            let problem = link.err().or(progress.failure);
             RegionStatus {
                 region: region.name.clone(),
                 cluster,
-                reachable: link.is_ok(),
-                problem: link.err(),
+                reachable: problem.is_none(),
+                problem,
                 lag_ms: lag.unwrap_or(0),
                 waiting: progress.waiting,
                 refusing: progress.is_refusing,
                 last_equal_ms: progress.last_equal.filter(|e| Some(e.0) == cluster).map(|e| e.1),
                 dead_kept: dead_kept.values().sum(),
+                unlike: progress.unlike,
                 silent: Vec::new(),
             }
         };

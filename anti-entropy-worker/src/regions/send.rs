@@ -5,12 +5,13 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use dynamo_core::id::{ClusterId, NodeId};
 use dynamo_core::key::ObjectKey;
-use dynamo_core::limits::REPLICA_BATCH_MAX;
+use dynamo_core::limits::OUTBOX_REFUSED_BYTES_PER_S;
 use dynamo_core::regions::messages::{OutboxPage, OutboxRequest, Waiting};
-use dynamo_core::regions::outbox::{Lane, destinations};
+use dynamo_core::regions::outbox::{Lane, Row, destinations, messages, next_page_bytes};
 use dynamo_core::repair::merkle::exchange::{MergeAnswer, ReadAnswer, RecordRead};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -53,7 +54,7 @@ impl Regions {
         stores: &Stores,
         region: &Region,
         request: &OutboxRequest,
-    ) -> Result<(OutboxRequest, std::time::Duration), CallError> {
+    ) -> Result<(OutboxRequest, Duration), CallError> {
         let OutboxPage { rows, next, read_at, waiting } = stores.outbox(request).await?;
         {
             let mut progress = region.progress.lock();
@@ -76,37 +77,58 @@ impl Regions {
             object.bucket.parse().is_ok_and(|bucket| destinations(&view, &bucket).next().is_some())
         };
         // The bucket of a row may have been told to stay here since.
-        let (rows, dropped) = rows.into_iter().partition(is_wanted);
+        let (rows, dropped): (Vec<_>, _) = rows.into_iter().partition(is_wanted);
         report.sent = dropped;
-        let has_failed = !self.deliver_all(stores, (region, far), rows, &mut report).await?;
+        let is_hopeless =
+            |Waiting(object, _): &Waiting| region.local_buckets.lock().contains(&object.bucket);
+        let (hopeless, rows): (Vec<_>, _) = rows.into_iter().partition(is_hopeless);
+        let began = self.runner.clock.mono();
+        let failure = self.deliver_all(stores, (region, far), rows, &mut report).await?;
+        let is_whole = failure.is_none();
+        if request.lane == Lane::Fresh {
+            region.progress.lock().failure = failure;
+        }
+        let took = is_whole.then(|| self.runner.clock.mono().since(began));
+        let wasted: u64 = report.refused.iter().map(|Waiting(_, row)| u64::from(row.bytes)).sum();
+        self.metrics.of(&region.name).refused.inc_by(hopeless.len() as u64);
+        report.refused.extend(hopeless);
         let pause = match request.lane {
-            _ if has_failed => REGION_RETRY,
-            Lane::Refused if next.is_none() || !report.refused.is_empty() => OUTBOX_REFUSED_RETRY,
+            _ if !is_whole => REGION_RETRY,
+            Lane::Refused if next.is_none() || !report.refused.is_empty() => {
+                OUTBOX_REFUSED_RETRY.max(Duration::from_secs(wasted / OUTBOX_REFUSED_BYTES_PER_S))
+            }
             Lane::Fresh if next.is_none() && !is_empty => OUTBOX_GATHER,
-            _ => std::time::Duration::ZERO,
+            _ => Duration::ZERO,
         };
-        Ok((OutboxRequest { after: next, ..report }, pause))
+        let bytes = next_page_bytes(request.bytes, next.is_some(), took);
+        Ok((OutboxRequest { after: next, bytes, ..report }, pause))
     }
 
-    /// Sends the records of `rows`, and enters the answers in `report`. False if some got none.
+    /// Sends the records of `rows`, and enters the answers in `report`. Returns why some got none.
     async fn deliver_all(
         &self,
         stores: &Stores,
         (region, far): (&Region, Far),
         rows: Vec<Waiting>,
         report: &mut OutboxRequest,
-    ) -> Result<bool, CallError> {
+    ) -> Result<Option<String>, CallError> {
         let objects = rows.iter().map(|Waiting(object, _)| ObjectKey::try_from(object));
         let objects: Arc<[ObjectKey]> =
             objects.collect::<Result<_, _>>().map_err(CallError::bad)?;
         let mut batches = JoinSet::new();
-        for first in (0..rows.len()).step_by(REPLICA_BATCH_MAX) {
+        for all in messages(&rows.iter().map(|Waiting(_, row)| *row).collect::<Vec<Row>>()) {
             let (stores, objects) = (stores.clone(), Arc::clone(&objects));
-            let all = first..objects.len().min(first + REPLICA_BATCH_MAX);
             batches.spawn(async move { deliver(&stores, far.as_node(), &objects, all).await });
         }
-        let (mut is_whole, metrics) = (true, self.metrics.of(&region.name));
-        while let Some(batch) = batches.join_next().await {
+        let (mut last_failure, metrics) = (None, self.metrics.of(&region.name));
+        let mut link = region.link.subscribe();
+        loop {
+            // Calls over a link that drops packets end late, and the outbox is not counted meanwhile.
+            let batch = tokio::select! {
+                batch = batches.join_next() => batch,
+                _ = link.wait_for(Result::is_err) => return Ok(Some("the link was down".to_owned())),
+            };
+            let Some(batch) = batch else { return Ok(last_failure) };
             let (answers, failure) = batch.map_err(CallError::bad)?;
             let now = self.runner.clock.wall();
             for (index, answer) in answers {
@@ -124,10 +146,9 @@ impl Regions {
                 tracing::debug!(region.name, %error, "records were not sent");
                 metrics.failed.inc();
                 region.doubted.notify_one();
-                is_whole = false;
+                last_failure = Some(format!("records do not get through: {error}"));
             }
         }
-        Ok(is_whole)
     }
 
     /// Empties the outbox of regions that were forgotten.

@@ -202,6 +202,9 @@ impl BucketCommand {
                     cluster.set_bucket_regions(&set.bucket, regions).await?;
                 }
                 let bucket = cluster.set_bucket_props(&set.bucket, &props).await?;
+                if bucket.regions.is_all() && props != before && has_regions(client).await {
+                    output.note("properties are not copied: set the same in every other region");
+                }
                 return set.wait.after(client, &bucket, before.n, output).await;
             }
             Self::Delete { bucket, yes, dry_run } => {
@@ -218,6 +221,10 @@ impl BucketCommand {
         }
         Ok(exit::OK)
     }
+}
+
+async fn has_regions(client: &Client) -> bool {
+    client.cluster().ring().await.is_ok_and(|ring| ring.links.iter().any(|link| !link.forgotten))
 }
 
 /// The failure for a bucket without objects and without properties.

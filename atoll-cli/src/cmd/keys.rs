@@ -49,7 +49,7 @@ pub struct New {
     pub id: KeyId,
     #[command(flatten)]
     pub(crate) file: File,
-    /// Permissions of the key: read, write, delete, list, admin (new keys only).
+    /// Permissions of the key: read, write, delete, list, admin, replicate (new keys only).
     #[arg(long = "scope", value_name = "SCOPE", value_delimiter = ',')]
     pub scopes: Vec<Scope>,
     /// Buckets that the key may use: names with * and ? (new keys only) [default: *].

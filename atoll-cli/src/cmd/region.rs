@@ -26,12 +26,20 @@ pub enum RegionCommand {
         /// Do not ask for confirmation.
         #[arg(long, short)]
         yes: bool,
+        /// Forget it although its link is up.
+        #[arg(long)]
+        force: bool,
     },
 }
 
 impl RegionCommand {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
-        let Self::Forget { name, yes } = self else { return list(client, output).await };
+        let Self::Forget { name, yes, force } = self else { return list(client, output).await };
+        let is_up = |region: &RegionStatus| region.region == name && region.reachable;
+        if !force && client.cluster().regions().await?.iter().any(is_up) {
+            let message = format!("the link to {name} is up; to give it up for good, add --force");
+            return Err(Failure::new(exit::CONFLICT, message));
+        }
         if !yes && !can_ask() {
             return Err(Failure::new(exit::USAGE, "this cannot be undone; confirm it with --yes"));
         }
@@ -65,12 +73,19 @@ async fn list(client: &Client, output: Output) -> Done {
         rows.add_row(row(region));
     }
     output.table(&rows)?;
-    for RegionStatus { region, problem, refusing, silent, .. } in &regions {
+    for RegionStatus { region, problem, refusing, unlike, silent, .. } in &regions {
         if let Some(problem) = problem {
             output.note(format!("{region}: {problem}"));
         }
         if *refusing {
             output.note(format!("{region}: it refuses some records, which keep waiting"));
+        }
+        if !unlike.is_empty() {
+            let names = unlike.join(", ");
+            output.note(format!(
+                "{region}: these buckets have another reconciliation or ttl_s there: {names}; \
+                 give them the same with `atoll bucket set` in both regions"
+            ));
         }
         if !silent.is_empty() {
             output.note(format!("{region}: the figures of {} are missing", silent.join(", ")));

@@ -1,5 +1,7 @@
 //! The bounds of links between regions.
 
+use std::time::Duration;
+
 /// Other regions that one cluster is linked with; more: 409. Each has its own row for every write.
 pub const LINKS_MAX: usize = 7;
 
@@ -9,9 +11,25 @@ pub const LINKS_KNOWN_MAX: usize = 128;
 /// Bytes of the name of a region; longer: refused.
 pub const REGION_NAME_BYTES_MAX: usize = 32;
 
+/// Buckets that a status names as unlike in the other region. The next ones show when these are mended.
+pub const UNLIKE_BUCKETS_MAX: usize = 20;
+
 /// Rows of the outbox of one node, of about 100 bytes each. Beyond it no more are kept, and the
 /// comparison of the regions finds the writes.
 pub const OUTBOX_ROWS_MAX: u64 = 10_000_000;
 
 /// Rows in one page of the outbox. A node sends a page in each round trip.
 pub const OUTBOX_PAGE_ROWS_MAX: usize = 1_024;
+
+/// Bytes of the records of such a page, unless it has only one. The worker holds them twice in memory,
+/// and the router of the other region once.
+pub const OUTBOX_PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// The same on the slowest link, and for the first page.
+pub const OUTBOX_PAGE_BYTES_MIN: usize = 64 * 1024;
+
+/// Time that a page should take at most. Calls end long after it, so a slow link loses no work.
+pub const OUTBOX_PAGE_TIME: Duration = Duration::from_secs(4);
+
+/// Bytes a second that a node spends on records which a region keeps refusing.
+pub const OUTBOX_REFUSED_BYTES_PER_S: u64 = 16 * 1024;

@@ -1,14 +1,14 @@
 //! A whole cluster that answers another region as if it were one node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::messages::{Caller, Hello};
+use super::messages::{Caller, Hello, Rules};
 use crate::class::Class;
 use crate::id::{ClusterId, KeyHash, NodeId, StoreId};
 use crate::key::ObjectKey;
-use crate::limits::TREE_KEYS_MAX;
+use crate::limits::{TREE_KEYS_MAX, UNLIKE_BUCKETS_MAX};
 use crate::membership::cluster_view::ClusterView;
 use crate::repair::merkle::{KeyEntry, Leaf, Prefix};
 use crate::repair::messages::reap::{ReapCheckAnswer, ReapItem, ReapPresence, ReapResult};
@@ -70,35 +70,45 @@ pub fn admit(view: &ClusterView, caller: Caller, is_removal: bool) -> Result<(),
 
 /// The answer to a greeting of the cluster `from`.
 pub fn hello(view: &ClusterView, from: ClusterId) -> Hello {
-    let class = |(bucket, _)| (format!("{bucket}"), view.class(bucket));
+    let rules = |(bucket, props)| (format!("{bucket}"), Rules::new(view.class(bucket), props));
     Hello {
         cluster: view.cluster(),
         partitions: view.partitions(),
-        n: view.defaults().n,
-        buckets: view.buckets().map(class).collect(),
+        defaults: Rules::new(Class::of(view.defaults().n), view.defaults()),
+        buckets: view.buckets().map(rules).collect(),
         is_linked: view.links().any(|link| link.cluster == from),
     }
 }
 
-/// Checks that the buckets which take part have the same N here and in the region that said `there`.
-/// N decides which tree has a key.
+/// The name of the buckets without properties.
+pub const OTHER_BUCKETS: &str = "*";
+
+/// Compares the buckets that take part here and in the region that said `there`. They need the same
+/// N, which decides which tree has a key. Returns those that differ in other rules.
 ///
 /// # Errors
 /// [`Unwelcome::OtherN`].
-pub fn check_copies(view: &ClusterView, there: &Hello) -> Result<(), Unwelcome> {
+pub fn compare_buckets(view: &ClusterView, there: &Hello) -> Result<Vec<String>, Unwelcome> {
     let here = hello(view, there.cluster);
-    let differ = |what, here, there| Err(Unwelcome::OtherN { what, here, there });
-    if here.n != there.n {
-        return differ("a bucket without properties".to_owned(), here.n, there.n);
-    }
-    for name in here.buckets.keys().chain(there.buckets.keys()) {
-        let of = |side: &Hello| side.buckets.get(name).copied().unwrap_or(Class::of(side.n));
+    let named = here.buckets.keys().chain(there.buckets.keys()).map(String::as_str);
+    let mut unlike = Vec::new();
+    for name in named.chain([OTHER_BUCKETS]).collect::<BTreeSet<_>>() {
+        let of = |side: &Hello| side.buckets.get(name).copied().unwrap_or(side.defaults);
         let (here, there) = (of(&here), of(there));
-        if here != there && !here.is_local() && !there.is_local() {
-            return differ(format!("the bucket '{name}'"), here.n(), there.n());
+        if here == there || here.class.is_local() || there.class.is_local() {
+            continue;
         }
+        if here.class != there.class {
+            let what = match name {
+                OTHER_BUCKETS => "a bucket without properties".to_owned(),
+                name => format!("the bucket '{name}'"),
+            };
+            return Err(Unwelcome::OtherN { what, here: here.class.n(), there: there.class.n() });
+        }
+        unlike.push(name.to_owned());
     }
-    Ok(())
+    unlike.truncate(UNLIKE_BUCKETS_MAX);
+    Ok(unlike)
 }
 
 /// Why a record of another region is not merged.

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::outbox::{Lane, Row};
 use crate::class::Class;
 use crate::id::ClusterId;
-use crate::params::Regions;
+use crate::limits::OUTBOX_PAGE_BYTES_MIN;
+use crate::params::{BucketProps, Reconciliation, Regions};
 use crate::repair::messages::reap::{REAP_CHECK_PATH, REAP_PATH};
 use crate::repair::messages::tree::{ObjectDto, TREE_DIGESTS_PATH, TREE_KEYS_PATH};
 use crate::ring::Partitions;
@@ -88,16 +89,37 @@ pub struct Greeting {
     pub from: ClusterId,
 }
 
+/// The properties of a bucket that should be the same in all regions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rules {
+    pub class: Class,
+    pub reconciliation: Reconciliation,
+    pub ttl_s: u64,
+}
+
+impl Rules {
+    pub fn new(class: Class, props: BucketProps) -> Self {
+        Self { class, reconciliation: props.reconciliation, ttl_s: props.ttl_s }
+    }
+}
+
 /// What a region must know of another before it sends anything.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     pub cluster: ClusterId,
     pub partitions: Partitions,
-    /// N of the buckets without properties, and the classes of the others.
-    pub n: u8,
-    pub buckets: BTreeMap<String, Class>,
+    /// Of the buckets without properties, and of the others.
+    pub defaults: Rules,
+    pub buckets: BTreeMap<String, Rules>,
     /// True if it has linked the cluster that greets.
     pub is_linked: bool,
+}
+
+impl Hello {
+    /// The buckets whose records the region refuses, as they stay at home there.
+    pub fn local_buckets(&self) -> impl Iterator<Item = &String> {
+        self.buckets.iter().filter(|(_, rules)| rules.class.is_local()).map(|(name, _)| name)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -123,6 +145,8 @@ pub struct Waiting(pub ObjectDto, pub Row);
 pub struct OutboxRequest {
     pub region: ClusterId,
     pub lane: Lane,
+    /// Bytes of the records of the page that is asked for.
+    pub bytes: usize,
     /// [`OutboxPage::next`] and [`OutboxPage::read_at`] of the page before.
     pub after: Option<ObjectDto>,
     pub read_at: WallMs,
@@ -135,13 +159,21 @@ impl OutboxRequest {
     /// The request for the first page.
     pub fn first(region: ClusterId, lane: Lane) -> Self {
         let (sent, refused) = (Vec::new(), Vec::new());
-        Self { region, lane, after: None, read_at: WallMs(0), sent, refused }
+        Self {
+            region,
+            lane,
+            bytes: OUTBOX_PAGE_BYTES_MIN,
+            after: None,
+            read_at: WallMs(0),
+            sent,
+            refused,
+        }
     }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OutboxPage {
-    /// At most [`OUTBOX_PAGE_ROWS_MAX`](crate::limits::OUTBOX_PAGE_ROWS_MAX).
+    /// As many as [`page_len`](super::outbox::page_len) allows.
     pub rows: Vec<Waiting>,
     /// The end of this page; `None` at the end of the lane.
     pub next: Option<ObjectDto>,
@@ -170,6 +202,9 @@ pub struct RegionStatus {
     pub last_equal_ms: Option<WallMs>,
     /// Dead records beyond their grace that stay, as some region cannot be asked.
     pub dead_kept: u64,
+    /// Buckets with another `reconciliation` or `ttl_s` there; `*` for those without properties.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unlike: Vec<String>,
     /// The hosts whose workers did not answer. Their figures are missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent: Vec<String>,
@@ -214,6 +249,9 @@ impl RegionStatus {
             all.lag_ms = all.lag_ms.max(report.lag_ms);
             all.waiting = all.waiting.saturating_add(report.waiting);
             all.refusing |= report.refusing;
+            if all.unlike.is_empty() {
+                all.unlike.clone_from(&report.unlike);
+            }
             all.last_equal_ms = all.last_equal_ms.min(report.last_equal_ms);
             all.dead_kept = all.dead_kept.saturating_add(report.dead_kept);
         }

@@ -4,17 +4,25 @@
 //! | part of a row | bytes |
 //! |---|---|
 //! | key | the cluster of the region, `u128`; the [`Lane`]; the storage key of the record |
-//! | value | version of this form; [`Row::since`], `u64`; [`Row::digest`], `u128`; all big-endian |
+//! | value | version of this form; [`Row::since`], `u64`; [`Row::digest`], `u128`; [`Row::bytes`], `u32`; all big-endian |
 //!
 //! Invariant: a row goes only if no write has come since it was read.
+
+use std::ops::Range;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::id::ClusterId;
 use crate::key::Bucket;
+use crate::limits::{
+    EXCHANGE_BATCH_BYTES, OUTBOX_PAGE_BYTES_MAX, OUTBOX_PAGE_BYTES_MIN, OUTBOX_PAGE_ROWS_MAX,
+    OUTBOX_PAGE_TIME, REPLICA_BATCH_MAX,
+};
 use crate::membership::cluster_view::ClusterView;
 use crate::time::WallMs;
 use crate::versions::clock::digest::RecordDigest;
+use crate::versions::clock::record::Record;
 
 /// The version of the form of a row.
 const FORMAT: u8 = 1;
@@ -32,8 +40,9 @@ pub enum Lane {
 pub struct Row {
     /// The time of its first write that was not sent.
     pub since: WallMs,
-    /// The digest of its record after the last one.
+    /// The digest and the size of its record after the last one.
     pub digest: RecordDigest,
+    pub bytes: u32,
 }
 
 /// The regions that get a write to `bucket`.
@@ -49,10 +58,54 @@ pub fn row_key(region: ClusterId, lane: Lane, storage_key: &[u8]) -> Vec<u8> {
     [&region.0.to_be_bytes()[..], &[lane as u8], storage_key].concat()
 }
 
+/// The number of these rows that fit into a page of `bytes`.
+pub fn page_len(rows: impl Iterator<Item = Row>, bytes: usize) -> usize {
+    fitting(rows.take(OUTBOX_PAGE_ROWS_MAX), bytes.min(OUTBOX_PAGE_BYTES_MAX))
+}
+
+/// The bytes of the next page, after one of `bytes` has taken some time, or with `None` has failed.
+/// Only a page that was full shows that the link has room.
+pub fn next_page_bytes(bytes: usize, was_full: bool, took: Option<Duration>) -> usize {
+    let next = match took {
+        Some(took) if took < OUTBOX_PAGE_TIME / 2 && was_full => bytes.saturating_mul(2),
+        Some(took) if took < OUTBOX_PAGE_TIME => bytes,
+        _ => bytes / 4,
+    };
+    next.clamp(OUTBOX_PAGE_BYTES_MIN, OUTBOX_PAGE_BYTES_MAX)
+}
+
+/// The parts of a page that are sent as one message each.
+pub fn messages(rows: &[Row]) -> Vec<Range<usize>> {
+    let (mut parts, mut first) = (Vec::new(), 0);
+    while first < rows.len() {
+        let rest = rows.iter().copied().skip(first).take(REPLICA_BATCH_MAX);
+        let end = first + fitting(rest, EXCHANGE_BATCH_BYTES);
+        parts.push(std::mem::replace(&mut first, end)..end);
+    }
+    parts
+}
+
+/// The number of rows from the first on whose records fit into `bytes_max`. The first always does.
+fn fitting(rows: impl Iterator<Item = Row>, bytes_max: usize) -> usize {
+    let mut bytes = 0;
+    let fits = |(place, row): &(usize, Row)| {
+        bytes += row.bytes as usize;
+        *place == 0 || bytes <= bytes_max
+    };
+    rows.enumerate().take_while(fits).count()
+}
+
 impl Row {
-    /// The row after a write at `now` that has left a record with this digest.
-    pub fn after_write(before: Option<Self>, digest: RecordDigest, now: WallMs) -> Self {
-        Self { since: before.map_or(now, |row| row.since), digest }
+    /// The row of a write at `now` that has left `record`.
+    pub fn of_write(record: &Record, now: WallMs) -> Self {
+        let bytes = u32::try_from(record.payload_bytes()).unwrap_or(u32::MAX);
+        Self { since: now, digest: RecordDigest::of(record), bytes }
+    }
+
+    /// This row of a write, in the place of the one that its key has had.
+    #[must_use]
+    pub fn after(self, before: Option<Self>) -> Self {
+        Self { since: before.unwrap_or(self).since, ..self }
     }
 
     /// The lane and the form of this row of `lane`, after the region has answered for `sent`, which
@@ -70,17 +123,22 @@ impl Row {
     }
 
     pub fn encode(self) -> Vec<u8> {
-        [&[FORMAT][..], &self.since.0.to_be_bytes(), &self.digest.0.to_be_bytes()].concat()
+        let (since, digest) = (self.since.0.to_be_bytes(), self.digest.0.to_be_bytes());
+        [&[FORMAT][..], &since, &digest, &self.bytes.to_be_bytes()].concat()
     }
 
     /// Reads a row. One that is damaged stands for a write of unknown age: sending does no harm.
     pub fn decode(bytes: &[u8]) -> Self {
         let read = || {
-            let (since, digest) = bytes.strip_prefix(&[FORMAT])?.split_first_chunk()?;
-            let digest = RecordDigest(u128::from_be_bytes(digest.try_into().ok()?));
-            Some(Self { since: WallMs(u64::from_be_bytes(*since)), digest })
+            let (since, rest) = bytes.strip_prefix(&[FORMAT])?.split_first_chunk()?;
+            let (digest, size) = rest.split_first_chunk()?;
+            Some(Self {
+                since: WallMs(u64::from_be_bytes(*since)),
+                digest: RecordDigest(u128::from_be_bytes(*digest)),
+                bytes: u32::from_be_bytes(size.try_into().ok()?),
+            })
         };
-        read().unwrap_or(Self { since: WallMs(u64::MAX), digest: RecordDigest(0) })
+        read().unwrap_or(Self { since: WallMs(u64::MAX), digest: RecordDigest(0), bytes: 0 })
     }
 }
 
@@ -88,11 +146,11 @@ impl Row {
 mod tests {
     use super::*;
 
-    const ROW: Row = Row { since: WallMs(0x0102), digest: RecordDigest(0x0a0b) };
+    const ROW: Row = Row { since: WallMs(0x0102), digest: RecordDigest(0x0a0b), bytes: 12 };
 
     #[test]
     fn a_row_has_a_fixed_form() {
-        let bytes = [&[1, 0, 0, 0, 0, 0, 0, 1, 2][..], &[0; 14], &[10, 11]].concat();
+        let bytes = [&[1, 0, 0, 0, 0, 0, 0, 1, 2][..], &[0; 14], &[10, 11, 0, 0, 0, 12]].concat();
         assert_eq!((ROW.encode(), Row::decode(&bytes)), (bytes.clone(), ROW));
         assert_eq!(Row::decode(&bytes[1..]).digest, RecordDigest(0));
         assert_eq!(
@@ -102,11 +160,36 @@ mod tests {
     }
 
     #[test]
+    fn pages_and_messages_are_bounded_in_rows_and_in_bytes() {
+        const MIB: u32 = 1024 * 1024;
+        let rows = |bytes, count| vec![Row { bytes, ..ROW }; count];
+        let pages = [(1, 2_000), (MIB, 2_000), (100 * MIB, 2), (1, 0)]
+            .map(|(bytes, count)| page_len(rows(bytes, count).into_iter(), usize::MAX));
+        assert_eq!(pages, [OUTBOX_PAGE_ROWS_MAX, 8, 1, 0]);
+        assert_eq!(messages(&rows(1, 200)), [0..128, 128..200]);
+        assert_eq!(messages(&[rows(MIB, 5), rows(7 * MIB, 1)].concat()), [0..4, 4..5, 5..6]);
+    }
+
+    #[test]
+    fn pages_follow_the_speed_of_the_link() {
+        let settled = |from, bytes_per_s: f64| {
+            let took = |bytes: usize| Duration::from_secs_f64(bytes as f64 / bytes_per_s);
+            (0..10).fold(from, |bytes, _| next_page_bytes(bytes, true, Some(took(bytes))))
+        };
+        assert_eq!(settled(OUTBOX_PAGE_BYTES_MIN, 1e9), OUTBOX_PAGE_BYTES_MAX);
+        for from in [OUTBOX_PAGE_BYTES_MIN, OUTBOX_PAGE_BYTES_MAX] {
+            assert!((200_000..=400_000).contains(&settled(from, 1e5)));
+        }
+        assert_eq!(next_page_bytes(1 << 20, true, None), 1 << 18);
+        assert_eq!(next_page_bytes(1 << 20, false, Some(Duration::ZERO)), 1 << 20);
+    }
+
+    #[test]
     fn a_row_stays_if_it_was_refused_or_a_write_came_after_it_was_read() {
         let left =
             |row: Row, is_refused| row.after_answer(Lane::Fresh, (ROW, is_refused), WallMs(500));
         assert_eq!((left(ROW, false), left(ROW, true)), (None, Some((Lane::Refused, ROW))));
-        let later = Row::after_write(Some(ROW), RecordDigest(1), WallMs(600));
+        let later = Row { since: WallMs(600), digest: RecordDigest(1), bytes: 0 }.after(Some(ROW));
         assert_eq!(later.since, ROW.since);
         let fresh = Some((Lane::Fresh, Row { since: WallMs(500), ..later }));
         assert_eq!((left(later, false), left(later, true)), (fresh, fresh));

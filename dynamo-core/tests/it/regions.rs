@@ -10,11 +10,11 @@ use dynamo_core::id::{ClusterId, NodeId, PartitionId, StoreId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::links::Link;
-use dynamo_core::params::{BucketProps, Regions};
+use dynamo_core::params::{BucketProps, Reconciliation, Regions};
 use dynamo_core::regions::far::{self, NoAnswer, Unwelcome};
 use dynamo_core::regions::messages::{
     BucketRegions, CALLER_HEADER, Caller, Greeting, LINK_HELLO_PATH, LinkRequest, OutboxPage,
-    OutboxRequest, RegionStatus, Waiting, link_path,
+    OutboxRequest, RegionStatus, Rules, Waiting, link_path,
 };
 use dynamo_core::regions::outbox::{Lane, Row};
 use dynamo_core::repair::merkle::Prefix;
@@ -80,7 +80,7 @@ fn region_messages_v1() {
     let of_nodes =
         [TREE_DIGESTS_PATH, TREE_KEYS_PATH, REPLICA_BATCH_PATH, REAP_CHECK_PATH, REAP_PATH];
     let name = ObjectDto::from(&object("carts"));
-    let rows = vec![Waiting(name.clone(), Row { since: at, digest: DIGEST })];
+    let rows = vec![Waiting(name.clone(), Row { since: at, digest: DIGEST, bytes: 5 })];
     let report = OutboxRequest {
         after: Some(name.clone()),
         read_at: at,
@@ -92,6 +92,7 @@ fn region_messages_v1() {
         cluster: Some(LINKED),
         problem: Some("why".to_owned()),
         last_equal_ms: Some(at),
+        unlike: vec!["sessions".to_owned()],
         silent: vec!["n1".to_owned()],
         ..RegionStatus::default()
     };
@@ -134,6 +135,23 @@ fn a_subtree_needs_one_holder_that_is_up() {
     let holder = |prefix, is_up| far::subtree_holder(&view, Class::of(3), prefix, |_| is_up);
     assert_eq!(holder(all, true), Err(NoAnswer::WideSubtree));
     assert_eq!(holder(root, false), Err(NoAnswer::NoHolder));
+}
+
+#[test]
+fn buckets_that_take_part_are_compared() {
+    let view = view();
+    let with = |name: &str, rules: Rules| {
+        let mut there = far::hello(&view, LINKED);
+        there.buckets.insert(name.to_owned(), rules);
+        far::compare_buckets(&view, &there)
+    };
+    let usual = far::hello(&view, LINKED).defaults;
+    let lww = Rules { reconciliation: Reconciliation::Lww, ..usual };
+    assert_eq!((with("carts", usual), with("drafts", lww)), (Ok(Vec::new()), Ok(Vec::new())));
+    for unlike in [lww, Rules { ttl_s: 60, ..usual }] {
+        assert_eq!(with("carts", unlike), Ok(vec!["carts".to_owned()]));
+    }
+    assert!(matches!(with("pairs", usual), Err(Unwelcome::OtherN { here: 2, there: 3, .. })));
 }
 
 #[test]

@@ -40,12 +40,13 @@ function removedWords(node, byId) {
 
 // What is wrong with another region, or null. The overview has the reason.
 function regionWords(status) {
-  const { region, reachable, refusing, waiting } = status;
+  const { region, reachable, refusing, waiting, unlike = [] } = status;
   const name = h('b', {}, region);
   const wait = waiting > 0 && `: ${plural(waiting, 'key waits', 'keys wait')}`;
   if (isForgotten(status)) return [name, ' is forgotten, but the settings of workers still name it.'];
   if (!reachable) return ['The link to ', name, ' is down', wait, '.'];
-  return refusing ? [name, ' refuses some records', wait, '.'] : null;
+  if (refusing) return [name, ' refuses some records', wait, '.'];
+  return unlike.length > 0 ? [name, ` has another reconciliation or ttl_s for ${listed(unlike)}.`] : null;
 }
 
 // `{key, kind, words}`, the worst first.

@@ -8,7 +8,6 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::regions::outbox::{Row, destinations};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::client_view::read_context;
-use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::record::{Content, Record, Value};
 use dynamo_core::versions::edit::{ChangeEdit, Edit};
 use dynamo_core::versions::replica::{PutCommand, coordinate_put};
@@ -99,8 +98,8 @@ impl World {
             return node.end_epoch();
         };
         for other in destinations(&region.view, object.bucket()) {
-            let (key, digest) = ((other, object.clone()), RecordDigest::of(&minted.record));
-            let row = Row::after_write(node.outbox.get(&key).copied(), digest, now);
+            let key = (other, object.clone());
+            let row = Row::of_write(&minted.record, now).after(node.outbox.get(&key).copied());
             node.outbox.insert(key, row);
         }
         node.records.insert(object.clone(), (minted.record.clone(), now));

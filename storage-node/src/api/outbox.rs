@@ -31,7 +31,8 @@ pub async fn page(
     require_json(&headers)?;
     only_nodes(&peer)?;
     let held = api.bodies.read(&headers, body).await?;
-    let OutboxRequest { region, lane, after, read_at, sent, refused } = parse_strict(held.bytes())?;
+    let OutboxRequest { region, lane, bytes, after, read_at, sent, refused } =
+        parse_strict(held.bytes())?;
     if sent.len() + refused.len() > OUTBOX_PAGE_ROWS_MAX {
         return Err(Problem::new(ErrorCode::BadRequest, "more rows than a page has"));
     }
@@ -48,7 +49,7 @@ pub async fn page(
     }
     let read = || async {
         let (node, after) = (Arc::clone(&api.node), after.clone());
-        let page = blocking(move || node.store.outbox_page(region, lane, after.as_ref()));
+        let page = blocking(move || node.store.outbox_page(region, lane, after.as_ref(), bytes));
         page.await?.map_err(store_problem)
     };
     let mut written = pin!(api.node.store.outbox_written());

@@ -10,10 +10,9 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{OUTBOX_PAGE_ROWS_MAX, OUTBOX_ROWS_MAX};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::messages::{OutboxPage, Waiting};
-use dynamo_core::regions::outbox::{Lane, Row, destinations, row_key};
+use dynamo_core::regions::outbox::{Lane, Row, destinations, page_len, row_key};
 use dynamo_core::repair::messages::tree::ObjectDto;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::record::Record;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, oneshot};
@@ -46,11 +45,11 @@ impl StoreShared {
     ) -> Result<bool, EngineError> {
         let linked = self.outbox.linked.load();
         let Some(view) = linked.as_deref().filter(|_| !record.is_empty()) else { return Ok(false) };
-        let (digest, mut is_noted) = (RecordDigest::of(record), false);
+        let (written, mut is_noted) = (Row::of_write(record, self.clock.wall()), false);
         for region in destinations(view, object.bucket()) {
             let key = row_key(region, Lane::Fresh, key);
             let before = tables.get(OUTBOX, &key)?.map(|bytes| Row::decode(&bytes));
-            let row = Row::after_write(before, digest, self.clock.wall()).encode();
+            let row = written.after(before).encode();
             if before.is_some() {
                 tables.put(OUTBOX, &key, &row)?;
             } else if tables.rows(OUTBOX)? < OUTBOX_ROWS_MAX {
@@ -147,7 +146,7 @@ impl Store {
         rows.map_err(|error| self.read_failed(&error))
     }
 
-    /// The rows of a lane behind `after`. Blocks.
+    /// The rows of a lane behind `after`, for so many `bytes` of records. Blocks.
     ///
     /// # Errors
     /// [`StoreError::Unavailable`].
@@ -156,6 +155,7 @@ impl Store {
         region: ClusterId,
         lane: Lane,
         after: Option<&ObjectKey>,
+        bytes: usize,
     ) -> Result<OutboxPage, StoreError> {
         let (read_at, start) = (self.shared.clock.wall(), row_key(region, lane, &[]).len());
         let from = row_key(region, lane, &after.map(ObjectKey::storage_key).unwrap_or_default());
@@ -165,8 +165,11 @@ impl Store {
             let object = ObjectKey::from_storage_key(key.get(start..)?).ok()?;
             Some(Waiting(ObjectDto::from(&object), Row::decode(row)))
         };
-        let rows: Vec<Waiting> = found.iter().filter_map(waiting).collect();
-        let next = rows.last().filter(|_| found.len() == OUTBOX_PAGE_ROWS_MAX).map(|w| w.0.clone());
+        let mut rows: Vec<Waiting> = found.iter().filter_map(waiting).collect();
+        let length = page_len(rows.iter().map(|Waiting(_, row)| *row), bytes);
+        let has_more = length < rows.len() || found.len() == OUTBOX_PAGE_ROWS_MAX;
+        rows.truncate(length);
+        let next = rows.last().filter(|_| has_more).map(|Waiting(object, _)| object.clone());
         Ok(OutboxPage { rows, next, read_at, waiting: self.outbox_count(region)? })
     }
 

@@ -99,16 +99,21 @@ fn both_sites_take_writes_and_end_equal() {
     let mut cluster = Cluster::start_regions(ATOLL, 3, false);
     let sites = Site::both(&cluster);
     sites.iter().for_each(Site::until_idle);
+    assert!(!cluster.atoll(&["region", "forget", "region-2", "--yes"]).status.success());
     a_cut_link_loses_nothing(&cluster, &sites);
-    a_refused_record_holds_up_no_other(&sites);
+    a_refused_record_holds_up_no_other(&cluster, &sites);
     the_outbox_of_a_lost_disk_is_found(&cluster, &sites);
     a_lost_site_is_forgotten_and_fills_again(&mut cluster, &sites);
+    link(&cluster, "add-host");
+    eventually("a host of this release can join", PATIENCE, || {
+        cluster.atoll(&["stage", "join", "host-4"]).status.success()
+    });
 }
 
 fn a_cut_link_loses_nothing(cluster: &Cluster, [one, two]: &[Site; 2]) {
-    for site in [one, two] {
-        site.write("PUT", "buckets/sessions", r#"{"reconciliation":"lww"}"#);
-    }
+    one.write("PUT", "buckets/sessions", r#"{"reconciliation":"lww"}"#);
+    two.until("sessions is unlike", |region| region["unlike"] == json!(["sessions"]));
+    two.write("PUT", "buckets/sessions", r#"{"reconciliation":"lww"}"#);
     one.add("bob", "book");
     two.write("PUT", "kv/sessions/s", "bob");
     two.comes_to("carts/bob", Some(r#"{"book":1}"#));
@@ -138,7 +143,7 @@ fn a_cut_link_loses_nothing(cluster: &Cluster, [one, two]: &[Site; 2]) {
     }
 }
 
-fn a_refused_record_holds_up_no_other([one, two]: &[Site; 2]) {
+fn a_refused_record_holds_up_no_other(cluster: &Cluster, [one, two]: &[Site; 2]) {
     two.write("PUT", "buckets/drafts/regions", r#"{"regions":"none"}"#);
     two.until("knows of drafts", |_| two.call("GET", "ring", None, "").text().contains("local_"));
     one.write("PUT", "kv/drafts/refused", "v");
@@ -149,9 +154,16 @@ fn a_refused_record_holds_up_no_other([one, two]: &[Site; 2]) {
     two.until_idle();
     assert_eq!((two.get("drafts/refused").status, one.get("drafts/at-home").status), (404, 404));
 
+    let backup = cluster.data().join("backup").display().to_string();
+    cluster.atoll_ok(&["backup", "--out", &backup, "--endpoint", &two.url]);
+
     two.write("PUT", "buckets/drafts/regions", r#"{"regions":"all"}"#);
     two.comes_to("drafts/refused", Some("v"));
     one.comes_to("drafts/at-home", Some("v"));
+
+    cluster.atoll_ok(&["restore", &backup, "--endpoint", &two.url]);
+    assert_eq!(two.call("GET", "buckets/drafts", None, "").json()["regions"], "none");
+    two.write("PUT", "buckets/drafts/regions", r#"{"regions":"all"}"#);
 }
 
 fn the_outbox_of_a_lost_disk_is_found(cluster: &Cluster, [one, two]: &[Site; 2]) {

@@ -8,6 +8,7 @@ use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use bytes::Bytes;
 use dynamo_core::membership::links::check_name;
+use dynamo_core::regions::far::OTHER_BUCKETS;
 use dynamo_core::regions::messages::{BucketRegions, REGIONS_PATH, RegionStatus};
 use http::Method;
 use service_kit::http::error::{ErrorCode, Problem};
@@ -38,7 +39,11 @@ async fn statuses(call: &Call<'_>) -> Result<Vec<RegionStatus>, Problem> {
     let answers = call.app.ask_all(&ring, Question::workers(Method::GET, REGIONS_PATH)).await;
     let hosts: Vec<_> = reports(answers).into_iter().map(|host| (host.name, host.report)).collect();
     let linked = ring.view.links().map(|link| (link.name.clone(), link.cluster));
-    Ok(RegionStatus::of_cluster(linked, &hosts))
+    let mut statuses = RegionStatus::of_cluster(linked, &hosts);
+    for status in &mut statuses {
+        status.unlike.retain(|bucket| bucket == OTHER_BUCKETS || call.sees(bucket));
+    }
+    Ok(statuses)
 }
 
 /// Forget a region
