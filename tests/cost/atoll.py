@@ -9,7 +9,7 @@ import re
 import subprocess
 import urllib.request
 
-from harness import PORTS_PER_HOST, Dev, eventually, free_base
+from harness import PORTS_PER_HOST, PORTS_PER_REGION, Dev, eventually, free_base
 from system import VALUE_BYTES, Row, Seen, System, ticks, wrk
 
 SCRIPTS = {
@@ -70,18 +70,21 @@ SLOW_S = 0.1024
 
 
 class Atoll(System):
-    """A cluster of `atoll dev`."""
+    """A cluster of `atoll dev`. With `round_trip_ms` it has a second region, so far away."""
 
-    def __init__(self, binary: pathlib.Path, folder: pathlib.Path, hosts: int = 3):
+    def __init__(self, binary: pathlib.Path, folder: pathlib.Path, hosts: int = 3, round_trip_ms: int | None = None):
         super().__init__(binary.name, folder)
-        self.binary, self.hosts = binary, hosts
+        self.binary, self.hosts, self.round_trip_ms = binary, hosts, round_trip_ms
 
     def start(self) -> None:
         """Starts it, and makes the bucket."""
-        self.port = free_base(self.hosts)
-        self.dev = Dev(self.binary, self.folder / "data", "--hosts", self.hosts, "--base-port", self.port).__enter__()
+        regions, link = (1, []) if self.round_trip_ms is None else (2, ["--regions", 2, "--round-trip-ms", self.round_trip_ms])
+        self.port = free_base(self.hosts, regions)
+        self.dev = Dev(self.binary, self.folder / "data", "--hosts", self.hosts, "--base-port", self.port, *link).__enter__()
         self.processes.append(self.dev.process)
-        subprocess.run([self.binary, "bucket", "set", "cost", "--reconciliation", "lww", "--endpoint", self.url()], check=True, capture_output=True)
+        for region in range(regions):
+            router = f"http://127.0.0.1:{self.port + PORTS_PER_REGION * region}"
+            subprocess.run([self.binary, "bucket", "set", "cost", "--reconciliation", "lww", "--endpoint", router], check=True, capture_output=True)
 
     def url(self) -> str:
         """The first router."""

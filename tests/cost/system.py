@@ -105,8 +105,7 @@ class System(abc.ABC):
 
     def cpu_s(self) -> float:
         """Processor time that they have taken."""
-        # The clock that `clock_getcpuclockid` names. /proc counts in steps of 10 ms, too coarse for a hundred requests.
-        return sum(time.clock_gettime(~pid << 3 | 2) for pid in self.pids())
+        return cpu_s(self.pids())
 
     def memory_mb(self) -> float:
         """Memory that they take, without pages of files."""
@@ -124,6 +123,12 @@ class System(abc.ABC):
         device = self.folder.stat().st_dev
         counters = pathlib.Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")
         return int(counters.read_text().split()[6]) * SECTOR_BYTES if counters.exists() else math.nan
+
+
+def cpu_s(pids: list[int]) -> float:
+    """Processor time that these processes have taken."""
+    # The clock that `clock_getcpuclockid` names. /proc counts in steps of 10 ms, too coarse for a hundred requests.
+    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
 
 def ticks(of: pathlib.Path) -> int:
