@@ -122,9 +122,15 @@ pub(crate) async fn commit_alone(
 ) -> Result<CommitDocument, NotCommitted> {
     let cluster = client.cluster();
     let deadline = Instant::now() + apply.timeout();
+    let mut said = None;
     loop {
         match attempt(&cluster, wishes, apply, output).await {
-            Err(NotCommitted::Stale(_)) if Instant::now() < deadline => {
+            Err(NotCommitted::Stale(why)) if Instant::now() < deadline => {
+                // The wait may take an hour, and may need the operator.
+                if said.as_ref() != Some(&why.message) {
+                    output.note(format!("{}; trying again", why.message));
+                    said = Some(why.message);
+                }
                 tokio::time::sleep(AGAIN).await;
             }
             ended => return ended,
