@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use atoll_client::{Change, Client};
 use serde_json::{Value, json};
 use service_kit::disk::datadir::write_atomic;
 use tests::harness::{Answer, Cluster, Http, Service, eventually};
@@ -103,6 +104,7 @@ fn both_sites_take_writes_and_end_equal() {
     a_cut_link_loses_nothing(&cluster, &sites);
     a_refused_record_holds_up_no_other(&cluster, &sites);
     the_outbox_of_a_lost_disk_is_found(&cluster, &sites);
+    a_client_leaves_a_dead_region_and_returns(&cluster, &sites);
     a_lost_site_is_forgotten_and_fills_again(&mut cluster, &sites);
     link(&cluster, "add-host");
     eventually("a host of this release can join", PATIENCE, || {
@@ -175,6 +177,24 @@ fn the_outbox_of_a_lost_disk_is_found(cluster: &Cluster, [one, two]: &[Site; 2])
     cluster.revive(2, Service::Storage);
     link(cluster, "heal");
     names.iter().for_each(|name| two.comes_to(name, Some(name)));
+}
+
+fn a_client_leaves_a_dead_region_and_returns(cluster: &Cluster, [one, two]: &[Site; 2]) {
+    let (runtime, _) = cluster.http.parts();
+    let builder = Client::builder().endpoints([&one.url]).fallback_endpoints([&two.url]);
+    let client = runtime.block_on(async { builder.timeout(PATIENCE / 2).build().unwrap() });
+    let add = || {
+        let book = Change::update([("book", Change::increment(1))]);
+        runtime.block_on(async { client.bucket("carts").change("ann", book).await.unwrap() });
+    };
+    add();
+    cluster.dev("stop", 1, &["--kill"]);
+    add();
+    assert!(client.is_on_fallback());
+    cluster.dev("start", 1, &[]);
+    eventually("the client is back", PATIENCE, || !client.is_on_fallback());
+    add();
+    [one, two].into_iter().for_each(|site| site.comes_to("carts/ann", Some(r#"{"book":3}"#)));
 }
 
 fn a_lost_site_is_forgotten_and_fills_again(cluster: &mut Cluster, [one, two]: &[Site; 2]) {
