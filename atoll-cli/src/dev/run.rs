@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use serde_json::json;
+use futures_util::future::{FutureExt, join_all, try_join_all};
+use serde_json::{Value, json};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 
@@ -54,81 +55,130 @@ impl Stop {
 
 pub(super) async fn run(args: ClusterArgs, output: Output) -> Done {
     let mut first = DataDir::open(&args)?;
-    let Some(second) = regions::second(&mut first, &args)? else {
-        return run_cluster(first, None, output).await;
-    };
-    let (link, delay) =
-        (watch::Sender::new(false), Duration::from_millis(args.round_trip_ms.into()) / 2);
-    for dir in [&first, &second] {
-        regions::serve_link(dir, delay, link.subscribe()).await?;
+    let second = regions::second(&mut first, &args)?;
+    let link = second.is_some().then(|| watch::Sender::new(false));
+    let mut clusters = Vec::new();
+    for dir in std::iter::once(first).chain(second) {
+        if let Some(link) = &link {
+            let delay = Duration::from_millis(args.round_trip_ms.into()) / 2;
+            regions::serve_link(&dir, delay, link.subscribe()).await?;
+        }
+        clusters.push(Cluster::prepare(dir, link.clone(), output)?);
     }
-    let [first, second] = [first, second].map(|dir| run_cluster(dir, Some(link.clone()), output));
-    // If one fails, the processes of the other end with this one.
-    tokio::try_join!(first, second).map(|(code, _)| code)
-}
-
-async fn run_cluster(dir: DataDir, link: Option<watch::Sender<bool>>, output: Output) -> Done {
-    let started = Instant::now();
     // Listen before the first child starts, so that no signal is missed from then on.
     let mut stop = Stop::listen()?;
-    let is_new = dir.is_new;
-    let access = if dir.cluster.secure { Access::to(&dir.path)? } else { Access::default() };
-    let mut supervisor = Supervisor::new(dir, link, output);
-    let places = supervisor.places();
-    supervisor.check_ports(&places)?;
-    let (asked, mut requests) = mpsc::channel::<ControlCall>(REQUESTS_MAX);
-    control::serve(&supervisor.dir().path, asked)?;
-    if let Err(failure) = supervisor.start_all() {
-        supervisor.stop_all(std::future::pending()).await;
-        return Err(failure);
+    let done = serve(&mut clusters, &mut stop, output).await;
+    let hurry = stop.requested().shared();
+    join_all(clusters.into_iter().map(|cluster| cluster.supervisor.stop_all(hurry.clone()))).await;
+    done
+}
+
+/// Starts the clusters, says so when all of them are ready, and supervises them until `stop`.
+async fn serve(clusters: &mut [Cluster], stop: &mut Stop, output: Output) -> Done {
+    let started = Instant::now();
+    clusters.iter_mut().try_for_each(|cluster| cluster.supervisor.start_all())?;
+    let progress = output.progress(None, "{spinner} starting {elapsed}");
+    progress.enable_steady_tick(Duration::from_millis(100));
+    let coming_up = try_join_all(clusters.iter_mut().map(|cluster| cluster.come_up(output)));
+    let came_up = tokio::select! {
+        came_up = coming_up => Some(came_up),
+        () = stop.requested() => None,
+    };
+    progress.finish_and_clear();
+    let Some(came_up) = came_up else { return Ok(exit::OK) };
+    came_up.map_err(|reason| {
+        Failure::new(exit::UNAVAILABLE, format!("the cluster did not come up: {reason}"))
+    })?;
+    announce(&clusters[0], clusters.get(1), started.elapsed(), output)?;
+    let stopped = stop.requested().shared();
+    let working = clusters
+        .iter_mut()
+        .map(|cluster| cluster.supervisor.work(&mut cluster.requests, stopped.clone()));
+    join_all(working).await;
+    output.note("stopping (Ctrl-C again to kill)");
+    Ok(exit::OK)
+}
+
+/// The only cluster, or one of two regions.
+struct Cluster {
+    supervisor: Supervisor,
+    access: Access,
+    requests: mpsc::Receiver<ControlCall>,
+}
+
+impl Cluster {
+    /// Checks the ports and listens for other commands. No process is started yet.
+    fn prepare(
+        dir: DataDir,
+        link: Option<watch::Sender<bool>>,
+        output: Output,
+    ) -> Result<Self, Failure> {
+        let access = if dir.cluster.secure { Access::to(&dir.path)? } else { Access::default() };
+        let supervisor = Supervisor::new(dir, link, output);
+        supervisor.check_ports(&supervisor.places())?;
+        let (asked, requests) = mpsc::channel(REQUESTS_MAX);
+        control::serve(&supervisor.dir().path, asked)?;
+        Ok(Self { supervisor, access, requests })
     }
-    let came_up = {
-        let founders = supervisor.dir().cluster.founders;
-        let coming_up = come_up(&places, founders, &access, is_new, output);
+
+    async fn come_up(&mut self, output: Output) -> Result<(), String> {
+        let (places, dir) = (self.supervisor.places(), self.supervisor.dir());
+        let (founders, is_new) = (dir.cluster.founders, dir.is_new);
+        let coming_up = found_and_wait(&places, founders, &self.access, is_new, output);
         tokio::pin!(coming_up);
         loop {
             tokio::select! {
-                came_up = &mut coming_up => break Some(came_up),
+                came_up = &mut coming_up => return came_up,
                 // A cluster with data survives the loss of a process. The supervisor has reported
                 // the loss.
-                end = supervisor.unexpected_end() => if is_new { break Some(Err(end)) },
-                () = stop.requested() => break None,
+                end = self.supervisor.unexpected_end() => if is_new { return Err(end) },
             }
         }
-    };
-    let Some(came_up) = came_up else {
-        supervisor.stop_all(stop.requested()).await;
-        return Ok(exit::OK);
-    };
-    if let Err(reason) = came_up {
-        supervisor.stop_all(stop.requested()).await;
-        let message = format!("the cluster did not come up: {reason}");
-        return Err(Failure::new(exit::UNAVAILABLE, message));
     }
-    announce(&supervisor, &places, &access, (is_new, started.elapsed()), output)?;
-    supervisor.work(&mut requests, stop.requested()).await;
-    output.note("stopping (Ctrl-C again to kill)");
-    supervisor.stop_all(stop.requested()).await;
-    Ok(exit::OK)
+
+    fn routers(&self) -> impl Iterator<Item = Place> {
+        self.supervisor.places().into_iter().filter(|place| place.service == Service::Router)
+    }
+
+    /// The variables that lead `atoll` here. They name all hosts, so that commands still work if one
+    /// is stopped.
+    fn variables(&self) -> String {
+        let scheme = self.access.scheme();
+        let urls: Vec<String> =
+            self.routers().map(|place| format!("{scheme}://{}", place.listen)).collect();
+        let mut variables = format!("ATOLL_ENDPOINT={}", urls.join(","));
+        if let Some(ca) = &self.access.ca_file {
+            let key = admin_key_file(&self.supervisor.dir().path);
+            variables +=
+                &format!(" ATOLL_CA_FILE={} ATOLL_API_KEY_FILE={}", ca.display(), key.display());
+        }
+        variables
+    }
+
+    fn document(&self) -> Value {
+        let dir = self.supervisor.dir();
+        json!({
+            "ready": true,
+            "new": dir.is_new,
+            "data": dir.path,
+            "pid": std::process::id(),
+            "processes": self.supervisor.views(),
+        })
+    }
 }
 
 /// Waits until a new cluster is founded and all processes are ready. In an older cluster, a late
 /// process is only reported: the others answer without it.
-async fn come_up(
+async fn found_and_wait(
     places: &[Place],
     founders: u16,
     access: &Access,
     is_new: bool,
     output: Output,
 ) -> Result<(), String> {
-    let progress = output.progress(None, "{spinner} {msg} {elapsed}");
-    progress.enable_steady_tick(Duration::from_millis(100));
-    progress.set_message("starting");
     found(places, founders, access).await?;
-    progress.set_message("waiting until ready");
     let patience = if is_new { NEW_PATIENCE } else { RESTART_PATIENCE };
     let ready = wait_until_ready(places, access.ca_file.as_deref(), patience).await;
-    progress.finish_and_clear();
     match ready {
         Err(late) if !is_new => output.note(format!("not ready yet: {late}")),
         other => return other,
@@ -137,33 +187,33 @@ async fn come_up(
 }
 
 fn announce(
-    supervisor: &Supervisor,
-    places: &[Place],
-    access: &Access,
-    (is_new, took): (bool, Duration),
+    first: &Cluster,
+    second: Option<&Cluster>,
+    took: Duration,
     output: Output,
 ) -> Result<(), Failure> {
-    let views = supervisor.views();
     if output.is_json() {
-        output.document(&json!({
-            "ready": true,
-            "new": is_new,
-            "data": supervisor.dir().path,
-            "pid": std::process::id(),
-            "processes": views,
-        }))?;
+        let mut document = first.document();
+        if let Some(second) = second {
+            document["second_region"] = second.document();
+        }
+        output.document(&document)?;
         return Ok(());
     }
-    output.table(&process_table(&views))?;
-    let root = &supervisor.dir().path;
+    output.table(&process_table(&first.supervisor.views()))?;
+    if let Some(second) = second {
+        output.line(format!("\n{}:", regions::NAMES[1]))?;
+        output.table(&process_table(&second.supervisor.views()))?;
+    }
+    let (root, access) = (&first.supervisor.dir().path, &first.access);
     output.line(format!(
         "\nready in {}.{} s; data and logs in {}; Ctrl-C stops it. Try:",
         took.as_secs(),
         took.subsec_millis() / 100,
         root.display()
     ))?;
-    let routers = || places.iter().filter(|place| place.service == Service::Router);
-    let endpoint = routers().next().map_or("", |place| place.listen.as_str());
+    let router = first.routers().next();
+    let endpoint = router.as_ref().map_or("", |place| place.listen.as_str());
     let (endpoint, how) = match &access.ca_file {
         Some(ca) => {
             let (ca, key) = (ca.display(), admin_key_file(root));
@@ -177,18 +227,10 @@ fn announce(
         "  curl -X PUT {endpoint}/v1/kv/notes/alice{how} -H 'Content-Type: application/json' -d \
          '{{\"book\":1}}'\n  curl -i {endpoint}/v1/kv/notes/alice{how}"
     ))?;
-    // Name all hosts, so that the commands still work if one of them is stopped.
-    let urls: Vec<String> =
-        routers().map(|place| format!("{}://{}", access.scheme(), place.listen)).collect();
-    let mut variables = format!("ATOLL_ENDPOINT={}", urls.join(","));
-    if let Some(ca) = &access.ca_file {
-        let key = admin_key_file(root);
-        variables +=
-            &format!(" ATOLL_CA_FILE={} ATOLL_API_KEY_FILE={}", ca.display(), key.display());
-    }
+    let variables = first.variables();
     output
         .line(format!("  atoll status\n  export {variables}   # for `atoll` in another folder"))?;
-    let redis = routers().next().and_then(|place| place.redis.as_deref()).unwrap_or_default();
+    let redis = router.as_ref().and_then(|place| place.redis.as_deref()).unwrap_or_default();
     output.line(match &access.ca_file {
         Some(ca) => format!(
             "sessions over the Redis protocol: rediss://:$(cat {})@{redis}/0   # trust the CA {}",
@@ -197,9 +239,12 @@ fn announce(
         ),
         None => format!("sessions over the Redis protocol: redis://{redis}/0"),
     })?;
-    if let Some(other) = &supervisor.dir().cluster.other_region {
-        let try_it = "atoll region list; atoll dev cut; atoll dev heal";
-        output.line(format!("linked with {}: {try_it}\n", other.name))?;
+    if let Some(second) = second {
+        let (name, variables) = (regions::NAMES[1], second.variables());
+        output.line(format!(
+            "linked with {name}. Try:\n  atoll region list; atoll dev cut; atoll dev heal\n  export \
+             {variables}   # for `atoll` in {name}"
+        ))?;
     }
     Ok(())
 }

@@ -95,11 +95,23 @@ fn link(cluster: &Cluster, verb: &str) {
     cluster.atoll_ok(&["dev", verb, "--data", &cluster.data().display().to_string()]);
 }
 
+/// Both take a write at the first attempt, once `atoll dev` has said that it is ready.
+fn ready_is_said_of_both(cluster: &Cluster, sites: &[Site; 2]) {
+    eventually("it says so", PATIENCE, || cluster.log().contains("linked with region-2"));
+    for site in sites {
+        let url = format!("{}/v1/kv/first/write", site.url);
+        let answer = site.http.send("PUT", &url, &[("x-atoll-timeout-ms", "30000")], b"v");
+        assert_eq!(answer.unwrap().status, 204);
+    }
+    sites.iter().for_each(Site::until_idle);
+    assert_eq!(cluster.log().matches("ready in").count(), 1, "{}", cluster.log());
+}
+
 #[test]
 fn both_sites_take_writes_and_end_equal() {
     let mut cluster = Cluster::start_regions(ATOLL, 3, false);
     let sites = Site::both(&cluster);
-    sites.iter().for_each(Site::until_idle);
+    ready_is_said_of_both(&cluster, &sites);
     assert!(!cluster.atoll(&["region", "forget", "region-2", "--yes"]).status.success());
     a_cut_link_loses_nothing(&cluster, &sites);
     a_refused_record_holds_up_no_other(&cluster, &sites);
