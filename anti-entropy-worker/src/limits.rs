@@ -121,9 +121,6 @@ pub const REGION_COMPARE_RETRY_MAX: Duration = Duration::from_secs(30);
 /// Time between two greetings of a region whose link is up. A changed bucket is noticed by then.
 pub const REGION_GREET_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Pause before anything that has failed between regions is tried again.
-pub const REGION_RETRY: Duration = Duration::from_secs(1);
-
 /// Time to connect to a router of another region, TLS included; then the next one is tried.
 pub const REGION_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -133,12 +130,6 @@ pub const REGION_GREET_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Time that such a router may be silent in a call. It waits up to 20 s for its storage nodes.
 pub const REGION_SILENCE_MAX: Duration = Duration::from_secs(30);
-
-/// Pause after the last page of the outbox, so that a message carries many writes.
-pub const OUTBOX_GATHER: Duration = Duration::from_millis(40);
-
-/// Pause before rows that a region has refused are sent again, a page at a time.
-pub const OUTBOX_REFUSED_RETRY: Duration = Duration::from_secs(5);
 
 /// Time between two looks for rows of forgotten regions.
 pub const FORGOTTEN_INTERVAL: Duration = Duration::from_secs(10);

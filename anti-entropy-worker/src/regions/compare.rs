@@ -1,13 +1,14 @@
 //! Compares this host's replicas with a region, and sends what that lacks: regularly, and soon after
 //! anything that may have kept a write out of the outboxes.
 
+use dynamo_core::limits::REGION_RETRY;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::compare::{occasion, plans};
 use dynamo_core::repair::merkle::exchange::ExchangeEnd;
 use tokio::time::sleep;
 
 use super::{Far, Region, Regions};
-use crate::limits::{REGION_COMPARE_RETRY_MAX, REGION_RETRY};
+use crate::limits::REGION_COMPARE_RETRY_MAX;
 
 impl Regions {
     pub(super) async fn compare(&self, region: &Region) {

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use dynamo_core::id::ClusterId;
+use dynamo_core::limits::REGION_RETRY;
 use dynamo_core::regions::far::{Unwelcome, compare_buckets};
 use dynamo_core::regions::messages::{Greeting, Hello, LINK_HELLO_PATH, LinkRequest, REGIONS_PATH};
 use http::header::CONTENT_TYPE;
@@ -11,7 +12,7 @@ use service_kit::peer::PeerRequest;
 use tokio::time::{sleep, timeout};
 
 use super::{Far, Region, Regions};
-use crate::limits::{CALL_TIMEOUT, REGION_GREET_INTERVAL, REGION_RETRY};
+use crate::limits::{CALL_TIMEOUT, REGION_GREET_INTERVAL};
 use crate::peers::call::{Ask, CallError};
 
 const JSON: &str = "application/json";

@@ -9,15 +9,16 @@ use std::time::Duration;
 
 use dynamo_core::id::{ClusterId, NodeId};
 use dynamo_core::key::ObjectKey;
-use dynamo_core::limits::OUTBOX_REFUSED_BYTES_PER_S;
+use dynamo_core::limits::REGION_RETRY;
 use dynamo_core::regions::messages::{OutboxPage, OutboxRequest, Waiting};
-use dynamo_core::regions::outbox::{Lane, Row, destinations, messages, next_page_bytes};
+use dynamo_core::regions::outbox::{Lane, Row, messages};
+use dynamo_core::regions::sending::{Page, Sorted};
 use dynamo_core::repair::merkle::exchange::{MergeAnswer, ReadAnswer, RecordRead};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::{Far, Region, Regions};
-use crate::limits::{FORGOTTEN_INTERVAL, OUTBOX_GATHER, OUTBOX_REFUSED_RETRY, REGION_RETRY};
+use crate::limits::FORGOTTEN_INTERVAL;
 use crate::peers::call::CallError;
 use crate::peers::stores::Stores;
 
@@ -73,35 +74,17 @@ impl Regions {
         };
         let is_empty = rows.is_empty();
         let view = self.view.load_full().ok_or(CallError::NoAddress)?;
-        let is_wanted = |Waiting(object, _): &Waiting| {
-            object.bucket.parse().is_ok_and(|bucket| destinations(&view, &bucket).next().is_some())
-        };
-        // The bucket of a row may have been told to stay here since.
-        let (rows, dropped): (Vec<_>, _) = rows.into_iter().partition(is_wanted);
+        let Sorted { wanted, dropped, hopeless } =
+            Sorted::of(rows, &view, &region.local_buckets.lock());
         report.sent = dropped;
-        let is_hopeless =
-            |Waiting(object, _): &Waiting| region.local_buckets.lock().contains(&object.bucket);
-        let (hopeless, rows): (Vec<_>, _) = rows.into_iter().partition(is_hopeless);
         let began = self.runner.clock.mono();
-        let failure = self.deliver_all(stores, (region, far), rows, &mut report).await?;
-        let is_whole = failure.is_none();
+        let failure = self.deliver_all(stores, (region, far), wanted, &mut report).await?;
+        let took = failure.is_none().then(|| self.runner.clock.mono().since(began));
         if request.lane == Lane::Fresh {
             region.progress.lock().failure = failure;
         }
-        let took = is_whole.then(|| self.runner.clock.mono().since(began));
-        let wasted: u64 = report.refused.iter().map(|Waiting(_, row)| u64::from(row.bytes)).sum();
         self.metrics.of(&region.name).refused.inc_by(hopeless.len() as u64);
-        report.refused.extend(hopeless);
-        let pause = match request.lane {
-            _ if !is_whole => REGION_RETRY,
-            Lane::Refused if next.is_none() || !report.refused.is_empty() => {
-                OUTBOX_REFUSED_RETRY.max(Duration::from_secs(wasted / OUTBOX_REFUSED_BYTES_PER_S))
-            }
-            Lane::Fresh if next.is_none() && !is_empty => OUTBOX_GATHER,
-            _ => Duration::ZERO,
-        };
-        let bytes = next_page_bytes(request.bytes, next.is_some(), took);
-        Ok((OutboxRequest { after: next, bytes, ..report }, pause))
+        Ok(Page { bytes: request.bytes, is_empty, next, hopeless, took }.conclude(report))
     }
 
     /// Sends the records of `rows`, and enters the answers in `report`. Returns why some got none.

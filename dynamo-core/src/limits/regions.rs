@@ -14,6 +14,9 @@ pub const REGION_NAME_BYTES_MAX: usize = 32;
 /// Buckets that a status names as unlike in the other region. The next ones show when these are mended.
 pub const UNLIKE_BUCKETS_MAX: usize = 20;
 
+/// Pause before anything that has failed between regions is tried again.
+pub const REGION_RETRY: Duration = Duration::from_secs(1);
+
 /// Rows of the outbox of one node, of about 100 bytes each. Beyond it no more are kept, and the
 /// comparison of the regions finds the writes.
 pub const OUTBOX_ROWS_MAX: u64 = 10_000_000;
@@ -30,6 +33,12 @@ pub const OUTBOX_PAGE_BYTES_MIN: usize = 64 * 1024;
 
 /// Time that a page should take at most. Calls end long after it, so a slow link loses no work.
 pub const OUTBOX_PAGE_TIME: Duration = Duration::from_secs(4);
+
+/// Pause after the last page of the outbox, so that a message carries many writes.
+pub const OUTBOX_GATHER: Duration = Duration::from_millis(40);
+
+/// Pause before rows that a region has refused are sent again, a page at a time.
+pub const OUTBOX_REFUSED_RETRY: Duration = Duration::from_secs(5);
 
 /// Bytes a second that a node spends on records which a region keeps refusing.
 pub const OUTBOX_REFUSED_BYTES_PER_S: u64 = 16 * 1024;

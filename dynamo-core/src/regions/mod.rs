@@ -11,6 +11,7 @@
 //! | module | subject |
 //! |---|---|
 //! | [`outbox`] | the keys that wait to be sent |
+//! | [`sending`] | which of them travel, and at what pace |
 //! | [`compare`] | what a node compares with another region, and when |
 //! | [`far`] | a whole cluster that answers as one node |
 //! | [`messages`] | between regions, and for operators |
@@ -21,3 +22,4 @@ pub mod compare;
 pub mod far;
 pub mod messages;
 pub mod outbox;
+pub mod sending;

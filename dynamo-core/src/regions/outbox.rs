@@ -9,15 +9,13 @@
 //! Invariant: a row goes only if no write has come since it was read.
 
 use std::ops::Range;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::id::ClusterId;
 use crate::key::Bucket;
 use crate::limits::{
-    EXCHANGE_BATCH_BYTES, OUTBOX_PAGE_BYTES_MAX, OUTBOX_PAGE_BYTES_MIN, OUTBOX_PAGE_ROWS_MAX,
-    OUTBOX_PAGE_TIME, REPLICA_BATCH_MAX,
+    EXCHANGE_BATCH_BYTES, OUTBOX_PAGE_BYTES_MAX, OUTBOX_PAGE_ROWS_MAX, REPLICA_BATCH_MAX,
 };
 use crate::membership::cluster_view::ClusterView;
 use crate::time::WallMs;
@@ -61,17 +59,6 @@ pub fn row_key(region: ClusterId, lane: Lane, storage_key: &[u8]) -> Vec<u8> {
 /// The number of these rows that fit into a page of `bytes`.
 pub fn page_len(rows: impl Iterator<Item = Row>, bytes: usize) -> usize {
     fitting(rows.take(OUTBOX_PAGE_ROWS_MAX), bytes.min(OUTBOX_PAGE_BYTES_MAX))
-}
-
-/// The bytes of the next page, after one of `bytes` has taken some time, or with `None` has failed.
-/// Only a page that was full shows that the link has room.
-pub fn next_page_bytes(bytes: usize, was_full: bool, took: Option<Duration>) -> usize {
-    let next = match took {
-        Some(took) if took < OUTBOX_PAGE_TIME / 2 && was_full => bytes.saturating_mul(2),
-        Some(took) if took < OUTBOX_PAGE_TIME => bytes,
-        _ => bytes / 4,
-    };
-    next.clamp(OUTBOX_PAGE_BYTES_MIN, OUTBOX_PAGE_BYTES_MAX)
 }
 
 /// The parts of a page that are sent as one message each.
@@ -168,20 +155,6 @@ mod tests {
         assert_eq!(pages, [OUTBOX_PAGE_ROWS_MAX, 8, 1, 0]);
         assert_eq!(messages(&rows(1, 200)), [0..128, 128..200]);
         assert_eq!(messages(&[rows(MIB, 5), rows(7 * MIB, 1)].concat()), [0..4, 4..5, 5..6]);
-    }
-
-    #[test]
-    fn pages_follow_the_speed_of_the_link() {
-        let settled = |from, bytes_per_s: f64| {
-            let took = |bytes: usize| Duration::from_secs_f64(bytes as f64 / bytes_per_s);
-            (0..10).fold(from, |bytes, _| next_page_bytes(bytes, true, Some(took(bytes))))
-        };
-        assert_eq!(settled(OUTBOX_PAGE_BYTES_MIN, 1e9), OUTBOX_PAGE_BYTES_MAX);
-        for from in [OUTBOX_PAGE_BYTES_MIN, OUTBOX_PAGE_BYTES_MAX] {
-            assert!((200_000..=400_000).contains(&settled(from, 1e5)));
-        }
-        assert_eq!(next_page_bytes(1 << 20, true, None), 1 << 18);
-        assert_eq!(next_page_bytes(1 << 20, false, Some(Duration::ZERO)), 1 << 20);
     }
 
     #[test]

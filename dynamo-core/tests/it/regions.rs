@@ -17,6 +17,7 @@ use dynamo_core::regions::messages::{
     OutboxRequest, RegionStatus, Rules, Waiting, link_path,
 };
 use dynamo_core::regions::outbox::{Lane, Row};
+use dynamo_core::regions::sending::Sorted;
 use dynamo_core::repair::merkle::Prefix;
 use dynamo_core::repair::messages::reap::{
     REAP_CHECK_PATH, REAP_PATH, ReapAction, ReapCheckAnswer, ReapItem, ReapPresence,
@@ -126,6 +127,16 @@ fn another_region_can_neither_read_nor_remove_what_stays_at_home() {
         let removal = ReapItem { object, digest: DIGEST, action: ReapAction::Remove };
         assert_eq!(far::check_removals(&view, &[removal]).err(), refusal);
     }
+}
+
+#[test]
+fn no_record_travels_whose_bucket_stays_at_home_in_either_region() {
+    let row = |bucket| Waiting(ObjectDto::from(&object(bucket)), Row::decode(&[]));
+    let there = ["notes", "drafts"].map(str::to_owned).into();
+    let sorted = Sorted::of(["carts", "drafts", "notes"].map(row).into(), &view(), &there);
+    assert_eq!(sorted.wanted, [row("carts")]);
+    assert_eq!(sorted.dropped, [row("drafts")]);
+    assert_eq!(sorted.hopeless, [row("notes")]);
 }
 
 #[test]
