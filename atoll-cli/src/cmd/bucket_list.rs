@@ -14,8 +14,10 @@ pub(super) async fn run(client: &Client, output: Output) -> Done {
         output.document(&buckets)?;
         return Ok(exit::OK);
     }
+    let at_home = client.cluster().ring().await?.local_buckets;
+    let row = |entry: &BucketEntry| row(entry, buckets.complete, at_home.contains(&entry.bucket));
     let mut rows = table(vec!["BUCKET", "PROPERTIES", "OBJECTS", "SIZE"]);
-    rows.add_rows(buckets.list.iter().map(|entry| row(entry, buckets.complete)));
+    rows.add_rows(buckets.list.iter().map(row));
     if let Some((header, lines)) = trimmed(&rows).split_once('\n') {
         output.note(header);
         output.line(lines)?;
@@ -34,14 +36,16 @@ pub(super) async fn estimate(client: &Client, bucket: &str) -> Option<u64> {
     buckets.list.iter().find(|entry| entry.bucket == bucket).map(|entry| entry.objects)
 }
 
-fn row(entry: &BucketEntry, is_complete: bool) -> [String; 4] {
+fn row(entry: &BucketEntry, is_complete: bool, is_at_home: bool) -> [String; 4] {
     let BucketEntry { bucket, props, objects, bytes, .. } = entry;
     let is_known = is_complete || *objects > 0;
     let known = |text: String| if is_known { text } else { "-".to_owned() };
     let reconciliation = cell(&json!(props.reconciliation));
+    let regions = if is_at_home { " regions=none" } else { "" };
+    let (n, r, w, durability) = (props.n, props.r, props.w, props.durability);
     [
         bucket.clone(),
-        format!("n={} r={} w={} {reconciliation} {}", props.n, props.r, props.w, props.durability),
+        format!("n={n} r={r} w={w} {reconciliation} {durability}{regions}"),
         known(objects.to_string()),
         known(human::bytes(*bytes)),
     ]
@@ -80,7 +84,7 @@ mod tests {
         let sizes = |objects, is_complete| {
             let (bucket, props) = ("b".to_owned(), BucketProps::default());
             let entry = BucketEntry { bucket, own: true, props, objects, bytes: objects };
-            row(&entry, is_complete)[2..].join(", ")
+            row(&entry, is_complete, false)[2..].join(", ")
         };
         assert_eq!(
             [sizes(0, true), sizes(0, false), sizes(7, false)],

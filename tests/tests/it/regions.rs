@@ -2,9 +2,15 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that fails should panic, also in its helpers")]
 
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use atoll_client::{Change, Client};
+use dynamo_core::regions::messages::LINK_RECORDS_PATH;
 use serde_json::{Value, json};
 use service_kit::disk::datadir::write_atomic;
 use tests::harness::{Answer, Cluster, Http, Service, eventually};
@@ -168,6 +174,8 @@ fn a_refused_record_holds_up_no_other(cluster: &Cluster, [one, two]: &[Site; 2])
     two.until_idle();
     assert_eq!((two.get("drafts/refused").status, one.get("drafts/at-home").status), (404, 404));
 
+    assert!(cluster.atoll_ok(&["bucket", "list", "--endpoint", &two.url]).contains("regions=none"));
+
     let backup = cluster.data().join("backup").display().to_string();
     cluster.atoll_ok(&["backup", "--out", &backup, "--endpoint", &two.url]);
 
@@ -250,4 +258,61 @@ fn a_link_is_refused_with_its_cause() {
     two.write("PUT", "kv/notes/late", "v");
     two.until("a write waits", |region| region["waiting"] == 1);
     assert_eq!(one.get("notes/late").status, 404);
+}
+
+/// The URL of a proxy before `url`. While `is_broken`, it closes connections that carry records.
+fn proxy(url: &str, is_broken: Arc<AtomicBool>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let own = format!("http://{}", listener.local_addr().unwrap());
+    let target = url.trim_start_matches("http://").to_owned();
+    let carry = move |mut from: &TcpStream, mut to: &TcpStream| {
+        let mut buffer = [0; 4096];
+        while let Ok(count @ 1..) = from.read(&mut buffer) {
+            let has_records = String::from_utf8_lossy(&buffer[..count]).contains(LINK_RECORDS_PATH);
+            let is_lost = has_records && is_broken.load(Ordering::Relaxed);
+            if is_lost || to.write_all(&buffer[..count]).is_err() {
+                break;
+            }
+        }
+        to.shutdown(Shutdown::Both).ok();
+    };
+    std::thread::spawn(move || {
+        for caller in listener.incoming().flatten() {
+            let (router, carry) = (TcpStream::connect(&target).unwrap(), carry.clone());
+            std::thread::spawn(move || {
+                std::thread::scope(|scope| {
+                    scope.spawn(|| carry(&caller, &router));
+                    carry(&router, &caller);
+                });
+            });
+        }
+    });
+    own
+}
+
+#[test]
+fn a_link_that_carries_only_greetings_is_down() {
+    let cluster = Cluster::start_regions(ATOLL, 1, false);
+    let [one, two] = &Site::both(&cluster);
+    one.until_idle();
+    cluster.kill(1, Service::Worker);
+    let (link, is_broken) = (cluster.url(1, 2_003), Arc::new(AtomicBool::new(true)));
+    let file = cluster.data().join("host-1/anti-entropy-worker.toml");
+    let settings = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(&file, settings.replace(&link, &proxy(&link, Arc::clone(&is_broken)))).unwrap();
+    let mut worker = Command::new(ATOLL)
+        .args(["anti-entropy-worker", "--exit-on-stdin-eof", "--config"])
+        .arg(&file)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+
+    one.write("PUT", "kv/notes/k", "v");
+    one.until_refused("records do not get through");
+    is_broken.store(false, Ordering::Relaxed);
+    two.comes_to("notes/k", Some("v"));
+    one.until_idle();
+    assert!(worker.wait().unwrap().success());
 }
