@@ -43,8 +43,8 @@ pub struct ClusterArgs {
     /// long as the directory's cluster exists.
     #[arg(long)]
     pub secure: bool,
-    /// Number of linked clusters. The second has its ports 2,000 higher, and its data in the folder
-    /// region-2 of the directory. Default: 1, or that of the data.
+    /// Number of linked clusters, 1 or 2. The second has its ports 2,000 higher, and its data in the
+    /// folder region-2 of the directory. Default: 1, or that of the data.
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=2))]
     pub regions: Option<u8>,
     /// Milliseconds that a round trip between the regions takes in this run.

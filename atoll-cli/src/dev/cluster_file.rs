@@ -95,7 +95,7 @@ impl DataDir {
         Origins::parse("--allow-origin", &args.allow_origin).map_err(|e| config(e.to_string()))?;
         let shown = args.data.display();
         let broken = |error: io::Error| config(format!("{shown}: {error}"));
-        let is_ours = args.data.join(FILE).is_file();
+        let is_ours = has_cluster(&args.data);
         if !is_ours && !is_empty(&args.data).map_err(broken)? {
             return Err(config(format!(
                 "{shown} is not empty and not a development cluster; choose another --data"
@@ -108,7 +108,7 @@ impl DataDir {
             read(&path)?;
             clear(&path).map_err(broken)?;
         }
-        let existing = path.join(FILE).is_file();
+        let existing = has_cluster(&path);
         let stored = if existing { read(&path)? } else { create(args)? };
         let cluster = ClusterFile {
             origins: args.allow_origin.clone(),
@@ -153,6 +153,14 @@ impl DataDir {
         write_atomic(&self.path.join(FILE), &text)
     }
 
+    /// Deletes a cluster that has never run, so that the next start may ask for another one.
+    pub(crate) fn discard_if_new(&self) {
+        if self.is_new {
+            // What stays is a cluster without data, which `--fresh` deletes.
+            drop(clear(&self.path));
+        }
+    }
+
     /// Adds one host to the description and returns its number.
     ///
     /// # Errors
@@ -165,6 +173,11 @@ impl DataDir {
         self.save()?;
         Ok(self.cluster.hosts)
     }
+}
+
+/// True if the directory has a development cluster.
+pub(super) fn has_cluster(path: &Path) -> bool {
+    path.join(FILE).is_file()
 }
 
 fn config(message: String) -> Failure {
@@ -233,6 +246,9 @@ fn clear(path: &Path) -> io::Result<()> {
             continue;
         }
         if entry.file_type()?.is_dir() {
+            if has_cluster(&entry.path()) {
+                clear(&entry.path())?;
+            }
             fs::remove_dir_all(entry.path())?;
         } else {
             fs::remove_file(entry.path())?;

@@ -1,5 +1,6 @@
 //! The founding of a fresh cluster, with the steps of an operator: wait until the hosts know each
-//! other, stage them all, look at the plan, commit it, and wait until every router agrees.
+//! other, stage them all, look at the plan, commit it, and wait until every router agrees and the link
+//! to another region is up.
 
 use std::time::{Duration, Instant};
 
@@ -10,6 +11,7 @@ use dynamo_core::membership::messages::membership::{
     StageRequest,
 };
 use dynamo_core::membership::messages::ring::{RING_PATH, RingSnapshot};
+use dynamo_core::regions::messages::{REGIONS_PATH, RegionStatus};
 use reqwest::header::IF_MATCH;
 use serde::de::DeserializeOwned;
 
@@ -20,6 +22,9 @@ use crate::dev::security::Access;
 
 /// Time for founding a fresh cluster.
 const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Time for the link to the other region. It is short, as one of the two may be forgotten.
+const LINK_PATIENCE: Duration = Duration::from_secs(10);
 
 /// Founds the cluster of the hosts in `places`. Waits until the router of each host sees every
 /// founder as a holder. Does nothing if the cluster was founded before: its members are then up to
@@ -59,6 +64,27 @@ pub(super) async fn found(places: &[Place], founders: u16, access: &Access) -> R
         }
     }
     Ok(())
+}
+
+/// Waits until the other region takes the writes of the cluster of `router`.
+///
+/// # Errors
+/// The problem of the link, if it is not up within `LINK_PATIENCE`.
+pub(super) async fn wait_for_link(router: &Place, access: &Access) -> Result<(), String> {
+    let http = http(access.api_key.as_deref(), access.ca_file.as_deref())?;
+    let url = format!("{}://{}{REGIONS_PATH}", access.scheme(), router.listen);
+    let deadline = Instant::now() + LINK_PATIENCE;
+    loop {
+        let problem = match get::<Vec<RegionStatus>>(&http, &url).await.map(|mut all| all.pop()) {
+            Ok(Some(link)) if link.reachable => return Ok(()),
+            Ok(link) => link.and_then(|link| link.problem).unwrap_or("no worker answers".into()),
+            Err(reason) => reason,
+        };
+        if Instant::now() >= deadline {
+            return Err(problem);
+        }
+        tokio::time::sleep(POLL).await;
+    }
 }
 
 /// The time when a cluster was founded.

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 
 use crate::dev::args::{ClusterArgs, HOSTS_MAX, PORTS_PER_HOST};
-use crate::dev::cluster_file::DataDir;
+use crate::dev::cluster_file::{DataDir, has_cluster};
 use crate::dev::security;
 use crate::exit;
 use crate::output::Failure;
@@ -41,7 +41,8 @@ pub struct OtherRegion {
 /// Opens the second region of `first`, if `args` ask for one or it exists, and links the two.
 pub(super) fn second(first: &mut DataDir, args: &ClusterArgs) -> Result<Option<DataDir>, Failure> {
     let data = first.path.join(NAMES[1]);
-    if args.regions != Some(2) && !data.exists() {
+    let exists = has_cluster(&data);
+    if args.regions != Some(2) && !exists {
         return Ok(None);
     }
     let config = |message: &str| Failure::new(exit::CONFIG, message);
@@ -52,7 +53,7 @@ pub(super) fn second(first: &mut DataDir, args: &ClusterArgs) -> Result<Option<D
     let base_port =
         base_port.ok_or_else(|| config("--base-port leaves no room for two regions"))?;
     let mut second = DataDir::open(&ClusterArgs {
-        hosts: (!data.exists()).then_some(first.cluster.founders),
+        hosts: (!exists).then_some(first.cluster.founders),
         base_port: Some(base_port - PORTS_PER_REGION),
         secure: first.cluster.secure,
         data,

@@ -11,7 +11,7 @@ use crate::dev::action::process_table;
 use crate::dev::args::{ClusterArgs, Service};
 use crate::dev::cluster_file::DataDir;
 use crate::dev::control::{self, ControlCall};
-use crate::dev::founding::found;
+use crate::dev::founding::{found, wait_for_link};
 use crate::dev::layout::Place;
 use crate::dev::ready::wait_until_ready;
 use crate::dev::regions;
@@ -55,16 +55,16 @@ impl Stop {
 
 pub(super) async fn run(args: ClusterArgs, output: Output) -> Done {
     let mut first = DataDir::open(&args)?;
-    let second = regions::second(&mut first, &args)?;
+    let second = regions::second(&mut first, &args).inspect_err(|_| first.discard_if_new())?;
     let link = second.is_some().then(|| watch::Sender::new(false));
-    let mut clusters = Vec::new();
-    for dir in std::iter::once(first).chain(second) {
-        if let Some(link) = &link {
-            let delay = Duration::from_millis(args.round_trip_ms.into()) / 2;
-            regions::serve_link(&dir, delay, link.subscribe()).await?;
-        }
-        clusters.push(Cluster::prepare(dir, link.clone(), output)?);
+    let dirs = std::iter::once(first).chain(second);
+    let supervisors: Vec<_> = dirs.map(|dir| Supervisor::new(dir, link.clone(), output)).collect();
+    let delay = Duration::from_millis(args.round_trip_ms.into()) / 2;
+    if let Err(failure) = take_ports(&supervisors, link.as_ref(), delay).await {
+        supervisors.iter().rev().for_each(|supervisor| supervisor.dir().discard_if_new());
+        return Err(failure);
     }
+    let mut clusters = supervisors.into_iter().map(Cluster::new).collect::<Result<Vec<_>, _>>()?;
     // Listen before the first child starts, so that no signal is missed from then on.
     let mut stop = Stop::listen()?;
     let done = serve(&mut clusters, &mut stop, output).await;
@@ -73,13 +73,32 @@ pub(super) async fn run(args: ClusterArgs, output: Output) -> Done {
     done
 }
 
+/// Checks the ports of the processes, and listens on those of the link.
+async fn take_ports(
+    supervisors: &[Supervisor],
+    link: Option<&watch::Sender<bool>>,
+    delay: Duration,
+) -> Result<(), Failure> {
+    for supervisor in supervisors {
+        supervisor.check_ports(&supervisor.places())?;
+        if let Some(link) = link {
+            regions::serve_link(supervisor.dir(), delay, link.subscribe()).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Starts the clusters, says so when all of them are ready, and supervises them until `stop`.
 async fn serve(clusters: &mut [Cluster], stop: &mut Stop, output: Output) -> Done {
     let started = Instant::now();
     clusters.iter_mut().try_for_each(|cluster| cluster.supervisor.start_all())?;
     let progress = output.progress(None, "{spinner} starting {elapsed}");
     progress.enable_steady_tick(Duration::from_millis(100));
-    let coming_up = try_join_all(clusters.iter_mut().map(|cluster| cluster.come_up(output)));
+    let coming_up = async {
+        try_join_all(clusters.iter_mut().map(|cluster| cluster.come_up(output))).await?;
+        join_all(clusters.iter().map(|cluster| cluster.link_up(output))).await;
+        Ok::<_, String>(())
+    };
     let came_up = tokio::select! {
         came_up = coming_up => Some(came_up),
         () = stop.requested() => None,
@@ -107,17 +126,12 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Checks the ports and listens for other commands. No process is started yet.
-    fn prepare(
-        dir: DataDir,
-        link: Option<watch::Sender<bool>>,
-        output: Output,
-    ) -> Result<Self, Failure> {
+    /// Listens for other commands. No process is started yet.
+    fn new(supervisor: Supervisor) -> Result<Self, Failure> {
+        let dir = supervisor.dir();
         let access = if dir.cluster.secure { Access::to(&dir.path)? } else { Access::default() };
-        let supervisor = Supervisor::new(dir, link, output);
-        supervisor.check_ports(&supervisor.places())?;
         let (asked, requests) = mpsc::channel(REQUESTS_MAX);
-        control::serve(&supervisor.dir().path, asked)?;
+        control::serve(&dir.path, asked)?;
         Ok(Self { supervisor, access, requests })
     }
 
@@ -133,6 +147,16 @@ impl Cluster {
                 // the loss.
                 end = self.supervisor.unexpected_end() => if is_new { return Err(end) },
             }
+        }
+    }
+
+    /// Waits for the link, if there is one. A late one is only reported: each region answers alone.
+    async fn link_up(&self, output: Output) {
+        let other = self.supervisor.dir().cluster.other_region.as_ref();
+        if let Some((other, router)) = other.zip(self.routers().next())
+            && let Err(problem) = wait_for_link(&router, &self.access).await
+        {
+            output.note(format!("the link to {} is not up yet: {problem}", other.name));
         }
     }
 
