@@ -75,6 +75,9 @@ pub(crate) fn client(global: &Global) -> Result<Client, Failure> {
             Failure::new(exit::USAGE, format!("--ca: {}: {error}", file.display()))
         })?;
         builder = builder.ca_pem(pem);
+    } else if global.endpoints.iter().any(|endpoint| endpoint.starts_with("https://")) {
+        let reason = "https:// needs the CA of the routers: name its file with --ca";
+        return Err(atoll_client::Error::Config(reason.to_owned()).into());
     }
     Ok(builder.build()?)
 }

@@ -364,3 +364,25 @@ fn a_bad_line_is_named_and_nothing_is_skipped_silently() {
     lines.sort_unstable();
     assert_eq!(lines, [2, 3, 4, 5]);
 }
+
+#[test]
+fn a_start_that_finds_a_port_taken_leaves_no_cluster() {
+    let folder = tempfile::tempdir().unwrap();
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let base = (taken.local_addr().unwrap().port() - 2_000).to_string();
+    let data = folder.path().to_str().unwrap();
+    let started = atoll(&["dev", "--regions", "2", "--base-port", &base, "--data", data]);
+    let said = String::from_utf8(started.stderr).unwrap();
+    assert!(said.contains("choose another --base-port"), "{said}");
+    for file in ["cluster.json", "region-2/cluster.json"] {
+        assert!(!folder.path().join(file).exists(), "{file}");
+    }
+}
+
+#[test]
+fn https_without_a_ca_names_the_option() {
+    let mut status = Process::new(env!("CARGO_BIN_EXE_atoll"));
+    status.args(["status", "--endpoint", "https://127.0.0.1:1"]).env_remove("ATOLL_CA_FILE");
+    let said = String::from_utf8(status.output().unwrap().stderr).unwrap();
+    assert!(said.contains("--ca"), "{said}");
+}

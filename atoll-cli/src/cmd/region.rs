@@ -69,16 +69,21 @@ async fn list(client: &Client, output: Output) -> Done {
         return Ok(exit::OK);
     }
     let mut rows = table(vec!["REGION", "LINK", "LAG", "WAITING", "LAST EQUAL", "DEAD KEPT"]);
-    for region in &regions {
-        rows.add_row(row(region));
-    }
+    let links = client.cluster().ring().await?.links;
+    let is_forgotten = |of: &RegionStatus| {
+        of.cluster.is_none() && links.iter().any(|link| link.forgotten && link.name == of.region)
+    };
+    rows.add_rows(regions.iter().map(|region| row(region, is_forgotten(region))));
     output.table(&rows)?;
     for RegionStatus { region, problem, refusing, unlike, silent, .. } in &regions {
         if let Some(problem) = problem {
             output.note(format!("{region}: {problem}"));
         }
         if *refusing {
-            output.note(format!("{region}: it refuses some records, which keep waiting"));
+            output.note(format!(
+                "{region}: it refuses some records, which keep waiting; look for a bucket that stays \
+                 at home only there, for values beyond its limits, and at its health"
+            ));
         }
         if !unlike.is_empty() {
             let names = unlike.join(", ");
@@ -94,11 +99,12 @@ async fn list(client: &Client, output: Output) -> Done {
     Ok(exit::OK)
 }
 
-fn row(region: &RegionStatus) -> Vec<String> {
+fn row(region: &RegionStatus, is_forgotten: bool) -> Vec<String> {
+    let link = if region.reachable { "up" } else { "down" };
     let equal = region.last_equal_ms.map(|at| rfc3339(UNIX_EPOCH + Duration::from_millis(at.0)));
     vec![
         region.region.clone(),
-        if region.reachable { "up" } else { "down" }.to_owned(),
+        if is_forgotten { "forgotten" } else { link }.to_owned(),
         if region.lag_ms < 1000 { format!("{} ms", region.lag_ms) } else { time(region.lag_ms) },
         region.waiting.to_string(),
         equal.unwrap_or_else(|| "-".to_owned()),

@@ -101,10 +101,12 @@ fn link(cluster: &Cluster, verb: &str) {
     cluster.atoll_ok(&["dev", verb, "--data", &cluster.data().display().to_string()]);
 }
 
-/// Both take a write at the first attempt, once `atoll dev` has said that it is ready.
+/// Both are linked and take a write at the first attempt, once `atoll dev` has said that it is ready.
 fn ready_is_said_of_both(cluster: &Cluster, sites: &[Site; 2]) {
     eventually("it says so", PATIENCE, || cluster.log().contains("linked with region-2"));
     for site in sites {
+        let link = &site.call("GET", "regions", None, "").json()[0];
+        assert!(link["cluster"].is_string() || cluster.log().contains("not up yet"), "{link}");
         let url = format!("{}/v1/kv/first/write", site.url);
         let answer = site.http.send("PUT", &url, &[("x-atoll-timeout-ms", "30000")], b"v");
         assert_eq!(answer.unwrap().status, 204);
@@ -254,6 +256,10 @@ fn a_link_is_refused_with_its_cause() {
     two.until_idle();
 
     one.write("DELETE", "regions/region-2", "");
+    eventually("the list says so", PATIENCE, || {
+        let list = cluster.atoll_ok(&["region", "list", "--api-key", &cluster.admin_key()]);
+        list.contains("region-2  forgotten")
+    });
     two.until_refused("has forgotten");
     two.write("PUT", "kv/notes/late", "v");
     two.until("a write waits", |region| region["waiting"] == 1);
