@@ -20,6 +20,7 @@ fuzz *ARGS:
 nightly: (sim "20000")
     ATOLL_CASES=20 PROPTEST_CASES=5000 cargo test --release --locked --workspace
     tests/fuzz/run 60
+    tests/console/run
     tests/sessions/run all
     tests/chaos/run
     tests/chaos/run "hostile.py copies" regions.py
