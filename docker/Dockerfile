@@ -47,17 +47,14 @@ FROM ${RUST_IMAGE} AS builder
 WORKDIR /src
 COPY . .
 # A static binary brings its own C library. The explicit target keeps build scripts dynamic, which the
-# compiler's plugins need. The allocator is compiled for one size of pages: that of Arm kernels is 4, 16 or 64
-# KiB, and what is compiled for the largest runs on all. Where docker/make-profile has been run, the compiler knows
-# what a cluster spends its time in.
+# compiler's plugins need. Where docker/make-profile has been run, the compiler knows what a cluster spends its time in.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     target="$(rustc --print host-tuple)" \
-    && case "$target" in aarch64*) export JEMALLOC_SYS_WITH_LG_PAGE=16 ;; esac \
     && profile="$PWD/docker/atoll.profdata" \
     && if [ -e "$profile" ]; then profile="-C profile-use=$profile"; else profile=; fi \
     && RUSTFLAGS="-C target-feature=+crt-static $profile" \
-       cargo build --profile dist --features jemalloc --locked --target "$target" -p atoll-cli \
+       cargo build --profile dist --locked --target "$target" -p atoll-cli \
          -p membership-svc -p storage-node -p request-router -p anti-entropy-worker --bins \
     && for bin in atoll membership-svc storage-node request-router anti-entropy-worker; do \
          install -D -s "target/$target/dist/$bin" "/out/$bin" || exit 1; \

@@ -21,9 +21,8 @@ OUT = ROOT / "docker/rootfs/usr/share/doc/atoll"
 # What the image is built for.
 TARGETS = ["x86_64-unknown-linux-gnu", "aarch64-unknown-linux-gnu"]
 
-# The package with every binary's code, and the features with which it is shipped.
+# The package with every binary's code.
 PACKAGE = "atoll-cli"
-FEATURES = ("--features", f"{PACKAGE}/jemalloc")
 
 # How the files of licences begin, anywhere in a crate: some bring the sources of others.
 NAMES = ("LICENSE", "LICENCE", "COPYING", "COPYRIGHT", "NOTICE", "UNLICENSE")
@@ -39,11 +38,11 @@ def cargo(*args: str) -> str:
 def dependencies() -> list[dict]:
     """The crates in the binaries, on any target, as packages of `cargo metadata`. `uses` has the URLs of their own dependencies."""
     platforms = [arg for target in TARGETS for arg in ("--filter-platform", target)]
-    packages = json.loads(cargo("metadata", "--locked", "--format-version", "1", *FEATURES, *platforms))["packages"]
+    packages = json.loads(cargo("metadata", "--locked", "--format-version", "1", *platforms))["packages"]
     by_name = {(p["name"], p["version"]): p for p in packages}
     targets = [arg for target in TARGETS for arg in ("--target", target)]
     # The metadata also has the crates that only tests or other packages of the workspace need.
-    tree = cargo("tree", "--locked", "-e", "normal", "--prefix", "depth", "-f", " {p}", "-p", PACKAGE, *FEATURES, *targets)
+    tree = cargo("tree", "--locked", "-e", "normal", "--prefix", "depth", "-f", " {p}", "-p", PACKAGE, *targets)
     found, path = {}, []
     for depth, name, version in re.findall(r"^(\d+) (\S+) v(\S+)", tree, re.MULTILINE):
         package = found.setdefault((name, version), {**by_name[name, version], "uses": set()})

@@ -1,8 +1,8 @@
-//! jemalloc for every binary that this crate is linked into, with the feature `jemalloc`.
+//! jemalloc for every binary that this crate is linked into, on Linux and macOS.
 //!
-//! Records are allocated on one thread and freed on another, and the system's allocator is slow at
-//! that. Images and packages are compiled with the feature. Development builds go without it: it
-//! takes longer to compile than any other crate.
+//! Records are allocated on one thread and freed on another. The allocator of glibc is slow at that,
+//! and keeps about three times the memory. So every program has the feature `jemalloc` by default;
+//! `--no-default-features` selects the allocator of the system, for example for a heap profiler.
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

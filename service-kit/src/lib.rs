@@ -12,7 +12,7 @@
 //! | [`time`], [`rng`] | the only clock and the only random generator of a process |
 //! | [`readiness`], [`shutdown`] | start and stop of a process |
 //! | [`dormant`] | a future that is polled only after its own wake |
-//! | `allocator` | the allocator of shipped binaries, behind the feature `jemalloc` |
+//! | `allocator` | jemalloc, behind the feature `jemalloc` that every program has by default |
 //! | [`config`] | defaults < file < environment < flags, refused with one clear line |
 //! | `process` | CPU, memory and file descriptors of the process |
 //! | [`mod@metrics`], [`window`] | tables of metrics on an injected registry, and their recent values |
@@ -28,7 +28,7 @@
 //! | [`ring_watch`] | the newest snapshot of something that is long-polled, cached on disk |
 //! | [`launch`] | the `main` that all services share |
 
-#[cfg(feature = "jemalloc")]
+#[cfg(all(feature = "jemalloc", any(target_os = "linux", target_os = "macos")))]
 mod allocator;
 pub mod audit;
 pub mod auth;

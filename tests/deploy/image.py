@@ -33,7 +33,7 @@ def build_binaries(root: pathlib.Path) -> pathlib.Path:
     env = {**os.environ, "RUSTFLAGS": "-C target-feature=+crt-static"}
     packages = [arg for crate in ["atoll-cli", *(crate for crate, _ in SERVICES.values())] for arg in ("-p", crate)]
     # The explicit target keeps build scripts and procedural macros dynamic.
-    options = ["--profile", "dist", "--features", "jemalloc", "--locked", "--quiet", "--target", TARGET, "--bins",
+    options = ["--profile", "dist", "--locked", "--quiet", "--target", TARGET, "--bins",
                *(arg for setting in QUICK for arg in ("--config", setting))]
     command = ["cargo", "build", *options, *packages]
     subprocess.run(command, cwd=root, env=env, check=True)
