@@ -1,28 +1,27 @@
 import { BACKOFF_MS_BASE, BACKOFF_MS_MAX } from './limits.js';
+import { onAbort } from './signals.js';
 
 /** The pause after so many failures in a row, on top of the one that the server asks for. */
 export function backoffMs(failures: number, retryAfterMs = 0): number {
   return retryAfterMs + Math.random() * Math.min(BACKOFF_MS_BASE * 2 ** failures, BACKOFF_MS_MAX);
 }
 
-/** The first of `promises` to settle, or `undefined` after `ms`. It leaves no timer behind. */
+/** The first of `promises` to settle, or `undefined` after `ms`. It leaves no timer or listener behind. */
 export async function firstWithin<T>(promises: Iterable<Promise<T>>, ms: number, signal?: AbortSignal) {
   signal?.throwIfAborted();
-  // A signal of its own: Node.js warns if many calls listen to one.
-  const own = AbortSignal.any(signal ? [signal] : []);
   let wake = () => {};
   const woken = new Promise<undefined>((resolve) => {
     wake = () => resolve(undefined);
   });
   const timer = setTimeout(wake, Math.max(0, Math.ceil(ms)));
-  own.addEventListener('abort', wake);
+  const stopListening = onAbort(signal, wake);
   try {
     const first = await Promise.race([...promises, woken]);
     signal?.throwIfAborted();
     return first;
   } finally {
     clearTimeout(timer);
-    own.removeEventListener('abort', wake);
+    stopListening();
   }
 }
 

@@ -1,0 +1,21 @@
+// An application may pass one signal to all its calls. The client adds a single listener to that signal, because
+// Node.js warns at eleven. It does not use `AbortSignal.any`, whose results Node.js 20 keeps as long as their source.
+
+const callbacksOf = new WeakMap<AbortSignal, Set<() => void>>();
+
+function notify(this: AbortSignal): void {
+  for (const callback of callbacksOf.get(this) ?? []) callback();
+}
+
+/** Runs `callback` when `signal` aborts, or at once if it has aborted. Call the result to stop listening. */
+export function onAbort(signal: AbortSignal | undefined, callback: () => void): () => void {
+  if (!signal) return () => {};
+  if (signal.aborted) callback();
+  const callbacks = callbacksOf.get(signal) ?? new Set();
+  if (callbacks.size === 0) signal.addEventListener('abort', notify);
+  callbacksOf.set(signal, callbacks.add(callback));
+  return () => {
+    callbacks.delete(callback);
+    if (callbacks.size === 0) signal.removeEventListener('abort', notify);
+  };
+}
