@@ -19,7 +19,7 @@ import { BATCH_TIMEOUT_FACTOR, ROUNDS, TIMEOUT_MS_MAX } from './limits.js';
 import type { ChangeOptions, Quorum, TouchOptions, ValueOptions, WriteOptions } from './options.js';
 import { backoffMs, pause } from './pause.js';
 import { ReadResult, unquoted, type VersionFields, versionsOf, type WriteResult } from './results.js';
-import { checkedTimeout, type Transport } from './transport.js';
+import { type ApiRequest, checkedTimeout, type Transport } from './transport.js';
 
 interface WriteFields {
   context?: string | undefined;
@@ -104,7 +104,7 @@ async function sendLines(
   options: BatchOptions,
 ) {
   const idempotencyKey = lines.some((line) => line.idempotencyKey !== undefined) ? name : undefined;
-  const request = {
+  const request: ApiRequest = {
     method: 'POST',
     path: '/v1/batch',
     query: { r: options.r, w: options.w, durability: options.durability },
@@ -112,7 +112,7 @@ async function sendLines(
     body: utf8(lines.map((line) => `${line.text}\n`).join('')),
     idempotencyKey,
     isRepeated,
-    patienceShare: 0.5,
+    kind: 'batch',
   };
   const answer = await transport.send(request, options);
   const texts = textOf(answer.body)?.trimEnd().split('\n') ?? [];
@@ -122,7 +122,7 @@ async function sendLines(
       throw badAnswer('the answer has not one line for each operation', idempotencyKey);
     }
     line.inDoubt ||= answer.inDoubt;
-    line.result = decodeLine(line, { ...fields, status: fields.status });
+    line.result = decodeLine(line, { ...fields, status: fields.status }, idempotencyKey);
     line.inDoubt ||= errorOf(line)?.outcome === 'unknown';
   }
 }
@@ -158,14 +158,14 @@ function valueFields(value: Value, options: ValueOptions): object {
   };
 }
 
-function decodeLine(line: Line, fields: AnswerLine): BatchResult {
+function decodeLine(line: Line, fields: AnswerLine, batchKey: string | undefined): BatchResult {
   const { status, context } = fields;
   if (line.op === 'touch') {
     if (status < 300 || fields.code === 'not_found') return { ok: true, result: status < 300 };
   } else if (line.op !== 'get') {
     if (status < 300) return { ok: true, result: { context, etag: unquoted(fields.etag) } };
   } else if (status <= 300 || fields.code === 'not_found') {
-    const siblings = status === 404 ? [] : versionsOf(status === 300 ? fields.siblings : [fields]);
+    const siblings = status === 404 ? [] : versionsOf(status === 300 ? fields.siblings : [fields], batchKey);
     return { ok: true, result: new ReadResult(siblings, context) };
   }
   const failure = refusal(status, fields);

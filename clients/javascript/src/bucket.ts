@@ -165,8 +165,8 @@ export class Bucket {
    * The present state of an object, then each new one. Several changes may come as one, but the last is never missed.
    * After the first state, lost hosts and connections are waited out.
    */
-  async *watch(key: Key, options: WatchOptions = {}): AsyncGenerator<ReadResult, void> {
-    yield* watchStates(this.#transport, this.#getRequest(key, options), options);
+  watch(key: Key, options: WatchOptions = {}): AsyncGenerator<ReadResult, void> {
+    return watchStates(this.#transport, () => this.#getRequest(key, options), options);
   }
 
   #getRequest(key: Key, { r, pr, notfoundOk }: GetOptions): ApiRequest {

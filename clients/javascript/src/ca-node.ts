@@ -2,9 +2,13 @@
 
 import { Agent, fetch } from 'undici';
 
+/** Clients with the same CAs share their connections, as all clients without a CA do. */
+const agents = new Map<string, Agent>();
+
 /** A `fetch` that trusts `ca` and no other CA. */
 export function fetchTrusting(ca: string): typeof globalThis.fetch {
-  const dispatcher = new Agent({ connect: { ca } });
+  const dispatcher = agents.get(String(ca)) ?? new Agent({ connect: { ca } });
+  agents.set(String(ca), dispatcher);
   const trusting = (url: string, init: object) => fetch(url, { ...init, dispatcher });
   return trusting as unknown as typeof globalThis.fetch;
 }

@@ -1,30 +1,22 @@
-// One call: attempts at several endpoints, until one answers or the time is over.
+// One call: attempts at several endpoints, until one succeeds or the time is over. docs/retries.md has the rules.
 //
-// These are repeated:
-// - a refusal with 429, or with 503 unless the write may have been applied;
-// - a failed connection, a lost answer or a silent endpoint. Every write has a name, so it is applied once.
-//
-// A single write that missed its quorum half way is reported, and not repeated. A batch repeats such a line.
-//
-// An attempt at a silent endpoint stays in flight, and the first success counts. It may still apply a write that
-// another endpoint has refused. So a refusal is held back until all attempts have ended.
-//
-// With a fallback, a call that gets no answer from the first region goes on until that answers or is gone. It then
-// begins anew in the region in use.
+// An attempt begins when it has a connection slot. Until then nothing is sent, and the endpoint cannot fail.
 
+import { hasFreeSlot, type RequestKind, type Ticket, takeTicket } from './connections.js';
 import type { Endpoints } from './endpoints.js';
 import { AtollError, type Failure } from './error.js';
-import { type Answer, type Attempt, isUnanswered } from './exchange.js';
-import { ATTEMPTS, UNANSWERED_PAUSE_MS } from './limits.js';
+import { type Answer, type Attempt, type FailedAttempt, isUnanswered } from './exchange.js';
+import { ATTEMPTS, SEND_MARGIN_MS_MAX, UNANSWERED_PAUSE_MS, WAITING_MAX } from './limits.js';
 import { backoffMs, firstWithin } from './pause.js';
 import type { Regions } from './regions.js';
 
 export interface CallPlan {
-  /** The name of a write. A read has none. */
+  kind: RequestKind;
+  /** A read has none. */
   idempotencyKey: string | undefined;
   timeoutMs: number;
-  /** Time after which a silent endpoint counts as failed, and the next is asked too. */
-  patienceMs: number;
+  /** Time after which a silent endpoint counts as failed, and the next attempt starts. */
+  hedgeMs: number;
   graceMs: number;
   signal: AbortSignal | undefined;
   attempt(endpoint: string, remainingMs: number, isRepeated: boolean, signal: AbortSignal): Promise<Attempt>;
@@ -35,130 +27,255 @@ export interface CallAnswer extends Answer {
   inDoubt: boolean;
 }
 
-type Flight = Attempt & { endpoint: string };
+interface Place {
+  endpoint: string;
+  ticket: Ticket;
+}
+
+/** An attempt that has been sent. */
+interface Flight extends Place {
+  sentAt: number;
+  silentAt: number;
+  controller: AbortController;
+  result?: Attempt;
+}
 
 export class Call {
   readonly #plan: CallPlan;
   readonly #regions: Regions;
   readonly #deadline: number;
-  readonly #flights = new Map<string, Promise<Flight>>();
-  readonly #ended = new AbortController();
+  /** The call waits for a slot until this time. */
+  readonly #sendBy: number;
+  readonly #flights = new Set<Flight>();
+  /** The next attempt, while it waits for a slot. */
+  #waiting: Place | undefined;
   #endpoints: Endpoints | undefined;
   #order: string[] = [];
   /** Attempts at `#endpoints`. */
   #attempts = 0;
+  #failures = 0;
   #isRepeated = false;
-  /** True while the first region has a fallback, and gives this call no answer. */
+  /** True while the first region has a fallback, and gives this call no response. */
   #keepsTrying = false;
   #nextAttemptAt = 0;
-  #isRefused = false;
   #maybeApplied = false;
-  #failure: Failure | undefined;
+  /** A failure that is not retried. */
+  #final: Failure | undefined;
+  /** The most informative of the other failures. */
+  #retried: FailedAttempt | undefined;
+  #resume = () => {};
 
   constructor(plan: CallPlan, regions: Regions) {
     this.#plan = plan;
     this.#regions = regions;
     this.#deadline = performance.now() + plan.timeoutMs;
+    this.#sendBy = this.#deadline - Math.min(plan.timeoutMs / 10, SEND_MARGIN_MS_MAX);
   }
 
   async run(): Promise<CallAnswer> {
-    const { signal, graceMs, timeoutMs } = this.#plan;
+    const { signal } = this.#plan;
     signal?.throwIfAborted();
-    let onGone = () => {};
-    let gone = [
-      new Promise<'gone'>((resolve) => {
-        onGone = () => resolve('gone');
-      }),
-    ];
+    const onGone = () => {
+      this.#nextAttemptAt = 0;
+      this.#resume();
+    };
     this.#regions.onGone.add(onGone);
     try {
-      this.#launch();
-      while (this.#flights.size > 0 || this.#mayRepeat()) {
-        const mayRepeat = this.#mayRepeat();
-        const until = mayRepeat ? this.#nextAttemptAt : this.#deadline + graceMs;
-        const events = [...this.#flights.values(), ...gone];
-        const attempt = await firstWithin<Flight | 'gone'>(events, until - performance.now(), signal);
-        if (attempt === 'gone') {
-          gone = [];
-          this.#nextAttemptAt = 0;
-          continue;
-        }
-        if (attempt === undefined) {
-          for (const silent of this.#flights.keys()) this.#regions.noteSilence(silent, !mayRepeat);
-          if (!mayRepeat) break;
-          this.#launch();
-          continue;
-        }
-        this.#flights.delete(attempt.endpoint);
-        this.#noteEnd(attempt);
-        if ('answer' in attempt) return { ...attempt.answer, inDoubt: this.#inDoubt() };
-        this.#noteFailure(attempt.failure, attempt.unanswered);
+      this.#prepare();
+      for (;;) {
+        if (this.#waiting?.ticket.state === 'granted') this.#send(this.#waiting);
+        const wakeAt = this.#nextEventAt();
+        if (wakeAt === undefined) throw this.#giveUp();
+        const event = new Promise<void>((resolve) => {
+          this.#resume = resolve;
+        });
+        await firstWithin([event], wakeAt - performance.now(), signal);
+        const answer = this.#checkFlights();
+        if (answer) return { ...answer, inDoubt: this.#inDoubt() };
+        if (this.#waiting) this.#checkWait(this.#waiting);
+        if (!this.#waiting && this.#mayRepeat() && performance.now() >= this.#nextAttemptAt) this.#prepare();
       }
-      const isSettled = this.#isRefused || this.#flights.size === 0;
-      const timeout = { code: 'timeout', detail: `no answer within ${timeoutMs} ms`, retryable: true };
-      const outcome = this.#inDoubt() ? 'unknown' : 'not_applied';
-      throw new AtollError({ ...((isSettled && this.#failure) || timeout), outcome }, this.#plan.idempotencyKey);
     } finally {
       this.#regions.onGone.delete(onGone);
-      this.#ended.abort();
+      this.#stopWaiting();
+      for (const flight of this.#flights) this.#cancel(flight);
     }
   }
 
-  /** Starts an attempt at the next endpoint that has none in flight. */
-  #launch(): void {
+  /** When to look at the call again if nothing happens, or `undefined` if it has failed. */
+  #nextEventAt(): number | undefined {
+    const now = performance.now();
+    const end = this.#deadline + this.#plan.graceMs;
+    const times = now < end ? [...this.#flights].map((flight) => Math.min(flight.silentAt, end)) : [];
+    if (this.#waiting) times.push(Math.min(now + this.#plan.hedgeMs, this.#sendBy));
+    else if (this.#mayRepeat()) times.push(this.#nextAttemptAt);
+    return times.length > 0 ? Math.min(...times) : undefined;
+  }
+
+  /** Chooses the endpoint of the next attempt, and asks for a slot there. */
+  #prepare(): void {
     this.#regions.lookForFirst();
     if (this.#endpoints !== this.#regions.inUse) {
       this.#endpoints = this.#regions.inUse;
       this.#order = this.#endpoints.nextOrder();
       this.#attempts = 0;
     }
-    const now = performance.now();
-    this.#nextAttemptAt = now + this.#plan.patienceMs;
-    const endpoint = this.#order.find((url) => !this.#flights.has(url));
-    if (endpoint === undefined) return;
-    this.#order.push(...this.#order.splice(this.#order.indexOf(endpoint), 1));
-    const remainingMs = Math.max(1, Math.floor(this.#deadline - now));
-    const attempt = this.#plan.attempt(endpoint, remainingMs, this.#isRepeated, this.#ended.signal);
-    this.#attempts++;
-    this.#isRepeated = true;
-    this.#keepsTrying = this.#regions.mayLeave(endpoint);
-    this.#flights.set(
-      endpoint,
-      attempt.then((ended) => ({ ...ended, endpoint })),
+    const [endpoint] = this.#candidates();
+    if (endpoint === undefined) this.#nextAttemptAt = performance.now() + this.#plan.hedgeMs;
+    else this.#waitAt(hasFreeSlot(endpoint, this.#kind) ? endpoint : (this.#otherEndpoint(endpoint) ?? endpoint));
+  }
+
+  /** The endpoints that may get another attempt. A single endpoint may be a load balancer, so it gets two. */
+  #candidates(): string[] {
+    const openMax = this.#order.length === 1 ? 2 : 1;
+    return this.#order.filter((url) => [...this.#flights].filter(({ endpoint }) => endpoint === url).length < openMax);
+  }
+
+  get #kind(): RequestKind {
+    return this.#plan.kind === 'call' && this.#flights.size > 0 ? 'hedge' : this.#plan.kind;
+  }
+
+  /** An endpoint that is a better choice than the queue of `endpoint`. */
+  #otherEndpoint(endpoint: string): string | undefined {
+    const hasFailed = this.#endpoints?.isAvoided(endpoint);
+    return this.#candidates().find(
+      (url) => url !== endpoint && !this.#endpoints?.isAvoided(url) && (hasFailed || hasFreeSlot(url, this.#kind)),
     );
   }
 
-  #noteEnd(attempt: Flight): void {
-    const { endpoint } = attempt;
+  #waitAt(endpoint: string): void {
+    this.#stopWaiting();
+    const ticket = takeTicket(endpoint, this.#kind, () => this.#resume());
+    if (ticket) this.#waiting = { endpoint, ticket };
+    else {
+      const detail = `${WAITING_MAX} calls of this process already wait for ${endpoint}; start fewer calls at once`;
+      this.#final = { code: 'overloaded', detail, outcome: 'not_applied', retryable: true };
+    }
+  }
+
+  /** Leaves the queue if it is too late, or if the endpoint is no longer the best choice. */
+  #checkWait({ endpoint, ticket }: Place): void {
+    if (performance.now() >= this.#sendBy) {
+      this.#stopWaiting();
+      this.#nextAttemptAt = Infinity;
+    } else if (this.#endpoints !== this.#regions.inUse || ticket.state === 'revoked') this.#stopWaiting();
+    else if (ticket.state === 'waiting' || this.#endpoints.isAvoided(endpoint)) {
+      const other = this.#otherEndpoint(endpoint);
+      if (other !== undefined) this.#waitAt(other);
+    }
+  }
+
+  #stopWaiting(): void {
+    this.#waiting?.ticket.release('unused');
+    this.#waiting = undefined;
+  }
+
+  #send({ endpoint, ticket }: Place): void {
+    const sentAt = performance.now();
+    const silentAt = sentAt + this.#plan.hedgeMs;
+    const flight: Flight = { endpoint, ticket, sentAt, silentAt, controller: new AbortController() };
+    const remainingMs = Math.max(1, Math.floor(Math.min(this.#deadline - sentAt, ticket.turnMs)));
+    void this.#plan.attempt(endpoint, remainingMs, this.#isRepeated, flight.controller.signal).then((result) => {
+      flight.result = result;
+      ticket.release('failure' in result && result.isConnectionLimit ? 'refused' : 'used');
+      this.#resume();
+    });
+    this.#flights.add(flight);
+    this.#waiting = undefined;
+    this.#order.push(...this.#order.splice(this.#order.indexOf(endpoint), 1));
+    this.#attempts++;
+    this.#isRepeated = true;
+    this.#keepsTrying = this.#regions.mayLeave(endpoint);
+    this.#nextAttemptAt = silentAt;
+  }
+
+  #cancel(flight: Flight): void {
+    this.#flights.delete(flight);
+    flight.ticket.release('used');
+    flight.controller.abort();
+  }
+
+  /** Handles the attempts that have ended, lost their slot or become silent. Returns the first success. */
+  #checkFlights(): Answer | undefined {
+    for (const flight of this.#flights) {
+      const { endpoint, ticket, result } = flight;
+      if (result) {
+        this.#flights.delete(flight);
+        this.#noteEnd(endpoint, result);
+        if ('answer' in result) return result.answer;
+        this.#noteFailure(result, ticket);
+      } else if (ticket.state === 'revoked') {
+        this.#cancel(flight);
+        this.#attempts--;
+        this.#nextAttemptAt = 0;
+      } else if (performance.now() >= flight.silentAt) {
+        flight.silentAt = performance.now() + this.#plan.hedgeMs;
+        this.#regions.noteSilence(endpoint);
+      }
+    }
+    return undefined;
+  }
+
+  #noteEnd(endpoint: string, attempt: Attempt): void {
     this.#keepsTrying = isUnanswered(attempt) && this.#regions.mayLeave(endpoint) && !this.#regions.isOnFallback;
     if (isUnanswered(attempt)) this.#regions.noteFailure(endpoint);
     else this.#regions.noteAnswer(endpoint);
     // The next poll of a watch would show only at its end that the region is there.
-    if (this.#keepsTrying && this.#plan.patienceMs === Infinity) this.#regions.noteSilence(endpoint);
+    if (this.#keepsTrying && this.#plan.kind === 'watch') this.#regions.noteSilence(endpoint);
   }
 
-  #noteFailure(failure: Failure, unanswered: boolean): void {
+  #noteFailure(attempt: FailedAttempt, ticket: Ticket): void {
+    const { failure } = attempt;
     const isRead = this.#plan.idempotencyKey === undefined;
     this.#maybeApplied ||= failure.outcome === 'unknown';
-    if (this.#isRefused) return;
-    // A refusal says more than a host that is away.
-    if (!unanswered || this.#failure?.status === undefined) this.#failure = failure;
-    const isBusy = failure.status === 429 || (failure.status === 503 && (isRead || failure.outcome === 'not_applied'));
-    this.#isRefused = !unanswered && !isBusy;
-    // The other attempts of a read can change nothing.
-    if (this.#isRefused && isRead) this.#flights.clear();
-    const askedMs = failure.status === 429 ? failure.retryAfterMs : 0;
-    const shortMs = this.#attempts < this.#order.length ? 0 : UNANSWERED_PAUSE_MS;
-    this.#nextAttemptAt = performance.now() + (this.#keepsTrying ? shortMs : backoffMs(this.#attempts, askedMs));
+    this.#stopWaiting();
+    if (!isRetried(attempt, isRead)) {
+      this.#final ??= failure;
+      // Another attempt of a write may still succeed, so only a read ends at once.
+      if (isRead) for (const flight of this.#flights) this.#cancel(flight);
+      return;
+    }
+    if (!this.#retried || rank(attempt) >= rank(this.#retried)) this.#retried = attempt;
+    // The call goes back to waiting for a connection of this process. The refused slot observes Retry-After.
+    const isQueuedAgain = attempt.isConnectionLimit && ticket.isShared;
+    if (isQueuedAgain) this.#attempts--;
+    const hasUntried = this.#attempts < this.#order.length;
+    const askedMs = !isQueuedAgain && (failure.status === 429 || !hasUntried) ? failure.retryAfterMs : 0;
+    const shortMs = hasUntried ? 0 : UNANSWERED_PAUSE_MS;
+    this.#nextAttemptAt = performance.now() + (this.#keepsTrying ? shortMs : backoffMs(++this.#failures, askedMs));
   }
 
   #mayRepeat(): boolean {
     const hasMoved = this.#endpoints !== this.#regions.inUse;
     const hasAttempts = hasMoved || this.#keepsTrying || this.#attempts < Math.max(ATTEMPTS, this.#order.length);
-    return !this.#isRefused && hasAttempts && Math.max(this.#nextAttemptAt, performance.now()) < this.#deadline;
+    return !this.#final && hasAttempts && Math.max(this.#nextAttemptAt, performance.now()) < this.#deadline;
   }
 
   #inDoubt(): boolean {
     return this.#plan.idempotencyKey !== undefined && (this.#maybeApplied || this.#flights.size > 0);
   }
+
+  #giveUp(): AtollError {
+    const { timeoutMs, idempotencyKey } = this.#plan;
+    for (const { endpoint, sentAt } of this.#flights) {
+      // An attempt that was sent late had too little time to show that its endpoint is silent.
+      if (this.#deadline - sentAt >= timeoutMs / 4) this.#regions.noteSilence(endpoint, true);
+    }
+    const isOpen = this.#flights.size > 0;
+    const detail = isOpen
+      ? `no response within ${timeoutMs} ms`
+      : `no connection became free within ${timeoutMs} ms; start fewer calls at once, or raise timeoutMs`;
+    const failure = this.#final ?? (isOpen ? undefined : this.#retried?.failure);
+    const outcome = this.#inDoubt() ? 'unknown' : 'not_applied';
+    return new AtollError({ ...(failure ?? { code: 'timeout', detail, retryable: true }), outcome }, idempotencyKey);
+  }
+}
+
+function isRetried({ failure, source }: FailedAttempt, isRead: boolean): boolean {
+  if (source !== 'router' || !failure.retryable) return failure.retryable;
+  return [421, 429, 503].includes(failure.status ?? 0) && (isRead || failure.outcome === 'not_applied');
+}
+
+function rank({ source }: FailedAttempt): number {
+  return ['network', 'proxy', 'router'].indexOf(source);
 }

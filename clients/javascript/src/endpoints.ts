@@ -22,6 +22,10 @@ export class Endpoints {
     return [...good.slice(first), ...good.slice(0, first), ...avoided];
   }
 
+  isAvoided(url: string): boolean {
+    return (this.#avoidedUntil.get(url) ?? 0) > performance.now();
+  }
+
   markFailed(url: string): void {
     this.#avoidedUntil.set(url, performance.now() + AVOID_MS);
   }

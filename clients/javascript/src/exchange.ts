@@ -9,46 +9,79 @@ export interface Answer {
   body: Bytes;
 }
 
-/** `unanswered` is true if the failure does not come from a router. */
-export type Attempt = { answer: Answer } | { failure: Failure; unanswered: boolean };
-
-export function isUnanswered(attempt: Attempt): boolean {
-  return 'failure' in attempt && attempt.unanswered;
+export interface FailedAttempt {
+  failure: Failure;
+  /** A router sends a problem document. Any other error response counts as a proxy's. */
+  source: 'network' | 'proxy' | 'router';
+  /** True if the router had too many connections to accept this one. */
+  isConnectionLimit: boolean;
 }
 
-/** Sends a request and reads its whole answer. It never throws. */
+export type Attempt = { answer: Answer } | FailedAttempt;
+
+/** True if no router seems to be behind the endpoint. */
+export function isUnanswered(attempt: Attempt): boolean {
+  if ('answer' in attempt || attempt.source === 'router') return false;
+  return attempt.source === 'network' || [502, 503, 504].includes(attempt.failure.status ?? 0);
+}
+
+/** Sends a request and reads its whole response. It never throws. */
 export async function exchange(send: typeof fetch, url: string, init: RequestInit): Promise<Attempt> {
   let answer: Answer;
   try {
     const response = await send(url, { ...init, cache: 'no-store', redirect: 'manual' });
     answer = { status: response.status, headers: response.headers, body: new Uint8Array(await response.arrayBuffer()) };
   } catch (error) {
-    return { failure: unreachable(url, error), unanswered: true };
+    return unreachable(new URL(url), error);
   }
-  const { status, headers } = answer;
+  const { status, headers, body } = answer;
   if ((status >= 200 && status <= 300) || status === 304) return { answer };
-  const isProblem = headers.get('content-type') === 'application/problem+json';
-  const problem = (isProblem && parseObject<Problem>(textOf(answer.body))) || {};
+  const isProblem = headers.get('content-type')?.startsWith('application/problem+json');
+  const parsed = isProblem ? parseObject<Problem>(textOf(body)) : undefined;
+  const problem = typeof parsed?.code === 'string' ? parsed : undefined;
   // A missing object is a result of a read or a touch. Any other 404 is about the route.
-  if (problem.code === 'not_found' && (init.method === 'GET' || init.method === 'PATCH')) return { answer };
-  const failure = refusal(status, { ...problem, retry_after_s: Number(headers.get('retry-after')) });
-  return { failure, unanswered: problem.code === undefined && status >= 502 && status <= 504 };
+  if (problem?.code === 'not_found' && (init.method === 'GET' || init.method === 'PATCH')) return { answer };
+  const failure = refusal(status, { ...problem, retry_after_s: Math.max(0, Number(headers.get('retry-after'))) });
+  if (problem) {
+    const isConnectionLimit = failure.code === 'overloaded' && /connections/.test(failure.detail);
+    return { failure, source: 'router', isConnectionLimit };
+  }
+  // Older routers refuse a connection with an empty 503.
+  const isConnectionLimit = status === 503 && body.length === 0 && failure.retryAfterMs === 1000;
+  return { failure, source: 'proxy', isConnectionLimit };
 }
 
-function unreachable(url: string, error: unknown): Failure {
+function unreachable(url: URL, error: unknown): FailedAttempt {
   const reason = error instanceof Error && error.cause instanceof Error ? error.cause : error;
-  return {
+  // Applications log errors, and the path has the key, which may be a session ID. Some `fetch` functions quote it.
+  const text = String(reason instanceof AggregateError ? reason.errors[0] : reason);
+  const failure: Failure = {
     code: 'unreachable',
-    detail: `${new URL(url).origin} did not answer: ${reason instanceof AggregateError ? reason.errors[0] : reason}`,
+    detail: `${url.origin} did not answer: ${text.replaceAll(url.pathname + url.search, '')}`,
     outcome: neverConnected(reason) ? 'not_applied' : 'unknown',
     retryable: true,
-    cause: error,
+    cause: quotesRequest(error, url.pathname) ? undefined : error,
   };
+  // A router that has no capacity for a TLS handshake closes the connection.
+  return { failure, source: 'network', isConnectionLimit: isClosedInHandshake(reason) };
+}
+
+/** True if an error or one of its causes has the path, or raw bytes of a response, which may echo the API key. */
+function quotesRequest(error: unknown, path: string, depth = 4): boolean {
+  if (typeof error === 'string') return error.includes(path);
+  if (typeof error !== 'object' || error === null || depth === 0) return false;
+  const { message, cause, data } = Object(error);
+  return Boolean(data) || [message, cause, ...Object.values(error)].some((one) => quotesRequest(one, path, depth - 1));
 }
 
 /** True if the request certainly did not leave. Only Node.js tells: in a browser all failures look alike. */
 function neverConnected(reason: unknown): boolean {
   if (reason instanceof AggregateError) return reason.errors.every(neverConnected);
   const { code, syscall } = Object(reason);
-  return ['connect', 'getaddrinfo'].includes(syscall) || /CERT|UNABLE_TO_VERIFY|CONNECT_TIMEOUT/.test(code);
+  const handshake = /CERT|UNABLE_TO_VERIFY|CONNECT_TIMEOUT|SSL.*(WRONG_VERSION|PROTOCOL|HANDSHAKE|PACKET_LENGTH)/;
+  return ['connect', 'getaddrinfo'].includes(syscall) || handshake.test(code) || isClosedInHandshake(reason);
+}
+
+function isClosedInHandshake(reason: unknown): boolean {
+  return reason instanceof Error && reason.message.includes('before secure TLS connection was established');
 }

@@ -7,7 +7,7 @@ export const TIMEOUT_MS_DEFAULT = 2_000;
 export const TIMEOUT_MS_MAX = 60_000;
 
 /** Wait beyond the deadline, so that the server's own refusal arrives with its outcome. */
-export const GRACE_MS = 200;
+export const GRACE_MS = 250;
 
 /** The same for batches and watches, whose answers often come at the deadline. */
 export const SLOW_GRACE_MS = 2_000;
@@ -15,11 +15,41 @@ export const SLOW_GRACE_MS = 2_000;
 /** Attempts of one call, unless there are more endpoints. More only add load to a cluster in trouble. */
 export const ATTEMPTS = 3;
 
-/** Longest wait for a silent endpoint before another is asked too. A frozen host accepts connections. */
-export const PATIENCE_MS_MAX = 1_000;
+/** The shortest hedge delay, unless the timeout is under twice as much. Earlier hedges would load a busy cluster. */
+export const HEDGE_MS_MIN = 1_000;
 
-/** Time for which a failed endpoint is asked last. If it is still frozen then, calls are slow for a second. */
-export const AVOID_MS = 10_000;
+/**
+ * Requests in flight from this process to one router, which accepts 256 connections per address by default. There are
+ * `initial` slots, and one more every `growthMs`, up to `max`. A refused connection leaves at least `min`.
+ *
+ * Without watches that makes at most 128, and eight processes that start calls together all get connections. Hedges
+ * have their own slots, because frozen attempts may hold all others. Watches are limited only after a refusal, because
+ * a watch without a connection reports changes late.
+ */
+export const SLOTS = {
+  call: { initial: 32, min: 32, max: 88, growthMs: 20 },
+  hedge: { initial: 8, min: 8, max: 16, growthMs: 20 },
+  batch: { initial: 8, min: 8, max: 24, growthMs: 20 },
+  watch: { initial: Infinity, min: 16, max: Infinity, growthMs: 1_000 },
+};
+
+/** After a refused connection, each kind keeps half of the slots in use, and at most a quarter of the router's 256. */
+export const SLOTS_AFTER_REFUSAL_MAX = 64;
+
+/** The slots then do not change for this time. Node.js closes idle connections after 4 s, which lets others in. */
+export const SLOTS_FROZEN_MS = 5_000;
+
+/** The slot of a refused connection stays unused for this time, which is the router's Retry-After. */
+export const REFUSED_SLOT_MS = 1_000;
+
+/** Requests of one kind that wait for one router; more fail with `overloaded`. Sending as many takes about 10 s. */
+export const WAITING_MAX = 32_768;
+
+/** A waiting call gives up a tenth of its timeout early, at most this much. Sent later, it would end as `unknown`. */
+export const SEND_MARGIN_MS_MAX = 200;
+
+/** Time for which a failed endpoint is asked last. If it is still frozen then, calls pay the hedge delay. */
+export const AVOID_MS = 30_000;
 
 /** The first region is gone only if it fails for this long. The restart of a host behind a balancer moves nobody. */
 export const GONE_AFTER_MS = 500;
@@ -60,3 +90,6 @@ export const WATCH_POLL_MS = 20_000;
 
 /** The same with a fallback. A watch follows the client back to the first region after it. */
 export const WATCH_POLL_WITH_FALLBACK_MS = 5_000;
+
+/** The same while watches take turns on too few connections. A shorter turn means more requests. */
+export const WATCH_TURN_MS = 500;

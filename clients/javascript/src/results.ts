@@ -113,7 +113,8 @@ export function readResult(answer: Answer, idempotencyKey?: string): ReadResult 
   if (answer.status === 404 || answer.status === 204) return new ReadResult([], context);
   if (context === undefined) throw badAnswer('the answer has no context', idempotencyKey);
   if (answer.status !== 300) return new ReadResult([new Version(headerFields(answer.headers), answer.body)], context);
-  return new ReadResult(versionsOf(parseObject<{ siblings: unknown }>(textOf(answer.body))?.siblings), context);
+  const siblings = parseObject<{ siblings: unknown }>(textOf(answer.body))?.siblings;
+  return new ReadResult(versionsOf(siblings, idempotencyKey), context);
 }
 
 export function writeResult(answer: Answer, idempotencyKey: string): WriteResult {
@@ -128,9 +129,13 @@ export function touchResult({ status }: Answer, idempotencyKey: string): boolean
   return status === 204;
 }
 
-export function versionsOf(siblings: unknown): Version[] {
-  if (!Array.isArray(siblings)) throw badAnswer('the answer has no siblings');
-  return siblings.map((fields) => new Version(fields));
+/** With a key, `siblings` came in the response to that write. */
+export function versionsOf(siblings: unknown, idempotencyKey: string | undefined): Version[] {
+  try {
+    return (siblings as VersionFields[]).map((fields) => new Version(fields));
+  } catch {
+    throw badAnswer('the versions in the answer cannot be parsed', idempotencyKey);
+  }
 }
 
 function headerFields(headers: Headers): VersionFields {

@@ -4,7 +4,7 @@ import { Call, type CallAnswer } from './call.js';
 import { type Bytes, encodeHeaders, type Query, withQuery } from './encoding.js';
 import { invalid } from './error.js';
 import { exchange } from './exchange.js';
-import { GRACE_MS, PATIENCE_MS_MAX, SLOW_GRACE_MS, TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX } from './limits.js';
+import { GRACE_MS, HEDGE_MS_MIN, SLOW_GRACE_MS, TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX } from './limits.js';
 import type { CallOptions } from './options.js';
 import { Regions } from './regions.js';
 
@@ -30,8 +30,8 @@ export interface ApiRequest {
   idempotencyKey?: string | undefined;
   /** True if an earlier call may have sent the same write. */
   isRepeated?: boolean;
-  /** Set if silence is normal: the share of the timeout after which another endpoint is asked too. */
-  patienceShare?: number;
+  /** Set for requests whose responses normally take long. */
+  kind?: 'batch' | 'watch';
 }
 
 export class Transport {
@@ -57,7 +57,7 @@ export class Transport {
 
   /** The answer to `request`. A refusal is thrown. */
   async send(request: ApiRequest, options: CallOptions): Promise<CallAnswer> {
-    const { method, idempotencyKey, patienceShare, body = null } = request;
+    const { method, idempotencyKey, kind = 'call', body = null } = request;
     const timeoutMs = checkedTimeout(options.timeoutMs ?? this.timeoutMs);
     const target = withQuery(request.path, request.query);
     const common = encodeHeaders({ ...request.headers, ...this.#authorization, 'idempotency-key': idempotencyKey });
@@ -68,11 +68,14 @@ export class Transport {
       if (idempotencyKey !== undefined && (isRepeated || request.isRepeated)) headers['x-atoll-repeated'] = 'true';
       return exchange(send, endpoint + target, { method, headers, body, signal });
     };
-    const times =
-      patienceShare === undefined
-        ? { patienceMs: Math.min(timeoutMs / 2, PATIENCE_MS_MAX), graceMs: GRACE_MS }
-        : { patienceMs: timeoutMs * patienceShare, graceMs: SLOW_GRACE_MS };
-    return new Call({ idempotencyKey, timeoutMs, ...times, signal: options.signal, attempt }, this.regions).run();
+    const hedgeMs = {
+      call: Math.min(Math.max(timeoutMs / 10, HEDGE_MS_MIN), timeoutMs / 2),
+      batch: timeoutMs / 2,
+      watch: Infinity,
+    }[kind];
+    const graceMs = kind === 'call' ? GRACE_MS : SLOW_GRACE_MS;
+    const { signal } = options;
+    return new Call({ kind, idempotencyKey, timeoutMs, hedgeMs, graceMs, signal, attempt }, this.regions).run();
   }
 
   async #fetch(): Promise<typeof fetch> {

@@ -6,29 +6,56 @@ import { WATCH_POLL_MS, WATCH_POLL_WITH_FALLBACK_MS } from './limits.js';
 import type { WatchOptions } from './options.js';
 import { backoffMs, pause } from './pause.js';
 import { contextOf, type ReadResult, readResult } from './results.js';
+import { onAbort } from './signals.js';
 import type { ApiRequest, Transport } from './transport.js';
 
-export async function* watchStates(transport: Transport, get: ApiRequest, options: WatchOptions) {
-  let { context } = options;
-  if (context === undefined) {
-    const present = readResult(await transport.send(get, options));
-    context = present.context;
-    yield present;
+export function watchStates(
+  transport: Transport,
+  request: () => ApiRequest,
+  options: WatchOptions,
+): AsyncGenerator<ReadResult, void> {
+  const stop = new AbortController();
+  const returned = Symbol();
+
+  async function* generate() {
+    const get = request();
+    let { context } = options;
+    for (let isFirst = context === undefined; ; isFirst = false) {
+      let state: ReadResult;
+      // No listener stays across a `yield`, where the application may abandon the iterator.
+      const stopListening = onAbort(options.signal, () => stop.abort(options.signal?.reason));
+      try {
+        state = isFirst
+          ? readResult(await transport.send(get, { ...options, signal: stop.signal }))
+          : await nextState(transport, get, context, stop.signal);
+      } catch (error) {
+        if (error === returned) return;
+        throw error;
+      } finally {
+        stopListening();
+      }
+      context = state.context;
+      yield state;
+    }
   }
-  for (;;) {
-    const state = await nextState(transport, get, context, options.signal);
-    context = state.context;
-    yield state;
-  }
+
+  // A generator queues `return` behind a pending `next`, which would poll until the key changes.
+  const states = generate();
+  const finish = states.return.bind(states);
+  states.return = (value) => {
+    stop.abort(returned);
+    return finish(value);
+  };
+  return states;
 }
 
 async function nextState(
   transport: Transport,
   get: ApiRequest,
-  seen?: string,
-  signal?: AbortSignal,
+  seen: string | undefined,
+  signal: AbortSignal,
 ): Promise<ReadResult> {
-  const poll = { ...get, query: { ...get.query, watch: true }, patienceShare: Infinity };
+  const poll: ApiRequest = { ...get, query: { ...get.query, watch: true }, kind: 'watch' };
   const timeoutMs = transport.regions.hasFallback ? WATCH_POLL_WITH_FALLBACK_MS : WATCH_POLL_MS;
   let context = seen;
   let failures = 0;

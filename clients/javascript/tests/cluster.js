@@ -1,4 +1,4 @@
-// A real `atoll dev` of three hosts, or of two regions with one host each, on free ports and in a folder of its own.
+// A real `atoll dev` of one or three hosts, or of two regions with one host each, on free ports and in a folder of its own.
 
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
@@ -54,16 +54,19 @@ export async function eventually(check) {
   }
 }
 
+export const times = (count, make) => Array.from({ length: count }, (_, n) => make(n));
+
 export class Cluster {
-  static async start({ secure = false, twoRegions = false } = {}) {
+  static async start({ secure = false, twoRegions = false, oneHost = false } = {}) {
     const cluster = new Cluster();
     cluster.folder = await mkdtemp(join(tmpdir(), 'atoll-js-'));
     cluster.data = join(cluster.folder, '.atoll-dev');
-    const hosts = twoRegions ? [0, 2000] : [0, 100, 200];
+    const hosts = twoRegions ? [0, 2000] : oneHost ? [0] : [0, 100, 200];
     const base = await reservePorts(hosts);
     cluster.endpoints = hosts.map((host) => `http${secure ? 's' : ''}://127.0.0.1:${base + host}`);
     const words = ['dev', '--base-port', String(base), '--data', cluster.data, ...(secure ? ['--secure'] : [])];
-    if (twoRegions) words.push('--regions', '2', '--hosts', '1');
+    if (twoRegions) words.push('--regions', '2');
+    if (twoRegions || oneHost) words.push('--hosts', '1');
     const child = spawn(BINARY, words, { stdio: ['ignore', 'pipe', 'pipe'] });
     process.once('exit', () => child.kill('SIGINT'));
     for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1));

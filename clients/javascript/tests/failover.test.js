@@ -1,3 +1,5 @@
+// Failures on a real cluster: a repeated write is applied once. retries.test.js has the rules of retries.
+
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { Cluster, collect, eventually, texts } from './cluster.js';
@@ -30,25 +32,16 @@ test('a batch whose answer is lost is applied once', async (t) => {
   assert.deepEqual([put.ok, proxy.lost, texts(await direct.get('batch'))], [true, 1, ['newer']]);
 });
 
-/** Increments a counter in a batch. The first router does it, and its line says that it may have. */
-async function incrementInDoubt(t, key, nextEndpoint) {
-  const line = JSON.stringify({ status: 504, code: 'timeout', outcome: 'unknown', retryable: true });
+test('a line in doubt is repeated, and counts once', async (t) => {
+  // The first router applies the change, but the client is told that it may have.
+  const line = JSON.stringify({ status: 504, code: 'deadline_exceeded', outcome: 'unknown', retryable: true });
   const answer = `HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n${line}\n`;
   const proxy = await losingProxy(t, first, (socket) => socket.end(answer));
-  const client = cluster.client({ endpoints: [proxy.url, nextEndpoint] });
-  const [result] = await client.batch([{ op: 'change', bucket: 'failover', key, change: { increment: 1 } }]);
-  assert.equal(proxy.lost, 1);
-  return result;
-}
-
-test('a line in doubt is repeated, and counts once', async (t) => {
-  const { ok } = await incrementInDoubt(t, 'repeated', second);
-  assert.deepEqual([ok, (await direct.get('repeated')).json()], [true, 1]);
-});
-
-test('a line stays in doubt if its repetition is refused', async (t) => {
-  const { error } = await incrementInDoubt(t, 'refused', `${second}/wrong`);
-  assert.deepEqual([error.code, error.outcome], ['unknown_route', 'unknown']);
+  const client = cluster.client({ endpoints: [proxy.url, second] });
+  const [{ ok }] = await client.batch([
+    { op: 'change', bucket: 'failover', key: 'repeated', change: { increment: 1 } },
+  ]);
+  assert.deepEqual([ok, proxy.lost, (await direct.get('repeated')).json()], [true, 1, 1]);
 });
 
 test('if all answers are lost, the error names the write for a repetition', async (t) => {
@@ -60,33 +53,6 @@ test('if all answers are lost, the error names the write for a repetition', asyn
   await direct.update('named', () => 'newer');
   await direct.put('named', 'older', { idempotencyKey: error.idempotencyKey });
   assert.deepEqual(texts(await direct.get('named')), ['newer']);
-  await assert.rejects(via(proxy.url).get('named'), { code: 'unreachable', outcome: 'not_applied' });
-});
-
-test('a refusal after a lost answer promises nothing', async (t) => {
-  const proxy = await losingProxy(t, first);
-  await assert.rejects(via(proxy.url, `${second}/wrong`).put('doubt', 'v'), {
-    code: 'unknown_route',
-    outcome: 'unknown',
-  });
-});
-
-test('a silent endpoint is passed over, or ends in a timeout', async (t) => {
-  const proxy = await losingProxy(t, first, () => {});
-  await via(proxy.url, second).put('silent', 'v');
-  assert.deepEqual(texts(await direct.get('silent')), ['v']);
-  const timeout = { code: 'timeout', outcome: 'unknown', retryable: true };
-  await assert.rejects(via(proxy.url).put('silent', 'w', { timeoutMs: 200 }), timeout);
-});
-
-test("a gateway's error is passed over, and a foreign page is no value", async (t) => {
-  const answering = (status) => (socket) => socket.end(`HTTP/1.1 ${status} X\r\nconnection: close\r\n\r\n<html>`);
-  const gateway = await losingProxy(t, first, answering(502));
-  await via(gateway.url, second).put('gateway', 'v');
-  await assert.rejects(via(gateway.url).put('gateway', 'w'), { code: 'http_502', outcome: 'unknown' });
-  const page = await losingProxy(t, first, answering(200));
-  await assert.rejects(via(page.url).get('gateway'), { code: 'bad_answer' });
-  await assert.rejects(via(page.url).delete('gateway'), { code: 'bad_answer', outcome: 'unknown' });
 });
 
 test('calls and watches go on while a host is stopped', async () => {

@@ -74,10 +74,8 @@ describe('while the first region is gone', { concurrency: true }, () => {
     assert.match(second.sent, /x-atoll-repeated: true/);
   });
 
-  test('without the fallback a write stays in doubt, and the first region is found again', async (t) => {
+  test('without the fallback, the first region is found again', async (t) => {
     const first = await way(t, 0, lose);
-    const client = via([first], { url: `${cluster.endpoints[1]}/wrong` });
-    await assert.rejects(client.bucket('doubt').put('l', 'v'), { code: 'unknown_route', outcome: 'unknown' });
     const lost = via([first], await way(t, 1, lose));
     await assert.rejects(where(lost), { code: 'unreachable', outcome: 'not_applied' });
     assert.ok(lost.isOnFallback);
