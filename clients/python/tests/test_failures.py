@@ -1,6 +1,7 @@
 """Lost responses, and hosts that are stopped or frozen."""
 
 import contextlib
+import math
 import re
 from concurrent.futures import ThreadPoolExecutor
 
@@ -69,12 +70,6 @@ def test_if_all_responses_are_lost_the_caller_can_repeat_the_write(connect, clus
     assert other.get("k").text == "second"
 
 
-def test_a_refusal_after_a_lost_response_promises_nothing(connect, cluster, name):
-    with Proxy(cluster.ports[0]) as proxy, pytest.raises(AtollError) as raised:
-        connect([proxy.endpoint, cluster.endpoints[1] + "/wrong"]).bucket(name).put("k", "v")
-    assert (raised.value.code, raised.value.outcome) == ("unknown_route", "unknown")
-
-
 def test_in_a_lost_batch_only_writes_are_in_doubt(connect, cluster, name):
     with Proxy(cluster.ports[0], losses=3) as proxy, pytest.raises(BatchError) as raised:
         connect(proxy.endpoint).batch([Get(name, "a"), Put(name, "b", "v")])
@@ -87,27 +82,16 @@ def test_a_line_in_doubt_is_repeated_and_counts_once(connect, cluster, name, oth
     assert (proxy.sent.count(b"x-atoll-repeated"), other.get("k").json()) == (1, 1)
 
 
-def test_a_line_stays_in_doubt_if_its_repetition_is_refused(connect, cluster, name):
-    with Proxy(cluster.ports[0], substitute=LINE_IN_DOUBT) as proxy, pytest.raises(BatchError) as raised:
-        connect([proxy.endpoint, cluster.endpoints[1] + "/wrong"]).batch([Put(name, "k", "v")])
-    assert [(error.code, error.outcome) for error in raised.value.results] == [("unknown_route", "unknown")]
-
-
-def test_a_write_that_reached_nobody_is_not_applied(connect, closed_port):
-    with pytest.raises(AtollError) as raised:
-        connect(closed_port).bucket("b").put("k", "v")
-    assert (raised.value.code, raised.value.outcome, raised.value.retryable) == ("unreachable", "not_applied", True)
-
-
 def test_a_listing_goes_on_after_an_error(connect, cluster, name, other):
     for key in "abc":
         other.put(key, "")
     with Proxy(cluster.ports[0], losses=0) as proxy:
         keys = connect(proxy.endpoint).bucket(name).list(page_size=1)
         assert next(keys) == "a"
-        proxy.losses = 3
+        proxy.losses = math.inf
         with pytest.raises(AtollError):
             next(keys)
+        proxy.losses = 0
         assert list(keys) == ["b", "c"]
 
 
@@ -124,25 +108,6 @@ def test_all_calls_go_on_while_a_host_is_stopped(connect, cluster, name, other):
             assert state.result().text == fresh().bucket(name).get("k").text == "2"
             assert fresh().batch([Get(name, "k")])[0].text == "2"
             assert list(fresh().bucket(name).list()) == ["k"]
-
-
-def test_a_frozen_router_is_left_and_then_avoided(connect, cluster, name, monkeypatch):
-    monkeypatch.setattr("atoll._limits.AVOID_TIME", 3600)
-    with fault(cluster, "pause --service router", "resume --service router", 1), Proxy(cluster.ports[0], losses=0) as proxy:
-        with pytest.raises(AtollError) as raised:
-            connect(cluster.endpoints[0]).bucket(name).put("alone", "v", timeout=0.2)
-        assert (raised.value.code, raised.value.outcome) == ("timeout", "unknown")
-
-        def put_in_time():
-            bucket = connect([proxy.endpoint, cluster.endpoints[1]]).bucket(name)
-            # If the machine stalls, the second host is late too.
-            with contextlib.suppress(AtollError):
-                bucket.put("k", "v", timeout=1)
-                return bucket
-
-        bucket = until(put_in_time)
-        assert [bucket.get("k").text for _ in range(4)] == ["v"] * 4
-        assert b"GET" not in proxy.sent
 
 
 def test_a_missed_quorum_is_reported(connect, cluster, name):

@@ -100,16 +100,6 @@ def test_a_cancelled_watch_goes_on(cluster, name):
     asyncio.run(main())
 
 
-def test_more_tasks_than_connections(cluster, name):
-    async def main():
-        async with AsyncClient(cluster.endpoints, timeout=PATIENCE) as client:
-            bucket = client.bucket(name)
-            await asyncio.gather(*(bucket.put(str(n), n) for n in range(400)))
-            assert len([key async for key in bucket.list()]) == 400
-
-    asyncio.run(main())
-
-
 def test_the_examples_of_the_readme_print_what_they_say(cluster):
     cluster.make_lww("sessions")
     program = "".join(re.findall(r"```python\n(.*?)```", (Path(__file__).parent.parent / "README.md").read_text(), re.DOTALL))

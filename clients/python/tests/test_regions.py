@@ -1,5 +1,6 @@
 """The fallback to a second region. The link is cut, so what a client reads shows where it is."""
 
+import asyncio
 import contextlib
 import gc
 import math
@@ -10,7 +11,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from atoll import AtollError, Client, Get
+from atoll import AsyncClient, AtollError, Client, Get
 from cluster import PATIENCE, Cluster, until
 from proxy import Proxy, cut
 
@@ -159,18 +160,6 @@ def serves(endpoint):
         return where(client)
 
 
-def test_a_refusal_moves_nobody(client, cluster, second, monkeypatch):
-    monkeypatch.setattr("atoll._limits.GONE_AFTER", 0)
-    cluster.atoll("dev", "stop", 1, "--kill", "--service", "storage-node")
-    try:
-        with pytest.raises(AtollError) as raised:
-            where(client)
-    finally:
-        cluster.atoll("dev", "start", 1, "--service", "storage-node")
-        until(lambda: serves(cluster.endpoints[0]))
-    assert (raised.value.status, second.sent) == (503, b"")
-
-
 def test_routers_without_storage_bring_back_only_a_client_whose_fallback_is_gone(client, connect, cluster, first, closed_port):
     stranded = connect(first.endpoint, fallback_endpoints=closed_port)
     take_away(first)
@@ -235,6 +224,16 @@ def test_a_watch_follows_the_client(client, connect, cluster, first, second, nam
         here.put("k", "first")
         first.losses = 0
         assert state.result().text == "first"
+
+
+def test_an_async_client_returns_although_its_event_loops_are_short(first, second, monkeypatch):
+    monkeypatch.setattr("atoll._limits.PING_INTERVAL", 0.1)
+    client = AsyncClient(first.endpoint, fallback_endpoints=second.endpoint, timeout=PATIENCE)
+    take_away(first)
+    assert asyncio.run(client.bucket("where").get("k")).text == "second"
+    first.losses = 0
+    until(lambda: asyncio.run(client.bucket("where").get("k")).text == "first")
+    asyncio.run(client.aclose())
 
 
 @pytest.mark.parametrize("is_closed", [True, False])

@@ -1,17 +1,16 @@
-"""The asynchronous client: it runs plans on asyncio."""
+"""The asynchronous client, for asyncio."""
 
 import asyncio
 import functools
-import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 
-import httpx
-
-from . import _batch, _changes, _limits, _objects, _streams
-from ._call import Done, Plan, Send, Sleep, resume
-from ._connection import BaseClient
+from . import _asyncio, _batch, _changes, _objects, _streams
+from ._client import BaseClient
 from ._objects import BaseBucket
+from ._pool import wait_for_slot
+from ._slots import Ticket
+from ._steps import Plan
 from ._streams import Stream
 
 P = ParamSpec("P")
@@ -21,8 +20,12 @@ T = TypeVar("T")
 def _method(make_plan: Callable[Concatenate[Any, P], Plan[T]]) -> Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]:
     @functools.wraps(make_plan)
     async def method(self: "AsyncClient | AsyncBucket", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        async with self._turns:
+        slots, ticket = self._call_slots.get(), Ticket(asyncio.get_running_loop())
+        try:
+            await _asyncio.drive(wait_for_slot(slots, ticket))
             return await self._run(make_plan(self, *args, **kwargs))
+        finally:
+            slots.leave(ticket)
 
     return method
 
@@ -35,23 +38,18 @@ def _iterator(make_stream: Callable[Concatenate[Any, P], Stream[T]]) -> Callable
     return method
 
 
-class AsyncClient(BaseClient[httpx.AsyncClient]):
-    """Connections to a cluster. Make one for an event loop, and share it between tasks. Close it, or use it in an `async with` block."""
+class AsyncClient(BaseClient):
+    """Connections to a cluster. Tasks, event loops and forked processes may share it. Close it, or use it in an `async with` block."""
 
     batch = _method(_batch.batch)
-
-    _pinger: asyncio.Task[None] | None = None
 
     def bucket(self, name: str) -> "AsyncBucket":
         """The bucket of this name. Buckets need not be created."""
         return AsyncBucket(self, name)
 
     async def aclose(self) -> None:
-        """Closes all connections."""
-        await self._calls.aclose()
-        await self._watches.aclose()
-        if self._pinger is not None and self._pinger.cancel():
-            await asyncio.wait([self._pinger])
+        """Closes the connections of this process."""
+        self._pools.close()
 
     async def __aenter__(self) -> Self:
         return self
@@ -59,40 +57,8 @@ class AsyncClient(BaseClient[httpx.AsyncClient]):
     async def __aexit__(self, *_: object) -> None:
         await self.aclose()
 
-    @functools.cached_property
-    def _turns(self) -> asyncio.Semaphore:
-        # Calls wait here, before their time begins. In the pool of httpx each waiting request makes all others slower.
-        return asyncio.Semaphore(_limits.ASYNC_CALLS_MAX)
-
-    def _open_pool(self, **settings: Any) -> httpx.AsyncClient:
-        return httpx.AsyncClient(transport=httpx.AsyncHTTPTransport(**settings), trust_env=False)
-
     async def _run(self, plan: Plan[T]) -> T:
-        step = resume(plan)
-        while not isinstance(step, Done):
-            step = resume(plan, await self._perform(step))
-            if self.is_on_fallback and (self._pinger is None or self._pinger.done()):
-                self._pinger = asyncio.create_task(_ping_while_gone(weakref.ref(self)))
-        return step.result
-
-    async def _perform(self, step: Send | Sleep) -> httpx.Response | httpx.RequestError | None:
-        if isinstance(step, Sleep):
-            await asyncio.sleep(step.seconds)
-            return None
-        try:
-            return await self._pool_for(step).send(step.request)
-        except httpx.RequestError as error:
-            return error
-
-
-async def _ping_while_gone(reference: weakref.ref[AsyncClient]) -> None:
-    """Ends when the first region is back, or the client is closed or dropped."""
-    while True:
-        await asyncio.sleep(_limits.PING_INTERVAL)
-        client = reference()
-        if client is None or client._watches.is_closed or not client.is_on_fallback or await client._run(client._caller.look_for_first()):
-            return
-        del client
+        return await _asyncio.run(self._with_way_back(plan), self._pools)
 
 
 class AsyncBucket(BaseBucket):
@@ -101,7 +67,7 @@ class AsyncBucket(BaseBucket):
     def __init__(self, client: AsyncClient, name: str) -> None:
         super().__init__(client._caller, name)
         self._run = client._run
-        self._turns = client._turns
+        self._call_slots = client._call_slots
 
     get = _method(_objects.get)
     put = _method(_objects.put)

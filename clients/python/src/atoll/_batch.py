@@ -3,6 +3,7 @@
 import base64
 import copy
 import json
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass
@@ -10,15 +11,15 @@ from datetime import datetime
 from functools import partial
 from typing import Any, ClassVar, Generic, TypeVar
 
-import httpx
-
 from . import _limits as limits
-from ._call import REPEATED, Call, Caller, Plan, Sleep, backoff
+from ._attempt import REPEATED, Call
+from ._call import Caller, backoff, sleep
 from ._changes import AnyChange, encode_touch_ttl
-from ._connection import BaseClient
+from ._client import BaseClient
 from ._encoding import Durability, Duration, Key, Quorum, Value, WriteQuorum, encode_json, encode_key, encode_time, encode_ttl, encode_value, name_write
 from ._errors import AtollError, BatchError, refusal
 from ._results import GetResult, WriteResult, parse_version
+from ._steps import Plan, Response
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
@@ -164,7 +165,7 @@ class _Line:
 
 
 def batch(
-    client: BaseClient[Any],
+    client: BaseClient,
     operations: Iterable[Operation[T]],
     *,
     r: Quorum | None = None,
@@ -175,14 +176,13 @@ def batch(
     """Does any number of operations in few requests, and returns their results in the same order. Raises `BatchError` if any fails.
 
     A batch is not atomic and has no order, so it may name a key only once.
-    `timeout` is for each request of up to 1,000 operations. The default is ten times that of the client, and at most 60 seconds.
+    `timeout` is for each request of up to 1,000 operations, with its retries. The default is ten times that of the client, and at most 60 seconds.
     """
     lines = [_Line(operation) for operation in operations]
-    objects = set()
-    for line in lines:
-        if line.object in objects:
-            raise ValueError(f"a batch may name a key only once: {line.operation.key!r} of {line.operation.bucket!r}")
-        objects.add(line.object)
+    positions: dict[tuple[str, str], int] = {}
+    for position, line in enumerate(lines):
+        if (earlier := positions.setdefault(line.object, position)) != position:
+            raise ValueError(f"a batch may name a key only once: the operations at index {earlier} and {position} have the same bucket and key")
     if timeout is None:
         timeout = min(client._caller.timeout * limits.BATCH_TIMEOUT_FACTOR, limits.TIMEOUT_MAX)
     try:
@@ -212,12 +212,13 @@ def _groups(lines: list[_Line]) -> Iterator[list[_Line]]:
 
 def _send(caller: Caller, lines: list[_Line], query: Mapping[str, object], timeout: float) -> Plan[None]:
     """Settles the lines. Those that may succeed later are sent again, under the same names. Raises if a whole request fails."""
-    for attempt in range(limits.ATTEMPTS):
+    deadline = time.monotonic() + caller.timeout_or_default(timeout)
+    for attempt in range(limits.ROUNDS):
         body = b"".join(line.encoded for line in lines)
         is_write = any(line.name is not None for line in lines)
-        is_repeated = any(line.maybe_applied or line.is_named_by_caller for line in lines)
+        is_repeated = attempt > 0 or any(line.is_named_by_caller for line in lines)
         headers = {"content-type": "application/x-ndjson", REPEATED: "true" if is_repeated else None}
-        call = Call("POST", "/v1/batch", partial(_parse_lines, lines), query, headers, body, is_write=is_write)
+        call = Call("POST", "/v1/batch", partial(_parse_lines, lines), query, headers, body, is_write=is_write, is_batch=True)
         try:
             results = yield from caller.call(call, timeout)
         except AtollError as error:
@@ -227,15 +228,18 @@ def _send(caller: Caller, lines: list[_Line], query: Mapping[str, object], timeo
         for line, result in zip(lines, results, strict=True):
             line.settle(result, call.maybe_applied or (isinstance(result, AtollError) and result.outcome == "unknown"))
         lines = [line for line in lines if isinstance(line.result, AtollError) and line.result.retryable]
-        pause = max((backoff(attempt, line.result) for line in lines), default=0)
-        if not lines or attempt + 1 == limits.ATTEMPTS or pause >= timeout:
+        pause = max((backoff(attempt, line.result.retry_after) for line in lines), default=0)
+        if not lines or attempt + 1 == limits.ROUNDS or time.monotonic() + pause >= deadline:
             return
-        yield Sleep(pause)
+        yield sleep(pause)
+        timeout = deadline - time.monotonic()
+        if timeout <= 0:
+            return
 
 
-def _parse_lines(lines: list[_Line], response: httpx.Response) -> list[object]:
+def _parse_lines(lines: list[_Line], response: Response) -> list[object]:
     results = []
-    for line, text in zip(lines, response.content.splitlines(), strict=True):
+    for line, text in zip(lines, response.body.splitlines(), strict=True):
         try:
             results.append(line.operation._parse(json.loads(text)))
         except AtollError as error:

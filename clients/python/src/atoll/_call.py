@@ -1,83 +1,28 @@
-"""One call: attempts at one endpoint after the other, until one answers or the time is over.
+"""One call, as docs/retries.md defines it: attempts at the endpoints, until one succeeds or the time is over.
 
-The logic of the client does no I/O. It is written as plans: generators that yield `Send` and `Sleep`, and return their result.
-`_sync` and `_async` run them.
-
-Every write has a name, and the cluster applies a named write once. So these are repeated:
-- a request without a response, or with that of a proxy which cannot reach the router;
-- a refusal with 421 or 429, or with 503 unless the write may have been applied.
-
-A single write that missed its quorum half way is reported, and not repeated. `_batch` repeats such a line.
-
-With a fallback, a call that gets no answer from the first region goes on until that answers or is gone. It then begins anew in the region in use.
+This is a plan, and does no I/O: see `_steps`.
 """
 
-import itertools
+import math
 import random
 import time
 from collections import deque
-from collections.abc import Callable, Generator, Mapping
-from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
-
-import httpx
+from collections.abc import Mapping
+from typing import Generic, TypeVar
 
 from . import _limits as limits
+from ._attempt import REPEATED, Call, Failure, judge
 from ._encoding import encode_headers, encode_query
-from ._errors import AtollError, refusal
+from ._endpoints import Endpoint
+from ._errors import AtollError
+from ._probes import Pings
 from ._regions import Region, Regions
-from ._results import CONTEXT
+from ._steps import Done, Lane, Plan, Send, Wait
 
 T = TypeVar("T")
 
-REPEATED = "x-atoll-repeated"
-
-
-@dataclass(frozen=True)
-class Send:
-    """Asks the runner of a plan for the response. The runner sends `httpx.RequestError` in its place if there is none."""
-
-    request: httpx.Request
-    is_watch: bool
-
-
-@dataclass(frozen=True)
-class Sleep:
-    seconds: float
-
-
-@dataclass(frozen=True)
-class Done(Generic[T]):
-    result: T
-
-
-Plan = Generator[Send | Sleep, Any, T]
-
-
-def resume(plan: Plan[T], reply: object = None) -> Send | Sleep | Done[T]:
-    """Gives a plan the reply to its last step, and returns its next one."""
-    try:
-        return plan.send(reply)
-    except StopIteration as end:
-        return Done(end.value)
-
-
-@dataclass
-class Call(Generic[T]):
-    """A request that can be sent to any endpoint, any number of times."""
-
-    method: str
-    path: str
-    parse: Callable[[httpx.Response], T]
-    query: Mapping[str, object] = field(default_factory=dict)
-    headers: Mapping[str, str | None] = field(default_factory=dict)
-    body: bytes | None = None
-    is_write: bool = False
-    is_watch: bool = False
-    # True if `not_found` is a result for `parse`, and no refusal.
-    may_be_absent: bool = False
-    # Set once an attempt may have been applied. No later refusal can then promise that nothing was.
-    maybe_applied: bool = False
+# It has no state that a fork could copy, or that the application could seed.
+_random = random.SystemRandom()
 
 
 class Caller:
@@ -86,188 +31,168 @@ class Caller:
     def __init__(self, regions: Regions, headers: Mapping[str, str], timeout: float) -> None:
         self.timeout = _checked(timeout)
         self.regions = regions
-        self._headers = headers
+        self.headers = headers
+
+    def timeout_or_default(self, timeout: float | None) -> float:
+        return self.timeout if timeout is None else _checked(timeout)
 
     def call(self, call: Call[T], timeout: float | None = None) -> Plan[T]:
-        deadline = time.monotonic() + (self.timeout if timeout is None else _checked(timeout))
-        errors: list[AtollError] = []
+        return (yield from _Attempts(self, call, self.timeout_or_default(timeout)).run())
+
+
+class _Attempts(Generic[T]):
+    def __init__(self, caller: Caller, call: Call[T], timeout: float) -> None:
+        self._call = call
+        self._regions = caller.regions
+        self._headers = encode_headers({**caller.headers, **call.headers})
+        self._deadline = time.monotonic() + timeout
+        self._hedge_delay = timeout / 2 if call.is_batch else min(max(timeout / 10, limits.HEDGE_DELAY_MIN), timeout / 2)
+        self._pings = Pings(caller.regions, caller.headers)
+        self._open: dict[Send, Region] = {}
+        self._silent: set[Send] = set()
+        self._failures: list[Failure] = []
+        self._final: AtollError | None = None
+        self._is_repeated = False
+        self._enter(caller.regions.in_use)
+
+    def _enter(self, region: Region) -> None:
+        self._region = region
+        self._route = deque(region.route())
+        self._count = 0
+        # When the next attempt is due.
+        self._next_at = 0.0
+
+    def run(self) -> Plan[T]:
+        self._start()
         while True:
-            region = self.regions.in_use
-            if done := (yield from self._call_in(region, call, deadline, errors)):
-                return done.result
-            if region is self.regions.in_use or not _is_repeatable(errors[-1]) or time.monotonic() >= deadline:
+            yield Wait(self._next_event(), [*self._open, *self._pings.sends])
+            done = self._read_replies()
+            if done is not None or self._is_over():
                 break
-        # A refusal says more than a host that is away.
-        failure = next((error for error in reversed(errors) if error.code != "unreachable"), errors[-1])
-        failure.outcome = "unknown" if call.maybe_applied else "not_applied"
-        failure.idempotency_key = call.headers.get("idempotency-key")
-        raise failure
+        self._call.maybe_applied |= self._call.is_write and any(send.is_sent for send in self._open)
+        if done is None:
+            raise self._error()
+        return done.result
 
-    def look_for_first(self) -> Plan[bool]:
-        """Whether the client is back in the first region, after asking its next endpoint if all partitions have a quorum."""
-        first = self.regions.first
-        endpoint = first.route()[0]
-        try:
-            is_ready = yield from self._probe(endpoint, "/v1/cluster/health", _has_all_quorums, limits.HEALTH_TIMEOUT)
-        except AtollError as error:
-            # A router that will not tell must not keep the client away for ever.
-            is_ready = error.status is not None and error.status < 500
-        if is_ready:
-            self.regions.note_answer(first, is_ready=True)
-        is_back = self.regions.in_use is first
-        # Another router may reach more nodes, so the next look asks that.
-        (first.trust if is_back else first.avoid)(endpoint)
-        return is_back
+    def _is_over(self) -> bool:
+        """Acts on the time that has passed, and starts the next attempt if it is due."""
+        now = time.monotonic()
+        self._note_silence(now)
+        self._pings.update(now, self._deadline + (self._call.grace if self._call.lane is Lane.WATCH else 0))
+        if self._final is not None and not (self._call.is_write and any(send.is_sent for send in self._open)):
+            return True
+        if now >= self._deadline:
+            return now >= self._deadline + self._call.grace or not any(send.is_sent for send in self._open)
+        if self._region is not self._regions.in_use and not (self._open and self._region is self._regions.fallback):
+            self._open = {send: region for send, region in self._open.items() if send.is_sent and self._call.lane is not Lane.WATCH}
+            self._enter(self._regions.in_use)
+        if now >= self._due_at():
+            self._start()
+        return not self._open and self._due_at() == math.inf
 
-    def _probe(self, endpoint: str, path: str, parse: Callable[[httpx.Response], T], wait: float) -> Plan[T]:
-        # In the pool of watches it waits for no connection. It leaves none open, as the client may be closed meanwhile.
-        call = Call("GET", path, parse, headers={"connection": "close"}, is_watch=True)
-        return self._attempt(call, self.regions.first, endpoint, wait, wait)
+    def _due_at(self) -> float:
+        """When the next attempt starts, unless something happens before."""
+        is_region_failing = self._regions.may_leave(self._region) and self._regions.is_first_failing
+        is_exhausted = self._count >= max(limits.ATTEMPTS, len(self._route)) and not is_region_failing
+        if self._final is not None or is_exhausted or self._next_at >= self._deadline or not any(map(self._is_free, self._route)):
+            return math.inf
+        return self._next_at
 
-    def _ping(self, wait: float) -> Plan[bool]:
-        """Whether the next endpoint of the first region answers. A refusal is an answer too."""
-        first = self.regions.first
-        endpoint = first.route()[0]
-        try:
-            yield from self._probe(endpoint, "/v1/ping", lambda _: None, wait)
-        except AtollError as error:
-            if _is_unanswered(error):
-                return False
-        first.trust(endpoint)
-        return True
+    def _is_free(self, endpoint: Endpoint) -> bool:
+        # A single endpoint may be a load balancer, which can send a second attempt to another router.
+        return sum(send.endpoint == endpoint for send in self._open) < (2 if len(self._route) == 1 else 1)
 
-    def _call_in(self, region: Region, call: Call[T], deadline: float, errors: list[AtollError]) -> Plan[Done[T] | None]:
-        """Makes attempts while `region` is in use. If none succeeds, `errors` has their failures."""
-        route = deque(region.route())
-        attempts = 1 if call.is_watch else max(limits.ATTEMPTS, len(route))
-        may_leave = self.regions.may_leave(region)
-        answers_pings = False
-        for attempt in itertools.count():
-            left = max(deadline - time.monotonic(), 0.001)
-            # A frozen host accepts connections and stays silent. Half of the time is kept for the hosts after it, or for the fallback.
-            is_fallback_next = may_leave and not call.is_watch and not answers_pings and left / 2 > limits.GONE_AFTER
-            wait = left / 2 if is_fallback_next or attempt + 1 < min(attempts, len(route)) else left + limits.RESPONSE_GRACE
-            try:
-                return Done((yield from self._attempt(call, region, route[0], left, wait)))
-            except AtollError as failure:
-                errors.append(error := failure)
-            route.rotate(-1)
-            call.maybe_applied |= error.outcome == "unknown"
-            if may_leave and _is_unanswered(error):
-                # A slow request or a long poll does not show whether the region is there. A ping does.
-                if call.is_watch or isinstance(error.__cause__, httpx.TimeoutException):
-                    answers_pings = yield from self._ping_until(time.monotonic() + self.timeout if call.is_watch else deadline)
-                    route = deque(region.route())
-                pause = 0 if attempt + 1 < len(route) else limits.UNANSWERED_PAUSE
-            elif _is_repeatable(error) and attempt + 1 < attempts:
-                pause = backoff(attempt, error)
+    def _start(self) -> None:
+        while not self._is_free(self._route[0]):
+            self._route.rotate(-1)
+        call = self._call
+        # With this header the coordinator first asks the replicas whether they have the write.
+        headers = {**self._headers, REPEATED: "true"} if call.is_write and self._is_repeated else self._headers
+        self._last = Send(self._route[0], call.lane, call.method, call.path + encode_query(call.query), headers, call.body, self._deadline)
+        self._open[self._last] = self._region
+        self._route.rotate(-1)
+        self._count += 1
+        self._is_repeated = True
+        self._next_at = math.inf
+        self._is_paused = False
+
+    def _silent_at(self, send: Send, now: float) -> float:
+        if self._call.lane is Lane.WATCH:
+            return self._deadline + limits.RESPONSE_GRACE
+        return (now if send.started_at is None else send.started_at) + self._hedge_delay
+
+    def _note_silence(self, now: float) -> None:
+        for send, region in self._open.items():
+            if send not in self._silent and send.started_at is not None and now >= self._silent_at(send, now):
+                self._silent.add(send)
+                region.avoid(send.endpoint)
+                # A slow request does not show whether the region is there. A ping does.
+                self._pings.begin(region)
+                if send is self._last and not self._is_paused:
+                    self._next_at = now
+
+    def _next_event(self) -> float:
+        now = time.monotonic()
+        end = self._deadline if now < self._deadline else self._deadline + self._call.grace
+        silences = (self._silent_at(send, now) for send in self._open if send not in self._silent and (send.started_at is not None or now < self._deadline))
+        return min(end, self._due_at() if now < self._deadline else end, self._pings.next_event(now), *silences)
+
+    def _read_replies(self) -> Done[T] | None:
+        done = None
+        for send in [send for send in self._open if send.reply is not None]:
+            region = self._open.pop(send)
+            result = judge(self._call, send)
+            if isinstance(result, Failure) and result.is_endpoint_down:
+                self._regions.note_failure(region, send.endpoint)
+                # A proxy may also end a poll only because it is long.
+                if self._call.lane is Lane.WATCH:
+                    self._pings.begin(region)
             else:
-                break
-            if region is not self.regions.in_use or time.monotonic() + pause >= deadline:
-                break
-            yield Sleep(pause)
-            if region is not self.regions.in_use:
-                break
-        return None
+                self._regions.note_response(region, send.endpoint)
+            if isinstance(result, Failure):
+                self._note_failure(result)
+            else:
+                done = done or result
+        return done
 
-    def _ping_until(self, deadline: float) -> Plan[bool]:
-        """True as soon as the first region answers. False if it is gone, or the time is over."""
-        next_ping = 0.0
-        while self.regions.in_use is self.regions.first and max(next_ping, time.monotonic()) + limits.UNANSWERED_PAUSE < deadline:
-            yield Sleep(max(next_ping - time.monotonic(), 0))
-            now = time.monotonic()
-            next_ping = now + limits.UNANSWERED_PAUSE
-            # Two silent pings leave almost half of the time to the fallback.
-            if (yield from self._ping(min(max(deadline - now, limits.UNANSWERED_PAUSE) / 3, limits.PING_TIMEOUT))):
-                return True
-        return False
-
-    def _attempt(self, call: Call[T], region: Region, endpoint: str, left: float, wait: float) -> Plan[T]:
-        # With this mark the coordinator first asks the replicas whether they have the write.
-        repeated = "true" if call.maybe_applied else call.headers.get(REPEATED)
-        headers = {**self._headers, **call.headers, REPEATED: repeated, "x-atoll-timeout-ms": str(max(int(left * 1000), 1))}
-        request = httpx.Request(
-            call.method,
-            endpoint + call.path + encode_query(call.query),
-            headers=encode_headers(headers),
-            content=call.body,
-            extensions={"timeout": httpx.Timeout(wait, connect=min(wait, limits.CONNECT_TIMEOUT)).as_dict()},
-        )
-        response: httpx.Response | httpx.RequestError = yield Send(request, call.is_watch)
-        if isinstance(response, httpx.RequestError):
-            if not isinstance(response, httpx.PoolTimeout):
-                self.regions.note_failure(region, endpoint)
-            raise _unanswered(call, endpoint, response) from response
-        error = None if response.is_success or response.status_code in (300, 304) else _refused(call, response)
-        if error is not None and _is_from_proxy(error):
-            self.regions.note_failure(region, endpoint)
+    def _note_failure(self, failure: Failure) -> None:
+        error = failure.error
+        self._call.maybe_applied |= error.outcome == "unknown"
+        self._failures.append(failure)
+        if not failure.is_retried:
+            self._final = self._final or error
+        if failure.is_endpoint_down and self._regions.may_leave(self._region) and self._regions.is_first_failing:
+            pause = limits.UNANSWERED_PAUSE
         else:
-            self.regions.note_answer(region)
-        if error is None:
-            region.trust(endpoint)
-        elif not (call.may_be_absent and error.code == "not_found"):
-            raise error
-        try:
-            return call.parse(response)
-        except (ValueError, LookupError, TypeError) as cause:
-            detail = f"the response of {endpoint} is not that of an Atoll router: {cause!r}"
-            raise AtollError(detail, "bad_response", outcome="unknown" if call.is_write else "not_applied") from cause
+            pause = backoff(self._count - 1, error.retry_after if error.status == 429 or self._count >= len(self._route) else None)
+        self._next_at = max(time.monotonic() + pause, self._next_at if self._is_paused else 0)
+        self._is_paused = True
+
+    def _error(self) -> AtollError:
+        if self._final is not None:
+            error = self._final
+        elif self._open:
+            send = next(iter(self._open))
+            detail = f"all connections to {send.endpoint} stayed busy" if send.started_at is None else f"{send.endpoint} did not respond in time"
+            error = AtollError(detail, "timeout", retryable=True)
+        else:
+            error = max(reversed(self._failures), key=lambda failure: failure.source).error
+        error.outcome = "unknown" if self._call.maybe_applied else "not_applied"
+        error.idempotency_key = self._call.headers.get("idempotency-key")
+        return error
 
 
-def backoff(failures: int, error: AtollError) -> float:
-    """Seconds to wait after `error`, which had so many failures before it."""
-    bound = min(limits.BACKOFF_BASE * 2 ** min(failures, 16), limits.BACKOFF_MAX)
-    return (error.retry_after or 0) + random.uniform(0, bound)
+def backoff(failures: int, retry_after: float | None) -> float:
+    """Seconds to wait after a failure that had so many failures before it."""
+    bound = min(limits.BACKOFF_BASE * 2 ** min(max(failures, 0), 16), limits.BACKOFF_MAX)
+    return (retry_after or 0) + _random.uniform(0, bound)
+
+
+def sleep(seconds: float) -> Wait:
+    return Wait(time.monotonic() + seconds)
 
 
 def _checked(timeout: float) -> float:
     if not 0 < timeout <= limits.TIMEOUT_MAX:
         raise ValueError(f"timeout must be more than 0 and at most {limits.TIMEOUT_MAX:g} seconds, not {timeout}")
     return timeout
-
-
-def _has_all_quorums(response: httpx.Response) -> bool:
-    health = response.json()
-    return bool(health["partitions_quorum_ok"] == health["partitions"])
-
-
-def _is_from_proxy(error: AtollError) -> bool:
-    return error.code in ("http_502", "http_503", "http_504")
-
-
-def _is_unanswered(error: AtollError) -> bool:
-    """True if the endpoint has failed. Busy connections of the client are not its failure."""
-    cause = error.__cause__
-    return _is_from_proxy(error) or (isinstance(cause, httpx.RequestError) and not isinstance(cause, httpx.PoolTimeout))
-
-
-def _is_repeatable(error: AtollError) -> bool:
-    if error.status is None or _is_from_proxy(error):
-        return error.retryable
-    return error.status in (421, 429, 503) and error.outcome == "not_applied"
-
-
-def _unanswered(call: Call[T], endpoint: str, cause: httpx.RequestError) -> AtollError:
-    was_sent = not isinstance(cause, httpx.ConnectError | httpx.ConnectTimeout | httpx.PoolTimeout)
-    if isinstance(cause, httpx.PoolTimeout):
-        code, detail = "timeout", f"all {limits.CONNECTIONS_MAX} connections of the client stayed busy"
-    elif isinstance(cause, httpx.ReadTimeout | httpx.WriteTimeout):
-        code, detail = "timeout", f"{endpoint} did not answer in time"
-    else:
-        code, detail = "unreachable", f"{endpoint}: {str(cause) or type(cause).__name__}"
-    return AtollError(detail, code, outcome="unknown" if was_sent and call.is_write else "not_applied", retryable=True)
-
-
-def _refused(call: Call[T], response: httpx.Response) -> AtollError:
-    status = response.status_code
-    try:
-        error = refusal(status, response.json())
-    except (ValueError, LookupError, AttributeError):
-        detail = "the response has no problem document; is the endpoint an Atoll router?"
-        error = refusal(status, {"code": f"http_{status}", "detail": detail, "retryable": status in (429, 502, 503, 504)})
-    if not call.is_write:
-        error.outcome = "not_applied"
-    if (seconds := response.headers.get("retry-after", "")).isdecimal():
-        error.retry_after = int(seconds)
-    error.context = response.headers.get(CONTEXT)
-    return error

@@ -4,12 +4,11 @@ from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import Any, TypedDict, TypeVar, Unpack
 
-import httpx
-
-from ._call import Call, Plan
+from ._attempt import Call
 from ._encoding import Durability, Duration, Key, Quorum, WriteQuorum, encode_json, encode_ttl
 from ._objects import BaseBucket, write_headers
-from ._results import GetResult, WriteResult, parse_get, parse_write
+from ._results import GetResult, WriteResult, parse_state, parse_touch, parse_write
+from ._steps import Plan, Response
 
 T = TypeVar("T")
 
@@ -64,7 +63,7 @@ def change(bucket: BaseBucket, key: Key, change: AnyChange, **options: Unpack[Ch
 
 def change_and_get(bucket: BaseBucket, key: Key, change: AnyChange, **options: Unpack[ChangeOptions]) -> Plan[GetResult]:
     """Like `change`, and returns the new value with its context."""
-    return _change(bucket, key, change, parse_get, True, **options)
+    return _change(bucket, key, change, parse_state, True, **options)
 
 
 def touch(bucket: BaseBucket, key: Key, *, ttl: Duration | None = None, **options: Unpack[Options]) -> Plan[bool]:
@@ -73,12 +72,12 @@ def touch(bucket: BaseBucket, key: Key, *, ttl: Duration | None = None, **option
     A `ttl` of 0 takes the expiry away, and the default is that of the bucket. A plain value can be touched only in a `lww` bucket.
     """
     query = {"ttl_s": encode_touch_ttl(ttl)}
-    return _send(bucket, key, None, lambda response: response.is_success, query, None, False, **options)
+    return _send(bucket, key, None, parse_touch, query, None, False, **options)
 
 
 def touch_and_get(bucket: BaseBucket, key: Key, *, ttl: Duration | None = None, **options: Unpack[Options]) -> Plan[GetResult]:
     """Like `touch`, and returns what `get` would."""
-    return _send(bucket, key, None, parse_get, {"ttl_s": encode_touch_ttl(ttl), "return_body": True}, None, False, **options)
+    return _send(bucket, key, None, parse_state, {"ttl_s": encode_touch_ttl(ttl), "return_body": True}, None, False, **options)
 
 
 def encode_touch_ttl(ttl: Duration | None) -> int | None:
@@ -89,7 +88,7 @@ def _change(
     bucket: BaseBucket,
     key: Key,
     change: AnyChange,
-    parse: Callable[[httpx.Response], T],
+    parse: Callable[[Response], T],
     return_body: bool | None,
     /,
     *,
@@ -107,7 +106,7 @@ def _send(
     bucket: BaseBucket,
     key: Key,
     body: bytes | None,
-    parse: Callable[[httpx.Response], T],
+    parse: Callable[[Response], T],
     query: Mapping[str, object],
     context: str | None,
     if_absent: bool,

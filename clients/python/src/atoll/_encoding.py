@@ -4,10 +4,13 @@ import json
 import math
 import re
 import uuid
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import UTC, datetime, timedelta
-from typing import Any, Literal
+from typing import Any, Literal, TypeVar
 from urllib.parse import quote, unquote, urlencode
+
+S = TypeVar("S")
+T = TypeVar("T")
 
 Key = str | bytes
 Value = bytes | str | float | Mapping[str, Any] | list[Any] | tuple[Any, ...]
@@ -17,10 +20,22 @@ WriteQuorum = Quorum | Literal["any"]
 Durability = Literal["fsync", "buffered"]
 
 
+def without_content(convert: Callable[[S], T], content: S) -> T:
+    """`convert(content)`. The `repr` of a Unicode error has the whole key or value, so the error is raised again without it."""
+    error: UnicodeError
+    try:
+        return convert(content)
+    except UnicodeEncodeError as full:
+        error = UnicodeEncodeError(full.encoding, "", full.start, full.end, full.reason)
+    except UnicodeDecodeError as full:
+        error = UnicodeDecodeError(full.encoding, b"", full.start, full.end, full.reason)
+    raise error
+
+
 def key_bytes(key: Key) -> bytes:
     if not isinstance(key, str | bytes):
         raise TypeError(f"a key is str or bytes, not {type(key).__name__}")
-    return key.encode(errors="surrogateescape") if isinstance(key, str) else key
+    return without_content(lambda text: text.encode(errors="surrogateescape"), key) if isinstance(key, str) else key
 
 
 def encode_key(key: Key) -> str:
@@ -34,7 +49,7 @@ def decode_key(text: str) -> str:
 
 
 def encode_json(value: object) -> bytes:
-    return json.dumps(value, separators=(",", ":"), ensure_ascii=False, allow_nan=False).encode()
+    return without_content(str.encode, json.dumps(value, separators=(",", ":"), ensure_ascii=False, allow_nan=False))
 
 
 def encode_value(value: Value, content_type: str | None) -> tuple[bytes, str]:
@@ -44,7 +59,7 @@ def encode_value(value: Value, content_type: str | None) -> tuple[bytes, str]:
     if isinstance(value, bytes | bytearray | memoryview):
         return bytes(value), content_type or "application/octet-stream"
     if isinstance(value, str):
-        return value.encode(), content_type or "text/plain; charset=utf-8"
+        return without_content(str.encode, value), content_type or "text/plain; charset=utf-8"
     return encode_json(dict(value) if isinstance(value, Mapping) else value), content_type or "application/json"
 
 
@@ -66,6 +81,7 @@ def encode_time(time: datetime | None) -> str | None:
 
 
 def name_write(idempotency_key: str | None) -> str:
+    # `uuid4` reads the random source of the system, so forked processes never get the same keys.
     return uuid.uuid4().hex if idempotency_key is None else idempotency_key
 
 

@@ -6,11 +6,27 @@ from typing import Any, Literal
 Outcome = Literal["not_applied", "unknown"]
 
 
+class _BadAnswer(str):
+    """The code `bad_answer`. It also equals `bad_response`, which programs for earlier releases test for, also in sets."""
+
+    def __eq__(self, other: object) -> bool:
+        return other in ("bad_answer", "bad_response") if type(other) is not _BadAnswer else True
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+    def __hash__(self) -> int:
+        return hash("bad_response")
+
+
+BAD_ANSWER: str = _BadAnswer("bad_answer")
+
+
 class AtollError(Exception):
     """A call failed.
 
     Attributes:
-        code: The cluster's code of the refusal, or one of the client: `unreachable`, `timeout`, `bad_response`, `http_<status>`.
+        code: The cluster's code of the refusal, or one of the client: `unreachable`, `timeout`, `bad_answer`, `http_<status>`.
         outcome: `not_applied` if nothing was changed, `unknown` if the write may have happened.
         retryable: True if the same call may succeed later.
         status: The HTTP status, if there was a response.

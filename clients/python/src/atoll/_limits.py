@@ -1,6 +1,6 @@
 """All limits of the client, with their reasons. Times are seconds."""
 
-# Time for a call. Half of it is for the first host, and that is more than a router's own default of two seconds.
+# Time for a call. After a frozen router, it leaves more than a router's own default of two seconds.
 TIMEOUT_DEFAULT = 5.0
 
 # Routers accept no longer deadline.
@@ -9,11 +9,20 @@ TIMEOUT_MAX = 60.0
 # The client waits this long beyond the deadline, so that the router's own refusal arrives with its outcome.
 RESPONSE_GRACE = 0.25
 
+# The same for a batch or a poll of a watch, whose response may be large or late.
+LONG_RESPONSE_GRACE = 2.0
+
+# A second attempt starts beside a silent one after a tenth of the timeout, but no sooner than this. Earlier it would add load to a slow cluster.
+HEDGE_DELAY_MIN = 1.0
+
 # A host that drops packets must not use up a long deadline.
 CONNECT_TIMEOUT = 2.0
 
 # Attempts of a call, unless there are more endpoints. More only add load to a cluster in trouble.
 ATTEMPTS = 3
+
+# Calls for one page of a listing, or for the failed lines of a batch. A long job should outlast a short failure.
+ROUNDS = 4
 
 # The pause between attempts is random, up to a bound that doubles from the first of these to the second.
 BACKOFF_BASE = 0.02
@@ -37,14 +46,41 @@ PING_TIMEOUT = 1.0
 # A router tells its health only after a second or two if a node hangs.
 HEALTH_TIMEOUT = 5.0
 
-# Connections for calls. A router takes 256 from one address, and watches need some of them.
-CONNECTIONS_MAX = 64
+# Connections to one endpoint: for calls, for watches that wait, for checks of further watches, and for pings.
+# Together they stay below the 256 that a router accepts from one address.
+CONNECTIONS_MAX = 128
+WATCHES_MAX = 100
+WATCH_CHECKS_MAX = 16
+PROBES_MAX = 4
 
-# Calls of an asynchronous client at a time. The pool of httpx takes more processor time for each request the more are in flight.
-ASYNC_CALLS_MAX = 16
+# A watch that gets no connection in this time only checks for a change. So it is told late, and its load stays low.
+WATCH_CHECK_INTERVAL = 2.0
+
+# With this timeout or less, a router responds to a watch after one read.
+WATCH_CHECK_TIMEOUT = 0.5
+
+# Calls of an asynchronous client whose timeout is running. Further calls wait before theirs begins, so a `gather` of any size succeeds.
+# So many fit into the default timeout even if the cluster serves only 60 calls per second.
+ASYNC_CALLS_MAX = 256
+
+# A request that has waited this long for a slot looks for slots that a stopped event loop holds.
+SWEEP_INTERVAL = 1.0
+
+# A thread whose second attempt waits for a slot looks this often whether it has one.
+SLOT_POLL_INTERVAL = 0.01
+
+# Bytes of one read from a socket. Most responses fit, and the buffer is cheap to allocate.
+CHUNK_BYTES = 64 * 1024
+
+# The head of a response. A router's is much smaller, even with the largest context and metadata.
+HEAD_BYTES_MAX = 100 * 1024
 
 # Routers close idle connections after 60 s. A request should not meet that moment.
 IDLE_TIMEOUT = 50.0
+
+# After a burst, idle connections beyond this number are closed sooner. Other processes of the machine share the router's limit.
+IDLE_MAX = 16
+SURPLUS_IDLE_TIMEOUT = 2.0
 
 # Reads and merges of one update that meets conflicts.
 UPDATE_ROUNDS = 5

@@ -5,10 +5,12 @@ from collections.abc import Callable, Mapping
 from datetime import datetime
 
 from . import _limits as limits
-from ._call import REPEATED, Call, Caller, Plan, Sleep, backoff
+from ._attempt import REPEATED, Call
+from ._call import Caller, backoff, sleep
 from ._encoding import Durability, Duration, Key, Quorum, Value, WriteQuorum, encode_key, encode_time, encode_ttl, encode_value, name_write
 from ._errors import AtollError
 from ._results import CONTEXT, EXPIRES_AT, META_PREFIX, GetResult, Version, WriteResult, parse_get, parse_write
+from ._steps import Plan
 
 
 class Update(enum.Enum):
@@ -135,7 +137,7 @@ def update(
             # If the write may have happened, another round could apply `merge` twice.
             if error.code not in ("too_many_siblings", "conflict") or error.outcome == "unknown" or conflicts == limits.UPDATE_ROUNDS:
                 raise
-            yield Sleep(backoff(conflicts, error))
+            yield sleep(backoff(conflicts, error.retry_after))
 
 
 def write_headers(context: str | None, if_match: str | None, idempotency_key: str | None) -> dict[str, str | None]:

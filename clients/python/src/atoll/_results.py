@@ -8,9 +8,9 @@ from datetime import datetime
 from email.utils import parsedate_to_datetime
 from typing import Any, Literal
 
-import httpx
-
+from ._encoding import without_content
 from ._errors import NotFoundError, SiblingsError
+from ._steps import Response
 
 CONTEXT = "x-atoll-context"
 EXPIRES_AT = "x-atoll-expires-at"
@@ -37,11 +37,11 @@ class Version:
     @property
     def text(self) -> str:
         """The value as UTF-8."""
-        return self.value.decode()
+        return without_content(bytes.decode, self.value)
 
     def json(self) -> Any:
         """The value as JSON."""
-        return json.loads(self.value)
+        return without_content(json.loads, self.value)
 
 
 @dataclass(frozen=True)
@@ -108,21 +108,42 @@ class WriteResult:
     sibling_count: int
 
 
-def parse_get(response: httpx.Response) -> GetResult:
+def parse_get(response: Response) -> GetResult:
+    if response.status not in (200, 300, 304, 404):
+        raise ValueError("no status of a read")
+    return parse_state(response)
+
+
+def parse_state(response: Response) -> GetResult:
+    """The state of a key after a read, or after a write that returns it."""
+    _check_context(response)
     headers = response.headers
     siblings: tuple[Version, ...] = ()
-    if response.status_code == 300:
+    if response.status == 300:
         siblings = tuple(map(parse_version, response.json()["siblings"]))
-    elif response.status_code == 200:
+    elif response.status == 200:
         meta = {name.removeprefix(META_PREFIX): value for name, value in headers.items() if name.startswith(META_PREFIX)}
         modified = parsedate_to_datetime(headers["last-modified"]) if "last-modified" in headers else None
         expires_at = _time(headers.get(EXPIRES_AT))
-        siblings = (Version(response.content, headers.get("content-type"), meta, _etag(response), modified, expires_at, headers.get("x-atoll-type")),)
+        kind: Any = headers.get("x-atoll-type")
+        siblings = (Version(response.body, headers.get("content-type"), meta, _etag(response), modified, expires_at, kind),)
     return GetResult(siblings, headers.get(CONTEXT), _etag(response), headers.get("x-atoll-deleted") == "true")
 
 
-def parse_write(response: httpx.Response) -> WriteResult:
+def parse_write(response: Response) -> WriteResult:
+    _check_context(response)
     return WriteResult(response.headers.get(CONTEXT), _etag(response), int(response.headers.get("x-atoll-siblings", 0)))
+
+
+def parse_touch(response: Response) -> bool:
+    _check_context(response)
+    return response.status != 404
+
+
+def _check_context(response: Response) -> None:
+    """The page of a proxy or a captive portal must not count as a value or an acknowledgement."""
+    if response.status not in (204, 304, 404) and CONTEXT not in response.headers:
+        raise ValueError("no context")
 
 
 def parse_version(document: Mapping[str, Any]) -> Version:
@@ -131,7 +152,7 @@ def parse_version(document: Mapping[str, Any]) -> Version:
     return Version(value, document.get("content_type"), document.get("meta", {}), document.get("etag"), *times, document.get("type"))
 
 
-def _etag(response: httpx.Response) -> str | None:
+def _etag(response: Response) -> str | None:
     tag: str | None = response.headers.get("etag")
     return tag and tag.removeprefix("W/").strip('"')
 

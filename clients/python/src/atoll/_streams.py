@@ -4,14 +4,14 @@ import itertools
 from collections import deque
 from typing import Protocol, TypeVar
 
-import httpx
-
 from . import _limits as limits
-from ._call import Call, Plan, Sleep, backoff
+from ._attempt import Call
+from ._call import backoff, sleep
 from ._encoding import Key, Quorum, decode_key, key_bytes
 from ._errors import AtollError
 from ._objects import BaseBucket, get
 from ._results import CONTEXT, GetResult, parse_get
+from ._steps import Lane, Plan, Response
 
 T_co = TypeVar("T_co", covariant=True)
 
@@ -58,12 +58,23 @@ class _Listing:
     def advance(self) -> Plan[str | None]:
         # A page may be empty and still have a cursor.
         while not self._keys and self._cursor is not None:
-            call = Call("GET", self._bucket._path, _parse_page, {**self._query, "cursor": self._cursor})
-            self._keys, self._cursor = yield from self._bucket._caller.call(call, self._timeout)
+            self._keys, self._cursor = yield from self._fetch_page()
         return self._keys.popleft() if self._keys else None
 
+    def _fetch_page(self) -> Plan[tuple[deque[str], str | None]]:
+        caller, failures = self._bucket._caller, 0
+        while True:
+            try:
+                return (yield from caller.call(Call("GET", self._bucket._path, _parse_page, {**self._query, "cursor": self._cursor}), self._timeout))
+            except AtollError as error:
+                pause = backoff(failures, error.retry_after)
+                failures += 1
+                if not error.retryable or failures == limits.ROUNDS or pause >= caller.timeout_or_default(self._timeout):
+                    raise
+            yield sleep(pause)
 
-def _parse_page(response: httpx.Response) -> tuple[deque[str], str | None]:
+
+def _parse_page(response: Response) -> tuple[deque[str], str | None]:
     page = response.json()
     return deque(map(decode_key, page["keys"])), page.get("cursor")
 
@@ -86,13 +97,13 @@ class _Watch:
         poll = limits.WATCH_POLL if self._bucket._caller.regions.fallback is None else limits.WATCH_POLL_WITH_FALLBACK
         failures = itertools.count()
         while True:
-            call = Call("GET", path, _parse_poll, query, {CONTEXT: self._context}, is_watch=True, may_be_absent=True)
+            call = Call("GET", path, _parse_poll, query, {CONTEXT: self._context}, lane=Lane.WATCH, may_be_absent=True)
             try:
                 changed, state = yield from self._bucket._caller.call(call, poll)
             except AtollError as error:
                 if not error.retryable:
                     raise
-                yield Sleep(backoff(next(failures), error))
+                yield sleep(min(backoff(next(failures), error.retry_after), limits.TIMEOUT_MAX))
                 continue
             if changed:
                 return state
@@ -100,5 +111,5 @@ class _Watch:
             failures = itertools.count()
 
 
-def _parse_poll(response: httpx.Response) -> tuple[bool, GetResult]:
-    return response.status_code != 304, parse_get(response)
+def _parse_poll(response: Response) -> tuple[bool, GetResult]:
+    return response.status != 304, parse_get(response)

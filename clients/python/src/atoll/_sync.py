@@ -1,19 +1,13 @@
-"""The synchronous client: it runs plans on the caller's thread."""
+"""The synchronous client."""
 
-import contextlib
 import functools
-import threading
-import time
-import weakref
 from collections.abc import Callable, Iterator
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 
-import httpx
-
-from . import _batch, _changes, _limits, _objects, _streams
-from ._call import Done, Plan, Send, Sleep, resume
-from ._connection import BaseClient
+from . import _batch, _blocking, _changes, _objects, _streams
+from ._client import BaseClient
 from ._objects import BaseBucket
+from ._steps import Plan
 from ._streams import Stream
 
 P = ParamSpec("P")
@@ -36,22 +30,18 @@ def _iterator(make_stream: Callable[Concatenate[Any, P], Stream[T]]) -> Callable
     return method
 
 
-class Client(BaseClient[httpx.Client]):
-    """Connections to a cluster. Make one for a process, and share it between threads. Close it, or use it in a `with` block."""
+class Client(BaseClient):
+    """Connections to a cluster. Threads and forked processes may share it. Close it, or use it in a `with` block."""
 
     batch = _method(_batch.batch)
-
-    _pinger: threading.Thread | None = None
-    _pinger_lock = threading.Lock()
 
     def bucket(self, name: str) -> "Bucket":
         """The bucket of this name. Buckets need not be created."""
         return Bucket(self, name)
 
     def close(self) -> None:
-        """Closes all connections."""
-        self._calls.close()
-        self._watches.close()
+        """Closes the connections of this process."""
+        self._pools.close()
 
     def __enter__(self) -> Self:
         return self
@@ -59,45 +49,8 @@ class Client(BaseClient[httpx.Client]):
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _open_pool(self, **settings: Any) -> httpx.Client:
-        return httpx.Client(transport=httpx.HTTPTransport(**settings), trust_env=False)
-
     def _run(self, plan: Plan[T]) -> T:
-        step = resume(plan)
-        while not isinstance(step, Done):
-            step = resume(plan, self._perform(step))
-            if self.is_on_fallback:
-                self._start_pinger()
-        return step.result
-
-    def _start_pinger(self) -> None:
-        # A process that is ending or has too many threads starts none. The call goes on, and the next one tries again.
-        with self._pinger_lock, contextlib.suppress(RuntimeError):
-            # A fork ends the thread too.
-            if self._pinger is None or not self._pinger.is_alive():
-                self._pinger = threading.Thread(target=_ping_while_gone, args=(weakref.ref(self),), name="atoll-ping", daemon=True)
-                self._pinger.start()
-
-    def _perform(self, step: Send | Sleep) -> httpx.Response | httpx.RequestError | None:
-        if isinstance(step, Sleep):
-            time.sleep(step.seconds)
-            return None
-        try:
-            return self._pool_for(step).send(step.request)
-        except httpx.RequestError as error:
-            return error
-
-
-def _ping_while_gone(reference: weakref.ref[Client]) -> None:
-    """Ends when the first region is back, or the client is closed or dropped."""
-    # That is what httpx raises for a closed pool.
-    with contextlib.suppress(RuntimeError):
-        while True:
-            time.sleep(_limits.PING_INTERVAL)
-            client = reference()
-            if client is None or not client.is_on_fallback or client._run(client._caller.look_for_first()):
-                return
-            del client
+        return _blocking.run(self._with_way_back(plan), self._pools)
 
 
 class Bucket(BaseBucket):

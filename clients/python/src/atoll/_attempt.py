@@ -1,0 +1,100 @@
+"""What the reply to one attempt means: the first table of docs/retries.md."""
+
+import enum
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Generic, TypeVar
+
+from . import _limits as limits
+from ._errors import BAD_ANSWER, AtollError, Outcome, refusal
+from ._results import CONTEXT
+from ._steps import Done, Lane, NoResponse, Response, Send
+
+T = TypeVar("T")
+
+REPEATED = "x-atoll-repeated"
+
+
+@dataclass(repr=False)
+class Call(Generic[T]):
+    """A request that can be sent to any endpoint, any number of times."""
+
+    method: str
+    path: str
+    parse: Callable[[Response], T]
+    query: Mapping[str, object] = field(default_factory=dict)
+    headers: Mapping[str, str | None] = field(default_factory=dict)
+    body: bytes | None = None
+    is_write: bool = False
+    is_batch: bool = False
+    lane: Lane = Lane.CALL
+    # True if `not_found` is a result for `parse`, and no error.
+    may_be_absent: bool = False
+    # Set once an attempt may have been applied. No later error can then promise that nothing was.
+    maybe_applied: bool = False
+
+    @property
+    def grace(self) -> float:
+        return limits.LONG_RESPONSE_GRACE if self.is_batch or self.lane is Lane.WATCH else limits.RESPONSE_GRACE
+
+
+class Source(enum.IntEnum):
+    """Where a failure comes from. A call reports the highest."""
+
+    NETWORK = enum.auto()
+    PROXY = enum.auto()
+    ROUTER = enum.auto()
+
+
+@dataclass(frozen=True)
+class Failure:
+    error: AtollError
+    source: Source
+    is_retried: bool
+
+    @property
+    def is_endpoint_down(self) -> bool:
+        return self.source is Source.NETWORK or (self.source is Source.PROXY and self.error.status in (502, 503, 504))
+
+
+def judge(call: Call[T], send: Send) -> Done[T] | Failure:
+    reply = send.reply
+    assert reply is not None
+    outcome: Outcome = "unknown" if call.is_write and send.is_sent else "not_applied"
+    if isinstance(reply, NoResponse):
+        return Failure(AtollError(f"{send.endpoint}: {reply.reason}", "unreachable", outcome=outcome, retryable=True), Source.NETWORK, is_retried=True)
+    if not (200 <= reply.status <= 300 or (reply.status == 304 and call.lane is Lane.WATCH)):
+        failure = _refused(call, reply)
+        if not (call.may_be_absent and failure.error.code == "not_found"):
+            return failure
+    try:
+        return Done(call.parse(reply))
+    except (ValueError, LookupError, TypeError, AttributeError):
+        # The cause is left out, as it may quote the response.
+        detail = f"the response of {send.endpoint} is not from an Atoll router (status {reply.status})"
+        return Failure(AtollError(detail, BAD_ANSWER, outcome=outcome), Source.PROXY, is_retried=False)
+
+
+def _refused(call: Call[T], response: Response) -> Failure:
+    status = response.status
+    problem = _problem(response)
+    detail = "the response has no problem document; is the endpoint an Atoll router?"
+    error = problem or refusal(status, {"code": f"http_{status}", "detail": detail, "retryable": status in (429, 502, 503, 504)})
+    if not call.is_write:
+        error.outcome = "not_applied"
+    if (seconds := response.headers.get("retry-after", "")).isdecimal():
+        error.retry_after = float(seconds)
+    error.context = response.headers.get(CONTEXT)
+    if problem is None:
+        return Failure(error, Source.PROXY, error.retryable)
+    return Failure(error, Source.ROUTER, error.retryable and status in (421, 429, 503) and error.outcome == "not_applied")
+
+
+def _problem(response: Response) -> AtollError | None:
+    if response.headers.get("content-type", "").partition(";")[0].strip().lower() != "application/problem+json":
+        return None
+    try:
+        document = response.json()
+    except ValueError:
+        return None
+    return refusal(response.status, document) if isinstance(document, dict) and isinstance(document.get("code"), str) else None

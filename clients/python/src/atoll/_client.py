@@ -1,0 +1,115 @@
+"""The settings of a client, and what the synchronous and the asynchronous client have in common."""
+
+import contextlib
+import os
+import ssl
+import threading
+import time
+import weakref
+from collections.abc import Iterable
+from typing import TypeVar
+
+from . import _blocking
+from . import _limits as limits
+from ._call import Caller
+from ._encoding import encode_headers
+from ._endpoints import parse_endpoints
+from ._pool import Pools
+from ._probes import look_for_first
+from ._process import PerProcess
+from ._regions import Regions
+from ._slots import Slots
+from ._steps import Done, Plan, resume
+
+T = TypeVar("T")
+
+
+class BaseClient:
+    """The common part of the synchronous and the asynchronous client."""
+
+    def __init__(
+        self,
+        endpoints: str | Iterable[str],
+        *,
+        fallback_endpoints: str | Iterable[str] | None = None,
+        api_key: str | None = None,
+        ca_file: str | os.PathLike[str] | None = None,
+        timeout: float = limits.TIMEOUT_DEFAULT,
+    ) -> None:
+        """Nothing is sent before the first call.
+
+        Args:
+            endpoints: URLs of routers. With several, calls go on if a host fails.
+            fallback_endpoints: URLs of routers of a second region. Calls go there while no router of `endpoints` answers.
+            api_key: The API key to present.
+            ca_file: A PEM file with the CAs of `https://` endpoints. No other CA is trusted.
+            timeout: Seconds for a call, with all its attempts. At most 60.
+        """
+        urls = parse_endpoints(endpoints, ca_file is not None)
+        if not urls:
+            raise ValueError("a client needs at least one endpoint")
+        fallback_urls = parse_endpoints(fallback_endpoints or (), ca_file is not None)
+        if shared := set(urls) & set(fallback_urls):
+            raise ValueError(f"{min(map(str, shared))} is in both endpoints and fallback_endpoints")
+        headers = encode_headers({"user-agent": "atoll-client-python", "authorization": None if api_key is None else f"Bearer {api_key.strip()}"})
+        self._caller = Caller(Regions(urls, fallback_urls), headers, timeout)
+        self._pools = Pools(None if ca_file is None else _tls_context(ca_file))
+        self._call_slots = PerProcess(lambda: Slots(limits.ASYNC_CALLS_MAX))
+        self._lookout = PerProcess(dict[str, threading.Thread])
+
+    @property
+    def is_on_fallback(self) -> bool:
+        """True while the first region is gone, and calls go to `fallback_endpoints`."""
+        return self._caller.regions.in_use is self._caller.regions.fallback
+
+    def _with_way_back(self, plan: Plan[T]) -> Plan[T]:
+        """The same plan. While the client is on its fallback, it makes sure that a thread looks for the first region."""
+        while True:
+            step = resume(plan)
+            if self.is_on_fallback:
+                self._start_lookout()
+            if isinstance(step, Done):
+                return step.result
+            yield step
+
+    def _start_lookout(self) -> None:
+        # The asynchronous client has a thread too, because its event loops may each live for only one call.
+        running = self._lookout.get()
+        if "thread" in running:
+            return
+        thread = threading.Thread(target=_look_while_gone, args=(weakref.ref(self), running), name="atoll-ping", daemon=True)
+        try:
+            if running.setdefault("thread", thread) is thread:
+                thread.start()
+        except BaseException as error:
+            if running.get("thread") is thread:
+                running.clear()
+            # A process that is ending or has too many threads starts none. The call goes on, and the next one tries again.
+            if not isinstance(error, RuntimeError):
+                raise
+
+
+def _look_while_gone(reference: weakref.ref[BaseClient], running: dict[str, threading.Thread]) -> None:
+    """Ends when the first region is back, or the client is closed or dropped."""
+    try:
+        # A closed client raises this.
+        with contextlib.suppress(RuntimeError):
+            while True:
+                time.sleep(limits.PING_INTERVAL)
+                client = reference()
+                if client is None or not client.is_on_fallback:
+                    return
+                _blocking.run(look_for_first(client._caller.regions, client._caller.headers), client._pools)
+                del client
+    finally:
+        running.clear()
+
+
+def _tls_context(ca_file: str | os.PathLike[str]) -> ssl.SSLContext:
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    tls.set_alpn_protocols(["http/1.1"])
+    try:
+        tls.load_verify_locations(ca_file)
+    except OSError as error:
+        raise ValueError(f"ca_file {os.fspath(ca_file)!r} cannot be read as PEM: {error}") from error
+    return tls

@@ -1,0 +1,62 @@
+"""A limit on concurrent requests that threads and event loops can share.
+
+It is a list of tickets in the order of their arrival, and the first ones are admitted. It has no lock and no counter: each change is one atomic
+operation on the list, and may be repeated. So an exception from a signal handler, which can be raised anywhere, leaves it intact.
+"""
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable
+
+from . import _limits as limits
+
+
+class Ticket:
+    def __init__(self, loop: asyncio.AbstractEventLoop | None) -> None:
+        self.loop = loop
+        self.is_admitted = False
+        self.has_left = False
+        # A runner sets this before it reads `is_admitted` and waits. Any thread may call it, also more than once.
+        self.wake: Callable[[], object] = lambda: None
+
+
+class Slots:
+    def __init__(self, count: int) -> None:
+        self._count = count
+        self._tickets: list[Ticket] = []
+        self._next_sweep = 0.0
+
+    def enter(self, ticket: Ticket) -> None:
+        self._tickets.append(ticket)
+        self._admit()
+
+    def leave(self, ticket: Ticket) -> None:
+        if not ticket.has_left:
+            self._remove(ticket)
+            self._admit()
+            ticket.has_left = True
+
+    def sweep(self) -> None:
+        """Frees the slots of tasks whose event loop has stopped. If it runs again, they go on beyond the limit."""
+        if time.monotonic() >= self._next_sweep:
+            self._next_sweep = time.monotonic() + limits.SWEEP_INTERVAL / 2
+            for ticket in self._tickets[:]:
+                if ticket.loop is not None and not ticket.loop.is_running():
+                    self._remove(ticket)
+                    ticket.is_admitted = True
+            self._admit()
+
+    def _remove(self, ticket: Ticket) -> None:
+        with contextlib.suppress(ValueError):
+            self._tickets.remove(ticket)
+
+    def _admit(self) -> None:
+        front = self._tickets[: self._count]
+        # Tickets are admitted in their order, so those that still wait are the last ones.
+        first = len(front)
+        while first and not front[first - 1].is_admitted:
+            first -= 1
+        for ticket in front[first:]:
+            ticket.is_admitted = True
+            ticket.wake()

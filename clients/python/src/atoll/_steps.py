@@ -1,0 +1,141 @@
+"""What the logic of the client asks a runner to do. `_blocking` and `_asyncio` are the runners.
+
+A plan is a generator that yields `Wait`, and returns the result of a call. For each `Send` in a `Wait`, the runner drives an exchange:
+a generator that yields the steps of one request on one socket.
+
+Requests and responses contain keys, values and the API key, so their `repr` shows none of their content.
+"""
+
+import enum
+import json
+import math
+import socket
+from collections.abc import Generator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Generic, TypeVar
+
+from ._endpoints import Endpoint
+from ._slots import Ticket
+
+T = TypeVar("T")
+S = TypeVar("S")
+
+
+class Lane(enum.Enum):
+    """Each lane has its own connections to an endpoint, so requests of one lane never wait for those of another."""
+
+    CALL = enum.auto()
+    WATCH = enum.auto()
+    # A watch that found no free connection in its lane asks here, and does not wait for a change.
+    WATCH_CHECK = enum.auto()
+    PROBE = enum.auto()
+
+
+@dataclass(frozen=True, repr=False)
+class Response:
+    status: int
+    # The names are in lower case.
+    headers: Mapping[str, str]
+    body: bytes
+
+    def json(self) -> Any:
+        return json.loads(self.body)
+
+
+@dataclass(frozen=True)
+class NoResponse:
+    reason: str
+
+
+@dataclass(eq=False, repr=False)
+class Send:
+    """One request. The runner fills in the last three fields. Times are those of `time.monotonic`."""
+
+    endpoint: Endpoint
+    lane: Lane
+    method: str
+    target: str
+    headers: Mapping[str, str]
+    body: bytes | None
+    deadline: float
+    # When the request got its connection slot.
+    started_at: float | None = None
+    # True as soon as the endpoint may have received any of it.
+    is_sent: bool = False
+    reply: Response | NoResponse | None = None
+
+
+@dataclass(frozen=True)
+class Wait:
+    """Works on `sends` until one has its reply, or the time has come. A request that the next `Wait` does not list is abandoned."""
+
+    until: float
+    sends: Sequence[Send] = ()
+
+
+Plan = Generator[Wait, None, T]
+
+
+@dataclass(frozen=True)
+class Queue:
+    """Waits until the ticket is admitted, or the time has come."""
+
+    ticket: Ticket
+    until: float
+
+
+@dataclass(frozen=True)
+class Resolve:
+    """The reply is that of `socket.getaddrinfo`."""
+
+    host: str
+    port: int
+    until: float = math.inf
+
+
+@dataclass(frozen=True)
+class Connect:
+    socket: socket.socket
+    address: Any
+    until: float
+
+
+@dataclass(frozen=True, repr=False)
+class Write:
+    """The reply is the number of bytes that were written."""
+
+    socket: socket.socket
+    data: memoryview
+    until: float = math.inf
+
+
+@dataclass(frozen=True)
+class Read:
+    socket: socket.socket
+    until: float = math.inf
+
+
+Step = Queue | Resolve | Connect | Write | Read
+
+# If a step fails or is late, its reply is an `OSError`.
+Exchange = Generator[Step, Any, T]
+
+
+@dataclass(frozen=True, repr=False)
+class Done(Generic[T]):
+    result: T
+
+
+def resume(steps: Generator[S, Any, T], reply: object = None) -> S | Done[T]:
+    """Gives a generator the reply to its last step, and returns its next step."""
+    try:
+        return steps.send(reply)
+    except StopIteration as end:
+        return Done(end.value)
+
+
+def from_system(error: OSError) -> OSError:
+    """Returns an error of the operating system, and raises any other: a signal handler of the application may raise `TimeoutError`."""
+    if error.errno is None:
+        raise error
+    return error

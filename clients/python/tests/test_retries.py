@@ -1,0 +1,110 @@
+"""The retry contract: every case of clients/retry-cases.json, with both clients."""
+
+import json
+import pickle
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import certifi
+import pytest
+from atoll import AsyncClient, AtollError, BatchError, Client, Put
+from conftest import Awaited
+from scripted import Scene
+
+CONTRACT = json.loads((Path(__file__).parents[2] / "retry-cases.json").read_text())
+CASES = {case["name"]: case for case in CONTRACT["cases"]}
+EXPECTATIONS = {"result", "error", "lines", "requests", "repeated", "batch_sizes", "min_gap_ms", "on_fallback"}
+
+
+def facts(error):
+    return {"code": str(error.code), "outcome": error.outcome, "retryable": error.retryable}
+
+
+def put_two(client):
+    try:
+        results = client.batch([Put("b", "k0", "v"), Put("b", "k1", "v")])
+    except BatchError as error:
+        results = error.results
+    return {"lines": [facts(result) if isinstance(result, AtollError) else "ok" for result in results]}
+
+
+def operate(client, case):
+    bucket = client.bucket("b")
+    operations = {
+        "get": lambda: read.text if (read := bucket.get("k")) else None,
+        "put": lambda: bucket.put("k", bytes(case.get("value_bytes", 1))) and "ok",
+        "change": lambda: bucket.change("k", {"increment": 1}) and "ok",
+        "list": lambda: list(bucket.list()),
+        "watch": lambda: next(bucket.watch("k", context="c0")).text,
+    }
+    try:
+        return put_two(client) if case["operation"] == "batch" else {"result": operations[case["operation"]]()}
+    except AtollError as error:
+        return {"error": facts(error)}
+
+
+def check_requests(scene, case):
+    expected, requests = case["expect"], scene.requests
+    if "requests" in expected:
+        assert [None if count is None else len(got) for count, got in zip(expected["requests"], scene.requests_by_server, strict=True)] == expected["requests"]
+    if "repeated" in expected:
+        repeated = sum(request.headers.get("x-atoll-repeated") == "true" for request in requests)
+        assert repeated == (len(requests) - 1 if expected["repeated"] == "all_but_one" else expected["repeated"])
+    if "batch_sizes" in expected:
+        assert [len(request.body.splitlines()) for request in requests] == expected["batch_sizes"]
+    if "min_gap_ms" in expected:
+        assert (requests[1].at - requests[0].at) * 1000 >= expected["min_gap_ms"]
+    assert all(int(request.headers["x-atoll-timeout-ms"]) > 0 for request in requests)
+    if requests and case["operation"] in ("put", "change"):
+        assert len({request.headers["idempotency-key"] for request in requests}) == case.get("calls", 1)
+    if requests and case["operation"] == "batch":
+        names = {(line["key"], line["idempotency_key"]) for request in requests for line in map(json.loads, request.body.splitlines())}
+        assert len(names) == len({name for _, name in names}) == 2
+
+
+def play(make_client, case, timeout_ms):
+    expected = case["expect"]
+    assert expected.keys() <= EXPECTATIONS
+    with Scene(CONTRACT["steps"]) as scene:
+        endpoints, fallback = ([scene.add(script) for script in case.get(region, ())] for region in ("endpoints", "fallback"))
+        ca_file = certifi.where() if "not_tls" in case["endpoints"] else None
+        client = make_client(endpoints, fallback_endpoints=fallback, ca_file=ca_file, timeout=timeout_ms / 1000)
+        try:
+            for _ in range(case.get("calls", 1)):
+                assert operate(client, case) == {name: expected[name] for name in ("result", "error", "lines") if name in expected}
+            assert client.is_on_fallback == expected.get("on_fallback", False)
+        finally:
+            client.close()
+        check_requests(scene, case)
+
+
+def run_case(make_client, case):
+    try:
+        play(make_client, case, case.get("timeout_ms", 60_000))
+    except AssertionError:
+        if "stall_timeout_ms" not in case:
+            raise
+        play(make_client, case, case["stall_timeout_ms"])
+
+
+@pytest.fixture(scope="module")
+def runs(loop):
+    """The cases mostly wait, so they run side by side."""
+    clients = {"sync": Client, "async": lambda *args, **settings: Awaited(AsyncClient(*args, **settings), loop)}
+    with ThreadPoolExecutor(16) as pool:
+        yield {(kind, name): pool.submit(run_case, make_client, case) for kind, make_client in clients.items() for name, case in CASES.items()}
+
+
+@pytest.mark.parametrize("name", CASES)
+@pytest.mark.parametrize("kind", ["sync", "async"])
+def test_case(runs, kind, name):
+    runs[kind, name].result()
+
+
+def test_bad_answer_also_equals_its_former_name(connect):
+    with Scene(CONTRACT["steps"]) as scene, pytest.raises(AtollError, match=r"^bad_answer: ") as raised:
+        connect(scene.add(["login_page"])).bucket("b").get("k")
+    for code in raised.value.code, pickle.loads(pickle.dumps(raised.value)).code:
+        assert [code == name for name in ("bad_answer", "bad_response", "timeout")] == [True, True, False]
+        assert [code != name for name in ("bad_answer", "bad_response", "timeout")] == [False, False, True]
+        assert code in {"bad_response"}
