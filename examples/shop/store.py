@@ -17,6 +17,10 @@ class Store:
         self.carts = client.bucket("shop-carts")
         self.orders = client.bucket("shop-orders")
 
+    def check_connection(self) -> None:
+        """Raises `AtollError` if the cluster cannot be read."""
+        self.sessions.get("connection-check")
+
     def log_in(self, user: str) -> str:
         session = secrets.token_hex(16)
         self.sessions.put(session, user, ttl=SESSION_SECONDS)

@@ -5,6 +5,7 @@ import json
 import os
 import re
 import signal
+import socket
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -14,6 +15,8 @@ import pytest
 from atoll import Client
 from cluster import PATIENCE, Cluster, until
 from store import Store
+
+RUN = Path(__file__).with_name("run")
 
 
 @pytest.fixture(scope="module")
@@ -28,16 +31,36 @@ def store(cluster):
         yield Store(client)
 
 
+def environment(cluster):
+    settings = {"ATOLL_ENDPOINT": ",".join(cluster.endpoints), "ATOLL_TIMEOUT_MS": str(PATIENCE * 1000), "SHOP_PORT": "0", "SHOP_TIMEOUT": str(PATIENCE)}
+    return os.environ | settings
+
+
+def wait_for_the_bucket_of_sessions(cluster):
+    until(lambda: all('"lww"' in httpx.get(f"{one}/v1/buckets/sessions", trust_env=False, timeout=PATIENCE).text for one in cluster.endpoints))
+
+
 @pytest.fixture(scope="module")
 def url(cluster):
-    settings = {"ATOLL_ENDPOINT": ",".join(cluster.endpoints), "ATOLL_TIMEOUT_MS": str(PATIENCE * 1000), "SHOP_PORT": "0", "SHOP_TIMEOUT": str(PATIENCE)}
-    with subprocess.Popen(Path(__file__).with_name("run"), env=os.environ | settings, stdout=subprocess.PIPE, text=True) as shop:
+    with subprocess.Popen(RUN, env=environment(cluster), stdout=subprocess.PIPE, text=True) as shop:
         try:
             url = shop.stdout.readline().split()[-1]
-            until(lambda: all('"lww"' in httpx.get(f"{one}/v1/buckets/sessions", trust_env=False, timeout=PATIENCE).text for one in cluster.endpoints))
+            wait_for_the_bucket_of_sessions(cluster)
             yield url
         finally:
             shop.terminate()
+
+
+@pytest.fixture
+def gunicorn_url(cluster):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        command = [RUN, "gunicorn", "--preload", "--workers", "4", "--bind", f"fd://{listener.fileno()}", "--timeout", "0", "--no-control-socket"]
+        with subprocess.Popen(command, env=environment(cluster), pass_fds=[listener.fileno()]) as shop:
+            try:
+                wait_for_the_bucket_of_sessions(cluster)
+                yield f"http://127.0.0.1:{listener.getsockname()[1]}"
+            finally:
+                shop.terminate()
 
 
 @pytest.fixture
@@ -104,6 +127,17 @@ def test_bad_forms_are_refused(tab):
     tab.post("/login", data={"user": "erin"})
     for action, fields in [("add", {}), ("add", {"product": "yacht", "request": "1"}), ("checkout", {"shown": "{"})]:
         assert tab.post(f"/{action}", data=fields).status_code == 400
+
+
+def test_under_gunicorn_no_user_sees_the_session_of_another(gunicorn_url):
+    def names_shown_to(user):
+        with httpx.Client(base_url=gunicorn_url, trust_env=False, timeout=3 * PATIENCE) as tab:
+            tab.post("/login", data={"user": user})
+            return {"".join(re.findall("<b>(.*?)</b>", tab.get("/").text)) for _ in range(25)}
+
+    users = [f"user{n}" for n in range(8)]
+    with ThreadPoolExecutor(len(users)) as pool:
+        assert list(pool.map(names_shown_to, users)) == [{user} for user in users]
 
 
 def test_the_shop_goes_on_while_a_host_is_killed(tab, cluster, store):
