@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use atoll_client::{Durability, WriteQuorum};
-use clap::Args;
+use clap::{Args, ValueEnum};
 use encoding_rs::Encoding;
 use rustix::fs::{FileType, Stat, fstat};
 
@@ -26,12 +26,41 @@ pub struct Load {
     /// nested objects.
     #[arg(long, value_name = "FIELD")]
     pub key: String,
-    /// Separator of a table: one character, or tab [default: comma, semicolon, tab or |].
-    #[arg(long, value_name = "CHARACTER", value_parser = separator)]
-    pub separator: Option<u8>,
     /// Further options.
     #[command(flatten)]
     pub options: Options,
+    /// How to read a table.
+    #[command(flatten)]
+    pub table: TableOptions,
+}
+
+/// Options for CSV and TSV.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Args)]
+pub struct TableOptions {
+    /// Separator of a table: one character, or tab [default: comma, semicolon, tab or |].
+    #[arg(long, value_name = "CHARACTER", value_parser = separator)]
+    pub separator: Option<u8>,
+    /// Line of a table's header. The lines above it are skipped [default: found by the key].
+    #[arg(long, value_name = "LINE", value_parser = clap::value_parser!(u64).range(1..))]
+    pub header_line: Option<u64>,
+    /// Meaning of quotes in a table [default: csv, with a warning or an error if in doubt].
+    #[arg(long, value_name = "STYLE")]
+    pub quoting: Option<Quoting>,
+    /// Accept rows that lack their last cells, and store these cells as empty strings.
+    #[arg(long)]
+    pub pad_rows: bool,
+    /// Store rows that look like a ruler or a header as data.
+    #[arg(long)]
+    pub all_rows: bool,
+}
+
+/// The meaning of `"` in a table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Quoting {
+    /// A cell in quotes may contain separators, line ends and doubled quotes.
+    Csv,
+    /// A quote is an ordinary character, and each line is one row.
+    None,
 }
 
 impl Load {

@@ -13,6 +13,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use dynamo_core::limits::VALUE_BYTES_MAX;
 use dynamo_core::versions::state::stored::check_first_change;
+use encoding_rs::UTF_8;
 use request_router::api::kv::edit::check_change;
 use serde::{Deserialize, Serialize};
 
@@ -85,7 +86,7 @@ pub fn write(
 
 /// The object that a line stands for, and the reconciliation of the bucket that it comes from.
 pub fn read(bucket: &str, line: &[u8]) -> Result<(Object, Reconciliation), LineError> {
-    let text = std::str::from_utf8(line).map_err(|_| LineError::Encoding)?;
+    let text = std::str::from_utf8(line).map_err(|_| LineError::Encoding(UTF_8))?;
     let is_lww = text.trim_end_matches(['\r', '\n']).as_bytes().ends_with(&[OF_LWW_BUCKET]);
     let origin = if is_lww { Reconciliation::Lww } else { Reconciliation::Siblings };
     // The parser would take its elements for the fields.

@@ -1,15 +1,18 @@
 //! Accepted forms of files: JSON or a table, with a byte-order mark, in UTF-16 or a named encoding,
 //! packed with gzip. For any other file, the error names its format.
 
-use std::io::{self, BufRead, BufReader, Cursor, Read};
+use std::io::{self, BufRead, Cursor, Read};
 
-use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
-use encoding_rs_io::DecodeReaderBytesBuilder;
+use encoding_rs::Encoding;
 use flate2::read::MultiGzDecoder;
 
+use super::args::TableOptions;
+use super::decode::{Text, decode, detect};
+use super::header::{self, Candidate};
 use super::json::{Elements, Lines};
-use super::line::Records;
-use super::table::{Layout, Table};
+use super::line::{Records, invalid};
+use super::rows::{Rows, skip_lines};
+use super::table::Table;
 
 /// Number of first bytes that identify a form.
 const MARK_BYTES: usize = 8;
@@ -46,15 +49,16 @@ pub(super) struct Expected<'a> {
     pub(super) encoding: Option<&'static Encoding>,
     /// The column that a table must have. `None` if tables are not taken.
     pub(super) column: Option<&'a str>,
-    /// The separator of a table. With it the file is never taken for JSON.
-    pub(super) separator: Option<u8>,
+    /// With a separator or a header line, the file is never read as JSON.
+    pub(super) table: TableOptions,
 }
 
 /// A file whose form is known.
 pub(super) struct Opened {
     pub(super) records: Box<dyn Records>,
-    /// The line of a table's header, if lines above it are left out.
-    pub(super) header_line: Option<u64>,
+    pub(super) encoding: &'static Encoding,
+    /// Warnings about the file as a whole.
+    pub(super) notes: Vec<String>,
 }
 
 /// Recognises the form of `input` and decodes it.
@@ -62,44 +66,64 @@ pub(super) struct Opened {
 /// # Errors
 /// Errors of reading, and `InvalidData` with the name of an unsupported format.
 pub(super) fn recognize(input: impl Read + 'static, expected: Expected<'_>) -> io::Result<Opened> {
-    let mut text = decode(Box::new(input), expected.encoding, PACKED_MAX)?;
+    let (mut text, encoding) = unpack(Box::new(input), expected.encoding, PACKED_MAX)?;
+    let options = expected.table;
+    let skipped = options.header_line.map_or(0, |line| line - 1);
+    skip_lines(&mut text, skipped)?;
     // JSON is known by its first character, so that a slow pipe is not waited for.
     let mut head = Vec::new();
     while head.trim_ascii().is_empty() && head.len() < HEAD_BYTES && !text.fill_buf()?.is_empty() {
         head.extend_from_slice(text.buffer());
         text.consume(text.buffer().len());
     }
-    let mut layout = None;
-    let may_be_json = expected.separator.is_none();
+    let mut header = None;
+    let may_be_json = options.separator.is_none() && options.header_line.is_none();
     let first = head.trim_ascii_start().first().copied();
-    if first.is_some() && !(may_be_json && matches!(first, Some(b'{' | b'['))) {
+    // A title such as `[Report]` is no array.
+    let is_title =
+        matches!(head.trim_ascii_start(), [b'[', next, ..] if next.is_ascii_alphabetic());
+    let is_json = may_be_json && !is_title && matches!(first, Some(b'{' | b'['));
+    if (first.is_some() || options.header_line.is_some()) && !is_json {
         text.by_ref().take(HEAD_BYTES as u64).read_to_end(&mut head)?;
-        match table_layout(&head, expected) {
-            Ok(found) => layout = Some(found),
+        match find_header(&head, expected, encoding) {
+            Ok(found) => header = Some(found),
             // Its first lines are bad ones, and are reported as such.
             Err(_) if may_be_json && head.windows(3).any(|bytes| bytes == b"\n{\"") => {}
-            Err(reason) => return Err(refused(reason)),
+            Err(reason) => return Err(invalid(reason)),
         }
     }
-    let text = Cursor::new(head).chain(text);
-    let records: Box<dyn Records> = match (layout, first) {
-        (Some(layout), _) => {
-            let table = Table::open(text, layout)?;
-            return Ok(Opened { header_line: table.header_line, records: Box::new(table) });
+    let has_preamble = header.as_ref().is_some_and(|header| header.follows_text);
+    let mut text = Cursor::new(head).chain(text);
+    let mut notes = Vec::new();
+    let records: Box<dyn Records> = match (header.zip(expected.column), first) {
+        (Some((Candidate { separator, line, .. }, key)), _) => {
+            if has_preamble {
+                notes.push(format!(
+                    "the header is in line {line}, and the lines above it are left out; \
+                     --header-line names another"
+                ));
+            }
+            skip_lines(&mut text, line - 1)?;
+            let rows = Rows::new(text, separator, options.quoting, skipped + line);
+            Box::new(Table::open(rows, key, options, encoding, &mut notes)?)
         }
         (None, Some(b'[')) => Box::new(Elements::new(text, expected.bytes_max)?),
         (None, _) => Box::new(Lines::new(text, expected.bytes_max)),
     };
-    Ok(Opened { records, header_line: None })
+    Ok(Opened { records, encoding, notes })
 }
 
-/// The layout of the table that begins with `head`, or else what the file is.
-fn table_layout(head: &[u8], expected: Expected<'_>) -> Result<Layout, String> {
+/// The header of the table that begins with `head`, or else what the file is.
+fn find_header(
+    head: &[u8],
+    expected: Expected<'_>,
+    encoding: &'static Encoding,
+) -> Result<Candidate, String> {
     if head.get(257..262) == Some(b"ustar") && head.contains(&0) {
         return Err("this is a tar archive: unpack it".to_owned());
     }
     let found = match expected.column {
-        Some(column) => Layout::find(head, column, expected.separator),
+        Some(column) => header::find(head, column, expected.table, encoding),
         None => {
             Err("this is not JSON, so it is no export; `atoll load` takes CSV and TSV".to_owned())
         }
@@ -107,6 +131,8 @@ fn table_layout(head: &[u8], expected: Expected<'_>) -> Result<Layout, String> {
     found.map_err(|reason| {
         let start = head.trim_ascii_start();
         match FOREIGN_TEXT.iter().find(|(first, _)| start.starts_with(first)) {
+            // A preamble may begin like one of these formats.
+            _ if reason.contains("--header-line") && !head.contains(&0) => reason,
             Some((_, what)) => format!("this is {what}, not JSON, CSV or TSV"),
             None if start.starts_with(b"```") => "this is Markdown: remove its fences".to_owned(),
             None if head.contains(&0) => "this is binary data, not JSON, CSV or TSV".to_owned(),
@@ -115,38 +141,25 @@ fn table_layout(head: &[u8], expected: Expected<'_>) -> Result<Layout, String> {
     })
 }
 
-/// The text of a file: UTF-8 without a byte-order mark. Bytes that are not UTF-8 pass unchanged.
-fn decode(
+/// The text of a file, and its original encoding.
+fn unpack(
     mut input: Box<dyn Read>,
-    encoding: Option<&'static Encoding>,
+    named: Option<&'static Encoding>,
     packed_max: usize,
-) -> io::Result<BufReader<Box<dyn Read>>> {
+) -> io::Result<(Text, &'static Encoding)> {
     let mut mark = Vec::with_capacity(MARK_BYTES);
     input.as_mut().take(MARK_BYTES as u64).read_to_end(&mut mark)?;
     if let Some((_, what)) = FOREIGN.iter().find(|(first, _)| mark.starts_with(first)) {
-        return Err(refused(format!("this is {what}")));
+        return Err(invalid(format!("this is {what}")));
     }
-    let is_packed = mark.starts_with(b"\x1f\x8b");
-    let encoding = match mark[..] {
-        _ if Encoding::for_bom(&mark).is_some() => None,
-        [1..=127, 0, 1..=127, 0, ..] => Some(UTF_16LE),
-        [0, 1..=127, 0, 1..=127, ..] => Some(UTF_16BE),
-        // A decoder of UTF-8 would replace bad bytes silently.
-        _ => encoding.filter(|encoding| *encoding != encoding_rs::UTF_8),
-    };
-    let whole = Cursor::new(mark).chain(input);
-    if is_packed {
-        let too_often = || refused("this is compressed more than once".to_owned());
+    if mark.starts_with(b"\x1f\x8b") {
+        let too_often = || invalid("this is compressed more than once");
         let left = packed_max.checked_sub(1).ok_or_else(too_often)?;
-        return decode(Box::new(MultiGzDecoder::new(whole)), encoding, left);
+        return unpack(Box::new(MultiGzDecoder::new(Cursor::new(mark).chain(input))), named, left);
     }
-    let mut decoder = DecodeReaderBytesBuilder::new();
-    let text = decoder.encoding(encoding).utf8_passthru(true).strip_bom(true).build(whole);
-    Ok(BufReader::with_capacity(1 << 16, Box::new(text)))
-}
-
-fn refused(reason: String) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, reason)
+    let (encoding, bom_bytes) = detect(&mark, named);
+    mark.drain(..bom_bytes);
+    Ok((decode(Cursor::new(mark).chain(input), encoding), encoding))
 }
 
 #[cfg(test)]
@@ -159,8 +172,15 @@ mod tests {
     use super::*;
     use crate::load::line::tests::transcript;
 
+    const TABLE: TableOptions = TableOptions {
+        separator: None,
+        header_line: None,
+        quoting: None,
+        pad_rows: false,
+        all_rows: false,
+    };
     const LOAD: Expected<'_> =
-        Expected { bytes_max: 999, encoding: None, column: Some("id"), separator: None };
+        Expected { bytes_max: 999, encoding: None, column: Some("id"), table: TABLE };
 
     fn packed(text: &[u8]) -> Vec<u8> {
         let mut packer = GzEncoder::new(Vec::new(), Compression::default());
@@ -177,7 +197,7 @@ mod tests {
         let mut opened = recognize(Cursor::new(bytes), expected).unwrap();
         let records = transcript(opened.records.as_mut());
         let texts = records.iter().map(|record| record.split_once(' ').unwrap().1.to_owned());
-        texts.filter(|text| text != "blank" && text != "header").collect()
+        texts.filter(|text| text != "blank" && !text.starts_with("header")).collect()
     }
 
     #[test]
@@ -210,7 +230,7 @@ mod tests {
     #[test]
     fn the_first_line_does_not_decide_alone() {
         assert_eq!(read("log\n{\"id\":1}".into(), LOAD), ["log", "{\"id\":1}"]);
-        let forced = Expected { separator: Some(b':'), ..LOAD };
+        let forced = Expected { table: TableOptions { separator: Some(b':'), ..TABLE }, ..LOAD };
         assert_eq!(read("[x]:id\n1:2".into(), forced), [r#"{"[x]":"1","id":"2"}"#]);
     }
 

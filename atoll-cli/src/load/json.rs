@@ -5,7 +5,7 @@
 
 use std::io::{self, BufRead, Read};
 
-use super::line::{BYTE_ORDER_MARK, Line, LineError, Next, Records};
+use super::line::{BYTE_ORDER_MARK, Line, LineError, Next, Records, invalid};
 
 /// The place of a byte in JSON.
 #[derive(Debug, Default)]
@@ -173,7 +173,7 @@ impl<R: BufRead> Elements<R> {
     fn read_part(&mut self, take: impl FnOnce(&[u8])) -> io::Result<bool> {
         let part = self.input.fill_buf()?;
         if part.is_empty() {
-            return Err(malformed("the array has no end: the file is cut off"));
+            return Err(invalid("the array has no end: the file is cut off"));
         }
         let end = part.iter().position(|byte| {
             let is_outside = self.nesting.depth == 0 && !self.nesting.is_in_string;
@@ -190,7 +190,7 @@ impl<R: BufRead> Elements<R> {
     fn end(&mut self) -> io::Result<Next> {
         for byte in self.input.by_ref().bytes() {
             if !byte?.is_ascii_whitespace() {
-                return Err(malformed("text follows the array: jq -c '.[]' joins several arrays"));
+                return Err(invalid("text follows the array: jq -c '.[]' joins several arrays"));
             }
         }
         Ok(Next::End)
@@ -216,7 +216,7 @@ impl<R: BufRead> Records for Elements<R> {
         bytes.shrink_to_fit();
         match (bytes.is_empty(), self.number) {
             (true, 0) if self.is_closed => return self.end(),
-            (true, _) => return Err(malformed("the array has a comma too many")),
+            (true, _) => return Err(invalid("the array has a comma too many")),
             (false, _) => self.number += 1,
         }
         self.is_within_element = !is_whole;
@@ -233,10 +233,6 @@ impl<R: BufRead> Records for Elements<R> {
     fn place(&self, before: u64) -> String {
         format!("after element {before}")
     }
-}
-
-fn malformed(reason: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use std::io;
 
 use bytes::Bytes;
 use dynamo_core::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use encoding_rs::{Encoding, UTF_8};
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
@@ -14,6 +15,9 @@ pub(super) const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Characters of field names in a message, so that it stays a line or two.
 const FIELD_NAMES_CHARS_MAX: usize = 120;
+
+/// Wrappers in which MongoDB's Extended JSON writes a value that can be a key.
+const WRAPPERS: [&str; 4] = ["$oid", "$uuid", "$numberInt", "$numberLong"];
 
 /// A line to be stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,9 +34,9 @@ pub enum LineError {
     /// Longer than a value may be.
     #[error("longer than {VALUE_BYTES_MAX} bytes")]
     TooLong,
-    /// Not in UTF-8, but probably in a code page.
-    #[error("not in UTF-8: name the encoding, for example --encoding windows-1252")]
-    Encoding,
+    /// With bytes that are invalid in the encoding that was assumed.
+    #[error("not in {}: name the file's encoding with --encoding, such as windows-1252", .0.name())]
+    Encoding(&'static Encoding),
     /// Not one JSON object.
     #[error("not a JSON object: {0}")]
     Json(String),
@@ -45,15 +49,66 @@ pub enum LineError {
     /// With a key that is neither a string nor a number, and a hint.
     #[error("field \"{0}\" is neither a string nor a number{1}")]
     KeyType(String, String),
-    /// A row that does not fit its table.
-    #[error("{0}")]
-    Row(String),
+    /// A row with a stray quote.
+    #[error(
+        "a quote is not closed, or one within a cell is not doubled; if quotes are ordinary \
+         characters in this file, use --quoting none"
+    )]
+    Quote,
+    /// A row of TSV that is also several complete rows.
+    #[error(
+        "quotes enclose lines that look like rows; use --quoting none if they are rows, or \
+         --quoting csv if they are one cell"
+    )]
+    EnclosedRows,
+    /// A row whose quotes the parser would keep as text.
+    #[error("a blank stands before a quote: remove it, or keep the quotes with --quoting none")]
+    BlankBeforeQuote,
+    /// A row with fewer cells than the header.
+    #[error("has {0} of the header's {1} cells; if the last ones are empty, use --pad-rows")]
+    FewCells(usize, usize),
+    /// A row with more cells than the header.
+    #[error("has {0} cells, the header has {1}: a cell with the separator needs quotes")]
+    ManyCells(usize, usize),
+    /// A bad row of several lines, and its last line.
+    #[error("{0} (this affects all lines up to {1})")]
+    Spanning(Box<Self>, u64),
     /// Not a line of an export.
     #[error("not a line of an export: {0}")]
     Exported(String),
     /// With a key of no bytes, or too many.
     #[error("field \"{0}\" is empty, or longer than {KEY_BYTES_MAX} bytes")]
     KeyLength(String),
+}
+
+/// What the user should know about a line that is no error.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub(super) enum Warning {
+    #[error("stored as the named encoding, but valid as UTF-8; if it is UTF-8, omit --encoding")]
+    Utf8,
+    #[error(
+        "quotes enclose lines that look like rows, and were read as one cell; use --quoting none \
+         if they are rows, or --quoting csv to confirm"
+    )]
+    EnclosedRows,
+    #[error(
+        "quotes around a cell were removed; use --quoting none to keep them, or --quoting csv to confirm"
+    )]
+    QuotesRemoved,
+    #[error("skipped as a ruler or a row count; if it is data, use --all-rows")]
+    RulerSkipped,
+    #[error("stored, but looks like a ruler or a row count")]
+    RulerStored,
+    #[error("skipped as a repeated header; if it is data, use --all-rows")]
+    HeaderSkipped,
+    #[error("stored, but has the name of the key's column; if it is a header, use --header-line")]
+    HeaderStored,
+    #[error("stored, but looks like a row of totals")]
+    TotalStored,
+    #[error("more cells than the header; the extra ones are empty and were left out")]
+    ExtraCells,
+    #[error("a cell after the last named column was stored as \"column N\", by its position")]
+    UnnamedColumn,
 }
 
 /// The next item of a file.
@@ -65,6 +120,8 @@ pub enum Next {
     Blank(u64),
     /// The number of a row that repeats the header, as where files were joined.
     Header(u64),
+    /// The number of a row that only decorates a table.
+    Ruler(u64),
     /// A line that cannot be stored.
     Bad(u64, LineError),
     End,
@@ -81,39 +138,59 @@ pub(super) trait Records {
     /// Number of the line that was read last.
     fn number(&self) -> u64;
 
+    /// The warnings about the record that was read last.
+    fn warnings(&self) -> &[Warning] {
+        &[]
+    }
+
     /// The place after the line `before`, for a message.
     fn place(&self, before: u64) -> String {
         format!("line {}", before + 1)
     }
 }
 
+/// The error of a file that cannot be read any further.
+pub(super) fn invalid(reason: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason.into())
+}
+
 /// The key in the JSON object `bytes`. `field` is a name, or a path of names with dots. A number is
-/// the key as it is spelled.
+/// the key as it is spelled, and one of the [`WRAPPERS`] stands for the value in it.
 pub fn key(bytes: &[u8], field: &str) -> Result<String, LineError> {
     // Check the encoding of the whole line: the parser skips the other fields without checking
     // them.
-    let text = std::str::from_utf8(bytes).map_err(|_| LineError::Encoding)?;
+    let text = std::str::from_utf8(bytes).map_err(|_| LineError::Encoding(UTF_8))?;
     let found = find(text, field).map_err(|error| LineError::Json(with_cause(&error, bytes)))?;
     let name = || field.to_owned();
-    let key = match found {
+    let raw = match found {
         Occurrence::None => return Err(LineError::NoKey(name(), other_fields(text, field))),
         Occurrence::Twice => return Err(LineError::KeyTwice(name())),
-        Occurrence::One(raw) => match raw.get().as_bytes().first() {
-            Some(b'"') => serde_json::from_str(raw.get())
-                .map_err(|error| LineError::Json(format!("field \"{field}\": {error}")))?,
-            Some(b'-' | b'0'..=b'9') => raw.get().to_owned(),
-            _ => {
-                let inner = fields(raw.get()).into_keys().next();
-                let hint =
-                    inner.map(|inner| format!("; a path leads into it: --key '{field}.{inner}'"));
-                return Err(LineError::KeyType(name(), hint.unwrap_or_default()));
-            }
-        },
+        Occurrence::One(raw) => unwrapped(raw.get()),
+    };
+    let key = match raw.as_bytes().first() {
+        Some(b'"') => serde_json::from_str(raw)
+            .map_err(|error| LineError::Json(format!("field \"{field}\": {error}")))?,
+        Some(b'-' | b'0'..=b'9') => raw.to_owned(),
+        _ => {
+            let inner = fields(raw).into_keys().next();
+            let hint =
+                inner.map(|inner| format!("; a path leads into it: --key '{field}.{inner}'"));
+            return Err(LineError::KeyType(name(), hint.unwrap_or_default()));
+        }
     };
     if key.is_empty() || key.len() > KEY_BYTES_MAX {
         return Err(LineError::KeyLength(name()));
     }
     Ok(key)
+}
+
+/// The value in one of the [`WRAPPERS`], or else `json` itself.
+fn unwrapped(json: &str) -> &str {
+    let mut fields = if json.starts_with('{') { fields(json) } else { return json };
+    match fields.pop_first() {
+        Some((name, raw)) if fields.is_empty() && WRAPPERS.contains(&name.as_str()) => raw.get(),
+        _ => json,
+    }
 }
 
 /// The value at `path` in an object. A field with dots in its name comes before nested ones.
@@ -158,7 +235,12 @@ fn other_fields(object: &str, wanted: &str) -> String {
         None if wanted.ends_with('.') => {
             format!("{names}; a shell needs quotes around a path with $")
         }
-        None => names,
+        None => match wanted.rsplit_once('.') {
+            Some((outer, inner)) if WRAPPERS.contains(&inner) && fields.contains_key(outer) => {
+                format!("{names}; --key '{outer}' accepts values with and without {inner}")
+            }
+            _ => names,
+        },
     }
 }
 
@@ -234,35 +316,41 @@ impl<'de> Visitor<'de> for Field<'_> {
 pub(super) mod tests {
     use super::*;
 
-    /// Each record as its number and its text, `blank` or the beginning of its error. An error of
-    /// reading ends them.
+    /// Each record as its number, its text or kind or error, and its warnings. An error of reading
+    /// ends them.
     pub(in crate::load) fn transcript(records: &mut dyn Records) -> Vec<String> {
-        let beginning = |error: String| error.split(':').next().unwrap().to_owned();
         let mut all = Vec::new();
         loop {
-            all.push(match records.next_record() {
+            let record = match records.next_record() {
                 Ok(Next::Line(Line { number, bytes })) => {
                     format!("{number} {}", String::from_utf8_lossy(&bytes))
                 }
                 Ok(Next::Blank(number)) => format!("{number} blank"),
                 Ok(Next::Header(number)) => format!("{number} header"),
+                Ok(Next::Ruler(number)) => format!("{number} ruler"),
                 Ok(Next::Bad(number, LineError::TooLong)) => format!("{number} longer"),
-                Ok(Next::Bad(number, error)) => {
-                    format!("{number} {}", beginning(error.to_string()))
-                }
+                Ok(Next::Bad(number, error)) => format!("{number} {error}"),
                 Ok(Next::End) => return all,
-                Err(error) => return [all, vec![beginning(error.to_string())]].concat(),
-            });
+                Err(error) => {
+                    all.extend(error.to_string().split(':').next().map(str::to_owned));
+                    return all;
+                }
+            };
+            let warnings = records.warnings().iter();
+            all.push(warnings.fold(record, |record, warning| format!("{record} {warning:?}")));
         }
     }
 
     #[test]
     fn keys_are_strings_or_numbers() {
         let long = format!(r#"{{"k":"{}"}}"#, "x".repeat(KEY_BYTES_MAX + 1));
-        let cases: [(&str, Result<&str, &str>); 19] = [
+        let cases: [(&str, Result<&str, &str>); 22] = [
             (r#"{"k":"a"}"#, Ok("a")),
             (r#" {"x":[{"k":1}],"k":"a\u00e9/b"} "#, Ok("aé/b")),
             (r#"{"k":7}"#, Ok("7")),
+            (r#"{"k":{"$oid":"5f1e"}}"#, Ok("5f1e")),
+            (r#"{"k":{"$numberLong":"7"}}"#, Ok("7")),
+            (r#"{"k":{"$oid":"5f1e","part":2}}"#, Err("neither")),
             (r#"{"k":-1.5}"#, Ok("-1.5")),
             (r#"{"k":18446744073709551615}"#, Ok("18446744073709551615")),
             (r#"{"k": 89014103211118510721 }"#, Ok("89014103211118510721")),
@@ -317,16 +405,20 @@ pub(super) mod tests {
             ("{}{}", "jq -c"),
             ("{", "cut off"),
             (r#"{"data":[{"k":1}]}"#, r#"jq -c '."data"[]'"#),
-            (r#"{"k":{"$oid":"a"}}"#, "--key 'k.$oid'"),
+            (r#"{"k":{"no":"a"}}"#, "--key 'k.no'"),
         ];
         for (text, cause) in rows {
             let error = key(text.as_bytes(), "k").unwrap_err().to_string();
             assert!(error.contains(cause), "{text}: {error}");
         }
+        assert!(key(br#"{"k":"a"}"#, "k.$oid").unwrap_err().to_string().contains("--key 'k' "));
     }
 
     #[test]
     fn a_code_page_is_named() {
-        assert_eq!(key(b"{\"k\":\"a\",\"city\":\"K\xf6ln\"}", "k"), Err(LineError::Encoding));
+        assert_eq!(
+            key(b"{\"k\":\"a\",\"city\":\"K\xf6ln\"}", "k"),
+            Err(LineError::Encoding(UTF_8))
+        );
     }
 }

@@ -5,29 +5,38 @@
 //! |---|---|
 //! | [`args`] | the options |
 //! | `source` | the file, read on a thread of its own |
-//! | `form` | recognising JSON or a table, in any accepted encoding |
+//! | `form` | recognising JSON or a table |
+//! | `decode` | encodings |
 //! | `json` | objects one after the other, or in an array |
-//! | `table` | CSV and TSV |
+//! | `rows` | parsing CSV and TSV |
+//! | `header` | finding a table's header |
+//! | `table` | a row as an object |
 //! | [`mod@line`] | one line: its number, its bytes, its key |
 //! | [`exported`] | one line of an export |
 //! | [`object`] | the object that a line stands for |
 //! | [`run`](mod@run) | the commands: each line to the lane of its key |
 //! | `lane` | storing, in the order of the file |
 //! | `repeat` | puts whose outcome is unknown |
+//! | `keys` | finding repeated keys |
 //! | `report` | counting |
 //!
 //! Nothing is skipped silently. Every line is stored, or reported as an error with its number, or
-//! counted as blank or expired. If a command stops early, it names the line to go on with.
+//! counted as blank, expired, a ruler or a header. If a command stops early, it names the line to
+//! go on with.
 
 pub mod args;
+mod decode;
 pub mod exported;
 mod form;
+mod header;
 mod json;
+mod keys;
 mod lane;
 pub mod line;
 pub mod object;
 mod repeat;
 mod report;
+mod rows;
 mod run;
 mod source;
 mod table;

@@ -2,14 +2,15 @@
 //!
 //! Invariant: the line that the report names to go on with is not after any line that is missing.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use atoll_client::{Error, Outcome, PutResult};
 use serde_json::json;
 
 use super::args::Options;
-use super::object::KeyHash;
+use super::keys::{KeyCounts, KeyLog};
+use super::line::Warning;
 use super::source::Entry;
 use crate::exit::{self, Exit};
 use crate::human::counted;
@@ -20,6 +21,9 @@ const FAILURES_SHOWN_MAX: usize = 100;
 
 /// Maximum failures that are printed for people: more seldom help.
 const FAILURES_PRINTED_MAX: usize = 10;
+
+/// Maximum lines that a warning lists. The others are only counted.
+const WARNING_LINES_MAX: usize = 5;
 
 /// The reason why no more lines were read.
 #[derive(Debug)]
@@ -67,20 +71,36 @@ pub(super) struct Counts {
     pub(super) blank: u64,
     /// Rows that repeat the header.
     pub(super) headers: u64,
+    pub(super) rulers: u64,
     pub(super) expired: u64,
-    /// Keys that now have concurrent versions. `None` if no answer told.
-    concurrent: Option<HashSet<KeyHash>>,
+    pub(super) keys: KeyLog,
+    /// What happens to lines with the same key. `None` if they need no warning.
+    effect_of_repeats: Option<&'static str>,
+    /// True if a response had the number of a key's versions.
+    knows_versions: bool,
     /// The failures that come first in the file.
     failures: BTreeMap<u64, (String, Exit, Cause)>,
     failed: u64,
     /// Failed lines that may have been stored all the same.
     unknown: u64,
     pub(super) warnings: Vec<String>,
+    /// The first lines with each warning, and the number of further lines.
+    line_warnings: BTreeMap<Warning, (Vec<u64>, u64)>,
 }
 
 impl Counts {
-    pub(super) fn new(options: &Options) -> Self {
-        Self { keep_going: options.keep_going, start_line: options.start_line, ..Self::default() }
+    pub(super) fn new(options: &Options, effect_of_repeats: Option<&'static str>) -> Self {
+        let Options { keep_going, start_line, .. } = *options;
+        Self { keep_going, start_line, effect_of_repeats, ..Self::default() }
+    }
+
+    pub(super) fn add_warning(&mut self, number: u64, warning: Warning) {
+        let (lines, more) = self.line_warnings.entry(warning).or_default();
+        if lines.len() < WARNING_LINES_MAX {
+            lines.push(number);
+        } else {
+            *more += 1;
+        }
     }
 
     /// True if line `number` shall not be stored, because one before it has failed.
@@ -115,14 +135,8 @@ impl Counts {
         };
         self.stored += 1;
         self.bytes += entry.object.value.len() as u64;
-        if let Some(siblings) = done.siblings {
-            let concurrent = self.concurrent.get_or_insert_default();
-            if siblings > 1 {
-                concurrent.insert(entry.hash);
-            } else {
-                concurrent.remove(&entry.hash);
-            }
-        }
+        self.knows_versions |= done.siblings.is_some();
+        self.keys.add(entry.hash, entry.number, done.siblings.is_some_and(|count| count > 1));
     }
 
     fn add_error(&mut self, entry: &Entry, error: &Error, outcome: Outcome) {
@@ -132,12 +146,44 @@ impl Counts {
         self.add_failure(entry.number, message, exit::of(error), Cause::of(error));
     }
 
-    /// Prints the counts and the failures.
-    pub(super) fn report(&self, file: &Path, ending: &Ending, output: Output) -> Done {
+    /// Counts the keys, if possible, and makes the warnings that need the whole file.
+    fn sum_up(&mut self) -> (Option<KeyCounts>, Vec<String>) {
+        let mut warnings = Vec::new();
+        for (warning, (lines, more)) in &self.line_warnings {
+            let noun = if lines.len() == 1 { "line" } else { "lines" };
+            let lines = lines.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
+            let more = if *more > 0 { format!(" and {more} more") } else { String::new() };
+            warnings.push(format!("{noun} {lines}{more}: {warning}"));
+        }
+        let keys = std::mem::take(&mut self.keys).count(self.start_line);
+        match (&keys, self.effect_of_repeats) {
+            (Ok(KeyCounts { repeated, first_repeat: Some((line, earlier)), .. }), Some(effect)) => {
+                let more = match repeated - 1 {
+                    0 => String::new(),
+                    more => format!(", and keys repeat in {}", counted(more, "more line")),
+                };
+                warnings.push(format!("line {line} has the key of line {earlier}{more}; {effect}"));
+            }
+            (Ok(_), _) => {}
+            (Err(error), _) => warnings.push(format!(
+                "repeated keys and concurrent versions were not counted, because a temporary file \
+                 failed: {error}; set TMPDIR to a directory with free space"
+            )),
+        }
+        (keys.ok(), warnings)
+    }
+
+    /// Prints the counts, the warnings and the failures.
+    pub(super) fn report(&mut self, file: &Path, ending: &Ending, output: Output) -> Done {
+        let (keys, warnings) = self.sum_up();
+        for warning in warnings {
+            output.note(format!("warning: {warning}"));
+            self.warnings.push(warning);
+        }
         if output.is_json() {
-            self.print_json(ending, output)?;
+            self.print_json(keys.as_ref(), ending, output)?;
         } else {
-            self.print(file, output)?;
+            self.print(&keys.unwrap_or_default(), file, output)?;
         }
         self.failure(ending).map_or(Ok(exit::OK), Err)
     }
@@ -181,16 +227,21 @@ impl Counts {
             (Some(Cause::Passing), _) => format!("stopped: {go_on}, or use --keep-going"),
             (Some(Cause::Line), _) => {
                 format!(
-                    "stopped: mend line {line} and {go_on}, or skip such lines with --keep-going"
+                    "stopped: fix line {line} and {go_on}, or skip such lines with --keep-going"
                 )
             }
             (Some(Cause::Command), _) => format!("stopped at line {line}"),
-            (None, Ending::Broken(_)) => format!("stopped: mend the file and {go_on}"),
+            (None, Ending::Broken(_)) => format!("stopped: fix the file and {go_on}"),
             (None, _) => format!("stopped: {go_on}"),
         }
     }
 
-    fn print_json(&self, ending: &Ending, output: Output) -> std::io::Result<()> {
+    fn print_json(
+        &self,
+        keys: Option<&KeyCounts>,
+        ending: &Ending,
+        output: Output,
+    ) -> std::io::Result<()> {
         let failures: Vec<_> = self
             .failures
             .iter()
@@ -201,8 +252,10 @@ impl Counts {
             "bytes": self.bytes,
             "blank": self.blank,
             "repeated_headers": self.headers,
+            "rulers": self.rulers,
+            "repeated_keys": keys.map(|keys| keys.repeated),
             "expired": self.expired,
-            "concurrent": self.concurrent.as_ref().map(HashSet::len),
+            "concurrent": keys.filter(|_| self.knows_versions).map(|keys| keys.concurrent),
             "failed": self.failed,
             "unknown": self.unknown,
             "failures": failures,
@@ -212,7 +265,7 @@ impl Counts {
         }))
     }
 
-    fn print(&self, file: &Path, output: Output) -> std::io::Result<()> {
+    fn print(&self, keys: &KeyCounts, file: &Path, output: Output) -> std::io::Result<()> {
         for (number, (message, ..)) in self.failures.iter().take(FAILURES_PRINTED_MAX) {
             complain(format!("{}:{number}: {message}", file.display()));
         }
@@ -220,7 +273,8 @@ impl Counts {
         if hidden > 0 {
             complain(format!("and {}", counted(hidden, "more failure")));
         }
-        let concurrent = self.concurrent.as_ref().map_or(0, HashSet::len) as u64;
+        let concurrent = keys.concurrent;
+        let repeated = self.effect_of_repeats.map_or(0, |_| keys.repeated);
         let have = if concurrent == 1 { "has" } else { "have" };
         let (objects, bytes) = (counted(self.stored, "object"), counted(self.bytes, "byte"));
         let mut line = format!("stored {objects}, {bytes}");
@@ -228,6 +282,8 @@ impl Counts {
             (self.failed, format!("{} failed", self.failed)),
             (self.blank, counted(self.blank, "blank line")),
             (self.headers, counted(self.headers, "repeated header")),
+            (self.rulers, counted(self.rulers, "ruler")),
+            (repeated, counted(repeated, "repeated key")),
             (self.expired, format!("{} had expired", self.expired)),
             (concurrent, format!("{concurrent} now {have} concurrent versions")),
         ] {
@@ -263,8 +319,8 @@ mod tests {
             (403, 0, " at line 7"),
             (403, 6, " at line 7"),
             (503, 0, ": run it again, or use --keep-going"),
-            (413, 0, ": mend line 7 and run it again, or skip"),
-            (413, 6, ": mend line 7 and go on with --start-line 7, or skip"),
+            (413, 0, ": fix line 7 and run it again, or skip"),
+            (413, 6, ": fix line 7 and go on with --start-line 7, or skip"),
         ];
         for (status, stored, advice) in rows {
             let mut counts = Counts { stored, ..Counts::default() };
@@ -276,12 +332,20 @@ mod tests {
     }
 
     #[test]
+    fn a_warning_lists_its_first_lines_and_counts_the_others() {
+        let mut counts = Counts::default();
+        (2..10).for_each(|number| counts.add_warning(number, Warning::TotalStored));
+        let expected = format!("lines 2, 3, 4, 5, 6 and 3 more: {}", Warning::TotalStored);
+        assert_eq!(counts.sum_up().1, [expected]);
+    }
+
+    #[test]
     fn only_a_whole_file_is_a_success() {
         let counts = Counts { last_line: 9, stored: 9, ..Counts::default() };
         assert!(counts.failure(&Ending::Whole).is_none());
         for (ending, reason) in [
             (Ending::Interrupted, "interrupted; stopped:"),
-            (Ending::Broken("cut".to_owned()), "cut; stopped: mend the file and"),
+            (Ending::Broken("cut".to_owned()), "cut; stopped: fix the file and"),
         ] {
             let message = counts.failure(&ending).unwrap().message;
             assert_eq!(message, format!("{reason} go on with --start-line 10"));

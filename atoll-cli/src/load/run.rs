@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_client::{BucketProps, Client};
+use atoll_client::{BucketProps, Client, Reconciliation};
 use indicatif::ProgressBar;
 use tokio::sync::{Mutex, mpsc};
 use tokio::task::JoinSet;
@@ -27,7 +27,7 @@ const SILENCE_MAX: Duration = Duration::from_millis(200);
 /// Runs `atoll load`.
 pub(crate) async fn load(args: Load, client: &Client, output: Output) -> Done {
     let (bucket, file) = args.operands()?;
-    let meaning = Meaning::Value { key_field: args.key, separator: args.separator };
+    let meaning = Meaning::Value { key_field: args.key, table: args.table };
     run(bucket, file, meaning, args.options, client, output).await
 }
 
@@ -48,13 +48,13 @@ async fn run(
     name.map_err(|error| Failure::new(exit::USAGE, error.to_string()))?;
     let props = props(client, &bucket).await;
     let replaces_keys = options.replace && meaning == Meaning::Exported;
+    let counts = Counts::new(&options, effect_of_repeats(&meaning, &options, props));
     let source = Source {
         file: file.clone(),
         bucket,
         meaning,
         encoding: options.encoding,
         start_line: options.start_line,
-        tells_earlier: replaces_keys,
         reconciliation: props.map(|props| props.reconciliation),
     };
     let length = std::fs::metadata(&file).ok().filter(|meta| meta.is_file()).map(|meta| meta.len());
@@ -73,7 +73,7 @@ async fn run(
         props,
         reader: BatchReader::new(client),
         replaced: replaces_keys.then(Mutex::default),
-        counts: Mutex::new(Counts::new(&options)),
+        counts: Mutex::new(counts),
         options,
     });
     let mut running = JoinSet::new();
@@ -95,6 +95,22 @@ async fn run(
     }
     progress.finish_and_clear();
     job.counts.lock().await.report(&file, &ending?, output)
+}
+
+/// What happens to lines with the same key. `None` if they are the versions of an exported object.
+fn effect_of_repeats(
+    meaning: &Meaning,
+    options: &Options,
+    props: Option<BucketProps>,
+) -> Option<&'static str> {
+    const LAST_WINS: &str = "only the last line of each key is kept";
+    match (props.map(|props| props.reconciliation), meaning) {
+        (Some(Reconciliation::Lww), _) => Some(LAST_WINS),
+        (_, Meaning::Value { .. }) if options.replace => Some(LAST_WINS),
+        (None, _) => Some("a last-write-wins bucket keeps only the last line of each key"),
+        (_, Meaning::Value { .. }) => Some("different values are kept as concurrent versions"),
+        (_, Meaning::Exported) => None,
+    }
 }
 
 /// The properties of a bucket. They are taken from the ring, which any API key may read.
@@ -133,12 +149,14 @@ async fn deal(
                 let lane = &lanes[(entry.hash % lanes.len() as u128) as usize];
                 lane.send(entry).await.map_err(|_| abnormal())?;
             }
-            Item::Earlier(hash) => {
+            Item::Earlier(number, hash) => {
+                counts.keys.add(hash, number, false);
                 if let Some(replaced) = &job.replaced {
                     replaced.lock().await.insert(hash);
                 }
             }
-            Item::Warning(text) => {
+            Item::Warning(number, warning) => counts.add_warning(number, warning),
+            Item::Note(text) => {
                 progress.suspend(|| output.note(format!("warning: {text}")));
                 counts.warnings.push(text);
             }
@@ -149,6 +167,10 @@ async fn deal(
             Item::Header(number) => {
                 counts.last_line = number;
                 counts.headers += 1;
+            }
+            Item::Ruler(number) => {
+                counts.last_line = number;
+                counts.rulers += 1;
             }
             Item::Bad(number, error) => {
                 counts.last_line = number;

@@ -13,9 +13,11 @@ use indicatif::ProgressBar;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
+use super::args::TableOptions;
+use super::decode::was_utf8;
 use super::exported;
 use super::form::{Expected, Opened, recognize};
-use super::line::{Line, LineError, Next, Records, key};
+use super::line::{Line, LineError, Next, Warning, key};
 use super::object::{JSON, KeyHash, Object};
 use crate::cmd::object::unreadable;
 
@@ -30,7 +32,7 @@ const EXPORTED_BYTES_MAX: usize = 7 * VALUE_BYTES_MAX;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Meaning {
     /// The line is the value. Its key is in this field.
-    Value { key_field: String, separator: Option<u8> },
+    Value { key_field: String, table: TableOptions },
     /// The line describes a version, as [`exported`] writes it.
     Exported,
 }
@@ -47,13 +49,16 @@ pub(super) struct Entry {
 /// An item of the file. The last one is `End`, `Broken` or `Unopened`.
 pub(super) enum Item {
     Entry(Entry),
-    /// The key of a line before the first one that is wanted: an earlier run has stored it.
-    Earlier(KeyHash),
-    /// Something that the user should know.
-    Warning(String),
+    /// A line before the first one that is wanted, and its key: an earlier run has stored it.
+    Earlier(u64, KeyHash),
+    /// A warning about the whole file.
+    Note(String),
+    /// A warning about a line.
+    Warning(u64, Warning),
     Blank(u64),
     /// A repeated header.
     Header(u64),
+    Ruler(u64),
     Bad(u64, LineError),
     /// The file has so many lines.
     End(u64),
@@ -70,8 +75,6 @@ pub(super) struct Source {
     pub(super) meaning: Meaning,
     pub(super) encoding: Option<&'static Encoding>,
     pub(super) start_line: u64,
-    /// True if [`Item::Earlier`] is wanted.
-    pub(super) tells_earlier: bool,
     /// That of the bucket, if it is known and no line has been found to differ from it.
     pub(super) reconciliation: Option<Reconciliation>,
 }
@@ -87,14 +90,7 @@ impl Source {
         // If the receiver is gone, it has stopped for a reason of its own.
         let send = |item| sender.blocking_send(item).is_ok();
         let last = match self.open(progress) {
-            Ok(Opened { mut records, header_line }) => {
-                if let Some(line) = header_line {
-                    send(Item::Warning(format!(
-                        "the header is in line {line}; the lines above it are left out"
-                    )));
-                }
-                self.pass_on(records.as_mut(), runtime, send)
-            }
+            Ok(opened) => self.pass_on(opened, runtime, send),
             Err(error) => Item::Unopened(unreadable(&self.file, &error).message),
         };
         send(last);
@@ -106,60 +102,71 @@ impl Source {
         } else {
             Box::new(std::fs::File::open(&self.file)?)
         };
-        let (bytes_max, column, separator) = match &self.meaning {
-            Meaning::Value { key_field, separator } => {
-                (VALUE_BYTES_MAX, Some(key_field.as_str()), *separator)
+        let (bytes_max, column, table) = match &self.meaning {
+            Meaning::Value { key_field, table } => {
+                (VALUE_BYTES_MAX, Some(key_field.as_str()), *table)
             }
-            Meaning::Exported => (EXPORTED_BYTES_MAX, None, None),
+            Meaning::Exported => (EXPORTED_BYTES_MAX, None, TableOptions::default()),
         };
-        let expected = Expected { bytes_max, encoding: self.encoding, column, separator };
+        let expected = Expected { bytes_max, encoding: self.encoding, column, table };
         recognize(progress.wrap_read(input), expected)
     }
 
     /// Sends the item of each wanted line while `send` returns true. Gives the last item.
-    fn pass_on(
-        &mut self,
-        records: &mut dyn Records,
-        runtime: &Handle,
-        send: impl Fn(Item) -> bool,
-    ) -> Item {
+    fn pass_on(&mut self, opened: Opened, runtime: &Handle, send: impl Fn(Item) -> bool) -> Item {
+        let Opened { mut records, encoding, notes } = opened;
+        for note in notes {
+            send(Item::Note(note));
+        }
         let room = Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX));
         loop {
             let before = records.number();
-            let item = match records.next_record() {
+            let (number, item) = match records.next_record() {
                 Ok(Next::Line(Line { number, bytes })) if number >= self.start_line => {
                     let share = u32::try_from(bytes.len()).expect("a line is bounded");
                     let room = runtime.block_on(Arc::clone(&room).acquire_many_owned(share));
                     let _room = room.expect("nobody closes it");
-                    match self.object(bytes) {
+                    if was_utf8(&bytes, encoding) {
+                        send(Item::Warning(number, Warning::Utf8));
+                    }
+                    let item = match self.object(bytes) {
                         Ok((object, origin)) => {
                             if let Some(text) = origin.and_then(|origin| self.warn_once(origin)) {
-                                send(Item::Warning(text));
+                                send(Item::Note(text));
                             }
                             Item::Entry(Entry { number, hash: object.key_hash(), object, _room })
                         }
+                        Err(LineError::Encoding(_)) => {
+                            Item::Bad(number, LineError::Encoding(encoding))
+                        }
                         Err(error) => Item::Bad(number, error),
-                    }
+                    };
+                    (number, item)
                 }
-                Ok(Next::Line(line)) if self.tells_earlier => match self.object(line.bytes) {
-                    Ok((object, _)) if !object.has_expired(SystemTime::now()) => {
-                        Item::Earlier(object.key_hash())
+                Ok(Next::Line(Line { number, bytes })) => {
+                    if let Ok((object, _)) = self.object(bytes)
+                        && !object.has_expired(SystemTime::now())
+                    {
+                        send(Item::Earlier(number, object.key_hash()));
                     }
-                    _ => continue,
-                },
-                Ok(Next::Blank(number)) if number >= self.start_line => Item::Blank(number),
-                Ok(Next::Header(number)) if number >= self.start_line => Item::Header(number),
-                Ok(Next::Bad(number, error)) if number >= self.start_line => {
-                    Item::Bad(number, error)
+                    continue;
                 }
+                Ok(Next::Blank(number)) => (number, Item::Blank(number)),
+                Ok(Next::Header(number)) => (number, Item::Header(number)),
+                Ok(Next::Ruler(number)) => (number, Item::Ruler(number)),
+                Ok(Next::Bad(number, error)) => (number, Item::Bad(number, error)),
                 Ok(Next::End) => return Item::End(records.number()),
-                Ok(_) => continue,
                 Err(error) => {
                     let (file, place) = (self.file.display(), records.place(before));
                     return Item::Broken(before, format!("{file} {place}: {error}"));
                 }
             };
-            if !send(item) {
+            if number < self.start_line {
+                continue;
+            }
+            let warnings = if matches!(item, Item::Bad(..)) { &[] } else { records.warnings() };
+            let warnings = warnings.iter().map(|warning| Item::Warning(number, *warning));
+            if !warnings.chain([item]).all(&send) {
                 return Item::End(records.number());
             }
         }

@@ -85,10 +85,50 @@ fn the_last_line_of_a_key_wins_at_any_concurrency() {
         for (bucket, more) in [(&latest, &[][..]), (&replaced, &["--replace"][..])] {
             let said = run(cluster, &[&load[..], &["--bucket", bucket], more].concat(), &lines);
             assert!(said.starts_with("stored 720 objects"), "{said}");
+            assert!(said.contains(", 480 repeated keys"), "{said}");
             // After writes with `--w 1` a read may be stale for a moment.
             eventually(bucket, Duration::from_secs(90), || contents(cluster, bucket) == expected);
         }
     }
+}
+
+#[test]
+fn a_repeated_key_is_reported_with_its_effect() {
+    let cluster = &scene(1);
+    set_bucket(cluster, "latest", &["--reconciliation", "lww"]);
+    let cases: [(&[&str], &str); 4] = [
+        (&["latest"], "only the last line"),
+        (&["replaced", "--replace"], "only the last line"),
+        (&["latest", "--start-line", "4"], "only the last line"),
+        (&["plain"], "different values are kept"),
+    ];
+    for (options, effect) in cases {
+        let load = [&["load", "--key", "id"], options].concat();
+        let (code, said) = complaint(cluster, &load, "id,v\na,1\nb,2\na,3\nb,4\n");
+        let expected = "warning: line 4 has the key of line 2, and keys repeat in 1 more line";
+        assert!(code == 0 && said.starts_with(&format!("{expected}; {effect}")), "{said}");
+    }
+}
+
+#[test]
+fn doubts_about_lines_reach_the_user() {
+    let cluster = &scene(1);
+    let load = ["--json", "load", "b", "--key", "id", "--encoding"];
+    let report = |encoding, file: &[u8]| -> Value {
+        let done = attempt(cluster, &[&load[..], &[encoding]].concat(), file);
+        serde_json::from_slice(&done.stdout).expect("one document")
+    };
+    let said = report("windows-1252", "id,city\n--,----\n1,Köln\n".as_bytes());
+    assert_eq!((&said["stored"], &said["rulers"]), (&json!(1), &json!(1)));
+    let warnings = said["warnings"].to_string();
+    assert!(warnings.contains("line 2: skipped as a ruler"), "{warnings}");
+    assert!(warnings.contains("line 3: stored as the named encoding"), "{warnings}");
+    for file in [&b"id\n\xff\n"[..], b"\n{\"id\":\"\xff\"}\n"] {
+        let failure = &report("shift_jis", file)["failures"][0];
+        assert_eq!(failure["line"], 2);
+        assert!(failure["error"].to_string().contains("not in Shift_JIS"), "{failure}");
+    }
+    assert_eq!(run(cluster, &["list", "b"], ""), "1\n");
 }
 
 #[test]

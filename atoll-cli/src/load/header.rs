@@ -1,0 +1,222 @@
+//! Finds the header of a table, and with it the separator, and names the columns.
+//!
+//! The header is the first row that has the key's column and is wider than all rows above it, or
+//! else follows an empty line. If another row could be the header as well, the user has to choose.
+
+use std::collections::HashSet;
+
+use csv::ByteRecord;
+use encoding_rs::Encoding;
+
+use super::args::TableOptions;
+use super::line::{BYTE_ORDER_MARK, LineError, names_text};
+use super::rows::Rows;
+
+/// Separators that are recognised.
+const SEPARATORS: [u8; 4] = *b",;\t|";
+
+/// Lines below a supposed header in which the true one is looked for. Preambles are short.
+const PREAMBLE_LINES_MAX: u64 = 20;
+
+/// Rows with the key's name that are kept for each separator. This bounds the memory.
+const CANDIDATES_MAX: usize = 100;
+
+/// Rows from which an error message picks the likely header.
+const SAMPLE_ROWS: usize = 10;
+
+/// A row at the beginning of a file that may be the header.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Candidate {
+    pub(super) separator: u8,
+    /// Its line, counted from the beginning of the searched bytes.
+    pub(super) line: u64,
+    /// True if there are rows above it.
+    pub(super) follows_text: bool,
+    cells: ByteRecord,
+    /// Cells that are not empty.
+    width: usize,
+    is_widest: bool,
+    follows_gap: bool,
+    has_open_quote: bool,
+}
+
+impl Candidate {
+    fn position(&self, key: &str) -> Option<usize> {
+        self.cells.iter().position(|cell| name(cell) == key.as_bytes())
+    }
+
+    /// True if this may be a line of a preamble that mentions the key, and `later` the header.
+    fn may_precede(&self, later: &Self, key: &str) -> bool {
+        let is_near = (self.line + 1..=self.line + PREAMBLE_LINES_MAX).contains(&later.line);
+        let has_label = self.cells.iter().any(|cell| name(cell).ends_with(b":"));
+        let is_wider = later.separator == self.separator && later.width > self.width;
+        let differs = later.position(key) != self.position(key) || has_number(&self.cells);
+        is_near
+            && later.width > 1
+            && !is_same_header(&self.cells, &later.cells)
+            && (has_label
+                || (!has_number(&later.cells) && (is_wider || (later.follows_gap && differs))))
+    }
+}
+
+/// Finds the header in the first bytes of a file. With `--header-line` they begin at that line.
+/// The error is the reason why they are no table with the column `key`.
+pub(super) fn find(
+    head: &[u8],
+    key: &str,
+    options: TableOptions,
+    encoding: &'static Encoding,
+) -> Result<Candidate, String> {
+    let separators = options.separator.as_ref().map_or(&SEPARATORS[..], std::slice::from_ref);
+    let is_given = options.header_line.is_some();
+    let rows = |separator: &u8| {
+        candidates(head, *separator, options).take(if is_given { 1 } else { usize::MAX })
+    };
+    let has_key = |row: &Candidate| {
+        row.position(key).is_some()
+            || (is_given && columns(&row.cells).0.iter().any(|it| it == key))
+    };
+    let found: Vec<_> =
+        separators.iter().flat_map(|it| rows(it).filter(has_key).take(CANDIDATES_MAX)).collect();
+    let headers = found.iter().filter(|row| is_given || row.is_widest || row.follows_gap);
+    // With a wrong separator, a lone cell may look like the header of one column.
+    let best = headers.min_by_key(|row| (row.width == 1, !row.is_widest, row.line, !row.width));
+    if let Some(best) = best {
+        return match found.iter().find(|later| best.may_precede(later, key)) {
+            None => Ok(best.clone()),
+            Some(Candidate { line, .. }) => Err(format!(
+                "lines {} and {line} both have {key:?}, and either may be the header: choose one \
+                 with --header-line",
+                best.line
+            )),
+        };
+    }
+    let samples: Vec<Vec<_>> =
+        separators.iter().map(|separator| rows(separator).take(SAMPLE_ROWS).collect()).collect();
+    let mention = found.iter().map(|row| row.line).min();
+    Err(why_not(&samples, key, mention, options.header_line, encoding))
+}
+
+fn candidates(
+    head: &[u8],
+    separator: u8,
+    options: TableOptions,
+) -> impl Iterator<Item = Candidate> {
+    let mut rows = Rows::new(head, separator, options.quoting, 1);
+    let (mut widest, mut last_filled) = (0, 0);
+    std::iter::from_fn(move || {
+        let line = rows.advance().ok()??;
+        let width = rows.cells.iter().filter(|cell| !name(cell).is_empty()).count();
+        let row = Candidate {
+            separator,
+            line,
+            follows_text: last_filled > 0,
+            // A clone would be as large as the longest row so far.
+            cells: rows.cells.iter().collect(),
+            width,
+            is_widest: width > widest,
+            follows_gap: line > last_filled + 1,
+            has_open_quote: rows.last_line() > line && !rows.is_well_quoted(),
+        };
+        widest = widest.max(width);
+        if width > 0 {
+            last_filled = rows.last_line();
+        }
+        Some(row)
+    })
+}
+
+/// Explains why no header was found. `samples` has the first rows as each separator splits them,
+/// and `mention` is the first line with a cell `key`.
+fn why_not(
+    samples: &[Vec<Candidate>],
+    key: &str,
+    mention: Option<u64>,
+    header_line: Option<u64>,
+    encoding: &'static Encoding,
+) -> String {
+    // The likely header is the first row of the usual length. Titles and broken rows have others.
+    let alike = |rows: &[Candidate], row: &Candidate| {
+        rows.iter().filter(|other| other.cells.len() == row.cells.len()).count()
+    };
+    let rated = samples.iter().flat_map(|rows| rows.iter().map(|row| (alike(rows, row), row)));
+    let likely = rated.min_by_key(|(alike, row)| (row.width < 2, !*alike, !row.cells.len()));
+    let header = likely.map(|(_, row)| row.clone()).unwrap_or_default();
+    if str::from_utf8(header.cells.as_slice()).is_err() {
+        return LineError::Encoding(encoding).to_string();
+    }
+    let names: Vec<_> =
+        header.cells.iter().map(|cell| String::from_utf8_lossy(name(cell))).collect();
+    let similar = names.iter().find(|name| name.to_lowercase() == key.to_lowercase());
+    let similar = similar.map(|name| format!("; use --key '{name}'")).unwrap_or_default();
+    let names = names_text(&names);
+    let open_quotes = samples.iter().map(|rows| rows.iter().find(|row| row.has_open_quote));
+    let open_quote = open_quotes.collect::<Option<Vec<_>>>().map(|rows| rows[0].line);
+    match (header_line, mention, open_quote) {
+        (Some(line), ..) => format!("line {line} has no column {key:?}; it has {names}{similar}"),
+        (_, Some(line), _) => format!(
+            "line {line} has {key:?}, but the lines above it look like rows of a table with the \
+             columns {names}; if line {line} is the header, use --header-line {line}"
+        ),
+        (.., Some(line)) if header.width < 2 => format!(
+            "a quote in line {line} is not closed; if the header is below it, name its line with \
+             --header-line"
+        ),
+        _ if header.width < 2 => format!(
+            "this is neither JSON nor a table (CSV, TSV) with a column {key:?}; it begins with \
+             {names}{similar}; --separator names an unusual separator"
+        ),
+        _ => format!(
+            "this is a table (CSV, TSV), but its header has no column {key:?}; its columns: \
+             {names}{similar}"
+        ),
+    }
+}
+
+/// A distinct field name for each cell of a header, and the names that were made for duplicates.
+pub(super) fn columns(header: &ByteRecord) -> (Vec<String>, Vec<String>) {
+    let written: Vec<_> = header.iter().map(|cell| String::from_utf8_lossy(name(cell))).collect();
+    let reserved: HashSet<&str> = written.iter().map(AsRef::as_ref).collect();
+    let (mut seen, mut names, mut renamed) = (HashSet::new(), Vec::new(), Vec::new());
+    for (name, place) in written.iter().zip(1..) {
+        if !name.is_empty() && seen.insert(name) {
+            names.push(name.to_string());
+            continue;
+        }
+        let mut made = match name.as_ref() {
+            "" => format!("column {place}"),
+            _ => format!("{name} (column {place})"),
+        };
+        while reserved.contains(made.as_str()) {
+            made.push('_');
+        }
+        if !name.is_empty() {
+            renamed.push(made.clone());
+        }
+        names.push(made);
+    }
+    (names, renamed)
+}
+
+/// The number of cells up to the last one that has a name.
+pub(super) fn named_width(row: &ByteRecord) -> usize {
+    row.len() - row.iter().rev().take_while(|cell| name(cell).is_empty()).count()
+}
+
+/// True if both rows have the same names in the same order, in upper or lower case.
+pub(super) fn is_same_header(one: &ByteRecord, other: &ByteRecord) -> bool {
+    one.iter().zip(other).all(|(one, other)| name(one).eq_ignore_ascii_case(name(other)))
+        && named_width(one) == named_width(other)
+}
+
+/// True if a cell begins with a digit, which is common in data and rare in headers.
+pub(super) fn has_number(row: &ByteRecord) -> bool {
+    row.iter().any(|cell| name(cell).first().is_some_and(u8::is_ascii_digit))
+}
+
+/// The name in a cell of a header.
+pub(super) fn name(cell: &[u8]) -> &[u8] {
+    let Some(rest) = cell.strip_prefix(BYTE_ORDER_MARK) else { return cell.trim_ascii() };
+    // After a byte-order mark the parser treats quotes as text.
+    rest.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\"")).unwrap_or(rest)
+}
