@@ -205,26 +205,31 @@ pub const UNREADABLE_RECORDS_MAX: usize = 1_000;
 /// operator and of no use to the node, so all are deleted when the disk is full.
 pub const SET_ASIDE_MAX: usize = 2;
 
-/// Bytes reserved for deletes on a full disk: enough for some thousand deletes, each of which
-/// rewrites a few pages. On a small file system it is a sixteenth of it.
-pub const SPACE_RESERVE_BYTES: u64 = 8 * 1024 * 1024;
+/// Bytes reserved for deletes on a full disk: their log, and the pages that two commits of a
+/// checkpoint replace. It is a 512th of a main file beyond 8 GiB, and at most a sixteenth of the file
+/// system.
+pub const SPACE_RESERVE_BYTES: u64 = 16 * 1024 * 1024;
+
+/// Bytes that a writer claims for values at a time, unless its batch needs more. Each claim looks at
+/// the disk. On a small file system it is a 64th of it.
+pub const SPACE_CLAIM_BYTES: u64 = 4 * 1024 * 1024;
+
+/// Time without a claim after which the reserve shrinks. Until then the next claims may need it.
+pub const SPACE_RESERVE_CALM: Duration = Duration::from_secs(10);
+
+/// Bytes of the reserve that a write on a full disk releases at least. Each release costs a sync.
+pub const SPACE_RELEASE_BYTES: u64 = 128 * 1024;
 
 /// Free bytes below which values are refused, so that the disk is never quite full: two largest
 /// commits. It is a 256th of a main file beyond 16 GiB, and at most a twentieth of the file system.
 pub const SPACE_LOW_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Free bytes below which the reserve is released. On a small file system it is a 64th of it.
+/// Bytes of a small commit. A full disk leaves this much to other processes, needs as much in its
+/// reserve to take deletes again, and begins a checkpoint at this size of the log.
 pub const SPACE_COMMIT_BYTES: u64 = 1024 * 1024;
 
 /// Pause between two checks of the free space. So a node is back within seconds.
 pub const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The same under load while fewer than [`SPACE_NEAR_LOWS`] times [`SPACE_LOW_BYTES`] are free.
-/// Otherwise fast writes would take the room that deletes need.
-pub const SPACE_CHECK_NEAR_INTERVAL: Duration = Duration::from_millis(50);
-
-/// See [`SPACE_CHECK_NEAR_INTERVAL`].
-pub const SPACE_NEAR_LOWS: u64 = 8;
 
 /// Time for which a store may be neither readable nor writable before the node reports that it is
 /// not ready. Most reopenings take milliseconds, and probes should not see them.

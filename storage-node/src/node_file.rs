@@ -18,6 +18,7 @@ use service_kit::disk::checked_json;
 use service_kit::disk::datadir::{read_bounded, write_atomic};
 use service_kit::disk::suspect::is_damage;
 
+use crate::engine::space::{DirVolume, with_reserve};
 use crate::limits::NODE_FILE_BYTES_MAX;
 
 /// The format that this build writes. Raise it whenever a build writes other files of the directory
@@ -138,7 +139,9 @@ fn parse(text: &[u8], path: &Path) -> Result<NodeFile, NodeFileError> {
 /// [`NodeFileError::Io`]. The old content is then still there.
 pub fn write_node_file(data_dir: &Path, file: &NodeFile) -> Result<(), NodeFileError> {
     let path = node_file_path(data_dir);
-    write_atomic(&path, &file.encode()).map_err(|source| NodeFileError::Io { path, source })
+    let (volume, text) = (DirVolume::of_file(&path), file.encode());
+    let written = with_reserve(&volume, 0, || write_atomic(&path, &text));
+    written.map_err(|source| NodeFileError::Io { path, source })
 }
 
 impl NodeFile {

@@ -38,7 +38,7 @@ def read_everywhere(hosts, names, body):
 
 def fill(folder):
     """Takes the last byte of a file system."""
-    with open(folder / "ballast", "wb", buffering=0) as file:
+    with open(folder / "ballast", "ab", buffering=0) as file:
         for size in (1 << 20, 4096):
             try:
                 while file.write(bytes(size)) == size:

@@ -28,7 +28,7 @@ pub(super) async fn delete(
     let (object, put) = (&request.object, command.put_id);
     let seen = read(node, request, plan.w.count()).await?.record;
     if seen.siblings().any(is_state) {
-        take_over(node, request, seen.clone()).await?;
+        take_over(node, request, seen.clone(), &command).await?;
     }
     let local = own_record(node, request);
     let context = context_to_delete(&seen, &local, node.clock.wall());

@@ -6,7 +6,7 @@ use dynamo_core::params::Durability;
 use dynamo_core::requests::quorum::{
     LocalFailure, Outcome as WriteOutcome, PutFailure, PutFailureKind, PutOutcome, PutPlan,
 };
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::clock::record::{Content, Record};
 use dynamo_core::versions::edit::{Edit, is_out_of_reach, to_touch};
 use dynamo_core::versions::replica::{Minted, PutCommand, PutRefusal};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
@@ -45,7 +45,7 @@ pub(super) async fn edit(
                 Problem::new(ErrorCode::QuorumUnavailable, detail).outcome(Outcome::NotApplied)
             );
         }
-        take_over(node, request, seen.record).await?;
+        take_over(node, request, seen.record, command).await?;
     }
     if *edit == Edit::Touch {
         // A touch that has lost against a later write is not made again.
@@ -73,13 +73,22 @@ pub(super) fn own_record(node: &Node, request: &Request) -> Record {
     node.store.read_inline(&request.object).ok().flatten().unwrap_or_default()
 }
 
-/// Merges the result of a read into the record of this node.
-pub(super) async fn take_over(node: &Node, request: &Request, seen: Record) -> Result<(), Problem> {
+/// Merges the result of a read into the record of this node, before it applies `command`.
+pub(super) async fn take_over(
+    node: &Node,
+    request: &Request,
+    seen: Record,
+    command: &PutCommand,
+) -> Result<(), Problem> {
     if own_record(node, request).contains(&seen) {
         return Ok(());
     }
-    let merge = vec![node.merge_of(request.object.clone(), seen)];
-    let merged = node.store.merge(merge, Durability::Buffered, Some(request.deadline)).await;
+    let merge = node.merge_of(request.object.clone(), seen);
+    let merged = if command.content == Content::Tombstone {
+        node.store.merge_for_delete(merge, request.deadline).await
+    } else {
+        node.store.merge(vec![merge], Durability::Buffered, Some(request.deadline)).await
+    };
     merged.map(drop).map_err(|error| {
         Problem::new(store_code(error), error.to_string()).outcome(Outcome::NotApplied)
     })

@@ -16,7 +16,6 @@
 //! short, empty, unreadable, written by another program, or an older state. It is set aside, and
 //! the node begins empty under a new epoch and refills from its peers.
 
-use std::io::ErrorKind::StorageFull;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +30,7 @@ use prometheus::Gauge;
 use crate::config::StoreSettings;
 use crate::engine::Engine;
 use crate::engine::aside::{set_aside, sync_dir};
+use crate::engine::space::is_full;
 use crate::epoch::StartupWrites;
 use crate::limits::{UNREADABLE_OPENS_MAX, UNREADABLE_PAUSE};
 use crate::node_file::{
@@ -176,7 +176,7 @@ fn begin(
             sealed?;
             match write_node_file(data_dir, file) {
                 Ok(()) => return Ok(StartupWrites::All),
-                Err(NodeFileError::Io { source, .. }) if source.kind() == StorageFull => {
+                Err(NodeFileError::Io { source, .. }) if is_full(&source) => {
                     StartupWrites::SealOnly
                 }
                 Err(error) => return Err(EngineError::Io(error.to_string())),

@@ -12,6 +12,7 @@ use service_kit::disk::synced_file::Unsynced;
 
 use super::aside::{directory_of, sync_dir};
 use super::redb_engine::file::{Blocks, DataFile, OpenFile};
+use super::space::{DirVolume, ReservedFile};
 use crate::limits::{CHECK_READ_PAGES, QUICK_REPAIR_FILE_BYTES, STORE_PAGE_BYTES};
 
 /// Suffix of the copy that a compaction makes.
@@ -36,7 +37,8 @@ impl DiskFile {
 }
 
 fn open(path: &Path, unsynced: &Unsynced) -> Result<OpenFile, DatabaseError> {
-    let backend = Box::new(unsynced.open_paged(path)?);
+    let (file, volume) = (unsynced.open_paged(path)?, DirVolume::of_file(path));
+    let backend = Box::new(ReservedFile { file, volume });
     // A handle of its own, for which the system reads ahead.
     let blocks = Box::new(OpenOptions::new().read(true).write(true).open(path)?);
     Ok(OpenFile { backend, blocks })
@@ -113,6 +115,9 @@ impl Blocks for File {
     #[cfg(target_os = "linux")]
     fn punch(&self, bytes: Range<u64>) -> io::Result<()> {
         use rustix::fs::{FallocateFlags, fallocate};
+        if !super::space::is_on_supported_file_system(self) {
+            return Err(io::ErrorKind::Unsupported.into());
+        }
         let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
         Ok(fallocate(self, flags, bytes.start, bytes.end - bytes.start)?)
     }

@@ -16,6 +16,7 @@ use super::error::EngineError;
 use super::logged::{LoggedEngine, OpenSegment, SEGMENTS};
 use super::memory::MemoryEngine;
 use super::redb_engine::RedbEngine;
+use super::space::{DirVolume, ReservedFile};
 use crate::engine::{Commit, Engine};
 use crate::limits::{LOG_BYTES_MAX, LOG_BYTES_MIN, LOG_PART_OF_CACHE, LOG_PART_OF_DISK};
 
@@ -107,7 +108,7 @@ fn open_logged(
         if is_new {
             sync_dir(&directory)?;
         }
-        Ok(Box::new(file))
+        Ok(Box::new(ReservedFile { file, volume: DirVolume::of_file(&path) }))
     });
     let disk = statvfs(data_dir).map_or(u64::MAX, |disk| disk.f_blocks * disk.f_frsize);
     let bytes = (cache_bytes as u64 / LOG_PART_OF_CACHE).min(disk / LOG_PART_OF_DISK);

@@ -77,7 +77,7 @@ metrics! {
         pub checked: Gauge = "atoll_store_check_ratio",
             "Finished fraction of the check of a suspect file of records; 1 if none runs.";
         pub reserve_bytes: IntGauge = "atoll_store_reserve_bytes",
-            "Bytes set apart for deletes on a full disk; 0 while they are in use.";
+            "Bytes reserved for deletes on a full disk, and for changes that are only in the commit log.";
         pub ran_out: IntCounter = "atoll_store_ran_out_total",
             "Writes that found no space on the disk.";
         pub set_aside: IntGauge = "atoll_store_set_aside_files",

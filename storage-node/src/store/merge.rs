@@ -65,6 +65,8 @@ pub(crate) struct MergeJob {
     deadline: Option<Mono>,
     reply: MergeReply,
     outdone: LaterStamps,
+    /// True if a delete of the merged versions follows, so that a full disk takes them.
+    pub(super) precedes_delete: bool,
 }
 
 impl MergeJob {
@@ -75,7 +77,15 @@ impl MergeJob {
         deadline: Option<Mono>,
         reply: MergeReply,
     ) -> Self {
-        Self { shared, merges, durability, deadline, reply, outdone: LaterStamps::new() }
+        Self {
+            shared,
+            merges,
+            durability,
+            deadline,
+            reply,
+            outdone: LaterStamps::new(),
+            precedes_delete: false,
+        }
     }
 
     fn apply_one(
@@ -128,7 +138,7 @@ impl WriteJob for MergeJob {
     }
 
     fn adds_values(&self) -> bool {
-        self.merges.iter().any(MergeRequest::adds_values)
+        !self.precedes_delete && self.merges.iter().any(MergeRequest::adds_values)
     }
 
     fn deadline(&self) -> Option<Mono> {

@@ -251,10 +251,31 @@ impl Store {
         durability: Durability,
         deadline: Option<Mono>,
     ) -> Result<LaterStamps, StoreError> {
+        self.submit_merges(merges, durability, deadline, false).await
+    }
+
+    /// Merges the versions that a delete is about to remove. A full disk takes these too.
+    pub async fn merge_for_delete(
+        &self,
+        merge: MergeRequest,
+        deadline: Mono,
+    ) -> Result<LaterStamps, StoreError> {
+        self.submit_merges(vec![merge], Durability::Buffered, Some(deadline), true).await
+    }
+
+    async fn submit_merges(
+        &self,
+        merges: Vec<MergeRequest>,
+        durability: Durability,
+        deadline: Option<Mono>,
+        precedes_delete: bool,
+    ) -> Result<LaterStamps, StoreError> {
         self.preload(Urgency::Request, merges.iter().map(MergeRequest::access)).await;
         let (reply, result) = oneshot::channel();
         let shared = Arc::clone(&self.shared);
-        self.writer.submit(Box::new(MergeJob::new(shared, merges, durability, deadline, reply)));
+        let mut job = MergeJob::new(shared, merges, durability, deadline, reply);
+        job.precedes_delete = precedes_delete;
+        self.writer.submit(Box::new(job));
         result.await.unwrap_or(Err(StoreError::Closed))
     }
 

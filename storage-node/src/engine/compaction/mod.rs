@@ -222,14 +222,10 @@ impl Upkeep {
         COMPACTION_ROOM_BYTES.max(length.min(room.total) / ROOM_PART_OF_FILE)
     }
 
-    /// True if `bytes` are free. Gives up the reserve if that makes it so.
-    fn find_room(&self, bytes: u64) -> Result<bool, EngineError> {
+    /// True if `bytes` can be written. The reserve counts if the disk is full.
+    fn has_room(&self, bytes: u64) -> Result<bool, EngineError> {
         let room = self.headroom()?;
-        let fits = room.free + room.reserve >= bytes && self.space.level() != Level::Exhausted;
-        if fits && room.free < bytes {
-            self.space.use_reserve().map_err(|error| EngineError::Io(error.to_string()))?;
-        }
-        Ok(fits)
+        Ok(room.free + room.reserve >= bytes && self.space.level() != Level::Exhausted)
     }
 
     /// Measures all files and shows the result. With `flushes` it includes the latest deletes.
@@ -241,10 +237,10 @@ impl Upkeep {
         for engine in &self.engines {
             let Some(file) = engine.file() else { continue };
             // Measuring may write. It must not be the write that finds the disk full.
-            if flushes && self.find_room(engine.unflushed() + working / 2)? {
+            if flushes && self.has_room(engine.unflushed() + working / 2)? {
                 engine.flush()?;
             }
-            let usage = file.usage(flushes, self.find_room(working / 2)?)?;
+            let usage = file.usage(flushes, self.has_room(working / 2)?)?;
             all.allocated += usage.allocated;
             all.used += usage.used.min(usage.allocated);
             needed = needed.max(if file.can_release() { working } else { usage.used + room.low });
@@ -256,19 +252,20 @@ impl Upkeep {
         Ok(all)
     }
 
-    /// Punches holes for the free pages if the disk is nearly full and then is not. Otherwise they
-    /// stay, as deletes need them and other programs might take their blocks.
+    /// Punches holes for the free pages if the disk is nearly full and then is not, or if the reserve
+    /// runs out. Otherwise they stay, as deletes need them and other programs might take their blocks.
     fn relieve(&self, usage: Usage) -> Result<(), EngineError> {
         let room = self.headroom()?;
         let helps = room.free < room.ample && room.free + usage.reclaimable() >= room.ample;
         // A few pages are always free, between two commits.
-        if !helps || usage.reclaimable() < 2 * self.working_room(&room) {
+        if !(helps || room.is_draining) || usage.reclaimable() < 2 * self.working_room(&room) {
             return Ok(());
         }
         let files = self.engines.iter().filter_map(|engine| engine.file());
         for file in files.filter(|file| file.can_release()) {
             file.release(&|| !self.is_stopped())?;
         }
+        self.space.check_now();
         let bytes = usage.allocated.saturating_sub(self.measure(false)?.allocated);
         if bytes > 0 {
             tracing::info!(bytes, "the disk is nearly full: free pages were returned to it");

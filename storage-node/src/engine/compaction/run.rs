@@ -13,7 +13,7 @@
 use std::time::Instant;
 
 use super::super::redb_engine::RedbEngine;
-use super::super::space::Level;
+use super::super::space::{Headroom, Level};
 use super::{CompactionError, CompactionOutcome, Control, Upkeep};
 
 /// A part of the whole work, as the fractions at which it begins and ends.
@@ -94,7 +94,7 @@ impl Upkeep {
     fn ensure_working_room(&self) -> Result<(), CompactionError> {
         let room = self.headroom()?;
         let (needed, free) = (self.working_room(&room), room.free + room.reserve);
-        if self.find_room(needed)? { Ok(()) } else { Err(CompactionError::NoRoom { needed, free }) }
+        if self.has_room(needed)? { Ok(()) } else { Err(CompactionError::NoRoom { needed, free }) }
     }
 
     /// Makes sure that `bytes` can be written without making the node refuse more than it does.
@@ -133,15 +133,16 @@ impl Upkeep {
 
     fn pack(&self, file: &RedbEngine, span: Span) -> Result<(), CompactionError> {
         let mut cursor = file.cursor()?;
-        let mut free_after_release = self.headroom()?.free;
+        let available = |room: Headroom| room.free + room.reserve;
+        let mut after_release = available(self.headroom()?);
         while !cursor.is_done() {
             let begun = Instant::now();
             // New pages may fill holes, while the replaced ones keep their blocks.
             let room = self.headroom()?;
             let is_short = self.ensure_room(self.working_room(&room)).is_err();
-            if is_short && room.free + self.working_room(&room) / 2 < free_after_release {
+            if is_short && available(room) + self.working_room(&room) / 2 < after_release {
                 self.release(file)?;
-                free_after_release = self.headroom()?.free;
+                after_release = available(self.headroom()?);
             }
             self.ensure_working_room()?;
             file.pack_step(&mut cursor)?;

@@ -18,6 +18,7 @@ use bytes::Bytes;
 
 use super::super::error::EngineError;
 use super::super::memory::is_empty_range;
+use super::super::space::page_bytes_of_row;
 use crate::engine::{KeyRange, Rows, Snapshot, TableId};
 
 /// The key of a row. Its first bytes are stored inline. Most keys differ in them, and comparing the
@@ -56,24 +57,34 @@ pub(super) struct Memtable {
     pub(super) old: Vec<Arc<Changes>>,
     /// Number of rows by table, including those in the main file.
     pub(super) rows: Vec<u64>,
+    /// Estimated bytes of the pages that `new` and `old` need in the main file.
+    new_bytes: u64,
+    old_bytes: u64,
 }
 
 impl Memtable {
     /// An empty memtable over tables with this many rows.
     pub(super) fn none(generation: u64, rows: Vec<u64>) -> Self {
         let new = rows.iter().map(|_| Arc::default()).collect();
-        Self { generation, new, old: Vec::new(), rows }
+        Self { generation, new, old: Vec::new(), rows, new_bytes: 0, old_bytes: 0 }
     }
 
     /// Begins the next generation. The changes of this one are read until [`Self::forget_old`].
     pub(super) fn turn(&mut self, generation: u64) {
         let next = Self::none(generation, self.rows.clone());
-        self.old = std::mem::replace(self, next).new;
+        let last = std::mem::replace(self, next);
+        (self.old, self.old_bytes) = (last.new, last.new_bytes);
     }
 
     /// Drops the changes of the previous generation, after the main file has them.
     pub(super) fn forget_old(&mut self) -> Vec<Arc<Changes>> {
+        self.old_bytes = 0;
         std::mem::take(&mut self.old)
+    }
+
+    /// Bytes by which the changes may make the main file grow.
+    pub(super) fn page_bytes(&self) -> u64 {
+        self.new_bytes + self.old_bytes
     }
 
     /// A value that differs if changes were dropped since. It may also differ without that.
@@ -95,8 +106,16 @@ impl Memtable {
     /// Takes over the changes of a transaction, after which the tables have so many `rows`.
     pub(super) fn apply(&mut self, changes: Vec<Changes>, rows: Vec<u64>) {
         for (all, changes) in self.new.iter_mut().zip(changes) {
-            if !changes.is_empty() {
-                Arc::make_mut(all).extend(changes);
+            if changes.is_empty() {
+                continue;
+            }
+            let all = Arc::make_mut(all);
+            for (row, to) in changes {
+                let key = row.key.len();
+                let bytes =
+                    |to: &Option<Bytes>| page_bytes_of_row(key + to.as_ref().map_or(0, Bytes::len));
+                self.new_bytes += bytes(&to);
+                self.new_bytes -= all.insert(row, to).as_ref().map_or(0, bytes);
             }
         }
         self.rows = rows;

@@ -170,8 +170,11 @@ impl LoggedEngine {
         Ok(())
     }
 
-    /// Replays the log into the memtable only, for a disk that cannot be written.
+    /// Replays the log into the memtable only, for a disk that cannot be written. The main file is
+    /// reopened first, because redb refuses reads after a failed write.
     fn load_for_reads(&self, journal: &mut Journal, why: String) -> Result<(), EngineError> {
+        self.suspend(journal);
+        self.base.reopen_for_reads()?;
         let (mut memtable, mut frame) = (self.empty_memtable()?, FrameBuffer::new());
         let mut transaction = Transaction::new(&self.base, &memtable, &mut frame);
         for (table, key, to) in self.read_log()?.1 {
@@ -322,9 +325,14 @@ impl Engine for LoggedEngine {
 
     fn reopen_for_reads(&self) -> Result<(), EngineError> {
         let mut journal = self.journal();
-        self.suspend(&mut journal);
-        self.base.reopen_for_reads()?;
-        self.load_for_reads(&mut journal, "the file was opened for reads only".to_owned())
+        let why = "the file was opened for reads only".to_owned();
+        self.end_checkpoint(&mut journal, true);
+        // If only the log has failed, reads go on without a pause.
+        if self.memtable.read().is_some() && self.base.is_intact() {
+            journal.log = Err(EngineError::Full(why));
+            return Ok(());
+        }
+        self.load_for_reads(&mut journal, why)
     }
 
     fn verify(&self) -> Result<(), EngineError> {
@@ -350,12 +358,7 @@ impl Engine for LoggedEngine {
     }
 
     fn unflushed(&self) -> u64 {
-        let values = self.with(|memtable| {
-            let values = memtable.new.iter().flat_map(|rows| rows.values().flatten());
-            Ok(values.map(Bytes::len).sum::<usize>() as u64)
-        });
-        // Pages may be half empty.
-        2 * values.unwrap_or(0)
+        self.with(|memtable| Ok(memtable.page_bytes())).unwrap_or(0)
     }
 
     fn flush(&self) -> Result<(), EngineError> {

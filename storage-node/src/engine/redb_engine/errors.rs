@@ -4,20 +4,16 @@
 use redb::{DatabaseError, StorageError, TableError};
 
 use super::super::error::EngineError;
+use super::super::space::is_full;
 
 /// The operating system's error number for a disk that fails to read or write.
 const EIO: i32 = rustix::io::Errno::IO.raw_os_error();
 
 pub(in super::super) fn storage_error(error: &StorageError) -> EngineError {
-    use std::io::ErrorKind;
     match error {
         StorageError::Corrupted(what) => EngineError::Damaged(what.clone()),
         StorageError::DatabaseClosed => EngineError::Closed,
-        StorageError::Io(error)
-            if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) =>
-        {
-            EngineError::Full(error.to_string())
-        }
+        StorageError::Io(error) if is_full(error) => EngineError::Full(error.to_string()),
         other => EngineError::Io(other.to_string()),
     }
 }

@@ -71,7 +71,7 @@ impl RedbEngine {
         Ok(())
     }
 
-    /// True if the file system can punch holes.
+    /// True if the file system can punch holes that free space.
     pub(crate) fn can_release(&self) -> bool {
         // No file is this long.
         let beyond = self.file.length().saturating_mul(2).max(1 << 36);

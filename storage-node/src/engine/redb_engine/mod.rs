@@ -136,22 +136,14 @@ impl RedbEngine {
             writes: AtomicU64::new(0),
             is_in_doubt: AtomicBool::new(false),
         };
-        let mut is_full = false;
-        engine.replace(|open| match engine.make_tables(open) {
+        match engine.reopen() {
             // The existing data can be read on a full disk too. The next write reports the full
             // disk.
-            Err(EngineError::Full(_)) if engine.has_tables(open).is_ok() => {
-                is_full = true;
-                Ok(())
-            }
-            made => made,
-        })?;
+            Err(full @ EngineError::Full(_)) => engine.reopen_for_reads().or(Err(full))?,
+            opened => opened?,
+        }
         if engine.suspicion.is_marked() {
             tracing::warn!("this file was suspect at its last use; checking the file");
-            if is_full {
-                // The check would take the half-written commit for damage.
-                engine.reopen_for_reads()?;
-            }
             engine.verify()?;
         }
         Ok(engine)
@@ -338,6 +330,12 @@ impl RedbEngine {
     ) -> Result<(), EngineError> {
         let how = self.pace(&mut self.writing.lock(), bytes);
         self.transact(how, work)
+    }
+
+    /// True if the file is open, and redb has seen no failure since.
+    pub(crate) fn is_intact(&self) -> bool {
+        self.with_writing(|open, _| begin(&open.database, Commit::Buffered, false).map(drop))
+            .is_ok()
     }
 
     /// True if reopening the file may undo commits.

@@ -1,6 +1,11 @@
-//! Free space on the disk. A copy-on-write file needs space even for deletes. So the node keeps a
-//! *reserve*: a file whose blocks are really allocated. The reserve is removed when the disk is
-//! full, so that deletes go on. It is created again when there is space.
+//! Free space on the disk. The node keeps a *reserve*, a file whose blocks are really allocated, for
+//! two kinds of writes that must succeed on a full disk:
+//!
+//! - Deletes. A copy-on-write file needs space even for them.
+//! - Checkpoints. An acknowledged change in the commit log has no pages yet.
+//!
+//! Invariant: a writer accepts values only within its [`Claim`], and the reserve has grown by a
+//! claim before that is granted. So acknowledged values find their pages, whoever fills the disk.
 //!
 //! | level | accepted writes |
 //! |---|---|
@@ -9,43 +14,37 @@
 //! | exhausted | none: even a delete found no space, and every failed commit ends an epoch |
 //!
 //! The free space that the file system reports is only a hint, because of quotas and sparse files.
-//! A commit that finds no space lowers the level. The level rises only after the space was really
-//! allocated. Files set aside for an operator are removed first: live data matters more than
-//! evidence. Free pages of the files become free space, see [`super::compaction`].
+//! The level rises only after the space was really allocated. Files set aside for an operator are
+//! removed first: live data matters more than evidence. Free pages of the files become free space,
+//! see [`super::compaction`].
+//!
+//! | module | subject |
+//! |---|---|
+//! | `claim` | a writer's part of the reserve; estimates of the space that writes take |
+//! | `fallback` | writes that use the reserve when the disk is full |
+//! | `volume` | the file system and the reserve file |
 
-use std::fmt::Debug;
-use std::fs::{File, OpenOptions};
+mod claim;
+mod fallback;
+mod volume;
+
+use std::fs::File;
 use std::io;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
 use dynamo_core::time::Mono;
 use parking_lot::Mutex;
-use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
-use super::aside::{count_aside, remove_all_aside, sync_dir};
-use super::disk_file::STAT_BLOCK_BYTES;
+pub(crate) use self::claim::{Claim, Metered, bytes_of_job, page_bytes_of_row};
+pub(crate) use self::fallback::{ReservedFile, is_full, with_reserve};
+pub use self::volume::RESERVE_FILE;
+pub(crate) use self::volume::{DirVolume, Room, Volume, is_on_supported_file_system};
 use crate::limits::{
-    SPACE_CHECK_INTERVAL, SPACE_CHECK_NEAR_INTERVAL, SPACE_COMMIT_BYTES, SPACE_LOW_BYTES,
-    SPACE_NEAR_LOWS, SPACE_RESERVE_BYTES,
+    SPACE_CHECK_INTERVAL, SPACE_CLAIM_BYTES, SPACE_COMMIT_BYTES, SPACE_LOW_BYTES,
+    SPACE_RESERVE_BYTES, SPACE_RESERVE_CALM,
 };
 use crate::metrics::SpaceMetrics;
-
-/// Name of the reserve in the data directory.
-pub const RESERVE_FILE: &str = "reserve";
-
-/// Bytes per write if the file system has no `fallocate`.
-const ZEROS: usize = 256 * 1024;
-
-/// Free and total space of a disk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Room {
-    /// Bytes that may still be written.
-    pub(crate) free: u64,
-    /// Bytes of the file system.
-    pub(crate) total: u64,
-}
 
 /// Free space, and the amounts at which the level changes. In bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,32 +57,8 @@ pub(crate) struct Headroom {
     pub(crate) low: u64,
     /// and taken again from this.
     pub(crate) ample: u64,
-}
-
-/// The disk under a data directory.
-pub(crate) trait Volume: Debug + Send + Sync {
-    /// Free and total space.
-    fn room(&self) -> io::Result<Room>;
-
-    /// Bytes that the files of the data directory take.
-    fn used(&self) -> io::Result<u64> {
-        Ok(0)
-    }
-
-    /// Bytes of the reserve.
-    fn reserved(&self) -> io::Result<u64>;
-
-    /// Resizes the reserve and allocates its blocks. If that fails, the reserve keeps its size.
-    fn reserve(&self, bytes: u64) -> io::Result<()>;
-
-    /// Removes the reserve.
-    fn release(&self) -> io::Result<()>;
-
-    /// Number of damaged files that are kept for an operator.
-    fn aside(&self) -> io::Result<usize>;
-
-    /// Removes the damaged files kept for an operator, and returns their number.
-    fn remove_aside(&self) -> io::Result<usize>;
+    /// True if more than half of the room for deletes is used up.
+    pub(crate) is_draining: bool,
 }
 
 /// The writes for which the disk has room.
@@ -98,11 +73,22 @@ pub(crate) enum Level {
     Exhausted = 2,
 }
 
+/// The reason why a claim is not granted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Shortage {
+    /// There is no room for any value.
+    Low,
+    /// There is room for smaller values only.
+    TooLarge,
+}
+
 /// Thresholds in bytes: fixed on a large file system, a fraction of its size on a small one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Marks {
-    reserve: u64,
+    /// The part of the reserve that is for deletes.
+    deletes: u64,
     low: u64,
+    claim: u64,
     commit: u64,
 }
 
@@ -110,15 +96,38 @@ impl Marks {
     /// `working`: see [`Space::keep_free`].
     fn of(total: u64, working: u64) -> Self {
         Self {
-            reserve: SPACE_RESERVE_BYTES.min(total / 16),
+            deletes: SPACE_RESERVE_BYTES.max(working).min(total / 16),
             low: SPACE_LOW_BYTES.max(2 * working).min(total / 20),
+            claim: SPACE_CLAIM_BYTES.min(total / 64).max(1),
             commit: SPACE_COMMIT_BYTES.min(total / 64),
         }
     }
+}
 
-    /// Free bytes from which values are taken again, if the reserve has `reserve` bytes.
-    fn ample(self, reserve: u64) -> u64 {
-        self.reserve.saturating_sub(reserve) + 2 * self.low
+/// The disk and the claims on it at one moment, in bytes.
+#[derive(Debug, Clone, Copy)]
+struct Balance {
+    free: u64,
+    total: u64,
+    reserve: u64,
+    claimed: u64,
+    marks: Marks,
+}
+
+impl Balance {
+    /// The size that the reserve should have with `more` bytes claimed. It changes in steps.
+    fn reserve_with(self, more: u64) -> u64 {
+        self.marks.deletes + (self.claimed + more).next_multiple_of(self.marks.claim)
+    }
+
+    /// Free and reserved bytes beyond the claims and the room for deletes.
+    fn unclaimed(self) -> u64 {
+        (self.free + self.reserve).saturating_sub(self.marks.deletes + self.claimed)
+    }
+
+    /// Free bytes from which values are taken again.
+    fn ample(self) -> u64 {
+        (self.marks.deletes + self.claimed + 2 * self.marks.low).saturating_sub(self.reserve)
     }
 }
 
@@ -129,29 +138,43 @@ pub struct Space {
     metrics: SpaceMetrics,
     level: AtomicU8,
     working: AtomicU64,
+    /// The sum of all [`Claim`]s.
+    claimed: AtomicU64,
     inner: Mutex<Inner>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Inner {
-    checked: Option<Mono>,
+    /// The times of the last check, and of the last grant.
+    checked: Mono,
+    granted: Mono,
     /// True if the last check failed, so that the failure is logged once.
     blind: bool,
-    /// True if values are taken, and may fill the disk soon.
-    is_near: bool,
 }
 
 impl Space {
     /// The room under the data directory `dir`. Creates the reserve if there is room for it.
     pub fn of_dir(dir: PathBuf, metrics: SpaceMetrics, now: Mono) -> Self {
+        if File::open(&dir).is_ok_and(|dir| !is_on_supported_file_system(&dir)) {
+            tracing::warn!(
+                data_dir = %dir.display(),
+                "the file system is not ext4 or XFS: a full disk may refuse deletes, and compaction needs room for a copy of the data"
+            );
+        }
         Self::new(Box::new(DirVolume { dir }), metrics, now)
     }
 
     pub(crate) fn new(volume: Box<dyn Volume>, metrics: SpaceMetrics, now: Mono) -> Self {
-        let level = AtomicU8::new(Level::Ample as u8);
-        let space =
-            Self { volume, metrics, level, working: AtomicU64::new(0), inner: Mutex::default() };
-        space.check(now);
+        let space = Self {
+            volume,
+            metrics,
+            level: AtomicU8::new(Level::Ample as u8),
+            working: AtomicU64::new(0),
+            claimed: AtomicU64::new(0),
+            inner: Mutex::new(Inner { checked: now, granted: now, blind: false }),
+        };
+        // The reserve does not shrink yet: it has the room for the log of the last process.
+        space.note(&mut space.inner.lock(), space.look());
         space
     }
 
@@ -169,105 +192,152 @@ impl Space {
         self.working.store(working, Ordering::Relaxed);
     }
 
-    fn marks(&self, room: Room) -> Marks {
-        Marks::of(room.total, self.working.load(Ordering::Relaxed))
+    fn balance(&self) -> io::Result<Balance> {
+        let (Room { free, total }, reserve) = (self.volume.room()?, self.volume.reserved()?);
+        let marks = Marks::of(total, self.working.load(Ordering::Relaxed));
+        Ok(Balance { free, total, reserve, claimed: self.claimed.load(Ordering::Relaxed), marks })
     }
 
     /// The free space now.
     pub(crate) fn headroom(&self) -> io::Result<Headroom> {
         // A check allocates space for a moment, to prove that it is there.
         let _inner = self.inner.lock();
-        let (room, reserve) = (self.volume.room()?, self.volume.reserved()?);
-        let (marks, Room { free, total }) = (self.marks(room), room);
-        let ample = marks.ample(reserve);
-        let reserve = if self.level() == Level::Ample { 0 } else { reserve };
-        Ok(Headroom { free, total, reserve, low: marks.low, ample })
+        let balance = self.balance()?;
+        let Balance { free, total, reserve, marks, .. } = balance;
+        Ok(Headroom {
+            free,
+            total,
+            reserve: if self.level() == Level::Ample { 0 } else { reserve },
+            low: marks.low,
+            ample: balance.ample(),
+            is_draining: free + reserve < marks.deletes / 2,
+        })
     }
 
-    /// Removes the files set aside and the reserve, for a compaction on a full disk.
-    pub(crate) fn use_reserve(&self) -> io::Result<()> {
+    /// Claims at least `least` bytes for values, and `wanted` bytes if there is room. Returns the
+    /// bytes by which the claims and the reserve have grown.
+    fn grant(&self, least: u64, wanted: u64, now: Mono) -> Result<u64, Shortage> {
+        let mut inner = self.inner.lock();
+        inner.granted = now;
+        // If the free space is unknown, the writes themselves show whether there is any.
+        let granted = self.balance().map_or(Ok(wanted), |balance| {
+            // Claims count twice: they are in the reserve, and a checkpoint takes free space first.
+            let room = balance.unclaimed().saturating_sub(balance.claimed);
+            let marks = balance.marks;
+            if room < marks.low {
+                return Err(Shortage::Low);
+            }
+            if room < least {
+                return Err(Shortage::TooLarge);
+            }
+            let bytes = wanted.max(marks.claim).min(room / 2).max(least);
+            let size = balance.reserve_with(bytes).min(balance.free + balance.reserve);
+            if balance.reserve < size && self.volume.reserve(size).is_err_and(|why| is_full(&why)) {
+                return Err(Shortage::Low);
+            }
+            Ok(bytes)
+        })?;
+        self.claimed.fetch_add(granted, Ordering::Relaxed);
+        Ok(granted)
+    }
+
+    /// Refuses values until there is space again. Call this after [`Shortage::Low`].
+    pub(crate) fn refuse_values(&self) {
         let _inner = self.inner.lock();
-        self.give_back().map(drop)
+        self.set(self.level().max(Level::Low), "little free space is left");
     }
 
-    /// Checks the disk, at most once per [`SPACE_CHECK_INTERVAL`] unless it may be full soon.
+    /// Checks the disk, at most once per [`SPACE_CHECK_INTERVAL`].
     pub(crate) fn check(&self, now: Mono) -> Level {
         let mut inner = self.inner.lock();
-        let interval = if inner.is_near { SPACE_CHECK_NEAR_INTERVAL } else { SPACE_CHECK_INTERVAL };
-        if inner.checked.is_none_or(|at| now.since(at) >= interval) {
-            inner.checked = Some(now);
-            match self.look() {
-                Ok(is_near) => (inner.blind, inner.is_near) = (false, is_near),
-                Err(error) => {
-                    if !std::mem::replace(&mut inner.blind, true) {
-                        tracing::warn!(%error, "the free space of the disk could not be read");
-                    }
-                }
-            }
+        if now.since(inner.checked) >= SPACE_CHECK_INTERVAL {
+            inner.checked = now;
+            let is_calm = now.since(inner.granted) >= SPACE_RESERVE_CALM;
+            self.note(&mut inner, self.trim_reserve(is_calm).and_then(|()| self.look()));
         }
         self.level()
     }
 
-    /// Call this when a write found no space. Removes the files set aside and the reserve.
+    /// Checks the disk at once, so that the reserve gets freed space before another program does.
+    pub(crate) fn check_now(&self) {
+        let mut inner = self.inner.lock();
+        self.note(&mut inner, self.look());
+    }
+
+    fn note(&self, inner: &mut Inner, looked: io::Result<()>) {
+        let was_blind = std::mem::replace(&mut inner.blind, looked.is_err());
+        if let (Err(error), false) = (looked, was_blind) {
+            tracing::warn!(%error, "the free space of the disk could not be read");
+        }
+    }
+
+    /// Call this when a write found no space. Removes the files set aside and empties the reserve.
     pub(crate) fn ran_out(&self, now: Mono) {
         let mut inner = self.inner.lock();
-        (inner.checked, inner.is_near) = (Some(now), false);
+        inner.checked = now;
         self.metrics.ran_out.inc();
-        let level = match self.give_back() {
-            Ok(true) => Level::Low,
-            Ok(false) => Level::Exhausted,
-            Err(error) => {
-                tracing::error!(%error, "the reserved space could not be freed");
-                Level::Exhausted
-            }
-        };
+        let freed = self.volume.remove_aside().and_then(|files| {
+            let had_reserve = self.volume.release(u64::MAX)?;
+            Ok(files > 0 || had_reserve)
+        });
+        self.metrics.reserve_bytes.set(0);
+        let freed = freed.unwrap_or_else(|error| {
+            tracing::error!(%error, "the reserved space could not be freed");
+            false
+        });
+        let level = if freed { Level::Low } else { Level::Exhausted };
         self.set(level, "a write failed for lack of space");
     }
 
-    /// Removes the files set aside and the reserve. True if there were any.
-    fn give_back(&self) -> io::Result<bool> {
-        let files = self.volume.remove_aside()?;
-        let reserve = self.volume.reserved()?;
-        if reserve > 0 {
-            self.volume.release()?;
+    /// Shrinks the reserve to what is claimed. Under load the claims rise and fall with every
+    /// checkpoint, so it keeps its largest size then, unless the disk is nearly full.
+    fn trim_reserve(&self, is_calm: bool) -> io::Result<()> {
+        let balance = self.balance()?;
+        let surplus = balance.reserve.saturating_sub(balance.reserve_with(0));
+        if surplus > 0 && (is_calm || balance.free < 2 * balance.marks.low) {
+            self.volume.release(surplus)?;
         }
-        self.metrics.reserve_bytes.set(0);
-        if files > 0 || reserve > 0 {
-            tracing::warn!(files, reserve, "reserved space and files set aside were freed");
-        }
-        Ok(files > 0 || reserve > 0)
+        Ok(())
     }
 
-    /// Updates the level. True if values are taken, and may fill the disk soon.
-    fn look(&self) -> io::Result<bool> {
-        let mut room = self.volume.room()?;
-        let reserve = self.volume.reserved()?;
-        let marks = self.marks(room);
-        if room.free < marks.low && self.volume.aside()? > 0 {
+    /// Grows the reserve towards its size, and leaves room for the small files of other processes.
+    /// False if the disk lacks the space.
+    fn fill_reserve(&self, balance: Balance) -> io::Result<bool> {
+        let Balance { free, reserve, marks, .. } = balance;
+        let size = balance.reserve_with(0);
+        let most = size.min(reserve + free.saturating_sub(marks.commit));
+        // A quota may allow less than the file system reports.
+        for bytes in [most, most.min(reserve + marks.commit)].into_iter().filter(|b| *b > reserve) {
+            match self.volume.reserve(bytes) {
+                Err(error) if is_full(&error) => {}
+                grown => return grown.map(|()| bytes == size),
+            }
+        }
+        Ok(reserve >= size)
+    }
+
+    /// Updates the reserve and the level.
+    fn look(&self) -> io::Result<()> {
+        let mut balance = self.balance()?;
+        let marks = balance.marks;
+        if balance.unclaimed() < marks.low && self.volume.aside()? > 0 {
             let files = self.volume.remove_aside()?;
             tracing::warn!(files, "the disk is nearly full: files set aside were removed");
-            room = self.volume.room()?;
+            balance = self.balance()?;
         }
-        let level = self.level();
-        if level == Level::Ample {
-            if room.free < marks.low {
-                self.set(Level::Low, "little free space is left");
-            } else if reserve < marks.reserve && room.free >= marks.reserve + marks.low {
-                self.volume.reserve(marks.reserve)?;
+        let is_reserved = self.fill_reserve(balance)?;
+        match self.level() {
+            Level::Ample if is_reserved && balance.unclaimed() >= marks.low => {}
+            Level::Ample => self.set(Level::Low, "little free space is left"),
+            _ if balance.free >= balance.ample() && self.has_space_beyond_reserve(balance) => {
+                self.set(Level::Ample, "there is space again");
             }
-        } else if room.free >= marks.ample(reserve) && self.grows_again(marks) {
-            self.set(Level::Ample, "there is space again");
-        }
-        if self.level() != Level::Ample {
-            if room.free < marks.commit && reserve > 0 {
-                self.give_back()?;
-                self.set(Level::Low, "the reserve is in use");
-            } else if level == Level::Exhausted && self.could_commit(reserve, marks)? {
+            Level::Exhausted if self.volume.reserved()? >= marks.commit => {
                 self.set(Level::Low, "there is space for deletes");
             }
+            Level::Low | Level::Exhausted => {}
         }
-        self.show()?;
-        Ok(self.level() == Level::Ample && room.free < SPACE_NEAR_LOWS * marks.low)
+        self.show()
     }
 
     fn show(&self) -> io::Result<()> {
@@ -281,19 +351,11 @@ impl Space {
         Ok(())
     }
 
-    /// Creates the reserve again, and proves that there is space beyond it.
-    fn grows_again(&self, marks: Marks) -> bool {
-        let proved = self.volume.reserve(marks.reserve + marks.low);
-        proved.and_then(|()| self.volume.reserve(marks.reserve)).is_ok()
-    }
-
-    /// Proves that one commit could be written.
-    fn could_commit(&self, reserve: u64, marks: Marks) -> io::Result<bool> {
-        if self.volume.reserve(reserve + marks.commit).is_err() {
-            return Ok(false);
-        }
-        self.volume.release()?;
-        Ok(true)
+    /// Proves that there is space for values, by allocating it for a moment.
+    fn has_space_beyond_reserve(&self, balance: Balance) -> bool {
+        let size = balance.reserve_with(0);
+        let proved = self.volume.reserve(size + balance.marks.low);
+        proved.and_then(|()| self.volume.reserve(size)).is_ok()
     }
 
     fn set(&self, level: Level, why: &str) {
@@ -308,98 +370,6 @@ impl Space {
             Level::Exhausted => tracing::error!(why, "the disk takes no writes"),
         }
     }
-}
-
-/// The file system that a directory lies on.
-#[derive(Debug)]
-pub(crate) struct DirVolume {
-    pub(crate) dir: PathBuf,
-}
-
-impl DirVolume {
-    fn path(&self) -> PathBuf {
-        self.dir.join(RESERVE_FILE)
-    }
-}
-
-impl Volume for DirVolume {
-    fn room(&self) -> io::Result<Room> {
-        let stat = statvfs(&self.dir)?;
-        let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
-        Ok(Room { free: bytes(stat.f_bavail), total: bytes(stat.f_blocks) })
-    }
-
-    fn used(&self) -> io::Result<u64> {
-        // A file may be renamed or removed meanwhile.
-        let files = std::fs::read_dir(&self.dir)?.filter_map(|entry| entry.ok()?.metadata().ok());
-        Ok(files.map(|file| file.blocks() * STAT_BLOCK_BYTES).sum())
-    }
-
-    fn reserved(&self) -> io::Result<u64> {
-        match std::fs::metadata(self.path()) {
-            Ok(metadata) => Ok(metadata.len()),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
-            Err(error) => Err(error),
-        }
-    }
-
-    fn reserve(&self, bytes: u64) -> io::Result<()> {
-        let path = self.path();
-        let mut options = OpenOptions::new();
-        let file =
-            options.read(true).write(true).create(true).truncate(false).mode(0o600).open(&path)?;
-        let before = file.metadata()?.len();
-        if bytes <= before {
-            return file.set_len(bytes);
-        }
-        let grown = allocate(&file, before, bytes).and_then(|()| file.sync_all());
-        match grown {
-            Ok(()) => sync_dir(&self.dir),
-            Err(error) if before == 0 => {
-                std::fs::remove_file(&path)?;
-                Err(error)
-            }
-            Err(error) => {
-                file.set_len(before)?;
-                Err(error)
-            }
-        }
-    }
-
-    fn release(&self) -> io::Result<()> {
-        match std::fs::remove_file(self.path()) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            // Some file systems free the blocks of a removed file only after this.
-            _ => sync_dir(&self.dir),
-        }
-    }
-
-    fn aside(&self) -> io::Result<usize> {
-        count_aside(&self.dir)
-    }
-
-    fn remove_aside(&self) -> io::Result<usize> {
-        remove_all_aside(&self.dir)
-    }
-}
-
-/// Allocates the blocks from `from` to `to`, with `fallocate`, or by writing zeros.
-fn allocate(file: &File, from: u64, to: u64) -> io::Result<()> {
-    match fallocate(file, FallocateFlags::empty(), from, to - from) {
-        Ok(()) => return Ok(()),
-        Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => {}
-        Err(error) => return Err(error.into()),
-    }
-    use std::os::unix::fs::FileExt;
-    let zeros = vec![0u8; ZEROS];
-    let mut at = from;
-    while at < to {
-        let length = usize::try_from(to - at).unwrap_or(ZEROS).min(ZEROS);
-        let (part, _) = zeros.split_at(length);
-        file.write_all_at(part, at)?;
-        at += length as u64;
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use redb::{DatabaseError, StorageBackend};
 use service_kit::disk::synced_file::Unsynced;
 
 use super::super::redb_engine::file::{Blocks, DataFile, OpenFile};
+use super::super::space::ReservedFile;
 use super::{BLOCK, Content, Fault, FaultyDisk, SECTOR, SPARE, Session};
 
 /// The lengths that the file claims, by turns after each power cut. So cuts hit files with and
@@ -29,7 +30,8 @@ impl TestFile {
     }
 
     fn open_slot(&self, slot: usize, unsynced: &Unsynced) -> Result<OpenFile, DatabaseError> {
-        let backend = Box::new(unsynced.guard(self.disk.session(slot))?);
+        let file = unsynced.guard(self.disk.session(slot))?;
+        let backend = Box::new(ReservedFile { file, volume: self.disk.clone() });
         Ok(OpenFile { backend, blocks: Box::new(self.disk.session(slot)) })
     }
 

@@ -19,7 +19,7 @@ use super::files::LOGGED_TABLES;
 use super::logged::{LoggedEngine, SEGMENTS};
 use super::redb_engine::RedbEngine;
 use super::slow_reads::SlowReads;
-use super::space::{Room, Space, Volume};
+use super::space::{ReservedFile, Room, Space, Volume};
 use super::writer::Location;
 use crate::engine::Engine;
 use crate::metrics::Metrics;
@@ -46,8 +46,8 @@ impl Volume for Boundless {
         Ok(())
     }
 
-    fn release(&self) -> io::Result<()> {
-        Ok(())
+    fn release(&self, _: u64) -> io::Result<bool> {
+        Ok(false)
     }
 
     fn aside(&self) -> io::Result<usize> {
@@ -153,12 +153,26 @@ impl FaultyDisk {
         &self,
         tables: &'static [&'static str],
     ) -> Result<Arc<dyn Engine>, EngineError> {
+        self.open_logged(tables, LOG_BYTES)
+    }
+
+    /// Opens a store's engine whose checkpoints begin at this size of the log.
+    pub(crate) fn open_with_log(&self, bytes: u64) -> Result<Arc<dyn Engine>, EngineError> {
+        self.open_logged(LOGGED_TABLES, bytes)
+    }
+
+    fn open_logged(
+        &self,
+        tables: &'static [&'static str],
+        log_bytes: u64,
+    ) -> Result<Arc<dyn Engine>, EngineError> {
         let (disk, unsynced) = (self.clone(), <[Unsynced; SEGMENTS]>::default());
         let open = Box::new(move |segment: usize| -> io::Result<Box<dyn StorageBackend>> {
-            Ok(Box::new(unsynced[segment].guard(disk.session(1 + segment))?))
+            let file = unsynced[segment].guard(disk.session(1 + segment))?;
+            Ok(Box::new(ReservedFile { file, volume: disk.clone() }))
         });
         let base = self.open_alone(tables)?;
-        Ok(Arc::new(LoggedEngine::open(base, tables.len() - 1, open, LOG_BYTES)?))
+        Ok(Arc::new(LoggedEngine::open(base, tables.len() - 1, open, log_bytes)?))
     }
 
     /// Opens the main file without a log.
@@ -189,6 +203,12 @@ impl FaultyDisk {
     pub(crate) fn set_capacity(&self, capacity: u64, others: u64) {
         let mut disk = self.0.lock().unwrap();
         (disk.capacity, disk.others) = (Some(capacity), others);
+    }
+
+    /// Lets another program take all free space.
+    pub(crate) fn fill_up(&self) {
+        let mut disk = self.0.lock().unwrap();
+        disk.others += disk.free();
     }
 
     /// Times that the file was set aside.
@@ -281,9 +301,11 @@ impl Volume for FaultyDisk {
         Ok(())
     }
 
-    fn release(&self) -> io::Result<()> {
-        self.0.lock().unwrap().reserve = 0;
-        Ok(())
+    fn release(&self, bytes: u64) -> io::Result<bool> {
+        let mut disk = self.0.lock().unwrap();
+        let before = disk.reserve;
+        disk.reserve = before.saturating_sub(bytes);
+        Ok(before > 0)
     }
 
     fn aside(&self) -> io::Result<usize> {

@@ -8,8 +8,8 @@ use service_kit::time::Clock;
 
 use super::super::error::{EngineError, StoreError};
 use super::super::queue::{Gather, Taken};
-use super::super::space::Level;
-use super::super::state::StoreState;
+use super::super::space::{Claim, Metered};
+use super::admission::apply_within;
 use super::recovery::Recovery;
 use super::{CommitHook, OnFailure, ReplacementPolicy, WriteJob, WriterParts, WriterState};
 use crate::engine::{Commit, Engine};
@@ -30,6 +30,7 @@ pub(super) struct Loop {
     /// A failure from which the writer has not recovered yet.
     pub(super) broken: Option<EngineError>,
     pub(super) recovery: Recovery,
+    pub(super) claim: Claim,
     /// Jobs that are committed before the queued ones.
     pub(super) first: Vec<Box<dyn WriteJob>>,
     /// Expected size of the next batch.
@@ -42,6 +43,7 @@ pub(super) struct Loop {
 impl Loop {
     pub(super) fn new(shared: Arc<WriterState>, parts: WriterParts) -> Self {
         Self {
+            claim: Claim::new(parts.home.space),
             shared,
             engine: parts.engine,
             place: parts.home.place,
@@ -75,6 +77,9 @@ impl Loop {
                 continue;
             }
             self.look_for_space();
+            if self.broken.is_some() {
+                continue;
+            }
             let wait = match self.unsynced_since {
                 Some(since) => BUFFER_AGE_MAX.saturating_sub(self.clock.mono().since(since)),
                 None => SPACE_CHECK_INTERVAL,
@@ -107,38 +112,13 @@ impl Loop {
         together.then_some(Gather { items: self.expected, time: COMMIT_GATHER_TIME })
     }
 
-    /// Checks the free space of the disk, and updates the state.
-    pub(super) fn look_for_space(&self) {
-        let level = self.shared.space.check(self.clock.mono());
-        let state = self.shared.state();
-        let next = if level == Level::Ample { StoreState::Healthy } else { StoreState::Full };
-        if state.takes_writes() && state != next {
-            self.shared.set_state(next);
-        }
-    }
-
-    /// Answers the jobs that have expired or for which there is no room, and returns the others.
-    fn sort_out(&self, jobs: Vec<Box<dyn WriteJob>>, now: Mono) -> Vec<Box<dyn WriteJob>> {
-        let mut kept = Vec::with_capacity(jobs.len());
-        for job in jobs {
-            if job.deadline().is_some_and(|at| at <= now) {
-                job.finish(Err(StoreError::Expired));
-            } else if let Some(error) = self.shared.refusal(job.as_ref()) {
-                job.finish(Err(error));
-            } else {
-                kept.push(job);
-            }
-        }
-        kept
-    }
-
     /// Commits one batch and answers it. An empty batch syncs the buffered writes.
     fn commit(&mut self, jobs: Vec<Box<dyn WriteJob>>) {
-        let metrics = &self.shared.metrics;
-        metrics.queue_depth.set(i64::try_from(self.shared.queue.len()).unwrap_or(i64::MAX));
+        let queued = i64::try_from(self.shared.queue.len()).unwrap_or(i64::MAX);
+        self.shared.metrics.queue_depth.set(queued);
         let now = self.clock.mono();
         self.shared.taken(now);
-        let mut jobs = self.sort_out(jobs, now);
+        let mut jobs = self.admit(jobs);
         if jobs.is_empty() && self.unsynced == 0 {
             return;
         }
@@ -147,15 +127,21 @@ impl Loop {
             || buffered >= BUFFER_JOBS_MAX
             || jobs.iter().any(|job| job.is_durable());
         let how = if durable { Commit::Durable } else { Commit::Buffered };
-        let commit_hook = &mut self.commit_hook;
+        let (commit_hook, metrics) = (&mut self.commit_hook, &self.shared.metrics);
+        let (allowance, mut applied, mut spent) = (self.claim.allowance(), jobs.len(), 0);
         let result = self.shared.readers.inline(|| {
             self.engine.transact(how, &mut |tables| {
-                jobs.iter_mut().try_for_each(|job| job.apply(tables))?;
-                jobs.iter_mut().for_each(|job| job.applied());
-                commit_hook.seal(tables)
+                let mut tables = Metered::new(tables);
+                applied = apply_within(allowance, &mut jobs, &mut tables)?;
+                jobs[..applied].iter_mut().for_each(|job| job.applied());
+                commit_hook.seal(&mut tables)?;
+                spent = tables.bytes;
+                Ok(())
             })
         });
         commit_hook.end(result.is_ok());
+        self.claim.settle(spent, self.engine.unflushed());
+        let deferred = jobs.split_off(applied);
         metrics.batch_jobs.observe(jobs.len() as f64);
         metrics.commit_seconds.observe(self.clock.mono().since(now).as_secs_f64());
         metrics.log_bytes.set(i64::try_from(self.engine.log_bytes()).unwrap_or(i64::MAX));
@@ -167,12 +153,16 @@ impl Loop {
                 if durable {
                     (self.unsynced, self.unsynced_since) = (0, None);
                 } else {
-                    self.unsynced = buffered;
+                    self.unsynced += applied;
                     self.unsynced_since.get_or_insert(now);
                 }
                 jobs.into_iter().for_each(|job| job.finish(Ok(())));
+                self.first = deferred;
             }
-            Err(error) => self.fail(error, jobs),
+            Err(error) => {
+                self.fail(error, jobs);
+                deferred.into_iter().for_each(|job| job.finish(Err(StoreError::Unavailable)));
+            }
         }
     }
 

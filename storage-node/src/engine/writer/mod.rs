@@ -5,6 +5,7 @@
 //!
 //! | module | what |
 //! |---|---|
+//! | `admission` | room on the disk for the jobs of a batch |
 //! | `commits` | the thread: batches and commits |
 //! | `recovery` | recovery after a failure |
 //! | `renewal` | replacing a damaged file by an empty one |
@@ -19,6 +20,7 @@
 //! [`BUFFER_AGE_MAX`]: crate::limits::BUFFER_AGE_MAX
 //! [`BUFFER_JOBS_MAX`]: crate::limits::BUFFER_JOBS_MAX
 
+mod admission;
 mod commits;
 mod recovery;
 mod renewal;
@@ -212,6 +214,14 @@ impl WriterState {
         self.watch.send_replace(state);
     }
 
+    /// Answers a job with its refusal.
+    fn refuse(&self, job: Box<dyn WriteJob>, error: StoreError) {
+        if error == StoreError::Full {
+            self.metrics.refused_full.inc();
+        }
+        job.finish(Err(error));
+    }
+
     /// The reason why a job is refused now; `None` if it is not.
     fn refusal(&self, job: &dyn WriteJob) -> Option<StoreError> {
         match self.state() {
@@ -263,10 +273,7 @@ impl Writer {
     /// Queues a job; one that cannot be queued is finished at once, with the reason.
     pub(crate) fn submit(&self, job: Box<dyn WriteJob>) {
         if let Some(error) = self.shared.refusal(job.as_ref()) {
-            if error == StoreError::Full {
-                self.shared.metrics.refused_full.inc();
-            }
-            job.finish(Err(error));
+            self.shared.refuse(job, error);
             return;
         }
         let bytes = job.bytes();

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use dynamo_core::entropy::SplitMix;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::versions::actor::{Actor, Completeness};
 use dynamo_core::versions::clock::record::Content;
@@ -17,10 +18,11 @@ use super::faults::wait_for;
 use super::{ME, block_on, command, context, object, put, store_at, texts};
 use crate::engine::compaction::{CompactionError, CompactionOutcome, Compactor};
 use crate::engine::error::{EngineError, StoreError};
-use crate::engine::space::Level;
+use crate::engine::space::{Level, Volume};
 use crate::engine::test_disk::FaultyDisk;
 use crate::engine::writer::StoreState;
 use crate::engine::{Commit, Tables};
+use crate::metrics::Metrics;
 
 const MIB: u64 = 1024 * 1024;
 
@@ -32,7 +34,11 @@ fn delete(store: &Store, key: &str, id: u128) -> Result<(), PutError> {
 
 /// Fills the disk, and returns the number of values written.
 fn fill(store: &Store, first_id: u128) -> u128 {
-    let big = "x".repeat(64 * 1024);
+    fill_with(store, first_id, 64 * 1024)
+}
+
+fn fill_with(store: &Store, first_id: u128, bytes: usize) -> u128 {
+    let big = "x".repeat(bytes);
     let mut taken = 0;
     while put(
         store,
@@ -61,7 +67,7 @@ fn a_full_disk_takes_deletes_and_everything_again_when_it_has_space() {
     wait_for(&store, StoreState::Full);
     // Reads and deletes go on. Values are refused, which ends no epoch.
     let ended = metrics.epochs.ended.get();
-    assert!(ended <= 1);
+    assert_eq!(ended, 0);
     for id in 0..20 {
         let refused = put(&store, "k", command(10_000 + id, "more", None), Durability::Fsync);
         assert_eq!(refused.unwrap_err(), PutError::Store(StoreError::Full));
@@ -78,8 +84,10 @@ fn a_full_disk_takes_deletes_and_everything_again_when_it_has_space() {
     };
     block_on(store.merge(vec![merge("elsewhere", tombstone)], Durability::Fsync, None)).unwrap();
     let value = store.read(&object("k")).unwrap().unwrap();
-    let refused = block_on(store.merge(vec![merge("other", value)], Durability::Fsync, None));
-    assert_eq!(refused, Err(StoreError::Full));
+    let refused = store.merge(vec![merge("other", value.clone())], Durability::Fsync, None);
+    assert_eq!(block_on(refused), Err(StoreError::Full));
+    let deadline = Clock::system().deadline(Duration::from_secs(60));
+    block_on(store.merge_for_delete(merge("other", value), deadline)).unwrap();
     assert!(!StoreError::Full.may_have_happened());
     assert!(metrics.records_file.refused_full.get() >= 21);
     // When there is space again, the store takes all writes again by itself.
@@ -88,6 +96,77 @@ fn a_full_disk_takes_deletes_and_everything_again_when_it_has_space() {
     put(&store, "k", command(30_000, "more", None), Durability::Fsync).unwrap();
     assert!(metrics.space.reserve_bytes.get() > 0);
     assert!(store.close());
+}
+
+/// A store whose log has room for several MiB, so that much is acknowledged before it has pages.
+fn store_with_large_log(disk: &FaultyDisk, dir: &std::path::Path) -> (Store, Metrics) {
+    let engine = disk.open_with_log(8 * MIB).unwrap();
+    store_at(engine, dir, Actor::restarted(ME, 0), |metrics| disk.home(metrics))
+}
+
+/// Reads and deletes the values of [`fill`]. `between` runs before each.
+fn check_reads_and_deletes(store: &Store, metrics: &Metrics, values: u128, between: impl Fn()) {
+    for n in 0..values {
+        between();
+        let key = format!("big{n}");
+        assert_eq!(texts(&store.read(&object(&key)).unwrap().unwrap()).len(), 1, "{key}");
+        assert_eq!(delete(store, &key, 1_000_000 + n), Ok(()), "{key} of {values}");
+    }
+    assert_eq!((metrics.records_file.failures.get(), metrics.epochs.ended.get()), (0, 0));
+}
+
+#[test]
+fn values_in_the_log_count_with_the_pages_that_they_will_take() {
+    // redb rounds the larger two up to nearly twice their size.
+    for bytes in [9_000, 66_000, 530_000] {
+        let (disk, dir) = (FaultyDisk::default(), tempfile::tempdir().unwrap());
+        disk.set_capacity(128 * MIB, 90 * MIB);
+        let (store, metrics) = store_with_large_log(&disk, dir.path());
+        let values = fill_with(&store, 1_000, bytes);
+        assert!(values as usize * bytes > 5 << 20, "only {values} values of {bytes} bytes");
+        assert_eq!(store.state(), StoreState::Full);
+        check_reads_and_deletes(&store, &metrics, values, || ());
+        assert!(store.close());
+    }
+}
+
+#[test]
+fn deletes_go_on_while_another_program_takes_every_free_byte() {
+    let (disk, dir) = (FaultyDisk::default(), tempfile::tempdir().unwrap());
+    disk.set_capacity(256 * MIB, 0);
+    let (store, metrics) = store_with_large_log(&disk, dir.path());
+    // Their pages take more than the room for deletes.
+    let (values, big) = (200, "x".repeat(66_000));
+    for n in 0..values {
+        put(&store, &format!("big{n}"), command(n, &big, None), Durability::Fsync).unwrap();
+    }
+    disk.fill_up();
+    wait_for(&store, StoreState::Full);
+    check_reads_and_deletes(&store, &metrics, values, || disk.fill_up());
+    assert!(store.close());
+}
+
+#[test]
+fn a_log_that_the_disk_has_no_room_for_is_read_after_a_crash() {
+    let (disk, dir) = (FaultyDisk::default(), tempfile::tempdir().unwrap());
+    disk.set_capacity(256 * MIB, 0);
+    let (values, big) = (100, "x".repeat(66_000));
+    // The first half is in the main file, and larger than the cache. The second is only in the log.
+    for half in [0..values / 2, values / 2..values] {
+        let (store, _) = store_with_large_log(&disk, dir.path());
+        for n in half {
+            put(&store, &format!("big{n}"), command(n, &big, None), Durability::Fsync).unwrap();
+        }
+        disk.lose_power(&mut SplitMix::new(1));
+    }
+    disk.release(u64::MAX).unwrap();
+    disk.fill_up();
+    let (store, _) = store_with_large_log(&disk, dir.path());
+    assert!(can_read(&store, values));
+    assert!(delete(&store, "big0", 1_000).is_err());
+    assert!(can_read(&store, values), "a refused write interrupts no read");
+    disk.set_capacity(256 * MIB, 0);
+    eventually("a delete", || delete(&store, "big0", 1_000).ok());
 }
 
 #[test]
@@ -165,11 +244,10 @@ fn a_compaction_needs_little_room_and_says_if_it_lacks_that() {
     let (store, compactor) = compacted(&disk, dir.path(), 64 * MIB);
     let values = fill(&store, 1_000);
     wait_for(&store, StoreState::Full);
-    // The last values may have taken more than their share.
-    disk.set_capacity(70 * MIB, 0);
     assert_eq!(compact(&compactor).error, None, "in place, as a copy has no room");
     assert!(can_read(&store, values));
     disk.set_capacity(64 * MIB, 64 * MIB);
+    disk.release(u64::MAX).unwrap();
     let status = eventually("no room", || Some(compactor.status()).filter(|s| s.room_free == 0));
     let needed = status.room_needed;
     assert_eq!(compactor.start(), Err(CompactionError::NoRoom { needed, free: 0 }));

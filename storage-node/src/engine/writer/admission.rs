@@ -1,0 +1,104 @@
+//! The writer and the free space: it claims room before it accepts values, see
+//! [`super::super::space`].
+
+use super::super::error::{EngineError, StoreError};
+use super::super::space::{Level, Metered, Shortage, bytes_of_job};
+use super::super::state::StoreState;
+use super::WriteJob;
+use super::commits::Loop;
+use crate::limits::SPACE_COMMIT_BYTES;
+
+/// Bytes of the allowance that a job needs.
+fn needs(job: &dyn WriteJob) -> u64 {
+    if job.adds_values() { bytes_of_job(job.bytes()) } else { 0 }
+}
+
+/// Applies the first job, and the next ones while `allowance` lasts. Returns their number. A small
+/// change rewrites its whole record, so the space that a job takes is known only afterwards.
+pub(super) fn apply_within(
+    allowance: u64,
+    jobs: &mut [Box<dyn WriteJob>],
+    tables: &mut Metered<'_>,
+) -> Result<usize, EngineError> {
+    for (done, job) in jobs.iter_mut().enumerate() {
+        if done > 0 && needs(job.as_ref()) > allowance.saturating_sub(tables.bytes) {
+            return Ok(done);
+        }
+        job.apply(tables)?;
+    }
+    Ok(jobs.len())
+}
+
+impl Loop {
+    /// Checks the free space of the disk, and updates the state.
+    pub(super) fn look_for_space(&mut self) {
+        // A full disk takes no values, so it needs no allowance.
+        let spent = if self.shared.space.level() == Level::Ample { 0 } else { u64::MAX };
+        self.claim.settle(spent, self.engine.unflushed());
+        let level = self.shared.space.check(self.clock.mono());
+        self.show_level(level);
+        // Early checkpoints keep the log from growing into the room for deletes.
+        if level == Level::Low && self.engine.log_bytes() >= SPACE_COMMIT_BYTES {
+            self.flush();
+        }
+    }
+
+    fn show_level(&self, level: Level) {
+        let state = self.shared.state();
+        let next = if level == Level::Ample { StoreState::Healthy } else { StoreState::Full };
+        if state.takes_writes() && state != next {
+            self.shared.set_state(next);
+        }
+    }
+
+    /// Writes the changes of the log into the file, which turns the estimate of their pages into fact.
+    fn flush(&mut self) {
+        match self.engine.flush() {
+            Ok(()) => self.claim.settle(0, self.engine.unflushed()),
+            Err(error) => self.fail(error, Vec::new()),
+        }
+    }
+
+    /// Answers the jobs that have expired or for which there is no room, and returns the others.
+    /// The allowance covers at least the first of these that adds values.
+    pub(super) fn admit(&mut self, mut jobs: Vec<Box<dyn WriteJob>>) -> Vec<Box<dyn WriteJob>> {
+        loop {
+            jobs = self.sort_out(jobs);
+            let wanted = jobs.iter().map(|job| needs(job.as_ref())).sum();
+            let first = jobs.iter().position(|job| job.adds_values());
+            let Some(first) = first.filter(|_| wanted > self.claim.allowance()) else {
+                return jobs;
+            };
+            let least = needs(jobs[first].as_ref());
+            let mut renewed = self.claim.renew(least, wanted, self.clock.mono());
+            if renewed.is_err() && self.engine.unflushed() > 0 {
+                self.flush();
+                if self.broken.is_some() {
+                    continue;
+                }
+                renewed = self.claim.renew(least, wanted, self.clock.mono());
+            }
+            let Err(shortage) = renewed else { return jobs };
+            if shortage == Shortage::Low {
+                self.shared.space.refuse_values();
+                self.show_level(self.shared.space.level());
+            }
+            self.shared.refuse(jobs.remove(first), StoreError::Full);
+        }
+    }
+
+    fn sort_out(&self, jobs: Vec<Box<dyn WriteJob>>) -> Vec<Box<dyn WriteJob>> {
+        let now = self.clock.mono();
+        let mut kept = Vec::with_capacity(jobs.len());
+        for job in jobs {
+            if job.deadline().is_some_and(|at| at <= now) {
+                job.finish(Err(StoreError::Expired));
+            } else if let Some(error) = self.shared.refusal(job.as_ref()) {
+                self.shared.refuse(job, error);
+            } else {
+                kept.push(job);
+            }
+        }
+        kept
+    }
+}

@@ -1,0 +1,120 @@
+#!/usr/bin/env python3
+"""A full disk serves every read and delete, whoever has filled it, also after a kill. On a file system that is not
+supported, a compaction without room for a copy is refused.
+
+There is one host, so no other replica can hide a request that it fails.
+
+Usage: full.py BINARY
+"""
+
+import os
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from disk import fill, state
+from hosts import Hosts, eventually, sh
+from space import Objects
+
+# redb rounds these up to nearly twice their size.
+LARGE, MEDIUM = 530_000, 66_000
+
+
+@contextmanager
+def mounted(kind: str, options: str) -> Iterator[Path]:
+    with tempfile.TemporaryDirectory(prefix="atoll-full-") as folder:
+        sh("mount", "-t", kind, "-o", options, kind, folder)
+        try:
+            yield Path(folder)
+        finally:
+            sh("umount", folder)
+
+
+def host_on(binary: str, mount: Path) -> Hosts:
+    return Hosts(binary, 1, data_dirs={(1, "storage-node"): mount / "data"})
+
+
+def fill_with_values(objects: Objects) -> None:
+    while not (refused := objects.put(objects.lines)):
+        pass
+    assert refused[0]["code"] == "store_full", refused[0]
+
+
+def restart(objects: Objects, mount: Path, keeps_reserve: bool = True) -> None:
+    """Kills the host, takes the last free byte, and starts the host."""
+    objects.hosts.kill(1)
+    if not keeps_reserve:
+        (mount / "data/reserve").unlink()
+    fill(mount)
+    objects.hosts.start(1)
+    objects.hosts.ready(1)
+    eventually("the host serves", lambda: objects.batch("get", objects.live[:1])[0]["status"] == 200, 60)
+
+
+def assert_no_failed_commit(hosts: Hosts) -> None:
+    assert hosts.metric(1, "storage-node", "atoll_store_commit_failures_total") == 0
+
+
+def filled_by_values(binary: str) -> None:
+    with mounted("tmpfs", "size=100m") as mount, host_on(binary, mount) as hosts:
+        objects = Objects(hosts, LARGE)
+        objects.lines = 4
+        fill_with_values(objects)
+        count = len(objects.live)
+        while objects.live:
+            objects.check(objects.live[-1:])
+            objects.delete(1)
+        assert_no_failed_commit(hosts)
+        eventually("the host takes values", lambda: not objects.put(1), 60)
+        print(f"{count} large values fill the disk; all are read and deleted, and the host takes values again")
+
+
+def filled_by_another_program(binary: str) -> None:
+    with mounted("tmpfs", "size=512m") as mount, host_on(binary, mount) as hosts:
+        objects = Objects(hosts, MEDIUM)
+        for _ in range(30):
+            assert not objects.put(objects.lines)
+        restart(objects, mount)
+        objects.check(objects.live)
+        eventually("the host refuses values", lambda: state(hosts, 1) == "full", 30)
+        for _ in range(100):
+            fill(mount)
+            objects.delete(1)
+        assert_no_failed_commit(hosts)
+        print("after a kill the host starts without a free byte, and deletes while another program takes all freed space")
+        (mount / "ballast").unlink()
+        eventually("the host takes values", lambda: not objects.put(1), 60)
+        for _ in range(10):
+            assert not objects.put(objects.lines)
+        restart(objects, mount, keeps_reserve=False)
+        objects.check(objects.live)
+        print("without its reserve, and with no room for its log, the host starts and serves every value")
+        (mount / "ballast").unlink()
+        eventually("the host takes values", lambda: not objects.put(1), 60)
+        objects.check(objects.live)
+
+
+def unsupported_file_system(binary: str) -> None:
+    """An overlay can punch holes, but hides the file system that would have to free them."""
+    with mounted("tmpfs", "size=60m") as below:
+        layers = {name: below / name for name in ("lowerdir", "upperdir", "workdir")}
+        for layer in layers.values():
+            layer.mkdir()
+        options = ",".join(f"{name}={layer}" for name, layer in layers.items())
+        with mounted("overlay", options) as mount, host_on(binary, mount) as hosts:
+            assert "the file system is not ext4 or XFS" in hosts.log(1, "storage-node")
+            objects = Objects(hosts, MEDIUM)
+            fill_with_values(objects)
+            objects.delete(len(objects.live) // 2)
+            done = subprocess.run([binary, "--endpoint", hosts.url(1), "compact"], capture_output=True, text=True, check=False)
+            assert done.returncode == 1 and "compaction needs" in done.stderr, done
+            objects.check(objects.live)
+            print("on a file system that is not supported, the host warns, and refuses a compaction in place")
+
+
+if __name__ == "__main__":
+    for scenario in (filled_by_values, filled_by_another_program, unsupported_file_system):
+        scenario(os.path.abspath(sys.argv[1]))
