@@ -58,6 +58,8 @@ def each_child_gets_its_own_responses():
 
     in_children(work)
     assert bucket.get("visits", r="all").json() == len(USERS)
+    # With TLS, a connection that a child has used would be broken now.
+    assert open_sockets() == parents
 
 
 def a_child_cannot_damage_the_connections_of_its_parent():
