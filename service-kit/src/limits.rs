@@ -4,13 +4,24 @@
 
 use std::time::Duration;
 
-/// Connections of one listener. Beyond it a connection is answered 503 and closed at once: each one
+/// Connections of one listener. Beyond it a connection gets 503 `overloaded` and is closed: each one
 /// costs a socket and two buffers.
 pub const CONNECTIONS_MAX: usize = 4096;
 
 /// Connections of one client address on a listener, so that one client cannot take all of them.
 /// Loopback is exempt: there one address stands for every process of the host.
 pub const CONNECTIONS_PER_IP_MAX: usize = 256;
+
+/// Connections of one listener that exceed a limit, and stay open until their client has the refusal.
+/// It covers a burst as large as [`LISTEN_BACKLOG`]. Further ones are closed at once, and their
+/// refusal may be lost.
+pub const REFUSALS_MAX: usize = 1024;
+
+/// Such connections are also at most the limit of open files divided by this.
+pub const REFUSALS_FILE_DIVISOR: usize = 32;
+
+/// Time for which such a connection may be silent, before and after its refusal.
+pub const REFUSAL_SILENCE: Duration = HEADER_READ_TIMEOUT;
 
 /// Time in which a request head must arrive; beyond it the connection is closed without an answer
 /// (slow senders would otherwise hold connections for free).

@@ -19,6 +19,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::over_limit::Refusal;
+use super::slots::Exceeded;
 pub(crate) use super::slots::Slots;
 use crate::dormant::WakeOnNotify;
 use crate::limits::{ACCEPT_RETRY, LISTEN_BACKLOG, SILENCE_BEFORE_PROBES};
@@ -107,7 +109,7 @@ impl Acceptor {
         shutdown: Shutdown,
         drain: Duration,
     ) -> DrainReport {
-        let full = protocol.full();
+        let refusal = Refusal::Fixed(protocol.full());
         let panics = self.metrics.panics.clone();
         let speak = move |opened, client| {
             let mut speech = match opened {
@@ -122,27 +124,35 @@ impl Acceptor {
                 })
             })
         };
-        self.run(listener, full, speak, shutdown, drain).await
+        self.run(listener, refusal, speak, shutdown, drain).await
     }
 
-    /// Gives each connection to `speak` until `shutdown` is requested, and answers `full` to those
-    /// beyond the limit. Then it waits up to `drain` for their end, and aborts the rest.
+    /// Gives each connection to `speak` until `shutdown` is requested, and `refusal` to those
+    /// beyond a limit. Then it waits up to `drain` for their end, and aborts the rest.
     pub(super) async fn run<F: Future<Output = ()> + Send + 'static>(
         self,
         listener: BoundListener,
-        full: &[u8],
+        refusal: Refusal,
         speak: impl FnOnce(Opened, SocketAddr) -> F + Clone + Send + 'static,
         shutdown: Shutdown,
         drain: Duration,
     ) -> DrainReport {
         let tasks = TaskTracker::new();
         let abort = CancellationToken::new();
+        let refusing =
+            Self { handshakes: self.handshakes.as_ref().map(Handshakes::apart), ..self.clone() };
         while let Some(accepted) = shutdown.unless_requested(listener.listener.accept()).await {
             match accepted {
                 Ok((stream, client)) => {
-                    let Some(slot) = self.slots.take(client.ip()) else {
-                        self.refuse(&stream, full);
-                        continue;
+                    let slot = match self.slots.take(client.ip()) {
+                        Ok(slot) => slot,
+                        Err(exceeded) => {
+                            if let Some(task) = refusing.refuse(stream, client, refusal, exceeded) {
+                                let shutdown = shutdown.clone();
+                                tasks.spawn(async move { shutdown.unless_requested(task).await });
+                            }
+                            continue;
+                        }
                     };
                     self.metrics.accepted.inc();
                     let connection =
@@ -202,14 +212,37 @@ impl Acceptor {
         }
     }
 
-    /// Best effort: if the socket does not accept the answer at once, it is not worth waiting.
-    fn refuse(&self, stream: &TcpStream, full: &[u8]) {
+    /// Returns the task that delivers `refusal`. If there are too many such tasks, the connection
+    /// gets only what its socket takes at once.
+    fn refuse(
+        &self,
+        stream: TcpStream,
+        client: SocketAddr,
+        refusal: Refusal,
+        exceeded: Exceeded,
+    ) -> Option<impl Future<Output = ()> + use<>> {
         self.metrics.over_cap.inc();
-        if self.handshakes.is_none()
-            && let Err(error) = SockRef::from(stream).send(full)
-        {
-            tracing::debug!(%error, "a refused client did not read its answer");
-        }
+        let Some(slot) = self.slots.take_for_refusal() else {
+            if self.handshakes.is_none()
+                && let Err(error) = SockRef::from(&stream).send(&refusal.bytes(exceeded))
+            {
+                tracing::debug!(%error, "a refused client did not read its answer");
+            }
+            return None;
+        };
+        let handshakes = self.handshakes.clone();
+        Some(async move {
+            let opened = match handshakes {
+                Some(handshakes) => handshakes.perform(stream, client).await,
+                None => Some(Opened::Clear(stream)),
+            };
+            match opened {
+                Some(Opened::Tls(stream, _)) => refusal.deliver(stream, exceeded).await,
+                Some(Opened::Clear(stream)) => refusal.deliver(Box::new(stream), exceeded).await,
+                None => {}
+            }
+            drop(slot);
+        })
     }
 }
 

@@ -14,6 +14,7 @@ mod framing;
 pub mod json;
 pub mod log_level;
 pub mod origins;
+mod over_limit;
 pub(crate) mod problem;
 mod refusal;
 pub mod request_id;

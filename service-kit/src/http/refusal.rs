@@ -2,6 +2,7 @@
 //! any other. The reason comes from hyper's status and from [`Framing`].
 
 use http::StatusCode;
+use http::header::RETRY_AFTER;
 
 use super::error::{ErrorCode, Problem};
 use super::framing::Framing;
@@ -16,12 +17,19 @@ pub(super) fn is_bare_refusal(bytes: &[u8]) -> bool {
 
 /// Builds the problem that replaces hyper's empty answer, as the bytes of a whole answer.
 pub(super) fn full_refusal(bare: &[u8], framing: &Framing) -> Vec<u8> {
+    closing_response(problem(bare, framing))
+}
+
+/// The bytes of a whole response with `problem`, after which the connection is closed.
+pub(super) fn closing_response(problem: Problem) -> Vec<u8> {
     let id = RequestId::mint();
-    let problem = problem(bare, framing).request_id(id.as_str());
+    let problem = problem.request_id(id.as_str());
+    let seconds = problem.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
+    let retry_after = seconds.map(|s| format!("retry-after: {s}\r\n")).unwrap_or_default();
     let (status, json) = (problem.status(), problem.to_json());
     let head = format!(
         "HTTP/1.1 {} {}\r\ncontent-type: application/problem+json\r\ncontent-length: {}\r\n\
-         connection: close\r\nx-request-id: {id}\r\n\r\n",
+         {retry_after}connection: close\r\nx-request-id: {id}\r\n\r\n",
         status.as_u16(),
         status.canonical_reason().unwrap_or("Error"),
         json.len(),

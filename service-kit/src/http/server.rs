@@ -23,6 +23,7 @@ pub use super::accept::{BoundListener, DrainReport};
 use super::activity::{Activity, DueAction, PhaseLimits};
 use super::connection::ConnectionIo;
 use super::origins::Origins;
+use super::over_limit::Refusal;
 use super::service::{ConnectionContext, Way};
 use super::slots::Slots;
 use crate::dormant::WakeOnNotify;
@@ -40,11 +41,6 @@ use crate::tls::{Handshakes, Opened, PeerCertificate};
 
 /// Share by which the lifetime of connections varies, in percent.
 const LIFETIME_JITTER_PERCENT: u32 = 20;
-
-/// The answer to a connection beyond the limit. Only the part that can be written without waiting
-/// is sent.
-const FULL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nretry-after: 1\r\nconnection: close\r\n\
-    content-length: 0\r\n\r\n";
 
 /// Bounds of one listener. The reasons are with the constants in [`crate::limits`].
 #[derive(Debug, Clone)]
@@ -149,7 +145,7 @@ impl HttpServer {
                 Opened::Clear(stream) => self.speak(stream, (client, None), router, stop).await,
             }
         };
-        Box::pin(acceptor.run(listener, FULL, speak, shutdown, drain))
+        Box::pin(acceptor.run(listener, Refusal::Http, speak, shutdown, drain))
     }
 
     /// Speaks HTTP over a stream until the connection ends.

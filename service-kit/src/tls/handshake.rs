@@ -155,6 +155,11 @@ impl Handshakes {
         Self { tls, listener, metrics, free, log: Arc::new(log) }
     }
 
+    /// The same handshakes with a limit of their own, so that they cannot crowd out these.
+    pub(crate) fn apart(&self) -> Self {
+        Self { free: Arc::new(Semaphore::new(TLS_HANDSHAKES_MAX)), ..self.clone() }
+    }
+
     /// Prepares a connection; `None` if that failed, which is counted and logged already.
     pub(crate) async fn perform(&self, stream: TcpStream, client: SocketAddr) -> Option<Opened> {
         let config = self.tls.server(self.listener)?;

@@ -52,8 +52,8 @@ fn allowed_bytes(connections: usize) -> usize {
     connections * 2 * ServerLimits::client().head_bytes_max + SLACK_BYTES
 }
 
-/// Opens `attempts` connections that each send `bytes`, and keeps those that stay open. A refused
-/// one gets an answer that starts with `refusal`.
+/// Opens `attempts` connections that each send `bytes`, and keeps those that stay open. The others
+/// get a 503.
 async fn flood(server: &TestServer, attempts: usize, bytes: &[u8]) -> Vec<TcpStream> {
     let mut held = Vec::new();
     for _ in 0..attempts {
@@ -63,6 +63,7 @@ async fn flood(server: &TestServer, attempts: usize, bytes: &[u8]) -> Vec<TcpStr
             held.push(stream);
             continue;
         }
+        stream.write_all(HELLO).await.unwrap();
         let mut answer = [0u8; 12];
         stream.read_exact(&mut answer).await.unwrap();
         assert_eq!(&answer, b"HTTP/1.1 503");

@@ -129,6 +129,21 @@ pub(crate) async fn read_one(stream: &mut TcpStream) -> String {
     String::from_utf8(answer).unwrap()
 }
 
+/// A request that is larger than the buffers of a socket.
+pub(crate) fn large_put() -> Vec<u8> {
+    let length = 16 * 1024 * 1024;
+    let head = format!("PUT /v1/kv/k HTTP/1.1\r\nHost: a\r\nContent-Length: {length}\r\n\r\n");
+    [head.into_bytes(), vec![0; length]].concat()
+}
+
+/// Checks the response of a listener that takes only one connection.
+pub(crate) fn assert_is_over_limit(response: &str) {
+    assert!(response.starts_with("HTTP/1.1 503 "), "{response}");
+    for part in ["application/problem+json", r#""outcome":"not_applied""#, "of 1 connections"] {
+        assert!(response.contains(part), "{response}");
+    }
+}
+
 /// The value of a metric line that starts with `name`.
 pub(crate) fn metric(registry: &Registry, name: &str) -> String {
     let text = service_kit::metrics::encode(registry).unwrap();

@@ -10,7 +10,10 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
-use crate::harness::{PATIENCE, metric, read_one, read_to_end, routes, serve, serve_draining};
+use crate::harness::{
+    PATIENCE, assert_is_over_limit, large_put, metric, read_one, read_to_end, routes, serve,
+    serve_draining,
+};
 
 const HELLO: &[u8] = b"GET /hello HTTP/1.1\r\nHost: a\r\n\r\n";
 
@@ -22,8 +25,10 @@ async fn connections_beyond_the_cap_are_refused_and_freed() {
     let mut first = TcpStream::connect(server.address).await.unwrap();
     first.write_all(HELLO).await.unwrap();
     read_one(&mut first).await;
+    // Like many libraries, this client sends its whole body before it reads.
     let mut second = TcpStream::connect(server.address).await.unwrap();
-    assert!(read_to_end(&mut second).await.starts_with("HTTP/1.1 503 "));
+    second.write_all(&large_put()).await.unwrap();
+    assert_is_over_limit(&read_to_end(&mut second).await);
     drop(first);
     // The slot is free once the server has noticed the end of the first connection.
     let again = async {

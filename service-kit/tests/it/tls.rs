@@ -27,7 +27,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::harness::{PATIENCE, entrance, exchange};
+use crate::harness::{PATIENCE, assert_is_over_limit, entrance, exchange, large_put};
 use crate::launch::{Brief, Settings};
 
 const DAY: Duration = Duration::DAY;
@@ -75,6 +75,10 @@ struct Served {
 
 impl Served {
     fn start(tls: TlsConfig, callers: Callers) -> Self {
+        Self::limited(tls, callers, ServerLimits::peer())
+    }
+
+    fn limited(tls: TlsConfig, callers: Callers, limits: ServerLimits) -> Self {
         let settings = Settings::secured(tls, callers);
         let context = ServiceContext::new("test", settings, Shutdown::new()).unwrap();
         let identity = PeerIdentity::new(NodeId(1), Incarnation(1), ProcessRole::Storage, None);
@@ -87,7 +91,7 @@ impl Served {
         let (address, admin) = (listeners.api_addr(), listeners.admin_addr());
         let served = context.clone();
         let task = tokio::spawn(async move {
-            served.serve_pair(listeners, router, ServerLimits::peer()).await.unwrap();
+            served.serve_pair(listeners, router, limits).await.unwrap();
         });
         Self { address, admin, context, task }
     }
@@ -150,6 +154,22 @@ async fn send(
     };
     let answer = tokio::time::timeout(PATIENCE, asking).await.expect("an end in time");
     answer.map_err(|error| error.to_string())
+}
+
+#[tokio::test]
+async fn a_connection_beyond_the_limit_gets_its_problem_over_tls() {
+    let ca = Authority::new("ours", DAY).unwrap();
+    let files = Files::new(&ca, &ca.issue(&["atoll"], DAY).unwrap());
+    let limits =
+        ServerLimits { connections_max: 1, header_read_timeout: PATIENCE, ..ServerLimits::peer() };
+    let served = Served::limited(files.config(), Callers::Clients, limits);
+    let config = client(&ca, None, &rustls::version::TLS13);
+    let stream = TcpStream::connect(served.address).await.unwrap();
+    let name = ServerName::try_from("atoll").unwrap();
+    let first = TlsConnector::from(Arc::clone(&config)).connect(name, stream).await.unwrap();
+    assert_is_over_limit(&send(served.address, config, &large_put()).await.unwrap());
+    drop(first);
+    served.stop().await;
 }
 
 #[tokio::test]
