@@ -1,5 +1,6 @@
 //! The client: its builder, and the route of its calls.
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,7 +41,7 @@ pub enum Mode {
 }
 
 /// Builder of a [`Client`].
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 #[must_use = "a builder builds nothing until build() is called"]
 pub struct ClientBuilder {
     endpoints: Vec<String>,
@@ -49,6 +50,18 @@ pub struct ClientBuilder {
     timeout: Duration,
     api_key: Option<String>,
     ca: Option<Vec<u8>>,
+}
+
+/// Leaves out the API key.
+impl fmt::Debug for ClientBuilder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClientBuilder")
+            .field("endpoints", &self.endpoints)
+            .field("fallback", &self.fallback)
+            .field("mode", &self.mode)
+            .field("timeout", &self.timeout)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Default for ClientBuilder {
@@ -138,10 +151,8 @@ impl ClientBuilder {
         let http = Http::new(self.api_key.as_deref(), self.ca.as_deref(), secured)?;
         let mut tasks = Vec::new();
         let mut routers = |bases| {
-            let endpoints = Arc::new(Endpoints::new(bases));
-            let caller = Arc::new(Caller::new(http.clone(), Arc::clone(&endpoints)));
-            let probes = probe_suspects(Arc::downgrade(&endpoints), http.clone(), caller.suspect());
-            tasks.push(runtime.spawn(probes).abort_handle());
+            let caller = Arc::new(Caller::new(http.clone(), Arc::new(Endpoints::new(bases))));
+            tasks.push(runtime.spawn(probe_suspects(Arc::clone(&caller))).abort_handle());
             caller
         };
         let first = routers(bases);
@@ -149,7 +160,8 @@ impl ClientBuilder {
         let direct = match self.mode {
             Mode::Routed => None,
             Mode::PartitionAware | Mode::ClientDriven => {
-                let (direct, more) = Direct::start(Arc::clone(&first), self.mode, &runtime);
+                let (direct, more) =
+                    Direct::start(Arc::clone(&first), self.mode, fallback.is_some(), &runtime);
                 tasks.extend(more);
                 Some(direct)
             }
@@ -160,8 +172,8 @@ impl ClientBuilder {
     }
 }
 
-/// A client of one Atoll cluster. Cheap to clone. All clones share connections, the retry budget
-/// and the knowledge about endpoints that are down.
+/// A client of one Atoll cluster. Cheap to clone. All clones share connections, and the knowledge
+/// about endpoints that are down.
 #[derive(Debug, Clone)]
 pub struct Client(Arc<ClientState>);
 
@@ -251,10 +263,6 @@ impl Client {
         self.0.regions.away().is_some()
     }
 
-    pub(crate) fn regions(&self) -> &Regions {
-        &self.0.regions
-    }
-
     /// The timeout of a call after a check, or the client's timeout if the call has none.
     pub(crate) fn timeout_or(&self, of_call: Option<Duration>) -> Result<Duration, Error> {
         match of_call {
@@ -290,8 +298,8 @@ impl Client {
         Ok(PutResult { put_id: Some(operation.put_id), ..call.await? })
     }
 
-    /// Sends a read of objects to any router of the region in use.
-    pub(crate) async fn read<T>(
+    /// Sends a request on objects to any router of the region in use.
+    pub(crate) async fn call<T>(
         &self,
         request: &Request,
         timeout: Duration,
@@ -311,7 +319,7 @@ impl Client {
         timeout: Duration,
     ) -> Result<Answer, Error> {
         let routers = &self.0.regions.first;
-        routers.call(request, &AnyRouter(routers), timeout).await
+        routers.call(request, routers.any(), timeout).await
     }
 
     /// The base URLs of the endpoints.
@@ -325,36 +333,7 @@ impl Client {
         base: &Arc<str>,
         request: &Request,
     ) -> Result<Answer, Error> {
-        self.0.regions.first.call(request, &OneRouter(base), self.0.timeout).await
-    }
-
-    /// Sends a request to one router of the region in use, which may take the whole timeout to answer.
-    pub(crate) async fn routed_once(
-        &self,
-        request: &Request,
-        repeated: bool,
-        timeout: Duration,
-    ) -> Result<Answer, Error> {
-        let routers = self.0.regions.in_use();
-        routers.once(request, &AnyRouter(routers), repeated, timeout).await
-    }
-}
-
-/// Routes calls to any router. Trusted ones are preferred.
-pub(crate) struct AnyRouter<'a>(pub(crate) &'a Caller);
-
-impl Route for AnyRouter<'_> {
-    fn next(&self, tried: &[Arc<str>]) -> Option<Arc<str>> {
-        self.0.endpoints.pick(tried, &self.0.dice)
-    }
-}
-
-/// Routes calls to one router.
-struct OneRouter<'a>(&'a Arc<str>);
-
-impl Route for OneRouter<'_> {
-    fn next(&self, tried: &[Arc<str>]) -> Option<Arc<str>> {
-        (!tried.contains(self.0)).then(|| Arc::clone(self.0))
+        self.0.regions.first.call(request, Route::over([Arc::clone(base)]), self.0.timeout).await
     }
 }
 
@@ -371,7 +350,9 @@ fn base_urls(texts: &[String]) -> Result<Vec<Arc<str>>, Error> {
 
 /// The base URL `http://host:port` or `https://host:port` of an endpoint that a user wrote.
 fn base_url(text: &str) -> Result<String, Error> {
-    let bad = |reason: &str| Error::Config(format!("endpoint \"{text}\" {reason}"));
+    // Credentials stay out of the message.
+    let shown = text.rsplit('@').next().unwrap_or(text);
+    let bad = |reason: &str| Error::Config(format!("endpoint \"{shown}\" {reason}"));
     let full = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
     let url = reqwest::Url::parse(&full).map_err(|_| bad("is not a URL"))?;
     if !matches!(url.scheme(), "http" | "https") {
@@ -421,6 +402,16 @@ mod tests {
         let with = |fallback| Client::builder().endpoints(["a:1"]).fallback_endpoints([fallback]);
         assert!(with("http://a:1/").build().is_err() && with("https://b:1").build().is_err());
         assert!(with("b:1").build().is_ok());
+    }
+
+    #[tokio::test]
+    async fn secrets_are_not_printed() {
+        let builder = Client::builder().endpoints(["127.0.0.1:1"]).api_key("secret");
+        let client = builder.clone().build().unwrap();
+        let failed = client.bucket("sessions").get("secret").await.unwrap_err();
+        let refused = base_url("http://user:secret@a").unwrap_err();
+        let printed = format!("{builder:?} {client:?} {failed} {failed:?} {refused}");
+        assert!(!printed.contains("secret"), "{printed}");
     }
 
     #[test]

@@ -11,6 +11,9 @@ use serde::{Deserialize, Serialize};
 use crate::context::Context;
 use crate::transport::exchange::{Answer, ExchangeError, Kind};
 
+/// The content type of a problem document.
+pub(crate) const PROBLEM_JSON: &str = "application/problem+json";
+
 /// The fate of a failed write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -94,13 +97,12 @@ impl fmt::Display for Problem {
 impl Problem {
     /// Reads the refusal in an answer. This never fails. An answer without a readable document (for
     /// example from a proxy) becomes a problem with the code `http_<status>`. Its outcome is
-    /// unknown unless the status is 4xx.
+    /// unknown unless the status is below 500.
     pub(crate) fn of(answer: &Answer) -> Self {
         let status = answer.status.as_u16();
-        let mut problem = serde_json::from_slice::<Self>(&answer.body)
-            .unwrap_or_else(|_| Self::without_document(status));
+        let mut problem = Self::document(answer).unwrap_or_else(|| Self::without_document(status));
         problem.status = status;
-        if answer.status.is_client_error() {
+        if status < 500 {
             problem.outcome = Outcome::NotApplied;
         }
         problem.retry_after = answer
@@ -112,6 +114,12 @@ impl Problem {
             problem.request_id = answer.text(headers::REQUEST_ID).map(str::to_owned);
         }
         problem
+    }
+
+    /// The problem document of an answer, if it has one.
+    pub(crate) fn document(answer: &Answer) -> Option<Self> {
+        answer.text("content-type").filter(|name| name.starts_with(PROBLEM_JSON))?;
+        serde_json::from_slice(&answer.body).ok()
     }
 
     fn without_document(status: u16) -> Self {
@@ -253,10 +261,32 @@ impl Error {
         }
     }
 
-    /// The server's error code, if the error is a refusal.
+    /// The server's error code, if the error is a refusal. Every error has a [`name`](Self::name).
     #[must_use]
     pub fn code(&self) -> Option<&str> {
         self.problem().map(|problem| problem.code.as_str())
+    }
+
+    /// The code of any error, the same as in the clients for Python and JavaScript: the server's
+    /// [`code`](Self::code), or `unreachable`, `timeout`, `bad_answer`, `siblings`,
+    /// `invalid_argument` or `merge_failed`.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Refused { problem, .. } => &problem.code,
+            Self::Contention { last, .. } => last.name(),
+            Self::Unreachable { .. } | Self::NoRing(_) => "unreachable",
+            Self::Timeout { .. } => "timeout",
+            Self::BadAnswer { .. } => "bad_answer",
+            Self::Siblings { .. } => "siblings",
+            Self::Config(_) | Self::Name(_) | Self::Parameter { .. } => "invalid_argument",
+            Self::Merge(_) => "merge_failed",
+        }
+    }
+
+    /// The pause that the server has asked for. Zero if there is none.
+    pub(crate) fn retry_after(&self) -> Duration {
+        self.problem().and_then(|problem| problem.retry_after).unwrap_or_default()
     }
 
     /// The refusal of `answer` to a request of `kind`.
@@ -272,12 +302,12 @@ impl Error {
             ExchangeError::Connect(_) | ExchangeError::Url(_) => false,
             ExchangeError::Broken(_) | ExchangeError::TooLarge(_) => kind != Kind::Read,
         };
-        Self::Unreachable {
-            endpoint: endpoint.to_owned(),
-            reason: summary(error),
-            attempts: 1,
-            outcome: if applied { Outcome::Unknown } else { Outcome::NotApplied },
+        let outcome = if applied { Outcome::Unknown } else { Outcome::NotApplied };
+        let reason = summary(error);
+        if matches!(error, ExchangeError::TooLarge(_)) {
+            return Self::BadAnswer { reason, outcome };
         }
+        Self::Unreachable { endpoint: endpoint.to_owned(), reason, attempts: 1, outcome }
     }
 
     /// Notes that an earlier attempt of the same call may have been applied.

@@ -18,7 +18,7 @@
 //!   of that get, and it supersedes them all. [`Bucket::update`] is that loop, and [`merge`] has
 //!   merge functions that keep their laws.
 //! - Every put has an id, so the client may repeat it, even at another host: it is applied once.
-//!   Retries stay within a budget. A host that does not answer is avoided until it does.
+//!   Atoll's `docs/retries.md` has the rules. A host that does not answer is avoided until it does.
 //! - Every failure says if the write may have happened: [`Error::outcome`].
 //! - [`Client::batch`] makes many calls in one request, [`Bucket::keys`] lists a bucket, and
 //!   [`Bucket::watch`] gives each new state of an object. In every mode they go to routers.

@@ -17,32 +17,29 @@ pub const ANSWER_GRACE: Duration = Duration::from_millis(100);
 /// must not use up the whole deadline.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Maximum attempts of one call, the first included. More only add load to a cluster in trouble.
+/// Maximum attempts of one call, the first included, unless there are more endpoints. More only add
+/// load to a cluster in trouble.
 pub const ATTEMPTS_MAX: usize = 3;
 
-/// Share of the deadline after which a silent endpoint counts as failed and another one is tried.
-/// The first answer counts. This finds frozen hosts, which accept connections but do not answer.
-/// One half is long enough for a slow but living cluster.
+/// The hedge delay is the timeout divided by this. After it, a silent attempt is joined by one at the
+/// next endpoint. A caller that allows much time expects slow calls, and should not double them.
+pub const HEDGE_DELAY_DIVISOR: u32 = 10;
+
+/// Shortest hedge delay. A healthy cluster responds much sooner.
+pub const HEDGE_DELAY_MIN: Duration = Duration::from_secs(1);
+
+/// The hedge delay is at most the timeout divided by this, so that the next attempt has time too.
 pub const PATIENCE_DIVISOR: u32 = 2;
 
-/// Longest wait for a silent endpoint, even if the deadline is longer.
-pub const PATIENCE_MAX: Duration = Duration::from_secs(1);
+/// Requests in flight to one endpoint, apart from watches. Further calls wait, within their timeout.
+/// It is half of the connections that a router accepts from one address by default.
+pub const CONNECTIONS_MAX: usize = 128;
 
-/// Base of the backoff between attempts: full jitter over 10 ms times 2^k.
-pub const BACKOFF_BASE: Duration = Duration::from_millis(10);
+/// Base of the backoff between attempts: full jitter over 20 ms times 2^k.
+pub const BACKOFF_BASE: Duration = Duration::from_millis(20);
 
 /// Longest backoff between two attempts.
 pub const BACKOFF_MAX: Duration = Duration::from_secs(1);
-
-/// Seconds that the retry budget covers.
-pub const BUDGET_WINDOW_S: u64 = 10;
-
-/// Retries that the budget allows, in percent of the calls of the window.
-pub const BUDGET_PERCENT: u64 = 20;
-
-/// Retries per second that the budget allows beside its percentage, so that a quiet client can
-/// retry at all.
-pub const BUDGET_FLOOR_PER_S: u64 = 10;
 
 /// First pause before a suspect endpoint is probed; doubles up to [`PROBE_PAUSE_MAX`].
 pub const PROBE_PAUSE_MIN: Duration = Duration::from_millis(200);
@@ -52,6 +49,10 @@ pub const PROBE_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// Time that a probe waits for any answer at all.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Time after which a silent probe counts as a failure. It is a little more than [`FALLBACK_AFTER`],
+/// so a call with the default timeout still has time for the fallback.
+pub const PROBE_SILENCE: Duration = Duration::from_millis(600);
 
 /// Time for which all endpoints of the first region must fail before calls go to the fallback. Behind
 /// one URL, the restart of one host breaks connections too, but the next attempts are answered.
@@ -74,7 +75,7 @@ pub const ENDPOINTS_MAX: usize = 256;
 pub const ANSWER_BYTES_MAX: usize = 160 * 1024 * 1024;
 
 /// Idle connections that are kept open to one address. Further ones are closed after use.
-pub const IDLE_CONNECTIONS_MAX: usize = 1024;
+pub const IDLE_CONNECTIONS_MAX: usize = CONNECTIONS_MAX;
 
 /// Time after which an idle connection is closed. It is shorter than the server's 60 s, so that a
 /// request seldom uses a connection that the server is about to close.
@@ -123,8 +124,24 @@ pub const BATCH_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// 32 calls of a batch at once, so a full one takes as long as 32 single calls in a row.
 pub const BATCH_TIMEOUT_FACTOR: u32 = 10;
 
-/// Attempts of one request of a batch. Beyond it the calls that are left fail.
+/// Rounds for the calls of one request of a batch. Calls that still fail then keep their error.
 pub const BATCH_ROUNDS_MAX: usize = 4;
 
 /// Calls of a batch that are made alone at the same time, if no batch can carry them.
 pub const ALONE_MAX: usize = 32;
+
+#[doc(hidden)]
+#[deprecated = "use HEDGE_DELAY_MIN"]
+pub const PATIENCE_MAX: Duration = HEDGE_DELAY_MIN;
+
+#[doc(hidden)]
+#[deprecated = "retries have no budget"]
+pub const BUDGET_WINDOW_S: u64 = 10;
+
+#[doc(hidden)]
+#[deprecated = "retries have no budget"]
+pub const BUDGET_PERCENT: u64 = 20;
+
+#[doc(hidden)]
+#[deprecated = "retries have no budget"]
+pub const BUDGET_FLOOR_PER_S: u64 = 10;

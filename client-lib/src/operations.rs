@@ -208,12 +208,7 @@ impl Cluster {
     async fn bulk(&self, path: String, body: &impl Serialize) -> Result<Answer, Error> {
         let mut request = Request::new(Method::POST, path, Kind::Write);
         json_body(&mut request, body)?;
-        let answer = self.bulk_call(request).await?;
-        if answer.status.is_success() {
-            Ok(answer)
-        } else {
-            Err(Error::refused(&answer, Kind::Read))
-        }
+        self.bulk_call(request).await.map_err(|error| error.with_outcome(Outcome::NotApplied))
     }
 
     async fn bulk_call(&self, request: Request) -> Result<Answer, Error> {

@@ -1,7 +1,7 @@
 //! The region of a call on objects: the first, or the fallback while the first is gone. Calls on the
 //! cluster and on the properties of buckets never leave the first.
 //!
-//! Only silence counts. A refusal may concern one key, or a quorum that the caller has asked for.
+//! Only unreachable endpoints count. A refusal may concern one key, or a quorum that the caller has asked for.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 use reqwest::Method;
 use reqwest::header::HeaderValue;
 
-use crate::client::AnyRouter;
 use crate::cluster::Health;
 use crate::error::{Error, Outcome};
 use crate::limits::{FALLBACK_HEALTH_TIMEOUT, FALLBACK_PAUSE, FALLBACK_RETURN_POLL};
-use crate::transport::call::Caller;
+use crate::transport::call::{Caller, Route};
+use crate::transport::endpoints::Endpoints;
 use crate::transport::exchange::{Answer, Kind, Request};
 
 /// The routers of both regions.
@@ -30,8 +30,12 @@ pub(crate) struct Regions {
 pub(crate) struct Round<'a> {
     routers: &'a Caller,
     timeout: Duration,
-    /// True if an earlier round may have applied the write.
+    /// The endpoints of the region, if it is the first and has a fallback.
+    leavable: Option<&'a Endpoints>,
+    /// True if there was an earlier round.
     is_repeated: bool,
+    /// True if an earlier round may have applied the write.
+    in_doubt: bool,
     /// True if it is the first round, and at the first region.
     pub(crate) is_first: bool,
 }
@@ -39,11 +43,13 @@ pub(crate) struct Round<'a> {
 impl Round<'_> {
     /// Sends `request` to any router of the region.
     pub(crate) async fn routed(&self, mut request: Request) -> Result<Answer, Error> {
-        if self.is_repeated {
+        if self.is_repeated && request.kind == Kind::NamedWrite {
             let repeated = dynamo_core::wire::headers::REPEATED;
             request.headers.insert(repeated, HeaderValue::from_static("true"));
         }
-        self.routers.call(&request, &AnyRouter(self.routers), self.timeout).await
+        let route = Route { may_hedge_alone: true, region: self.leavable, ..self.routers.any() };
+        let answer = self.routers.call(&request, route, self.timeout).await?;
+        Ok(Answer { in_doubt: answer.in_doubt || self.in_doubt, ..answer })
     }
 }
 
@@ -73,8 +79,8 @@ impl Regions {
             if !self.has_left.load(Ordering::Relaxed) || self.first.endpoints.are_gone() {
                 continue;
             }
-            let router = AnyRouter(&self.first);
-            let asked = self.first.once(&request, &router, false, FALLBACK_HEALTH_TIMEOUT).await;
+            let router = Route::over(self.first.endpoints.next_order().into_iter().take(1));
+            let asked = self.first.call(&request, router, FALLBACK_HEALTH_TIMEOUT).await;
             let serves = asked.is_ok_and(|answer| match serde_json::from_slice(&answer.body) {
                 Ok(Health { partitions, partitions_quorum_ok, .. }) => {
                     partitions_quorum_ok == partitions
@@ -87,13 +93,8 @@ impl Regions {
         }
     }
 
-    /// The routers that get calls on objects now.
-    pub(crate) fn in_use(&self) -> &Caller {
-        self.away().unwrap_or(&self.first)
-    }
-
     /// True if a call that has failed at the first region should go on until that answers or is gone.
-    pub(crate) fn may_leave_after(&self, error: &Error) -> bool {
+    fn may_leave_after(&self, error: &Error) -> bool {
         let is_silence = match error {
             Error::Unreachable { .. } | Error::Timeout { .. } | Error::NoRing(_) => true,
             _ => matches!(error.code(), Some("http_502" | "http_503" | "http_504")),
@@ -108,14 +109,17 @@ impl Regions {
         make: impl Fn(Round<'a>) -> F,
     ) -> Result<T, Error> {
         let deadline = Instant::now() + timeout;
-        let (mut timeout, mut is_repeated, mut is_first) = (timeout, false, true);
+        let (mut timeout, mut is_repeated, mut in_doubt) = (timeout, false, false);
         loop {
             let away = self.away();
             let routers = away.unwrap_or(&self.first);
-            is_first &= away.is_none();
-            let error = match make(Round { routers, timeout, is_repeated, is_first }).await {
+            let may_leave = away.is_none() && self.fallback.is_some();
+            let leavable = may_leave.then_some(&*self.first.endpoints);
+            let is_first = away.is_none() && !is_repeated;
+            let round = Round { routers, timeout, leavable, is_repeated, in_doubt, is_first };
+            let error = match make(round).await {
                 Ok(done) => return Ok(done),
-                Err(error) => error.or_unknown(is_repeated),
+                Err(error) => error.or_unknown(in_doubt),
             };
             let is_late = Instant::now() + 2 * FALLBACK_PAUSE >= deadline;
             if away.is_some() || is_late || !self.may_leave_after(&error) {
@@ -124,7 +128,7 @@ impl Regions {
             if self.away().is_none() {
                 tokio::time::sleep(FALLBACK_PAUSE).await;
             }
-            (is_repeated, is_first) = (error.outcome() == Outcome::Unknown, false);
+            (is_repeated, in_doubt) = (true, error.outcome() == Outcome::Unknown);
             timeout = deadline.saturating_duration_since(Instant::now());
         }
     }

@@ -35,11 +35,6 @@ const NOT_APPLIED: Reaction = Reaction::Answer(
     &[],
     r#"{"status":503,"code":"quorum_unavailable","outcome":"not_applied","retryable":true,"required":2,"got":1}"#,
 );
-const UNKNOWN: Reaction = Reaction::Answer(
-    503,
-    &[],
-    r#"{"status":503,"code":"quorum_unavailable","outcome":"unknown","retryable":true}"#,
-);
 
 #[tokio::test]
 async fn a_get_carries_everything_the_answer_has() {
@@ -168,16 +163,6 @@ async fn absence_deletion_and_siblings_are_results() {
 }
 
 #[tokio::test]
-async fn put_that_was_not_applied_is_repeated_with_the_same_key() {
-    let server = Server::start([NOT_APPLIED, NOT_APPLIED, STORED]).await;
-    client(&[server.url()]).bucket("b").put("k", "v").await.unwrap();
-    let seen = server.seen();
-    assert_eq!(seen.len(), 3);
-    let names: Vec<_> = seen.iter().map(|one| one.header("idempotency-key").unwrap()).collect();
-    assert!(names.iter().all(|name| *name == names[0] && name.len() == 32));
-}
-
-#[tokio::test]
 async fn attempts_are_bounded_and_the_last_refusal_is_returned() {
     let server = Server::start([NOT_APPLIED]).await;
     let error = client(&[server.url()]).bucket("b").put("k", "v").await.unwrap_err();
@@ -188,16 +173,6 @@ async fn attempts_are_bounded_and_the_last_refusal_is_returned() {
         (problem.code.as_str(), problem.required, problem.got),
         ("quorum_unavailable", Some(2), Some(1))
     );
-}
-
-#[tokio::test]
-async fn a_put_that_may_have_happened_is_reported_and_a_get_is_repeated() {
-    let server = Server::start([UNKNOWN]).await;
-    let bucket = client(&[server.url()]).bucket("b");
-    let error = bucket.put("k", "v").await.unwrap_err();
-    assert_eq!((error.outcome(), server.seen().len()), (Outcome::Unknown, 1));
-    let error = bucket.get("k").await.unwrap_err();
-    assert_eq!((error.outcome(), server.seen().len()), (Outcome::NotApplied, 4));
 }
 
 #[tokio::test]
@@ -220,92 +195,11 @@ async fn final_refusals_are_not_repeated() {
 }
 
 #[tokio::test]
-async fn a_dead_endpoint_is_passed_over_and_then_avoided() {
-    let server = Server::start([OK]).await;
-    let client = client(&[nobody().await, nobody().await, server.url()]);
-    let bucket = client.bucket("b");
-    for _ in 0..50 {
-        bucket.get("k").await.unwrap();
-    }
-    assert_eq!(server.seen().len(), 50);
-}
-
-#[tokio::test]
-async fn a_silent_endpoint_does_not_cost_the_call() {
-    let silent = Server::start([Reaction::Silence]).await;
-    let server = Server::start([STORED]).await;
-    let client = client(&[silent.url(), server.url()]);
-    let bucket = client.bucket("b");
-    for _ in 0..20 {
-        bucket.put("k", "v").await.unwrap();
-    }
-    let first = silent.seen();
-    assert!(first.len() <= 4, "probes bring it back at most now and then: {}", first.len());
-    if let Some(one) = first.first() {
-        let name = one.header("idempotency-key");
-        assert!(server.seen().iter().any(|seen| seen.header("idempotency-key") == name));
-    }
-}
-
-/// One router took the put and does not answer. Another refuses it. So it is not known if the put
-/// was applied.
-#[tokio::test]
-async fn refusal_beside_a_silent_attempt_says_that_the_outcome_is_unknown() {
-    const REFUSED: Reaction = Reaction::Answer(
-        412,
-        &[],
-        r#"{"status":412,"code":"precondition_failed","outcome":"not_applied"}"#,
-    );
-    let (silent, server) =
-        (Server::start([Reaction::Silence]).await, Server::start([REFUSED]).await);
-    let bucket = client(&[silent.url(), server.url()]).bucket("b");
-    for _ in 0..20 {
-        let before = silent.seen().len();
-        let error = bucket.put("k", "v").if_match("e").await.unwrap_err();
-        let was_silent = silent.seen().len() > before;
-        let expected = if was_silent { Outcome::Unknown } else { Outcome::NotApplied };
-        assert_eq!(error.outcome(), expected, "{error:?}");
-    }
-    assert!(!silent.seen().is_empty());
-}
-
-#[tokio::test]
 async fn unreachable_endpoints_mean_that_nothing_was_applied() {
     let client = client(&[nobody().await, nobody().await]);
     let error = client.bucket("b").put("k", "v").await.unwrap_err();
     assert!(matches!(error, Error::Unreachable { attempts: 3, .. }), "{error:?}");
     assert_eq!((error.outcome(), error.retryable()), (Outcome::NotApplied, true));
-}
-
-#[tokio::test]
-async fn silence_everywhere_is_a_timeout_with_an_unknown_outcome() {
-    let silent = Server::start([Reaction::Silence]).await;
-    let client = client(&[silent.url()]);
-    let error =
-        client.bucket("b").put("k", "v").timeout(Duration::from_millis(100)).await.unwrap_err();
-    assert!(matches!(error, Error::Timeout { .. }), "{error:?}");
-    assert_eq!(error.outcome(), Outcome::Unknown);
-}
-
-#[tokio::test]
-async fn retries_end_with_the_budget() {
-    let server = Server::start([NOT_APPLIED]).await;
-    let client = client(&[server.url()]);
-    // Not all at once: on a busy machine some would give up before they are connected.
-    for _ in 0..10 {
-        let mut calls = Vec::new();
-        for _ in 0..30 {
-            let bucket = client.bucket("b");
-            // None may end for want of time, however busy the machine is.
-            let call = bucket.get("k").timeout(Duration::from_secs(60));
-            calls.push(tokio::spawn(async move { call.await }));
-        }
-        for call in calls {
-            assert!(call.await.unwrap().is_err());
-        }
-    }
-    // 300 calls allow 60 retries, and the floor 100 more.
-    assert_eq!(server.seen().len(), 300 + 160);
 }
 
 #[tokio::test]
@@ -345,16 +239,17 @@ async fn update_reads_again_if_its_condition_fails() {
 async fn update_keeps_the_latest_expiry_of_the_versions_it_read() {
     const SOON: &str = "2026-08-01T00:00:00.123Z";
     const LATER: &str = "2026-08-02T00:00:00Z";
-    const ONE: Reaction = Reaction::Answer(200, &[("x-atoll-expires-at", SOON)], "1");
+    const ONE: Reaction =
+        Reaction::Answer(200, &[("x-atoll-context", "C"), ("x-atoll-expires-at", SOON)], "1");
     const BOTH: Reaction = Reaction::Answer(
         300,
-        &[],
+        &[("x-atoll-context", "C")],
         r#"{"siblings":[{"value":"1","expires_at":"2026-08-02T00:00:00Z"},
             {"value":"2","expires_at":"2026-08-01T00:00:00.123Z"}]}"#,
     );
     const ONE_OF_TWO: Reaction = Reaction::Answer(
         300,
-        &[],
+        &[("x-atoll-context", "C")],
         r#"{"siblings":[{"value":"1","expires_at":"2026-08-02T00:00:00Z"},{"value":"2"}]}"#,
     );
     for (read, expected) in [(ONE, Some(SOON)), (BOTH, Some(LATER)), (ONE_OF_TWO, None), (OK, None)]
@@ -369,16 +264,5 @@ async fn update_keeps_the_latest_expiry_of_the_versions_it_read() {
         let seen = server.seen();
         assert_eq!((seen[1].header("x-atoll-expires-at"), seen[1].uri.query()), (expected, None));
         assert_eq!(seen[3].uri.query(), Some("ttl_s=60"));
-    }
-}
-
-#[tokio::test]
-async fn a_refusal_is_reported_rather_than_hosts_that_are_away() {
-    let server = Server::start([NOT_APPLIED]).await;
-    let endpoints = [nobody().await, server.url(), nobody().await];
-    for _ in 0..10 {
-        let client = client(&endpoints);
-        let error = client.bucket("b").get("k").await.unwrap_err();
-        assert_eq!(error.code(), Some("quorum_unavailable"), "{error}");
     }
 }

@@ -12,6 +12,7 @@ use axum::Router;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
 use dynamo_core::id::{ActorId, ClusterId, Incarnation, NodeId, PutId};
 use dynamo_core::membership::member::{Addresses, MemberStatus};
 use dynamo_core::membership::messages::ring::{NodeInfo, RING_FORMAT, RingSnapshot};
@@ -63,14 +64,16 @@ async fn answer(
     uri: Uri,
     headers: HeaderMap,
     body: Bytes,
-) -> (StatusCode, Bytes) {
+) -> Response {
     let mut state = state.lock().unwrap();
     state.asked.push((uri.path().to_owned(), headers));
-    match uri.path() {
-        "/v1/ring" => (StatusCode::OK, serde_json::to_vec(&state.ring).unwrap().into()),
+    let answer = match uri.path() {
+        "/v1/ring" => (StatusCode::OK, Bytes::from(serde_json::to_vec(&state.ring).unwrap())),
         "/v1/coordinate/put" if state.refuses => {
-            let problem = r#"{"status":421,"code":"not_owner","outcome":"not_applied"}"#;
-            (StatusCode::MISDIRECTED_REQUEST, problem.into())
+            let problem =
+                r#"{"status":421,"code":"not_owner","outcome":"not_applied","retryable":true}"#;
+            let headers = [("content-type", "application/problem+json")];
+            return (StatusCode::MISDIRECTED_REQUEST, headers, problem).into_response();
         }
         "/v1/coordinate/put" => {
             let (message, _) = decode_frame::<PutMessage>(body).unwrap();
@@ -117,7 +120,8 @@ async fn answer(
             (StatusCode::OK, encode_response([&result]).unwrap())
         }
         _ => (StatusCode::OK, Bytes::new()),
-    }
+    };
+    answer.into_response()
 }
 
 /// Three hosts that share a small ring.

@@ -10,7 +10,7 @@ use atoll_client::{Client, Mode, Outcome};
 
 use server::{Reaction, Server, nobody};
 
-const VALUE: Reaction = Reaction::Answer(200, &[], "v");
+const VALUE: Reaction = Reaction::Answer(200, &[("x-atoll-context", "C")], "v");
 const STORED: Reaction = Reaction::Answer(204, &[], "");
 const BAD_GATEWAY: Reaction = Reaction::Answer(502, &[], "");
 const NO_QUORUM: Reaction = Reaction::Answer(

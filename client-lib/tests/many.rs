@@ -137,7 +137,7 @@ async fn a_batch_is_repeated_under_the_same_names_and_refused_calls_alone() {
     );
     let rest = Reaction::Answer(200, &[], "{\"status\":204,\"context\":\"C\"}\n");
     let server = Server::start([FAILING, partly, rest]).await;
-    let client = client(&[nobody().await, server.url()]);
+    let client = client(&[server.url(), nobody().await]);
     let bucket = client.bucket("b");
     let put = |key: &str, id| bucket.put(key, "v").idempotency_key(PutId(id));
     let answers = client.batch().add(put("a", 1)).add(put("b", 2)).await;

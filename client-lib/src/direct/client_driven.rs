@@ -55,14 +55,13 @@ impl ReadDriver {
     }
 
     /// Coordinates one get. The quorum may be missed because the ring has changed. So the get is
-    /// tried again with a fresh ring, within the retry budget.
+    /// tried again with a fresh ring.
     pub(super) async fn get(
         &self,
         direct: &Direct,
         operation: &GetOperation,
     ) -> Result<GetResult, Error> {
         let deadline = Instant::now() + operation.timeout;
-        direct.nodes.note_call();
         for attempt in 0.. {
             let failure = match self.attempt(direct, operation, deadline).await? {
                 Ok((outcome, tokens)) => return result(&outcome, &tokens),
@@ -73,8 +72,7 @@ impl ReadDriver {
             let hopeless = denial(&failure).is_some()
                 || failure.kind == GetFailureKind::Deadline
                 || attempt + 1 >= ATTEMPTS_MAX
-                || Instant::now() + pause >= deadline
-                || !direct.nodes.may_retry();
+                || Instant::now() + pause >= deadline;
             if hopeless {
                 return Err(refusal(&failure));
             }

@@ -1,6 +1,5 @@
 //! Calls sent straight to a coordinator. It is an owner of a replica, if one answers.
 
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -30,49 +29,31 @@ use crate::kv::operation::{GetOperation, PutContent, PutOperation};
 use crate::kv::put::PutResult;
 use crate::kv::routed::unquoted;
 use crate::kv::version::{About, Siblings, Version};
+use crate::limits::ATTEMPTS_MAX;
 use crate::transport::call::Route;
 use crate::transport::exchange::{Kind, wall_now};
 
-/// Nodes that may coordinate a call, in the order in which they are tried.
-struct Coordinators<'a> {
+/// The route over the first nodes that may coordinate a call.
+fn coordinators<'a>(
     direct: &'a Direct,
-    bases: Vec<Arc<str>>,
-}
-
-impl<'a> Coordinators<'a> {
-    fn of(
-        direct: &'a Direct,
-        view: &ClusterView,
-        object: &ObjectKey,
-        purpose: Purpose,
-        context: Option<&Context>,
-    ) -> Self {
-        let sets = view.replica_sets(object);
-        let nodes = &direct.nodes;
-        let base = |node| RingView::storage_base(&nodes.http, view, node);
-        let load = |node| match base(node) {
-            Some(base) => nodes.endpoints.load(&base),
-            None => NodeLoad { state: PeerState::Down, slow: false, in_flight: 0, latency_us: 0 },
-        };
-        let preferred = context.and_then(|context| peek_fastest(context.as_str()));
-        let order =
-            nodes.dice.with(|dice| coordinator_order(&sets, purpose, preferred, load, dice));
-        Self { direct, bases: order.nodes.into_iter().filter_map(base).collect() }
-    }
-}
-
-impl Route for Coordinators<'_> {
-    fn next(&self, tried: &[Arc<str>]) -> Option<Arc<str>> {
-        if !tried.is_empty() {
-            // The last node may have failed to answer because of a change that this client has not
-            // seen.
-            self.direct.view.mark_stale();
-        }
-        self.bases.iter().find(|base| !tried.contains(base)).cloned()
-    }
-
-    fn misdirected(&self) {
-        self.direct.view.mark_stale();
+    view: &ClusterView,
+    object: &ObjectKey,
+    purpose: Purpose,
+    context: Option<&Context>,
+) -> Route<'a> {
+    let sets = view.replica_sets(object);
+    let nodes = &direct.nodes;
+    let base = |node| RingView::storage_base(&nodes.http, view, node);
+    let load = |node| match base(node) {
+        Some(base) => nodes.endpoints.load(&base),
+        None => NodeLoad { state: PeerState::Down, slow: false, in_flight: 0, latency_us: 0 },
+    };
+    let preferred = context.and_then(|context| peek_fastest(context.as_str()));
+    let order = nodes.dice.with(|dice| coordinator_order(&sets, purpose, preferred, load, dice));
+    Route {
+        region: direct.leavable.as_deref(),
+        on_retry: Some(direct.view.wake()),
+        ..Route::over(order.nodes.into_iter().filter_map(base).take(ATTEMPTS_MAX))
     }
 }
 
@@ -91,8 +72,8 @@ pub(super) async fn get(direct: &Direct, operation: &GetOperation) -> Result<Get
     };
     let mut request = direct.sender.request(COORDINATE_GET_PATH, &view, Kind::Read)?;
     request.body = encode_frame(&message, []).map_err(|error| unencodable(&error))?;
-    let route = Coordinators::of(direct, &view, &operation.object, Purpose::Read, None);
-    let answer = direct.nodes.call(&request, &route, operation.timeout).await?;
+    let route = coordinators(direct, &view, &operation.object, Purpose::Read, None);
+    let answer = direct.nodes.call(&request, route, operation.timeout).await?;
     if !answer.status.is_success() {
         return Err(Error::refused(&answer, Kind::Read));
     }
@@ -129,11 +110,8 @@ pub(super) async fn put(direct: &Direct, operation: &PutOperation) -> Result<Put
         request.headers.insert(headers::REPEATED, HeaderValue::from_static("true"));
     }
     let context = operation.context.as_ref();
-    let route = Coordinators::of(direct, &view, &operation.object, Purpose::Write, context);
-    let answer = direct.nodes.call(&request, &route, operation.timeout).await?;
-    if !answer.status.is_success() {
-        return Err(Error::refused(&answer, Kind::NamedWrite));
-    }
+    let route = coordinators(direct, &view, &operation.object, Purpose::Write, context);
+    let answer = direct.nodes.call(&request, route, operation.timeout).await?;
     let (header, _) = decode_frame::<PutAnswer>(answer.body.clone())
         .map_err(|error| bad_frame(&error, Outcome::Unknown))?;
     Ok(PutResult {

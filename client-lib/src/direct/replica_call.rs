@@ -2,7 +2,7 @@
 //! a stale replica.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use dynamo_core::id::NodeId;
@@ -128,7 +128,7 @@ impl Replicas {
                 return Err(ReplicaFailure::Refused("bad_answer".to_owned()));
             }
             Ok(Err(ExchangeError::Connect(_) | ExchangeError::Broken(_))) => {
-                self.nodes.failed(&base);
+                self.nodes.endpoints.failed(&base, Instant::now());
                 return Err(ReplicaFailure::Unreachable);
             }
         };

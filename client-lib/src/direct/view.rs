@@ -1,4 +1,4 @@
-//! The ring as this client last saw it. The client polls a random node. The servers push nothing:
+//! The ring as this client last saw it. The client polls the routers in turn. The servers push nothing:
 //! they keep no state for their clients, and each client costs them only the poll (paper section
 //! 6.4). A sign of staleness causes an earlier poll.
 //!
@@ -17,7 +17,6 @@ use reqwest::header::ETAG;
 use reqwest::{Method, StatusCode};
 use tokio::sync::{Mutex, Notify};
 
-use crate::client::AnyRouter;
 use crate::error::{Error, echo};
 use crate::limits::{RING_REFRESH_PAUSE, TIMEOUT_DEFAULT};
 use crate::transport::call::Caller;
@@ -65,8 +64,9 @@ impl RingView {
         }
     }
 
-    pub(super) fn wake(&self) -> Arc<Notify> {
-        Arc::clone(&self.wake)
+    /// Notifying this has the effect of [`Self::mark_stale`].
+    pub(super) fn wake(&self) -> &Arc<Notify> {
+        &self.wake
     }
 
     /// The ring. It is fetched now if it has never been seen.
@@ -98,7 +98,7 @@ impl RingView {
         self.seen.read().clone()
     }
 
-    /// Fetches the ring of a random router. Concurrent polls are merged into one. A poll right
+    /// Fetches the ring of the next router. Concurrent polls are merged into one. A poll right
     /// after another does nothing and returns the same result.
     ///
     /// # Errors
@@ -119,8 +119,7 @@ impl RingView {
         if let Some(etag) = before.as_ref().and_then(|seen| seen.etag.as_deref()) {
             request.header("if-none-match", etag)?;
         }
-        let router = AnyRouter(&self.routers);
-        let answer = self.routers.call(&request, &router, TIMEOUT_DEFAULT).await?;
+        let answer = self.routers.call(&request, self.routers.any(), TIMEOUT_DEFAULT).await?;
         match answer.status {
             StatusCode::NOT_MODIFIED => return Ok(()),
             StatusCode::OK => {}
@@ -227,7 +226,7 @@ mod tests {
         let routers = Caller::new(http, Arc::new(Endpoints::new([base])));
         let view = Arc::new(RingView::new(Arc::new(routers), Arc::default()));
         let interval = Duration::from_millis(1);
-        let polling = tokio::spawn(poll(Arc::downgrade(&view), view.wake(), interval));
+        let polling = tokio::spawn(poll(Arc::downgrade(&view), Arc::clone(view.wake()), interval));
         let third = async {
             while view.seen().is_none_or(|seen| seen.view.version().number < 3) {
                 tokio::time::sleep(interval).await;

@@ -192,10 +192,15 @@ async fn fetch(
     let timeout = client.timeout_or(timeout)?;
     let mut round = 1;
     loop {
-        match client.read(&request, timeout, |answer| parse(answer, Kind::Read)).await {
-            Err(error) if error.retryable() && round < PAGE_ROUNDS_MAX => {
+        match client.call(&request, timeout, |answer| parse(answer, Kind::Read)).await {
+            Err(error)
+                if error.retryable()
+                    && round < PAGE_ROUNDS_MAX
+                    && error.retry_after() < timeout =>
+            {
                 tracing::debug!(round, %error, "a page of keys failed; asking again");
-                client.pause(round).await;
+                tokio::time::sleep(error.retry_after()).await;
+                client.pause(round - 1).await;
                 round += 1;
             }
             done => return done,

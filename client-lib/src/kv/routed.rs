@@ -111,6 +111,7 @@ pub(crate) fn get_result(answer: &Answer) -> Result<GetResult, Error> {
     let context = answer.text(headers::CONTEXT).map(Context::from_token);
     let etag = answer.text(ETAG.as_str()).map(unquoted);
     match answer.status {
+        StatusCode::OK if context.is_none() => Err(no_context(Outcome::NotApplied)),
         StatusCode::OK => {
             let expires_at = answer.text(headers::EXPIRES_AT).and_then(wall_ms);
             let about = About { expires_at, kind: answer.text(headers::TYPE).and_then(kind) };
@@ -119,7 +120,9 @@ pub(crate) fn get_result(answer: &Answer) -> Result<GetResult, Error> {
         }
         StatusCode::MULTIPLE_CHOICES => {
             let (body_context, versions) = siblings(&answer.body)?;
-            let context = context.or(body_context);
+            let context =
+                context.or(body_context).ok_or_else(|| no_context(Outcome::NotApplied))?;
+            let context = Some(context);
             Ok(GetResult { versions, context, deleted: false, etag, evidence })
         }
         StatusCode::NOT_FOUND if is_absence(answer) => {
@@ -133,13 +136,17 @@ pub(crate) fn get_result(answer: &Answer) -> Result<GetResult, Error> {
 /// The result in the answer to a put or delete.
 ///
 /// # Errors
-/// [`Error::Refused`].
+/// [`Error::Refused`] and [`Error::BadAnswer`].
 pub(crate) fn put_result(answer: &Answer) -> Result<PutResult, Error> {
     if !answer.status.is_success() {
         return Err(Error::refused(answer, Kind::NamedWrite));
     }
+    let context = answer.text(headers::CONTEXT).map(Context::from_token);
+    if context.is_none() && answer.status != StatusCode::NO_CONTENT {
+        return Err(no_context(Outcome::Unknown));
+    }
     Ok(PutResult {
-        context: answer.text(headers::CONTEXT).map(Context::from_token),
+        context,
         etag: answer.text(ETAG.as_str()).map(unquoted),
         siblings: answer.text(headers::SIBLINGS).and_then(|text| text.parse().ok()),
         put_id: None,
@@ -254,6 +261,12 @@ fn kind(name: &str) -> Option<crate::Kind> {
 /// The `ttl_s` of a touch. 0 means never, so no time is rounded to it.
 pub(crate) fn touch_seconds(ttl: Option<Duration>) -> u64 {
     ttl.map_or(0, |ttl| whole_seconds(ttl).max(1))
+}
+
+/// A success that comes from something else than a router, such as the login page of a proxy.
+fn no_context(outcome: Outcome) -> Error {
+    let reason = "the response has no context; is the endpoint an Atoll router?".to_owned();
+    Error::BadAnswer { reason, outcome }
 }
 
 fn bad(reason: String) -> Error {

@@ -21,7 +21,7 @@ use crate::kv::get::{Call, GetResult};
 use crate::kv::query::Query;
 use crate::kv::routed::{get_result, object_path};
 use crate::limits::WATCH_POLL;
-use crate::transport::exchange::{DeadlineHeader, Kind, Request};
+use crate::transport::exchange::{DeadlineHeader, Kind, Pace, Request};
 
 /// The states of one object: first the present one, then each new one. Take them with
 /// [`Watch::next`], or use it as a [`Stream`].
@@ -111,7 +111,7 @@ fn request(
     query.add("watch", is_watch.then_some(true));
     let mut request = Request::new(Method::GET, query.behind(path), Kind::Read);
     request.deadline = DeadlineHeader::Client;
-    request.is_watch = is_watch;
+    request.pace = if is_watch { Pace::Watch } else { Pace::Single };
     if let Known::State(Some(context)) = known {
         request.header(headers::CONTEXT, context.as_str())?;
     }
@@ -119,7 +119,7 @@ fn request(
 }
 
 async fn present(client: &Client, request: &Request) -> Result<GetResult, Error> {
-    client.read(request, client.timeout_or(None)?, get_result).await
+    client.call(request, client.timeout_or(None)?, get_result).await
 }
 
 /// Polls until the state has changed. A poll that fails is repeated at another host, after a pause
@@ -127,7 +127,7 @@ async fn present(client: &Client, request: &Request) -> Result<GetResult, Error>
 async fn change(client: &Client, mut request: Request) -> Result<GetResult, Error> {
     let mut failures = 0;
     loop {
-        let polled = match client.routed_once(&request, false, WATCH_POLL).await {
+        let polled = match client.call(&request, WATCH_POLL, |answer| Ok(answer.clone())).await {
             Ok(answer) if answer.status == StatusCode::NOT_MODIFIED => {
                 failures = 0;
                 if let Some(context) = answer.text(headers::CONTEXT) {
@@ -141,8 +141,7 @@ async fn change(client: &Client, mut request: Request) -> Result<GetResult, Erro
         match polled {
             Err(error) if error.retryable() => {
                 tracing::debug!(failures, %error, "a watch is interrupted; polling again");
-                let asked = error.problem().and_then(|problem| problem.retry_after);
-                tokio::time::sleep(asked.unwrap_or_default()).await;
+                tokio::time::sleep(error.retry_after()).await;
                 client.pause(failures).await;
                 failures += 1;
             }
@@ -181,10 +180,10 @@ mod tests {
 
     use super::*;
 
-    /// A firewall forgets the connection of a watch. The client closes it; it does not wait for the
-    /// end of the poll.
+    /// A firewall forgets the connection of a watch. The client connects again; it does not wait
+    /// for the end of the poll.
     #[tokio::test]
-    async fn a_forgotten_connection_ends_the_poll() {
+    async fn a_forgotten_connection_is_replaced() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = Client::builder()
             .endpoints([format!("http://{}", listener.local_addr().unwrap())])
@@ -198,10 +197,11 @@ mod tests {
             stream.write_all(b"HTTP/1.1").await.unwrap();
             // The program "return 0" drops every packet.
             SockRef::from(&stream).attach_filter(&[SockFilter::new(6, 0, 0, 0)]).unwrap();
-            stream
+            listener.accept().await.unwrap()
         };
-        let (_stream, polled) = tokio::join!(router, client.routed_once(&poll, false, WATCH_POLL));
-        let error = polled.unwrap_err();
-        assert!(matches!(error, Error::Unreachable { .. }) && error.retryable(), "{error:?}");
+        tokio::select! {
+            _ = router => {}
+            polled = client.call(&poll, WATCH_POLL, get_result) => panic!("{polled:?}"),
+        }
     }
 }

@@ -29,11 +29,6 @@ impl Dice {
         act(&mut self.0.lock())
     }
 
-    /// An index below `len`. 0 if `len` is 0.
-    pub(crate) fn index(&self, len: usize) -> usize {
-        usize::try_from(self.below(len as u64)).unwrap_or(0)
-    }
-
     /// The pause before retry number `retry`, from 0.
     pub(crate) fn pause(&self, retry: usize) -> Duration {
         let span = BACKOFF_BASE.saturating_mul(1u32 << retry.min(16)).min(BACKOFF_MAX);
@@ -49,7 +44,7 @@ mod tests {
     #[test]
     fn the_pause_is_jittered_within_its_span() {
         let dice = Dice::seeded();
-        for (retry, span_ms) in [(0, 10), (1, 20), (3, 80), (30, 1000)] {
+        for (retry, span_ms) in [(0, 20), (1, 40), (3, 160), (30, 1000)] {
             let pauses: Vec<_> = (0..200).map(|_| dice.pause(retry)).collect();
             assert!(pauses.iter().all(|pause| *pause <= Duration::from_millis(span_ms)));
             let distinct: std::collections::BTreeSet<_> = pauses.iter().collect();

@@ -1,399 +1,313 @@
-//! One call: attempts at several addresses, one after the other, until one answers. The deadline, a
-//! number of attempts and the retry budget limit them.
+//! One call: attempts at several endpoints, until one succeeds or the deadline passes. The rules
+//! are in Atoll's `docs/retries.md`.
 //!
-//! Only these are repeated, and each is safe to repeat:
-//! - a request that never arrived, because there was no connection;
-//! - a refusal with 421 or 429, or with 503 unless the write may have been applied;
-//! - a lost connection or a silent endpoint, if the request is a read or names its write: the store
-//!   applies a named write once, even if another node gets the repetition.
+//! The client's operations on the cluster add one rule: a write without an idempotency key is
+//! never hedged, and is retried only if it was certainly not applied.
 //!
-//! In particular, a write that missed its quorum half way is reported and not repeated.
-//!
-//! A refused write may still be applied by another attempt that is in flight. So the refusal is
-//! held back until all attempts have ended. If one of them never reports its outcome, the error
-//! says that the write may have happened.
+//! Dropping a call closes its open attempts and frees their connection slots.
 
-use std::future::Future;
+use std::collections::VecDeque;
+use std::future::{Future, pending, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
-use reqwest::StatusCode;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OwnedSemaphorePermit};
 
-use crate::error::{Error, Outcome, Problem};
-use crate::limits::{
-    ANSWER_GRACE, ATTEMPTS_MAX, PATIENCE_DIVISOR, PATIENCE_MAX, SLOW_ANSWER_GRACE,
-};
+use crate::error::{Error, Outcome};
+use crate::limits::ATTEMPTS_MAX;
 use crate::transport::backoff::Dice;
-use crate::transport::budget::RetryBudget;
 use crate::transport::endpoints::Endpoints;
-use crate::transport::exchange::{Answer, ExchangeError, Http, Kind, Request};
+use crate::transport::exchange::{Answer, ExchangeError, Http, Kind, Pace, Request};
+use crate::transport::policy;
 
-/// Chooses the address of the next attempt.
-pub(crate) trait Route: Sync {
-    /// The base URL of the next attempt. `tried` has those of the earlier attempts. `None` if no
-    /// other address is left.
-    fn next(&self, tried: &[Arc<str>]) -> Option<Arc<str>>;
-
-    /// Called after refusals that mean "not here": the caller's ring may be stale.
-    fn misdirected(&self) {}
+/// Where the attempts of one call go.
+#[derive(Debug, Default)]
+pub(crate) struct Route<'a> {
+    /// Base URLs, in the order in which they are tried.
+    pub(crate) order: VecDeque<Arc<str>>,
+    /// True if a single endpoint may have two open attempts, because it may be a load balancer.
+    pub(crate) may_hedge_alone: bool,
+    /// The routers of a first region that has a fallback. The call ends when they are gone.
+    pub(crate) region: Option<&'a Endpoints>,
+    /// Notified at each retry, which is a sign that the caller's ring is stale.
+    pub(crate) on_retry: Option<&'a Notify>,
 }
 
-/// Shared by all calls of a client.
+impl Route<'_> {
+    /// A route over `order`, without further options.
+    pub(crate) fn over(order: impl IntoIterator<Item = Arc<str>>) -> Self {
+        Self { order: order.into_iter().collect(), ..Self::default() }
+    }
+}
+
+/// Shared by all calls of a client to one set of endpoints.
 #[derive(Debug)]
 pub(crate) struct Caller {
     pub(crate) http: Http,
     pub(crate) dice: Dice,
     pub(crate) endpoints: Arc<Endpoints>,
-    budget: Mutex<RetryBudget>,
-    started: Instant,
-    suspect: Arc<Notify>,
 }
 
 impl Caller {
     /// A caller over `endpoints`.
     pub(crate) fn new(http: Http, endpoints: Arc<Endpoints>) -> Self {
-        Self {
-            http,
-            dice: Dice::seeded(),
-            endpoints,
-            budget: Mutex::default(),
-            started: Instant::now(),
-            suspect: Arc::new(Notify::new()),
-        }
+        Self { http, dice: Dice::seeded(), endpoints }
     }
 
-    /// Notified whenever an endpoint becomes suspect.
-    pub(crate) fn suspect(&self) -> Arc<Notify> {
-        Arc::clone(&self.suspect)
+    /// The route of the next call that any endpoint can serve.
+    pub(crate) fn any(&self) -> Route<'static> {
+        Route::over(self.endpoints.next_order())
     }
 
-    /// Notes that `base` does not answer.
-    pub(crate) fn failed(&self, base: &str) {
-        if self.endpoints.failed(base, Instant::now()) {
-            tracing::warn!(endpoint = %base, "endpoint does not answer; it is avoided until it does");
-            self.suspect.notify_one();
-        }
-    }
-
-    /// Sends `request` along `route` until it is answered. Refusals that are not repeated count as
-    /// answers.
+    /// Sends `request` along `route`. Returns a success, or for a read any response that is not
+    /// retried.
     ///
     /// # Errors
-    /// [`Error::Unreachable`], [`Error::Timeout`], and [`Error::Refused`] if retries ran out.
+    /// The error of the call, with the outcome of all its attempts.
     pub(crate) async fn call(
         &self,
         request: &Request,
-        route: &impl Route,
+        route: Route<'_>,
         timeout: Duration,
     ) -> Result<Answer, Error> {
-        self.note_call();
-        let mut call = Call {
+        let call = Call {
             caller: self,
             request,
+            route,
+            timeout,
             deadline: Instant::now() + timeout,
-            tried: Vec::new(),
+            attempts: 0,
             flights: Flights(Vec::new()),
+            hedge_at: None,
+            retry_at: None,
+            queued: None,
             maybe_applied: false,
-            refusal: None,
-            last: None,
+            failure: None,
+            is_final: false,
         };
-        call.run(route, timeout).await
-    }
-
-    /// Sends `request` to one address, for answers that may take as long as the timeout. Silence
-    /// before its end means nothing. The caller repeats the request, and then says so.
-    ///
-    /// # Errors
-    /// [`Error::Unreachable`], [`Error::Timeout`], and [`Error::BadAnswer`] for one that is too
-    /// long.
-    pub(crate) async fn once(
-        &self,
-        request: &Request,
-        route: &impl Route,
-        repeated: bool,
-        timeout: Duration,
-    ) -> Result<Answer, Error> {
-        self.note_call();
-        let base = route.next(&[]).ok_or_else(|| nowhere(0))?;
-        let exchange = self.http.exchange(Arc::clone(&base), request, repeated, timeout);
-        let outcome =
-            if request.kind == Kind::Read { Outcome::NotApplied } else { Outcome::Unknown };
-        let error = match tokio::time::timeout(timeout + SLOW_ANSWER_GRACE, exchange).await {
-            Ok(Ok(answer)) => {
-                if !answer.is_from_proxy() {
-                    self.endpoints.answered(&base);
-                } else if request.is_watch || answer.status != StatusCode::GATEWAY_TIMEOUT {
-                    self.failed(&base);
-                }
-                return Ok(answer);
-            }
-            Ok(Err(error @ ExchangeError::TooLarge(_))) => {
-                return Err(Error::BadAnswer { reason: error.to_string(), outcome });
-            }
-            Ok(Err(error)) => Error::unanswered(&base, &error, request.kind),
-            Err(_) => Error::Timeout { timeout, outcome },
-        };
-        self.failed(&base);
-        Err(error)
-    }
-
-    /// Notes one call that is not a retry.
-    pub(crate) fn note_call(&self) {
-        self.with_budget(RetryBudget::deposit);
-    }
-
-    /// Takes one retry from the budget. False if there is none left.
-    pub(crate) fn may_retry(&self) -> bool {
-        self.with_budget(RetryBudget::withdraw)
-    }
-
-    fn with_budget<T>(&self, act: impl FnOnce(&mut RetryBudget, u64) -> T) -> T {
-        let mut budget = self.budget.lock();
-        act(&mut budget, self.started.elapsed().as_secs())
+        call.run().await
     }
 }
 
-type Exchange<'a> = Pin<Box<dyn Future<Output = Result<Answer, ExchangeError>> + Send + 'a>>;
+type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Attempts that are still in flight.
-struct Flights<'a>(Vec<(Arc<str>, Exchange<'a>)>);
+type Exchanged = Result<Answer, ExchangeError>;
+
+/// The open attempts of a call, each with its endpoint.
+struct Flights<'a>(Vec<(Arc<str>, Boxed<'a, Exchanged>)>);
 
 impl Flights<'_> {
     /// The first attempt to finish. Pends for ever if there is none.
-    async fn next(&mut self) -> (Arc<str>, Result<Answer, ExchangeError>) {
-        std::future::poll_fn(|cx| {
-            let done = self.0.iter_mut().enumerate().find_map(|(index, (_, exchange))| {
-                match exchange.as_mut().poll(cx) {
-                    Poll::Ready(result) => Some((index, result)),
-                    Poll::Pending => None,
+    async fn next(&mut self) -> (Arc<str>, Exchanged) {
+        poll_fn(|cx| {
+            for (index, (_, exchange)) in self.0.iter_mut().enumerate() {
+                if let Poll::Ready(result) = exchange.as_mut().poll(cx) {
+                    return Poll::Ready((self.0.remove(index).0, result));
                 }
-            });
-            match done {
-                Some((index, result)) => Poll::Ready((self.0.swap_remove(index).0, result)),
-                None => Poll::Pending,
             }
+            Poll::Pending
         })
         .await
     }
+
+    fn count_at(&self, base: &str) -> usize {
+        self.0.iter().filter(|(open, _)| &**open == base).count()
+    }
 }
 
-/// The next step after a finished attempt.
-enum AfterAttempt {
-    Answer(Answer),
-    Again { after: Duration, failure: Error },
-    Fail(Error),
+/// An attempt that waits for a connection slot.
+struct Queued {
+    base: Arc<str>,
+    was_suspect: bool,
+    slot: Boxed<'static, Option<OwnedSemaphorePermit>>,
 }
 
 struct Call<'a> {
     caller: &'a Caller,
     request: &'a Request,
+    route: Route<'a>,
+    timeout: Duration,
     deadline: Instant,
-    tried: Vec<Arc<str>>,
+    attempts: usize,
     flights: Flights<'a>,
+    /// The end of the hedge delay of the latest attempt.
+    hedge_at: Option<Instant>,
+    /// The end of the pause after a failed attempt.
+    retry_at: Option<Instant>,
+    queued: Option<Queued>,
     maybe_applied: bool,
-    /// The final refusal of one attempt, while others are in flight.
-    refusal: Option<Answer>,
-    last: Option<Error>,
+    /// The failure to report.
+    failure: Option<Error>,
+    /// True after a failure that is not retried.
+    is_final: bool,
 }
 
-impl<'a> Call<'a> {
-    async fn run(&mut self, route: &impl Route, timeout: Duration) -> Result<Answer, Error> {
-        let patience = (timeout / PATIENCE_DIVISOR).min(PATIENCE_MAX);
-        self.launch(route);
-        if self.flights.0.is_empty() {
-            return Err(self.nowhere());
-        }
-        let mut next_attempt = Instant::now() + patience;
-        let mut impatient = true;
-        loop {
-            let outgoing = self.deadline + ANSWER_GRACE;
+impl Call<'_> {
+    async fn run(mut self) -> Result<Answer, Error> {
+        let mut gone = std::pin::pin!(when(self.route.region.map(Endpoints::gone)));
+        self.queue();
+        while !self.flights.0.is_empty() || self.queued.is_some() || self.retry_at.is_some() {
+            let has_flights = !self.flights.0.is_empty();
+            let grace = if has_flights { policy::grace(self.request) } else { Duration::ZERO };
             tokio::select! {
                 biased;
-                (base, result) = self.flights.next(), if !self.flights.0.is_empty() => {
-                    match self.judge(&base, result, route) {
-                        AfterAttempt::Answer(answer) => match self.settle(answer) {
-                            Some(settled) => return settled,
-                            None => next_attempt = outgoing,
-                        },
-                        AfterAttempt::Fail(error) => return Err(self.finish(error)),
-                        AfterAttempt::Again { after, failure } => {
-                            self.keep(failure);
-                            next_attempt = Instant::now() + after;
-                            impatient = false;
-                            if self.is_exhausted(next_attempt) && self.flights.0.is_empty() {
-                                return Err(self.out_of_attempts());
-                            }
-                        }
+                (base, result) = self.flights.next() => {
+                    if let Some(answer) = self.finish(&base, result) {
+                        return Ok(Answer { in_doubt: self.is_in_doubt(), ..answer });
                     }
                 }
-                () = sleep_until(next_attempt), if !self.is_exhausted(next_attempt) => {
-                    if impatient {
-                        for (base, _) in &self.flights.0 {
-                            self.caller.failed(base);
-                        }
-                    }
-                    let granted = self.may_repeat(impatient) && self.caller.may_retry();
-                    if granted {
-                        self.launch(route);
-                    }
-                    if self.flights.0.is_empty() {
-                        return Err(self.out_of_attempts());
-                    }
-                    // Without a permitted retry, wait for the deadline.
-                    next_attempt = if granted { Instant::now() + patience } else { outgoing };
-                    impatient = true;
+                slot = when(self.queued.as_mut().map(|queued| &mut queued.slot)) => {
+                    self.launch(slot);
                 }
-                () = sleep_until(outgoing) => {
-                    for (base, _) in &self.flights.0 {
-                        self.caller.failed(base);
-                    }
-                    let outcome = self.outcome_of_silence();
-                    return Err(Error::Timeout { timeout, outcome });
+                () = when(self.retry_at.map(sleep_until)) => {
+                    self.retry_at = None;
+                    self.queue();
+                }
+                () = when(self.hedge_at.map(sleep_until)) => self.hedge(),
+                () = &mut gone => break,
+                () = sleep_until(self.deadline + grace) => {
+                    self.note_silence();
+                    break;
                 }
             }
         }
+        Err(self.into_error())
     }
 
-    /// Starts an attempt at the next address of the route. If there is no other, an earlier address
-    /// is used: a second try at the only endpoint is better than none.
-    fn launch(&mut self, route: &impl Route) {
-        let next = route.next(&self.tried).or_else(|| {
-            let in_flight = |base: &Arc<str>| self.flights.0.iter().any(|(b, _)| b == base);
-            self.tried.iter().rev().find(|base| !in_flight(base)).cloned()
-        });
-        let Some(base) = next else { return };
-        let remaining = self.deadline.saturating_duration_since(Instant::now());
-        self.tried.push(Arc::clone(&base));
-        let caller = self.caller;
-        let request = self.request;
-        let repeated = self.tried.len() > 1 && request.kind == Kind::NamedWrite;
-        let to = Arc::clone(&base);
+    fn may_attempt(&self) -> bool {
+        !self.is_final && self.attempts < ATTEMPTS_MAX.max(self.route.order.len())
+    }
+
+    /// Chooses the endpoint of the next attempt, if there may be one.
+    fn queue(&mut self) {
+        if !self.may_attempt() || self.queued.is_some() {
+            return;
+        }
+        let order = &mut self.route.order;
+        let open_max = if self.route.may_hedge_alone && order.len() == 1 { 2 } else { 1 };
+        let free = order.iter().position(|base| self.flights.count_at(base) < open_max);
+        let Some(base) = free.and_then(|index| order.remove(index)) else { return };
+        order.push_back(Arc::clone(&base));
+        let endpoints = &self.caller.endpoints;
+        let slots = endpoints.slots(&base).filter(|_| self.request.pace != Pace::Watch);
+        let slot = Box::pin(async move { slots?.acquire_owned().await.ok() });
+        self.queued = Some(Queued { was_suspect: endpoints.is_suspect(&base), base, slot });
+    }
+
+    /// Starts the queued attempt, which holds `slot` until it ends.
+    fn launch(&mut self, slot: Option<OwnedSemaphorePermit>) {
+        let Some(Queued { base, was_suspect, .. }) = self.queued.take() else { return };
+        let (caller, request, now) = (self.caller, self.request, Instant::now());
+        if now >= self.deadline {
+            return;
+        }
+        // The slots of a frozen router become free when its calls have gone elsewhere.
+        let is_suspect = |base: &Arc<str>| caller.endpoints.is_suspect(base);
+        if !was_suspect && is_suspect(&base) && !self.route.order.iter().all(is_suspect) {
+            return self.queue();
+        }
+        let is_retry = self.attempts > 0;
+        if is_retry && let Some(on_retry) = self.route.on_retry {
+            on_retry.notify_one();
+        }
+        self.attempts += 1;
+        self.hedge_at = policy::hedge_delay(request, self.timeout).map(|delay| now + delay);
+        let (to, remaining) = (Arc::clone(&base), self.deadline - now);
         let exchange = async move {
-            let in_flight = caller.endpoints.send(&to);
+            let (_slot, in_flight) = (slot, caller.endpoints.send(&to));
+            let repeated = is_retry && request.kind == Kind::NamedWrite;
             let result = caller.http.exchange(Arc::clone(&to), request, repeated, remaining).await;
             match &result {
-                Ok(answer) if answer.is_from_proxy() => caller.failed(&to),
-                Ok(_) => in_flight.answered(),
-                Err(_) => {}
+                Ok(answer) if !answer.is_from_proxy() => in_flight.answered(),
+                Err(ExchangeError::TooLarge(_) | ExchangeError::Url(_)) => {}
+                _ => caller.endpoints.failed(&to, Instant::now()),
             }
             result
         };
         self.flights.0.push((base, Box::pin(exchange)));
     }
 
-    /// The result of the call after `answer`; `None` if it has to wait for the other attempts.
-    fn settle(&mut self, answer: Answer) -> Option<Result<Answer, Error>> {
-        let kind = self.request.kind;
-        if kind == Kind::Read || !answer.status.is_client_error() {
-            return Some(Ok(answer));
+    fn hedge(&mut self) {
+        self.hedge_at = None;
+        self.note_silence();
+        self.queue();
+    }
+
+    fn note_silence(&self) {
+        for (base, _) in &self.flights.0 {
+            self.caller.endpoints.silent(base, Instant::now());
         }
-        if !self.flights.0.is_empty() {
-            self.refusal = Some(answer);
+        if let Some(region) = self.route.region.filter(|_| !self.flights.0.is_empty()) {
+            region.probe_all(Instant::now());
+        }
+    }
+
+    /// Handles the end of an attempt. Returns the response if it is the result of the call.
+    fn finish(&mut self, base: &str, result: Exchanged) -> Option<Answer> {
+        let kind = self.request.kind;
+        let (error, answer) = match result {
+            Ok(answer) if answer.status.is_success() => return Some(answer),
+            Ok(answer) if kind == Kind::Read && !policy::may_be_retried(answer.status) => {
+                return Some(answer);
+            }
+            Ok(answer) => (Error::refused(&answer, kind), Some(answer)),
+            Err(error) => (Error::unanswered(base, &error, kind), None),
+        };
+        self.maybe_applied |= error.outcome() == Outcome::Unknown;
+        if self.is_final {
             return None;
         }
-        if self.maybe_applied {
-            return Some(Err(self.finish(Error::refused(&answer, kind))));
+        (self.hedge_at, self.retry_at, self.queued) = (None, None, None);
+        if policy::is_retried(&error, answer.as_ref(), kind) {
+            let has_tried_all = self.attempts >= self.route.order.len();
+            let pause = policy::asked_pause(&error, has_tried_all)
+                .saturating_add(self.caller.dice.pause(self.attempts - 1));
+            let now = Instant::now();
+            if self.may_attempt() && pause < self.deadline.saturating_duration_since(now) {
+                self.retry_at = Some(now + pause);
+            }
+            if self.failure.as_ref().is_some_and(|kept| policy::says_more(kept, &error)) {
+                return None;
+            }
+        } else {
+            self.is_final = true;
+            // Only a write has to wait for its other attempts.
+            if kind == Kind::Read {
+                self.flights.0.clear();
+            }
         }
-        Some(Ok(answer))
+        self.failure = Some(error);
+        None
     }
 
-    fn judge(
-        &mut self,
-        base: &Arc<str>,
-        result: Result<Answer, ExchangeError>,
-        route: &impl Route,
-    ) -> AfterAttempt {
-        let kind = self.request.kind;
-        let pause = self.caller.dice.pause(self.tried.len().saturating_sub(1));
-        let answer = match result {
-            Ok(answer) => answer,
-            Err(error) => {
-                let failure = Error::unanswered(base, &error, kind);
-                match error {
-                    ExchangeError::Url(_) | ExchangeError::TooLarge(_) => {
-                        return AfterAttempt::Fail(failure);
-                    }
-                    ExchangeError::Connect(_) => self.caller.failed(base),
-                    ExchangeError::Broken(_) => {
-                        self.caller.failed(base);
-                        self.maybe_applied |= kind != Kind::Read;
-                        if kind == Kind::Write {
-                            return AfterAttempt::Fail(failure);
-                        }
-                    }
-                }
-                return AfterAttempt::Again { after: pause, failure };
-            }
+    /// True if an attempt that has failed or is still open may have applied the write.
+    fn is_in_doubt(&self) -> bool {
+        self.request.kind != Kind::Read && (self.maybe_applied || !self.flights.0.is_empty())
+    }
+
+    fn into_error(self) -> Error {
+        let (in_doubt, outcome) = (self.is_in_doubt(), Outcome::NotApplied);
+        let error = match self.failure {
+            Some(failure) if self.is_final || self.flights.0.is_empty() => failure,
+            _ if self.route.order.is_empty() => Error::Unreachable {
+                endpoint: "none".to_owned(),
+                reason: "there is no endpoint to send the request to".to_owned(),
+                attempts: 0,
+                outcome,
+            },
+            _ => Error::Timeout { timeout: self.timeout, outcome },
         };
-        let after = match answer.status {
-            StatusCode::MISDIRECTED_REQUEST => {
-                route.misdirected();
-                pause
-            }
-            StatusCode::TOO_MANY_REQUESTS => {
-                Problem::of(&answer).retry_after.unwrap_or(pause).max(pause)
-            }
-            StatusCode::SERVICE_UNAVAILABLE => {
-                let problem = Problem::of(&answer);
-                if kind != Kind::Read && problem.outcome == Outcome::Unknown {
-                    return AfterAttempt::Answer(answer);
-                }
-                pause
-            }
-            _ => return AfterAttempt::Answer(answer),
-        };
-        AfterAttempt::Again { after, failure: Error::refused(&answer, kind) }
-    }
-
-    /// True if another attempt may be made. Earlier ones are silent (`impatient`) or have failed.
-    fn may_repeat(&self, impatient: bool) -> bool {
-        !(impatient && self.request.kind == Kind::Write)
-    }
-
-    /// Keeps the failure to be reported: the last one, but a refusal says more than a host that is
-    /// away.
-    fn keep(&mut self, failure: Error) {
-        let was_refused = matches!(self.last, Some(Error::Refused { .. }));
-        if !(was_refused && matches!(failure, Error::Unreachable { .. })) {
-            self.last = Some(failure);
-        }
-    }
-
-    fn is_exhausted(&self, next_attempt: Instant) -> bool {
-        self.refusal.is_some() || self.tried.len() >= ATTEMPTS_MAX || next_attempt >= self.deadline
-    }
-
-    fn outcome_of_silence(&self) -> Outcome {
-        let silent = !self.flights.0.is_empty() && self.request.kind != Kind::Read;
-        if silent || self.maybe_applied { Outcome::Unknown } else { Outcome::NotApplied }
-    }
-
-    fn out_of_attempts(&mut self) -> Error {
-        let refused = self.refusal.take().map(|answer| Error::refused(&answer, self.request.kind));
-        let error = refused.or_else(|| self.last.take()).unwrap_or_else(|| self.nowhere());
-        self.finish(error)
-    }
-
-    fn nowhere(&self) -> Error {
-        nowhere(self.tried.len())
-    }
-
-    fn finish(&self, error: Error) -> Error {
-        let silent = !self.flights.0.is_empty() && self.request.kind != Kind::Read;
-        error.or_unknown(self.maybe_applied || silent).after(self.tried.len())
+        error.or_unknown(in_doubt).after(self.attempts)
     }
 }
 
-fn nowhere(attempts: usize) -> Error {
-    Error::Unreachable {
-        endpoint: "none".to_owned(),
-        reason: "there is no endpoint to send the request to".to_owned(),
-        attempts,
-        outcome: Outcome::NotApplied,
+/// The output of `future`. Pends for ever if there is none.
+async fn when<F: Future>(future: Option<F>) -> F::Output {
+    match future {
+        Some(future) => future.await,
+        None => pending().await,
     }
 }
 

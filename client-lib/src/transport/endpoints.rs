@@ -3,17 +3,17 @@
 //! after its first answer.
 //!
 //! Suspicion is local to this client: nobody declares a node dead for others (paper section 4.8.3).
-//! No clock or random source is read here: the caller passes time and dice.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::requests::routing::{NodeLoad, aged_latency};
 use parking_lot::Mutex;
+use tokio::sync::{Notify, Semaphore};
 
-use crate::limits::{FALLBACK_AFTER, PROBE_PAUSE_MAX, PROBE_PAUSE_MIN};
-use crate::transport::backoff::Dice;
+use crate::limits::{CONNECTIONS_MAX, FALLBACK_AFTER, PROBE_PAUSE_MAX, PROBE_PAUSE_MIN};
 
 /// Number of answers that the average latency covers.
 const LATENCY_MEMORY: u32 = 8;
@@ -25,14 +25,27 @@ struct Endpoint {
     /// Moving average of the response time. Zero while there is no answer yet.
     latency: Duration,
     answered_at: Instant,
-    /// Set while suspect: the pause until the next probe, and its time.
-    suspect: Option<Suspicion>,
+    health: Health,
+    /// The next ping, until the endpoint answers.
+    probe: Option<Probe>,
+    /// Limits the requests in flight.
+    slots: Arc<Semaphore>,
+}
+
+/// Every state but the first is suspect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Health {
+    Trusted,
+    /// A request is overdue. The endpoint may just be slow.
+    Silent,
+    Failed,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Suspicion {
+struct Probe {
+    at: Instant,
+    /// The pause before it.
     pause: Duration,
-    probe_at: Instant,
 }
 
 impl Endpoint {
@@ -42,8 +55,17 @@ impl Endpoint {
             in_flight: 0,
             latency: Duration::ZERO,
             answered_at: Instant::now(),
-            suspect: None,
+            health: Health::Trusted,
+            probe: None,
+            slots: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
         }
+    }
+
+    fn trust(&mut self) {
+        if self.health != Health::Trusted {
+            tracing::info!(endpoint = %self.base, "endpoint answers again");
+        }
+        (self.health, self.probe) = (Health::Trusted, None);
     }
 }
 
@@ -51,14 +73,27 @@ impl Endpoint {
 #[derive(Debug, Default)]
 pub(crate) struct Endpoints {
     list: Mutex<Vec<Endpoint>>,
-    /// The first and the last failure since any of them has answered.
-    silence: Mutex<Option<(Instant, Instant)>>,
+    /// The number of calls that have asked for their order.
+    turn: AtomicUsize,
+    outage: Mutex<Outage>,
+    probe_scheduled: Notify,
+    went: Notify,
+}
+
+/// The failures since the last answer of any endpoint.
+#[derive(Debug, Default)]
+struct Outage {
+    answered_at: Option<Instant>,
+    /// The times of the first and the last failure.
+    span: Option<(Instant, Instant)>,
 }
 
 impl Endpoints {
     /// Endpoints that are all trusted.
     pub(crate) fn new(bases: impl IntoIterator<Item = Arc<str>>) -> Self {
-        Self { list: Mutex::new(bases.into_iter().map(Endpoint::new).collect()), ..Self::default() }
+        let endpoints = Self::default();
+        endpoints.replace(bases);
+        endpoints
     }
 
     /// The base URLs of all endpoints.
@@ -66,15 +101,29 @@ impl Endpoints {
         self.list.lock().iter().map(|endpoint| Arc::clone(&endpoint.base)).collect()
     }
 
-    /// A random trusted endpoint that is not in `tried`. If there is none, a random suspect one
-    /// that is not in `tried`. Otherwise `None`.
-    pub(crate) fn pick(&self, tried: &[Arc<str>], dice: &Dice) -> Option<Arc<str>> {
+    /// All endpoints, in the order in which the next call tries them. The trusted ones take turns,
+    /// and the suspect ones come last.
+    pub(crate) fn next_order(&self) -> Vec<Arc<str>> {
+        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         let list = self.list.lock();
-        let open = |endpoint: &&Endpoint| !tried.contains(&endpoint.base);
-        let trusted: Vec<_> =
-            list.iter().filter(open).filter(|endpoint| endpoint.suspect.is_none()).collect();
-        let among = if trusted.is_empty() { list.iter().filter(open).collect() } else { trusted };
-        among.get(dice.index(among.len())).map(|endpoint| Arc::clone(&endpoint.base))
+        let mut order = Vec::with_capacity(list.len());
+        for health in [Health::Trusted, Health::Silent, Health::Failed] {
+            let start = order.len();
+            let alike = list.iter().filter(|endpoint| endpoint.health == health);
+            order.extend(alike.map(|endpoint| Arc::clone(&endpoint.base)));
+            let added = &mut order[start..];
+            added.rotate_left(turn % added.len().max(1));
+        }
+        order
+    }
+
+    /// The connection slots of `base`. `None` for an unknown address.
+    pub(crate) fn slots(&self, base: &str) -> Option<Arc<Semaphore>> {
+        self.with(base, |endpoint| Arc::clone(&endpoint.slots))
+    }
+
+    pub(crate) fn is_suspect(&self, base: &str) -> bool {
+        self.with(base, |endpoint| endpoint.health != Health::Trusted) == Some(true)
     }
 
     /// The load and state of `base`, for choosing among coordinators. An unknown address is
@@ -85,7 +134,7 @@ impl Endpoints {
             return NodeLoad { state: PeerState::Up, slow: false, in_flight: 0, latency_us: 0 };
         };
         NodeLoad {
-            state: if endpoint.suspect.is_none() { PeerState::Up } else { PeerState::Down },
+            state: if endpoint.health == Health::Trusted { PeerState::Up } else { PeerState::Down },
             slow: false,
             in_flight: endpoint.in_flight,
             latency_us: aged_latency(endpoint.latency, endpoint.answered_at.elapsed()),
@@ -100,47 +149,100 @@ impl Endpoints {
 
     /// Notes an answer of any kind: the endpoint is trusted again.
     pub(crate) fn answered(&self, base: &str) {
-        self.with(base, |endpoint| endpoint.suspect = None);
-        *self.silence.lock() = None;
+        self.with(base, Endpoint::trust);
+        *self.outage.lock() = Outage { answered_at: Some(Instant::now()), span: None };
     }
 
-    /// True if all are suspect, and have failed for [`FALLBACK_AFTER`] without any answer.
+    /// True if all have failed, over [`FALLBACK_AFTER`] without any answer.
     pub(crate) fn are_gone(&self) -> bool {
-        let is_long =
-            self.silence.lock().is_some_and(|(first, last)| last >= first + FALLBACK_AFTER);
-        is_long && self.list.lock().iter().all(|endpoint| endpoint.suspect.is_some())
+        let span = self.outage.lock().span;
+        span.is_some_and(|(first, last)| last >= first + FALLBACK_AFTER)
+            && self.list.lock().iter().all(|endpoint| endpoint.health == Health::Failed)
     }
 
-    /// Notes a failure. True if the endpoint became suspect with it.
-    pub(crate) fn failed(&self, base: &str, now: Instant) -> bool {
-        self.silence.lock().get_or_insert((now, now)).1 = now;
-        let mut became_suspect = false;
-        self.with(base, |endpoint| {
-            became_suspect = endpoint.suspect.is_none();
-            let probe_at = now + PROBE_PAUSE_MIN;
-            endpoint.suspect.get_or_insert(Suspicion { pause: PROBE_PAUSE_MIN, probe_at });
+    /// Ends as soon as [`Self::are_gone`] is true.
+    pub(crate) async fn gone(&self) {
+        loop {
+            let went = self.went.notified();
+            if self.are_gone() {
+                return;
+            }
+            went.await;
+        }
+    }
+
+    /// Notes that a request to `base` is overdue.
+    pub(crate) fn silent(&self, base: &str, now: Instant) {
+        self.suspect(base, Health::Silent, now);
+    }
+
+    /// Notes that `base` is unreachable.
+    pub(crate) fn failed(&self, base: &str, now: Instant) {
+        self.failed_during(base, now, now);
+    }
+
+    /// Notes that `base` has been unreachable from `since` until `now`.
+    pub(crate) fn failed_during(&self, base: &str, since: Instant, now: Instant) {
+        {
+            let mut outage = self.outage.lock();
+            let since = outage.answered_at.map_or(since, |at| at.max(since));
+            outage.span = Some((outage.span.map_or(since, |(first, _)| first.min(since)), now));
+        }
+        self.suspect(base, Health::Failed, now);
+        if self.are_gone() {
+            self.went.notify_waiters();
+        }
+    }
+
+    fn suspect(&self, base: &str, health: Health, now: Instant) {
+        let was_trusted = self.with(base, |endpoint| {
+            let was_trusted = endpoint.health == Health::Trusted;
+            endpoint.health = endpoint.health.max(health);
+            endpoint
+                .probe
+                .get_or_insert(Probe { at: now + PROBE_PAUSE_MIN, pause: PROBE_PAUSE_MIN });
+            was_trusted
         });
-        became_suspect
+        if was_trusted == Some(true) {
+            tracing::warn!(endpoint = %base, "endpoint does not answer; it is avoided until it does");
+            self.probe_scheduled.notify_one();
+        }
     }
 
-    /// The suspect endpoints whose probe is due. Schedules their next probe.
+    /// Has every endpoint pinged now, to find out if they are gone. An endpoint that has been pinged
+    /// since its last answer keeps its schedule.
+    pub(crate) fn probe_all(&self, now: Instant) {
+        for endpoint in self.list.lock().iter_mut() {
+            if endpoint.probe.is_none_or(|probe| probe.pause == PROBE_PAUSE_MIN) {
+                endpoint.probe = Some(Probe { at: now, pause: PROBE_PAUSE_MIN });
+            }
+        }
+        self.probe_scheduled.notify_one();
+    }
+
+    /// Ends when [`Self::next_probe`] may have become earlier.
+    pub(crate) async fn probe_scheduled(&self) {
+        self.probe_scheduled.notified().await;
+    }
+
+    /// The endpoints whose ping is due. Schedules their next ping.
     pub(crate) fn due(&self, now: Instant) -> Vec<Arc<str>> {
         let mut due = Vec::new();
         for endpoint in self.list.lock().iter_mut() {
-            if let Some(suspicion) = &mut endpoint.suspect
-                && suspicion.probe_at <= now
+            if let Some(probe) = &mut endpoint.probe
+                && probe.at <= now
             {
-                suspicion.pause = (suspicion.pause * 2).min(PROBE_PAUSE_MAX);
-                suspicion.probe_at = now + suspicion.pause;
+                probe.pause = (probe.pause * 2).min(PROBE_PAUSE_MAX);
+                probe.at = now + probe.pause;
                 due.push(Arc::clone(&endpoint.base));
             }
         }
         due
     }
 
-    /// Time of the next probe. `None` while all are trusted.
+    /// Time of the next ping. `None` while all are trusted.
     pub(crate) fn next_probe(&self) -> Option<Instant> {
-        self.list.lock().iter().filter_map(|endpoint| endpoint.suspect.map(|s| s.probe_at)).min()
+        self.list.lock().iter().filter_map(|endpoint| Some(endpoint.probe?.at)).min()
     }
 
     /// Replaces the set with `bases`. Endpoints that stay keep their state.
@@ -148,6 +250,9 @@ impl Endpoints {
         let mut list = self.list.lock();
         let mut former = std::mem::take(&mut *list);
         for base in bases {
+            if list.iter().any(|endpoint| endpoint.base == base) {
+                continue;
+            }
             let endpoint = match former.iter().position(|endpoint| endpoint.base == base) {
                 Some(index) => former.swap_remove(index),
                 None => Endpoint::new(base),
@@ -156,11 +261,8 @@ impl Endpoints {
         }
     }
 
-    fn with(&self, base: &str, act: impl FnOnce(&mut Endpoint)) {
-        if let Some(endpoint) = self.list.lock().iter_mut().find(|endpoint| &*endpoint.base == base)
-        {
-            act(endpoint);
-        }
+    fn with<T>(&self, base: &str, act: impl FnOnce(&mut Endpoint) -> T) -> Option<T> {
+        self.list.lock().iter_mut().find(|endpoint| &*endpoint.base == base).map(act)
     }
 }
 
@@ -176,9 +278,8 @@ impl InFlight {
     /// Notes the answer to the request. The endpoint is trusted again.
     pub(crate) fn answered(&self) {
         let took = self.sent_at.elapsed();
-        *self.endpoints.silence.lock() = None;
+        self.endpoints.answered(&self.base);
         self.endpoints.with(&self.base, |endpoint| {
-            endpoint.suspect = None;
             endpoint.answered_at = Instant::now();
             endpoint.latency = match endpoint.latency {
                 Duration::ZERO => took,
@@ -198,8 +299,6 @@ impl Drop for InFlight {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
     fn set(names: &[&str]) -> (Endpoints, Vec<Arc<str>>) {
@@ -207,24 +306,18 @@ mod tests {
         (Endpoints::new(bases.clone()), bases)
     }
 
-    fn picks(endpoints: &Endpoints, tried: &[Arc<str>]) -> BTreeSet<String> {
-        let dice = Dice::seeded();
-        (0..200).filter_map(|_| endpoints.pick(tried, &dice)).map(|b| b.to_string()).collect()
-    }
-
     #[test]
-    fn suspects_are_avoided_but_better_than_nothing() {
-        let (endpoints, bases) = set(&["a", "b", "c"]);
-        let now = Instant::now();
-        assert_eq!(picks(&endpoints, &[]).len(), 3);
-        assert!(endpoints.failed(&bases[0], now));
-        assert!(!endpoints.failed(&bases[0], now), "already suspect");
-        assert_eq!(picks(&endpoints, &[]), BTreeSet::from(["b".into(), "c".into()]));
-        assert_eq!(picks(&endpoints, &bases[1..]), BTreeSet::from(["a".into()]));
-        assert_eq!(picks(&endpoints, &bases), BTreeSet::new());
+    fn trusted_endpoints_take_turns_and_suspects_come_last() {
+        let (endpoints, _) = set(&["a", "b", "c", "a"]);
+        let order = || endpoints.next_order().concat();
+        assert_eq!([order(), order(), order(), order()], ["abc", "bca", "cab", "abc"]);
+        endpoints.failed("a", Instant::now());
+        assert_eq!([order(), order()], ["bca", "cba"]);
+        endpoints.silent("b", Instant::now());
+        assert_eq!(order(), "cba");
         endpoints.answered("a");
         assert_eq!(endpoints.load("a").state, PeerState::Up);
-        assert_eq!(picks(&endpoints, &[]).len(), 3);
+        assert_eq!([order(), order()], ["cab", "acb"]);
     }
 
     #[test]
@@ -265,6 +358,8 @@ mod tests {
         assert!(is_gone_after("b", 3));
         endpoints.answered("a");
         assert!(!endpoints.are_gone());
+        endpoints.silent("a", at(4));
+        assert!(!is_gone_after("b", 4) && !is_gone_after("b", 5), "one may just be slow");
     }
 
     #[test]
@@ -287,7 +382,8 @@ mod tests {
         endpoints.failed("a", Instant::now());
         endpoints.replace([Arc::clone(&bases[0]), "c".into()]);
         assert_eq!(endpoints.load("a").state, PeerState::Down);
-        assert_eq!(picks(&endpoints, &[]), BTreeSet::from(["c".into()]));
-        assert!(!endpoints.failed("b", Instant::now()), "no longer in the set");
+        assert_eq!(endpoints.next_order().concat(), "ca");
+        endpoints.failed("b", Instant::now());
+        assert!(!endpoints.is_suspect("b"), "no longer in the set");
     }
 }

@@ -10,7 +10,7 @@ use dynamo_core::wire::headers;
 use reqwest::header::{CONTENT_LENGTH, HeaderMap, HeaderValue};
 use reqwest::{Method, StatusCode};
 
-use crate::error::Error;
+use crate::error::{Error, Problem};
 use crate::limits::{
     ANSWER_BYTES_MAX, CONNECT_TIMEOUT, IDLE_CONNECTIONS_MAX, IDLE_TIMEOUT, WATCH_PROBE_IDLE,
     WATCH_PROBE_INTERVAL, WATCH_UNACKNOWLEDGED_MAX,
@@ -27,6 +27,16 @@ pub(crate) enum Kind {
     /// Changes something, and a repetition might change it again. It is repeated only if it
     /// certainly did not arrive.
     Write,
+}
+
+/// How long a response may take before that is a sign of trouble.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pace {
+    Single,
+    /// Many operations, which may need much of the timeout.
+    Batch,
+    /// Waits for a change, so silence is normal.
+    Watch,
 }
 
 /// The deadline header that the receiver reads.
@@ -50,8 +60,7 @@ pub(crate) struct Request {
     pub(crate) body: Bytes,
     pub(crate) kind: Kind,
     pub(crate) deadline: DeadlineHeader,
-    /// True if it waits for a change.
-    pub(crate) is_watch: bool,
+    pub(crate) pace: Pace,
     /// A longer answer is refused while it arrives.
     pub(crate) answer_bytes_max: usize,
 }
@@ -66,7 +75,7 @@ impl Request {
             body: Bytes::new(),
             kind,
             deadline: DeadlineHeader::None,
-            is_watch: false,
+            pace: Pace::Single,
             answer_bytes_max: ANSWER_BYTES_MAX,
         }
     }
@@ -97,13 +106,14 @@ pub(crate) struct Answer {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
+    /// True if another attempt of the same call may have applied the write.
+    pub(crate) in_doubt: bool,
 }
 
 impl Answer {
     /// True if a proxy says that it cannot reach the endpoint. That is no sign of life.
     pub(crate) fn is_from_proxy(&self) -> bool {
-        matches!(self.status.as_u16(), 502..=504)
-            && self.text("content-type") != Some("application/problem+json")
+        matches!(self.status.as_u16(), 502..=504) && Problem::document(self).is_none()
     }
 
     /// The text of a header. `None` if it is missing or not text.
@@ -204,7 +214,7 @@ impl Http {
         remaining: Duration,
     ) -> Result<Answer, ExchangeError> {
         let url = format!("{base}{}", request.path);
-        let pool = if request.is_watch { &self.watches } else { &self.pool };
+        let pool = if request.pace == Pace::Watch { &self.watches } else { &self.pool };
         let mut builder =
             pool.request(request.method.clone(), url).headers(request.headers.clone());
         // A deadline below one millisecond must not become 0, which would mean "none".
@@ -238,7 +248,7 @@ impl Http {
         // always read to its end, so that the connection can be used again.
         let mut body = Bytes::new();
         let mut joined = BytesMut::new();
-        while let Some(chunk) = response.chunk().await.map_err(ExchangeError::Broken)? {
+        while let Some(chunk) = response.chunk().await.map_err(classify)? {
             if body.len() + joined.len() + chunk.len() > request.answer_bytes_max {
                 return Err(ExchangeError::TooLarge(request.answer_bytes_max));
             }
@@ -252,11 +262,13 @@ impl Http {
         if !joined.is_empty() {
             body = joined.freeze();
         }
-        Ok(Answer { status, headers, body })
+        Ok(Answer { status, headers, body, in_doubt: false })
     }
 }
 
 fn classify(error: reqwest::Error) -> ExchangeError {
+    // The URL has the object's key, which may be a secret such as a session id.
+    let error = error.without_url();
     if error.is_builder() {
         ExchangeError::Url(error)
     } else if error.is_connect() {

@@ -6,15 +6,15 @@
 //! | [`exchange`] | one HTTP exchange with one address |
 //! | [`tls`] | trust in `https://` endpoints |
 //! | [`endpoints`] | the addresses, and the suspect ones among them |
-//! | [`budget`], [`backoff`] | number and times of retries |
+//! | [`policy`], [`backoff`] | what is retried, and when |
 //! | [`call`] | one call: attempts over several addresses until one answers |
 //!
 //! Not here: the meaning of the requests.
 
 pub(crate) mod backoff;
-pub(crate) mod budget;
 pub(crate) mod call;
 pub(crate) mod endpoints;
 pub(crate) mod exchange;
+mod policy;
 pub(crate) mod probe;
 pub(crate) mod tls;

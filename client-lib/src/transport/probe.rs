@@ -1,47 +1,50 @@
-//! The background task that probes suspect endpoints. After an answer of its own, even a refusal, an
-//! endpoint is trusted again. The task ends with the last handle of its client.
+//! The background task that pings suspect endpoints. After a response of its own, even an error, an
+//! endpoint is trusted again. The client ends the task.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use reqwest::Method;
-use tokio::sync::Notify;
+use tokio::task::JoinSet;
 
-use crate::limits::PROBE_TIMEOUT;
-use crate::transport::endpoints::Endpoints;
-use crate::transport::exchange::{DeadlineHeader, Http, Kind, Request};
-
-/// Interval in which an idle task checks that its client still exists.
-const IDLE: Duration = Duration::from_secs(5);
+use crate::limits::{PROBE_SILENCE, PROBE_TIMEOUT};
+use crate::transport::call::Caller;
+use crate::transport::exchange::{Kind, Request};
 
 /// The path of a probe. Every listener either knows it or answers 404, and both are enough.
 const PROBE_PATH: &str = "/v1/ping";
 
-/// Probes the suspect ones among `endpoints` until the set is dropped. `wake` is notified when an
-/// endpoint becomes suspect.
-pub(crate) async fn probe_suspects(endpoints: Weak<Endpoints>, http: Http, wake: Arc<Notify>) {
+/// Pings the endpoints of `caller` whenever that is due.
+pub(crate) async fn probe_suspects(caller: Arc<Caller>) {
+    let mut probes = JoinSet::new();
     loop {
-        let Some(strong) = endpoints.upgrade() else { return };
         let now = Instant::now();
-        for base in strong.due(now) {
-            tokio::spawn(probe(Weak::clone(&endpoints), http.clone(), base));
+        for base in caller.endpoints.due(now) {
+            probes.spawn(probe(Arc::clone(&caller), base));
         }
-        let pause = strong.next_probe().map_or(IDLE, |at| at.saturating_duration_since(now));
-        drop(strong);
+        let next = caller.endpoints.next_probe();
+        let pause = next.map_or(Duration::MAX, |at| at.saturating_duration_since(now));
         tokio::select! {
-            () = tokio::time::sleep(pause.min(IDLE)) => {}
-            () = wake.notified() => {}
+            () = tokio::time::sleep(pause) => {}
+            () = caller.endpoints.probe_scheduled() => {}
+            Some(_) = probes.join_next() => {}
         }
     }
 }
 
-async fn probe(endpoints: Weak<Endpoints>, http: Http, base: Arc<str>) {
-    let mut request = Request::new(Method::GET, PROBE_PATH, Kind::Read);
-    request.deadline = DeadlineHeader::None;
-    let exchange = http.exchange(Arc::clone(&base), &request, false, PROBE_TIMEOUT);
-    let answered = matches!(tokio::time::timeout(PROBE_TIMEOUT, exchange).await, Ok(Ok(answer)) if !answer.is_from_proxy());
-    if answered && let Some(endpoints) = endpoints.upgrade() {
-        tracing::info!(endpoint = %base, "endpoint answers again");
-        endpoints.answered(&base);
+async fn probe(caller: Arc<Caller>, base: Arc<str>) {
+    let (request, sent) = (Request::new(Method::GET, PROBE_PATH, Kind::Read), Instant::now());
+    let exchange = caller.http.exchange(Arc::clone(&base), &request, false, PROBE_TIMEOUT);
+    let mut exchange = std::pin::pin!(tokio::time::timeout(PROBE_TIMEOUT, exchange));
+    let result = match tokio::time::timeout(PROBE_SILENCE, &mut exchange).await {
+        Ok(result) => result,
+        Err(_) => {
+            caller.endpoints.failed_during(&base, sent, Instant::now());
+            exchange.await
+        }
+    };
+    match result {
+        Ok(Ok(answer)) if !answer.is_from_proxy() => caller.endpoints.answered(&base),
+        _ => caller.endpoints.failed(&base, Instant::now()),
     }
 }

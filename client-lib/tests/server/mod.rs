@@ -31,6 +31,7 @@ impl Seen {
 /// The server's reaction to the next request.
 #[derive(Debug, Clone)]
 pub(crate) enum Reaction {
+    /// An error with a JSON body and no headers is sent as a problem document.
     Answer(u16, &'static [(&'static str, &'static str)], &'static str),
     /// Accept the request and do not answer.
     Silence,
@@ -105,6 +106,9 @@ async fn play(
         Reaction::Silence => std::future::pending().await,
         Reaction::Answer(status, headers, body) => {
             let mut response = Response::builder().status(StatusCode::from_u16(status).unwrap());
+            if status >= 400 && body.starts_with('{') && headers.is_empty() {
+                response = response.header("content-type", "application/problem+json");
+            }
             for (name, value) in headers {
                 response = response.header(*name, *value);
             }

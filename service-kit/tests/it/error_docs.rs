@@ -39,6 +39,8 @@ something else.
 - `request_id` is also in the header `X-Request-Id` and in the logs of every process that took part.
 - Refusals that leave in doubt where the next request begins close the connection.
 
+[Retries](retries.md) says which errors the clients retry, and lists the codes that only clients report.
+
 This page is written from the table in `service-kit/src/http/error.rs`, and a test keeps it in step.
 ";
 

@@ -8,12 +8,12 @@ use bytes::Bytes;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::wire::headers;
 use reqwest::StatusCode;
-use reqwest::header::{HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
+use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::{BatchAnswer, Operation};
-use crate::error::{Error, Outcome};
+use crate::error::{Error, Outcome, PROBLEM_JSON};
 use crate::kv::evidence::Evidence;
 use crate::kv::get::GetResult;
 use crate::kv::operation::PutContent;
@@ -174,13 +174,14 @@ fn answer(line: Bytes) -> Result<Answer, Error> {
             HeaderName::from_static(headers::SIBLINGS),
             head.sibling_count.map(|count| count.to_string()),
         ),
+        (CONTENT_TYPE, (head.status >= 400).then(|| PROBLEM_JSON.to_owned())),
         (RETRY_AFTER, head.retry_after_s.map(|seconds| seconds.to_string())),
     ] {
         if let Some(value) = value.and_then(|text| HeaderValue::try_from(text).ok()) {
             headers.insert(name, value);
         }
     }
-    Ok(Answer { status, headers, body: line })
+    Ok(Answer { status, headers, body: line, in_doubt: false })
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //!
 //! | failure | next step |
 //! |---|---|
-//! | no answer, or the request is refused for a while | the same request at another host |
+//! | the request fails for a while, in all its attempts | its calls fail |
 //! | a call fails for a while, applied or not | a request with only such calls |
 //! | the request is refused for good | each call alone, so that each has its own result |
 //!
@@ -11,6 +11,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use dynamo_core::wire::headers;
 use reqwest::{Method, StatusCode};
 use tokio::task::JoinSet;
 
@@ -19,8 +20,8 @@ use super::{BatchAnswer, Operation, line};
 use crate::client::Client;
 use crate::error::{Error, Outcome};
 use crate::kv::query::Query;
-use crate::limits::{ALONE_MAX, BATCH_ROUNDS_MAX, FALLBACK_PAUSE};
-use crate::transport::exchange::{Answer, DeadlineHeader, Kind, Request};
+use crate::limits::{ALONE_MAX, BATCH_ROUNDS_MAX};
+use crate::transport::exchange::{Answer, DeadlineHeader, Kind, Pace, Request};
 
 /// Answers by the index of their call.
 type Answers = [Option<Result<BatchAnswer, Error>>];
@@ -37,60 +38,43 @@ pub(super) async fn send(
         return make_alone(client, group.calls, answers).await;
     }
     let Group { mut calls, parameters, .. } = group;
-    // True if an attempt may have been applied without an answer.
-    let mut unsure = false;
-    let mut round = 1;
-    loop {
-        let is_at_first = !client.is_on_fallback();
-        // Half of the time is for the first host, half of the rest for the next.
-        let timeout = deadline.saturating_duration_since(Instant::now()) / 2;
-        let failure =
-            match attempt(client, &calls, parameters, unsure, timeout, answer_bytes_max).await {
-                Ok(lines) => {
-                    let again = take(&calls, lines, &mut unsure, answers);
-                    if again.is_empty() {
-                        return;
-                    }
-                    calls.retain(|call| again.contains(&call.index));
-                    None
+    for round in 1..=BATCH_ROUNDS_MAX {
+        let timeout = deadline.saturating_duration_since(Instant::now());
+        match attempt(client, &calls, parameters, round > 1, timeout, answer_bytes_max).await {
+            Ok((lines, in_doubt)) => {
+                for (call, line) in calls.iter().zip(lines) {
+                    let answer = line::read(&call.operation, line);
+                    settle(call, answer.map_err(|error| error.or_unknown(in_doubt)), answers);
                 }
-                Err(error) if error.retryable() => {
-                    unsure |= error.outcome() == Outcome::Unknown;
-                    Some(error)
-                }
-                Err(error @ Error::BadAnswer { .. }) if answer_bytes_max.is_some() => {
-                    return fail(&calls, &error, unsure, answers);
-                }
-                Err(error) if is_forbidden(&error) => return fail(&calls, &error, unsure, answers),
-                Err(error) => {
-                    let in_doubt = unsure || error.outcome() == Outcome::Unknown;
-                    let is_write = |call: &Planned| matches!(call.operation, Operation::Put(_));
-                    let (doubted, alone): (Vec<_>, Vec<_>) =
-                        calls.into_iter().partition(|call| in_doubt && is_write(call));
-                    fail(&doubted, &error, unsure, answers);
-                    return make_alone(client, alone, answers).await;
-                }
-            };
-        let asked =
-            failure.as_ref().and_then(Error::problem).and_then(|refusal| refusal.retry_after);
-        // Rounds at a region that is about to be left do not count.
-        let is_leaving = is_at_first
-            && failure.as_ref().is_some_and(|error| client.regions().may_leave_after(error));
-        let pause = if is_leaving { FALLBACK_PAUSE } else { asked.unwrap_or_default() };
-        if (round == BATCH_ROUNDS_MAX && !is_leaving) || Instant::now() + pause >= deadline {
-            // Calls that were refused one by one have their answers.
-            if let Some(error) = failure {
-                fail(&calls, &error, unsure, answers);
             }
+            Err(error) => {
+                for call in &calls {
+                    settle(call, Err(error.clone()), answers);
+                }
+                if may_succeed_alone(&error, answer_bytes_max.is_some()) {
+                    calls.retain(|call| !is_in_doubt(call, answers));
+                    make_alone(client, calls, answers).await;
+                }
+                return;
+            }
+        }
+        calls.retain(|call| error_of(call, answers).is_some_and(Error::retryable));
+        let errors = calls.iter().filter_map(|call| error_of(call, answers));
+        let Some(asked) = errors.map(Error::retry_after).max() else { return };
+        if round == BATCH_ROUNDS_MAX || asked >= deadline.saturating_duration_since(Instant::now())
+        {
             return;
         }
-        tokio::time::sleep(pause).await;
-        client.pause(round).await;
-        round += usize::from(!is_leaving);
+        tokio::time::sleep(asked).await;
+        client.pause(round - 1).await;
+        if Instant::now() >= deadline {
+            return;
+        }
     }
 }
 
-/// Sends `calls` once. Gives a line for each.
+/// Sends `calls` in one call. Gives a line for each, and true if another attempt of that call may
+/// have applied their writes.
 async fn attempt(
     client: &Client,
     calls: &[Planned],
@@ -98,16 +82,19 @@ async fn attempt(
     repeated: bool,
     timeout: Duration,
     answer_bytes_max: Option<usize>,
-) -> Result<Vec<Bytes>, Error> {
+) -> Result<(Vec<Bytes>, bool), Error> {
     let mut request = request(calls, parameters)?;
     request.answer_bytes_max = answer_bytes_max.unwrap_or(request.answer_bytes_max);
-    let answer = client.routed_once(&request, repeated, timeout).await?;
+    if repeated && request.kind == Kind::NamedWrite {
+        request.header(headers::REPEATED, "true")?;
+    }
+    let answer = client.call(&request, timeout, |answer| Ok(answer.clone())).await?;
     if answer.status != StatusCode::OK {
-        return Err(Error::refused(&answer, request.kind));
+        return Err(Error::refused(&answer, request.kind).or_unknown(answer.in_doubt));
     }
     let lines = lines(&answer);
     if lines.len() == calls.len() {
-        return Ok(lines);
+        return Ok((lines, answer.in_doubt));
     }
     let reason = format!("{} lines for a batch of {}", lines.len(), calls.len());
     Err(Error::BadAnswer { reason, outcome: Outcome::Unknown })
@@ -122,6 +109,7 @@ fn request(calls: &[Planned], parameters: Parameters) -> Result<Request, Error> 
     let kind = if parameters.writes.is_some() { Kind::NamedWrite } else { Kind::Read };
     let mut request = Request::new(Method::POST, query.behind("/v1/batch".to_owned()), kind);
     request.deadline = DeadlineHeader::Client;
+    request.pace = Pace::Batch;
     request.header("content-type", "application/x-ndjson")?;
     request.body =
         calls.iter().filter_map(|call| call.line.as_deref()).flatten().copied().collect();
@@ -134,51 +122,33 @@ fn lines(answer: &Answer) -> Vec<Bytes> {
     text.split(|byte| *byte == b'\n').map(|line| body.slice_ref(line)).collect()
 }
 
-/// Puts the answers in `lines` in place. Gives the indexes of calls that have failed for a while.
-/// `unsure` says that an earlier attempt may have applied them, and is set if this one may have.
-fn take(
-    calls: &[Planned],
-    lines: Vec<Bytes>,
-    unsure: &mut bool,
-    answers: &mut Answers,
-) -> Vec<usize> {
-    let (mut again, was_unsure) = (Vec::new(), *unsure);
-    for (call, line) in calls.iter().zip(lines) {
-        let place = &mut answers[call.index];
-        if matches!(place, Some(Ok(_))) {
-            continue;
-        }
-        let answer = line::read(&call.operation, line);
-        if let Some(error) = answer.as_ref().err().filter(|error| error.retryable()) {
-            again.push(call.index);
-            *unsure |= error.outcome() == Outcome::Unknown;
-        }
-        *place = Some(answer.map_err(|error| about(&call.operation, error, was_unsure)));
-    }
-    again
+fn error_of<'a>(call: &Planned, answers: &'a Answers) -> Option<&'a Error> {
+    answers[call.index].as_ref()?.as_ref().err()
 }
 
-/// Answers all calls with `error`, except for those that have a result already.
-fn fail(calls: &[Planned], error: &Error, unsure: bool, answers: &mut Answers) {
-    for call in calls {
-        let place = &mut answers[call.index];
-        if !matches!(place, Some(Ok(_))) {
-            *place = Some(Err(about(&call.operation, error.clone(), unsure)));
-        }
-    }
+fn is_in_doubt(call: &Planned, answers: &Answers) -> bool {
+    error_of(call, answers).is_some_and(|error| error.outcome() == Outcome::Unknown)
 }
 
-/// The error with its outcome for one call. Reads never change anything.
-fn about(operation: &Operation, error: Error, unsure: bool) -> Error {
-    match operation {
+/// Puts the answer of `call` in place. A write that was in doubt stays so unless it succeeds, and a
+/// read never changes anything.
+fn settle(call: &Planned, answer: Result<BatchAnswer, Error>, answers: &mut Answers) {
+    let was_in_doubt = is_in_doubt(call, answers);
+    answers[call.index] = Some(answer.map_err(|error| match call.operation {
         Operation::Get(_) => error.with_outcome(Outcome::NotApplied),
-        Operation::Put(_) => error.or_unknown(unsure),
-    }
+        Operation::Put(_) => error.or_unknown(was_in_doubt),
+    }));
 }
 
-/// True if the caller lacks a permission. Calls made alone would be refused as well.
-fn is_forbidden(error: &Error) -> bool {
-    matches!(error.problem(), Some(refusal) if matches!(refusal.status, 401 | 403))
+/// True if the `error` of a whole request may not hit its calls when they are made alone.
+/// `is_bounded` is true if the caller has limited the size of the answer.
+fn may_succeed_alone(error: &Error, is_bounded: bool) -> bool {
+    match error {
+        _ if error.retryable() => false,
+        Error::BadAnswer { .. } => !is_bounded,
+        Error::Refused { problem, .. } => !matches!(problem.status, 401 | 403),
+        _ => true,
+    }
 }
 
 /// Makes each call on its own, several at the same time.

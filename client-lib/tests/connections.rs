@@ -1,0 +1,62 @@
+//! Many concurrent calls, and calls that are cancelled.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall end")]
+
+mod server;
+
+use std::time::Duration;
+
+use atoll_client::limits::CONNECTIONS_MAX;
+use atoll_client::{Client, Error, Outcome, PutResult};
+use tokio::task::JoinSet;
+
+use server::{Reaction, Seen, Server};
+
+const STORED: Reaction = Reaction::Answer(204, &[], "");
+
+fn client(servers: &[&Server], timeout_s: u64) -> Client {
+    let builder = Client::builder().endpoints(servers.iter().map(|server| server.url()));
+    builder.timeout(Duration::from_secs(timeout_s)).build().unwrap()
+}
+
+/// Starts more puts than two endpoints have connections.
+fn start_puts(client: &Client) -> JoinSet<Result<PutResult, Error>> {
+    (0..3 * CONNECTIONS_MAX).map(|_| client.bucket("b").put("k", "v").into_future()).collect()
+}
+
+async fn until_seen(server: &Server, requests: usize) {
+    let waiting = async {
+        while server.seen().len() < requests {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(50), waiting).await.unwrap();
+}
+
+#[tokio::test]
+async fn calls_wait_for_a_connection_and_cancelled_calls_free_theirs() {
+    let server = Server::start([Reaction::Silence]).await;
+    let client = client(&[&server], 60);
+    let mut puts = start_puts(&client);
+    until_seen(&server, CONNECTIONS_MAX).await;
+
+    let late = client.bucket("b").put("late", "v").timeout(Duration::from_millis(200));
+    let error = late.await.unwrap_err();
+    assert_eq!((error.name(), error.outcome()), ("timeout", Outcome::NotApplied));
+    assert_eq!(server.seen().len(), CONNECTIONS_MAX);
+
+    puts.shutdown().await;
+    server.play([STORED]);
+    assert!(start_puts(&client).join_all().await.iter().all(Result::is_ok));
+}
+
+#[tokio::test]
+async fn calls_that_wait_for_a_frozen_router_go_elsewhere() {
+    let (frozen, healthy) =
+        (Server::start([Reaction::Silence]).await, Server::start([STORED]).await);
+    frozen.refuse_probes(true);
+    let puts = start_puts(&client(&[&frozen, &healthy], 20));
+    assert!(puts.join_all().await.iter().all(Result::is_ok));
+    let is_first_attempt = |seen: &&Seen| seen.header("x-atoll-repeated").is_none();
+    assert!(frozen.seen().iter().filter(is_first_attempt).count() <= CONNECTIONS_MAX);
+}

@@ -1,0 +1,174 @@
+//! The failure cases that all clients of Atoll run. `clients/retry-cases.json` describes its format.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall end")]
+
+mod servers;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_client::{Change, Client, Context, Error, GetResult};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+use tokio::task::JoinSet;
+
+use servers::{Seen, Servers, Step};
+
+#[derive(Deserialize)]
+struct File {
+    steps: BTreeMap<String, Step>,
+    cases: Vec<Case>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Case {
+    name: String,
+    operation: String,
+    value_bytes: Option<usize>,
+    calls: Option<usize>,
+    timeout_ms: Option<u64>,
+    stall_timeout_ms: Option<u64>,
+    endpoints: Vec<Value>,
+    #[serde(default)]
+    fallback: Vec<Value>,
+    expect: Map<String, Value>,
+}
+
+#[tokio::test]
+async fn the_client_follows_the_retry_contract() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/retry-cases.json");
+    let File { steps, cases } = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
+    assert!(!cases.is_empty());
+    let steps = Arc::new(steps);
+    let mut running = JoinSet::new();
+    for case in cases {
+        let steps = Arc::clone(&steps);
+        running.spawn(async move {
+            let mut result = run(&case, &steps, case.timeout_ms.unwrap_or(60_000)).await;
+            if let (Err(_), Some(timeout_ms)) = (&result, case.stall_timeout_ms) {
+                result = run(&case, &steps, timeout_ms).await;
+            }
+            result.err().map(|difference| format!("{}: {difference}", case.name))
+        });
+    }
+    let failures: Vec<_> = running.join_all().await.into_iter().flatten().collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+/// Returns the first difference from what the case expects.
+async fn run(case: &Case, steps: &BTreeMap<String, Step>, timeout_ms: u64) -> Result<(), String> {
+    let mut servers = Servers::default();
+    for script in case.endpoints.iter().chain(&case.fallback) {
+        servers.add(script, steps);
+    }
+    let (first, fallback) = servers.urls.split_at(case.endpoints.len());
+    let ca = rcgen::generate_simple_self_signed(["ca".to_owned()]).unwrap().cert.pem();
+    let builder = Client::builder().endpoints(first).fallback_endpoints(fallback).ca_pem(ca);
+    let client = builder.timeout(Duration::from_millis(timeout_ms)).build().unwrap();
+    for _ in 0..case.calls.unwrap_or(1) {
+        let (field, found) = match operate(&client, case).await {
+            Ok(lines) if case.operation == "batch" => ("lines", lines),
+            Ok(result) => ("result", result),
+            Err(error) => ("error", describe(&error)),
+        };
+        if case.expect.get(field) != Some(&found) {
+            return Err(format!("unexpected {field} {found}"));
+        }
+    }
+    let seen = servers.seen();
+    let count = |server| seen.iter().filter(|one| one.server == server).count();
+    let repeated = seen.iter().filter(|one| header(one, "x-atoll-repeated") == "true").count();
+    for (field, expected) in &case.expect {
+        let found =
+            match field.as_str() {
+                "result" | "error" | "lines" => continue,
+                "requests" => (0..servers.urls.len())
+                    .map(|server| {
+                        if expected[server].is_null() { Value::Null } else { json!(count(server)) }
+                    })
+                    .collect(),
+                "repeated" if expected == "all_but_one" && repeated + 1 == seen.len() => continue,
+                "repeated" => json!(repeated),
+                "batch_sizes" => seen.iter().map(|one| lines(one).len()).collect(),
+                "min_gap_ms" => {
+                    let gap = seen.get(1).map(|second| (second.at - seen[0].at).as_millis());
+                    json!(gap.min(expected.as_u64().map(u128::from)))
+                }
+                "on_fallback" => json!(client.is_on_fallback()),
+                _ => return Err(format!("unknown field {field}")),
+            };
+        if found != *expected {
+            return Err(format!("{field} is {found}, not {expected}"));
+        }
+    }
+    check_headers(case, &seen)
+}
+
+async fn operate(client: &Client, case: &Case) -> Result<Value, Error> {
+    let bucket = client.bucket("b");
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let value = |read: GetResult| json!(read.versions.only().map(|version| text(&version.value)));
+    let ok = |_| json!("ok");
+    match case.operation.as_str() {
+        "get" => bucket.get("k").await.map(value),
+        "put" => bucket.put("k", vec![b'v'; case.value_bytes.unwrap_or(1)]).await.map(ok),
+        "change" => bucket.change("k", Change::increment(1)).await.map(ok),
+        "watch" => bucket.watch("k").after(Context::from_token("c0")).next().await.map(value),
+        "batch" => {
+            let batch = client.batch().add(bucket.put("k0", "v")).add(bucket.put("k1", "v"));
+            let answers = batch.await;
+            Ok(answers
+                .iter()
+                .map(|line| line.as_ref().map_or_else(describe, |_| json!("ok")))
+                .collect())
+        }
+        "list" => {
+            let (mut keys, mut found) = (bucket.keys(), Vec::new());
+            while let Some(key) = keys.next().await? {
+                found.push(text(&key));
+            }
+            Ok(json!(found))
+        }
+        other => panic!("unknown operation {other}"),
+    }
+}
+
+fn describe(error: &Error) -> Value {
+    json!({"code": error.name(), "outcome": error.outcome(), "retryable": error.retryable()})
+}
+
+fn header<'a>(seen: &'a Seen, name: &str) -> &'a str {
+    seen.headers.get(name).map_or("", String::as_str)
+}
+
+fn lines(seen: &Seen) -> Vec<Value> {
+    serde_json::Deserializer::from_slice(&seen.body).into_iter().map(Result::unwrap).collect()
+}
+
+/// Checks what holds in every case: each request has a timeout, and each write one idempotency key.
+fn check_headers(case: &Case, seen: &[Seen]) -> Result<(), String> {
+    if seen.iter().any(|one| header(one, "x-atoll-timeout-ms").is_empty()) {
+        return Err("a request has no timeout".to_owned());
+    }
+    let (keys, writes): (BTreeSet<String>, _) = match case.operation.as_str() {
+        "put" | "change" => {
+            let keys = seen.iter().filter_map(|one| one.headers.get("idempotency-key").cloned());
+            let keys: Vec<_> = keys.collect();
+            if keys.len() < seen.len() {
+                return Err("a write has no idempotency key".to_owned());
+            }
+            (keys.into_iter().collect(), case.calls.unwrap_or(1))
+        }
+        "batch" => {
+            let key = |line: Value| line["idempotency_key"].as_str().unwrap().to_owned();
+            (seen.iter().flat_map(lines).map(key).collect(), 2)
+        }
+        _ => return Ok(()),
+    };
+    if seen.is_empty() || keys.len() == writes {
+        return Ok(());
+    }
+    Err(format!("{writes} writes have the idempotency keys {keys:?}"))
+}
