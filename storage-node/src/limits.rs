@@ -217,7 +217,8 @@ pub const SPACE_CLAIM_BYTES: u64 = 4 * 1024 * 1024;
 /// Time without a claim after which the reserve shrinks. Until then the next claims may need it.
 pub const SPACE_RESERVE_CALM: Duration = Duration::from_secs(10);
 
-/// Bytes of the reserve that a write on a full disk releases at least. Each release costs a sync.
+/// Bytes of the reserve that a write on a full disk releases at least. On ext4 each release waits for
+/// a commit of the journal.
 pub const SPACE_RELEASE_BYTES: u64 = 128 * 1024;
 
 /// Free bytes below which values are refused, so that the disk is never quite full: two largest

@@ -20,10 +20,10 @@ pub(crate) fn with_reserve(
     bytes: u64,
     write: impl Fn() -> io::Result<()>,
 ) -> io::Result<()> {
-    let mut part = bytes.max(SPACE_RELEASE_BYTES);
+    let part = bytes.max(SPACE_RELEASE_BYTES);
     loop {
         match write() {
-            Err(error) if is_full(&error) && volume.release(part)? => part = part.saturating_mul(2),
+            Err(error) if is_full(&error) && volume.release(part)? => {}
             written => return written,
         }
     }

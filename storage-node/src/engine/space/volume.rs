@@ -114,11 +114,9 @@ impl Volume for DirVolume {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
             locked => locked?,
         };
-        if before > 0 {
-            file.set_len(before.saturating_sub(bytes))?;
-            // Some file systems free the blocks only after this.
-            file.sync_all()?;
-        }
+        // No sync: a write that needs these blocks makes the file system commit their release, and
+        // during a sync another program could take them.
+        file.set_len(before.saturating_sub(bytes))?;
         Ok(before > 0)
     }
 
