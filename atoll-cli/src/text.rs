@@ -11,7 +11,7 @@ use std::os::unix::ffi::OsStringExt;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use encoding_rs_io::DecodeReaderBytesBuilder;
+use encoding_rs::{Encoding, UTF_8};
 use serde_json::{Value, json};
 
 /// The beginning of a quoted key.
@@ -97,11 +97,14 @@ pub(crate) fn printable(bytes: &[u8]) -> Cow<'_, str> {
 /// Reads a file of text without its byte-order mark. UTF-16 with such a mark becomes UTF-8.
 ///
 /// # Errors
-/// Errors of reading, and `InvalidData` for any other encoding.
-pub(crate) fn read_text(input: impl Read) -> io::Result<String> {
-    io::read_to_string(
-        DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(input),
-    )
+/// Errors of reading, and `InvalidData` for any other encoding and for invalid bytes.
+pub(crate) fn read_text(mut input: impl Read) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    input.read_to_end(&mut bytes)?;
+    let (encoding, mark) = Encoding::for_bom(&bytes).unwrap_or((UTF_8, 0));
+    let text = encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark..]);
+    let invalid = || format!("the text is not valid {}", encoding.name());
+    text.map(Cow::into_owned).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, invalid()))
 }
 
 #[cfg(test)]
@@ -135,6 +138,13 @@ mod tests {
     fn a_byte_order_mark_is_no_part_of_a_text() {
         for bytes in [&b"ab"[..], b"\xef\xbb\xbfab", b"\xff\xfea\0b\0"] {
             assert_eq!(read_text(bytes).unwrap(), "ab");
+        }
+    }
+
+    #[test]
+    fn invalid_bytes_are_refused_and_never_replaced() {
+        for bytes in [&b"a\xe9"[..], b"\xff\xfea\0\0\xd8", b"\xff\xfea\0b"] {
+            assert_eq!(read_text(bytes).unwrap_err().kind(), io::ErrorKind::InvalidData);
         }
     }
 
