@@ -27,9 +27,9 @@ export const HEDGE_MS_MIN = 1_000;
  * a watch without a connection reports changes late.
  */
 export const SLOTS = {
-  call: { initial: 32, min: 32, max: 88, growthMs: 20 },
-  hedge: { initial: 8, min: 8, max: 16, growthMs: 20 },
-  batch: { initial: 8, min: 8, max: 24, growthMs: 20 },
+  call: { initial: 32, min: 8, max: 88, growthMs: 20 },
+  hedge: { initial: 8, min: 2, max: 16, growthMs: 20 },
+  batch: { initial: 8, min: 2, max: 24, growthMs: 20 },
   watch: { initial: Infinity, min: 16, max: Infinity, growthMs: 1_000 },
 };
 
