@@ -34,6 +34,10 @@ pub const SIBLINGS_WARN: usize = 25;
 /// wait for. More: 413.
 pub const STATE_ENTRIES_MAX: usize = 10_000;
 
+/// Levels of a register's JSON in which order and whitespace do not count when a retry is compared.
+/// Routers accept no deeper JSON. It bounds the recursion for changes that come another way.
+pub const CANONICAL_DEPTH_MAX: usize = 64;
+
 /// Bytes of a member of a set, or of the name of a field. As for a key.
 pub const STATE_NAME_BYTES_MAX: usize = KEY_BYTES_MAX;
 
@@ -164,7 +168,7 @@ pub const DOUBTED_PUTS_MAX: usize = 4;
 /// the value of the first one is still alive.
 pub const PUT_ID_MEMORY_S: u64 = 600;
 
-/// Versions of puts remembered by one replica, 144 bytes each; beyond it the oldest are
+/// Versions of puts remembered by one replica, 160 bytes each; beyond it the oldest are
 /// forgotten first.
 pub const PUT_ID_MEMORY_MAX: usize = 200_000;
 

@@ -13,10 +13,10 @@ use crate::versions::clock::dvv::{Dvv, Run};
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::record::{Content, Record, Sibling};
 use crate::versions::clock::twin;
-use crate::versions::dedup_cache::{AppliedPut, NO_VERSION, PutsOf, fingerprint};
+use crate::versions::dedup_cache::{AppliedPut, Fingerprint, NO_VERSION, PutsOf, fingerprint};
 use crate::versions::edit::{self, Edit};
 use crate::versions::state::EditRefusal;
-use crate::versions::state::stored::{Draft, is_deleted_as_state, is_state};
+use crate::versions::state::stored::{Draft, has_receipt, is_deleted_as_state, is_state};
 use crate::versions::{growth, repetition};
 
 /// One client put, as its coordinator applies it.
@@ -48,6 +48,8 @@ pub struct Minted {
     pub dot: Dot,
     /// True if this put id was applied before: nothing changed, and the first dot stands.
     pub replayed: bool,
+    /// The fingerprint of a change that was not sent in its canonical JSON.
+    pub aliased: Option<Fingerprint>,
 }
 
 impl Minted {
@@ -58,7 +60,9 @@ impl Minted {
 
     /// The outcome that the replicas must be told, as the delta does not show it.
     pub fn told(&self, put: PutId) -> Vec<(PutId, AppliedPut)> {
-        self.found_nothing().then(|| (put, AppliedPut::nothing_to_delete())).into_iter().collect()
+        let change = self.aliased.map(|content| AppliedPut { dot: self.dot, content });
+        let outcome = change.or_else(|| self.found_nothing().then(AppliedPut::nothing_to_delete));
+        outcome.map(|applied| (put, applied)).into_iter().collect()
     }
 
     /// True if the version of the put is a sibling at its coordinator. Only then is it made again
@@ -130,10 +134,12 @@ pub fn coordinate_put_in(
     let is_state_delete = command.content == Content::Tombstone
         && command.context.as_ref().is_some_and(|seen| is_deleted_as_state(local, seen, now));
     if command.edit.is_some() || is_state_delete {
-        let (delta, dot) = edited(local, command, actor, custody, now)?;
+        let request = fingerprint(&command.content);
+        let (delta, dot) = edited(local, command, request, actor, custody, now)?;
         actor.mark_used();
         let record = reconciled(local.sync(&delta), command.reconciliation);
-        return Ok(Minted { record, delta, dot, replayed: false });
+        let aliased = request.alias().map(|_| request);
+        return Ok(Minted { record, delta, dot, replayed: false, aliased });
     }
     let mut past = causal_past(local, command, now);
     for twin in twin::seen_by_twin(local, &past, puts) {
@@ -155,13 +161,14 @@ pub fn coordinate_put_in(
         }
     }
     actor.mark_used();
-    Ok(Minted { record, delta, dot, replayed: false })
+    Ok(Minted { record, delta, dot, replayed: false, aliased: None })
 }
 
 /// The delta and the dot of a change, a touch, or the delete of a state.
 fn edited(
     local: &Record,
     command: &PutCommand,
+    request: Fingerprint,
     actor: &Actor,
     custody: Completeness,
     now: WallMs,
@@ -180,7 +187,7 @@ fn edited(
     let draft = Draft::of(local, command, now)?;
     draft.supersede(&mut past);
     let floor = stamp_floor(local, command).max(local.latest_stamp());
-    let content = draft.finish(dot, Hlc::after(floor, now))?;
+    let content = draft.finish(dot, Hlc::after(floor, now), request)?;
     // A touch only just outranks the state that it copies, so that it loses against a later put.
     let is_copy =
         command.edit == Some(Edit::Touch) && command.reconciliation == Reconciliation::Lww;
@@ -344,15 +351,15 @@ fn replayed(
         return Ok(None);
     }
     let (dot, is_same) = if let Some(sibling) = repetition::sibling_of(local, command.put_id, now) {
-        let is_its_state = || fingerprint(&sibling.content) == fingerprint(&command.content);
+        let is_its_state = || fingerprint(&sibling.content).matches(fingerprint(&command.content));
         let is_same = sibling.content.is_same_object(&command.content);
         (sibling.dot, is_same || (is_state(sibling) && is_its_state()))
     } else if let Some(applied) = repetition::remembered(local, command.put_id, puts, now) {
-        (applied.dot, applied.content == fingerprint(&command.content))
+        (applied.dot, applied.content.matches(fingerprint(&command.content)))
     } else {
         return Ok(None);
     };
-    if !is_same {
+    if !is_same && !is_same_change(local, command, dot, puts) {
         return Err(PutRefusal::IdempotencyMismatch);
     }
     // A remembered put counts only if the record covers it: the record may have been lost since.
@@ -360,5 +367,19 @@ fn replayed(
         return Ok(None);
     }
     // The past of the first attempt is not stored by itself; the whole record is a safe delta.
-    Ok(Some(Minted { record: local.clone(), delta: local.clone(), dot, replayed: true }))
+    Ok(Some(Minted {
+        record: local.clone(),
+        delta: local.clone(),
+        dot,
+        replayed: true,
+        aliased: None,
+    }))
+}
+
+/// True if the version `dot` was made by the change of `command`, in whatever JSON. The memory knows
+/// this for ten minutes. The receipts of a state know it for its last changes, also after a restart.
+fn is_same_change(local: &Record, command: &PutCommand, dot: Dot, puts: PutsOf<'_>) -> bool {
+    let request = fingerprint(&command.content);
+    puts.versions(command.put_id).any(|put| put.dot == dot && put.content.matches(request))
+        || has_receipt(local, dot, command.put_id, request)
 }

@@ -4,6 +4,7 @@ use std::thread::scope;
 use std::time::Duration;
 
 use atoll_client::{Change, Client, Kind, Update};
+use dynamo_core::limits::STATE_RECEIPTS_LASTING_MAX;
 use serde_json::{Value, json};
 use tests::harness::{Answer, Cluster, Service, eventually};
 
@@ -166,6 +167,33 @@ fn increments_count_once_while_hosts_die_and_after_a_start_without_one() {
     }
     cluster.dev("start", 1, &[]);
     change(cluster, 1, "likes/b?w=1", "", one);
+}
+
+#[test]
+fn a_retry_may_be_other_json_of_the_same_change() {
+    let cluster = scene(3);
+    let first = r#"{"update":{"tags":{"add":["b","a"]},"book":{"increment":1},"to":{"set":{"y":1,"x":"é"}}}}"#;
+    let again = r#"{"update": {"to":{"set":{"x":"\u00e9","y":1.0}}, "book":{"increment":1}, "tags":{"add":["a","b"]}}}"#;
+    let post = |url: String, body: &str| {
+        let url = url + "?timeout_ms=60000&w=all";
+        cluster.http.send("POST", &url, &[("idempotency-key", "click")], body.as_bytes()).unwrap()
+    };
+    assert_eq!(post(cluster.object(1, "carts/bob"), first).status, 204);
+    // After so many changes the object has no receipt of the first one.
+    for _ in 0..=STATE_RECEIPTS_LASTING_MAX {
+        change(&cluster, 1, "carts/bob", "", &json!({"update": {"tags": {"add": ["a"]}}}));
+    }
+    for host in 1..=3 {
+        assert_eq!(post(cluster.object(host, "carts/bob"), again).status, 204);
+        let other = post(cluster.object(host, "carts/bob"), &again.replace("1.0", "2"));
+        assert_eq!(other.json()["code"], "idempotency_mismatch");
+    }
+    let line = format!(
+        r#"{{"op":"change","bucket":"carts","key":"bob","idempotency_key":"click","change":{again}}}"#
+    );
+    assert_eq!(post(cluster.router(2) + "/v1/batch", &line).json()["status"], 204);
+    let cart = r#"{"book":1,"tags":["a","b"],"to":{"y":1,"x":"é"}}"#;
+    assert_eq!(read(&cluster, 3, "carts/bob").text(), cart);
 }
 
 #[test]

@@ -67,7 +67,7 @@ fn dots_of(sibling: &Sibling, record: &Record, puts: PutsOf<'_>) -> Vec<Dot> {
     let remembered: Vec<AppliedPut> = remembered.collect();
     if !remembered.is_empty() {
         let content = fingerprint(&sibling.content);
-        let same = remembered.iter().filter(|applied| applied.content == content);
+        let same = remembered.iter().filter(|applied| applied.content.matches(content));
         dots.extend(same.map(|applied| applied.dot));
     }
     dots

@@ -38,7 +38,7 @@ pub const SHED_DELAY: Duration = Duration::from_millis(2 * CLOCK_TOLERANCE_MS);
 pub struct ExpiredMark {
     /// The expiry of the value. The grace counts from it.
     pub expired_at: WallMs,
-    /// The [`fingerprint`] of the value, by which a retry of its put is known.
+    /// The exact [`fingerprint`] of the value, by which a retry of its put is known.
     pub fingerprint: u128,
 }
 
@@ -84,7 +84,7 @@ pub fn next_shed(record: &Record) -> Option<WallMs> {
 pub fn shed(record: &Record, until: WallMs) -> Record {
     let marked = |sibling: &Sibling| match shed_time(sibling).filter(|at| *at <= until) {
         Some(expired_at) => {
-            let mark = ExpiredMark { expired_at, fingerprint: fingerprint(&sibling.content) };
+            let mark = ExpiredMark { expired_at, fingerprint: fingerprint(&sibling.content).exact };
             Sibling { content: mark.to_content(), ..*sibling }
         }
         None => sibling.clone(),

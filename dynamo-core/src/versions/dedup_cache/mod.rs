@@ -17,12 +17,12 @@
 //! Not here: the consequences for a record ([`crate::versions::replica`],
 //! [`crate::versions::clock::twin`]).
 
+mod identity;
 mod queue;
 
 use std::time::Duration;
 
-use xxhash_rust::xxh3::Xxh3;
-
+pub use self::identity::{Fingerprint, fingerprint};
 use self::queue::{HeardQueue, RememberedPut, Search};
 use crate::entropy::Entropy;
 use crate::id::{ActorId, KeyHash, NodeId, PutId};
@@ -30,9 +30,7 @@ use crate::limits::{PUT_ID_MEMORY_MAX, PUT_ID_MEMORY_S, TOLD_PUTS_MAX};
 use crate::time::Mono;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
-use crate::versions::clock::expired::ExpiredMark;
 use crate::versions::clock::record::{Content, Record};
-use crate::versions::state::stored::request_of;
 
 const MEMORY: Duration = Duration::from_secs(PUT_ID_MEMORY_S);
 
@@ -45,8 +43,7 @@ pub(crate) const NO_VERSION: Dot =
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AppliedPut {
     pub dot: Dot,
-    /// Fingerprint of its content ([`fingerprint`]).
-    pub content: u128,
+    pub content: Fingerprint,
 }
 
 impl AppliedPut {
@@ -95,13 +92,19 @@ impl DedupCache {
 
     /// Remembers a version of a put, and forgets versions that are too old or too many.
     pub fn insert(&mut self, put: PutId, key: KeyHash, applied: AppliedPut, now: Mono) {
+        if applied.content.alias().is_some() {
+            // The version may be known from a stored state, which has only the exact fingerprint.
+            let known =
+                AppliedPut { content: Fingerprint::exact(applied.content.exact), ..applied };
+            self.versions.replace(Search(key, Some(put)), known, applied);
+        }
         self.insert_with((key, put, applied.dot), || applied.content, now);
     }
 
     fn insert_with(
         &mut self,
         (key, put, dot): (KeyHash, PutId, Dot),
-        content: impl FnOnce() -> u128,
+        content: impl FnOnce() -> Fingerprint,
         now: Mono,
     ) {
         if self.heard(key, put, dot).is_some() {
@@ -206,35 +209,6 @@ impl PutsOf<'_> {
     }
 }
 
-/// Fingerprint of the content of a put. The expiry of a relative time to live differs between the
-/// attempts of one put, so it does not count. A state has the fingerprint of the write that made it.
-pub fn fingerprint(content: &Content) -> u128 {
-    if let Some(request) = request_of(content) {
-        return request;
-    }
-    if let Some(mark) = ExpiredMark::of(content) {
-        return mark.fingerprint;
-    }
-    let mut hash = Xxh3::new();
-    let mut part = |bytes: &[u8]| {
-        hash.update(&(bytes.len() as u64).to_be_bytes());
-        hash.update(bytes);
-    };
-    match content {
-        Content::Tombstone => part(b"tombstone"),
-        Content::Value(value) => {
-            part(b"value");
-            part(&value.bytes);
-            part(value.content_type.as_deref().unwrap_or_default().as_bytes());
-            for (name, text) in &value.meta {
-                part(name.as_bytes());
-                part(text.as_bytes());
-            }
-        }
-    }
-    hash.digest128()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -246,7 +220,7 @@ mod tests {
 
     fn applied(counter: u64) -> AppliedPut {
         let actor = ActorId { node: NodeId(1), epoch: 1 };
-        AppliedPut { dot: Dot { actor, counter }, content: 0 }
+        AppliedPut { dot: Dot { actor, counter }, content: Fingerprint::exact(0) }
     }
 
     /// A coordinator whose clock is behind stamps its tombstones as if they were old.

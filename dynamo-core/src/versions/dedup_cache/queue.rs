@@ -94,6 +94,14 @@ impl HeardQueue {
         }
     }
 
+    /// Replaces the version `old` of `search`, if it is there. It keeps its age.
+    pub(super) fn replace(&mut self, search: Search, old: AppliedPut, new: AppliedPut) {
+        let found = self.places(search).find(|(_, heard)| heard.applied == old);
+        if let Some(slot) = found.map(|(place, _)| place).and_then(|at| self.slots.get_mut(at)) {
+            slot.heard.applied = new;
+        }
+    }
+
     fn places(&self, search: Search) -> impl Iterator<Item = (usize, &RememberedPut)> {
         let Search(key, put) = search;
         let at = |place: usize| Some((place, self.slots.get(place)?));
@@ -143,6 +151,7 @@ mod tests {
     use crate::entropy::{Entropy, SplitMix};
     use crate::id::{ActorId, NodeId};
     use crate::versions::clock::dot::Dot;
+    use crate::versions::dedup_cache::Fingerprint;
 
     #[test]
     fn the_queue_finds_the_same_as_a_plain_list() {
@@ -165,7 +174,7 @@ mod tests {
                 let heard = RememberedPut {
                     key,
                     put,
-                    applied: AppliedPut { dot, content: 0 },
+                    applied: AppliedPut { dot, content: Fingerprint::exact(0) },
                     at: Mono(0),
                 };
                 queue.push(heard);
@@ -179,6 +188,6 @@ mod tests {
 
     #[test]
     fn a_version_takes_the_bytes_that_the_limit_names() {
-        assert_eq!(size_of::<Slot>() + 2 * size_of::<u64>(), 144);
+        assert_eq!(size_of::<Slot>() + 2 * size_of::<u64>(), 160);
     }
 }

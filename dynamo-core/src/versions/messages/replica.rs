@@ -13,7 +13,7 @@ use crate::versions::clock::digest::RecordDigest;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::record::Record;
-use crate::versions::dedup_cache::AppliedPut;
+use crate::versions::dedup_cache::{AppliedPut, Fingerprint};
 use crate::versions::messages::record::{RecordDto, record_from_wire, record_to_wire};
 use crate::wire::frame::{FrameError, decode_frame, encode_frame};
 
@@ -102,6 +102,9 @@ struct OpDto {
     put: Option<PutId>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     puts: Vec<(PutId, AppliedDto)>,
+    /// The canonical fingerprint of each of `puts`, if it differs; empty if none does.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    aliases: Vec<Option<RecordDigest>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -126,6 +129,9 @@ struct ResultDto {
     token: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     applied: Option<AppliedDto>,
+    /// The canonical fingerprint of `applied`, if it differs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    alias: Option<RecordDigest>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     holds: Option<bool>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -151,6 +157,7 @@ impl ResultDto {
             record: None,
             token: None,
             applied: None,
+            alias: None,
             holds: None,
             code: None,
             later: None,
@@ -158,28 +165,33 @@ impl ResultDto {
     }
 }
 
-/// A remembered put: node, epoch and counter of its dot, and the fingerprint of its content as 32
-/// hexadecimal digits.
+/// A remembered put: node, epoch and counter of its dot, and the exact fingerprint of its content
+/// as 32 hexadecimal digits.
 #[derive(Serialize, Deserialize)]
 struct AppliedDto(NodeId, u64, u64, RecordDigest);
 
 impl From<AppliedPut> for AppliedDto {
     fn from(put: AppliedPut) -> Self {
         let Dot { actor, counter } = put.dot;
-        Self(actor.node, actor.epoch, counter, RecordDigest(put.content))
+        Self(actor.node, actor.epoch, counter, RecordDigest(put.content.exact))
     }
 }
 
-impl TryFrom<AppliedDto> for AppliedPut {
-    type Error = FrameError;
-
-    fn try_from(AppliedDto(node, epoch, counter, content): AppliedDto) -> Result<Self, FrameError> {
+impl AppliedDto {
+    fn read(self, alias: Option<RecordDigest>) -> Result<AppliedPut, FrameError> {
+        let Self(node, epoch, counter, exact) = self;
         if counter == 0 {
             return Err(FrameError::Body);
         }
         let dot = Dot { actor: ActorId { node, epoch }, counter };
-        Ok(Self { dot, content: content.0 })
+        let content = Fingerprint { exact: exact.0, canonical: alias.unwrap_or(exact).0 };
+        Ok(AppliedPut { dot, content })
     }
+}
+
+/// It has a field of its own, because earlier releases refuse a longer [`AppliedDto`].
+fn alias_of(put: AppliedPut) -> Option<RecordDigest> {
+    put.content.alias().map(RecordDigest)
 }
 
 #[derive(Serialize, Deserialize)]
@@ -217,7 +229,7 @@ pub fn decode_request(message: Bytes) -> Result<Vec<ReplicaOp>, FrameError> {
                 record: record_from_wire(op.record.ok_or(FrameError::Body)?, &mut parts)?,
                 hint_for: op.hint_for,
                 durability: op.durability.unwrap_or_default(),
-                puts: puts_from_wire(op.puts)?,
+                puts: puts_from_wire(op.puts, &op.aliases)?,
             },
             OpName::Read => {
                 ReplicaOp::Read { object, unless: op.unless, token: op.token, put: op.put }
@@ -246,8 +258,8 @@ pub fn encode_response<'a>(
                 let (record, values) = record_to_wire(record);
                 parts.extend(values);
                 let (record, token) = (Some(record), token.clone());
-                let applied = applied.map(AppliedDto::from);
-                ResultDto { record, token, applied, ..ResultDto::of(ResultName::Record) }
+                let (applied, alias) = (applied.map(AppliedDto::from), applied.and_then(alias_of));
+                ResultDto { record, token, applied, alias, ..ResultDto::of(ResultName::Record) }
             }
             ReplicaResult::Same => ResultDto::of(ResultName::Same),
             ReplicaResult::Absent { holds } => {
@@ -277,7 +289,7 @@ pub fn decode_response(message: Bytes, expected: usize) -> Result<Vec<ReplicaRes
             ResultName::Record => {
                 let record = result.record.ok_or(FrameError::Body)?;
                 let record = record_from_wire(record, &mut parts)?;
-                let applied = result.applied.map(AppliedPut::try_from).transpose()?;
+                let applied = result.applied.map(|put| put.read(result.alias)).transpose()?;
                 ReplicaResult::Record { record, token: result.token, applied }
             }
             ResultName::Same => ReplicaResult::Same,
@@ -303,6 +315,8 @@ fn op_to_wire(op: &ReplicaOp, parts: &mut Vec<Bytes>) -> OpDto {
             let (bucket, key) = name(object);
             let (record, values) = record_to_wire(record);
             parts.extend(values);
+            let aliases = puts.iter().map(|(_, applied)| alias_of(*applied));
+            let has_aliases = aliases.clone().any(|alias| alias.is_some());
             OpDto {
                 op: OpName::Merge,
                 bucket,
@@ -317,6 +331,7 @@ fn op_to_wire(op: &ReplicaOp, parts: &mut Vec<Bytes>) -> OpDto {
                     .iter()
                     .map(|(put, applied)| (*put, AppliedDto::from(*applied)))
                     .collect(),
+                aliases: aliases.filter(|_| has_aliases).collect(),
             }
         }
         ReplicaOp::Read { object, unless, token, put } => {
@@ -332,16 +347,22 @@ fn op_to_wire(op: &ReplicaOp, parts: &mut Vec<Bytes>) -> OpDto {
                 token: *token,
                 put: *put,
                 puts: Vec::new(),
+                aliases: Vec::new(),
             }
         }
     }
 }
 
-fn puts_from_wire(told: Vec<(PutId, AppliedDto)>) -> Result<Vec<(PutId, AppliedPut)>, FrameError> {
+fn puts_from_wire(
+    told: Vec<(PutId, AppliedDto)>,
+    aliases: &[Option<RecordDigest>],
+) -> Result<Vec<(PutId, AppliedPut)>, FrameError> {
     if told.len() > TOLD_PUTS_MAX {
         return Err(FrameError::Body);
     }
-    told.into_iter().map(|(put, applied)| Ok((put, applied.try_into()?))).collect()
+    let aliases = aliases.iter().copied().chain(std::iter::repeat(None));
+    let told = told.into_iter().zip(aliases);
+    told.map(|((put, applied), alias)| Ok((put, applied.read(alias)?))).collect()
 }
 
 fn object(bucket: &str, key: Bytes) -> Result<ObjectKey, FrameError> {

@@ -9,8 +9,11 @@
 //! receipt = dot turn name seconds replaced is-lasting:u8
 //! ```
 //!
-//! `request` is the fingerprint of the write that made the version. Its attempts make different
+//! `request` is the exact fingerprint of the write that made the version. Its attempts make different
 //! states, and are known by it.
+//!
+//! A receipt with an alias is listed twice: first with the alias as its name, then with its own name.
+//! Earlier releases keep the last receipt of each dot, and so skip the alias.
 
 use std::collections::BTreeSet;
 
@@ -56,7 +59,11 @@ pub fn encode(state: &State, request: u128) -> Bytes {
         form.field(field);
     });
     form.marks(&state.expiry, |out, at| out.varint(at.map_or(0, |at| at.0.saturating_add(1))));
-    form.list(&state.receipts.0, Encoder::receipt);
+    let receipts = state.receipts.0.iter().flat_map(|(dot, receipt)| {
+        let Attempt { name, alias, .. } = receipt.attempt;
+        alias.into_iter().chain([name]).map(move |name| (*dot, name, receipt))
+    });
+    form.list(receipts.collect::<Vec<_>>(), Encoder::receipt);
     form.out.finish()
 }
 
@@ -118,9 +125,9 @@ impl Encoder {
         });
     }
 
-    fn receipt(&mut self, (dot, receipt): (&Dot, &Receipt)) {
-        let Receipt { turn, attempt: Attempt { name, at_s }, replaced, is_lasting } = *receipt;
-        self.dot(*dot);
+    fn receipt(&mut self, (dot, name, receipt): (Dot, u64, &Receipt)) {
+        let Receipt { turn, attempt: Attempt { at_s, .. }, replaced, is_lasting } = *receipt;
+        self.dot(dot);
         for number in [turn, name, at_s, replaced] {
             self.out.varint(number);
         }
@@ -155,7 +162,7 @@ pub fn decode(bytes: Bytes) -> Result<State, DecodeError> {
         root: form.field()?,
         fields: form.list(|form| Ok((form.name()?, form.field()?)))?,
         expiry: form.marks(|input| Ok(input.varint()?.checked_sub(1).map(WallMs)))?,
-        receipts: Receipts(form.list(Decoder::receipt)?),
+        receipts: form.receipts()?,
     };
     form.input.finish().map(|()| state)
 }
@@ -230,9 +237,20 @@ impl Decoder {
         Ok((last.actor, Share { older, recent }))
     }
 
+    fn receipts(&mut self) -> Decoded<Receipts> {
+        let mut all = Receipts::default();
+        for _ in 0..self.input.items("length of a list")? {
+            let (dot, mut receipt) = self.receipt()?;
+            receipt.attempt.alias = all.0.get(&dot).map(|earlier| earlier.attempt.name);
+            all.0.insert(dot, receipt);
+        }
+        Ok(all)
+    }
+
     fn receipt(&mut self) -> Decoded<(Dot, Receipt)> {
         let (dot, turn) = (self.dot()?, self.input.varint()?);
-        let attempt = Attempt { name: self.input.varint()?, at_s: self.input.varint()? };
+        let attempt =
+            Attempt { name: self.input.varint()?, at_s: self.input.varint()?, alias: None };
         let (replaced, is_lasting) = (self.input.varint()?, self.input.u8()? != 0);
         Ok((dot, Receipt { turn, attempt, replaced, is_lasting }))
     }

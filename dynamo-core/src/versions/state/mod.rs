@@ -8,12 +8,14 @@
 //! | module | subject |
 //! |---|---|
 //! | [`change`] | a change as a client writes it |
+//! | `canonical` | one text for all ways to write a change |
 //! | `field` | one value of a type |
 //! | `counter` | the shares of a counter |
 //! | `receipts` | writes that several coordinators took |
 //! | `form` | the stored bytes |
 //! | [`stored`] | states among the siblings of a record |
 
+mod canonical;
 pub mod change;
 mod counter;
 mod field;

@@ -11,24 +11,44 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use crate::id::PutId;
 use crate::limits::{PUT_ID_MEMORY_S, STATE_RECEIPTS_BRIEF_MAX, STATE_RECEIPTS_LASTING_MAX};
+use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
+use crate::versions::dedup_cache::Fingerprint;
 
 /// One attempt of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Attempt {
-    /// Equal for all attempts with one put id and one change.
+    /// Equal for all attempts with one put id and the same bytes.
     pub(super) name: u64,
     /// Seconds on the clock of its coordinator.
     pub(super) at_s: u64,
+    /// The name that it would have in canonical JSON, if that differs.
+    pub(super) alias: Option<u64>,
 }
 
 impl Attempt {
+    pub(super) fn new(put: PutId, request: Fingerprint, now: WallMs) -> Self {
+        let seed = xxh3_64(&put.0.to_be_bytes());
+        let name = |hash: u128| xxh3_64_with_seed(&hash.to_be_bytes(), seed);
+        Self { name: name(request.exact), at_s: now.0 / 1_000, alias: request.alias().map(name) }
+    }
+
+    fn canonical_name(self) -> u64 {
+        self.alias.unwrap_or(self.name)
+    }
+
+    /// Both names count, because an earlier release writes no alias.
+    pub(super) fn is_same_change(self, other: Self) -> bool {
+        self.name == other.name || self.canonical_name() == other.canonical_name()
+    }
+
     /// A name that is used again after its time is a new write.
     fn is_same_write(self, other: Self) -> bool {
-        self.name == other.name && self.at_s.abs_diff(other.at_s) < PUT_ID_MEMORY_S
+        self.is_same_change(other) && self.at_s.abs_diff(other.at_s) < PUT_ID_MEMORY_S
     }
 }
 
@@ -102,13 +122,16 @@ impl Receipts {
     pub(super) fn twins(&self) -> Twins {
         let mut twins = Twins::default();
         let mut all: Vec<_> = self.0.iter().collect();
-        all.sort_unstable_by_key(|(_, receipt)| receipt.attempt.name);
-        for named in all.chunk_by(|one, next| one.1.attempt.name == next.1.attempt.name) {
-            let pairs = named.iter().flat_map(|one| named.iter().map(move |other| (one, other)));
-            for ((dot, own), (twin, other)) in pairs {
-                let is_covered = own.replaced == 0 || own.replaced == other.replaced;
-                if dot != twin && is_covered && own.attempt.is_same_write(other.attempt) {
-                    twins.0.entry(**dot).or_default().push(**twin);
+        for name in [|attempt: Attempt| attempt.name, Attempt::canonical_name] {
+            all.sort_unstable_by_key(|(_, receipt)| name(receipt.attempt));
+            for named in all.chunk_by(|one, next| name(one.1.attempt) == name(next.1.attempt)) {
+                let pairs =
+                    named.iter().flat_map(|one| named.iter().map(move |other| (one, other)));
+                for ((dot, own), (twin, other)) in pairs {
+                    let is_covered = own.replaced == 0 || own.replaced == other.replaced;
+                    if dot != twin && is_covered && own.attempt.is_same_write(other.attempt) {
+                        twins.0.entry(**dot).or_default().insert(**twin);
+                    }
                 }
             }
         }
@@ -118,7 +141,7 @@ impl Receipts {
 
 /// For each dot the twins with whose entries its own go.
 #[derive(Debug, Default)]
-pub(super) struct Twins(BTreeMap<Dot, Vec<Dot>>);
+pub(super) struct Twins(BTreeMap<Dot, BTreeSet<Dot>>);
 
 impl Twins {
     pub(super) fn is_empty(&self) -> bool {

@@ -4,13 +4,13 @@
 //! Invariants: a join is never stored under an old dot. A new state supersedes every sibling of its
 //! coordinator. So all that a state has seen is in it, or was removed.
 
-use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::change::Change;
 use super::form::{self, STATE_CONTENT_TYPE};
 use super::receipts::{Attempt, Receipts};
 use super::{EditRefusal, Event, Mark, SeenDots, State};
-use crate::id::{ActorId, NodeId};
+use crate::id::{ActorId, NodeId, PutId};
 use crate::limits::CLOCK_TRUNCATE_AGE_MS;
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
@@ -18,7 +18,7 @@ use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::record::{Content, Record, Sibling, Value};
-use crate::versions::dedup_cache::fingerprint;
+use crate::versions::dedup_cache::Fingerprint;
 use crate::versions::edit::Edit;
 use crate::versions::replica::PutCommand;
 
@@ -26,7 +26,7 @@ use crate::versions::replica::PutCommand;
 /// still knows what the delete has seen.
 const DELETED: WallMs = WallMs(1);
 
-/// The fingerprint of the write that made a state; `None` for other content.
+/// The exact fingerprint of the write that made a state; `None` for other content.
 pub(crate) fn request_of(content: &Content) -> Option<u128> {
     match content {
         Content::Value(value) if value.content_type.as_deref() == Some(STATE_CONTENT_TYPE) => {
@@ -85,6 +85,14 @@ pub fn joined(record: &Record) -> Option<State> {
     Some(joined)
 }
 
+/// True if a state of `record` has a receipt that this write made the version `dot`.
+pub(crate) fn has_receipt(record: &Record, dot: Dot, put: PutId, request: Fingerprint) -> bool {
+    let attempt = Attempt::new(put, request, WallMs::default());
+    let states = states(record);
+    let mut receipts = states.iter().filter_map(|(_, state)| state.receipts.0.get(&dot));
+    receipts.any(|receipt| receipt.attempt.is_same_change(attempt))
+}
+
 /// True if a delete with this context makes a state. It must have seen the plain values, if any.
 pub(crate) fn is_deleted_as_state(local: &Record, context: &CausalContext, now: WallMs) -> bool {
     let is_unseen = |s: &Sibling| !is_state(s) && s.is_live(now) && !context.clock.covers(&s.dot);
@@ -106,7 +114,11 @@ pub fn check_first_change(change: &Change, bytes_max: usize) -> Result<(), EditR
         may_create: true,
         has_seen: &|_| true,
     };
-    state.take(change, event, Attempt { name: u64::MAX, at_s: stamp.wall().0 / 1_000 })?;
+    state.take(
+        change,
+        event,
+        Attempt { name: u64::MAX, at_s: stamp.wall().0 / 1_000, alias: Some(u64::MAX) },
+    )?;
     state.expiry = [Mark { stamp, dot, value: Some(stamp.wall()) }].into();
     state.seen.insert_up_to(dot);
     if form::encode(&state, u128::MAX).len() > bytes_max {
@@ -191,8 +203,13 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// The content of the version with this dot and stamp.
-    pub(crate) fn finish(mut self, dot: Dot, stamp: Hlc) -> Result<Content, EditRefusal> {
+    /// The content of the version with this dot and stamp. `request` is the command's fingerprint.
+    pub(crate) fn finish(
+        mut self,
+        dot: Dot,
+        stamp: Hlc,
+        request: Fingerprint,
+    ) -> Result<Content, EditRefusal> {
         let command = self.command;
         let shown = command.context.as_ref().map(|context| (&context.clock, self.shown(context)));
         let has_seen = |dot: Dot| {
@@ -204,12 +221,8 @@ impl<'a> Draft<'a> {
         };
         let expiry = [Mark { stamp, dot, value: asked }];
         let mut bytes_max = usize::MAX;
-        let (name, request) =
-            (xxh3_64(&command.put_id.0.to_be_bytes()), fingerprint(&command.content));
-        let attempt = Attempt {
-            name: xxh3_64_with_seed(&request.to_be_bytes(), name),
-            at_s: self.now.0 / 1_000,
-        };
+        let name = xxh3_64(&command.put_id.0.to_be_bytes());
+        let attempt = Attempt::new(command.put_id, request, self.now);
         match &command.edit {
             _ if self.is_applied || self.state.receipts.has(attempt) => {}
             Some(Edit::Change(edit)) => {
@@ -235,7 +248,7 @@ impl<'a> Draft<'a> {
         }
         self.state.seen.insert_up_to(dot);
         self.state.receipts.trim();
-        let bytes = form::encode(&self.state, request);
+        let bytes = form::encode(&self.state, request.exact);
         if bytes.len() > bytes_max {
             return Err(EditRefusal::TooLarge(bytes_max));
         }

@@ -292,7 +292,7 @@ fn mint_unchecked(local: &Record, actor: ActorId, id: u128, seen: Option<&Seen>)
     let sibling =
         Sibling { dot, put_id: PutId(id), stamp: Hlc::at(NOW), content: text(&id.to_string()) };
     let delta = Record::new(past, [sibling]);
-    Minted { record: local.sync(&delta), delta, dot, replayed: false }
+    Minted { record: local.sync(&delta), delta, dot, replayed: false, aliased: None }
 }
 
 /// Runs the first `count` seeds. Returns the number of seeds with a loss, the number of lost

@@ -16,7 +16,7 @@ use dynamo_core::versions::clock::dvv::{Dvv, Run};
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
 use dynamo_core::versions::codec::record::{decode_record, encode_record};
-use dynamo_core::versions::dedup_cache::AppliedPut;
+use dynamo_core::versions::dedup_cache::{AppliedPut, Fingerprint};
 use dynamo_core::versions::messages::coordinate::{GetAnswer, GetMessage, PutAnswer, PutMessage};
 use dynamo_core::versions::messages::record::{ClockDto, clock_from_wire, clock_to_wire};
 use dynamo_core::versions::messages::replica::{
@@ -45,8 +45,12 @@ fn whole(record: &Record) -> Whole {
 }
 
 fn applied_puts() -> impl Strategy<Value = AppliedPut> {
-    (strategy::actors(), strategy::counters(), any::<u128>())
-        .prop_map(|(actor, counter, content)| AppliedPut { dot: Dot { actor, counter }, content })
+    (strategy::actors(), strategy::counters(), any::<(u128, Option<u128>)>()).prop_map(
+        |(actor, counter, (exact, alias))| AppliedPut {
+            dot: Dot { actor, counter },
+            content: Fingerprint { exact, canonical: alias.unwrap_or(exact) },
+        },
+    )
 }
 
 fn replica_ops() -> impl Strategy<Value = ReplicaOp> {

@@ -20,7 +20,7 @@ use dynamo_core::versions::clock::dvv::{Dvv, Run};
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
 use dynamo_core::versions::codec::record::{decode_record, encode_record};
-use dynamo_core::versions::dedup_cache::AppliedPut;
+use dynamo_core::versions::dedup_cache::{AppliedPut, Fingerprint};
 use dynamo_core::versions::messages::coordinate::{
     Condition, ContentDto, Evidence, GetAnswer, GetMessage, PutAnswer, PutMessage, ReplicaView,
     SiblingView, VersionsView,
@@ -183,9 +183,16 @@ fn replica_messages_v1() {
 
 #[test]
 fn questions_about_a_put_v1() {
+    check_questions("put", Fingerprint::exact(0xabc));
+    check_questions("alias", Fingerprint { exact: 0xabc, canonical: 0xdef });
+}
+
+fn check_questions(name: &str, content: Fingerprint) {
+    let [request, response] =
+        ["request", "response"].map(|kind| format!("replica_{name}_{kind}_v1.hex"));
     let put = Some(PutId(0x77));
     let dot = Dot { actor: ActorId { node: B, epoch: 3 }, counter: 9 };
-    let told = AppliedPut { dot, content: 0xabc };
+    let told = AppliedPut { dot, content };
     let ops = vec![
         ReplicaOp::Read { object: object(), unless: None, token: false, put },
         ReplicaOp::Merge {
@@ -196,12 +203,12 @@ fn questions_about_a_put_v1() {
             puts: vec![(PutId(0x78), told)],
         },
     ];
-    check_bytes("replica_put_request_v1.hex", &encode_request(&ops).expect("short"));
-    assert_eq!(decode_request(stored("replica_put_request_v1.hex")).expect("a request"), ops);
+    check_bytes(&request, &encode_request(&ops).expect("short"));
+    assert_eq!(decode_request(stored(&request)).expect("a request"), ops);
     let applied = Some(told);
     let results = vec![ReplicaResult::Record { record: record(), token: None, applied }];
-    check_bytes("replica_put_response_v1.hex", &encode_response(&results).expect("short"));
-    let read = decode_response(stored("replica_put_response_v1.hex"), results.len());
+    check_bytes(&response, &encode_response(&results).expect("short"));
+    let read = decode_response(stored(&response), results.len());
     assert_eq!(read.expect("a response"), results);
 }
 

@@ -19,7 +19,9 @@ use dynamo_core::versions::actor::{Actor, Completeness};
 use dynamo_core::versions::client_view::write_context;
 use dynamo_core::versions::clock::record::{Content, Record};
 use dynamo_core::versions::clock::twin::{join, settle};
-use dynamo_core::versions::dedup_cache::{AppliedPut, DedupCache, PutsOf, fingerprint};
+use dynamo_core::versions::dedup_cache::{
+    AppliedPut, DedupCache, Fingerprint, PutsOf, fingerprint,
+};
 use dynamo_core::versions::replica::{
     Merged, Minted, PutCommand, PutRefusal, coordinate_put, coordinate_put_in, merge_in,
 };
@@ -272,7 +274,7 @@ fn a_coordinator_asks_until_a_replica_remembers_the_put() {
         ..ReplicaSets::default()
     };
     let Scene { a, .. } = Scene::new();
-    let applied = AppliedPut { dot: a.dot, content: 1 };
+    let applied = AppliedPut { dot: a.dot, content: Fingerprint::exact(1) };
     let start = |down: Option<NodeId>| CatchUp::start(me, &replicas, |peer| down != Some(peer));
     assert_eq!(start(None).open().collect::<Vec<_>>(), [near, far]);
     assert_eq!(start(Some(near)).open().collect::<Vec<_>>(), [far]);

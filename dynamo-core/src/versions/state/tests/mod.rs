@@ -2,6 +2,7 @@
 //! changes that it had seen.
 
 mod convert;
+mod retries;
 mod twins;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -128,7 +128,7 @@ fn a_name_is_a_new_write_after_its_time_after_an_expiry_or_with_another_change()
         for (ttl_ms, wait_ms, again) in [
             (None, PUT_ID_MEMORY_S * 1_000, &add),
             (Some(100), 200, &add),
-            (None, 0, &json!({"add": ["a", "a"]})),
+            (None, 0, &json!({"add": ["a"], "remove": ["b"]})),
         ] {
             let mut all = Replicas { ttl_ms, ..Replicas::new(Siblings) };
             all.attempt(0, 7, &add);

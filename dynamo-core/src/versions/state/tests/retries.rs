@@ -1,0 +1,140 @@
+//! Retries of a change whose JSON is written in another way.
+
+use super::*;
+use crate::id::KeyHash;
+use crate::limits::STATE_RECEIPTS_BRIEF_MAX;
+use crate::time::Mono;
+use crate::versions::actor::Completeness;
+use crate::versions::dedup_cache::{DedupCache, Fingerprint, fingerprint};
+use crate::versions::replica::{Minted, coordinate_put_in};
+use crate::versions::state::STATE_CONTENT_TYPE;
+use crate::versions::state::stored::request_of;
+
+const PUT: PutId = PutId(7);
+const KEY: KeyHash = KeyHash(1);
+
+/// One change. The first text is canonical.
+const TEXTS: [&str; 3] = [
+    r#"{"update":{"book":{"increment":1},"pen":{"increment":1}}}"#,
+    r#"{"update":{"pen":{"increment":1},"book":{"increment":1}}}"#,
+    r#"{"drop": [], "update": {"b\u006fok": {"increment": 1}, "pen": {"increment": 1}}}"#,
+];
+const OTHER: &str = r#"{"update":{"pen":{"increment":2},"book":{"increment":1}}}"#;
+
+fn pairs() -> impl Iterator<Item = (&'static str, &'static str)> {
+    TEXTS.into_iter().flat_map(|first| TEXTS.map(|second| (first, second)))
+}
+
+/// The content of a change at its coordinator.
+fn content(json: &'static str) -> Content {
+    let content_type = Some(STATE_CONTENT_TYPE.to_owned());
+    Content::Value(Value { bytes: json.into(), content_type, ..Value::default() })
+}
+
+impl Replicas {
+    fn send_text(
+        &mut self,
+        at: usize,
+        json: &'static str,
+        memory: &DedupCache,
+    ) -> Result<Minted, PutRefusal> {
+        let change = Change::parse(json.as_bytes()).unwrap();
+        let (is_repeated, has_asked, converts) = (false, true, false);
+        let edit = ChangeEdit { change, bytes_max: 1 << 20, is_repeated, has_asked, converts };
+        let command = PutCommand {
+            put_id: PUT,
+            context: None,
+            content: content(json),
+            edit: Some(Edit::Change(Box::new(edit))),
+            reconciliation: self.rule,
+            after: None,
+        };
+        let (local, actor) = (&self.records[at], &mut self.actors[at]);
+        let puts = memory.of(KEY);
+        let minted = coordinate_put_in(local, &command, actor, Completeness::Held, puts, self.now)?;
+        self.records[at] = minted.record.clone();
+        Ok(minted)
+    }
+
+    fn add_lamps(&mut self, times: usize) {
+        for _ in 0..times {
+            self.change(0, &json!({"update": {"lamp": {"increment": 1}}})).unwrap();
+        }
+    }
+}
+
+#[test]
+fn the_memory_knows_a_retry_whose_receipt_is_gone() {
+    for (first, second) in pairs() {
+        let (mut all, mut memory) = (Replicas::new(Siblings), DedupCache::default());
+        let minted = all.send_text(0, first, &memory).unwrap();
+        // A repair may bring the version before the coordinator's message arrives.
+        memory.learn(KEY, &minted.delta, &[], Mono(0));
+        memory.learn(KEY, &minted.delta, &minted.told(PUT), Mono(0));
+        all.add_lamps(STATE_RECEIPTS_BRIEF_MAX + 1);
+        all.heal();
+        assert!(all.send_text(1, second, &memory).unwrap().replayed, "{first}, {second}");
+        assert_eq!(all.send_text(1, OTHER, &memory), Err(PutRefusal::IdempotencyMismatch));
+    }
+}
+
+#[test]
+fn the_state_knows_a_retry_after_a_restart() {
+    let none = DedupCache::default();
+    for ((first, second), lamps) in pairs().flat_map(|pair| [(pair, 0), (pair, 1)]) {
+        let mut all = Replicas::new(Siblings);
+        all.send_text(0, first, &none).unwrap();
+        assert_eq!(all.send_text(0, OTHER, &none), Err(PutRefusal::IdempotencyMismatch));
+        all.add_lamps(lamps);
+        all.send_text(0, second, &none).unwrap();
+        assert_eq!(all.read(0).unwrap()["book"], 1, "{first}, {second}");
+    }
+}
+
+#[test]
+fn attempts_at_two_coordinators_count_once_and_are_removed_together() {
+    let none = DedupCache::default();
+    for (first, second) in pairs() {
+        for (checks_out, left) in [(false, Some(json!({"book": 1, "pen": 1}))), (true, None)] {
+            let mut all = Replicas::new(Siblings);
+            all.send_text(0, first, &none).unwrap();
+            all.send_text(1, second, &none).unwrap();
+            if checks_out {
+                all.put(1, None);
+            }
+            all.heal();
+            assert_eq!(all.read(2), left, "{first}, {second}");
+        }
+    }
+}
+
+/// Earlier releases compare the fingerprint in the head of a state, and the name of the last receipt
+/// of each dot.
+#[test]
+fn what_earlier_releases_compare_depends_on_the_exact_bytes() {
+    let mut all = Replicas::new(Siblings);
+    let minted = all.send_text(0, TEXTS[1], &DedupCache::default()).unwrap();
+    let stored = &minted.delta.siblings().next().unwrap().content;
+    let exact = fingerprint(&content(TEXTS[1])).exact;
+    assert_eq!(request_of(stored), Some(exact));
+    assert_eq!(exact, 0x733d3ec9_a8cd1119_14d3f622_a5cbd63c);
+
+    let mut state = all.state(0);
+    let with_alias = form::encode(&state, exact);
+    let receipt = state.receipts.0.get_mut(&minted.dot).unwrap();
+    receipt.attempt = super::super::Attempt::new(PUT, Fingerprint::exact(exact), all.now);
+    let without = form::encode(&state, exact);
+    state.receipts.0.clear();
+    let receipt = &without[form::encode(&state, exact).len()..];
+    assert!(with_alias.ends_with(receipt) && with_alias.len() > without.len());
+}
+
+#[test]
+fn a_retry_is_known_if_an_earlier_release_took_the_first_attempt() {
+    let (mut all, mut memory) = (Replicas::new(Siblings), DedupCache::default());
+    let minted = all.send_text(0, TEXTS[1], &memory).unwrap();
+    // Such a host tells no alias.
+    memory.learn(KEY, &minted.delta, &[], Mono(0));
+    all.add_lamps(STATE_RECEIPTS_BRIEF_MAX + 1);
+    assert!(all.send_text(0, TEXTS[1], &memory).unwrap().replayed);
+}
