@@ -12,9 +12,8 @@ use bytes::Bytes;
 use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::params::BucketProps;
 use dynamo_core::time::Mono;
-use dynamo_core::wire::headers::REPEATED;
 use http::request::Parts;
-use http::{HeaderMap, HeaderName, Method};
+use http::{HeaderMap, Method};
 use serde::de::DeserializeOwned;
 use service_kit::auth::api_keys::Principal;
 use service_kit::auth::scope::Scope;
@@ -29,6 +28,7 @@ use crate::answer::refusal;
 use crate::limits::ADMIN_BODY_BYTES_MAX;
 use crate::operations::Origin;
 use crate::refused::Refused;
+use crate::request::headers::is_repeated;
 use crate::request::path;
 use crate::request::query::Query;
 use crate::state::App;
@@ -100,7 +100,7 @@ impl<'a> Call<'a> {
             started: self.started(),
             id: self.id(),
             trace: traceparent(self.headers()),
-            is_repeated: self.headers().contains_key(const { HeaderName::from_static(REPEATED) }),
+            is_repeated: is_repeated(self.headers()),
         }
     }
 

@@ -53,14 +53,14 @@ pub async fn unstage(State(app): State<App>, request: Request) -> Response {
 ///
 /// Moves, balance before and after, zones, warnings, and the plan's hash.
 #[utoipa::path(get, path = "/v1/cluster/plan", tag = "cluster",
-    responses((status = 200, description = "The plan; its hash is the ETag", body = Object)))]
+    responses((status = 200, description = "The plan; its hash is the field `plan`", body = Object)))]
 pub async fn plan(State(app): State<App>, request: Request) -> Response {
     pass(&app, request, Takes::Nothing).await
 }
 
 /// Commit the staged changes
 #[utoipa::path(post, path = "/v1/cluster/commit", tag = "cluster",
-    params(("If-Match" = String, Header, description = "the hash of the plan to commit: its ETag")),
+    params(("If-Match" = String, Header, description = "the hash of the plan to commit: its field `plan`")),
     responses((status = 200, description = "Committed", body = Object),
               (status = 412, description = "The membership changed since the plan was made")))]
 pub async fn commit(State(app): State<App>, request: Request) -> Response {
@@ -103,7 +103,7 @@ fn plan_hash(value: Option<&HeaderValue>) -> Result<HeaderValue, Problem> {
     let value = value.ok_or_else(|| {
         bad_header(
             "If-Match",
-            "a commit needs the hash of its plan: the ETag of GET /v1/cluster/plan",
+            "a commit needs the hash of its plan: the field 'plan' of GET /v1/cluster/plan",
         )
     })?;
     let name = value.to_str().ok().and_then(plan_named).and_then(|name| name.parse().ok());

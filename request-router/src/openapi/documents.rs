@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use utoipa::ToSchema;
 
+use super::changes::Change;
 use super::shared::ReplicaResult;
 use crate::answer::siblings::Sibling;
 use crate::api::kv::list::details::ListedKey;
@@ -37,8 +38,8 @@ pub(crate) struct BatchLine {
     /// For a put: the expiry to keep, in RFC 3339.
     expires_at: Option<String>,
     /// For a change: the body of its POST.
-    #[schema(value_type = Option<Object>)]
-    change: Option<()>,
+    #[schema(nullable = false)]
+    change: Option<Change>,
 }
 
 #[derive(ToSchema)]
@@ -60,7 +61,7 @@ pub(crate) struct BatchAnswerLine<'a> {
     context: Option<String>,
     /// 204: the number of versions that the key has now, if they are several.
     sibling_count: Option<u32>,
-    /// 200: the value, if it is UTF-8 text.
+    /// 200: the value, if it is UTF-8 text. With `type` it is the JSON of a `TypedValue`.
     value: Option<String>,
     /// 200: the value in base64, if it is not UTF-8 text.
     value_base64: Option<String>,

@@ -1,6 +1,8 @@
 //! `/openapi.json`: the description of the API (OpenAPI 3.1), generated from the handlers.
 
+pub(crate) mod changes;
 pub(crate) mod documents;
+pub(crate) mod headers;
 mod shared;
 
 use axum::response::Response;
@@ -24,8 +26,7 @@ use crate::api::{
     info(
         title = "Atoll",
         description = "An always-writeable, eventually consistent key-value store. Raw bytes in, raw \
-            bytes out; errors are application/problem+json with a closed set of codes and an outcome. Every \
-            request may carry X-Request-Id, which its answer repeats, and traceparent."
+            bytes out; errors are application/problem+json with a closed set of codes and an outcome."
     ),
     tags(
         (name = "objects", description = "Storing and reading objects"),
@@ -47,7 +48,10 @@ use crate::api::{
         regions::link::keys, regions::link::records, regions::link::check, regions::link::reap,
         compaction::status, compaction::start, log_level::read, log_level::change, document,
     ),
-    components(schemas(shared::Problem, shared::ReplicaResult)),
+    components(schemas(
+        shared::Problem, shared::ReplicaResult,
+        changes::CounterValue, changes::SetValue, changes::MapValue,
+    )),
     modifiers(&SharedComponents)
 )]
 pub struct ApiDoc;
@@ -201,6 +205,18 @@ mod tests {
         let read: BTreeSet<&str> = refusal.split('`').skip(3).step_by(2).collect();
         let fields = document["components"]["schemas"]["BatchLine"]["properties"].as_object();
         assert_eq!(read, fields.unwrap().keys().map(String::as_str).collect());
+    }
+
+    /// The core accepts every field of the schemas.
+    #[test]
+    fn the_examples_of_changes_are_changes() {
+        let schemas = &described()["components"]["schemas"];
+        for reference in schemas["Change"]["oneOf"].as_array().unwrap() {
+            let schema = &schemas[reference["$ref"].as_str().unwrap().rsplit('/').next().unwrap()];
+            let example = schema["examples"][0].as_object().unwrap();
+            assert!(example.keys().eq(schema["properties"].as_object().unwrap().keys()));
+            kv::edit::check_change(&serde_json::to_vec(example).unwrap()).unwrap();
+        }
     }
 
     /// Every `$ref` names an existing part of the document.

@@ -1,12 +1,6 @@
-//! The parts of the description that all operations share: API keys, refusals, and the headers that
-//! tell how a request about an object went.
+//! The parts of the description that all operations share: API keys, refusals and headers.
 
-use dynamo_core::wire::headers::{
-    ACKS, CONTEXT, COORDINATOR, DELETED, DURABILITY, EXPIRES_AT, HINTED, META_PREFIX, PRIMARIES,
-    SIBLINGS,
-};
 use service_kit::http::error::ErrorCode;
-use utoipa::openapi::header::{Header, HeaderBuilder};
 use utoipa::openapi::path::{Operation, PathItem};
 use utoipa::openapi::schema::SchemaType;
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityRequirement, SecurityScheme};
@@ -14,33 +8,15 @@ use utoipa::openapi::{
     Components, Content, KnownFormat, Object, ObjectBuilder, OpenApi, Ref, RefOr, Response, Schema,
     SchemaFormat, Type,
 };
-use utoipa::{Modify, ToSchema};
+use utoipa::{IntoParams, Modify, ToSchema};
+
+use super::headers::{self, TraceHeaders};
 
 /// Name of the security scheme.
 const API_KEY: &str = "api_key";
 
 /// The media type of refusals.
 const PROBLEM_JSON: &str = "application/problem+json";
-
-/// Headers of every answer about an object.
-const EVIDENCE: [(&str, &str); 10] = [
-    (
-        CONTEXT,
-        "The versions that the client has seen with this answer. Opaque: send it back with the next write.",
-    ),
-    ("etag", "Entity tag of the version set."),
-    ("last-modified", "Time at which the latest version was accepted."),
-    (SIBLINGS, "Number of versions."),
-    (ACKS, "Replies or acknowledgements that came, of those that were asked for: `2/2`."),
-    (PRIMARIES, "Primaries among them, of the N of the bucket: `2/3`."),
-    (HINTED, "Replicas that fallbacks keep for nodes that were not reached."),
-    (COORDINATOR, "The node that coordinated the request."),
-    (DURABILITY, "Durability of the acknowledged copies: `fsync` or `buffered`."),
-    ("server-timing", "Milliseconds at the coordinator, and in total."),
-];
-
-/// Operations of the objects' group whose answers are not about a single object.
-const ABOUT_MANY: [&str; 2] = ["list_keys", "batch"];
 
 /// Refusals that every operation may answer.
 const REFUSALS: [(&str, &str, &str); 4] = [
@@ -108,11 +84,10 @@ impl Modify for SharedComponents {
             .build();
         components.security_schemes.insert(API_KEY.into(), RefOr::T(SecurityScheme::Http(scheme)));
         components.schemas.values_mut().for_each(without_null);
-        for (name, about) in EVIDENCE {
-            components.headers.insert(name.into(), RefOr::T(header(about)));
-        }
-        for (_, name, about) in REFUSALS {
+        headers::add_components(components);
+        for (status, name, about) in REFUSALS {
             let mut response = Response::new(about);
+            headers::add_to(&mut response, status, "");
             response.content.insert(PROBLEM_JSON.into(), RefOr::T(problem()));
             components.responses.insert(name.into(), RefOr::T(response));
         }
@@ -136,8 +111,8 @@ fn describe(operation: &mut Operation, has_body: bool) {
     if let Some(RefOr::T(body)) = &mut operation.request_body {
         describe_bytes(body.content.iter_mut());
     }
-    let about_many = operation.operation_id.as_deref().is_some_and(|id| ABOUT_MANY.contains(&id));
-    let about_object = !about_many && operation.tags.iter().flatten().any(|tag| tag == "objects");
+    let parameters = operation.parameters.get_or_insert_default();
+    parameters.extend(TraceHeaders::into_params(|| None).into_iter().map(Into::into));
     for parameter in operation.parameters.iter_mut().flatten() {
         let RefOr::T(parameter) = parameter else { continue };
         parameter.schema.iter_mut().for_each(without_null);
@@ -148,33 +123,11 @@ fn describe(operation: &mut Operation, has_body: bool) {
         if has_body && status.as_str() >= "400" && response.content.is_empty() {
             response.content.insert(PROBLEM_JSON.into(), RefOr::T(problem()));
         }
-        if about_object {
-            add_headers(status, response);
-        }
+        headers::add_to(response, status, operation.operation_id.as_deref().unwrap_or_default());
     }
     for (status, name, _) in REFUSALS {
         let refusal = RefOr::Ref(Ref::from_response_name(name));
         operation.responses.responses.entry(status.into()).or_insert(refusal);
-    }
-}
-
-fn add_headers(status: &str, response: &mut Response) {
-    let own: &[(&str, &str)] = match status {
-        "200" => &[
-            (META_PREFIX, "Metadata of the value, one header for each name behind this."),
-            (EXPIRES_AT, "Time at which the value expires, in RFC 3339; absent if it does not."),
-        ],
-        "201" => &[("location", "The path of the new object.")],
-        "204" | "300" | "304" | "412" => &[],
-        "404" => &[(DELETED, "`true` if there was a value.")],
-        _ => return,
-    };
-    for (name, about) in own {
-        response.headers.insert((*name).into(), RefOr::T(header(about)));
-    }
-    for (name, _) in EVIDENCE {
-        let shared = Ref::new(format!("#/components/headers/{name}"));
-        response.headers.insert(name.into(), RefOr::Ref(shared));
     }
 }
 
@@ -208,13 +161,6 @@ fn describe_bytes<'c>(contents: impl Iterator<Item = (&'c String, &'c mut RefOr<
         let bytes = ObjectBuilder::new().schema_type(Type::String).format(Some(format)).build();
         content.schema = Some(RefOr::T(Schema::Object(bytes)));
     }
-}
-
-fn header(about: &str) -> Header {
-    HeaderBuilder::new()
-        .schema(Some(Object::with_type(Type::String)))
-        .description(Some(about))
-        .build()
 }
 
 fn problem() -> Content {

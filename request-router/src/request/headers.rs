@@ -7,7 +7,9 @@ use dynamo_core::limits::{
 };
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::state::STATE_CONTENT_TYPE;
-use dynamo_core::wire::headers::{CONTEXT, EXPIRES_AT, IDEMPOTENCY_KEY, META_PREFIX, TIMEOUT_MS};
+use dynamo_core::wire::headers::{
+    CONTEXT, EXPIRES_AT, IDEMPOTENCY_KEY, META_PREFIX, REPEATED, TIMEOUT_MS,
+};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue};
 use service_kit::http::error::{ErrorCode, Problem};
@@ -78,6 +80,12 @@ pub fn put_id_of(bytes: &[u8]) -> Result<PutId, String> {
     let digest: [u8; 32] = hash.finalize().into();
     let bits = digest.iter().take(16).fold(0u128, |bits, byte| (bits << 8) | u128::from(*byte));
     Ok(PutId(bits))
+}
+
+/// True if the client says that this is a retry. Generated clients send `false` with a first attempt.
+pub fn is_repeated(headers: &HeaderMap) -> bool {
+    let value = headers.get(const { http::HeaderName::from_static(REPEATED) });
+    value.is_some_and(|value| value != "false")
 }
 
 /// The deadline of `X-Atoll-Timeout-Ms`.
@@ -303,5 +311,12 @@ mod tests {
         let many: Vec<(&str, &[u8])> = names.iter().map(|n| (n.as_str(), &b"v"[..])).collect();
         assert_eq!(meta(&headers(&many)).unwrap_err().code(), ErrorCode::HeaderTooLarge);
         assert!(meta(&headers(&many[1..])).is_ok());
+    }
+
+    #[test]
+    fn a_first_attempt_may_say_that_it_is_no_retry() {
+        assert!(is_repeated(&headers(&[(REPEATED, b"true")])));
+        assert!(!is_repeated(&headers(&[(REPEATED, b"false")])));
+        assert!(!is_repeated(&HeaderMap::new()));
     }
 }

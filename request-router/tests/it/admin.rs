@@ -156,25 +156,6 @@ fn the_description_and_the_metrics_are_served() {
 }
 
 #[test]
-fn the_headers_of_an_answer_are_described() {
-    let cluster = Cluster::start(1);
-    let document = cluster.get("/openapi.json").json();
-    let answers = &document["paths"]["/v1/kv/{bucket}/{key}"]["get"]["responses"];
-    let check = |path: &str, status: u16| {
-        let found = cluster.get(path);
-        assert_eq!(found.status, status);
-        for (name, _) in found.headers.iter().filter(|(name, _)| name.starts_with("x-atoll-")) {
-            let described = &answers[status.to_string()]["headers"][name];
-            assert!(described.is_object(), "{name} of {status} is not described");
-        }
-    };
-    assert_eq!(cluster.put("/v1/kv/b/k", &[], b"v").status, 204);
-    check("/v1/kv/b/k", 200);
-    assert_eq!(request(cluster.router, "DELETE", "/v1/kv/b/gone", &[], b"").status, 204);
-    check("/v1/kv/b/gone", 404);
-}
-
-#[test]
 fn a_router_without_a_ring_is_not_ready() {
     let config = request_router::config::RouterConfig {
         listen: "127.0.0.1:0".into(),

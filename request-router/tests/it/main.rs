@@ -13,6 +13,7 @@ mod bulk;
 mod console;
 mod listing;
 mod messages;
+mod openapi;
 mod operations;
 mod origins;
 mod permissions;

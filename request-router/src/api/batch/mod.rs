@@ -34,6 +34,7 @@ use super::call::Call;
 use super::kv::write::InFlight;
 use crate::limits::{BATCH_BODY_BYTES_MAX, BATCH_WHOLE_BYTES_MAX};
 use crate::openapi::documents::{BatchAnswerLine, BatchLine};
+use crate::openapi::headers::{DigestHeaders, RepeatedHeader, TimeoutHeader};
 use crate::operations::Operation;
 use crate::request::accept::{Accept, not_acceptable};
 use crate::request::{bad_header, digest, headers};
@@ -82,12 +83,6 @@ struct BatchHeaders {
     /// each write is applied once.
     #[param(rename = "Idempotency-Key")]
     idempotency_key: Option<String>,
-    /// As `timeout_ms`; both must agree.
-    #[param(rename = "X-Atoll-Timeout-Ms", minimum = 1, maximum = 60000)]
-    timeout_ms: Option<u32>,
-    /// `sha-256=:…:` or `sha-512=:…:` of the body. A body that does not match is refused.
-    #[param(rename = "Content-Digest")]
-    content_digest: Option<String>,
 }
 
 /// Do many operations
@@ -96,7 +91,7 @@ struct BatchHeaders {
 /// order, with the status of the single request. Nothing is atomic, and the order of execution is
 /// open, so each key may be named once. The schemas are those of one line.
 #[utoipa::path(post, operation_id = "batch", path = "/v1/batch", tag = "objects",
-    params(BatchQuery, BatchHeaders),
+    params(BatchQuery, BatchHeaders, TimeoutHeader, DigestHeaders, RepeatedHeader),
     request_body(content = BatchLine, content_type = "application/x-ndjson",
         description = "At most 1,000 lines and 16 MiB"),
     responses(

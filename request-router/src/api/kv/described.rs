@@ -63,9 +63,6 @@ pub(super) struct ReadHeaders {
     /// the versions that the client has seen.
     #[param(rename = "X-Atoll-Context")]
     context: Option<String>,
-    /// As `timeout_ms`; both must agree.
-    #[param(rename = "X-Atoll-Timeout-Ms", minimum = 1, maximum = 60000)]
-    timeout_ms: Option<u32>,
 }
 
 /// Query parameters of every write.
@@ -122,9 +119,6 @@ pub(super) struct WriteHeaders {
     /// Up to 255 characters that name this write: repetitions with the same key are applied once.
     #[param(rename = "Idempotency-Key")]
     idempotency_key: Option<String>,
-    /// As `timeout_ms`; both must agree.
-    #[param(rename = "X-Atoll-Timeout-Ms", minimum = 1, maximum = 60000)]
-    timeout_ms: Option<u32>,
 }
 
 /// Headers of writes to a key that the client names.
@@ -158,8 +152,4 @@ pub(super) struct ValueHeaders {
     /// `ttl_s` or the bucket sets another.
     #[param(rename = "X-Atoll-Expires-At")]
     expires_at: Option<String>,
-    /// `sha-256=:…:` or `sha-512=:…:` of the body. A body that does not match is refused.
-    /// `Content-MD5` and `Repr-Digest` do the same.
-    #[param(rename = "Content-Digest")]
-    content_digest: Option<String>,
 }

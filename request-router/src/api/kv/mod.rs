@@ -19,6 +19,8 @@ use described::{
 
 use super::call::Call;
 use crate::answer::siblings::Siblings;
+use crate::openapi::changes::{Change, TypedValue};
+use crate::openapi::headers::{DigestHeaders, RepeatedHeader, TimeoutHeader};
 use crate::state::App;
 
 /// Read an object
@@ -26,9 +28,11 @@ use crate::state::App;
 /// One value is answered as it was stored. Several siblings are answered as a JSON document, or as
 /// `multipart/mixed` if `Accept` asks for it.
 #[utoipa::path(get, operation_id = "get_object", path = "/v1/kv/{bucket}/{key}", tag = "objects",
-    params(ObjectPath, ReadQuery, ReadHeaders),
+    params(ObjectPath, ReadQuery, ReadHeaders, TimeoutHeader),
     responses(
-        (status = 200, description = "The value as it was stored", content_type = "application/octet-stream"),
+        (status = 200, description = "The value as it was stored, with its content type. With \
+            X-Atoll-Type it is the JSON of a TypedValue, or with as_change of a Change",
+            content(("application/octet-stream"), ("*/*"))),
         (status = 300, description = "Several siblings", content(
             (Siblings = "application/json"), (String = "multipart/mixed"))),
         (status = 304, description = "The client has this version set, by If-None-Match or watch"),
@@ -50,7 +54,7 @@ pub async fn get(State(app): State<App>, request: Request) -> Response {
 ///
 /// As GET, without the body.
 #[utoipa::path(head, operation_id = "head_object", path = "/v1/kv/{bucket}/{key}", tag = "objects",
-    params(ObjectPath, ReadQuery, ReadHeaders),
+    params(ObjectPath, ReadQuery, ReadHeaders, TimeoutHeader),
     responses(
         (status = 200, description = "There is one value"),
         (status = 300, description = "Several siblings"),
@@ -73,7 +77,7 @@ pub async fn head(state: State<App>, request: Request) -> Response {
 #[utoipa::path(put, operation_id = "put_object", path = "/v1/kv/{bucket}/{key}", tag = "objects",
     params(ObjectPath, WriteQuery, ValueQuery,
         ("return_body" = Option<bool>, Query, description = "Answer with the resulting versions."),
-        KeyHeaders, WriteHeaders, ValueHeaders),
+        KeyHeaders, WriteHeaders, TimeoutHeader, ValueHeaders, DigestHeaders, RepeatedHeader),
     request_body(content = Vec<u8>, content_type = "application/octet-stream",
         description = "At most 1 MiB; the Content-Type is stored with it"),
     responses(
@@ -102,12 +106,12 @@ pub async fn put(State(app): State<App>, request: Request) -> Response {
 #[utoipa::path(post, operation_id = "change_object", path = "/v1/kv/{bucket}/{key}", tag = "objects",
     params(ObjectPath, WriteQuery, ChangeQuery, ValueQuery,
         ("return_body" = Option<bool>, Query, description = "Answer with the new value."),
-        KeyHeaders, WriteHeaders),
-    request_body(content = Object,
-        description = "{\"increment\":1}, {\"add\":[…],\"remove\":[…]}, {\"set\":…} or {\"update\":{field:change},\"drop\":[…]}"),
+        KeyHeaders, WriteHeaders, TimeoutHeader, DigestHeaders, RepeatedHeader),
+    request_body(content = Change),
     responses(
-        (status = 200, description = "return_body: the new value", content_type = "application/json"),
-        (status = 204, description = "Changed"),
+        (status = 200, description = "return_body: the new value", body = TypedValue),
+        (status = 204, description = "Changed. With return_body: there is no value"),
+        (status = 300, description = "return_body: a concurrent put has left siblings", body = Siblings),
         (status = 400, description = "Malformed request; nothing happened"),
         (status = 409, description = "wrong_type, or a counter would overflow; nothing happened"),
         (status = 412, description = "The condition does not hold"),
@@ -128,10 +132,11 @@ pub async fn change(State(app): State<App>, request: Request) -> Response {
 /// The value stays as it is. A touch never undoes a delete or a newer write. It is for counters, sets,
 /// registers and maps, and for plain values in `lww` buckets.
 #[utoipa::path(patch, operation_id = "touch_object", path = "/v1/kv/{bucket}/{key}", tag = "objects",
-    params(ObjectPath, WriteQuery, TouchQuery, KeyHeaders, WriteHeaders),
+    params(ObjectPath, WriteQuery, TouchQuery, KeyHeaders, WriteHeaders, TimeoutHeader, RepeatedHeader),
     responses(
         (status = 200, description = "return_body: the value", content_type = "application/octet-stream"),
         (status = 204, description = "The expiry is set"),
+        (status = 300, description = "return_body: a concurrent put has left siblings", body = Siblings),
         (status = 400, description = "Malformed request; nothing happened"),
         (status = 404, description = "There is no value"),
         (status = 409, description = "wrong_type: a plain value in a bucket of siblings"),
@@ -151,7 +156,7 @@ pub async fn touch(State(app): State<App>, request: Request) -> Response {
 /// With a context, it deletes the versions that the context covers. Without one, it deletes the
 /// versions that the coordinator sees. Deleting an absent key is no error.
 #[utoipa::path(delete, operation_id = "delete_object", path = "/v1/kv/{bucket}/{key}", tag = "objects",
-    params(ObjectPath, WriteQuery, KeyHeaders, WriteHeaders),
+    params(ObjectPath, WriteQuery, KeyHeaders, WriteHeaders, TimeoutHeader, RepeatedHeader),
     responses(
         (status = 204, description = "Deleted; the new context is in X-Atoll-Context"),
         (status = 400, description = "Malformed request; nothing happened"),
@@ -170,7 +175,8 @@ pub async fn delete(State(app): State<App>, request: Request) -> Response {
 /// The key is a UUID version 7. With an Idempotency-Key it is derived from that header, so that a
 /// retry does not create a second object.
 #[utoipa::path(post, operation_id = "create_object", path = "/v1/kv/{bucket}", tag = "objects",
-    params(BucketPath, WriteQuery, ValueQuery, WriteHeaders, ValueHeaders),
+    params(BucketPath, WriteQuery, ValueQuery, WriteHeaders, TimeoutHeader, ValueHeaders,
+        DigestHeaders, RepeatedHeader),
     request_body(content = Vec<u8>, content_type = "application/octet-stream",
         description = "At most 1 MiB; the Content-Type is stored with it"),
     responses(

@@ -69,6 +69,8 @@ pub async fn keys(State(app): State<App>, request: Request) -> Response {
 
 /// Read or merge records in this region
 #[utoipa::path(post, operation_id = "link_records", path = "/v1/link/records", tag = "regions",
+    params(("X-Atoll-Background" = Option<String>, Header,
+        description = "Present if the request is part of a comparison, which yields to clients.")),
     request_body(content = Vec<u8>, content_type = "application/vnd.atoll.frame"), responses(
         (status = 200, description = "A result for each", content_type = "application/vnd.atoll.frame"),
         (status = 409, description = "The caller's cluster is not linked")))]

@@ -27,6 +27,7 @@ use crate::api::call::Call;
 use crate::api::fresh_json;
 use crate::listing;
 use crate::openapi::documents::ListingLine;
+use crate::openapi::headers::TimeoutHeader;
 use crate::refused::Refused;
 use crate::request::accept::{Accept, JSON, not_acceptable};
 use crate::request::list::ListParams;
@@ -101,7 +102,7 @@ impl KeysPage {
 /// `Accept: application/x-ndjson` one answer has all pages: a line `{"key":…}` for each key, and
 /// `{"done":true}` at the end.
 #[utoipa::path(get, operation_id = "list_keys", path = "/v1/kv/{bucket}", tag = "objects",
-    params(BucketPath, ListQuery),
+    params(BucketPath, ListQuery, TimeoutHeader),
     responses(
         (status = 200, description = "A page of keys", content(
             (KeysPage = "application/json"), (ListingLine = "application/x-ndjson"))),
