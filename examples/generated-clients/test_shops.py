@@ -1,0 +1,174 @@
+"""The shops for Go and Java, built with the commands of docs/generated-clients.md, behind proxies that fail."""
+
+import contextlib
+import json
+import re
+import shutil
+import subprocess
+import threading
+import uuid
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from urllib.parse import quote
+
+import httpx
+import pytest
+from cluster import PATIENCE, Cluster
+from document import Document
+
+HERE = Path(__file__).parent
+PAGE = (HERE / "../../docs/generated-clients.md").read_text()
+OUTPUT = """\
+added: 2 books, 0 pens
+added: 2 books, 3 pens
+added in another tab: 2 books, 4 pens
+removed: 2 books, 1 pens
+logged in: [ff0022]
+renewed: [ff0022]
+logged out: []
+renewed: []
+"""
+CALLS = 12
+
+# What a proxy sends in place of a response. It gets the number of the request, counted over all proxies.
+Fault = Callable[[int, bytes], bytes]
+LOST = b""
+
+
+def reply(status: int, body: str = "", media_type: str = "text/html") -> bytes:
+    return f"HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Type: {media_type}\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode()
+
+
+def problem(status: int, code: str, outcome: str) -> bytes:
+    return reply(status, json.dumps({"code": code, "detail": "", "outcome": outcome, "retryable": True}), "application/problem+json")
+
+
+def blocks(language: str) -> list[str]:
+    return re.findall(rf"^```{language}\n(.*?)^```", PAGE, re.MULTILINE | re.DOTALL)
+
+
+def shell(script: str, folder: Path) -> None:
+    subprocess.run(["bash", "-euo", "pipefail", "-c", script], cwd=folder, check=True)
+
+
+@dataclass
+class Run:
+    process: subprocess.CompletedProcess[str]
+    # The responses of the routers, with their requests.
+    traffic: list[httpx.Response]
+
+
+@contextlib.contextmanager
+def proxy(router: str, fault: Fault, traffic: list[httpx.Response]) -> Iterator[str]:
+    """Passes every request on, so a failed write has always been applied."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def forward(self) -> None:
+            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            response = client.send(httpx.Request(self.command, router + self.path, headers=self.headers.items(), content=body))
+            traffic.append(response)
+            head = "".join(f"{name}: {value}\r\n" for name, value in response.headers.items())
+            real = f"HTTP/1.1 {response.status_code} X\r\nConnection: close\r\n{head}\r\n".encode() + response.content
+            self.wfile.write(fault(len(traffic) - 1, real))
+
+        do_GET = do_PUT = do_POST = do_PATCH = do_DELETE = forward
+
+    with httpx.Client(trust_env=False, timeout=2 * PATIENCE) as client, ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}"
+        finally:
+            server.shutdown()
+
+
+Shop = Callable[[str, Fault], Run]
+
+
+@pytest.fixture(scope="module", params=["go", "java"])
+def shop(request: pytest.FixtureRequest, cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Shop:
+    folder = tmp_path_factory.mktemp("shop") / request.param
+    shutil.copytree(HERE / request.param, folder, ignore=shutil.ignore_patterns("atoll", "target"))
+    go, java = (block.replace("localhost:7700", cluster.endpoints[0]) for block in blocks("sh"))
+    if request.param == "go":
+        shell("command -v go || { apt-get update -qq && apt-get install -qqy golang-go; }", folder)
+        shell(f'{go}\ngo vet .\ntest -z "$(gofmt -l ./*.go)"', folder)
+        command = ["./shop"]
+    else:
+        shell("command -v mvn && command -v javac || { apt-get update -qq && apt-get install -qqy maven default-jdk-headless; }", folder)
+        shell(f"{java}\nmvn -B -q dependency:build-classpath -Dmdep.outputFile=classpath", folder)
+        classpath = f"target/classes:{(folder / 'classpath').read_text()}"
+        shell(f"javac -Xlint:all -Werror -d linted -cp {classpath} src/main/java/shop/*.java", folder)
+        command = ["java", "-XX:TieredStopAtLevel=1", "-cp", classpath, "shop.Main"]
+
+    def run(key: str, fault: Fault) -> Run:
+        traffic: list[httpx.Response] = []
+        with contextlib.ExitStack() as stack:
+            endpoints = [stack.enter_context(proxy(router, fault, traffic)) for router in cluster.endpoints]
+            return Run(subprocess.run([*command, *endpoints], cwd=folder, input=key, capture_output=True, encoding="utf-8", check=False), traffic)
+
+    return run
+
+
+def cart(http: httpx.Client, key: str) -> object:
+    return http.get(f"/v1/kv/carts/{quote(key, safe='')}").json()
+
+
+def test_the_page_shows_the_code_that_runs() -> None:
+    for language, pattern in ("go", "go/*.go"), ("java", "java/src/main/java/shop/*.java"):
+        source = "".join(path.read_text() for path in HERE.glob(pattern)).split()
+        assert blocks(language)
+        for block in blocks(language):
+            assert " ".join(block.split()) in " ".join(source)
+
+
+@pytest.mark.parametrize("name", ["bob", "/eu/../a b//Zoë 東京 🛒+%2F?#&;"])
+def test_a_cart_and_a_session(shop: Shop, http: httpx.Client, document: Document, name: str) -> None:
+    key = f"{name}{uuid.uuid4()}"
+    run = shop(key, lambda _, real: real)
+    assert run.process.stdout == OUTPUT, run.process.stderr
+    assert cart(http, key) == {"book": 2, "pen": 1}
+    for response in run.traffic:
+        document.check(response)
+    logged_in, renewed = (response.headers["x-atoll-expires-at"] for response in run.traffic if "x-atoll-expires-at" in response.headers)
+    assert logged_in < renewed
+
+
+@pytest.mark.parametrize(
+    "failure",
+    [lambda _: LOST, lambda real: real[:-2], lambda _: reply(502), lambda _: problem(503, "overloaded", "not_applied")],
+    ids=["lost", "cut off", "502", "overloaded"],
+)
+def test_a_retried_write_counts_once(shop: Shop, http: httpx.Client, failure: Callable[[bytes], bytes]) -> None:
+    key = str(uuid.uuid4())
+    run = shop(key, lambda number, real: real if number % 2 else failure(real))
+    assert run.process.stdout == OUTPUT, run.process.stderr
+    assert cart(http, key) == {"book": 2, "pen": 1}
+    requests = [response.request for response in run.traffic]
+    assert len(requests) == 2 * CALLS
+    for first, retry in zip(requests[::2], requests[1::2], strict=True):
+        assert first.url.port != retry.url.port
+        if first.method != "GET":
+            assert first.headers["idempotency-key"] == retry.headers["idempotency-key"]
+            assert (first.headers["x-atoll-repeated"], retry.headers["x-atoll-repeated"]) == ("false", "true")
+
+
+@pytest.mark.parametrize(
+    ("failures", "error"),
+    [
+        ([LOST] * 3, "unreachable, unknown=true"),
+        ([LOST, reply(403)], "http_403, unknown=true"),
+        ([problem(503, "quorum_unavailable", "unknown")], "quorum_unavailable, unknown=true"),
+        ([problem(503, "a_later_code", "not_applied")] * 3, "a_later_code, unknown=false"),
+        ([reply(404)], "http_404, unknown=false"),
+        ([reply(200, "Please log in")], "bad_answer, unknown=true"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else str(len(value)),
+)
+def test_a_failed_write_reports_its_outcome(shop: Shop, http: httpx.Client, failures: list[bytes], error: str) -> None:
+    key = str(uuid.uuid4())
+    run = shop(key, lambda number, real: failures[number] if number < len(failures) else real)
+    assert run.process.returncode == 1 and error in run.process.stderr, run.process.stderr
+    assert len(run.traffic) == len(failures)
+    assert cart(http, key) == {"book": 2}
