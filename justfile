@@ -33,6 +33,7 @@ nightly: (sim "20000")
     tests/deploy/run pods
     tests/deploy/run crates
     tests/deploy/run clients
+    ATOLL_BINARY=target/debug/atoll examples/generated-clients/check
     tests/deploy/run proxies
     tests/deploy/run performance
 

@@ -39,6 +39,9 @@ READ = {
     ("docs/proxies.md", "haproxy"): "proxies",
     ("docs/reliability.md", "tests/chaos/run"): "reliability",
     ("helm/atoll/README.md", "yaml networkPolicy"): "chart",
+    ("docs/generated-clients.md", "go"): "generated",
+    ("docs/generated-clients.md", "java"): "generated",
+    ("docs/generated-clients.md", "sh"): "generated",
 }
 # Blocks that a test runs in its own words, with the sum of the text that it had in mind.
 TOLD = {
@@ -61,6 +64,7 @@ LEFT_OUT = {
     "performance": "takes more than half an hour: `just nightly`",
     "proxies": "takes minutes: `just nightly`",
     "reliability": "takes minutes, and a release build: `just nightly`; continuous integration runs a short form",
+    "generated": "needs Go and Maven: `just nightly`",
 }
 # Blocks that no test runs.
 NOWHERE = {
@@ -72,6 +76,7 @@ NOWHERE = {
     ("docs/sizing.md", "bytes per host"): "a formula",
     ("helm/atoll/README.md", "yaml apiVersion"): "needs cert-manager",
     ("helm/atoll/UPGRADING.md", "helm uninstall"): "needs a cluster of Kubernetes with a wrong storage class",
+    ("docs/retries.md", "text"): "pseudocode; examples/generated-clients implements it",
 }
 
 
