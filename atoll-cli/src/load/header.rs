@@ -150,6 +150,10 @@ fn why_not(
     let similar = names.iter().find(|name| name.to_lowercase() == key.to_lowercase());
     let similar = similar.map(|name| format!("; use --key '{name}'")).unwrap_or_default();
     let names = names_text(&names);
+    let is_spaced_ruler = |row: &Candidate| {
+        let text = row.cells.as_slice();
+        text.iter().all(|byte| b"- ".contains(byte)) && text.windows(4).any(|it| it == b"- --")
+    };
     let open_quotes = samples.iter().map(|rows| rows.iter().find(|row| row.has_open_quote));
     let open_quote = open_quotes.collect::<Option<Vec<_>>>().map(|rows| rows[0].line);
     match (header_line, mention, open_quote) {
@@ -162,9 +166,18 @@ fn why_not(
             "a quote in line {line} is not closed; if the header is below it, name its line with \
              --header-line"
         ),
+        _ if samples[0].iter().any(|row| row.cells.len() == 1 && is_spaced_ruler(row)) => {
+            "only blanks separate the columns of this table; export it with a separator, as in \
+             `sqlcmd -s,`"
+                .to_owned()
+        }
         _ if header.width < 2 => format!(
             "this is neither JSON nor a table (CSV, TSV) with a column {key:?}; it begins with \
              {names}{similar}; --separator names an unusual separator"
+        ),
+        _ if similar.is_empty() => format!(
+            "this is a table (CSV, TSV), but its header has no column {key:?}; its columns: \
+             {names}; if that is data, add a header line that names the columns"
         ),
         _ => format!(
             "this is a table (CSV, TSV), but its header has no column {key:?}; its columns: \
@@ -207,6 +220,24 @@ pub(super) fn named_width(row: &ByteRecord) -> usize {
 pub(super) fn is_same_header(one: &ByteRecord, other: &ByteRecord) -> bool {
     one.iter().zip(other).all(|(one, other)| name(one).eq_ignore_ascii_case(name(other)))
         && named_width(one) == named_width(other)
+}
+
+/// True if most names of the shorter row, and at least two, are also in the other one.
+pub(super) fn is_similar(one: &ByteRecord, other: &ByteRecord) -> bool {
+    let names = |row: &ByteRecord| -> HashSet<Vec<u8>> {
+        row.iter().map(name).filter(|it| !it.is_empty()).map(<[u8]>::to_ascii_lowercase).collect()
+    };
+    let (one, other) = (names(one), names(other));
+    let shared = one.intersection(&other).count();
+    shared > 1 && 2 * shared > one.len().min(other.len())
+}
+
+/// True if the line `text` resembles `header` when it is split at another separator than `own`.
+pub(super) fn has_other_separator(header: &ByteRecord, text: &[u8], own: u8) -> bool {
+    SEPARATORS.iter().filter(|it| **it != own && text.contains(it)).any(|separator| {
+        let mut rows = Rows::new(text, *separator, None, 1);
+        rows.advance().is_ok() && is_similar(header, &rows.cells)
+    })
 }
 
 /// True if a cell begins with a digit, which is common in data and rare in headers.

@@ -65,8 +65,20 @@ pub enum LineError {
     #[error("a blank stands before a quote: remove it, or keep the quotes with --quoting none")]
     BlankBeforeQuote,
     /// A row with fewer cells than the header.
-    #[error("has {0} of the header's {1} cells; if the last ones are empty, use --pad-rows")]
+    #[error(
+        "has {0} of the header's {1} cells; remove it if it is a title or a footer, or use \
+         --pad-rows if its last cells are empty"
+    )]
     FewCells(usize, usize),
+    /// The same below an empty line.
+    #[error(
+        "looks like a footer: it follows an empty line and has too few cells; if it is data, use \
+         --pad-rows --all-rows"
+    )]
+    Footer,
+    /// One of the lines over which psql spreads a row.
+    #[error("is part of a row that psql has spread over several lines; export it with psql --csv")]
+    Continued,
     /// A row with more cells than the header.
     #[error("has {0} cells, the header has {1}: a cell with the separator needs quotes")]
     ManyCells(usize, usize),
@@ -105,6 +117,16 @@ pub(super) enum Warning {
     HeaderStored,
     #[error("stored, but looks like a row of totals")]
     TotalStored,
+    #[error(
+        "stored, but has the first key with letters, so it may be a title, a header or a row of totals"
+    )]
+    KeyUnlike,
+    #[error(
+        "the row above this repeated header was stored, but has empty cells and may be a title"
+    )]
+    TitleStored,
+    #[error("too few cells; --pad-rows stored the missing ones as empty strings")]
+    Padded,
     #[error("more cells than the header; the extra ones are empty and were left out")]
     ExtraCells,
     #[error("a cell after the last named column was stored as \"column N\", by its position")]

@@ -45,6 +45,8 @@ pub(super) enum Cause {
     Passing,
     /// This line is wrong, or its key's present value is in the way.
     Line,
+    /// This line is not in UTF-8, although those before it may be.
+    Encoding,
     /// Other lines would fail alike: the API key or an option is refused.
     Command,
 }
@@ -219,18 +221,27 @@ impl Counts {
 
     /// Says how to go on with `line`, if that can help.
     fn advice(&self, line: u64, ending: &Ending) -> String {
+        let cause = self.failures.get(&line).map(|(.., cause)| *cause);
         let go_on = match self.stored {
-            0 => "run it again".to_owned(),
+            0 if cause != Some(Cause::Encoding) => "run it again".to_owned(),
             _ => format!("go on with --start-line {line}"),
         };
-        match (self.failures.get(&line).map(|(.., cause)| *cause), ending) {
+        match (cause, ending) {
             (Some(Cause::Passing), _) => format!("stopped: {go_on}, or use --keep-going"),
             (Some(Cause::Line), _) => {
                 format!(
                     "stopped: fix line {line} and {go_on}, or skip such lines with --keep-going"
                 )
             }
+            (Some(Cause::Encoding), _) => format!(
+                "stopped: {go_on} and --encoding windows-1252 (or the true encoding; remove any \
+                 byte-order mark first), or skip such lines with --keep-going"
+            ),
             (Some(Cause::Command), _) => format!("stopped at line {line}"),
+            // The reason has better advice.
+            (None, Ending::Broken(reason)) if reason.contains("--start-line") => {
+                "stopped".to_owned()
+            }
             (None, Ending::Broken(_)) => format!("stopped: fix the file and {go_on}"),
             (None, _) => format!("stopped: {go_on}"),
         }
@@ -329,6 +340,17 @@ mod tests {
             let expected = format!("1 line was not stored; stopped{advice}");
             assert!(message.starts_with(&expected), "{message}");
         }
+    }
+
+    #[test]
+    fn the_advice_names_all_options_that_are_needed() {
+        let mut counts = Counts { last_line: 2, stored: 1, ..Counts::default() };
+        let reason = "use --all-rows --start-line 3";
+        let message = counts.failure(&Ending::Broken(reason.to_owned())).unwrap().message;
+        assert_eq!(message, format!("{reason}; stopped"));
+        counts.add_failure(3, String::new(), exit::FAILURE, Cause::Encoding);
+        let message = counts.failure(&Ending::Stopped).unwrap().message;
+        assert!(message.contains("--start-line 3 and --encoding windows-1252"), "{message}");
     }
 
     #[test]

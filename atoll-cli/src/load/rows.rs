@@ -94,6 +94,21 @@ impl<R: Read> Rows<R> {
         !self.has_quoting || self.cells.iter().all(is_same)
     }
 
+    /// Makes each `\|` of the current row a `|` within a cell, as in Markdown.
+    pub(super) fn unescape_bars(&mut self) {
+        let (mut cells, mut joined) = (ByteRecord::new(), Vec::new());
+        for (cell, place) in self.cells.iter().zip(1..) {
+            joined.extend_from_slice(cell);
+            if place < self.cells.len() && joined.pop_if(|last| *last == b'\\').is_some() {
+                joined.push(b'|');
+            } else {
+                cells.push_field(&joined);
+                joined.clear();
+            }
+        }
+        self.cells = cells;
+    }
+
     fn count_line_ends(&mut self, bytes: &[u8]) {
         for byte in bytes {
             self.line_ends += u64::from(is_line_end(byte) && [self.last_byte, *byte] != *b"\r\n");

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_client::{BucketProps, Client, Reconciliation};
+use encoding_rs::UTF_8;
 use indicatif::ProgressBar;
 use tokio::sync::{Mutex, mpsc};
 use tokio::task::JoinSet;
 
 use super::args::{Import, Load, Options};
 use super::lane::{Job, Lane};
+use super::line::LineError;
 use super::report::{Cause, Counts, Ending};
 use super::source::{Entry, Item, Meaning, Source};
 use crate::cmd::confirm::Interrupt;
@@ -174,7 +176,11 @@ async fn deal(
             }
             Item::Bad(number, error) => {
                 counts.last_line = number;
-                counts.add_failure(number, error.to_string(), exit::FAILURE, Cause::Line);
+                let reason =
+                    if let LineError::Spanning(inner, _) = &error { inner } else { &error };
+                let is_encoding = *reason == LineError::Encoding(UTF_8);
+                let cause = if is_encoding { Cause::Encoding } else { Cause::Line };
+                counts.add_failure(number, error.to_string(), exit::FAILURE, cause);
             }
             Item::End(lines) => {
                 counts.last_line = lines;

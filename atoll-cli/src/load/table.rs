@@ -6,7 +6,6 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashSet;
 use std::io::{self, Read};
 
 use csv::ByteRecord;
@@ -15,7 +14,10 @@ use encoding_rs::Encoding;
 use serde::Serializer;
 
 use super::args::{Quoting, TableOptions};
-use super::header::{columns, has_number, is_same_header, name, named_width};
+use super::decode::was_utf8;
+use super::header::{
+    columns, has_number, has_other_separator, is_same_header, is_similar, name, named_width,
+};
 use super::line::{Line, LineError, Next, Records, Warning, invalid, names_text};
 use super::rows::Rows;
 
@@ -24,6 +26,16 @@ const RULER_BYTES: &[u8] = b"-=_`+:| ";
 
 /// Keys that spreadsheets give to a row of sums.
 const TOTALS: [&str; 5] = ["total", "total:", "totals", "subtotal", "grand total"];
+
+/// The kind of line below a header. It tells which program has written the table.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ruler {
+    Absent,
+    Markdown,
+    /// The aligned format of psql, with so many characters in a line.
+    Psql(usize),
+    Other,
+}
 
 /// The rows below a header. Each has the number of the line that it begins on.
 pub(super) struct Table<R> {
@@ -38,10 +50,18 @@ pub(super) struct Table<R> {
     key_column: usize,
     /// True if blanks align the cells, and so are no part of them.
     is_padded: bool,
-    /// True for TSV with an unquoted header: its writer may not know quoting.
+    /// True for an unquoted header with tabs or `|`: its writer may not know quoting.
     may_be_unquoted: bool,
-    /// Whether a ruler follows the header. `None` before the first row.
-    has_ruler: Option<bool>,
+    /// The ruler that follows the header. `None` before the first row.
+    ruler: Option<Ruler>,
+    /// True if the last row goes on in the next line.
+    is_continued: bool,
+    /// The last line that was not empty.
+    last_filled: u64,
+    /// True if the last stored row had an empty cell.
+    was_sparse: bool,
+    /// Whether a stored key had letters. `None` before the first key.
+    had_letters: Option<bool>,
     warnings: Vec<Warning>,
 }
 
@@ -69,11 +89,14 @@ impl<R: Read> Table<R> {
         let key_column = columns.iter().position(|name| name == key);
         let key_column = key_column.ok_or_else(|| refused(LineError::Quote))?;
         let width = named_width(&header).max(key_column + 1);
-        let is_tsv = rows.separator == b'\t';
+        if was_utf8(header.as_slice(), encoding) {
+            notes.push(format!("line {line}: {}", Warning::Utf8));
+        }
         let mut table = Self {
             is_padded: width > 1
                 && header.iter().take(width).skip(1).all(|it| it.starts_with(b" ")),
-            may_be_unquoted: is_tsv && options.quoting.is_none() && !rows.text.contains(&b'"'),
+            may_be_unquoted: b"\t|".contains(&rows.separator) && !rows.text.contains(&b'"'),
+            last_filled: rows.last_line(),
             rows,
             options,
             encoding,
@@ -81,7 +104,10 @@ impl<R: Read> Table<R> {
             columns,
             width,
             key_column,
-            has_ruler: None,
+            ruler: None,
+            is_continued: false,
+            was_sparse: false,
+            had_letters: None,
             warnings: Vec::new(),
         };
         if table.rows.last_line() > line {
@@ -122,10 +148,29 @@ impl<R: Read> Table<R> {
         let is_needlessly_quoted =
             |cell: &[u8]| matches!(cell, [b'"', text @ .., b'"'] if !text.contains(&b'"'));
         let cells = || self.rows.lines().flat_map(|line| line.split(|byte| *byte == separator));
-        if self.may_be_unquoted && cells().any(is_needlessly_quoted) {
+        // Programs that draw rulers never quote.
+        if (self.may_be_unquoted && cells().any(is_needlessly_quoted))
+            || (self.has_ruler() && cells().any(|cell| cell.starts_with(b"\"")))
+        {
             self.warnings.push(Warning::QuotesRemoved);
         }
         Ok(())
+    }
+
+    fn has_ruler(&self) -> bool {
+        self.ruler.is_some_and(|ruler| ruler != Ruler::Absent)
+    }
+
+    /// True if the current line is a part of a row. Where a cell goes on in the next line, psql
+    /// writes `+` or `.` in place of the blank that ends the cell.
+    fn is_fragment(&mut self) -> bool {
+        let Some(Ruler::Psql(width)) = self.ruler else { return false };
+        let text = String::from_utf8_lossy(&self.rows.text);
+        let has_mark = |text: &str| text.ends_with(['+', '.']);
+        let goes_on = self.rows.cells.len() == self.header.len()
+            && (text.rsplit('|').skip(1).any(has_mark)
+                || (has_mark(&text) && display_width(&text) == width));
+        std::mem::replace(&mut self.is_continued, goes_on) || goes_on
     }
 
     /// True if the current row is a ruler, or a count such as `(3 rows)`, and is to be skipped.
@@ -134,17 +179,22 @@ impl<R: Read> Table<R> {
         let is_ruler = text.iter().all(|byte| *byte == separator || RULER_BYTES.contains(byte))
             && text.iter().any(|byte| b"-=_`".contains(byte));
         let is_long = is_ruler && text.windows(2).any(|two| matches!(two, b"--" | b"=="));
-        let is_count = text.strip_prefix(b"(").is_some_and(|rest| {
-            let words = &rest[rest.iter().take_while(|byte| byte.is_ascii_digit()).count()..];
-            matches!(words, b" row)" | b" rows)" | b" row affected)" | b" rows affected)")
-        });
-        let is_drawn = match self.has_ruler {
+        let is_count = self.rows.cells.len() == 1 && is_row_count(text);
+        let is_drawn = match self.ruler {
             _ if self.rows.cells.len() < self.width => is_ruler || is_count,
             None => is_long || (is_ruler && separator == b'|'),
-            Some(has_ruler) => has_ruler && (is_long || is_count),
+            Some(ruler) => ruler != Ruler::Absent && (is_long || is_count),
         };
-        if self.has_ruler.is_none() {
-            self.has_ruler = Some(is_drawn);
+        if self.ruler.is_none() {
+            let has = |bytes: &[u8]| text.iter().any(|byte| bytes.contains(byte));
+            let is_centered = self.header.iter().any(|cell| matches!(cell, [b' ', .., b' ']));
+            self.ruler = Some(match text {
+                _ if !is_drawn => Ruler::Absent,
+                [b'|', ..] => Ruler::Markdown,
+                _ if has(b"|") && has(b": ") => Ruler::Markdown,
+                _ if is_centered && (has(b"+") || self.width == 1) => Ruler::Psql(text.len()),
+                _ => Ruler::Other,
+            });
             self.is_padded |= is_drawn && self.header.iter().any(|cell| cell.trim_ascii() != cell);
         }
         if is_ruler || is_count {
@@ -160,33 +210,23 @@ impl<R: Read> Table<R> {
         let key = self.columns[self.key_column].as_bytes();
         if self.width > 1 && is_same_header(&self.header, cells) {
             self.warnings.push(Warning::HeaderSkipped);
+            self.warnings
+                .extend(std::mem::take(&mut self.was_sparse).then_some(Warning::TitleStored));
             return Ok(true);
         }
         if !cells.iter().any(|cell| name(cell).eq_ignore_ascii_case(key)) {
             return Ok(false);
         }
-        let names = |row: &ByteRecord| -> HashSet<Vec<u8>> {
-            row.iter()
-                .map(name)
-                .filter(|it| !it.is_empty())
-                .map(<[u8]>::to_ascii_lowercase)
-                .collect()
-        };
-        let (old, new) = (names(&self.header), names(cells));
-        let shared = old.intersection(&new).count();
-        let is_similar = shared > 1 && 2 * shared > old.len().min(new.len());
+        let is_similar = is_similar(&self.header, cells);
         if is_similar && (!has_number(cells) || has_number(&self.header)) {
-            return Err(invalid(format!(
-                "a second header in line {number} has other columns, or another order; load the \
-                 rows below it with --header-line {number}, or if it is data, use --all-rows"
-            )));
+            return Err(second_header(number, "other columns, or another order", "--all-rows"));
         }
         self.warnings.extend((is_similar || !has_number(cells)).then_some(Warning::HeaderStored));
         Ok(false)
     }
 
     /// The cells of the current row: at least one for each named column.
-    fn cells(&self) -> Result<Vec<&str>, LineError> {
+    fn cells(&self, follows_gap: bool) -> Result<Vec<&str>, LineError> {
         let cells = self.rows.cells.iter().map(|cell| {
             let text = str::from_utf8(cell).map_err(|_| LineError::Encoding(self.encoding))?;
             let is_quoted = text.starts_with(' ') && text.trim_start().starts_with('"');
@@ -197,6 +237,9 @@ impl<R: Read> Table<R> {
         });
         let mut cells = cells.collect::<Result<Vec<_>, _>>()?;
         let (count, wanted) = (cells.len(), self.header.len());
+        if count < self.width && follows_gap && !self.options.all_rows {
+            return Err(LineError::Footer);
+        }
         if count < self.width && !self.options.pad_rows {
             return Err(LineError::FewCells(count, self.width));
         }
@@ -208,10 +251,13 @@ impl<R: Read> Table<R> {
     }
 
     /// The current row as JSON.
-    fn object(&mut self) -> Result<Vec<u8>, LineError> {
-        let cells = self.cells()?;
+    fn object(&mut self, follows_gap: bool) -> Result<Vec<u8>, LineError> {
+        if self.ruler == Some(Ruler::Markdown) {
+            self.rows.unescape_bars();
+        }
+        let cells = self.cells(follows_gap)?;
         // The left border of a drawn table is no column.
-        let has_border = self.has_ruler == Some(true) && self.rows.text.starts_with(b"|");
+        let has_border = self.has_ruler() && self.rows.text.starts_with(b"|");
         let is_field = |(at, (_, cell)): &(usize, (&String, &&str))| {
             let is_border = has_border && *at == 0 && name(&self.header[0]).is_empty();
             (*at < self.width && !is_border) || !cell.trim().is_empty()
@@ -223,7 +269,13 @@ impl<R: Read> Table<R> {
         let key = cells[self.key_column].trim();
         let is_total =
             !self.options.all_rows && TOTALS.iter().any(|it| key.eq_ignore_ascii_case(it));
+        let has_letters = key.contains(char::is_alphabetic);
+        let is_unlike = has_letters && self.had_letters == Some(false) && !self.options.all_rows;
+        let mut named = self.header.iter().zip(&cells).filter(|(it, _)| !name(it).is_empty());
+        let is_sparse = named.any(|(_, cell)| cell.is_empty());
         let doubts = [
+            (self.rows.cells.len() < self.width, Warning::Padded),
+            (is_unlike && !is_total, Warning::KeyUnlike),
             (cells.len() > self.header.len(), Warning::ExtraCells),
             (
                 cells[self.width..].iter().any(|cell| !cell.trim().is_empty()),
@@ -231,6 +283,8 @@ impl<R: Read> Table<R> {
             ),
             (is_total, Warning::TotalStored),
         ];
+        self.was_sparse = is_sparse;
+        self.had_letters = Some(has_letters || self.had_letters == Some(true));
         self.warnings.extend(doubts.into_iter().filter_map(|(is, warning)| is.then_some(warning)));
         if json.len() > VALUE_BYTES_MAX { Err(LineError::TooLong) } else { Ok(json) }
     }
@@ -245,14 +299,47 @@ impl<R: Read> Table<R> {
     }
 }
 
+/// The columns that `text` takes in a terminal.
+fn display_width(text: &str) -> usize {
+    comfy_table::Table::new().add_row([text]).column_max_content_widths()[0].into()
+}
+
+/// True for `(3 rows)` in any language, and for `3 rows in set (0.01 sec)`.
+fn is_row_count(text: &[u8]) -> bool {
+    let (text, end) = text.strip_prefix(b"(").map_or((text, " sec)"), |rest| (rest, ")"));
+    let digits = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
+    digits > 0 && text[digits..].starts_with(b" ") && text.ends_with(end.as_bytes())
+}
+
+fn second_header(number: u64, difference: &str, as_data: &str) -> io::Error {
+    invalid(format!(
+        "a second header in line {number} has {difference}; load the rows below it with \
+         --header-line {number}, or if it is data, with {as_data} --start-line {number}"
+    ))
+}
+
 impl<R: Read> Records for Table<R> {
     fn next_record(&mut self) -> io::Result<Next> {
         self.warnings.clear();
         let Some(number) = self.rows.advance()? else { return Ok(Next::End) };
+        let follows_gap = number > self.last_filled + 1;
+        let is_blank = self.rows.cells.as_slice().trim_ascii().is_empty();
+        if !is_blank {
+            self.last_filled = self.rows.last_line();
+        }
+        if !self.options.all_rows
+            && self.rows.cells.len() < self.width
+            && has_other_separator(&self.header, &self.rows.text, self.rows.separator)
+        {
+            return Err(second_header(number, "another separator", "--pad-rows --all-rows"));
+        }
+        if self.is_fragment() {
+            return Ok(self.refuse(number, LineError::Continued));
+        }
         if let Err(error) = self.check_quotes() {
             return Ok(self.refuse(number, error));
         }
-        if self.rows.cells.as_slice().trim_ascii().is_empty() {
+        if is_blank {
             return Ok(Next::Blank(number));
         }
         if !self.options.all_rows && self.skips_ruler() {
@@ -261,7 +348,7 @@ impl<R: Read> Records for Table<R> {
         if !self.options.all_rows && self.skips_header(number)? {
             return Ok(Next::Header(number));
         }
-        Ok(match self.object() {
+        Ok(match self.object(follows_gap) {
             Ok(json) => Next::Line(Line { number, bytes: json.into() }),
             Err(error) => self.refuse(number, error),
         })

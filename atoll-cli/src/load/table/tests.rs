@@ -104,7 +104,7 @@ fn rows_of_another_length_are_reported() {
         ],
     );
     let padded = TableOptions { pad_rows: true, ..plain() };
-    check(padded, &[("id,v,w\n1\n2,a,b,c", &["2 {id:1,v:,w:}", "3 has 4 cells…"])]);
+    check(padded, &[("id,v,w\n1\n2,a,b,c", &["2 {id:1,v:,w:} Padded", "3 has 4 cells…"])]);
 }
 
 #[test]
@@ -141,14 +141,14 @@ fn rows_do_not_vanish_between_two_quotes() {
     );
     let rows = ["2 {id:1,v:'a,w:x}", "3 {id:2,v:b,w:y}", "4 {id:3,v:7',w:z}"];
     check(TableOptions { quoting: Some(Quoting::None), ..plain() }, &[(tsv, &rows), (&csv, &rows)]);
-    let ragged = ("id,v,w\n1,\"a\n2,7\"", &["2 {id:1,v:a~2,7,w:} EnclosedRows"][..]);
+    let ragged = ("id,v,w\n1,\"a\n2,7\"", &["2 {id:1,v:a~2,7,w:} EnclosedRows Padded"][..]);
     check(TableOptions { pad_rows: true, ..plain() }, &[ragged]);
     let cell = ["2 {id:1,v:a\\tx~2\\tb\\ty~3\\t7,w:z}"];
     check(TableOptions { quoting: Some(Quoting::Csv), ..plain() }, &[(tsv, &cell)]);
 }
 
 #[test]
-fn quotes_in_tsv_are_not_removed_silently() {
+fn quotes_in_dumps_are_not_removed_silently() {
     check(
         plain(),
         &[
@@ -156,6 +156,8 @@ fn quotes_in_tsv_are_not_removed_silently() {
             ("id\tv\n1\t\"a \"\"b\"\"\"", &["2 {id:1,v:a 'b'}"]),
             ("\"id\"\t\"v\"\n1\t\"a\"", &["2 {id:1,v:a}"]),
             ("id,v\n1,\"a\"", &["2 {id:1,v:a}"]),
+            ("id|v\n1|\"a\"", &["2 {id:1,v:a} QuotesRemoved"]),
+            ("id,v\n--,-\n1,\"a,b\"", &["2 ruler…", "3 {id:1,v:a,b} QuotesRemoved"]),
         ],
     );
 }
@@ -208,10 +210,75 @@ fn a_second_header_is_skipped_if_it_is_the_same_and_else_ends_the_file() {
             (",id,\n0,1,\n,ID", &["2 {column 1:0,id:1}", "3 header HeaderSkipped"]),
             (joined, &["2 {id:1,v:a}", refusal]),
             ("id,v,w\n1,a,b\nid,v,x\n2,c,d", &["2 {…", refusal]),
-            ("id,v\n1,a\nw,id", &["2 {…", "3 {id:w,v:id} HeaderStored"]),
+            ("id,v\n1,a\nw,id", &["2 {…", "3 {id:w,v:id} HeaderStored KeyUnlike"]),
         ],
     );
     check(TableOptions { header_line: Some(3), ..plain() }, &[(joined, &["4 {v:b,id:2}"])]);
+}
+
+#[test]
+fn no_part_of_a_row_that_psql_has_spread_is_stored() {
+    let [ruler, first, second] = ["2 ruler…", "3 is part of…psql --csv", "4 is part of…"];
+    check(
+        plain(),
+        &[
+            (
+                " id |  v  \n----+-----\n  1 | 日 +\n    | b\n  2 | C++",
+                &[ruler, first, second, "5 {id:2,v:C++}"],
+            ),
+            (" id | v \n----+---\n a +| x\n b  | ", &[ruler, first, second]),
+            (" id \n----\n a +\n b\n é+", &[ruler, first, second, "5 {id:é+}"]),
+        ],
+    );
+}
+
+#[test]
+fn footers_and_headers_are_not_padded() {
+    let (row, count) = ("2 {id:1,v:a}", "3 ruler RulerSkipped");
+    let other =
+        "a second header in line 3 has another separator…--pad-rows --all-rows --start-line 3";
+    let footer = "id,v\n1,a\n\n2";
+    let cases: [(&str, &[&str]); 6] = [
+        ("id,v\n1,a\n(1 Zeile)", &[row, count]),
+        ("id|v\n1|a\n1 row in set, 1 warning (0.00 sec)", &[row, count]),
+        ("id,v\n1,a\nid;v\n2;b", &[row, other]),
+        ("id,v\n1,a\n\"v\"\t\"id\"", &[row, other]),
+        (footer, &[row, "4 looks like a footer…--pad-rows --all-rows"]),
+        ("id,v\n--,-\n(1 a),(2 b)", &["2 ruler…", "3 {id:(1 a),v:(2 b)}"]),
+    ];
+    let padded = TableOptions { pad_rows: true, ..plain() };
+    check(plain(), &cases);
+    check(padded, &cases);
+    check(TableOptions { all_rows: true, ..padded }, &[(footer, &[row, "4 {id:2,v:} Padded"])]);
+}
+
+#[test]
+fn likely_titles_and_unknown_headers_get_a_warning() {
+    check(
+        plain(),
+        &[
+            (
+                "id;v\nx;a\nDecember;\nid;v",
+                &["2 {…", "3 {id:December,v:}", "4 header HeaderSkipped TitleStored"],
+            ),
+            (
+                "id,v\n1,a\nsku,w\nA9,b",
+                &["2 {id:1,v:a}", "3 {id:sku,v:w} KeyUnlike", "4 {id:A9,v:b}"],
+            ),
+        ],
+    );
+}
+
+#[test]
+fn only_markdown_escapes_the_separator() {
+    check(
+        plain(),
+        &[
+            ("| id | v |\n|--|--|\n| 1 | a \\| b |", &["2 ruler…", "3 {id:1,v:a | b}"]),
+            ("id | v\n-- | --\n1 | \\|\\|a\\", &["2 ruler…", "3 {id:1,v:||a\\…"]),
+            ("id|v\n--|--\n1\\|a", &["2 ruler…", "3 {id:1\\…,v:a}"]),
+        ],
+    );
 }
 
 #[test]
@@ -257,6 +324,8 @@ fn a_table_without_the_column_is_refused() {
                 &["this is a table…no column id; its columns: [ID, name]; use --key 'ID'"],
             ),
             ("No,v\n1,a\n2,b,c", &["this is a table…its columns: [No, v]"]),
+            ("1\tAnn\n2\tBob", &["this is a table…add a header line"]),
+            ("id  v\n--- --\n  1 a,b", &["only blanks separate…sqlcmd -s,"]),
             ("id:v\n", &["this is neither…--separator"]),
         ],
     );
