@@ -24,7 +24,7 @@ class Awaited:
         return Awaited(result, self.loop) if isinstance(result, AsyncBucket) or hasattr(result, "__anext__") else result
 
     def __getattr__(self, name):
-        member = getattr(self.target, "aclose" if name == "close" else name)
+        member = getattr(self.target, name)
         return (lambda *args, **kwargs: self.wait(member(*args, **kwargs))) if callable(member) else member
 
     def __iter__(self):

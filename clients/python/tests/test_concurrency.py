@@ -13,7 +13,7 @@ from pathlib import Path
 
 import atoll
 import pytest
-from atoll import AsyncClient, AtollError, Client, _limits
+from atoll import AsyncBucket, AsyncClient, AtollError, Bucket, Client, _limits
 from cluster import PATIENCE, open_sockets, until
 from scripted import Scene
 
@@ -82,6 +82,11 @@ def test_a_watch_without_a_connection_of_its_own_still_sees_changes(connect, set
         until(lambda: open_sockets() != before)
         sessions.put("alice", "new", context=context)
         assert state.result().text == "new"
+
+
+def test_both_clients_have_the_same_calls():
+    for synchronous, asynchronous in (Client, AsyncClient), (Bucket, AsyncBucket):
+        assert {name for name in dir(synchronous) if not name.startswith("_")} <= set(dir(asynchronous))
 
 
 def test_closing_a_client_ends_its_watches(connect):

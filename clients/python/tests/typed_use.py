@@ -34,3 +34,4 @@ async def asynchronous(client: AsyncClient) -> None:
     assert_type(bucket.watch("k"), AsyncIterator[GetResult])
     assert_type(await client.batch([Get("b", "k")]), list[GetResult])
     bucket.delete("k")  # type: ignore[unused-coroutine]
+    await client.close()

@@ -47,9 +47,13 @@ class AsyncClient(BaseClient):
         """The bucket of this name. Buckets need not be created."""
         return AsyncBucket(self, name)
 
-    async def aclose(self) -> None:
+    async def close(self) -> None:
         """Closes the connections of this process."""
         self._pools.close()
+
+    async def aclose(self) -> None:
+        """The same as `close`, under the name that `contextlib.aclosing` calls."""
+        await self.close()
 
     async def __aenter__(self) -> Self:
         return self
