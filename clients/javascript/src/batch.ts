@@ -19,6 +19,7 @@ import { BATCH_TIMEOUT_FACTOR, ROUNDS, TIMEOUT_MS_MAX } from './limits.js';
 import type { ChangeOptions, Quorum, TouchOptions, ValueOptions, WriteOptions } from './options.js';
 import { backoffMs, pause } from './pause.js';
 import { ReadResult, unquoted, type VersionFields, versionsOf, type WriteResult } from './results.js';
+import { checkLineSpelling, checkSpelling } from './spelling.js';
 import { type ApiRequest, checkedTimeout, type Transport } from './transport.js';
 
 interface WriteFields {
@@ -71,6 +72,7 @@ export async function runBatch(
   operations: readonly BatchOperation[],
   options: BatchOptions,
 ): Promise<BatchResult[]> {
+  checkSpelling.batch(options);
   const name = options.idempotencyKey ?? randomName();
   const lines = operations.map((operation, index) => encodeLine(operation, `${name}-${index}`));
   const timeoutMs = options.timeoutMs ?? Math.min(transport.timeoutMs * BATCH_TIMEOUT_FACTOR, TIMEOUT_MS_MAX);
@@ -129,6 +131,7 @@ async function sendLines(
 
 function encodeLine(operation: BatchOperation, defaultName: string): Line {
   const { op } = operation;
+  checkLineSpelling[op]?.(operation);
   const object = { op, bucket: operation.bucket, key: percentEncode(operation.key) };
   if (operation.op === 'get') return { op, text: stringify(object), idempotencyKey: undefined, inDoubt: false };
   const { context, idempotencyKey = defaultName } = operation;

@@ -35,6 +35,7 @@ import {
   type WriteResult,
   writeResult,
 } from './results.js';
+import { checkSpelling } from './spelling.js';
 import type { ApiRequest, Transport } from './transport.js';
 import { watchStates } from './watch.js';
 
@@ -72,11 +73,17 @@ export class Bucket {
 
   /** Reads an object. A missing one is no error: it has no siblings. */
   async get(key: Key, options: GetOptions = {}): Promise<ReadResult> {
+    checkSpelling.get(options);
     return readResult(await this.#transport.send(this.#getRequest(key, options), options));
   }
 
   /** Stores a value. Without the `context` of a read, a value that is there stays as its sibling. */
   async put(key: Key, value: Value, options: PutOptions = {}): Promise<WriteResult> {
+    checkSpelling.put(options);
+    return this.#put(key, value, options);
+  }
+
+  #put(key: Key, value: Value, options: PutOptions): Promise<WriteResult> {
     const { bytes, contentType } = encodeValue(value);
     const headers = {
       'content-type': options.contentType ?? contentType,
@@ -93,6 +100,11 @@ export class Bucket {
 
   /** Deletes the versions of `context`, or without one all that a read finds. */
   async delete(key: Key, options: DeleteOptions = {}): Promise<WriteResult> {
+    checkSpelling.delete(options);
+    return this.#delete(key, options);
+  }
+
+  #delete(key: Key, options: DeleteOptions): Promise<WriteResult> {
     return this.#write(key, { method: 'DELETE', query: {} }, options, writeResult);
   }
 
@@ -111,11 +123,13 @@ export class Bucket {
    * write. A plain value can be touched only in a `lww` bucket.
    */
   async touch(key: Key, options: TouchOptions = {}): Promise<boolean> {
+    checkSpelling.touch(options);
     return this.#write(key, { method: 'PATCH', query: { ttl_s: options.ttlSeconds } }, options, touchResult);
   }
 
   /** Like {@link touch}, and gives what {@link get} would. */
   async touchAndGet(key: Key, options: TouchOptions = {}): Promise<ReadResult> {
+    checkSpelling.touch(options);
     const query = { ttl_s: options.ttlSeconds, return_body: true };
     return this.#write(key, { method: 'PATCH', query }, options, readResult);
   }
@@ -126,6 +140,7 @@ export class Bucket {
    * Throws `wrong_type` for a counter, set, register or map.
    */
   async update(key: Key, merge: Merge, options: UpdateOptions = {}): Promise<WriteResult> {
+    checkSpelling.update(options);
     for (let round = 1; ; round++) {
       const { siblings, context, expiresAt } = await this.get(key, options);
       const type = siblings.find((version) => version.type)?.type;
@@ -138,7 +153,7 @@ export class Bucket {
       }
       const write = { ...options, context, expiresAt, idempotencyKey: undefined };
       try {
-        return await (merged instanceof MergeAction ? this.delete(key, write) : this.put(key, merged, write));
+        return await (merged instanceof MergeAction ? this.#delete(key, write) : this.#put(key, merged, write));
       } catch (error) {
         const isConflict = error instanceof AtollError && error.status === 409 && error.outcome === 'not_applied';
         if (!isConflict || round === ROUNDS) throw error;
@@ -194,6 +209,7 @@ export class Bucket {
 }
 
 function changeRequest(change: Change, options: ChangeOptions, returnBody?: true): Omit<ApiRequest, 'path'> {
+  checkSpelling.change(options);
   return {
     method: 'POST',
     query: { ttl_s: options.ttlSeconds, return_body: returnBody, convert: options.convert ? true : undefined },

@@ -1,5 +1,6 @@
 import { type BatchOperation, type BatchOptions, type BatchResult, runBatch } from './batch.js';
 import { Bucket } from './bucket.js';
+import { checkSpelling } from './spelling.js';
 import { type ClientOptions, Transport } from './transport.js';
 
 export type { ClientOptions };
@@ -11,6 +12,7 @@ export class Client {
   readonly #transport: Transport;
 
   constructor(options: ClientOptions) {
+    checkSpelling.client(options);
     this.#transport = new Transport({ ...options });
   }
 

@@ -1,7 +1,7 @@
 // All limits of the client, with their reasons.
 
-/** Default time for a call, retries included. It is the server's own default. */
-export const TIMEOUT_MS_DEFAULT = 2_000;
+/** Default time for a call. After the hedge delay, the next router needs time to get around the same frozen host. */
+export const TIMEOUT_MS_DEFAULT = 5_000;
 
 /** The longest deadline that the server accepts. */
 export const TIMEOUT_MS_MAX = 60_000;

@@ -3,6 +3,7 @@ import { AtollError, badAnswer } from './error.js';
 import { ROUNDS } from './limits.js';
 import type { ListOptions } from './options.js';
 import { backoffMs, pause } from './pause.js';
+import { checkSpelling } from './spelling.js';
 import type { ApiRequest, Transport } from './transport.js';
 
 interface Page {
@@ -12,6 +13,7 @@ interface Page {
 }
 
 export async function* listKeys(transport: Transport, path: string, options: ListOptions) {
+  checkSpelling.list(options);
   const { prefix, start, end, pageSize, r } = options;
   // Some buckets permit pages with gaps unless told otherwise.
   const query = { prefix, start, end, limit: pageSize, r, notfound_ok: false };

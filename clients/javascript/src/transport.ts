@@ -16,7 +16,7 @@ export interface ClientOptions {
   apiKey?: string | undefined;
   /** The CAs of `https://` endpoints, as PEM text. No other CA is trusted then. For Node.js only. */
   ca?: string | undefined;
-  /** Time for a call, retries included: 1 to 60,000. The default is 2,000. */
+  /** Time for a call, retries included: 1 to 60,000. The default is 5,000. */
   timeoutMs?: number | undefined;
 }
 

@@ -7,6 +7,7 @@ import type { WatchOptions } from './options.js';
 import { backoffMs, pause } from './pause.js';
 import { contextOf, type ReadResult, readResult } from './results.js';
 import { onAbort } from './signals.js';
+import { checkSpelling } from './spelling.js';
 import type { ApiRequest, Transport } from './transport.js';
 
 export function watchStates(
@@ -18,6 +19,7 @@ export function watchStates(
   const returned = Symbol();
 
   async function* generate() {
+    checkSpelling.watch(options);
     const get = request();
     let { context } = options;
     for (let isFirst = context === undefined; ; isFirst = false) {

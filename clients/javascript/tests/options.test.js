@@ -1,0 +1,71 @@
+// What the client makes of its options, as seen by a server.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Client } from 'atoll-client';
+import { eventually, PATIENT_MS } from './cluster.js';
+import { Servers } from './scripted.js';
+
+async function connect(t, script, options = { timeoutMs: PATIENT_MS }) {
+  const { url, requests } = await new Servers(t).start(script);
+  const client = new Client({ endpoints: [url], ...options });
+  return { client, bucket: client.bucket('b'), requests };
+}
+
+test('a misspelled option is refused with its right name, and nothing is sent', async (t) => {
+  const { client, bucket, requests } = await connect(t, ['stored']);
+  const change = { increment: 1 };
+  const line = (op) => (options) => client.batch([{ op, bucket: 'b', key: 'k', value: 'v', change, ...options }]);
+  const put = (options) => bucket.put('k', 'v', options);
+  const expiring = [
+    put,
+    (options) => bucket.change('k', change, options),
+    (options) => bucket.changeAndGet('k', change, options),
+    (options) => bucket.touch('k', options),
+    (options) => bucket.touchAndGet('k', options),
+    (options) => bucket.update('k', () => 'v', options),
+    ...['put', 'change', 'touch'].map(line),
+  ];
+  const mistakes = [
+    ...expiring.flatMap((call) =>
+      ['ttl', 'TTL', 'ttl_s', 'ttl_seconds', 'ttlMs'].map((ttl) => [call, ttl, 'ttlSeconds']),
+    ),
+    [put, 'idempotency_key', 'idempotencyKey'],
+    [put, 'Content-Type', 'contentType'],
+    [put, 'expires_at', 'expiresAt'],
+    [put, 'if_absent', 'ifNoneMatch'],
+    [(options) => bucket.delete('k', options), 'if_match', 'ifMatch'],
+    [(options) => bucket.get('k', options), 'notfound_ok', 'notfoundOk'],
+    [(options) => bucket.list(options).next(), 'page_size', 'pageSize'],
+    [(options) => bucket.watch('k', options).next(), 'timeout_ms', 'timeoutMs'],
+    [(options) => client.batch([], options), 'idempotency_key', 'idempotencyKey'],
+    [line('delete'), 'idempotency_key', 'idempotencyKey'],
+    [(options) => connect(t, ['stored'], options), 'fallback_endpoints', 'fallbackEndpoints'],
+  ];
+  for (const [call, given, meant] of mistakes) {
+    const message = new RegExp(`${given} is not an option; use ${meant}`);
+    await assert.rejects(call({ [given]: 5 }), { code: 'invalid_argument', outcome: 'not_applied', message });
+  }
+  assert.deepEqual(requests, []);
+});
+
+test('harmless extra properties are ignored', async (t) => {
+  const { bucket, requests } = await connect(t, ['stored']);
+  const harmless = [
+    { user: 'a', ws: {}, timeout: 9 },
+    { ttl: undefined, if_absent: false },
+    { ttl: 5, ttlSeconds: 5 },
+  ];
+  for (const options of harmless) await bucket.put('k', 'v', options);
+  await bucket.delete('k', { ttl: 5 });
+  assert.equal(requests.length, harmless.length + 1);
+});
+
+test('the default timeout is five seconds', async (t) => {
+  const { bucket, requests } = await connect(t, ['stored'], {});
+  // A stall of the machine can only shorten the time that a request has left.
+  await eventually(async () => {
+    await bucket.put('k', 'v');
+    assert.equal(Math.ceil(requests.at(-1).headers['x-atoll-timeout-ms'] / 1000), 5);
+  });
+});
