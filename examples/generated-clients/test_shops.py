@@ -45,6 +45,9 @@ def problem(status: int, code: str, outcome: str) -> bytes:
     return reply(status, json.dumps({"code": code, "detail": "", "outcome": outcome, "retryable": True}), "application/problem+json")
 
 
+LATE = problem(504, "deadline_exceeded", "unknown")
+
+
 def blocks(language: str) -> list[str]:
     return re.findall(rf"^```{language}\n(.*?)^```", PAGE, re.MULTILINE | re.DOTALL)
 
@@ -129,6 +132,7 @@ def test_a_cart_and_a_session(shop: Shop, http: httpx.Client, document: Document
     run = shop(key, lambda _, real: real)
     assert run.process.stdout == OUTPUT, run.process.stderr
     assert cart(http, key) == {"book": 2, "pen": 1}
+    assert len({response.request.url.port for response in run.traffic}) == 1
     for response in run.traffic:
         document.check(response)
     logged_in, renewed = (response.headers["x-atoll-expires-at"] for response in run.traffic if "x-atoll-expires-at" in response.headers)
@@ -137,8 +141,8 @@ def test_a_cart_and_a_session(shop: Shop, http: httpx.Client, document: Document
 
 @pytest.mark.parametrize(
     "failure",
-    [lambda _: LOST, lambda real: real[:-2], lambda _: reply(502), lambda _: problem(503, "overloaded", "not_applied")],
-    ids=["lost", "cut off", "502", "overloaded"],
+    [lambda _: LOST, lambda real: real[:-2], lambda _: reply(502), lambda _: problem(503, "overloaded", "not_applied"), lambda _: LATE],
+    ids=["lost", "cut off", "502", "overloaded", "deadline exceeded"],
 )
 def test_a_retried_write_counts_once(shop: Shop, http: httpx.Client, failure: Callable[[bytes], bytes]) -> None:
     key = str(uuid.uuid4())
@@ -147,8 +151,10 @@ def test_a_retried_write_counts_once(shop: Shop, http: httpx.Client, failure: Ca
     assert cart(http, key) == {"book": 2, "pen": 1}
     requests = [response.request for response in run.traffic]
     assert len(requests) == 2 * CALLS
+    # The next call starts at the router that has responded.
+    assert [request.url.port for request in requests[2::2]] == [request.url.port for request in requests[1:-1:2]]
     for first, retry in zip(requests[::2], requests[1::2], strict=True):
-        assert first.url.port != retry.url.port
+        assert (first.url.port == retry.url.port) == (failure(b"") == LATE)
         if first.method != "GET":
             assert first.headers["idempotency-key"] == retry.headers["idempotency-key"]
             assert (first.headers["x-atoll-repeated"], retry.headers["x-atoll-repeated"]) == ("false", "true")
@@ -158,6 +164,7 @@ def test_a_retried_write_counts_once(shop: Shop, http: httpx.Client, failure: Ca
     ("failures", "error"),
     [
         ([LOST] * 3, "unreachable, unknown=true"),
+        ([LOST, LATE, LATE], "deadline_exceeded, unknown=true"),
         ([LOST, reply(403)], "http_403, unknown=true"),
         ([problem(503, "quorum_unavailable", "unknown")], "quorum_unavailable, unknown=true"),
         ([problem(503, "a_later_code", "not_applied")] * 3, "a_later_code, unknown=false"),

@@ -24,11 +24,11 @@ const (
 	grace = 250 * time.Millisecond
 )
 
-// Routers sends calls to the routers in turn, and retries them as docs/retries.md describes.
+// Routers sends calls to one router until it fails, and retries them as docs/retries.md describes.
 type Routers struct {
 	clients []*atoll.Client
 	timeout time.Duration
-	turn    atomic.Uint64
+	current atomic.Uint64
 }
 
 // Attempt has the client and the header values for one request.
@@ -51,6 +51,8 @@ type Failure struct {
 	Unknown    bool
 	retried    bool
 	retryAfter time.Duration
+	// Every router would respond like this, as with not_found.
+	definite bool
 }
 
 func (f *Failure) Error() string {
@@ -66,6 +68,7 @@ func NewRouters(timeout time.Duration, endpoints []string) (*Routers, error) {
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	pool := &http.Client{Transport: transport, CheckRedirect: noRedirect}
 	routers := &Routers{timeout: timeout}
+	routers.current.Store(uint64(rand.N(len(endpoints))))
 	for _, endpoint := range endpoints {
 		client, err := atoll.NewClient(endpoint, atoll.WithHTTPClient(pool))
 		if err != nil {
@@ -85,19 +88,26 @@ func (r *Routers) write(ctx context.Context, send request) (Reply, error) {
 }
 
 func (r *Routers) call(ctx context.Context, isWrite bool, send request) (Reply, error) {
-	deadline, first, unknown := time.Now().Add(r.timeout), r.turn.Add(1)-1, false
-	for try := uint64(0); ; try++ {
+	deadline, at, unknown := time.Now().Add(r.timeout), r.current.Load(), false
+	for try := 0; ; try++ {
 		wait, isLast := time.Until(deadline), try == attempts-1
 		if !isLast {
 			wait /= 2
 		}
-		client := r.clients[(first+try)%uint64(len(r.clients))]
+		client := r.clients[at%uint64(len(r.clients))]
 		timed, cancel := context.WithTimeout(ctx, wait+grace)
 		attempt := Attempt{client, try > 0, int32(max(wait.Milliseconds(), 1))}
 		reply, failure := attempt.run(timed, isWrite, send)
 		cancel()
 		if failure == nil {
 			return reply, nil
+		}
+		if failure.Code == "deadline_exceeded" && !isLast {
+			// The attempt had only a part of the time, and this router now knows which host is silent.
+			failure.retried = true
+		} else if !failure.definite {
+			r.current.CompareAndSwap(at, at+1)
+			at++
 		}
 		unknown = isWrite && (unknown || failure.Unknown)
 		failure.Unknown = unknown
@@ -142,6 +152,7 @@ func (a Attempt) run(ctx context.Context, isWrite bool, send request) (Reply, *F
 	if isProblem && json.Unmarshal(body, &problem) == nil && problem.Code != "" {
 		failure.Code, failure.Detail, failure.Unknown = string(problem.Code), problem.Detail, problem.Outcome == "unknown"
 		failure.retried = problem.Retryable && slices.Contains([]int{421, 429, 503}, status) && !(isWrite && failure.Unknown)
+		failure.definite = status < 500 && !failure.retried
 	} else {
 		// 300 means siblings, which this shop never makes. The write may have happened.
 		failure.Code, failure.Detail, failure.Unknown = fmt.Sprint("http_", status), response.Status, status >= 500 || status == 300

@@ -22,7 +22,7 @@ import org.openapitools.client.ApiResponse;
 import org.openapitools.client.JSON;
 import org.openapitools.client.api.ObjectsApi;
 
-/** Sends calls to the routers in turn, and retries them as docs/retries.md describes. */
+/** Sends calls to one router until it fails, and retries them as docs/retries.md describes. */
 final class Routers {
   private static final int ATTEMPTS = 3;
 
@@ -36,15 +36,15 @@ final class Routers {
     ApiResponse<T> send(Attempt attempt) throws ApiException;
   }
 
-  /** A failed attempt, by the first table of docs/retries.md. */
-  private record Result(String code, String detail, boolean unknown, boolean retried) {}
+  /** A failed attempt, by the first table of docs/retries.md. It is definite if every router would respond like this. */
+  private record Result(String code, String detail, boolean unknown, boolean retried, boolean definite) {}
 
   /** Unlike the generated class, it keeps an error code that a later release has added. */
   private record Problem(String code, String detail, String outcome, boolean retryable) {}
 
   private final List<ObjectsApi> apis;
   private final Duration timeout;
-  private final AtomicInteger turn = new AtomicInteger();
+  private final AtomicInteger current;
 
   /** Takes the timeout of a whole call, at most a minute, and at least one endpoint. */
   Routers(Duration timeout, List<String> endpoints) {
@@ -60,6 +60,7 @@ final class Routers {
         .build();
     this.apis = endpoints.stream().map(url -> new ObjectsApi(new ApiClient(pool).setBasePath(url))).toList();
     this.timeout = timeout;
+    this.current = new AtomicInteger(ThreadLocalRandom.current().nextInt(apis.size()));
     // Gson would read the counters of a response as doubles.
     JSON.setGson(JSON.getGson().newBuilder().setObjectToNumberStrategy(ToNumberPolicy.LONG_OR_DOUBLE).create());
   }
@@ -74,14 +75,14 @@ final class Routers {
 
   private <T> ApiResponse<T> call(boolean isWrite, Request<T> request) throws Failure {
     long deadline = System.nanoTime() + timeout.toNanos();
-    int first = turn.getAndIncrement();
+    int at = current.get();
     boolean unknown = false;
     for (int attempt = 0; ; attempt++) {
       boolean isLast = attempt == ATTEMPTS - 1;
       long waitMs = Math.max(millisUntil(deadline) / (isLast ? 1 : 2), 1);
-      ObjectsApi api = apis.get(Math.floorMod(first + attempt, apis.size()));
+      ObjectsApi api = apis.get(Math.floorMod(at, apis.size()));
       long pauseMs = ThreadLocalRandom.current().nextLong(20L << attempt);
-      Result result = new Result("bad_answer", "no router has sent this", true, false);
+      Result result = new Result("bad_answer", "no router has sent this", true, false, false);
       try {
         ApiResponse<T> response = request.send(new Attempt(api, attempt > 0, (int) waitMs));
         if (response.getStatusCode() == 204 || !header(response.getHeaders(), "x-atoll-context").isEmpty()) {
@@ -95,8 +96,14 @@ final class Routers {
         // Gson also reports a connection that breaks within the body.
         result = error.getCause() instanceof IOException io && !(io instanceof MalformedJsonException) ? broken(io) : result;
       }
+      // The attempt had only a part of the time, and this router now knows which host is silent.
+      boolean staysHere = result.code().equals("deadline_exceeded") && !isLast;
+      if (!staysHere && !result.definite()) {
+        current.compareAndSet(at, at + 1);
+        at++;
+      }
       unknown = isWrite && (unknown || result.unknown());
-      if (isLast || !result.retried() || pauseMs >= millisUntil(deadline) || !sleep(pauseMs)) {
+      if (isLast || !(staysHere || result.retried()) || pauseMs >= millisUntil(deadline) || !sleep(pauseMs)) {
         throw new Failure(result.code(), unknown, result.detail());
       }
     }
@@ -111,15 +118,15 @@ final class Routers {
     if (problem == null || problem.code() == null) {
       // 300 means siblings, which this shop never makes. The write may have happened.
       boolean retried = Set.of(429, 502, 503, 504).contains(status);
-      return new Result("http_" + status, error.getResponseBody(), status >= 500 || status == 300, retried);
+      return new Result("http_" + status, error.getResponseBody(), status >= 500 || status == 300, retried, false);
     }
     boolean unknown = "unknown".equals(problem.outcome());
     boolean retried = problem.retryable() && Set.of(421, 429, 503).contains(status) && !(isWrite && unknown);
-    return new Result(problem.code(), problem.detail(), unknown, retried);
+    return new Result(problem.code(), problem.detail(), unknown, retried, status < 500 && !retried);
   }
 
   private static Result broken(IOException error) {
-    return new Result(error instanceof InterruptedIOException ? "timeout" : "unreachable", error.toString(), true, true);
+    return new Result(error instanceof InterruptedIOException ? "timeout" : "unreachable", error.toString(), true, true, false);
   }
 
   private static Problem problemOf(ApiException error) {
