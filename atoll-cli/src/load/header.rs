@@ -48,14 +48,25 @@ impl Candidate {
     /// True if this may be a line of a preamble that mentions the key, and `later` the header.
     fn may_precede(&self, later: &Self, key: &str) -> bool {
         let is_near = (self.line + 1..=self.line + PREAMBLE_LINES_MAX).contains(&later.line);
-        let has_label = self.cells.iter().any(|cell| name(cell).ends_with(b":"));
-        let is_wider = later.separator == self.separator && later.width > self.width;
+        // An unnamed first column, such as the index of pandas, counts as a column.
+        let is_wider = later.separator == self.separator
+            && named_width(&later.cells) > named_width(&self.cells);
+        let has_names = !has_number(&later.cells);
         let differs = later.position(key) != self.position(key) || has_number(&self.cells);
         is_near
             && later.width > 1
             && !is_same_header(&self.cells, &later.cells)
-            && (has_label
-                || (!has_number(&later.cells) && (is_wider || (later.follows_gap && differs))))
+            && if self.is_labeled() {
+                has_names || is_wider || later.follows_gap
+            } else {
+                has_names && (is_wider || (later.follows_gap && differs))
+            }
+    }
+
+    /// True for pairs of a label and a value, such as `Sorted by:,id`.
+    fn is_labeled(&self) -> bool {
+        let filled = self.cells.iter().filter(|cell| !name(cell).is_empty());
+        filled.map(is_label).collect::<Vec<_>>().chunks(2).all(|pair| pair == [true, false])
     }
 }
 
@@ -222,12 +233,14 @@ pub(super) fn is_same_header(one: &ByteRecord, other: &ByteRecord) -> bool {
         && named_width(one) == named_width(other)
 }
 
+/// The names in a row, in lower case.
+pub(super) fn name_set(row: &ByteRecord) -> HashSet<Vec<u8>> {
+    row.iter().map(name).filter(|it| !it.is_empty()).map(<[u8]>::to_ascii_lowercase).collect()
+}
+
 /// True if most names of the shorter row, and at least two, are also in the other one.
 pub(super) fn is_similar(one: &ByteRecord, other: &ByteRecord) -> bool {
-    let names = |row: &ByteRecord| -> HashSet<Vec<u8>> {
-        row.iter().map(name).filter(|it| !it.is_empty()).map(<[u8]>::to_ascii_lowercase).collect()
-    };
-    let (one, other) = (names(one), names(other));
+    let (one, other) = (name_set(one), name_set(other));
     let shared = one.intersection(&other).count();
     shared > 1 && 2 * shared > one.len().min(other.len())
 }
@@ -243,6 +256,11 @@ pub(super) fn has_other_separator(header: &ByteRecord, text: &[u8], own: u8) -> 
 /// True if a cell begins with a digit, which is common in data and rare in headers.
 pub(super) fn has_number(row: &ByteRecord) -> bool {
     row.iter().any(|cell| name(cell).first().is_some_and(u8::is_ascii_digit))
+}
+
+/// True if a cell ends with a colon, which is common in preambles.
+pub(super) fn is_label(cell: &[u8]) -> bool {
+    name(cell).ends_with(b":")
 }
 
 /// The name in a cell of a header.

@@ -107,6 +107,8 @@ pub(super) enum Warning {
         "quotes around a cell were removed; use --quoting none to keep them, or --quoting csv to confirm"
     )]
     QuotesRemoved,
+    #[error("blanks around unquoted cells were trimmed, because the header has such blanks too")]
+    Trimmed,
     #[error("skipped as a ruler or a row count; if it is data, use --all-rows")]
     RulerSkipped,
     #[error("stored, but looks like a ruler or a row count")]

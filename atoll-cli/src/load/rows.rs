@@ -94,6 +94,19 @@ impl<R: Read> Rows<R> {
         !self.has_quoting || self.cells.iter().all(is_same)
     }
 
+    /// Each cell of the current row, which is well quoted, and whether it is in quotes.
+    pub(super) fn quoted_cells(&self) -> impl Iterator<Item = (&[u8], bool)> {
+        let mut start = 0;
+        self.cells.iter().map(move |cell| {
+            let is_quoted = self.has_quoting && self.text.get(start) == Some(&b'"');
+            // An unquoted cell has a separator only where Markdown has escaped it.
+            let (escaped, quotes) = if is_quoted { (b'"', 2) } else { (self.separator, 0) };
+            let escapes = cell.split(|byte| *byte == escaped).count() - 1;
+            start += cell.len() + escapes + quotes + 1;
+            (cell, is_quoted)
+        })
+    }
+
     /// Makes each `\|` of the current row a `|` within a cell, as in Markdown.
     pub(super) fn unescape_bars(&mut self) {
         let (mut cells, mut joined) = (ByteRecord::new(), Vec::new());

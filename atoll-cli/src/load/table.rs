@@ -16,7 +16,8 @@ use serde::Serializer;
 use super::args::{Quoting, TableOptions};
 use super::decode::was_utf8;
 use super::header::{
-    columns, has_number, has_other_separator, is_same_header, is_similar, name, named_width,
+    columns, has_number, has_other_separator, is_label, is_same_header, is_similar, name, name_set,
+    named_width,
 };
 use super::line::{Line, LineError, Next, Records, Warning, invalid, names_text};
 use super::rows::Rows;
@@ -48,7 +49,7 @@ pub(super) struct Table<R> {
     /// Columns up to the last named one. Every row has them.
     width: usize,
     key_column: usize,
-    /// True if blanks align the cells, and so are no part of them.
+    /// True if blanks align the cells, and so are no part of unquoted ones.
     is_padded: bool,
     /// True for an unquoted header with tabs or `|`: its writer may not know quoting.
     may_be_unquoted: bool,
@@ -178,11 +179,16 @@ impl<R: Read> Table<R> {
         let (text, separator) = (self.rows.text.trim_ascii(), self.rows.separator);
         let is_ruler = text.iter().all(|byte| *byte == separator || RULER_BYTES.contains(byte))
             && text.iter().any(|byte| b"-=_`".contains(byte));
-        let is_long = is_ruler && text.windows(2).any(|two| matches!(two, b"--" | b"=="));
+        // Short runs such as `==` or `--` are common in data, unless they underline every name.
+        let mut pairs = self.rows.cells.iter().zip(&self.header);
+        let underlines = pairs.all(|(cell, above)| cell.len() >= name(above).len());
+        let has_run = is_ruler && text.windows(3).any(|three| matches!(three, b"---" | b"==="));
+        let is_long = has_run || (is_ruler && underlines && text.windows(2).any(|it| it == b"--"));
         let is_count = self.rows.cells.len() == 1 && is_row_count(text);
         let is_drawn = match self.ruler {
             _ if self.rows.cells.len() < self.width => is_ruler || is_count,
-            None => is_long || (is_ruler && separator == b'|'),
+            None => is_long || (is_ruler && separator == b'|' && text.contains(&b'-')),
+            Some(Ruler::Markdown) => has_run,
             Some(ruler) => ruler != Ruler::Absent && (is_long || is_count),
         };
         if self.ruler.is_none() {
@@ -218,22 +224,30 @@ impl<R: Read> Table<R> {
             return Ok(false);
         }
         let is_similar = is_similar(&self.header, cells);
-        if is_similar && (!has_number(cells) || has_number(&self.header)) {
+        // A complete row with text of its own may be data, unless the keys above it are numbers.
+        let may_be_data = (self.width..=self.header.len()).contains(&cells.len())
+            && name_set(cells) != name_set(&self.header)
+            && self.had_letters != Some(false);
+        if is_similar && !may_be_data && (!has_number(cells) || has_number(&self.header)) {
             return Err(second_header(number, "other columns, or another order", "--all-rows"));
         }
-        self.warnings.extend((is_similar || !has_number(cells)).then_some(Warning::HeaderStored));
+        let may_be_header = is_similar || !has_number(cells) || self.header.iter().any(is_label);
+        self.warnings.extend(may_be_header.then_some(Warning::HeaderStored));
         Ok(false)
     }
 
     /// The cells of the current row: at least one for each named column.
     fn cells(&self, follows_gap: bool) -> Result<Vec<&str>, LineError> {
-        let cells = self.rows.cells.iter().map(|cell| {
+        let cells = self.rows.quoted_cells().map(|(cell, is_quoted)| {
             let text = str::from_utf8(cell).map_err(|_| LineError::Encoding(self.encoding))?;
-            let is_quoted = text.starts_with(' ') && text.trim_start().starts_with('"');
-            if self.is_padded && is_quoted && self.options.quoting != Some(Quoting::None) {
+            if is_quoted || !self.is_padded {
+                return Ok(text);
+            }
+            let has_quote = text.starts_with(' ') && text.trim_start().starts_with('"');
+            if has_quote && self.options.quoting != Some(Quoting::None) {
                 return Err(LineError::BlankBeforeQuote);
             }
-            Ok(if self.is_padded { text.trim() } else { text })
+            Ok(text.trim())
         });
         let mut cells = cells.collect::<Result<Vec<_>, _>>()?;
         let (count, wanted) = (cells.len(), self.header.len());
@@ -273,7 +287,9 @@ impl<R: Read> Table<R> {
         let is_unlike = has_letters && self.had_letters == Some(false) && !self.options.all_rows;
         let mut named = self.header.iter().zip(&cells).filter(|(it, _)| !name(it).is_empty());
         let is_sparse = named.any(|(_, cell)| cell.is_empty());
+        let is_trimmed = cells.iter().zip(&self.rows.cells).any(|(it, raw)| it.len() < raw.len());
         let doubts = [
+            (is_trimmed, Warning::Trimmed),
             (self.rows.cells.len() < self.width, Warning::Padded),
             (is_unlike && !is_total, Warning::KeyUnlike),
             (cells.len() > self.header.len(), Warning::ExtraCells),

@@ -59,7 +59,7 @@ fn odd_headers_name_fields() {
         plain(),
         &[
             ("id\n007", &["2 {id:007}"]),
-            ("id, v\n1, a b", &["2 {id:1,v:a b}"]),
+            ("id, v\n1, a b", &["2 {id:1,v:a b} Trimmed"]),
             ("id,v\n1, a ", &["2 {id:1,v: a }"]),
             (",id,,\n0,1,,", &["2 {column 1:0,id:1}"]),
             ("id;a,b,c\n1;2,5", &["2 {id:1,a,b,c:2,5}"]),
@@ -165,16 +165,17 @@ fn quotes_in_dumps_are_not_removed_silently() {
 #[test]
 fn rulers_are_skipped_with_a_warning() {
     let (second, row) = ("2 ruler RulerSkipped", "3 {id:1,v:a}");
+    let trimmed = "3 {id:1,v:a} Trimmed";
     check(
         plain(),
         &[
             ("id,v\n--,-\n1,a\n\n(1 rows affected)", &[second, row, "5 ruler RulerSkipped"]),
-            ("id  ,v \n----,--\n   1,a ", &[second, row]),
+            ("id  ,v \n----,--\n   1,a ", &[second, trimmed]),
             (
                 "| id | v |\n|:-:|-|\n| 1 | a |\n| - | - |",
-                &[second, row, "4 {id:-,v:-} RulerStored"],
+                &[second, trimmed, "4 {id:-,v:-} RulerStored Trimmed"],
             ),
-            (" id | v\n----+---\n  1 | a\n(1 row)", &[second, row, "4 ruler RulerSkipped"]),
+            (" id | v\n----+---\n  1 | a\n(1 row)", &[second, trimmed, "4 ruler RulerSkipped"]),
             ("+--+\n| id |\n+--+", &["line 2 has id…--header-line 2"]),
             ("id,v\n1,a\n```", &["2 {id:1,v:a}", "3 ruler RulerSkipped"]),
         ],
@@ -201,6 +202,52 @@ fn data_that_resembles_a_ruler_or_a_header_is_stored() {
 }
 
 #[test]
+fn short_runs_of_signs_are_no_ruler() {
+    let signs = ["2 {id:==,op:=} RulerStored", "3 {id:+,op:+}", "4 {id:--,op:--} RulerStored"];
+    check(
+        plain(),
+        &[
+            ("id,op\n==,=\n+,+\n--,--", &signs),
+            ("id|op\n==|=\n+|+\n--|--", &signs),
+            ("id,delta\n--,-", &["2 {id:--,delta:-} RulerStored"]),
+            ("|id|v|\n|-|-|\n|--|--|", &["2 ruler…", "3 {id:--,v:--} RulerStored"]),
+            ("id,delta\n---,---", &["2 ruler RulerSkipped"]),
+        ],
+    );
+}
+
+#[test]
+fn quoted_cells_are_never_trimmed() {
+    check(
+        plain(),
+        &[
+            ("id ,text\n--,--\n1,\" a \"", &["2 {id:--,text:--} RulerStored", "3 {id:1,text: a }"]),
+            ("id ,v\n--,-\n1 ,\" a \"", &["2 ruler…", "3 {id:1,v: a } QuotesRemoved Trimmed"]),
+            ("id, v, w\n\"\"\"1 \", a ,\" \"\"\"", &["2 {id:'1 ,v:a,w: '} Trimmed"]),
+            (
+                "id | v\n- | -\n1\\|2 |\" a \"",
+                &["2 ruler…", "3 {id:1|2,v: a } QuotesRemoved Trimmed"],
+            ),
+        ],
+    );
+}
+
+#[test]
+fn a_plausible_first_line_is_the_header() {
+    check(
+        plain(),
+        &[
+            (",id,v\na,B,x\nb,id,y", &["2 {…", "3 {column 1:b,id:id,v:y} HeaderStored"]),
+            ("id,Q:,A:\n1,a,b\n2,id,c", &["2 {…", "3 {id:2,Q::id,A::c} HeaderStored"]),
+            ("Q:,id,A:\nid,a,b", &["2 {Q::id,id:a,A::b} HeaderStored"]),
+            ("Q:,id\nid,2", &["2 {Q::id,id:2} HeaderStored"]),
+            ("id,v,w\nx,a,b\nid,v,the id", &["2 {…", "3 {id:id,v:v,w:the id} HeaderStored"]),
+            ("id,v,w\nv,id,text", &["2 {id:v,v:id,w:text} HeaderStored"]),
+        ],
+    );
+}
+
+#[test]
 fn a_second_header_is_skipped_if_it_is_the_same_and_else_ends_the_file() {
     let joined = "id,v\n1,a\n\u{feff}v,id\nb,2";
     let refusal = "a second header in line 3…--header-line 3…--all-rows";
@@ -210,6 +257,8 @@ fn a_second_header_is_skipped_if_it_is_the_same_and_else_ends_the_file() {
             (",id,\n0,1,\n,ID", &["2 {column 1:0,id:1}", "3 header HeaderSkipped"]),
             (joined, &["2 {id:1,v:a}", refusal]),
             ("id,v,w\n1,a,b\nid,v,x\n2,c,d", &["2 {…", refusal]),
+            ("id,v\nx,a\nv,id", &["2 {…", refusal]),
+            ("id,v,w\nx,a,b\nid,v", &["2 {…", refusal]),
             ("id,v\n1,a\nw,id", &["2 {…", "3 {id:w,v:id} HeaderStored KeyUnlike"]),
         ],
     );
@@ -224,10 +273,10 @@ fn no_part_of_a_row_that_psql_has_spread_is_stored() {
         &[
             (
                 " id |  v  \n----+-----\n  1 | 日 +\n    | b\n  2 | C++",
-                &[ruler, first, second, "5 {id:2,v:C++}"],
+                &[ruler, first, second, "5 {id:2,v:C++} Trimmed"],
             ),
             (" id | v \n----+---\n a +| x\n b  | ", &[ruler, first, second]),
-            (" id \n----\n a +\n b\n é+", &[ruler, first, second, "5 {id:é+}"]),
+            (" id \n----\n a +\n b\n é+", &[ruler, first, second, "5 {id:é+} Trimmed"]),
         ],
     );
 }
@@ -274,7 +323,7 @@ fn only_markdown_escapes_the_separator() {
     check(
         plain(),
         &[
-            ("| id | v |\n|--|--|\n| 1 | a \\| b |", &["2 ruler…", "3 {id:1,v:a | b}"]),
+            ("| id | v |\n|--|--|\n| 1 | a \\| b |", &["2 ruler…", "3 {id:1,v:a | b} Trimmed"]),
             ("id | v\n-- | --\n1 | \\|\\|a\\", &["2 ruler…", "3 {id:1,v:||a\\…"]),
             ("id|v\n--|--\n1\\|a", &["2 ruler…", "3 {id:1\\…,v:a}"]),
         ],
