@@ -75,6 +75,19 @@ def judge(call: Call[T], send: Send) -> Done[T] | Failure:
         return Failure(AtollError(detail, BAD_ANSWER, outcome=outcome), Source.PROXY, is_retried=False)
 
 
+def is_connection_limit(reply: Response | NoResponse) -> bool:
+    """True if the router had too many connections to accept this one."""
+    if isinstance(reply, NoResponse):
+        # A router that has no capacity for a TLS handshake closes the connection.
+        return reply.is_closed_in_handshake
+    if reply.status != 503:
+        return False
+    if problem := _problem(reply):
+        return problem.code == "overloaded" and "connections" in str(problem.detail)
+    # Older routers send no problem document.
+    return not reply.body and reply.headers.get("retry-after") == "1"
+
+
 def _refused(call: Call[T], response: Response) -> Failure:
     status = response.status
     problem = _problem(response)

@@ -53,6 +53,7 @@ class _Attempts(Generic[T]):
         self._failures: list[Failure] = []
         self._final: AtollError | None = None
         self._is_repeated = False
+        self._was_crowded_out = False
         self._enter(caller.regions.in_use)
 
     def _enter(self, region: Region) -> None:
@@ -150,19 +151,24 @@ class _Attempts(Generic[T]):
             else:
                 self._regions.note_response(region, send.endpoint)
             if isinstance(result, Failure):
-                self._note_failure(result)
+                self._note_failure(result, send.is_crowded_out)
             else:
                 done = done or result
         return done
 
-    def _note_failure(self, failure: Failure) -> None:
+    def _note_failure(self, failure: Failure, is_crowded_out: bool) -> None:
         error = failure.error
         self._call.maybe_applied |= error.outcome == "unknown"
         self._failures.append(failure)
         if not failure.is_retried:
             self._final = self._final or error
+        if is_crowded_out:
+            self._count = max(self._count - 1, 0)
+            self._was_crowded_out = True
         if failure.is_endpoint_down and self._regions.may_leave(self._region) and self._regions.is_first_failing:
             pause = limits.UNANSWERED_PAUSE
+        elif is_crowded_out:
+            pause = backoff(len(self._failures) - 1, None)
         else:
             pause = backoff(self._count - 1, error.retry_after if error.status == 429 or self._count >= len(self._route) else None)
         self._next_at = max(time.monotonic() + pause, self._next_at if self._is_paused else 0)
@@ -171,7 +177,7 @@ class _Attempts(Generic[T]):
     def _error(self) -> AtollError:
         if self._final is not None:
             error = self._final
-        elif self._open:
+        elif self._open and (not self._was_crowded_out or any(send.is_sent for send in self._open)):
             send = next(iter(self._open))
             detail = f"all connections to {send.endpoint} stayed busy" if send.started_at is None else f"{send.endpoint} did not respond in time"
             error = AtollError(detail, "timeout", retryable=True)

@@ -54,7 +54,7 @@ class BaseClient:
         headers = encode_headers({"user-agent": "atoll-client-python", "authorization": None if api_key is None else f"Bearer {api_key.strip()}"})
         self._caller = Caller(Regions(urls, fallback_urls), headers, timeout)
         self._pools = Pools(None if ca_file is None else _tls_context(ca_file))
-        self._call_slots = PerProcess(lambda: Slots(limits.ASYNC_CALLS_MAX))
+        self._call_slots = PerProcess(lambda: Slots(lambda: limits.ASYNC_CALLS_MAX))
         self._lookout = PerProcess(dict[str, threading.Thread])
 
     @property

@@ -25,7 +25,10 @@ T = TypeVar("T")
 
 
 class _Broken(Exception):
-    pass
+    def __init__(self, reason: str, is_closed: bool = False) -> None:
+        super().__init__(reason)
+        # True if the endpoint closed the connection.
+        self.is_closed = is_closed
 
 
 class Connection:
@@ -73,7 +76,7 @@ class Connection:
             is_written = yield from self._send(send, deadline)
             response = yield from self._receive()
         except _Broken as broken:
-            return NoResponse(str(broken))
+            return NoResponse(str(broken), is_closed_in_handshake=broken.is_closed and self._tls is not None and not send.is_sent)
         except h11.RemoteProtocolError:
             return NoResponse("the connection ended without a complete HTTP response")
         has_surplus = self._http.trailing_data[0] or self._incoming.pending or (self._tls is not None and self._tls.pending())
@@ -166,7 +169,7 @@ class Connection:
             except ssl.SSLWantReadError:
                 results = []
             except ssl.SSLError as error:
-                raise _Broken(str(error)) from None
+                raise _Broken(str(error), isinstance(error, ssl.SSLEOFError)) from None
             yield from self._write(memoryview(self._outgoing.read()))
             if results:
                 return results[0]
@@ -190,7 +193,7 @@ class Connection:
             raise _Broken("the process was forked during the request")
         reply = yield step
         if isinstance(reply, OSError):
-            raise _Broken(str(reply) or "timed out")
+            raise _Broken(str(reply) or "timed out", isinstance(reply, ConnectionError))
         return reply
 
 

@@ -75,12 +75,29 @@ CHUNK_BYTES = 64 * 1024
 # The head of a response. A router's is much smaller, even with the largest context and metadata.
 HEAD_BYTES_MAX = 100 * 1024
 
-# Routers close idle connections after 60 s. A request should not meet that moment.
+# Routers close idle connections after 620 s, and many load balancers after 60 s. A request should not meet that moment.
 IDLE_TIMEOUT = 50.0
 
-# After a burst, idle connections beyond this number are closed sooner. Other processes of the machine share the router's limit.
-IDLE_MAX = 16
-SURPLUS_IDLE_TIMEOUT = 2.0
+# Connections to one endpoint that stay open when the last request ends: for calls, and in each other lane. Pings leave none.
+# Nothing closes them while the process is idle. With at most 14 each, 18 idle processes fit into the router's limit.
+IDLE_MAX = 8
+WATCH_IDLE_MAX = 3
+
+# A client that has given up connections gets one back in this time. So it reconnects at most 100 times per second in the long run.
+GROWTH_INTERVAL = 0.01
+
+# A request that waits for such a connection first looks after this time, unless another request ends. Shorter would cost CPU time.
+GROWTH_POLL_INTERVAL = 0.05
+
+# After a refused connection, a client gets none back for this long. It is the router's Retry-After.
+REFUSAL_PAUSE = 1.0
+
+# Concurrent calls that were refused may all be in a pause between attempts. For this long, they still count as concurrent.
+REFUSAL_MEMORY = 2 * BACKOFF_MAX
+
+# A busy client gives up this fraction of its connections this often. A call of another process gets several chances within its timeout.
+OFFER_FRACTION = 0.25
+OFFER_INTERVAL = 1.0
 
 # Reads and merges of one update that meets conflicts.
 UPDATE_ROUNDS = 5

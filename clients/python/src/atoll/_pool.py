@@ -2,6 +2,8 @@
 
 A connection returns to its pool only after its response was read to the end. Whatever else ends a request closes the connection:
 an error, a cancellation, or an exception from a signal handler. So no request can read the response to another.
+
+No code of the client runs while the process is idle. So surplus connections are closed when a request ends, and not after some time.
 """
 
 import asyncio
@@ -11,9 +13,11 @@ import sys
 import time
 
 from . import _limits as limits
+from ._attempt import is_connection_limit
 from ._endpoints import Endpoint
 from ._http import Connection
 from ._process import PerProcess
+from ._share import Share
 from ._slots import Slots, Ticket
 from ._steps import Exchange, Lane, Queue, Send
 
@@ -25,13 +29,20 @@ class _Pool:
 
     def __init__(self, lane: Lane) -> None:
         counts = {Lane.CALL: limits.CONNECTIONS_MAX, Lane.WATCH: limits.WATCHES_MAX, Lane.WATCH_CHECK: limits.WATCH_CHECKS_MAX, Lane.PROBE: limits.PROBES_MAX}
-        self.slots = Slots(counts[lane])
+        self._is_for_calls = lane is Lane.CALL
+        self._share = Share(counts[lane])
+        self._crowded_until = 0.0
+        self.slots = Slots(self._share.size)
         self.watching: list[Connection] = []
         # Each with the event loop that used it last. The oldest is first.
         self._idle: list[tuple[Connection, Loop]] = []
 
+    @property
+    def is_reduced(self) -> bool:
+        return self._is_for_calls and self._share.size() < limits.CONNECTIONS_MAX
+
     def take(self, loop: Loop) -> Connection | None:
-        while (oldest := self._idle[:1]) and _idle_time(oldest[0][0]) > self._idle_timeout():
+        while (oldest := self._idle[:1]) and _idle_time(oldest[0][0]) > limits.IDLE_TIMEOUT:
             self._discard(oldest[0])
         while True:
             try:
@@ -46,14 +57,34 @@ class _Pool:
     def give_back(self, connection: Connection, loop: Loop) -> None:
         self._idle.append((connection, loop))
 
+    def note_refusal(self) -> bool:
+        """Whether the refused request has other calls or connections to wait for."""
+        tickets, now = self.slots.tickets(), time.monotonic()
+        if not (self._is_for_calls and (len(tickets) > 1 or self._idle or now < self._crowded_until)):
+            return False
+        self._crowded_until = now + limits.REFUSAL_MEMORY
+        self._share.note_refusal(sum(ticket.has_connection for ticket in tickets) + len(self._idle))
+        return True
+
+    def trim(self) -> None:
+        """Closes the idle connections that the remaining requests are unlikely to need, and those beyond the share."""
+        tickets = self.slots.tickets()
+        in_use = sum(ticket.has_connection for ticket in tickets)
+        idle_max = limits.IDLE_MAX if self._is_for_calls else limits.WATCH_IDLE_MAX
+        while len(self._idle) > max(idle_max, len(tickets)) and (oldest := self._idle[:1]):
+            self._discard(oldest[0])
+            if self._is_for_calls:
+                self._share.note_surplus()
+        if self._is_for_calls:
+            self._share.offer(in_use + len(self._idle))
+            while in_use + len(self._idle) > max(self._share.size(), idle_max) and (oldest := self._idle[:1]):
+                self._discard(oldest[0])
+
     def close(self) -> None:
         for entry in self._idle[:]:
             self._discard(entry)
         for connection in self.watching[:]:
             connection.interrupt()
-
-    def _idle_timeout(self) -> float:
-        return limits.IDLE_TIMEOUT if len(self._idle) <= limits.IDLE_MAX else min(limits.IDLE_TIMEOUT, limits.SURPLUS_IDLE_TIMEOUT)
 
     def _discard(self, entry: tuple[Connection, Loop]) -> None:
         try:
@@ -97,13 +128,17 @@ class Pools:
         pool = pools.get(key) or pools.setdefault(key, _Pool(lane))
         ticket = Ticket(loop)
         try:
-            if (yield from wait_for_slot(pool.slots, ticket, queue_until)):
+            if (yield from wait_for_slot(pool.slots, ticket, queue_until, limits.GROWTH_POLL_INTERVAL if pool.is_reduced else None)):
                 send.started_at = time.monotonic()
+                ticket.has_connection = True
                 yield from self._on_connection(pool, lane, send, loop)
+                ticket.has_connection = False
+                send.is_crowded_out = send.reply is not None and is_connection_limit(send.reply) and pool.note_refusal()
             # If a signal handler raises during this call, the second call completes it.
             pool.slots.leave(ticket)
         finally:
             pool.slots.leave(ticket)
+            pool.trim()
 
     def _on_connection(self, pool: _Pool, lane: Lane, send: Send, loop: Loop) -> Exchange[None]:
         deadline = min(send.deadline, time.monotonic() + limits.WATCH_CHECK_TIMEOUT) if lane is Lane.WATCH_CHECK else send.deadline
@@ -127,10 +162,10 @@ class Pools:
             pool.close()
 
 
-def wait_for_slot(slots: Slots, ticket: Ticket, until: float = math.inf) -> Exchange[bool]:
+def wait_for_slot(slots: Slots, ticket: Ticket, until: float = math.inf, first_look: float | None = None) -> Exchange[bool]:
     """Whether the ticket was admitted in time. In either case it must leave afterwards."""
     slots.enter(ticket)
-    patience = limits.SWEEP_INTERVAL
+    patience = first_look or limits.SWEEP_INTERVAL
     while not ticket.is_admitted and (now := time.monotonic()) < until:
         yield Queue(ticket, min(now + patience, until))
         if not ticket.is_admitted:

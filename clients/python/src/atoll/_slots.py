@@ -17,15 +17,21 @@ class Ticket:
         self.loop = loop
         self.is_admitted = False
         self.has_left = False
+        self.has_connection = False
         # A runner sets this before it reads `is_admitted` and waits. Any thread may call it, also more than once.
         self.wake: Callable[[], object] = lambda: None
 
 
 class Slots:
-    def __init__(self, count: int) -> None:
+    """`count` returns the number of slots, which may change. If it shrinks, admitted tickets stay admitted."""
+
+    def __init__(self, count: Callable[[], float]) -> None:
         self._count = count
         self._tickets: list[Ticket] = []
         self._next_sweep = 0.0
+
+    def tickets(self) -> list[Ticket]:
+        return self._tickets[:]
 
     def enter(self, ticket: Ticket) -> None:
         self._tickets.append(ticket)
@@ -38,21 +44,21 @@ class Slots:
             ticket.has_left = True
 
     def sweep(self) -> None:
-        """Frees the slots of tasks whose event loop has stopped. If it runs again, they go on beyond the limit."""
+        """Hands out new slots, and those of tasks whose event loop has stopped. If it runs again, they go on beyond the limit."""
         if time.monotonic() >= self._next_sweep:
             self._next_sweep = time.monotonic() + limits.SWEEP_INTERVAL / 2
             for ticket in self._tickets[:]:
                 if ticket.loop is not None and not ticket.loop.is_running():
                     self._remove(ticket)
                     ticket.is_admitted = True
-            self._admit()
+        self._admit()
 
     def _remove(self, ticket: Ticket) -> None:
         with contextlib.suppress(ValueError):
             self._tickets.remove(ticket)
 
     def _admit(self) -> None:
-        front = self._tickets[: self._count]
+        front = self._tickets[: int(self._count())]
         # Tickets are admitted in their order, so those that still wait are the last ones.
         first = len(front)
         while first and not front[first - 1].is_admitted:

@@ -45,11 +45,12 @@ class Response:
 @dataclass(frozen=True)
 class NoResponse:
     reason: str
+    is_closed_in_handshake: bool = False
 
 
 @dataclass(eq=False, repr=False)
 class Send:
-    """One request. The runner fills in the last three fields. Times are those of `time.monotonic`."""
+    """One request. The runner fills in the last four fields. Times are those of `time.monotonic`."""
 
     endpoint: Endpoint
     lane: Lane
@@ -62,6 +63,8 @@ class Send:
     started_at: float | None = None
     # True as soon as the endpoint may have received any of it.
     is_sent: bool = False
+    # True if the router refused the connection for its limit, and the client has other calls or connections to wait for.
+    is_crowded_out: bool = False
     reply: Response | NoResponse | None = None
 
 
