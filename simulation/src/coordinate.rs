@@ -1,28 +1,27 @@
 //! The coordinator of a simulated node: it performs the effects of gets and puts.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
-use crate::conditional::WaitingPut;
 use crate::founding::object;
 use crate::mutant::Mutant;
 use crate::network::{Answer, Merge, Request};
-use crate::node::{AfterCommit, GetRun, Node, Purpose, PutRun, Requester, before};
+use crate::node::{AfterCommit, GetRun, Node, Purpose, PutRun, Requester};
 use crate::serve::shown;
 use crate::sizes::weightless;
 use crate::store::{Key, Ticket};
 use crate::world::{Event, World};
+use crate::writing::Terms;
 use dynamo_core::id::{NodeId, PutId};
-use dynamo_core::limits::LAST_WRITE_TRIES;
 use dynamo_core::params::Durability;
 use dynamo_core::requests::quorum::{
-    GetEffect, GetEvent, GetFailureKind, GetOp, GetOutcome, GetPlan, LocalFailure, Outcome,
-    PutEffect, PutEvent, PutFailure, PutFailureKind, PutOp, PutOutcome, PutPlan, ReplicaFailure,
-    WriteGoal,
+    GetEffect, GetEvent, GetFailure, GetFailureKind, GetOp, GetOutcome, GetPlan, LocalFailure,
+    Outcome, PutEffect, PutEvent, PutOp, PutPlan, ReplicaFailure, WriteGoal,
 };
+use dynamo_core::requests::write::{ReadNeeds, WriteEvent};
 use dynamo_core::time::Mono;
-use dynamo_core::versions::client_view::{read_context, version_set_etag, write_context};
+use dynamo_core::versions::client_view::{read_context, version_set_etag};
 use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::edit::Edit;
 use dynamo_core::versions::replica::{Minted, PutCommand, PutRefusal, coordinate_put_in, settled};
 
 /// Gets.
@@ -33,7 +32,7 @@ impl World {
         asker: Requester,
         key: Key,
         deadline: Mono,
-        put: Option<WaitingPut>,
+        write: Option<(u64, ReadNeeds)>,
     ) {
         let is_promised = self.is_promised(at, key);
         let is_everywhere = is_promised || self.is_everywhere(key);
@@ -47,31 +46,34 @@ impl World {
             self.covered("read with fewer holders than its quorum");
         }
         let node = &self.nodes[at];
+        let (pr, notfound_ok) =
+            (if self.config.strict { r } else { 0 }, self.trusts_own_tombstone(at, key));
+        let needs =
+            write.map_or(ReadNeeds { r, pr, notfound_ok, explain: false }, |(_, needs)| needs);
         let plan = GetPlan {
             me: node.id,
             n,
-            r,
-            pr: if self.config.strict { r } else { 0 },
-            notfound_ok: put.is_some() || self.trusts_own_tombstone(at, key),
+            r: needs.r,
+            pr: needs.pr,
+            notfound_ok: needs.notfound_ok,
             reconciliation: self.config.reconciliation,
             // All gets of a quarter of the runs ask all replicas.
             all: self.config.seed.is_multiple_of(4),
-            explain: false,
+            explain: needs.explain,
             replicas: &replicas,
             deadline,
             wall: self.wall(at),
         };
-        let is_for_delete = put.as_ref().is_some_and(|put| put.condition.is_none());
-        let plan = if is_for_delete { self.plan_of_delete(plan) } else { plan };
         let (state, patience) = (|peer| node.view.state(peer), |peer| node.view.patience(peer));
         match GetOp::start(&plan, state, patience, self.now) {
-            Err(_) => self.answer(at, asker, Answer::Unable(Outcome::NotApplied)),
+            Err(failure) => self.get_failed(at, asker, write, failure),
             Ok((op, effects)) => {
                 if !self.sets(at, key).pending.is_empty() {
                     self.covered("read with a pending owner");
                 }
                 let (id, began) = (self.number(), self.now);
-                let run = GetRun { op, key, asker, timer: None, began, is_everywhere, living, put };
+                let run =
+                    GetRun { op, key, asker, timer: None, began, is_everywhere, living, write };
                 self.drive_get(at, id, run, effects);
             }
         }
@@ -122,8 +124,8 @@ impl World {
                     if self.waits_on(at, run.asker, &outcome.record) {
                         continue;
                     }
-                    if let Some(put) = run.put.take() {
-                        self.put_if(at, run.asker, key, put, &outcome);
+                    if let Some((write, _)) = run.write {
+                        self.write_event(at, write, WriteEvent::Read(Ok(outcome)));
                         continue;
                     }
                     self.show(at, &run, &outcome);
@@ -132,11 +134,7 @@ impl World {
                     if failure.kind == GetFailureKind::AbsenceUnconfirmed {
                         self.covered("absence unconfirmed");
                     }
-                    let answer = match failure.kind {
-                        GetFailureKind::Deadline => Answer::Refused(Outcome::NotApplied),
-                        _ => Answer::Unable(Outcome::NotApplied),
-                    };
-                    self.answer(at, run.asker, answer);
+                    self.get_failed(at, run.asker, run.write, failure);
                 }
                 GetEffect::Repair { node, record } => {
                     self.covered("read repair");
@@ -160,11 +158,27 @@ impl World {
         self.nodes[at].gets.insert(id, run);
     }
 
+    fn get_failed(
+        &mut self,
+        at: usize,
+        asker: Requester,
+        write: Option<(u64, ReadNeeds)>,
+        failure: GetFailure,
+    ) {
+        match (write, failure.kind) {
+            (Some((write, _)), _) => self.write_event(at, write, WriteEvent::Read(Err(failure))),
+            (None, GetFailureKind::Deadline) => {
+                self.answer(at, asker, Answer::Refused(Outcome::NotApplied))
+            }
+            (None, _) => self.answer(at, asker, Answer::Unable(Outcome::NotApplied)),
+        }
+    }
+
     /// Checks that a get does not call a living key absent or deleted.
     fn demand_present(&mut self, at: usize, run: &GetRun, record: &Record) {
         // A condition is checked against the versions that the quorum knows. It needs no confirmed
         // absence.
-        if run.put.is_some() {
+        if run.write.is_some_and(|(_, needs)| needs.notfound_ok) {
             return;
         }
         let key = run.key;
@@ -210,29 +224,8 @@ impl World {
 
 /// Puts.
 impl World {
-    pub(super) fn start_put(
-        &mut self,
-        at: usize,
-        asker: Requester,
-        (key, command): (Key, PutCommand),
-        stand_in: bool,
-        deadline: Mono,
-    ) {
-        self.try_put(at, asker, (key, command), (stand_in, deadline, 0));
-    }
-
-    fn try_put(
-        &mut self,
-        at: usize,
-        asker: Requester,
-        (key, command): (Key, PutCommand),
-        (stand_in, deadline, tries): (bool, Mono, usize),
-    ) {
-        let node = &self.nodes[at];
-        if node.gives_up(key) {
-            self.covered("put refused where the partition is given up");
-            return self.answer(at, asker, self.not_owner(at, tries));
-        }
+    pub(super) fn start_put(&mut self, at: usize, write: u64, terms: Terms, command: PutCommand) {
+        let (node, Terms { key, stand_in, deadline, .. }) = (&self.nodes[at], terms);
         let (n, _, w) = self.quorums(node.agent.view.as_deref(), key);
         let plan = PutPlan {
             me: node.id,
@@ -246,7 +239,7 @@ impl World {
         };
         let (state, patience) = (|peer| node.view.state(peer), |peer| node.view.patience(peer));
         match PutOp::start(&plan, state, patience, self.now) {
-            Err(failure) => self.put_refused(at, asker, &failure, tries),
+            Err(failure) => self.write_event(at, write, WriteEvent::Put(Err(failure))),
             Ok((op, effects)) => {
                 let sets = self.sets(at, key);
                 if sets.fallbacks.contains(&node.id) {
@@ -255,20 +248,7 @@ impl World {
                     self.covered("two active sets");
                 }
                 let id = self.number();
-                let minted = None;
-                let (timer, hint_ticket) = (None, 0);
-                let run = PutRun {
-                    op,
-                    key,
-                    command,
-                    asker,
-                    timer,
-                    minted,
-                    hint_ticket,
-                    stand_in,
-                    deadline,
-                    tries,
-                };
+                let run = PutRun { op, key, command, write, timer: None, minted: None };
                 self.drive_put(at, id, run, effects);
             }
         }
@@ -286,43 +266,6 @@ impl World {
         }
     }
 
-    fn put_refused(&mut self, at: usize, asker: Requester, failure: &PutFailure, tries: usize) {
-        let outcome = if tries == 0 { failure.outcome } else { Outcome::Unknown };
-        let answer = match failure.kind {
-            PutFailureKind::NotOwner => self.not_owner(at, tries),
-            PutFailureKind::QuorumUnavailable
-            | PutFailureKind::Local(LocalFailure::Store { .. }) => Answer::Unable(outcome),
-            PutFailureKind::Deadline | PutFailureKind::Local(LocalFailure::Refused(_)) => {
-                Answer::Refused(outcome)
-            }
-        };
-        self.answer(at, asker, answer);
-    }
-
-    /// The refusal of a node that may not coordinate a put of which it has made `tries` versions.
-    fn not_owner(&self, at: usize, tries: usize) -> Answer {
-        match tries {
-            0 => Answer::NotOwner(self.nodes[at].agent.version()),
-            _ => Answer::Unable(Outcome::Unknown),
-        }
-    }
-
-    /// Makes a last-write-wins put again if replicas keep a later version that its coordinator did
-    /// not know.
-    fn put_concluded(&mut self, at: usize, run: &PutRun, outcome: &PutOutcome) {
-        let is_current = run.minted.as_ref().is_some_and(Minted::is_current);
-        let later = outcome.later.filter(|_| is_current && run.tries + 1 < LAST_WRITE_TRIES);
-        // A touch that has lost against a later write is not made again.
-        let is_touch = run.command.edit == Some(Edit::Touch);
-        if later.is_none() || is_touch || self.config.is(Mutant::LostLastWriteAcknowledged) {
-            return self.put_answered(at, run);
-        }
-        self.covered("last write made again");
-        let command = PutCommand { after: later, ..run.command.clone() };
-        let terms = (run.stand_in, run.deadline, run.tries + 1);
-        self.try_put(at, run.asker, (run.key, command), terms);
-    }
-
     pub(super) fn drive_put(
         &mut self,
         at: usize,
@@ -336,7 +279,7 @@ impl World {
             match effect {
                 PutEffect::WriteLocal => match self.coordinate(at, key, &run.command) {
                     Ok((minted, ticket)) => {
-                        run.minted = Some(minted);
+                        run.minted = Some(Arc::new(minted));
                         effects.extend(run.op.on_event(PutEvent::Minted, now));
                         let early = self.config.is(Mutant::AckBeforeStore)
                             || self.config.durability == Durability::Buffered;
@@ -365,11 +308,21 @@ impl World {
                 PutEffect::KeepHint { .. }
                     if run.minted.as_ref().is_some_and(|m| m.delta.is_empty()) => {}
                 PutEffect::KeepHint { for_node } => {
-                    run.hint_ticket = self.keep_reference(at, for_node, key);
+                    let ticket = self.keep_reference(at, for_node, key);
+                    if let Some(write) = self.nodes[at].writes.get_mut(&run.write) {
+                        write.hint_ticket = ticket;
+                    }
                 }
-                PutEffect::Answer(outcome) => self.put_concluded(at, &run, &outcome),
-                PutEffect::Fail(failure) if self.retries_change(at, &run, &failure) => {}
-                PutEffect::Fail(failure) => self.put_refused(at, run.asker, &failure, run.tries),
+                PutEffect::Answer(outcome) => {
+                    let Some(minted) = run.minted.clone() else {
+                        return self
+                            .violate("a put is acknowledged before it was minted".to_owned());
+                    };
+                    self.write_event(at, run.write, WriteEvent::Put(Ok((outcome, minted))));
+                }
+                PutEffect::Fail(failure) => {
+                    self.write_event(at, run.write, WriteEvent::Put(Err(failure)))
+                }
                 PutEffect::Overdue { node } => self.nodes[at].view.on_overdue(node, now),
                 PutEffect::SetTimer(due) => {
                     run.timer = Some(due);
@@ -381,21 +334,6 @@ impl World {
         }
         debug_assert_eq!(me, self.nodes[at].id);
         self.nodes[at].puts.insert(id, run);
-    }
-
-    /// Answers once the hints by reference behind the answer are durable too. Otherwise the copy of
-    /// a coordinator that is no primary might never be delivered.
-    pub(super) fn put_answered(&mut self, at: usize, run: &PutRun) {
-        let Some(minted) = &run.minted else {
-            return self.violate("a put is acknowledged before it was minted".to_owned());
-        };
-        let context = write_context(before(run), minted, self.nodes[at].id);
-        let etag = version_set_etag(&minted.record, self.wall(at));
-        let (asker, answer) = (run.asker, Answer::Stored { context, etag });
-        if self.config.is(Mutant::AnswerBeforeHint) || self.config.is(Mutant::AckBeforeStore) {
-            return self.answer(at, asker, answer);
-        }
-        self.when_durable(at, run.hint_ticket, AfterCommit::Answer { asker, answer });
     }
 
     /// Applies a put to the local store. Ends the epoch first if that is necessary.

@@ -128,7 +128,8 @@ impl World {
             let at_rest = node.store.unflushed() == 0
                 && !node.store.is_damaged()
                 && node.gets.is_empty()
-                && node.puts.is_empty();
+                && node.puts.is_empty()
+                && node.writes.is_empty();
             at_rest && (self.is_given_up(*index) || node.store.hints().next().is_none())
         };
         self.agreed_at.is_some()

@@ -21,7 +21,7 @@
 //! | `network`, `store`, `node`, `client`, `router` | the simulated parts |
 //! | `world`, `event`, `faults`, `changes` | the event loop, the faults, the membership changes |
 //! | `agent`, `founding` | the membership agent beside each storage node |
-//! | `serve`, `peers`, `hints`, `coordinate`, `conditional` | the shell around the core |
+//! | `serve`, `peers`, `hints`, `coordinate`, `writing` | the shell around the core |
 //! | `listing`, `watching` | clients that list keys; clients that wait for changes |
 //! | `retrying`, `sizes` | writes that are sent again, deletes without a context, and large records |
 //! | `editing`, `cart`, [`edit_check`] | changes and touches, and their checks |
@@ -65,7 +65,6 @@ pub mod check;
 mod client;
 mod clocks;
 mod compare;
-mod conditional;
 pub mod config;
 mod coordinate;
 mod copies;
@@ -99,6 +98,7 @@ mod watching;
 mod work;
 mod worker;
 mod world;
+mod writing;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -14,8 +14,9 @@ use dynamo_core::membership::messages::gossip::GossipMessage;
 use dynamo_core::params::Durability;
 use dynamo_core::requests::listing::message::{NamesPage, NamesRequest};
 use dynamo_core::requests::quorum::{Outcome, ReplicaReply};
+use dynamo_core::requests::write::Attempt;
 use dynamo_core::ring::RingVersion;
-use dynamo_core::time::{Mono, WallMs};
+use dynamo_core::time::Mono;
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::digest::{Etag, RecordDigest};
 use dynamo_core::versions::clock::hlc::Hlc;
@@ -81,6 +82,7 @@ pub(super) enum Request {
     FindPut {
         key: Key,
         put: PutId,
+        unless: Option<RecordDigest>,
     },
     Merge(Merge),
     Ping,
@@ -164,15 +166,6 @@ pub(super) enum Answer {
     Refused(Outcome),
     /// Nobody listens at the other end.
     Unreachable,
-}
-
-/// The attempt that a put belongs to.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Attempt {
-    /// Time when the first attempt was sent, by the wall clock of its sender.
-    pub(super) sent: WallMs,
-    /// An earlier attempt may have reached another coordinator.
-    pub(super) repeated: bool,
 }
 
 /// The state of all links.

@@ -1,29 +1,30 @@
 //! One simulated node: the state that a storage node owns, and its requests under way.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use crate::agent::Agent;
 use crate::clocks::HostClock;
-use crate::conditional::WaitingPut;
 use crate::network::{Answer, Endpoint};
 use crate::store::{Key, Store, Ticket};
 use crate::watching::Watch;
 use crate::work::{Job, WorkAnswer};
 use crate::worker::Worker;
 use crate::world::Event;
+use crate::writing::WriteRun;
 use dynamo_core::id::{Incarnation, NodeId, PartitionId, StoreId};
 use dynamo_core::repair::handoff::HintSchedule;
 use dynamo_core::repair::transfer::{Inventory, Progress};
 use dynamo_core::requests::failure_detector::FailureDetector;
+use dynamo_core::requests::quorum::catch_up::CatchUpWait;
 use dynamo_core::requests::quorum::{CatchUp, GetOp, PutOp};
+use dynamo_core::requests::write::ReadNeeds;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::actor::Actor;
-use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::dedup_cache::DedupCache;
-use dynamo_core::versions::messages::coordinate::Condition;
 use dynamo_core::versions::replica::{Minted, PutCommand};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,8 +78,8 @@ pub(super) struct GetRun {
     pub(super) is_everywhere: bool,
     /// See `World::living`.
     pub(super) living: Vec<Dot>,
-    /// The put whose condition this read is for.
-    pub(super) put: Option<WaitingPut>,
+    /// The number of the write that this read is for, and its requirements.
+    pub(super) write: Option<(u64, ReadNeeds)>,
 }
 
 #[derive(Debug)]
@@ -86,36 +87,19 @@ pub(super) struct PutRun {
     pub(super) op: PutOp,
     pub(super) key: Key,
     pub(super) command: PutCommand,
-    pub(super) asker: Requester,
+    /// The number of its write.
+    pub(super) write: u64,
     pub(super) timer: Option<Mono>,
-    pub(super) minted: Option<Minted>,
-    /// The last hint kept by reference. The answer depends on it.
-    pub(super) hint_ticket: Ticket,
-    pub(super) stand_in: bool,
-    pub(super) deadline: Mono,
-    /// Number of earlier tries. A put is tried again if replicas had a later version.
-    pub(super) tries: usize,
+    pub(super) minted: Option<Arc<Minted>>,
 }
 
-/// The step at which a put goes on after the other replicas were asked.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Resume {
-    /// The reads that it needs.
-    Begin,
-    Write,
-}
-
-/// A put that first asks if it was applied elsewhere.
+/// A question of a write to the other replicas.
 #[derive(Debug)]
 pub(super) struct CatchUpRun {
     pub(super) op: CatchUp,
-    pub(super) resume: Resume,
-    pub(super) asker: Requester,
-    pub(super) key: Key,
-    pub(super) command: PutCommand,
-    pub(super) condition: Option<Condition>,
-    pub(super) stand_in: bool,
-    pub(super) deadline: Mono,
+    /// The number of the write.
+    pub(super) write: u64,
+    pub(super) wait: CatchUpWait,
 }
 
 /// Action that follows when a write is durable.
@@ -189,6 +173,7 @@ pub(super) struct Node {
     pub(super) calls: BTreeMap<u64, Call>,
     pub(super) gets: BTreeMap<u64, GetRun>,
     pub(super) puts: BTreeMap<u64, PutRun>,
+    pub(super) writes: BTreeMap<u64, WriteRun>,
     pub(super) catch_ups: BTreeMap<u64, CatchUpRun>,
     /// Clients that wait for a change.
     pub(super) watches: BTreeMap<Requester, Watch>,
@@ -224,6 +209,7 @@ impl Node {
             calls: BTreeMap::new(),
             gets: BTreeMap::new(),
             puts: BTreeMap::new(),
+            writes: BTreeMap::new(),
             catch_ups: BTreeMap::new(),
             watches: BTreeMap::new(),
             memory: DedupCache::default(),
@@ -245,6 +231,7 @@ impl Node {
         self.calls.clear();
         self.gets.clear();
         self.puts.clear();
+        self.writes.clear();
         self.catch_ups.clear();
         self.watches.clear();
         self.agent.stop();
@@ -288,9 +275,4 @@ impl Node {
         self.clean = false;
         self.epoch = epoch;
     }
-}
-
-/// The context that the put's client presented.
-pub(super) fn before(run: &PutRun) -> Option<&CausalContext> {
-    run.command.context.as_ref()
 }

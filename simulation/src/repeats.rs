@@ -1,49 +1,33 @@
 //! Puts of which another attempt may have been applied. A simulated node asks the other replicas
 //! first.
 
-use std::time::Duration;
-
 use crate::founding::object;
 use crate::mutant::Mutant;
 use crate::network::{Reply, Request};
-use crate::node::{CatchUpRun, Purpose, Requester, Resume};
+use crate::node::{CatchUpRun, Purpose};
 use crate::store::Key;
 use crate::world::{Event, World};
 use dynamo_core::id::{KeyHash, NodeId, PutId};
-use dynamo_core::limits::CATCH_UP_MS;
-use dynamo_core::params::Durability;
 use dynamo_core::requests::quorum::{CatchUp, ReplicaReply};
+use dynamo_core::requests::write::{Question, WriteEvent};
 use dynamo_core::time::Mono;
+use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::record::{Record, Sibling};
 use dynamo_core::versions::dedup_cache::{AppliedPut, DedupCache, fingerprint};
-use dynamo_core::versions::messages::coordinate::Condition;
 use dynamo_core::versions::replica::{Minted, PutCommand};
 
 impl World {
-    /// Asks the other replicas for their records of the key and their memory of the put, and then
-    /// puts.
-    pub(super) fn catch_up(
-        &mut self,
-        at: usize,
-        asker: Requester,
-        (key, command, condition): (Key, PutCommand, Option<Condition>),
-        (stand_in, deadline, resume): (bool, Mono, Resume),
-    ) {
-        let (id, put) = (self.number(), command.put_id);
-        let node = &self.nodes[at];
+    /// Asks the other replicas for their records of the key and their memory of a put.
+    pub(super) fn catch_up(&mut self, at: usize, write: u64, key: Key, question: Question) {
+        let Question { put, unless, wait, .. } = question;
+        let (id, node) = (self.number(), &self.nodes[at]);
         let op = CatchUp::start(node.id, self.sets(at, key), |peer| node.view.may_answer(peer));
         let others: Vec<NodeId> = op.open().collect();
-        let run = CatchUpRun { op, resume, asker, key, command, condition, stand_in, deadline };
-        self.nodes[at].catch_ups.insert(id, run);
-        for other in &others {
-            self.call(at, *other, Request::FindPut { key, put }, Purpose::CatchUp(id));
+        self.nodes[at].catch_ups.insert(id, CatchUpRun { op, write, wait });
+        for other in others {
+            self.call(at, other, Request::FindPut { key, put, unless }, Purpose::CatchUp(id));
         }
-        if others.is_empty() {
-            return self.caught_up(at, id);
-        }
-        let generation = self.nodes[at].generation;
-        let wait = Duration::from_millis(CATCH_UP_MS);
-        self.after(wait, Event::CatchUpTimer { node: at, generation, op: id });
+        self.continue_catch_up(at, id);
     }
 
     pub(super) fn catch_up_answered(
@@ -58,33 +42,38 @@ impl World {
             Some((record, applied)) => run.op.on_answer(from, &record, applied),
             None => run.op.on_silence(from),
         }
-        if run.op.is_over() {
-            self.caught_up(at, id);
-        }
+        self.continue_catch_up(at, id);
     }
 
-    /// Merges the answers, if the put still waits for them, and continues with the put.
-    pub(super) fn caught_up(&mut self, at: usize, id: u64) {
+    /// Hands the answers to the write, or waits for more.
+    pub(super) fn continue_catch_up(&mut self, at: usize, id: u64) {
         let Some(run) = self.nodes[at].catch_ups.remove(&id) else { return };
-        let CatchUpRun { op, resume, asker, key, command, condition, stand_in, deadline } = run;
-        let (record, applied) = op.finish();
+        let end = run.wait.end(&run.op);
+        if !run.op.is_over() && self.now < end {
+            let generation = self.nodes[at].generation;
+            self.nodes[at].catch_ups.insert(id, run);
+            return self.at(end, Event::CatchUpTimer { node: at, generation, op: id });
+        }
+        let (found, applied) = run.op.finish();
         if !applied.is_empty() {
             self.covered("put found elsewhere");
         }
-        let told: Vec<_> = applied.into_iter().map(|applied| (command.put_id, applied)).collect();
-        self.remember(at, key, &record, &told);
-        if !record.is_empty() {
-            self.merge(at, key, &record, Durability::Buffered);
-        }
-        match resume {
-            Resume::Begin => {
-                self.begin_put(at, asker, (key, command, condition), stand_in, deadline)
-            }
-            Resume::Write => self.start_put(at, asker, (key, command), stand_in, deadline),
-        }
+        self.write_event(at, run.write, WriteEvent::CatchUp(found, applied));
     }
 
-    pub(super) fn find_put(&mut self, at: usize, key: Key, put: PutId) -> Reply {
+    /// The deduplication cache of a node, without the puts that are too old.
+    pub(super) fn cache(&mut self, at: usize) -> &mut DedupCache {
+        self.nodes[at].memory.expire(self.now);
+        &mut self.nodes[at].memory
+    }
+
+    pub(super) fn find_put(
+        &mut self,
+        at: usize,
+        key: Key,
+        put: PutId,
+        unless: Option<RecordDigest>,
+    ) -> Reply {
         let record = match self.read(at, key) {
             Err(()) => return Reply::Failed,
             Ok(ReplicaReply::Record(record)) => record,
@@ -92,7 +81,8 @@ impl World {
         };
         let puts = self.nodes[at].memory.of(object(key).position());
         let applied = puts.get(put, record.clock());
-        Reply::Found { record, applied }
+        let is_same = applied.is_none() && unless == Some(RecordDigest::of(&record));
+        Reply::Found { record: if is_same { Record::default() } else { record }, applied }
     }
 
     /// Notes that a process has ended, and with it its memory of puts.
@@ -114,8 +104,8 @@ impl World {
         told: &[(PutId, AppliedPut)],
     ) {
         let (now, key) = (self.now, object(key).position());
-        let memory = &mut self.nodes[at].memory;
-        match self.config.mutant {
+        let (mutant, memory) = (self.config.mutant, self.cache(at));
+        match mutant {
             Some(Mutant::PutsForgotten) => {}
             Some(Mutant::FirstVersionRemembered) => learn_first(memory, key, incoming, told, now),
             _ => memory.learn(key, incoming, told, now),
@@ -133,7 +123,7 @@ impl World {
         let applied = AppliedPut { dot: minted.dot, content: fingerprint(&command.content) };
         let (key, now) = (object(key).position(), self.now);
         if !self.config.is(Mutant::PutsForgotten) {
-            self.nodes[at].memory.insert(command.put_id, key, applied, now);
+            self.cache(at).insert(command.put_id, key, applied, now);
         }
     }
 }

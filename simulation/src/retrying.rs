@@ -4,24 +4,18 @@
 //! Two rules must hold: a write that is harmful twice is applied once, and a delete without a
 //! context finds every value that was acknowledged before it began.
 
-use crate::conditional::WaitingPut;
 use crate::config::{SimConfig, Workload};
 use crate::founding::object;
 use crate::history::PutEnd;
-use crate::mutant::Mutant;
-use crate::node::Requester;
 use crate::store::Key;
 use crate::world::World;
 use dynamo_core::id::PutId;
 use dynamo_core::params::{Durability, Reconciliation};
-use dynamo_core::requests::quorum::GetPlan;
-use dynamo_core::versions::blind_delete::{context_to_delete, replies_needed};
 use dynamo_core::versions::clock::record::{Content, Record};
 use dynamo_core::versions::dedup_cache::AppliedPut;
 use dynamo_core::versions::messages::coordinate::Condition;
 use dynamo_core::versions::repetition::{WriteShape, is_applied};
 use dynamo_core::versions::replica::PutCommand;
-use dynamo_core::versions::state::stored::is_state;
 
 /// Behaviours that the runs of [`SimConfig::retrying`] must reach.
 pub const RETRYING_MUST_COVER: &[&str] = &[
@@ -66,7 +60,7 @@ impl SimConfig {
 }
 
 /// True for a delete without a context.
-pub(super) fn is_blind_delete(command: &PutCommand) -> bool {
+fn is_blind_delete(command: &PutCommand) -> bool {
     command.content == Content::Tombstone && command.context.is_none()
 }
 
@@ -78,57 +72,38 @@ pub(super) fn is_harmful_twice(command: &PutCommand, condition: Option<&Conditio
 }
 
 impl World {
-    /// Turns `plan` into that of the read before a delete without a context.
-    pub(super) fn plan_of_delete<'a>(&self, plan: GetPlan<'a>) -> GetPlan<'a> {
-        if self.config.is(Mutant::DeleteReadsTooFew) {
-            return GetPlan { r: self.config.w, all: false, ..plan };
-        }
-        let r = replies_needed(plan.r, self.config.w);
-        GetPlan { r, notfound_ok: false, explain: true, ..plan }
-    }
-
-    /// Continues a delete without a context after the coordinator has read `seen`.
-    pub(super) fn delete_seen(
+    /// Checks and records the read of a delete without a context, before its put. `has_found` is true
+    /// if the delete makes a tombstone.
+    pub(super) fn note_delete(
         &mut self,
         at: usize,
-        asker: Requester,
         key: Key,
-        put: WaitingPut,
+        id: PutId,
         seen: &Record,
+        has_found: bool,
     ) {
-        let WaitingPut { command, stand_in, deadline, .. } = put;
-        let (id, now) = (command.put_id, self.wall(at));
         if !self.config.edits() {
-            self.demand_found(key, &command, seen);
+            self.demand_found(key, id, seen);
         }
-        if seen.siblings().any(is_state) {
-            self.take_over(at, key, seen);
+        if !has_found {
+            return self.covered("delete found nothing");
         }
-        let local = self.load(at, key).unwrap_or_default();
-        let context = context_to_delete(seen, &local, now);
+        let (local, now) = (self.nodes[at].store.peek(key), self.wall(at));
         let puts = self.nodes[at].memory.of(object(key).position());
-        let found_nothing = puts.get(id, local.clock()) == Some(AppliedPut::nothing_to_delete());
-        if is_applied(&local, id, puts, now) {
-            if found_nothing && context.is_some() {
-                self.covered("repeated delete spared a later value");
-            }
-        } else if context.is_none() {
-            self.covered("delete found nothing");
-            let told = [(id, AppliedPut::nothing_to_delete())];
-            self.remember(at, key, &Record::default(), &told);
-        } else {
+        if puts.get(id, local.clock()) == Some(AppliedPut::nothing_to_delete()) {
+            self.covered("repeated delete spared a later value");
+        } else if !is_applied(&local, id, puts, now) {
             self.covered("delete found values");
             let found = self.audit.puts_within(key, seen.clock());
             if let Some(entry) = self.history.puts.get_mut(&id) {
-                entry.seen.extend(found);
+                // The read may have found the tombstone of another attempt.
+                entry.seen.extend(found.into_iter().filter(|put| *put != id));
             }
         }
-        self.start_put(at, asker, (key, PutCommand { context, ..command }), stand_in, deadline);
     }
 
     /// Checks that a delete has found every value that was acknowledged before it began.
-    fn demand_found(&mut self, key: Key, delete: &PutCommand, seen: &Record) {
-        let id = delete.put_id;
+    fn demand_found(&mut self, key: Key, id: PutId, seen: &Record) {
         let Some(began) = self.history.puts.get(&id).map(|entry| entry.began) else { return };
         let found = self.audit.puts_within(key, seen.clock());
         let missed = self.history.promised().find(|(other, put)| {

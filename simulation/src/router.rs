@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::client::Task;
 use crate::founding::object;
 use crate::mutant::Mutant;
-use crate::network::{Answer, Attempt, Body, ClientOp, Message};
+use crate::network::{Answer, Body, ClientOp, Message};
 use crate::retrying::is_harmful_twice;
 use crate::store::Key;
 use crate::world::{Event, World, index_of};
@@ -23,6 +23,7 @@ use dynamo_core::requests::quorum::Outcome;
 use dynamo_core::requests::routing::{
     AttemptCause, AttemptEnd, Coordinators, Race, RaceEffect, RaceEvent, RaceFailure, RaceKind,
 };
+use dynamo_core::requests::write::Attempt;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::clock::record::Content;
@@ -227,9 +228,10 @@ impl World {
                 let asks_first = self.config.is_named(command.put_id)
                     && is_harmful_twice(&command, condition.as_ref())
                     && !self.config.is(Mutant::RetryAsksNobody);
-                let attempt = Attempt { sent: forward.began, repeated: is_repeated || asks_first };
+                let is_repeated = is_repeated || asks_first;
+                let attempt = Attempt { is_repeated, is_named: false, sent: Some(forward.began) };
                 if let Some(entry) = self.history.puts.get_mut(&command.put_id) {
-                    entry.repeated = attempt.repeated;
+                    entry.repeated = is_repeated;
                 }
                 let ring = self.clients[client].router.version();
                 ClientOp::Put { key, command, condition, ring, attempt }

@@ -4,21 +4,21 @@
 use std::time::Duration;
 
 use crate::config::Workload;
-use crate::editing::{greater_sum, joined_under_old_dot, mark_repeated};
+use crate::editing::{greater_sum, joined_under_old_dot};
 use crate::founding::object;
 use crate::history::PutEnd;
 use crate::mutant::Mutant;
 use crate::network::{Answer, Body, ClientOp, Endpoint, Merge, Message, Reply, Request};
-use crate::node::{AfterCommit, Node, ProcessState, Purpose, Requester, Resume};
+use crate::node::{AfterCommit, Node, ProcessState, Purpose, Requester};
 use crate::store::{Hint, Key, Ticket};
 use crate::values::text_of;
 use crate::world::{Event, World, id_of};
+use crate::writing::{Terms, write_of};
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::limits::TIMEOUT_MS_DEFAULT;
 use dynamo_core::membership::member::MemberStatus;
 use dynamo_core::params::{Durability, Reconciliation};
-use dynamo_core::requests::quorum::catch_up::is_late;
 use dynamo_core::requests::quorum::{Outcome, PutEvent, ReplicaReply};
 use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::dot::Dot;
@@ -89,8 +89,8 @@ impl World {
                 };
                 return self.reply(at, from, call, reply);
             }
-            Request::FindPut { key, put } => {
-                let reply = self.find_put(at, key, put);
+            Request::FindPut { key, put, unless } => {
+                let reply = self.find_put(at, key, put, unless);
                 return self.reply(at, from, call, reply);
             }
             Request::Names(request) => {
@@ -162,17 +162,12 @@ impl World {
         match ask {
             ClientOp::Get { key } => self.start_get(at, asker, key, deadline, None),
             ClientOp::Watch { key, seen } => self.begin_watch(at, asker, key, seen),
-            ClientOp::Put { key, mut command, condition, ring: theirs, attempt } => {
+            ClientOp::Put { key, command, condition, ring: theirs, attempt } => {
                 if theirs != ring {
                     self.covered("router and coordinator see different rings");
                 }
-                let stand_in = theirs == ring;
-                if attempt.repeated || is_late(attempt.sent, self.wall(at)) {
-                    mark_repeated(&mut command);
-                    let terms = (stand_in, deadline, Resume::Begin);
-                    return self.catch_up(at, asker, (key, command, condition), terms);
-                }
-                self.begin_put(at, asker, (key, command, condition), stand_in, deadline);
+                let terms = Terms { key, asker, stand_in: theirs == ring, deadline };
+                self.start_write(at, terms, write_of(command, condition, attempt));
             }
         }
     }

@@ -14,8 +14,10 @@ use crate::node::{AfterCommit, ProcessState, Requester};
 use crate::store::{Key, Ticket};
 use crate::values::{context_of, put};
 use crate::world::{Event, World, index_of};
+use crate::writing::{Terms, write_of};
 use dynamo_core::entropy::Entropy;
 use dynamo_core::limits::TIMEOUT_MS_DEFAULT;
+use dynamo_core::requests::write::Attempt;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::client_view::news::{KnownVersions, NextStep, next_step};
 use dynamo_core::versions::clock::context::CausalContext;
@@ -146,7 +148,8 @@ impl World {
                 command.reconciliation = self.config.reconciliation;
                 let asker = Requester { client: self.watcher_endpoint(0), request: 0 };
                 let deadline = self.now.plus(Duration::from_millis(TIMEOUT_MS_DEFAULT));
-                self.start_put(by, asker, (key, command), false, deadline);
+                let terms = Terms { key, asker, stand_in: false, deadline };
+                self.start_write(by, terms, write_of(command, None, Attempt::default()));
             }
             let pause = Duration::from_micros(self.rng.below(3_000));
             self.pass(pause);

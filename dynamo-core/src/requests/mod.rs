@@ -3,6 +3,7 @@
 //! | module | subject |
 //! |---|---|
 //! | [`routing`] | the node that coordinates a request |
+//! | [`mod@write`] | the steps of a put, delete, change or touch at its coordinator |
 //! | [`quorum`] | the request itself: nodes to ask, time to answer, replicas to repair |
 //! | [`failure_detector`] | the failure detector: which peers are reachable and prompt |
 //! | [`listing`] | the keys of a bucket, joined from the pages of several nodes |
@@ -13,3 +14,4 @@ pub mod freshness;
 pub mod listing;
 pub mod quorum;
 pub mod routing;
+pub mod write;

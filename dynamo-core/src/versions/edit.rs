@@ -43,17 +43,13 @@ pub struct ChangeEdit {
 }
 
 impl Edit {
-    /// The same edit, after its coordinator has asked the other replicas.
-    pub fn asked(self) -> Self {
-        match self {
-            Self::Change(edit) => Self::Change(Box::new(ChangeEdit { has_asked: true, ..*edit })),
-            Self::Touch => Self::Touch,
-        }
-    }
-
     /// True if the coordinator must first merge the records of the other replicas into its own,
     /// which `local` reads. A removal can only take what is there.
-    pub fn reads_first(&self, context: Option<&CausalContext>, local: impl Fn() -> Record) -> bool {
+    pub fn reads_first(
+        &self,
+        context: Option<&CausalContext>,
+        mut local: impl FnMut() -> Record,
+    ) -> bool {
         match self {
             Self::Touch => true,
             // Without a confirmed absence it could begin with nothing, beside the value to take over.

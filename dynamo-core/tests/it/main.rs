@@ -12,3 +12,4 @@ mod regions;
 mod ring;
 mod transfer;
 mod versions;
+mod write;

@@ -1,4 +1,4 @@
-//! Changes and touches: the clients that send them, and the steps of their coordinator.
+//! Changes and touches: the clients that send them, and the record of their versions.
 //!
 //! Each key has one [`Role`]. Expiries lie beyond the end of the run, whatever the clocks show.
 
@@ -7,28 +7,22 @@ mod limits;
 use bytes::Bytes;
 
 pub(super) use self::limits::Version;
-use crate::conditional::WaitingPut;
 use crate::config::{SimConfig, Workload};
 use crate::edit_check::{Edit as Entry, Effect, FIRST_SESSION, Role, names_in};
 use crate::history::PutEnd;
 use crate::mutant::Mutant;
-use crate::network::Answer;
-use crate::node::{PutRun, Requester, Resume};
 use crate::store::Key;
 use crate::values::{node, put, text, text_of};
 use crate::world::World;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::PutId;
-use dynamo_core::params::{Durability, Reconciliation};
-use dynamo_core::requests::quorum::{
-    GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind,
-};
+use dynamo_core::params::Reconciliation;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::actor::Actor;
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
-use dynamo_core::versions::edit::{ChangeEdit, Edit, is_out_of_reach, to_touch};
-use dynamo_core::versions::replica::{Minted, PutCommand, PutRefusal, coordinate_put};
+use dynamo_core::versions::edit::{ChangeEdit, Edit, to_touch};
+use dynamo_core::versions::replica::{Minted, PutCommand, coordinate_put};
 use dynamo_core::versions::state::STATE_CONTENT_TYPE;
 use dynamo_core::versions::state::change::Change;
 use dynamo_core::versions::state::stored::{is_state, joined};
@@ -125,13 +119,6 @@ fn is_delete(effect: &Effect) -> bool {
     matches!(effect, Effect::Delete { .. })
 }
 
-/// Marks a change of which another coordinator may have taken an attempt.
-pub(super) fn mark_repeated(command: &mut PutCommand) {
-    if let Some(Edit::Change(edit)) = &mut command.edit {
-        (edit.is_repeated, edit.has_asked) = (true, true);
-    }
-}
-
 impl World {
     /// The value of a key, as the clients and the checks take it.
     pub(super) fn value_at(&self, at: usize, key: Key, record: &Record) -> Option<String> {
@@ -223,56 +210,6 @@ impl World {
         command.reconciliation = self.config.reconciliation;
         self.history.edits.insert(id, Entry::new(effect));
         Some(command)
-    }
-
-    /// Continues a change or a touch after its coordinator has read the key.
-    pub(super) fn edit_seen(
-        &mut self,
-        at: usize,
-        asker: Requester,
-        key: Key,
-        put: WaitingPut,
-        seen: &GetOutcome,
-    ) {
-        let WaitingPut { mut command, stand_in, deadline, .. } = put;
-        self.covered("edit read first");
-        let is_refused = if command.edit == Some(Edit::Touch) {
-            to_touch(&seen.record, command.reconciliation, self.wall(at)).is_err()
-        } else {
-            let context = command.context.as_ref();
-            context.is_some_and(|c| is_out_of_reach(&seen.record, c, seen.primaries, seen.n))
-        };
-        if is_refused {
-            return self.answer(at, asker, Answer::Refused(Outcome::NotApplied));
-        }
-        self.take_over(at, key, &seen.record);
-        command.edit = command.edit.map(Edit::asked);
-        self.start_put(at, asker, (key, command), stand_in, deadline);
-    }
-
-    /// Merges the result of a read into the record of the coordinator.
-    pub(super) fn take_over(&mut self, at: usize, key: Key, seen: &Record) {
-        if !self.load(at, key).unwrap_or_default().contains(seen) {
-            self.merge(at, key, seen, Durability::Buffered);
-        }
-    }
-
-    /// Asks the other replicas and tries again, if the local record alone has refused a change.
-    pub(super) fn retries_change(&mut self, at: usize, run: &PutRun, failure: &PutFailure) -> bool {
-        let is_unasked = matches!(&run.command.edit, Some(Edit::Change(edit)) if !edit.has_asked);
-        let is_misfit = matches!(
-            failure.kind,
-            PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Edit(_)))
-        );
-        if !is_unasked || !is_misfit || run.tries > 0 {
-            return false;
-        }
-        self.covered("change asked the other replicas");
-        let mut command = run.command.clone();
-        command.edit = command.edit.map(Edit::asked);
-        let terms = (run.stand_in, run.deadline, Resume::Write);
-        self.catch_up(at, run.asker, (run.key, command, None), terms);
-        true
     }
 
     pub(super) fn note_version(

@@ -36,14 +36,18 @@ fn two_clients_that_take_turns_leave_two_siblings() {
 #[test]
 fn blind_writers_leave_one_sibling_for_each_put() {
     for seed in 0..10 {
-        let report = calm_run(seed, Workload::Blind, 3, 8);
-        // A hedge may make a second version of a put. It stays until a write supersedes the put.
-        let twins = report.history.puts.values().map(|put| put.minted as usize - 1).sum::<usize>();
-        for versions in &report.history.last[&0] {
-            let puts: BTreeSet<_> = versions.iter().map(|(put, _)| put).collect();
-            assert_eq!(puts.len(), 24, "seed {seed}");
-            assert!(versions.len() <= 24 + twins, "seed {seed}: {twins} twins, {versions:?}");
-        }
+        check_one_sibling_for_each_put(&calm_run(seed, Workload::Blind, 3, 8).history, 24);
+    }
+}
+
+/// A hedge may make a second version of a put. It stays until a write supersedes the put.
+fn check_one_sibling_for_each_put(history: &History, acked: usize) {
+    let twins: usize =
+        history.puts.values().map(|put| (put.minted as usize).saturating_sub(1)).sum();
+    for versions in &history.last[&0] {
+        let puts: BTreeSet<_> = versions.iter().map(|(put, _)| put).collect();
+        assert_eq!(puts.len(), acked, "{versions:?}");
+        assert!(versions.len() <= acked + twins, "{twins} twins, {versions:?}");
     }
 }
 
@@ -55,9 +59,11 @@ fn blind_writers_meet_the_cap() {
     let (acked, refused) = (ended(PutEnd::Ok), ended(PutEnd::Fail));
     assert_eq!(acked + refused, 120, "every put has a clear outcome");
     assert!(refused > 0 && report.coverage.contains_key("too many siblings"));
-    assert_eq!(siblings(&report.history), vec![acked; 3]);
+    check_one_sibling_for_each_put(&report.history, acked);
     // Coordinators that do not know of each other's last put may each reach the cap.
-    assert!((SIBLINGS_MAX..SIBLINGS_MAX + 2).contains(&acked), "{acked} siblings");
+    for siblings in siblings(&report.history) {
+        assert!((SIBLINGS_MAX..SIBLINGS_MAX + 2).contains(&siblings), "{siblings} siblings");
+    }
 }
 
 /// A host is away and no node keeps a hint for it. Every write still succeeds, and the host gets

@@ -37,21 +37,18 @@ const SEEDS_MAX: u64 = 1_000;
 /// Seeds that notice a mutant which the first seeds miss. They are tried first. If a change of the
 /// core makes other runs of them, the test only takes longer.
 const NOTICED_AT: &[(Mutant, u64)] = &[
-    (Mutant::AnswerBeforeHint, 139),
-    (Mutant::DeleteReadsTooFew, 11),
-    (Mutant::DropChangedHint, 11),
-    (Mutant::EmptyDeleteForgotten, 8),
-    (Mutant::FallbackConfirmsDelete, 16),
-    (Mutant::FirstVersionRemembered, 174),
-    (Mutant::KeepsEpochOnRemoval, 77),
+    (Mutant::AnswerBeforeHint, 112),
+    (Mutant::DeleteReadsTooFew, 127),
+    (Mutant::EmptyDeleteForgotten, 30),
+    (Mutant::FirstVersionRemembered, 182),
+    (Mutant::KeepsEpochOnRemoval, 328),
     (Mutant::LeaverDropsAll, 24),
-    (Mutant::LostLastWriteAcknowledged, 14),
-    (Mutant::NewDiskOldEpoch, 47),
-    (Mutant::OwnClockOnly, 131),
-    (Mutant::PutsForgotten, 8),
-    (Mutant::RaisedCountsAsHeld, 23),
-    (Mutant::ReadersAloneConfirm, 7),
-    (Mutant::WatchBeginsAfterRead, 5),
+    (Mutant::LostLastWriteAcknowledged, 69),
+    (Mutant::OwnClockOnly, 193),
+    (Mutant::PutsForgotten, 5),
+    (Mutant::RaisedCountsAsHeld, 26),
+    (Mutant::ReapWithoutEvidence, 13),
+    (Mutant::RetryAsksNobody, 15),
 ];
 
 /// A kind of run.
@@ -302,5 +299,7 @@ fn every_mutant_is_noticed() {
         let (seed, violation) =
             noticed.unwrap_or_else(|| panic!("{mutant:?} survived {SEEDS_MAX} seeds"));
         println!("{mutant:?}: seed {seed}: {violation}");
+        let control = run(&SimConfig { mutant: None, ..mutant.run_of(seed) });
+        assert_eq!(control.violation, None, "seed {seed} fails without {mutant:?} too");
     }
 }

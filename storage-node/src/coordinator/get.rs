@@ -10,6 +10,7 @@ use dynamo_core::requests::quorum::{
     GetEffect, GetEvent, GetFailure, GetOp, GetOutcome, GetPlan, ReplicaFailure, ReplicaReply,
     asks_all,
 };
+use dynamo_core::requests::write::ReadNeeds;
 use dynamo_core::ring::Role;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::client_view::{read_view, show_as_change};
@@ -29,19 +30,6 @@ use crate::metrics::RequestEnd;
 use crate::node::{Node, store_code};
 use crate::store::preload::Urgency;
 
-/// Requirements of a get.
-#[derive(Debug, Clone, Copy)]
-pub struct GetNeeds {
-    /// Number of replies.
-    pub r: u8,
-    /// Number of replies of primaries.
-    pub pr: u8,
-    /// Accept unconfirmed absence.
-    pub notfound_ok: bool,
-    /// Wait for every asked replica.
-    pub explain: bool,
-}
-
 /// Answers a client's get.
 pub async fn get(
     node: &Arc<Node>,
@@ -60,7 +48,7 @@ async fn answer(
     request: &Arc<Request>,
     message: &GetMessage,
 ) -> Result<(GetAnswer, Vec<Bytes>), Problem> {
-    let needs = GetNeeds::of(request, message)?;
+    let needs = needs_of(request, message)?;
     let outcome = gather(node, request, needs).await.map_err(|failure| get_problem(&failure))?;
     let (mut answer, mut values) = shown(node, request, &outcome, message.values)?;
     if message.as_change {
@@ -69,19 +57,17 @@ async fn answer(
     Ok((answer, values))
 }
 
-impl GetNeeds {
-    /// The requirements of a client's get.
-    ///
-    /// # Errors
-    /// `bad_parameter`.
-    pub fn of(request: &Request, message: &GetMessage) -> Result<Self, Problem> {
-        Ok(Self {
-            r: request.r(message.r)?,
-            pr: request.strict("pr", message.pr, request.props.pr)?,
-            notfound_ok: message.notfound_ok.unwrap_or(request.props.notfound_ok),
-            explain: message.explain,
-        })
-    }
+/// The requirements of a client's get.
+///
+/// # Errors
+/// `bad_parameter`.
+pub(super) fn needs_of(request: &Request, message: &GetMessage) -> Result<ReadNeeds, Problem> {
+    Ok(ReadNeeds {
+        r: request.r(message.r)?,
+        pr: request.strict("pr", message.pr, request.props.pr)?,
+        notfound_ok: message.notfound_ok.unwrap_or(request.props.notfound_ok),
+        explain: message.explain,
+    })
 }
 
 /// The answer to a client, with the values if they are wanted.
@@ -129,7 +115,7 @@ pub(super) fn evidence(node: &Node, request: &Request, outcome: &GetOutcome) -> 
 pub async fn gather(
     node: &Arc<Node>,
     request: &Arc<Request>,
-    needs: GetNeeds,
+    needs: ReadNeeds,
 ) -> Result<GetOutcome, GetFailure> {
     let all = asks_all(node.noted.wants_gets(request.props.n), &mut OsEntropy);
     let plan = GetPlan {

@@ -10,27 +10,22 @@
 //! | `mailbox` | the queue of its events |
 //! | [`get`], [`put`] | perform the effects of the two state machines |
 //! | [`watch`] | a get that waits until there is something new |
-//! | [`mod@write`] | puts and deletes as clients send them: contexts, and their answers |
-//! | `blind_delete` | a delete without a context, which reads first |
-//! | [`condition`] | checks the condition of a put |
-//! | [`repeated`] | asks other replicas about a put that may have been applied already |
+//! | [`mod@write`] | a put, delete, change or touch: decodes its message, and builds the response |
+//! | `steps` | performs the effects of its `WriteOp` |
 //! | [`refusal`] | failures as problem documents |
 //!
 //! A request continues in the background after its answer: late replies, repairs, replicas for
 //! fallbacks. Its deadline ends this work. If the own store answers a write later than that, the
 //! work ends then.
 
-mod blind_delete;
-pub mod condition;
 mod driver;
-mod edit;
 pub mod get;
 pub mod group;
 mod mailbox;
 pub mod operation;
 pub mod put;
 pub mod refusal;
-pub mod repeated;
 pub mod request;
+mod steps;
 pub mod watch;
 pub mod write;

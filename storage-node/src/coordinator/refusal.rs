@@ -4,8 +4,10 @@ use dynamo_core::requests::quorum::{
     GetFailure, GetFailureKind, LocalFailure, Outcome as OpOutcome, PutFailure, PutFailureKind,
     ReplicaReport,
 };
-use dynamo_core::versions::client_view::{distinct_count, version_set_etag};
+use dynamo_core::requests::write::WriteFailure;
+use dynamo_core::versions::client_view::{distinct_count, read_context, version_set_etag};
 use dynamo_core::versions::clock::context::ContextError;
+use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::replica::PutRefusal;
 use dynamo_core::versions::state::EditRefusal;
 use dynamo_core::wire::headers::{CONTEXT, RING_VERSION, SIBLINGS};
@@ -53,8 +55,43 @@ pub fn get_problem(failure: &GetFailure) -> Problem {
         .replicas(results(&failure.replicas))
 }
 
-/// The refusal of a put.
-pub fn put_problem(node: &Node, request: &Request, failure: &PutFailure) -> Problem {
+/// The refusal of a write.
+pub fn write_problem(node: &Node, request: &Request, failure: &WriteFailure) -> Problem {
+    match failure {
+        WriteFailure::NotOwner => not_owner(request),
+        WriteFailure::Read(failure) => get_problem(failure),
+        WriteFailure::Condition { seen, failed } => {
+            let mut problem = Problem::new(ErrorCode::PreconditionFailed, failed.to_string());
+            if let Some(etag) = failed.present {
+                problem = with_header(problem, ETAG.as_str(), &format!("\"{etag}\""));
+            }
+            with_context(problem, node, request, seen)
+        }
+        WriteFailure::Touch(refusal) => edit_refused(refusal),
+        WriteFailure::OutOfReach => {
+            let detail = "no replica that answers has all that the context has seen";
+            Problem::new(ErrorCode::QuorumUnavailable, detail).outcome(Outcome::NotApplied)
+        }
+        WriteFailure::Store(code) => store_refused(code).outcome(Outcome::NotApplied),
+        WriteFailure::Put(failure) => put_problem(node, request, failure),
+    }
+}
+
+fn store_refused(code: &str) -> Problem {
+    let code = ErrorCode::parse(code).unwrap_or(ErrorCode::StoreUnavailable);
+    Problem::new(code, "the coordinator's own store did not take the write")
+}
+
+/// Adds the context of `record`, so that the writer can continue without a read.
+fn with_context(problem: Problem, node: &Node, request: &Request, record: &Record) -> Problem {
+    let context = read_context(record, Some(node.me));
+    match context.map(|context| node.token(&request.object, &context)) {
+        Some(Ok(token)) => with_header(problem, CONTEXT, &token),
+        _ => problem,
+    }
+}
+
+fn put_problem(node: &Node, request: &Request, failure: &PutFailure) -> Problem {
     let problem = match &failure.kind {
         PutFailureKind::NotOwner => return not_owner(request),
         PutFailureKind::QuorumUnavailable => {
@@ -69,10 +106,7 @@ pub fn put_problem(node: &Node, request: &Request, failure: &PutFailure) -> Prob
             let has_left_one = failure.outcome == OpOutcome::Unknown;
             return if has_left_one { problem.beside_unknown_attempt() } else { problem };
         }
-        PutFailureKind::Local(LocalFailure::Store { code }) => {
-            let code = ErrorCode::parse(code).unwrap_or(ErrorCode::StoreUnavailable);
-            Problem::new(code, "the coordinator's own store did not take the write")
-        }
+        PutFailureKind::Local(LocalFailure::Store { code }) => store_refused(code),
     };
     let outcome = match failure.outcome {
         OpOutcome::NotApplied => Outcome::NotApplied,
@@ -85,7 +119,7 @@ pub fn put_problem(node: &Node, request: &Request, failure: &PutFailure) -> Prob
 }
 
 /// The refusal of a node that may not coordinate writes of this key now.
-pub(crate) fn not_owner(request: &Request) -> Problem {
+pub(super) fn not_owner(request: &Request) -> Problem {
     let ring = request.view.version().to_string();
     let detail = format!("this node may not coordinate writes of the key under ring {ring}");
     let problem = Problem::new(ErrorCode::NotOwner, detail);
@@ -97,11 +131,7 @@ fn put_refused(node: &Node, request: &Request, refusal: &PutRefusal) -> Problem 
         PutRefusal::TooManySiblings { record } => {
             let now = node.clock.wall();
             let mut problem = Problem::new(ErrorCode::TooManySiblings, refusal.to_string());
-            // The context that resolves the siblings, so that the writer can continue at once.
-            let context = dynamo_core::versions::client_view::read_context(record, Some(node.me));
-            if let Some(Ok(token)) = context.map(|c| node.token(&request.object, &c)) {
-                problem = with_header(problem, CONTEXT, &token);
-            }
+            problem = with_context(problem, node, request, record);
             problem = with_header(problem, SIBLINGS, &distinct_count(record, now).to_string());
             match version_set_etag(record, now) {
                 Some(etag) => with_header(problem, ETAG.as_str(), &format!("\"{etag}\"")),
@@ -118,7 +148,7 @@ fn put_refused(node: &Node, request: &Request, refusal: &PutRefusal) -> Problem 
 }
 
 /// The refusal of a change or a touch.
-pub(super) fn edit_refused(refusal: &EditRefusal) -> Problem {
+fn edit_refused(refusal: &EditRefusal) -> Problem {
     let code = match refusal {
         EditRefusal::OtherType { .. }
         | EditRefusal::Plain
@@ -152,7 +182,7 @@ pub fn context_too_long(error: &ContextError) -> Problem {
 }
 
 /// Adds a header to a problem. Leaves it out if the value is not valid in a header.
-pub(super) fn with_header(problem: Problem, name: &'static str, value: &str) -> Problem {
+fn with_header(problem: Problem, name: &'static str, value: &str) -> Problem {
     match HeaderValue::from_str(value) {
         Ok(value) => problem.header(HeaderName::from_static(name), value),
         Err(_) => problem,

@@ -18,11 +18,12 @@ use dynamo_core::versions::messages::watch::{WATCH_ANSWER_MS, WatchAnswer, Watch
 use service_kit::http::error::{ErrorCode, Problem};
 use tokio::sync::futures::Notified;
 
-use super::get::{GetNeeds, evidence, gather, shown};
+use super::get::{evidence, gather, needs_of, shown};
 use super::refusal::{context_problem, get_problem, not_owner};
 use super::request::Request;
 use crate::metrics::WatchMetrics;
 use crate::node::Node;
+use dynamo_core::requests::write::ReadNeeds;
 
 /// Time after which a waiting request checks if this node still gets the writes of its key. After a
 /// change of the ring, the client learns of further changes that much later.
@@ -126,7 +127,7 @@ async fn read(
 ) -> Result<Read, Problem> {
     let usual = node.clock.deadline(Duration::from_millis(TIMEOUT_MS_DEFAULT));
     let request = Arc::new(fresh_request(node, get, Some(deadline.min(usual)))?);
-    let needs = GetNeeds::of(&request, get)?;
+    let needs = needs_of(&request, get)?;
     let mut runner = node.runner(Arc::clone(&request.group));
     let found = runner.run(gather(node, &request, needs)).await;
     let mut found = found.map_err(|failure| get_problem(&failure))?;
@@ -135,7 +136,7 @@ async fn read(
     if step == NextStep::AskAll {
         // A small cluster has fewer owners than N.
         let owners = u8::try_from(request.replicas.owners.len()).unwrap_or(request.props.n);
-        let all = GetNeeds { r: owners, pr: owners, ..needs };
+        let all = ReadNeeds { r: owners, pr: owners, ..needs };
         found = match runner.run(gather(node, &request, all)).await {
             Ok(found) => found,
             Err(failure) => return Ok(Read::Unconfirmed(get_problem(&failure))),

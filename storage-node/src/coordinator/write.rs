@@ -1,51 +1,50 @@
-//! Puts, deletes, changes and touches as clients send them. The context is verified and the condition is checked.
+//! Puts, deletes, changes and touches as clients send them: their messages and their responses.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dynamo_core::limits::LAST_WRITE_TRIES;
-use dynamo_core::params::Reconciliation;
-use dynamo_core::requests::quorum::{Outcome, PutFailure, PutOutcome, PutPlan, WriteGoal};
+use dynamo_core::requests::quorum::{PutPlan, WriteGoal};
+use dynamo_core::requests::write::{Action, Attempt, ChangeAction, Write, Written};
 use dynamo_core::versions::client_view::{edit_view, put_view, tag_after};
-use dynamo_core::versions::clock::record::{Content, Value};
-use dynamo_core::versions::edit::{Edit, may_hide_state};
+use dynamo_core::versions::clock::record::Value;
 use dynamo_core::versions::expiry::expiry_of_put;
 use dynamo_core::versions::messages::coordinate::{ContentDto, Evidence, PutAnswer, PutMessage};
-use dynamo_core::versions::replica::{Minted, PutCommand};
 use dynamo_core::versions::state::STATE_CONTENT_TYPE;
+use dynamo_core::versions::state::change::Change;
 use service_kit::http::error::{ErrorCode, Problem};
 
-use super::condition::check;
-use super::put::write;
-use super::refusal::{context_problem, context_too_long, put_problem};
-use super::repeated::catch_up;
+use super::refusal::{context_problem, context_too_long, write_problem};
 use super::request::{Request, parameter};
-use super::{blind_delete, edit};
+use super::steps;
 use crate::metrics::RequestEnd;
 use crate::node::Node;
 use crate::store::preload::{Access, Urgency};
 
+/// The meaning of a [`PutMessage`] and its body.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    PutOrDelete,
+    Change { converts: bool },
+    Touch,
+}
+
 /// Answers a client's write. `body` has the bytes of the value, or of the change.
-pub async fn put(
+pub(super) async fn write(
     node: &Arc<Node>,
     request: &Arc<Request>,
-    message: PutMessage,
-    edit: Option<Edit>,
-    body: Bytes,
+    (kind, message, body): (Kind, PutMessage, Bytes),
+    attempt: Attempt,
 ) -> Result<(PutAnswer, Vec<Bytes>), Problem> {
-    let is_delete = matches!(message.content, ContentDto::Tombstone);
     let metrics = &node.metrics.coordinator;
-    let edits = edit.as_ref().map(|edit| match edit {
-        Edit::Change(_) => &metrics.changes,
-        Edit::Touch => &metrics.touches,
-    });
-    let result = answer(node, request, message, edit, body).await;
+    let is_delete = matches!(message.content, ContentDto::Tombstone);
+    let result = answer(node, request, (kind, message, body), attempt).await;
     let end = result.as_ref().map_or_else(RequestEnd::of, |_| RequestEnd::Ok);
     let seconds = node.clock.mono().since(request.started).as_secs_f64();
-    let kind = if is_delete { &metrics.delete } else { &metrics.put };
-    kind.of(end).observe(seconds);
-    if let Some(edits) = edits {
-        edits.of(end).inc();
+    if is_delete { &metrics.delete } else { &metrics.put }.of(end).observe(seconds);
+    match kind {
+        Kind::PutOrDelete => {}
+        Kind::Change { .. } => metrics.changes.of(end).inc(),
+        Kind::Touch => metrics.touches.of(end).inc(),
     }
     result
 }
@@ -53,34 +52,22 @@ pub async fn put(
 async fn answer(
     node: &Arc<Node>,
     request: &Arc<Request>,
-    message: PutMessage,
-    edit: Option<Edit>,
-    body: Bytes,
+    (kind, message, body): (Kind, PutMessage, Bytes),
+    attempt: Attempt,
 ) -> Result<(PutAnswer, Vec<Bytes>), Problem> {
     let plan = plan(node, request, &message)?;
-    let content = content(node, request, message.content, edit.as_ref(), body)?;
+    let action = action(node, request, kind, message.content, body)?;
     let context = message
         .context
         .as_deref()
         .map(|header| node.contexts.decode(&request.object, header).map_err(context_problem))
         .transpose()?;
-    let checked = match &message.condition {
-        // Boxed because it is rare: inline it would enlarge every request's future.
-        Some(condition) => Some(Box::pin(check(node, request, condition, message.put_id)).await?),
-        None => None,
-    };
-    let access = Access::write_of(&content);
-    node.store.preload(Urgency::Request, [(&request.object, access)]).await;
-    let command = PutCommand {
-        put_id: message.put_id,
-        context: context.clone(),
-        content,
-        edit,
-        reconciliation: request.props.reconciliation,
-        after: None,
-    };
-    let is_edit = command.edit.is_some();
-    let (outcome, minted) = apply(node, request, &plan, command).await?;
+    node.store.preload(Urgency::Request, [(&request.object, Access::write_of(&action))]).await;
+    let write =
+        Write { id: message.put_id, action, context, condition: message.condition, attempt };
+    let written = steps::run(node, request, &plan, write).await;
+    let Written { outcome, minted, context, checked } =
+        written.map_err(|failure| write_problem(node, request, &failure))?;
     let metrics = &node.metrics.coordinator;
     metrics.acks.observe(f64::from(outcome.acks));
     if outcome.hinted > 0 {
@@ -88,7 +75,7 @@ async fn answer(
     }
     let now = node.clock.wall();
     let token = |context: &_| node.token(&request.object, context);
-    let view = if is_edit && !message.return_body {
+    let view = if kind != Kind::PutOrDelete && !message.return_body {
         edit_view(&minted.record, context.as_ref(), now, token)
     } else {
         put_view(&minted, context.as_ref(), now, message.return_body, node.me, token)
@@ -128,65 +115,21 @@ fn plan<'r>(
     })
 }
 
-/// Does the write, after the reads that it needs. Those ways are boxed: inline they would enlarge the
-/// future of every put.
-async fn apply(
-    node: &Arc<Node>,
-    request: &Arc<Request>,
-    plan: &PutPlan<'_>,
-    command: PutCommand,
-) -> Result<(PutOutcome, Arc<Minted>), Problem> {
-    if let Some(edit) = &command.edit {
-        return Box::pin(edit::edit(node, request, plan, edit, &command)).await;
-    }
-    if command.content == Content::Tombstone {
-        let Some(context) = &command.context else {
-            return Box::pin(blind_delete::delete(node, request, plan, command)).await;
-        };
-        if may_hide_state(&edit::own_record(node, request), context, node.clock.wall()) {
-            Box::pin(catch_up(node, request, command.put_id, false)).await;
-        }
-    }
-    let written = write_last(node, request, plan, command).await;
-    written.map_err(|failure| put_problem(node, request, &failure))
-}
-
-/// Writes the object. In a last-write-wins bucket it writes again if replicas keep a later version
-/// that this node did not know. So a slow clock does not lose an acknowledged put.
-pub(super) async fn write_last(
-    node: &Arc<Node>,
-    request: &Arc<Request>,
-    plan: &PutPlan<'_>,
-    command: PutCommand,
-) -> Result<(PutOutcome, Arc<Minted>), PutFailure> {
-    if request.props.reconciliation == Reconciliation::Siblings {
-        return write(node, request, plan, command).await;
-    }
-    let mut written = write(node, request, plan, command.clone()).await?;
-    for _ in 1..LAST_WRITE_TRIES {
-        let Some(later) = written.0.later.filter(|_| written.1.is_current()) else { break };
-        node.metrics.coordinator.outdone.inc();
-        let again = PutCommand { after: Some(later), ..command.clone() };
-        // A reader may have seen the first version.
-        let unknown = |failure| PutFailure { outcome: Outcome::Unknown, ..failure };
-        written = write(node, request, plan, again).await.map_err(unknown)?;
-    }
-    Ok(written)
-}
-
-/// The content of a message. Checks its limits, because clients may talk to a coordinator directly.
-fn content(
+/// Decodes the action of a message. Checks its limits, because clients may talk to a coordinator
+/// directly.
+fn action(
     node: &Node,
     request: &Request,
+    kind: Kind,
     dto: ContentDto,
-    edit: Option<&Edit>,
     body: Bytes,
-) -> Result<Content, Problem> {
+) -> Result<Action, Problem> {
     let ContentDto::Value { len, content_type, meta, expires_at, kept_expires_at } = dto else {
-        if body.is_empty() {
-            return Ok(Content::Tombstone);
-        }
-        return Err(Problem::new(ErrorCode::BadFrame, "a delete has no bytes"));
+        return match kind {
+            Kind::PutOrDelete if body.is_empty() => Ok(Action::Delete),
+            Kind::PutOrDelete => Err(Problem::new(ErrorCode::BadFrame, "a delete has no bytes")),
+            _ => Err(Problem::new(ErrorCode::BadFrame, "a delete is no change")),
+        };
     };
     if len != body.len() {
         return Err(Problem::new(ErrorCode::BadFrame, "the value is not as long as announced"));
@@ -199,15 +142,23 @@ fn content(
         let detail = format!("Content-Type: {STATE_CONTENT_TYPE} is reserved");
         return Err(Problem::new(ErrorCode::BadHeader, detail));
     }
-    let expires_at = match edit {
-        Some(Edit::Touch) => expires_at,
-        _ => expiry_of_put(expires_at, request.props.ttl_s, kept_expires_at, node.clock.wall()),
-    };
-    // With this type, a put with the same id and bytes is another write.
-    let content_type = edit.map_or(content_type, |_| Some(STATE_CONTENT_TYPE.to_owned()));
-    let value = Value { bytes: body, content_type, meta, expires_at };
-    if value.is_within_limits() {
-        return Ok(Content::Value(value));
+    let with_default =
+        || expiry_of_put(expires_at, request.props.ttl_s, kept_expires_at, node.clock.wall());
+    match kind {
+        Kind::Touch => Ok(Action::Touch { expires_at }),
+        Kind::Change { converts } => {
+            let change = Change::parse(&body)
+                .map_err(|error| Problem::new(ErrorCode::Unprocessable, error.to_string()))?;
+            let (expires_at, bytes_max) = (with_default(), node.value_bytes_max);
+            let action = ChangeAction { change, json: body, expires_at, bytes_max, converts };
+            Ok(Action::Change(Box::new(action)))
+        }
+        Kind::PutOrDelete => {
+            let value = Value { bytes: body, content_type, meta, expires_at: with_default() };
+            if value.is_within_limits() {
+                return Ok(Action::Put(value));
+            }
+            Err(Problem::new(ErrorCode::HeaderTooLarge, "content type or metadata too long"))
+        }
     }
-    Err(Problem::new(ErrorCode::HeaderTooLarge, "content type or metadata too long"))
 }

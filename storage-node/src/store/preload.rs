@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 
 use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
+use dynamo_core::requests::write::Action;
 use dynamo_core::versions::clock::expired::next_shed;
-use dynamo_core::versions::clock::record::Content;
 use dynamo_core::versions::codec::record::decode_record;
 use dynamo_core::versions::name_state::NameState;
 
@@ -31,12 +31,14 @@ pub enum Access {
 
 impl Access {
     /// The write of one version.
-    pub fn write_of(content: &Content) -> Self {
-        Self::Write(match content {
-            Content::Value(value) if value.expires_at.is_none() => NameState::Alive,
-            Content::Value(_) => NameState::Expires,
-            Content::Tombstone => NameState::Dead,
-        })
+    pub fn write_of(action: &Action) -> Self {
+        let expires_at = match action {
+            Action::Put(value) => value.expires_at,
+            Action::Change(change) => change.expires_at,
+            Action::Touch { expires_at } => *expires_at,
+            Action::Delete => return Self::Write(NameState::Dead),
+        };
+        Self::Write(if expires_at.is_some() { NameState::Expires } else { NameState::Alive })
     }
 }
 

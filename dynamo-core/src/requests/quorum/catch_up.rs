@@ -7,10 +7,9 @@
 //! versions are there, as readers see them as one. But a client that replaces the version it saw
 //! may leave the other one alive, if no node has seen both ([`crate::versions::clock::twin`]).
 //!
-//! The put does not depend on the answers: it is accepted even if none comes. The shell waits for
-//! [`crate::limits::CATCH_UP_MS`], merges the records found into its own replica, remembers the
-//! put, and then coordinates it like any other. A write that is harmful twice
-//! ([`crate::versions::repetition`]) waits longer while most nodes are silent.
+//! The put does not depend on the answers: it is accepted even if none comes. The coordinator waits
+//! as [`CatchUpWait`] says, merges the records found into its own replica, remembers the put, and
+//! then coordinates it like any other ([`crate::requests::write`]).
 //!
 //! Not here: finding the put in the record ([`crate::versions::replica::coordinate_put_in`]).
 
@@ -18,9 +17,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::id::NodeId;
-use crate::limits::LATE_PUT_MS;
+use crate::limits::{CATCH_UP_MS, LATE_PUT_MS};
 use crate::ring::ReplicaSets;
-use crate::time::WallMs;
+use crate::time::{Mono, WallMs};
 use crate::versions::clock::record::Record;
 use crate::versions::dedup_cache::AppliedPut;
 
@@ -29,6 +28,29 @@ use crate::versions::dedup_cache::AppliedPut;
 /// costs an unneeded question, or leaves a needed one out.
 pub fn is_late(sent: WallMs, now: WallMs) -> bool {
     now.since(sent) > Duration::from_millis(LATE_PUT_MS)
+}
+
+/// The time for which a coordinator waits for the answers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CatchUpWait {
+    soon: Mono,
+    /// The time after which no answer is of use.
+    pub latest: Mono,
+}
+
+impl CatchUpWait {
+    /// Waits for [`CATCH_UP_MS`]. With `is_patient`, as for a write that is harmful twice, it waits
+    /// for half of the time until `deadline` while most nodes are silent.
+    pub fn new(now: Mono, deadline: Mono, is_patient: bool) -> Self {
+        let soon = now.plus(Duration::from_millis(CATCH_UP_MS)).min(deadline);
+        let half = now.plus(deadline.since(now) / 2);
+        Self { soon, latest: if is_patient { soon.max(half) } else { soon } }
+    }
+
+    /// The end of the wait, given the answers so far.
+    pub fn end(self, op: &CatchUp) -> Mono {
+        if op.are_most_silent() { self.latest } else { self.soon }
+    }
 }
 
 /// The nodes that have not answered yet, and the answers so far.

@@ -1,0 +1,220 @@
+//! One write at its coordinator: a put, a delete, a change or a touch. [`WriteOp`] decides the whole
+//! sequence, and both the storage node and the simulation drive it.
+//!
+//! ```text
+//! ask for an earlier attempt ─► check the condition ─► read first ─► put ─► put again
+//! ```
+//!
+//! | step | when |
+//! |---|---|
+//! | ask for an earlier attempt | another attempt may have been applied ([`super::quorum::catch_up`]) |
+//! | check the condition | the write has one ([`crate::versions::conditions`]) |
+//! | read first | the effect depends on the stored value ([`crate::versions::blind_delete`], [`crate::versions::edit`]) |
+//! | put | always ([`super::quorum::PutOp`]) |
+//! | put again | replicas have a later last write, or an outdated local record has refused a change |
+//!
+//! A `WriteOp` returns one effect at a time. The shell performs it, and passes the result back as the
+//! event of the same name. [`WriteEffect::Respond`] is the last effect.
+//!
+//! Not here: the messages to the replicas ([`super::quorum`]), and the new version
+//! ([`crate::versions::replica`]).
+
+mod op;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+pub use self::op::WriteOp;
+use super::quorum::catch_up::CatchUpWait;
+use super::quorum::{GetFailure, GetOutcome, PutFailure, PutOutcome};
+use crate::id::{KeyHash, PutId};
+use crate::params::Reconciliation;
+use crate::time::{Mono, WallMs};
+use crate::versions::clock::context::CausalContext;
+use crate::versions::clock::digest::RecordDigest;
+use crate::versions::clock::record::{Record, Value};
+use crate::versions::conditions::ConditionFailed;
+use crate::versions::dedup_cache::{AppliedPut, DedupCache};
+use crate::versions::messages::coordinate::Condition;
+use crate::versions::replica::{Minted, PutCommand};
+use crate::versions::state::EditRefusal;
+use crate::versions::state::change::Change;
+
+/// One attempt of a client's write.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Write {
+    /// The same for all attempts.
+    pub id: PutId,
+    pub action: Action,
+    pub context: Option<CausalContext>,
+    pub condition: Option<Condition>,
+    pub attempt: Attempt,
+}
+
+/// What a write does.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Action {
+    /// Stores a value.
+    Put(Value),
+    /// Deletes what the context has seen. Without a context, it deletes what a read finds.
+    Delete,
+    /// Changes a CRDT.
+    Change(Box<ChangeAction>),
+    /// Sets the expiry and nothing else.
+    Touch { expires_at: Option<WallMs> },
+}
+
+/// The change of a CRDT.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChangeAction {
+    pub change: Change,
+    /// The change as the client sent it. It tells a retry from another write with the same id.
+    pub json: Bytes,
+    /// Without one, the CRDT keeps its expiry.
+    pub expires_at: Option<WallMs>,
+    /// Bytes that the CRDT may have after a change that adds to it.
+    pub bytes_max: usize,
+    /// True if a plain JSON value becomes a CRDT first.
+    pub converts: bool,
+}
+
+/// What the sender knows about other attempts of a write.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Attempt {
+    /// True if another attempt may have been applied.
+    pub is_repeated: bool,
+    /// True if the client has chosen the id, so that it may have sent the write before.
+    pub is_named: bool,
+    /// The time at which the first attempt began.
+    pub sent: Option<WallMs>,
+}
+
+/// The object of a write, and the properties of its bucket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct WritePlan {
+    pub key: KeyHash,
+    pub reconciliation: Reconciliation,
+    /// The bucket's R and PR, for reads before the put.
+    pub r: u8,
+    pub pr: u8,
+    /// The W of this write, and the bucket's W.
+    pub w: u8,
+    pub bucket_w: u8,
+    pub deadline: Mono,
+}
+
+/// The time of an event on both clocks of the coordinator.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Now {
+    pub mono: Mono,
+    pub wall: WallMs,
+}
+
+/// What the coordinator has in memory about the object. No call waits.
+pub trait OwnReplica {
+    /// True if the node is deleting its copy of the object's partition.
+    fn gives_up(&self) -> bool;
+
+    /// The stored record. It is empty if it is unreadable: the put then reports that.
+    fn record(&mut self) -> Record;
+
+    /// Runs `work` with exclusive access to the node's deduplication cache.
+    fn with_cache<T>(&mut self, work: impl FnOnce(&mut DedupCache) -> T) -> T;
+}
+
+/// The requirements of a read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReadNeeds {
+    /// Number of replies.
+    pub r: u8,
+    /// Number of replies of primaries.
+    pub pr: u8,
+    /// Accept unconfirmed absence.
+    pub notfound_ok: bool,
+    /// Wait for every asked replica.
+    pub explain: bool,
+}
+
+/// The reason why a coordinator asks the other replicas.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CatchUpCause {
+    /// Another attempt of the write may have been applied.
+    Repetition,
+    /// The condition fails for a sibling that may be the duplicate of a superseded version.
+    Condition,
+    /// The local record does not show if the context of a delete has seen a CRDT.
+    UnseenState,
+    /// The local record has refused a change, and may be outdated.
+    Misfit,
+}
+
+/// A question to the other replicas, see [`super::quorum::CatchUp`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Question {
+    /// The write that the replicas may remember.
+    pub put: PutId,
+    /// A replica with this record, which does not remember the write, need not send the record.
+    pub unless: Option<RecordDigest>,
+    pub wait: CatchUpWait,
+    pub cause: CatchUpCause,
+}
+
+/// The next step of a write.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum WriteEffect {
+    /// Run a [`super::quorum::GetOp`].
+    Read(ReadNeeds),
+    /// Run a [`super::quorum::CatchUp`].
+    CatchUp(Question),
+    /// Merge `record` into the local replica, without a sync. If a delete of its versions follows,
+    /// a full disk must take it too.
+    Merge { record: Record, precedes_delete: bool },
+    /// Run a [`super::quorum::PutOp`].
+    Put(PutCommand),
+    /// Respond to the client.
+    Respond(Result<Written, WriteFailure>),
+}
+
+/// The result of an effect.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum WriteEvent {
+    Read(Result<GetOutcome, GetFailure>),
+    /// The result of [`super::quorum::CatchUp::finish`].
+    CatchUp(Record, Vec<AppliedPut>),
+    /// The error is the code of the store's refusal.
+    Merge(Result<(), String>),
+    Put(Result<(PutOutcome, Arc<Minted>), PutFailure>),
+}
+
+/// An acknowledged write.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Written {
+    pub outcome: PutOutcome,
+    pub minted: Arc<Minted>,
+    /// The context that the client sent.
+    pub context: Option<CausalContext>,
+    /// The versions for which the condition held.
+    pub checked: Option<Box<Record>>,
+}
+
+/// The reason why a write is refused. Only after [`Self::Put`] may it have been applied.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum WriteFailure {
+    /// The node is deleting its copy of the partition.
+    NotOwner,
+    /// The read before the put has failed.
+    Read(GetFailure),
+    /// The condition does not hold for the versions `seen`.
+    Condition {
+        seen: Record,
+        failed: ConditionFailed,
+    },
+    /// There is no value that can be touched.
+    Touch(EditRefusal),
+    /// No replica that answers has all that the context of a removal has seen.
+    OutOfReach,
+    /// The local store has refused the result of the read, with this code.
+    Store(String),
+    Put(PutFailure),
+}

@@ -1,0 +1,421 @@
+//! The state machine of a write.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::{
+    Action, Attempt, CatchUpCause, ChangeAction, Now, OwnReplica, Question, ReadNeeds, Write,
+    WriteEffect, WriteEvent, WriteFailure, WritePlan, Written,
+};
+use crate::id::PutId;
+use crate::limits::LAST_WRITE_TRIES;
+use crate::params::Reconciliation;
+use crate::requests::quorum::catch_up::{CatchUpWait, is_late};
+use crate::requests::quorum::{
+    GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind, PutOutcome,
+};
+use crate::time::WallMs;
+use crate::versions::blind_delete::{context_to_delete, replies_needed, replies_with_value};
+use crate::versions::clock::context::CausalContext;
+use crate::versions::clock::digest::RecordDigest;
+use crate::versions::clock::record::{Content, Record, Value};
+use crate::versions::conditions::{check_condition, doubted_puts};
+use crate::versions::dedup_cache::AppliedPut;
+use crate::versions::edit::{ChangeEdit, Edit, is_out_of_reach, may_hide_state, to_touch};
+use crate::versions::messages::coordinate::Condition;
+use crate::versions::repetition::{WriteShape, is_applied, predates_memory};
+use crate::versions::replica::{Minted, PutCommand, PutRefusal};
+use crate::versions::state::STATE_CONTENT_TYPE;
+use crate::versions::state::stored::is_state;
+
+/// One write at its coordinator, see [the module](super).
+#[derive(Debug)]
+pub struct WriteOp {
+    plan: WritePlan,
+    /// The next put. Its context is the client's.
+    command: PutCommand,
+    condition: Option<Condition>,
+    /// The effect whose event is due.
+    step: Step,
+    checked: Option<Box<Record>>,
+    /// For a delete without a context: the versions that its read has found.
+    found: Option<Box<CausalContext>>,
+    /// True if this attempt has recorded in the cache that its delete found nothing.
+    has_found_nothing: bool,
+    /// True if a refusal by the local record is final.
+    is_record_current: bool,
+    /// Number of acknowledged puts that lost against a later version.
+    lost: usize,
+}
+
+#[derive(Debug)]
+enum Step {
+    CatchUp(PutId, Next),
+    /// The merge after a catch-up. Nothing depends on its success.
+    MergeFound(Next),
+    /// The merge after a read. The put needs its versions.
+    MergeSeen(Next),
+    ReadCondition {
+        is_last: bool,
+    },
+    ReadValue {
+        r: u8,
+    },
+    Put,
+    Done,
+}
+
+/// The step after a catch-up or a merge.
+#[derive(Debug)]
+enum Next {
+    Condition,
+    /// Asks about these puts, and checks the condition once more.
+    Doubt(Vec<PutId>),
+    /// Deletes the versions of this record.
+    Delete(Box<Record>),
+    Put,
+}
+
+impl WriteOp {
+    /// Begins a write, and returns its first effect.
+    pub fn start(
+        write: Write,
+        plan: WritePlan,
+        own: &mut impl OwnReplica,
+        now: Now,
+    ) -> (Self, WriteEffect) {
+        let Write { id, action, context, condition, attempt } = write;
+        let is_repeated = attempt.is_repeated || may_be_repeated(attempt, own, now);
+        let (content, edit) = content_of(action, is_repeated);
+        let reconciliation = plan.reconciliation;
+        let mut op = Self {
+            plan,
+            command: PutCommand { put_id: id, context, content, edit, reconciliation, after: None },
+            condition,
+            step: Step::Done,
+            checked: None,
+            found: None,
+            has_found_nothing: false,
+            is_record_current: false,
+            lost: 0,
+        };
+        let effect = if own.gives_up() {
+            op.fail(WriteFailure::NotOwner)
+        } else if is_repeated || (attempt.is_named && op.is_harmful_twice()) {
+            op.catch_up(id, CatchUpCause::Repetition, Next::Condition, own, now)
+        } else {
+            op.proceed(Next::Condition, own, now)
+        };
+        (op, effect)
+    }
+
+    /// Takes the result of the last effect, and returns the next effect.
+    ///
+    /// # Panics
+    /// If `event` is not the result of the last effect.
+    pub fn on_event(
+        &mut self,
+        event: WriteEvent,
+        own: &mut impl OwnReplica,
+        now: Now,
+    ) -> WriteEffect {
+        match (std::mem::replace(&mut self.step, Step::Done), event) {
+            (Step::CatchUp(put, next), WriteEvent::CatchUp(found, applied)) => {
+                let told: Vec<_> = applied.into_iter().map(|applied| (put, applied)).collect();
+                own.with_cache(|cache| cache.learn(self.plan.key, &found, &told, now.mono));
+                let local = own.record();
+                // A known record may still show that a sibling is the twin of a superseded version.
+                if found.is_empty() || (local.contains(&found) && local.sibling_count() < 2) {
+                    return self.proceed(next, own, now);
+                }
+                self.step = Step::MergeFound(next);
+                let precedes_delete = self.is_delete() && found.siblings().any(is_state);
+                WriteEffect::Merge { record: found, precedes_delete }
+            }
+            (Step::MergeFound(next), WriteEvent::Merge(_))
+            | (Step::MergeSeen(next), WriteEvent::Merge(Ok(()))) => self.proceed(next, own, now),
+            (Step::MergeSeen(_), WriteEvent::Merge(Err(code))) => {
+                self.fail(WriteFailure::Store(code))
+            }
+            (
+                Step::ReadCondition { .. } | Step::ReadValue { .. },
+                WriteEvent::Read(Err(failure)),
+            ) => self.fail(WriteFailure::Read(failure)),
+            (Step::ReadCondition { is_last }, WriteEvent::Read(Ok(seen))) => {
+                self.check(seen.record, is_last, own, now)
+            }
+            (Step::ReadValue { r }, WriteEvent::Read(Ok(seen))) => self.on_value(r, seen, own, now),
+            (Step::Put, WriteEvent::Put(Ok((outcome, minted)))) => {
+                self.on_stored(outcome, minted, own, now)
+            }
+            (Step::Put, WriteEvent::Put(Err(failure))) => self.on_refused(failure, own, now),
+            (_, _) => panic!("the event of a write is the result of its last effect"),
+        }
+    }
+
+    fn is_delete(&self) -> bool {
+        self.command.content == Content::Tombstone
+    }
+
+    fn is_harmful_twice(&self) -> bool {
+        let shape = WriteShape {
+            reconciliation: self.plan.reconciliation,
+            is_blind_delete: self.is_delete() && self.command.context.is_none(),
+            has_condition: self.condition.is_some(),
+        };
+        self.command.edit.is_some() || shape.is_harmful_twice()
+    }
+
+    fn fail(&mut self, failure: WriteFailure) -> WriteEffect {
+        self.step = Step::Done;
+        WriteEffect::Respond(Err(failure))
+    }
+
+    fn proceed(&mut self, next: Next, own: &mut impl OwnReplica, now: Now) -> WriteEffect {
+        match next {
+            Next::Condition if self.condition.is_some() => self.read_condition(false),
+            Next::Condition => self.prepare(own, now),
+            Next::Doubt(mut puts) => match puts.pop() {
+                Some(put) => {
+                    self.catch_up(put, CatchUpCause::Condition, Next::Doubt(puts), own, now)
+                }
+                None => self.read_condition(true),
+            },
+            Next::Delete(seen) => self.delete(&seen, own, now),
+            Next::Put => self.put(own, now),
+        }
+    }
+
+    /// Asks the other replicas for their records, and if they remember `put`.
+    fn catch_up(
+        &mut self,
+        put: PutId,
+        cause: CatchUpCause,
+        next: Next,
+        own: &mut impl OwnReplica,
+        now: Now,
+    ) -> WriteEffect {
+        let is_patient = match cause {
+            CatchUpCause::Repetition | CatchUpCause::Misfit => self.is_harmful_twice(),
+            CatchUpCause::Condition | CatchUpCause::UnseenState => false,
+        };
+        self.note_asked();
+        // After a restart the others may run an earlier release, whose "same" hides what it remembers.
+        let is_young = own.with_cache(|cache| cache.age_if_young(now.mono).is_some());
+        let unless = (!is_young).then(|| RecordDigest::of(&own.record()));
+        let wait = CatchUpWait::new(now.mono, self.plan.deadline, is_patient);
+        self.step = Step::CatchUp(put, next);
+        WriteEffect::CatchUp(Question { put, unless, wait, cause })
+    }
+
+    fn note_asked(&mut self) {
+        if let Some(Edit::Change(edit)) = &mut self.command.edit {
+            edit.has_asked = true;
+        }
+    }
+
+    /// Absence need not be confirmed: conditional writes must work while primaries are down.
+    fn read_condition(&mut self, is_last: bool) -> WriteEffect {
+        self.step = Step::ReadCondition { is_last };
+        WriteEffect::Read(ReadNeeds { r: self.plan.r, pr: 0, notfound_ok: true, explain: false })
+    }
+
+    /// Checks the condition. Before it refuses the write for siblings, it asks about them once.
+    fn check(
+        &mut self,
+        seen: Record,
+        is_last: bool,
+        own: &mut impl OwnReplica,
+        now: Now,
+    ) -> WriteEffect {
+        let (key, id) = (self.plan.key, self.command.put_id);
+        let held = own.with_cache(|cache| {
+            // A version that the write supersedes may have another dot here than the client was told.
+            cache.learn(key, &seen, &[], now.mono);
+            let check = |condition| check_condition(condition, &seen, id, cache.of(key), now.wall);
+            self.condition.as_ref().map_or(Ok(()), check)
+        });
+        let Err(failed) = held else {
+            self.checked = Some(Box::new(seen));
+            return self.prepare(own, now);
+        };
+        let doubted = doubted_puts(&seen);
+        if is_last || doubted.is_empty() {
+            return self.fail(WriteFailure::Condition { seen, failed });
+        }
+        self.proceed(Next::Doubt(doubted), own, now)
+    }
+
+    /// Reads or asks first if the effect of the write depends on what other replicas have.
+    fn prepare(&mut self, own: &mut impl OwnReplica, now: Now) -> WriteEffect {
+        let context = self.command.context.as_ref();
+        let reads_first = match &self.command.edit {
+            Some(edit) => edit.reads_first(context, || own.record()),
+            None => self.is_delete() && context.is_none(),
+        };
+        if reads_first {
+            let WritePlan { r, w, bucket_w, .. } = self.plan;
+            return self.read_value(replies_with_value(r, w, bucket_w));
+        }
+        if self.is_delete() && context.is_some_and(|c| may_hide_state(&own.record(), c, now.wall)) {
+            let id = self.command.put_id;
+            return self.catch_up(id, CatchUpCause::UnseenState, Next::Put, own, now);
+        }
+        self.put(own, now)
+    }
+
+    fn read_value(&mut self, r: u8) -> WriteEffect {
+        self.step = Step::ReadValue { r };
+        WriteEffect::Read(ReadNeeds { r, pr: self.plan.pr, notfound_ok: false, explain: true })
+    }
+
+    /// Continues after a read that has waited for `r` replies.
+    fn on_value(
+        &mut self,
+        r: u8,
+        read: GetOutcome,
+        own: &mut impl OwnReplica,
+        now: Now,
+    ) -> WriteEffect {
+        let GetOutcome { record: seen, primaries, n, .. } = read;
+        let needed = replies_needed(self.plan.r, self.plan.w);
+        if r < needed && seen.visible(now.wall).is_empty() {
+            return self.read_value(needed);
+        }
+        let is_out_of_reach = |context| is_out_of_reach(&seen, context, primaries, n);
+        let next = match &self.command.edit {
+            None if !seen.siblings().any(is_state) => return self.delete(&seen, own, now),
+            None => Next::Delete(Box::new(seen.clone())),
+            Some(Edit::Touch) => match to_touch(&seen, self.plan.reconciliation, now.wall) {
+                Ok(_) => Next::Put,
+                Err(refusal) => return self.fail(WriteFailure::Touch(refusal)),
+            },
+            Some(Edit::Change(_)) if self.command.context.as_ref().is_some_and(is_out_of_reach) => {
+                return self.fail(WriteFailure::OutOfReach);
+            }
+            Some(Edit::Change(_)) => Next::Put,
+        };
+        self.note_asked();
+        self.is_record_current = true;
+        if own.record().contains(&seen) {
+            return self.proceed(next, own, now);
+        }
+        self.step = Step::MergeSeen(next);
+        WriteEffect::Merge { record: seen, precedes_delete: self.is_delete() }
+    }
+
+    /// Deletes the versions `seen`. If there are none, the cache records that. The put then finds
+    /// this outcome, stores nothing, and tells the other replicas.
+    fn delete(&mut self, seen: &Record, own: &mut impl OwnReplica, now: Now) -> WriteEffect {
+        let (key, id, local) = (self.plan.key, self.command.put_id, own.record());
+        self.found = context_to_delete(seen, &local, now.wall).map(Box::new);
+        self.has_found_nothing = self.found.is_none()
+            && own.with_cache(|cache| {
+                let is_new = !is_applied(&local, id, cache.of(key), now.wall);
+                if is_new {
+                    cache.insert(id, key, AppliedPut::nothing_to_delete(), now.mono);
+                }
+                is_new
+            });
+        self.put(own, now)
+    }
+
+    fn put(&mut self, own: &mut impl OwnReplica, now: Now) -> WriteEffect {
+        // The node may have begun to give up the partition during an earlier step.
+        if own.gives_up() {
+            let (kind, outcome) = (PutFailureKind::NotOwner, Outcome::NotApplied);
+            let failure = PutFailure { kind, outcome, required: 0, got: 0, replicas: Vec::new() };
+            return self.on_refused(failure, own, now);
+        }
+        self.step = Step::Put;
+        let mut command = self.command.clone();
+        if let Some(found) = &self.found {
+            command.context = Some(CausalContext::clone(found));
+        }
+        WriteEffect::Put(command)
+    }
+
+    /// In a last-write-wins bucket the put is made again if replicas keep a later version that this
+    /// node did not know. So a slow clock does not lose an acknowledged write. A touch must lose.
+    fn on_stored(
+        &mut self,
+        outcome: PutOutcome,
+        minted: Arc<Minted>,
+        own: &mut impl OwnReplica,
+        now: Now,
+    ) -> WriteEffect {
+        let must_win = self.plan.reconciliation == Reconciliation::Lww
+            && self.command.edit != Some(Edit::Touch)
+            && self.lost + 1 < LAST_WRITE_TRIES;
+        if must_win && outcome.later.is_some() && minted.is_current() {
+            self.lost += 1;
+            self.command.after = outcome.later;
+            return self.put(own, now);
+        }
+        let (context, checked) = (self.command.context.take(), self.checked.take());
+        WriteEffect::Respond(Ok(Written { outcome, minted, context, checked }))
+    }
+
+    fn on_refused(
+        &mut self,
+        mut failure: PutFailure,
+        own: &mut impl OwnReplica,
+        now: Now,
+    ) -> WriteEffect {
+        let id = self.command.put_id;
+        if self.lost > 0 {
+            // A reader may have seen the first version, and no other node may start anew.
+            failure.outcome = Outcome::Unknown;
+            if failure.kind == PutFailureKind::NotOwner {
+                failure.kind = PutFailureKind::QuorumUnavailable;
+            }
+        }
+        if failure.outcome == Outcome::Unknown {
+            return self.fail(WriteFailure::Put(failure));
+        }
+        if self.has_found_nothing {
+            let dot = AppliedPut::nothing_to_delete().dot;
+            own.with_cache(|cache| cache.remove(id, self.plan.key, dot));
+        }
+        let is_misfit = matches!(self.command.edit, Some(Edit::Change(_)))
+            && matches!(
+                failure.kind,
+                PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Edit(_)))
+            );
+        // Without an answer of the other replicas, the local record decides all the same.
+        if is_misfit && !std::mem::replace(&mut self.is_record_current, true) {
+            return self.catch_up(id, CatchUpCause::Misfit, Next::Put, own, now);
+        }
+        self.fail(WriteFailure::Put(failure))
+    }
+}
+
+/// True if another attempt may have been applied although the sender knows of none: this attempt is
+/// late, or the node has restarted since the object was last written.
+fn may_be_repeated(attempt: Attempt, own: &mut impl OwnReplica, now: Now) -> bool {
+    if attempt.sent.is_some_and(|sent| is_late(sent, now.wall)) {
+        return true;
+    }
+    let age = own.with_cache(|cache| cache.age_if_young(now.mono));
+    age.is_some_and(|age| predates_memory(&own.record(), age, now.wall))
+}
+
+/// An action as replicas apply it. The content of a change or touch has the expiry to set, and gives
+/// the write its fingerprint. With its reserved type, it differs from a put of the same bytes.
+fn content_of(action: Action, is_repeated: bool) -> (Content, Option<Edit>) {
+    let of_edit = |bytes: Bytes, expires_at: Option<WallMs>| {
+        let content_type = Some(STATE_CONTENT_TYPE.to_owned());
+        Content::Value(Value { bytes, content_type, meta: Vec::new(), expires_at })
+    };
+    match action {
+        Action::Put(value) => (Content::Value(value), None),
+        Action::Delete => (Content::Tombstone, None),
+        Action::Touch { expires_at } => (of_edit(Bytes::new(), expires_at), Some(Edit::Touch)),
+        Action::Change(action) => {
+            let ChangeAction { change, json, expires_at, bytes_max, converts } = *action;
+            let edit = ChangeEdit { change, bytes_max, is_repeated, has_asked: false, converts };
+            (of_edit(json, expires_at), Some(Edit::Change(Box::new(edit))))
+        }
+    }
+}

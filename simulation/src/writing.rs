@@ -1,0 +1,234 @@
+//! The writes of a simulated coordinator: it performs the effects of the core's [`WriteOp`], and
+//! watches them for the checks.
+
+use crate::founding::object;
+use crate::mutant::Mutant;
+use crate::network::Answer;
+use crate::node::{AfterCommit, Requester};
+use crate::store::{Key, Ticket};
+use crate::world::World;
+use dynamo_core::id::PutId;
+use dynamo_core::params::Durability;
+use dynamo_core::requests::quorum::{GetFailureKind, LocalFailure, Outcome, PutFailureKind};
+use dynamo_core::requests::write::{
+    Action, Attempt, CatchUpCause, ChangeAction, Now, OwnReplica, Write, WriteEffect, WriteEvent,
+    WriteFailure, WriteOp, WritePlan, Written,
+};
+use dynamo_core::time::Mono;
+use dynamo_core::versions::client_view::{version_set_etag, write_context};
+use dynamo_core::versions::clock::record::{Content, Record};
+use dynamo_core::versions::dedup_cache::DedupCache;
+use dynamo_core::versions::edit::Edit;
+use dynamo_core::versions::messages::coordinate::Condition;
+use dynamo_core::versions::replica::PutCommand;
+
+/// The request that a write belongs to.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Terms {
+    pub(super) key: Key,
+    pub(super) asker: Requester,
+    /// True if the sender has used the coordinator's ring.
+    pub(super) stand_in: bool,
+    pub(super) deadline: Mono,
+}
+
+#[derive(Debug)]
+pub(super) struct WriteRun {
+    op: WriteOp,
+    terms: Terms,
+    put: PutId,
+    has_condition: bool,
+    is_blind_delete: bool,
+    /// The result of the last read, until the put begins.
+    seen: Option<Record>,
+    /// The last hint kept by reference. The answer depends on it.
+    pub(super) hint_ticket: Ticket,
+}
+
+/// The write that a client has stated as `command`.
+pub(super) fn write_of(
+    command: PutCommand,
+    condition: Option<Condition>,
+    attempt: Attempt,
+) -> Write {
+    let action = match (command.content, command.edit) {
+        (Content::Tombstone, _) => Action::Delete,
+        (Content::Value(value), None) => Action::Put(value),
+        (Content::Value(value), Some(Edit::Touch)) => {
+            Action::Touch { expires_at: value.expires_at }
+        }
+        (Content::Value(value), Some(Edit::Change(edit))) => {
+            Action::Change(Box::new(ChangeAction {
+                change: edit.change,
+                json: value.bytes,
+                expires_at: value.expires_at,
+                bytes_max: edit.bytes_max,
+                converts: edit.converts,
+            }))
+        }
+    };
+    Write { id: command.put_id, action, context: command.context, condition, attempt }
+}
+
+struct Own<'w> {
+    world: &'w mut World,
+    at: usize,
+    key: Key,
+}
+
+impl OwnReplica for Own<'_> {
+    fn gives_up(&self) -> bool {
+        self.world.nodes[self.at].gives_up(self.key)
+    }
+
+    fn record(&mut self) -> Record {
+        self.world.load(self.at, self.key).unwrap_or_default()
+    }
+
+    fn with_cache<T>(&mut self, work: impl FnOnce(&mut DedupCache) -> T) -> T {
+        if self.world.config.is(Mutant::PutsForgotten) {
+            return work(&mut DedupCache::default());
+        }
+        work(self.world.cache(self.at))
+    }
+}
+
+impl World {
+    pub(super) fn start_write(&mut self, at: usize, terms: Terms, write: Write) {
+        let Terms { key, deadline, .. } = terms;
+        let (_, r, w) = self.quorums(self.nodes[at].agent.view.as_deref(), key);
+        let plan = WritePlan {
+            key: object(key).position(),
+            reconciliation: self.config.reconciliation,
+            r,
+            pr: if self.config.strict { r } else { 0 },
+            w: w.max(1),
+            bucket_w: w.max(1),
+            deadline,
+        };
+        let (put, has_condition) = (write.id, write.condition.is_some());
+        let is_blind_delete = write.action == Action::Delete && write.context.is_none();
+        let (id, now) = (self.number(), self.now_at(at));
+        let (op, effect) = WriteOp::start(write, plan, &mut Own { world: self, at, key }, now);
+        let run =
+            WriteRun { op, terms, put, has_condition, is_blind_delete, seen: None, hint_ticket: 0 };
+        self.perform_write(at, id, run, effect);
+    }
+
+    pub(super) fn write_event(&mut self, at: usize, id: u64, mut event: WriteEvent) {
+        let Some(mut run) = self.nodes[at].writes.remove(&id) else { return };
+        match &mut event {
+            WriteEvent::Read(Ok(read)) => run.seen = Some(read.record.clone()),
+            WriteEvent::Put(Ok((outcome, _)))
+                if self.config.is(Mutant::LostLastWriteAcknowledged) =>
+            {
+                outcome.later = None;
+            }
+            _ => {}
+        }
+        let (key, now) = (run.terms.key, self.now_at(at));
+        let effect = run.op.on_event(event, &mut Own { world: self, at, key }, now);
+        self.perform_write(at, id, run, effect);
+    }
+
+    fn now_at(&self, at: usize) -> Now {
+        Now { mono: self.now, wall: self.wall(at) }
+    }
+
+    fn perform_write(&mut self, at: usize, id: u64, mut run: WriteRun, effect: WriteEffect) {
+        self.watch_write(at, &mut run, &effect);
+        let (terms, hint_ticket) = (run.terms, run.hint_ticket);
+        let Terms { key, asker, deadline, .. } = terms;
+        let reads_too_few = run.is_blind_delete && self.config.is(Mutant::DeleteReadsTooFew);
+        if !matches!(effect, WriteEffect::Respond(_)) {
+            self.nodes[at].writes.insert(id, run);
+        }
+        match effect {
+            WriteEffect::Read(mut needs) => {
+                if reads_too_few {
+                    (needs.r, needs.notfound_ok, needs.explain) = (self.config.w, true, false);
+                }
+                self.start_get(at, asker, key, deadline, Some((id, needs)));
+            }
+            WriteEffect::CatchUp(question) => self.catch_up(at, id, key, question),
+            WriteEffect::Merge { record, .. } => {
+                self.merge(at, key, &record, Durability::Buffered);
+                self.write_event(at, id, WriteEvent::Merge(Ok(())));
+            }
+            WriteEffect::Put(command) => self.start_put(at, id, terms, command),
+            WriteEffect::Respond(Ok(written)) => self.acknowledge(at, asker, &written, hint_ticket),
+            WriteEffect::Respond(Err(failure)) => {
+                let answer = self.refusal_of(at, &failure);
+                self.answer(at, asker, answer);
+            }
+        }
+    }
+
+    /// Records the behaviours that a write has reached, and checks the read of a delete.
+    fn watch_write(&mut self, at: usize, run: &mut WriteRun, effect: &WriteEffect) {
+        match effect {
+            WriteEffect::CatchUp(question) if question.cause == CatchUpCause::Misfit => {
+                self.covered("change asked the other replicas");
+            }
+            WriteEffect::Put(command) if command.after.is_some() => {
+                self.covered("last write made again")
+            }
+            WriteEffect::Put(command) => {
+                let Some(seen) = run.seen.take() else { return };
+                if run.has_condition {
+                    self.covered("condition held");
+                }
+                if command.edit.is_some() {
+                    self.covered("edit read first");
+                }
+                if run.is_blind_delete {
+                    self.note_delete(at, run.terms.key, run.put, &seen, command.context.is_some());
+                }
+            }
+            WriteEffect::Respond(Err(WriteFailure::Condition { .. })) => {
+                self.covered("condition failed")
+            }
+            WriteEffect::Respond(Err(WriteFailure::NotOwner)) => {
+                self.covered("put refused where the partition is given up");
+            }
+            _ => {}
+        }
+    }
+
+    /// Answers once the hints by reference behind the answer are durable too. Otherwise the copy of
+    /// a coordinator that is no primary might never be delivered.
+    fn acknowledge(&mut self, at: usize, asker: Requester, written: &Written, hint: Ticket) {
+        let context = write_context(written.context.as_ref(), &written.minted, self.nodes[at].id);
+        let etag = version_set_etag(&written.minted.record, self.wall(at));
+        let answer = Answer::Stored { context, etag };
+        if self.config.is(Mutant::AnswerBeforeHint) || self.config.is(Mutant::AckBeforeStore) {
+            return self.answer(at, asker, answer);
+        }
+        self.when_durable(at, hint, AfterCommit::Answer { asker, answer });
+    }
+
+    /// A failure as a router classifies its problem document.
+    fn refusal_of(&self, at: usize, failure: &WriteFailure) -> Answer {
+        let not_owner = Answer::NotOwner(self.nodes[at].agent.version());
+        match failure {
+            WriteFailure::NotOwner => not_owner,
+            WriteFailure::Read(read) if read.kind == GetFailureKind::Deadline => {
+                Answer::Refused(Outcome::NotApplied)
+            }
+            WriteFailure::Condition { .. } | WriteFailure::Touch(_) => {
+                Answer::Refused(Outcome::NotApplied)
+            }
+            WriteFailure::Read(_) | WriteFailure::OutOfReach | WriteFailure::Store(_) => {
+                Answer::Unable(Outcome::NotApplied)
+            }
+            WriteFailure::Put(put) => match put.kind {
+                PutFailureKind::NotOwner => not_owner,
+                PutFailureKind::QuorumUnavailable
+                | PutFailureKind::Local(LocalFailure::Store { .. }) => Answer::Unable(put.outcome),
+                PutFailureKind::Deadline | PutFailureKind::Local(LocalFailure::Refused(_)) => {
+                    Answer::Refused(put.outcome)
+                }
+            },
+        }
+    }
+}
