@@ -157,6 +157,29 @@ fn a_replaced_store_ends_the_exchange() {
     assert_eq!(result.witness.map(|witness| witness.far), Some(StoreId(1)));
 }
 
+/// A side whose bucket gets another N lists no keys under the former class.
+#[test]
+fn keys_that_vanish_with_a_change_of_classes_prove_no_agreement() {
+    let plan = ExchangePlan::new(partitions(), World::everything(), ExchangeMode::PullOnly);
+    let mut hash = 1;
+    let result = divergent().run(
+        plan,
+        |_, _| {},
+        |_, event| match event {
+            ExchangeEvent::Keys { side: Side::Far, .. } => {
+                hash = 2;
+                ExchangeEvent::Keys { side: Side::Far, keys: Vec::new(), next: None }
+            }
+            ExchangeEvent::Digests { side, ring, store, state, digests, .. } => {
+                let classes = Some(if side == Side::Far { hash } else { 1 });
+                ExchangeEvent::Digests { side, ring, store, state, digests, classes }
+            }
+            other => other,
+        },
+    );
+    assert_eq!((result.counts.pulled, result.witness), (0, None));
+}
+
 #[test]
 fn digests_that_do_not_fit_the_question_are_malformed() {
     for more in [true, false] {

@@ -18,7 +18,17 @@ pub(super) struct Question {
     pub(super) class: Class,
     pub(super) prefixes: Vec<Prefix>,
     pub(super) are_roots: bool,
+    /// True if only the ring, the classes and the stores in the answers count.
+    pub(super) is_confirmation: bool,
     pub(super) answers: Sides<Option<Vec<TreeDigest>>>,
+}
+
+impl Question {
+    /// Asks for any one root, and ignores its digests.
+    pub(super) fn confirmation(partitions: Partitions, (class, partition): ClassPart) -> Self {
+        let prefixes = vec![Prefix::of_partition(partitions, partition)];
+        Self { class, prefixes, are_roots: true, is_confirmation: true, answers: Sides::default() }
+    }
 }
 
 /// Subtrees that differ and have not been opened. At most all leaves of all classes.
@@ -46,7 +56,13 @@ impl Descent {
             let (class, parents) = take_class(&mut self.differing, EXCHANGE_PREFIXES_MAX, inner)?;
             (class, parents.into_iter().flat_map(Prefix::children).collect())
         };
-        Some(Question { class, prefixes, are_roots, answers: Sides::default() })
+        Some(Question {
+            class,
+            prefixes,
+            are_roots,
+            is_confirmation: false,
+            answers: Sides::default(),
+        })
     }
 
     /// The next leaves that differ, of one class and at most `max`.

@@ -91,6 +91,9 @@ pub struct Exchange {
     classes: Option<u64>,
     /// True if the rings or the classes of the buckets were not the same in all answers.
     rings_differ: bool,
+    /// A question that is due before agreement, because keys were listed after the last digests. Pages
+    /// of keys name no ring, classes or store, so only later digests show that these stayed the same.
+    unconfirmed: Option<Question>,
     step: ExchangePhase,
 }
 
@@ -112,6 +115,7 @@ impl Exchange {
             ring: None,
             classes: None,
             rings_differ: false,
+            unconfirmed: None,
             step: ExchangePhase::Choose,
         };
         exchange.ledger.counts.passes = 1;
@@ -286,6 +290,8 @@ impl Exchange {
             if let Some((class, leaves)) = self.descent.next_leaves(room) {
                 self.turn_leaves += leaves.len();
                 self.ledger.counts.leaves += u64::try_from(leaves.len()).unwrap_or(u64::MAX);
+                self.unconfirmed =
+                    self.open.first().map(|part| Question::confirmation(self.partitions, *part));
                 self.listing = Some(Listing::new(class, leaves));
                 return;
             }
@@ -301,6 +307,7 @@ impl Exchange {
     }
 
     fn ask_digests(&mut self, question: Question, effects: &mut Vec<ExchangeEffect>) {
+        self.unconfirmed = None;
         for side in Side::BOTH {
             let (class, prefixes) = (question.class, question.prefixes.clone());
             self.ask(ExchangeEffect::AskDigests { side, class, prefixes }, effects);
@@ -315,9 +322,13 @@ impl Exchange {
             return;
         }
         let (near, far) = (near.take().unwrap_or_default(), far.take().unwrap_or_default());
-        let (class, are_roots) = (question.class, question.are_roots);
+        let Question { class, are_roots, is_confirmation, .. } = *question;
         let prefixes = std::mem::take(&mut question.prefixes);
         self.ledger.counts.prefixes += u64::try_from(prefixes.len()).unwrap_or(u64::MAX);
+        self.step = ExchangePhase::Choose;
+        if is_confirmation {
+            return;
+        }
         let compared = prefixes.into_iter().zip(near).zip(far).map(|((p, n), f)| (p, n, f));
         let equal = self.descent.answered(class, are_roots, compared, self.mode);
         if are_roots {
@@ -325,7 +336,6 @@ impl Exchange {
                 self.open.remove(&(class, PartitionId(root.index())));
             }
         }
-        self.step = ExchangePhase::Choose;
     }
 
     /// Compares the listed keys until there are enough suspects, or more pages are needed.
@@ -391,6 +401,9 @@ impl Exchange {
     }
 
     fn end_pass(&mut self, effects: &mut Vec<ExchangeEffect>) {
+        if let Some(question) = self.unconfirmed.take_if(|_| self.ledger.again.is_empty()) {
+            return self.ask_digests(question, effects);
+        }
         let again = std::mem::take(&mut self.ledger.again);
         let repaired = std::mem::take(&mut self.ledger.repaired);
         self.open = again;
