@@ -68,7 +68,7 @@ fn value() -> Action {
 }
 
 fn change(json: &'static str) -> Action {
-    let (change, json) = (Change::parse(json.as_bytes()).unwrap(), Bytes::from(json));
+    let (change, json) = (Change::parse(json.as_bytes()).expect("a change"), Bytes::from(json));
     let action = ChangeAction { change, json, expires_at: None, bytes_max: 1000, converts: false };
     Action::Change(Box::new(action))
 }
@@ -76,7 +76,7 @@ fn change(json: &'static str) -> Action {
 /// The result of a put at another node, a second ago.
 fn minted(id: u128) -> Minted {
     let (mut actor, at) = (Actor::restarted(node(id), 0), WallMs(WALL.0 - 1000));
-    coordinate_put(&Record::default(), &put(id, None), &mut actor, at).unwrap()
+    coordinate_put(&Record::default(), &put(id, None), &mut actor, at).expect("a put")
 }
 
 fn read(record: Record) -> WriteEvent {

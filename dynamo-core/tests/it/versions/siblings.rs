@@ -360,6 +360,19 @@ fn an_unknown_last_write_is_superseded_by_the_next_try() {
     assert_eq!((merged.later, values(&merged.record).contains("2")), (None, true));
 }
 
+/// An expected failure, see docs/known-issues.md.
+#[test]
+#[should_panic(expected = "the response to the second copy")]
+fn a_resent_last_write_is_still_told_that_it_lost() {
+    let lww = |id| PutCommand { reconciliation: Reconciliation::Lww, ..put(id, None) };
+    let first = coordinate_put(&Record::default(), &lww(1), &mut actor(0), NOW).expect("a put");
+    let early = WallMs(NOW.0 - 300_000);
+    let second = coordinate_put(&Record::default(), &lww(2), &mut actor(1), early).expect("a put");
+    let merge_into = |record: &Record| merge(record, &second.delta, node(0), Reconciliation::Lww);
+    let once = merge_into(&first.record);
+    assert_eq!(merge_into(&once.record).later, once.later, "the response to the second copy");
+}
+
 /// Within the tolerance a later write has the greater stamp, whatever the wall clocks show.
 #[test]
 fn the_causally_later_write_wins() {
