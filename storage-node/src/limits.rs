@@ -61,13 +61,26 @@ pub const LOG_FILE_BYTES_MAX: u64 = 128 * 1024 * 1024;
 /// not free until the next one.
 pub const UNSYNCED_PART_OF_FILE: u64 = 1024;
 
+/// That part is estimated from the rows. The bytes really written may be this many times as much,
+/// which is the room that values leave free.
+pub const UNSYNCED_EXCESS: u64 = 4;
+
 /// Bytes of pages that one commit of a checkpoint writes. Each row may take one page. Longer
 /// commits delay requests. Shorter ones cost more together, because each durable one also saves the
 /// allocator's state. The value is far below [`SPACE_LOW_BYTES`], so a checkpoint finds room
 /// when values are refused already. On a small disk it is at most the size of the log.
 pub const CHECKPOINT_BYTES: u64 = 1024 * 1024;
 
-/// The same for a checkpoint that has at least [`CHECKPOINT_CALM_TIME`]. Writes are few then, so
+/// Bytes of a leaf with a value of the default maximum size, which redb rounds up. A change of a
+/// small row beside it rewrites all of it.
+pub const CHECKPOINT_LEAF_BYTES: u64 = 2 * 1024 * 1024;
+
+/// Free bytes from which two commits of a checkpoint fit even if each row rewrites such a leaf, with
+/// as much to spare. Below this a checkpoint makes smaller commits.
+pub const CHECKPOINT_ROOM_BYTES: u64 =
+    4 * CHECKPOINT_BYTES / STORE_PAGE_BYTES * CHECKPOINT_LEAF_BYTES;
+
+/// [`CHECKPOINT_BYTES`] for a checkpoint that has at least [`CHECKPOINT_CALM_TIME`]. Writes are few then, so
 /// there is processor time for more commits, and each keeps the disk from requests for less long.
 pub const CHECKPOINT_CALM_BYTES: u64 = 256 * 1024;
 

@@ -100,6 +100,7 @@ impl Node {
             };
         }
         if self.store.state() == StoreState::Full || self.hints.state() == StoreState::Full {
+            sorted.merges.iter_mut().for_each(|merge| self.drop_if_known(merge));
             refuse_values(&mut sorted, &mut results);
         }
         self.write(sorted, &mut results, terms.deadline).await;
@@ -112,6 +113,17 @@ impl Node {
         let seconds = self.clock.mono().since(started).as_secs_f64();
         self.metrics.replica.message_seconds.observe(seconds);
         results
+    }
+
+    /// Empties a merge that brings nothing new, so that a full disk acknowledges it. The retry of a
+    /// delete sends the whole record, with the values that the delete has left.
+    fn drop_if_known(&self, merge: &mut MergeRequest) {
+        let is_known = |local: Record| local.contains(&merge.record);
+        if merge.adds_values()
+            && self.store.read_inline(&merge.object).ok().flatten().is_some_and(is_known)
+        {
+            merge.record = Record::default();
+        }
     }
 
     async fn preload_reads(&self, ops: &[ReplicaOp], terms: Terms) {

@@ -2,7 +2,7 @@
 """A full disk serves every read and delete, whoever has filled it, also after a kill. On a file system that is not
 supported, a compaction without room for a copy is refused.
 
-There is one host, so no other replica can hide a request that it fails.
+Most scenarios have one host, so no other replica can hide a request that it fails.
 
 Usage: full.py BINARY
 """
@@ -11,6 +11,7 @@ import os
 import subprocess
 import sys
 import tempfile
+import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -72,6 +73,30 @@ def filled_by_values(binary: str) -> None:
         print(f"{count} large values fill the disk; all are read and deleted, and the host takes values again")
 
 
+def deletes_that_leave_a_value(binary: str) -> None:
+    """All three replicas are full, so each must tell such a delete from a put."""
+    with mounted("tmpfs", "size=300m") as mount, Hosts(binary, 3, data_dirs={(k, "storage-node"): mount / str(k) for k in (1, 2, 3)}) as hosts:
+
+        def send(method: str, key: str, body: bytes | None = None, headers: dict[str, str] | None = None) -> tuple[str, bytes]:
+            quorum = "r" if method == "GET" else "w"
+            request = urllib.request.Request(f"{hosts.url(1)}/v1/kv/shop/{key}?{quorum}=all&timeout_ms=20000", body, headers or {}, method=method)
+            with urllib.request.urlopen(request, timeout=30) as response:
+                return response.headers["X-Atoll-Context"], response.read()
+
+        seen = {}
+        for method, key, first, second in (("POST", "cart", b'{"add":["book"]}', b'{"add":["pen"]}'), ("PUT", "note", b"old", b"new")):
+            send(method, key, first)
+            seen[key] = send("GET", key)[0]
+            send(method, key, second)
+        fill(mount)
+        eventually("all hosts refuse values", lambda: all(state(hosts, k) == "full" for k in hosts.numbers()), 30)
+        for key, rest in (("cart", b'["pen"]'), ("note", b"new")):
+            for _attempt in range(2):
+                send("DELETE", key, headers={"X-Atoll-Context": seen[key], "Idempotency-Key": "checkout"})
+            assert send("GET", key)[1].strip() == rest
+        print("on three full disks a delete removes what it has seen and leaves the rest, also when it is retried")
+
+
 def filled_by_another_program(binary: str) -> None:
     with mounted("tmpfs", "size=512m") as mount, host_on(binary, mount) as hosts:
         objects = Objects(hosts, MEDIUM)
@@ -116,5 +141,5 @@ def unsupported_file_system(binary: str) -> None:
 
 
 if __name__ == "__main__":
-    for scenario in (filled_by_values, filled_by_another_program, unsupported_file_system):
+    for scenario in (filled_by_values, deletes_that_leave_a_value, filled_by_another_program, unsupported_file_system):
         scenario(os.path.abspath(sys.argv[1]))

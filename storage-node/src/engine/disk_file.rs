@@ -12,7 +12,7 @@ use service_kit::disk::synced_file::Unsynced;
 
 use super::aside::{directory_of, sync_dir};
 use super::redb_engine::file::{Blocks, DataFile, OpenFile};
-use super::space::{DirVolume, ReservedFile};
+use super::space::{DirVolume, ReservedFile, Volume};
 use crate::limits::{CHECK_READ_PAGES, QUICK_REPAIR_FILE_BYTES, STORE_PAGE_BYTES};
 
 /// Suffix of the copy that a compaction makes.
@@ -63,6 +63,10 @@ impl DataFile for DiskFile {
     fn length(&self) -> u64 {
         // If the size is unknown, the file counts as large enough for quick repair, which is safe.
         std::fs::metadata(&self.path).map_or(QUICK_REPAIR_FILE_BYTES, |file| file.len())
+    }
+
+    fn room(&self) -> u64 {
+        DirVolume::of_file(&self.path).available()
     }
 
     fn create_copy(&self) -> Result<OpenFile, DatabaseError> {

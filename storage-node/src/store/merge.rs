@@ -11,7 +11,7 @@ use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::codec::record::encode_record;
 use dynamo_core::versions::name_state::NameState;
 use dynamo_core::versions::replica::merge_in;
-use dynamo_core::versions::state::stored::is_delete;
+use dynamo_core::versions::state::stored::is_made_by_delete;
 use tokio::sync::oneshot;
 
 use super::preload::Access;
@@ -45,9 +45,9 @@ impl MergeRequest {
     }
 }
 
-/// True if any sibling is a value and not a delete.
+/// True if any sibling was not made by a delete.
 pub(super) fn has_values(record: &Record) -> bool {
-    record.siblings().any(|sibling| !is_delete(sibling))
+    record.siblings().any(|sibling| !is_made_by_delete(sibling))
 }
 
 /// Records of a job that lost against a later version: their index, and the stamp of that version

@@ -19,6 +19,7 @@ use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::record::{Content, Record, Sibling, Value};
 use crate::versions::dedup_cache::Fingerprint;
+use crate::versions::dedup_cache::fingerprint;
 use crate::versions::edit::Edit;
 use crate::versions::replica::PutCommand;
 
@@ -41,12 +42,19 @@ pub fn is_state(sibling: &Sibling) -> bool {
     request_of(&sibling.content).is_some()
 }
 
-/// True for a tombstone or a deleted state. A full disk still takes these.
+/// True for a tombstone or a deleted state.
 pub fn is_delete(sibling: &Sibling) -> bool {
     match &sibling.content {
         Content::Value(value) => value.expires_at == Some(DELETED) && is_state(sibling),
         Content::Tombstone => true,
     }
+}
+
+/// True if a delete has made this version. If it had not seen all entries of a state, the version is
+/// a state with the rest. A full disk still takes these.
+pub fn is_made_by_delete(sibling: &Sibling) -> bool {
+    let is_of_delete = |request| request == fingerprint(&Content::Tombstone).exact;
+    is_delete(sibling) || request_of(&sibling.content).is_some_and(is_of_delete)
 }
 
 /// True if several siblings are states. Then only their join tells if there is a value.

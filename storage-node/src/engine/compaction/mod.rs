@@ -258,7 +258,10 @@ impl Upkeep {
         let room = self.headroom()?;
         let helps = room.free < room.ample && room.free + usage.reclaimable() >= room.ample;
         // A few pages are always free, between two commits.
-        if !(helps || room.is_draining) || usage.reclaimable() < 2 * self.working_room(&room) {
+        let pays =
+            (helps || room.is_draining) && usage.reclaimable() >= 2 * self.working_room(&room);
+        // It begins with a commit. If that failed, redb would refuse reads.
+        if !pays || self.space.level() == Level::Exhausted {
             return Ok(());
         }
         let files = self.engines.iter().filter_map(|engine| engine.file());

@@ -30,10 +30,11 @@ use super::super::error::EngineError;
 use super::super::readers::read_ahead;
 use super::super::redb_engine::RedbEngine;
 use super::memtable::{Changes, RowKey};
+use super::window::window;
 use crate::engine::{Commit, Engine, TableId, Tables};
 use crate::limits::{
     CHECKPOINT_AHEAD_ROWS, CHECKPOINT_CALM_BYTES, CHECKPOINT_CALM_TIME, CHECKPOINT_READERS,
-    STORE_PAGE_BYTES,
+    SPACE_RESERVE_BYTES, STORE_PAGE_BYTES,
 };
 
 /// The version of the form of a [`Position`].
@@ -118,16 +119,33 @@ fn page_bytes(row: &RowKey, to: &Option<Bytes>) -> u64 {
 }
 
 impl Checkpoint {
-    /// Bytes of pages of the commit that begins with `rows`, and true if it takes all of them.
-    fn plan<'a>(&self, rows: impl Iterator<Item = (&'a RowKey, &'a Option<Bytes>)>) -> (u64, bool) {
-        let mut bytes = 0;
+    /// The number of rows of the commit that begins with `rows`, at most `most`, and the bytes of
+    /// their pages.
+    fn plan<'a>(
+        &self,
+        rows: impl Iterator<Item = (&'a RowKey, &'a Option<Bytes>)>,
+        most: u64,
+    ) -> (usize, u64) {
+        let (mut count, mut bytes) = (0, 0);
         for (row, to) in rows {
-            if bytes >= self.commit_bytes {
-                return (bytes, false);
+            if bytes >= self.commit_bytes || count as u64 >= most {
+                break;
             }
-            bytes += page_bytes(row, to);
+            (count, bytes) = (count + 1, bytes + page_bytes(row, to));
         }
-        (bytes, true)
+        (count, bytes)
+    }
+
+    /// Returns the free pages to the disk if half of `room` is gone, and little is left. New pages
+    /// may fill holes, while the replaced ones keep their blocks. Returns the room now.
+    fn regain(&self, room: &mut u64) -> Result<u64, EngineError> {
+        let left = self.base.room();
+        if left >= (*room / 2).min(SPACE_RESERVE_BYTES) || !self.base.can_release() {
+            return Ok(left);
+        }
+        self.base.release(&|| true)?;
+        *room = self.base.room();
+        Ok(*room)
     }
 
     /// Writes the changes. Between two commits it calls `between` with the finished
@@ -136,14 +154,20 @@ impl Checkpoint {
         let total: usize = self.changes.iter().map(|rows| rows.len()).sum();
         let (mut done, mut read_to) = (0usize, 0);
         let rows = self.changes.iter().enumerate();
-        let rows = rows.flat_map(|(table, rows)| rows.iter().map(move |row| (TableId(table), row)));
-        let mut rows = rows.peekable();
+        let mut rows =
+            rows.flat_map(|(table, rows)| rows.iter().map(move |row| (TableId(table), row)));
+        let (mut room, written) = (self.base.room(), self.base.written());
+        // The rows until the next durable commit, if the room limits them.
+        let mut left = window(room, 0, 0);
         loop {
-            let mut bytes = 0;
-            let (planned, is_last) = self.plan(rows.clone().map(|(_, row)| row));
+            let (count, planned) =
+                self.plan(rows.clone().map(|(_, row)| row), left.unwrap_or(u64::MAX));
+            let end = done + count;
+            let is_last = end == total;
             let work = &mut |tables: &mut dyn Tables| {
-                while let Some((table, (row, to))) = rows.next_if(|_| bytes < self.commit_bytes) {
-                    bytes += page_bytes(row, to);
+                while done < end
+                    && let Some((table, (row, to))) = rows.next()
+                {
                     done += 1;
                     match to {
                         Some(value) => tables.put(table, &row.key, value)?,
@@ -157,18 +181,22 @@ impl Checkpoint {
                         read_to = done + next.len();
                     }
                 }
-                if rows.peek().is_some() {
+                if !is_last {
                     return Ok(());
                 }
                 tables.put(TableId(self.changes.len()), POSITION_KEY, &self.position.encode())
             };
-            if is_last && self.ends_durably {
+            left = left.map(|left| left - count as u64);
+            if left == Some(0) || (is_last && (self.ends_durably || left.is_some())) {
                 self.base.transact(Commit::Durable, work)?;
             } else {
                 self.base.transact_paced(planned, work)?;
             }
             if is_last {
                 return Ok(());
+            }
+            if left.is_none_or(|left| left == 0) {
+                left = window(self.regain(&mut room)?, done as u64, self.base.written() - written);
             }
             between(done as f64 / total as f64);
         }

@@ -10,6 +10,7 @@
 //! | `memtable` | the memtable: changes that are not in the main file yet, and reads over both |
 //! | `transaction` | the changes of a write until it is committed |
 //! | `checkpoint` | writing the memtable into the main file |
+//! | `window` | the size of its commits on a nearly full disk |
 //! | `schedule` | the times of checkpoints |
 //!
 //! ```text
@@ -30,6 +31,7 @@ mod log;
 mod memtable;
 mod schedule;
 mod transaction;
+mod window;
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -49,7 +51,7 @@ use self::transaction::Transaction;
 use super::error::EngineError;
 use super::redb_engine::RedbEngine;
 use crate::engine::{Commit, Engine, KeyRange, Look, Newest, Rows, Snapshot, TableId, Work};
-use crate::limits::COMMIT_BYTES_MAX;
+use crate::limits::{COMMIT_BYTES_MAX, COMPACTION_ROOM_BYTES};
 
 /// A redb file behind a commit log.
 pub(crate) struct LoggedEngine {
@@ -164,6 +166,10 @@ impl LoggedEngine {
         }
         let position = Position { log: log.id, next: log.next, is_closed: false };
         self.checkpoint(changes.into_iter().map(Arc::new).collect(), position).run(|_| ())?;
+        // A commit that found the disk full has left its pages in the file.
+        if self.base.room() < COMPACTION_ROOM_BYTES && self.base.can_release() {
+            self.base.release(&|| true)?;
+        }
         *self.recent_mut() = Some(self.empty_memtable()?);
         journal.frame.clear();
         journal.log = Ok(log);

@@ -13,6 +13,9 @@ pub(crate) trait DataFile: Send + Sync {
     /// Length of the file in bytes, which determines the cost of a durable commit.
     fn length(&self) -> u64;
 
+    /// Bytes by which the file can grow: the free space of the disk, and the reserve.
+    fn room(&self) -> u64;
+
     /// Creates an empty copy.
     fn create_copy(&self) -> Result<OpenFile, DatabaseError>;
 

@@ -7,6 +7,7 @@
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use redb::StorageBackend;
@@ -79,8 +80,9 @@ impl RedbEngine {
         self.with(punch).unwrap_or(false)
     }
 
-    /// Returns the free pages to the file system, until `goes_on` is false. One caller at a time.
+    /// Returns the free pages to the file system, until `goes_on` is false.
     pub(crate) fn release(&self, goes_on: &dyn Fn() -> bool) -> Result<(), EngineError> {
+        let _alone = self.releasing.lock();
         let punchable = self.with(|open| Ok(Arc::clone(&open.punchable)))?;
         let released = self.list_free(&punchable).and_then(|()| {
             let mut from = Some(0);
@@ -134,6 +136,8 @@ fn punch_next(open: &Open, from: u64) -> io::Result<Option<u64>> {
 pub(super) struct WatchedFile {
     pub(super) file: Box<dyn StorageBackend>,
     pub(super) punchable: Punchable,
+    /// Counts the bytes of all writes.
+    pub(super) written: Arc<AtomicU64>,
 }
 
 impl StorageBackend for WatchedFile {
@@ -142,6 +146,7 @@ impl StorageBackend for WatchedFile {
             let bytes: Range<u64> = offset..offset + data.len() as u64;
             punchable.remove(&pages_of(&bytes));
         }
+        self.written.fetch_add(data.len() as u64, Ordering::Relaxed);
         self.file.write(offset, data)
     }
 

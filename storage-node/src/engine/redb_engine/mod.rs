@@ -52,7 +52,7 @@ use self::suspicion::Suspicion;
 use self::tables::{OpenTables, ReadTable, definition, no_table, page_of, rows_of, value_of};
 use super::error::EngineError;
 use crate::engine::{Commit, Engine, KeyRange, Look, Rows, TableId, Work};
-use crate::limits::{QUICK_REPAIR_FILE_BYTES, UNSYNCED_PART_OF_FILE};
+use crate::limits::{QUICK_REPAIR_FILE_BYTES, UNSYNCED_EXCESS, UNSYNCED_PART_OF_FILE};
 
 /// One redb file with a fixed set of tables.
 pub struct RedbEngine {
@@ -66,6 +66,10 @@ pub struct RedbEngine {
     writing: Mutex<Writing>,
     /// Number of writes. Incremented before a write is acknowledged.
     writes: AtomicU64,
+    /// Bytes that were written to the file.
+    written: Arc<AtomicU64>,
+    /// Held while free pages are released.
+    releasing: Mutex<()>,
     /// See [`Self::take_doubt`].
     is_in_doubt: AtomicBool,
 }
@@ -96,6 +100,8 @@ struct Writing {
     /// True if there are buffered commits, and the bytes of pages that [`RedbEngine::pace`] counted.
     has_unsynced: bool,
     unsynced: u64,
+    /// [`RedbEngine::written`] after the last durable commit.
+    synced_at: u64,
     /// True if pages may have become free since the allocator's state was saved.
     is_changed: bool,
     /// Bytes of the pages in use, and true if that is of the last durable commit.
@@ -134,6 +140,8 @@ impl RedbEngine {
             open: RwLock::new(None),
             writing: Mutex::default(),
             writes: AtomicU64::new(0),
+            written: Arc::default(),
+            releasing: Mutex::default(),
             is_in_doubt: AtomicBool::new(false),
         };
         match engine.reopen() {
@@ -151,7 +159,9 @@ impl RedbEngine {
 
     fn open_database(&self, file: OpenFile) -> Result<Open, EngineError> {
         let punchable = Punchable::default();
-        let backend = WatchedFile { file: file.backend, punchable: Arc::clone(&punchable) };
+        let written = Arc::clone(&self.written);
+        let backend =
+            WatchedFile { file: file.backend, punchable: Arc::clone(&punchable), written };
         let database = Builder::new().set_cache_size(self.cache_bytes).create_with_backend(backend);
         let views = self.tables.iter().map(|_| ArcSwapOption::empty()).collect();
         Ok(Open { views, database: database.map_err(open_error)?, blocks: file.blocks, punchable })
@@ -177,6 +187,16 @@ impl RedbEngine {
     /// Length of the file in bytes.
     pub(crate) fn length(&self) -> u64 {
         self.file.length()
+    }
+
+    /// Bytes by which the file can grow.
+    pub(crate) fn room(&self) -> u64 {
+        self.file.room()
+    }
+
+    /// Bytes that were written so far. Those of a buffered commit may still be in the cache.
+    pub(crate) fn written(&self) -> u64 {
+        self.written.load(Ordering::Relaxed)
     }
 
     /// Closes the file and its copy.
@@ -309,7 +329,7 @@ impl RedbEngine {
         committed?;
         (writing.is_changed, writing.has_unsynced) = (true, !is_durable);
         if is_durable {
-            (writing.unsynced, writing.is_measured) = (0, false);
+            (writing.unsynced, writing.synced_at, writing.is_measured) = (0, self.written(), false);
         }
         Ok(worked)
     }
@@ -318,7 +338,9 @@ impl RedbEngine {
     /// enough pages have gathered to pay for saving the allocator's state.
     fn pace(&self, writing: &mut Writing, bytes: u64) -> Commit {
         writing.unsynced += bytes;
-        let is_due = writing.unsynced >= self.length() / UNSYNCED_PART_OF_FILE;
+        // Small rows beside large values write far more than their estimate.
+        let written = (self.written() - writing.synced_at) / UNSYNCED_EXCESS;
+        let is_due = writing.unsynced.max(written) >= self.length() / UNSYNCED_PART_OF_FILE;
         if is_due || !self.is_large() { Commit::Durable } else { Commit::Buffered }
     }
 

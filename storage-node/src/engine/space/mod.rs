@@ -259,9 +259,10 @@ impl Space {
     }
 
     /// Checks the disk at once, so that the reserve gets freed space before another program does.
-    pub(crate) fn check_now(&self) {
+    pub(crate) fn check_now(&self) -> Level {
         let mut inner = self.inner.lock();
         self.note(&mut inner, self.look());
+        self.level()
     }
 
     fn note(&self, inner: &mut Inner, looked: io::Result<()>) {

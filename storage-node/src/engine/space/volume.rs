@@ -39,6 +39,11 @@ pub(crate) trait Volume: Debug + Send + Sync {
     /// Bytes of the reserve.
     fn reserved(&self) -> io::Result<u64>;
 
+    /// Free and reserved bytes; unlimited if they are unknown.
+    fn available(&self) -> u64 {
+        self.room().and_then(|room| Ok(room.free + self.reserved()?)).unwrap_or(u64::MAX)
+    }
+
     /// Resizes the reserve and allocates its blocks. If that fails, the reserve keeps its size.
     fn reserve(&self, bytes: u64) -> io::Result<()>;
 

@@ -9,7 +9,7 @@ use redb::{DatabaseError, StorageBackend};
 use service_kit::disk::synced_file::Unsynced;
 
 use super::super::redb_engine::file::{Blocks, DataFile, OpenFile};
-use super::super::space::ReservedFile;
+use super::super::space::{ReservedFile, Volume};
 use super::{BLOCK, Content, Fault, FaultyDisk, SECTOR, SPARE, Session};
 
 /// The lengths that the file claims, by turns after each power cut. So cuts hit files with and
@@ -59,6 +59,10 @@ impl DataFile for TestFile {
     fn length(&self) -> u64 {
         let disk = self.disk.0.lock().unwrap();
         disk.length.unwrap_or(LENGTHS[disk.cuts as usize % LENGTHS.len()])
+    }
+
+    fn room(&self) -> u64 {
+        self.disk.available()
     }
 
     fn create_copy(&self) -> Result<OpenFile, DatabaseError> {

@@ -117,6 +117,8 @@ impl Loop {
             return self.quarantine(&error.to_string());
         }
         let mut full = matches!(error, EngineError::Full(_));
+        // The pages of a failed commit are free in the file, so one more attempt needs no space.
+        let mut needs_space = self.is_intact();
         loop {
             if full {
                 self.read_on();
@@ -126,14 +128,13 @@ impl Loop {
                 return false;
             }
             // Without space the first write to the file would fail.
-            while self.shared.space.check(self.clock.mono()) == Level::Exhausted {
-                if !self.refuse_for(SPACE_CHECK_INTERVAL) {
-                    return false;
-                }
+            if std::mem::replace(&mut needs_space, true) && !self.await_space() {
+                return false;
             }
             self.shared.set_state(StoreState::Reopening);
             self.shared.metrics.reopens.inc();
             match self.open_again() {
+                Ok(()) if self.shared.space.check_now() == Level::Exhausted => full = true,
                 Ok(()) => {
                     tracing::warn!("the store was opened anew and takes writes again");
                     self.serve_again();
@@ -154,6 +155,24 @@ impl Loop {
                 }
             }
         }
+    }
+
+    fn is_intact(&self) -> bool {
+        self.engine.file().is_none_or(RedbEngine::is_intact)
+    }
+
+    /// Serves reads until the disk has room for a commit. False if the writer must end.
+    fn await_space(&mut self) -> bool {
+        while self.shared.space.check(self.clock.mono()) == Level::Exhausted {
+            if !self.refuse_for(SPACE_CHECK_INTERVAL) {
+                return false;
+            }
+            // A write of the compactor may have been under way, and have failed since.
+            if self.engine.file().is_some_and(RedbEngine::take_doubt) && !self.is_intact() {
+                self.read_on();
+            }
+        }
+        true
     }
 
     /// Reopens the file for reads only, since the disk may stay full for long.

@@ -130,6 +130,35 @@ fn values_in_the_log_count_with_the_pages_that_they_will_take() {
     }
 }
 
+/// Each delete rewrites the leaf of a large value: together many times the free space.
+#[test]
+fn small_values_between_large_ones_are_deleted_on_a_full_disk() {
+    for has_holes in [false, true] {
+        let (disk, dir) = (FaultyDisk::default(), tempfile::tempdir().unwrap());
+        disk.set_capacity(256 * MIB, 160 * MIB);
+        let engine = disk.open_with_log(8 * MIB).unwrap();
+        let (store, metrics) =
+            store_at(Arc::clone(&engine), dir.path(), Actor::restarted(ME, 0), |m| disk.home(m));
+        let small = || (0..200).map(|n| (n, format!("small{n}")));
+        for (n, key) in small() {
+            put(&store, &key, command(n, "x", None), Durability::Buffered).unwrap();
+        }
+        let values = fill_with(&store, 1_000, 270_000);
+        if has_holes {
+            // New pages go into the holes, so the replaced ones are not used again.
+            (0..values / 2).for_each(|n| delete(&store, &format!("big{n}"), 10_000 + n).unwrap());
+            engine.flush().unwrap();
+            engine.file().unwrap().release(&|| true).unwrap();
+        }
+        disk.fill_up();
+        small().for_each(|(n, key)| delete(&store, &key, 20_000 + n).unwrap());
+        engine.flush().unwrap();
+        assert!(can_read(&store, values));
+        assert_eq!(metrics.records_file.failures.get(), 0);
+        assert!(store.close());
+    }
+}
+
 #[test]
 fn deletes_go_on_while_another_program_takes_every_free_byte() {
     let (disk, dir) = (FaultyDisk::default(), tempfile::tempdir().unwrap());
@@ -140,8 +169,11 @@ fn deletes_go_on_while_another_program_takes_every_free_byte() {
     for n in 0..values {
         put(&store, &format!("big{n}"), command(n, &big, None), Durability::Fsync).unwrap();
     }
-    disk.fill_up();
-    wait_for(&store, StoreState::Full);
+    // The store gives back a part of its reserve after each checkpoint.
+    eventually("a full disk", || {
+        disk.fill_up();
+        (store.state() == StoreState::Full).then_some(())
+    });
     check_reads_and_deletes(&store, &metrics, values, || disk.fill_up());
     assert!(store.close());
 }
