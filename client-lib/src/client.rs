@@ -105,7 +105,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Time for one call, retries included: 1 ms to one minute. The default is two seconds.
+    /// Time for one call, retries included: 1 ms to one minute. The default is five seconds.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self

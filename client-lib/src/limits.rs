@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-/// Default time for a call, retries included. It is the server's own default deadline.
-pub const TIMEOUT_DEFAULT: Duration =
-    Duration::from_millis(dynamo_core::limits::TIMEOUT_MS_DEFAULT);
+/// Default time for a call, retries included. After a host freezes, a call may wait a second for
+/// its router, and the next router another second for its coordinator.
+pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
 /// Longest timeout of a call. It is the longest deadline that the server accepts.
 pub const TIMEOUT_MAX: Duration = Duration::from_millis(dynamo_core::limits::TIMEOUT_MS_MAX);
