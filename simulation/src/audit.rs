@@ -41,6 +41,11 @@ pub struct Audit {
     made: Option<BTreeMap<(Key, Dot), Sibling>>,
 }
 
+/// The siblings of a record as a client counts them: two versions of one put are one.
+pub(crate) fn puts_among_siblings(record: &Record) -> usize {
+    record.siblings().map(|sibling| sibling.put_id).collect::<BTreeSet<_>>().len()
+}
+
 impl Audit {
     /// The audit of objects under one rule of reconciliation.
     #[must_use]
@@ -81,8 +86,8 @@ impl Audit {
             return Err(format!("wrong dot: dot {dot} of key {key} follows counter {highest}"));
         }
         *highest = dot.counter;
-        if minted.record.sibling_count() > SIBLINGS_MAX.max(before) {
-            let count = minted.record.sibling_count();
+        let count = puts_among_siblings(&minted.record);
+        if count > SIBLINGS_MAX.max(before) {
             return Err(format!("too many siblings: a put leaves {count} siblings of key {key}"));
         }
         let stamp = minted.delta.sibling(&dot).map(|sibling| sibling.stamp).unwrap_or_default();

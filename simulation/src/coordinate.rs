@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use crate::audit::puts_among_siblings;
 use crate::founding::object;
 use crate::mutant::Mutant;
 use crate::network::{Answer, Merge, Request};
@@ -384,7 +385,7 @@ impl World {
         if local.is_empty() && self.reaped.contains(&key) {
             self.covered("put made anew after the reap");
         }
-        let (siblings, context) = (local.sibling_count(), command.context.as_ref());
+        let (siblings, context) = (puts_among_siblings(&local), command.context.as_ref());
         let noted = self.audit.minted(key, command.put_id, &minted, siblings, context);
         self.demand(noted);
         self.demand(self.audit.record(key, &minted.record));

@@ -61,9 +61,7 @@ fn blind_writers_meet_the_cap() {
     assert!(refused > 0 && report.coverage.contains_key("too many siblings"));
     check_one_sibling_for_each_put(&report.history, acked);
     // Coordinators that do not know of each other's last put may each reach the cap.
-    for siblings in siblings(&report.history) {
-        assert!((SIBLINGS_MAX..SIBLINGS_MAX + 2).contains(&siblings), "{siblings} siblings");
-    }
+    assert!((SIBLINGS_MAX..SIBLINGS_MAX + 2).contains(&acked), "{acked} siblings");
 }
 
 /// A host is away and no node keeps a hint for it. Every write still succeeds, and the host gets
