@@ -8,6 +8,7 @@ Usage: space.py BINARY [MEGABYTES [VALUE_BYTES]]
 
 import json
 import os
+import shutil
 import sys
 import tempfile
 import threading
@@ -61,8 +62,8 @@ class Objects:
 
 
 def sizes(folder: Path) -> tuple[int, int]:
-    """Bytes of the files: on the disk, and by their lengths."""
-    files = [path.stat() for path in folder.iterdir()]
+    """Bytes of the data files and the log: on the disk, and by their lengths."""
+    files = [path.stat() for path in folder.iterdir() if path.name != "reserve"]
     return sum(file.st_blocks * 512 for file in files), sum(file.st_size for file in files)
 
 
@@ -105,6 +106,8 @@ def main(binary: str, mount: Path, value_bytes: int) -> None:
         print(f"a tenth is left, compacted beside {requests.result()} requests: {after[0] >> 20} MiB on the disk, {after[1] >> 20} MiB long")
         assert after[0] <= full[0] / 4 and after[1] <= full[1] / 4
         assert hosts.metric(1, "storage-node", "atoll_store_commit_failures_total") == 0
+        # Under load the reserve also has the room for the log's changes. At rest it is about a sixteenth of the volume.
+        eventually("the reserve shrinks", lambda: (data / "reserve").stat().st_size <= shutil.disk_usage(mount).total / 10, 60)
         hosts.kill(1)
         hosts.start(1)
         hosts.ready(1)

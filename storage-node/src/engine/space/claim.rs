@@ -9,7 +9,7 @@ use dynamo_core::time::Mono;
 use super::super::error::EngineError;
 use super::{Shortage, Space};
 use crate::engine::{KeyRange, Rows, Snapshot, TableId, Tables};
-use crate::limits::STORE_PAGE_BYTES;
+use crate::limits::{SPACE_RESERVE_CALM, STORE_PAGE_BYTES};
 
 /// Bytes that redb or the log add to a key and its value, rounded up.
 const ROW_OVERHEAD: u64 = 16;
@@ -39,11 +39,12 @@ pub(crate) struct Claim {
     owed: u64,
     /// Bytes that new values may take before the writer has to ask again.
     allowance: u64,
+    renewed: Mono,
 }
 
 impl Claim {
     pub(crate) fn new(space: Arc<Space>) -> Self {
-        Self { space, owed: 0, allowance: 0 }
+        Self { space, owed: 0, allowance: 0, renewed: Mono(0) }
     }
 
     pub(crate) fn allowance(&self) -> u64 {
@@ -55,9 +56,15 @@ impl Claim {
         self.set(owes, self.allowance.saturating_sub(spent));
     }
 
+    /// True if the allowance is old, so that the reserve should no longer keep it.
+    pub(crate) fn has_lapsed(&self, now: Mono) -> bool {
+        now.since(self.renewed) >= SPACE_RESERVE_CALM
+    }
+
     /// Replaces the allowance by one of at least `least` bytes, and of `wanted` bytes if there is room.
     pub(crate) fn renew(&mut self, least: u64, wanted: u64, now: Mono) -> Result<(), Shortage> {
         self.set(self.owed, 0);
+        self.renewed = now;
         // The space adds the grant to its claims itself, under its lock.
         self.allowance = self.space.grant(least, wanted, now)?;
         Ok(())

@@ -32,10 +32,11 @@ pub(super) fn apply_within(
 impl Loop {
     /// Checks the free space of the disk, and updates the state.
     pub(super) fn look_for_space(&mut self) {
-        // A full disk takes no values, so it needs no allowance.
-        let spent = if self.shared.space.level() == Level::Ample { 0 } else { u64::MAX };
-        self.claim.settle(spent, self.engine.unflushed());
-        let level = self.shared.space.check(self.clock.mono());
+        let now = self.clock.mono();
+        // Neither a full disk nor an idle writer needs an allowance.
+        let keeps = self.shared.space.level() == Level::Ample && !self.claim.has_lapsed(now);
+        self.claim.settle(if keeps { 0 } else { u64::MAX }, self.engine.unflushed());
+        let level = self.shared.space.check(now);
         self.show_level(level);
         // Early checkpoints keep the log from growing into the room for deletes.
         if level == Level::Low && self.engine.log_bytes() >= SPACE_COMMIT_BYTES {
