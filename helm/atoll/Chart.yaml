@@ -2,9 +2,9 @@ apiVersion: v2
 name: atoll
 description: An always-writeable, eventually consistent key-value store after Amazon's Dynamo
 type: application
-version: 0.1.0
+version: 0.4.0
 # The version of the services; the image's default tag. A test holds it equal to the workspace's.
-appVersion: 0.1.0
+appVersion: 0.4.0
 # Native sidecars are on by default since 1.29, the preStop `sleep` action since 1.30.
 kubeVersion: ">=1.30.0-0"
 keywords: [database, key-value, dynamo, eventual-consistency]
