@@ -32,6 +32,7 @@
 //! | [`audit`], [`ring_audit`] | the rules that must hold after every step |
 //! | `ending` | the quiet period, and the comparison of all replicas |
 //! | [`history`], [`check`] | the operations as clients saw them, and their checks |
+//! | [`known`] | the violations that are expected until they are fixed |
 //! | [`values`], [`strategy`], [`model`] | small values, random values and a naive model, for all tests |
 //!
 //! Every node uses the ring that its own agent computes from the history. So nodes and routers see
@@ -76,6 +77,7 @@ mod faults;
 mod founding;
 mod hints;
 pub mod history;
+pub mod known;
 mod listing;
 pub mod model;
 pub mod mutant;

@@ -11,6 +11,7 @@
 mod bounds;
 mod checks;
 mod edit_checks;
+mod known;
 mod regions;
 
 use std::collections::{BTreeMap, BTreeSet};
