@@ -349,12 +349,11 @@ impl World {
         let now = self.wall(at);
         let restamped = self.restamped(at, &local, command);
         let command = restamped.as_ref().unwrap_or(command);
-        let custody = self.nodes[at].custody(key);
         let light = self.config.is(Mutant::RecordBytesUnbounded).then(|| weightless(&local));
         let apply = |node: &mut Node| {
             let puts = node.memory.of(object(key).position());
             let seen = light.as_ref().unwrap_or(&local);
-            let mut minted = coordinate_put_in(seen, command, &mut node.actor, custody, puts, now)?;
+            let mut minted = coordinate_put_in(seen, command, &mut node.actor, puts, now)?;
             if light.is_some() {
                 minted.record = local.sync(&minted.delta);
             }

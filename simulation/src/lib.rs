@@ -143,8 +143,6 @@ pub const MUST_COVER: &[&str] = &[
     "condition held",
     "crash",
     "disk replaced",
-    "epoch ended: a context shows a lost dot",
-    "epoch ended: a merge shows a lost dot",
     "epoch ended: a record is unreadable",
     "epoch ended: a record that it wrote is removed",
     "epoch ended: keys come to the node",

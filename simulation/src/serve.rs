@@ -218,10 +218,9 @@ impl World {
     ) -> (Ticket, Option<Hlc>) {
         let local = self.load(at, key).unwrap_or_default();
         let (node, wall) = (&self.nodes[at], self.wall(at));
-        let (actor, custody) = (node.actor.id(), node.custody(key));
         let puts = node.memory.of(object(key).position());
         let rule = self.config.reconciliation;
-        let merged = merge_in(&local, incoming, actor, custody, rule, puts, wall);
+        let merged = merge_in(&local, incoming, node.actor.id(), rule, puts);
         let later = merged.later;
         self.remember(at, key, incoming, &[]);
         if let Some(seen) = merged.lost_epoch {

@@ -18,7 +18,6 @@ use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::repair::transfer::{Inventory, Ticket as MoveTicket};
 use dynamo_core::ring::RingVersion;
-use dynamo_core::versions::actor::Completeness;
 use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::record::Record;
 
@@ -97,10 +96,6 @@ impl Node {
         let inventory = self.inventory.as_ref();
         let leftover = inventory.is_some_and(|inventory| inventory.is_leftover(partition_of(key)));
         leftover && !self.accepts(key)
-    }
-
-    pub(super) fn custody(&self, key: Key) -> Completeness {
-        if self.confirms(key) { Completeness::Held } else { Completeness::Arriving }
     }
 
     /// True if this node has data that others are to get.

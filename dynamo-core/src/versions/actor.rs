@@ -5,22 +5,22 @@
 //! ends:
 //! - (a) if the store was not closed cleanly, was restored or is new;
 //! - (b) if a record is found missing or unreadable;
-//! - (c) if a merge shows a dot of this node, of any epoch, that its own record does not cover.
+//! - (c) if a record or a context has a dot of the present epoch, or of a later one, that the local
+//!   record lacks ([`lost_epoch`]).
 //!
-//! Weaker rules lost acknowledged writes in simulation: read repair can bring back an *older* clock
-//! first, and then nothing looks missing.
+//! Rule (c) has no false alarms. The present epoch is never truncated, and it ends before a record
+//! that it minted for is removed.
 //!
-//! Rule (c) has exceptions, as a record may lack a dot of its node without having lost it: its
-//! entry was truncated, its record was reaped, or its partition was given up and came back. None of
-//! them concerns the present epoch. It is never truncated, and it ends before a record that it
-//! minted for is reaped and before a partition comes back. So a missing dot of the *present* epoch
-//! always means loss. One of an earlier epoch means loss if none of the exceptions can apply
-//! ([`LossRule`]).
+//! A missing dot of an *earlier* epoch proves nothing. Epochs end because records may lack their
+//! dots from then on: after a crash, a reaped record or a partition move. Clock truncation drops
+//! such dots too, and a client may send a context that has them at any time. They cannot collide
+//! with new dots. But a record that vanished unnoticed may come back with an older clock first, so
+//! a merge that brings such a dot makes the store look for missing records ([`may_have_vanished`]).
 //!
 //! Invariant: the caller persists and fsyncs the new epoch before a dot is minted under it.
 
 use crate::id::{ActorId, NodeId};
-use crate::limits::{CLOCK_TRUNCATE_AGE_MS, FORGOTTEN_EPOCHS_MAX};
+use crate::limits::FORGOTTEN_EPOCHS_MAX;
 use crate::time::WallMs;
 use crate::versions::clock::dvv::Dvv;
 
@@ -89,49 +89,23 @@ pub fn forgotten_epoch(now: WallMs, known: u64) -> u64 {
 /// Completeness of the partition of a record on its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Completeness {
-    /// The node holds the partition: a record that is missing was lost.
+    /// The node holds the partition.
     Held,
     /// The partition is being copied to the node: records that it had at an earlier time may be
     /// missing.
     Arriving,
 }
 
-/// Decides which dots of a node that its record lacks are signs that it lost data (rule c).
-///
-/// A dot of the present epoch always is: a reused counter would collide with it. A dot of an
-/// earlier epoch is one too, with two exceptions. After a loss that took dots of the present epoch
-/// as well, an older clock may be the first to come back (weaker rules lost acknowledged writes in
-/// simulation). The exceptions:
-/// - its entry is older than [`CLOCK_TRUNCATE_AGE_MS`]: it may have been truncated or reaped, which
-///   needs that age. A loss of *younger* dots of this key shows with them, or was noticed when it
-///   happened (rules a and b);
-/// - the partition is being copied to the node ([`Completeness::Arriving`]): the epoch ended when the
-///   node was to have the partition, so earlier ones say nothing of the present one.
-///
-/// Without the exceptions each old context and each page of a partition that comes back would end
-/// an epoch, and clocks would grow with every one of them.
-#[derive(Debug, Clone, Copy)]
-pub struct LossRule {
-    present: ActorId,
-    custody: Completeness,
-    now: WallMs,
+/// The highest epoch of which `shown` proves that the node of the actor `present` has lost a dot
+/// (rule c). `local` is the clock of the node's record.
+pub fn lost_epoch(present: ActorId, shown: &Dvv, local: &Dvv) -> Option<u64> {
+    shown.unheld_epoch(present.node, local).filter(|epoch| *epoch >= present.epoch)
 }
 
-impl LossRule {
-    /// The rule for a record of the node whose actor is `present`.
-    pub fn new(present: ActorId, custody: Completeness, now: WallMs) -> Self {
-        Self { present, custody, now }
-    }
-
-    /// The highest epoch of this node of which `shown` has a dot that `local` should have and
-    /// lacks.
-    pub fn lost_epoch(&self, shown: &Dvv, local: &Dvv) -> Option<u64> {
-        let counts = |(epoch, at): &(u64, WallMs)| {
-            let is_young = at.0.saturating_add(CLOCK_TRUNCATE_AGE_MS) >= self.now.0;
-            *epoch >= self.present.epoch || (self.custody == Completeness::Held && is_young)
-        };
-        shown.unheld(self.present.node, local).filter(counts).map(|(epoch, _)| epoch).max()
-    }
+/// True if the store of `node` must check for a vanished record (rule b): another replica has a dot
+/// of this node that `local` lacks, although the partition is complete.
+pub fn may_have_vanished(node: NodeId, custody: Completeness, shown: &Dvv, local: &Dvv) -> bool {
+    custody == Completeness::Held && shown.unheld_epoch(node, local).is_some()
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use crate::id::{ActorId, NodeId, PutId};
 use crate::limits::{RECORD_BYTES_MAX, SIBLINGS_MAX};
 use crate::params::Reconciliation;
 use crate::time::WallMs;
-use crate::versions::actor::{Actor, Completeness, LossRule};
+use crate::versions::actor::{Actor, lost_epoch};
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::{Dvv, Run};
@@ -100,8 +100,8 @@ pub enum PutRefusal {
     },
 }
 
-/// Applies a client put to the coordinator's record, in a partition that it holds, and mints its
-/// dot under `actor`, whose epoch has been persisted.
+/// Applies a client put to the coordinator's record, and mints its dot under `actor`, whose epoch
+/// has been persisted.
 ///
 /// # Errors
 /// [`PutRefusal`]; the record then stays as it is.
@@ -111,12 +111,11 @@ pub fn coordinate_put(
     actor: &mut Actor,
     now: WallMs,
 ) -> Result<Minted, PutRefusal> {
-    coordinate_put_in(local, command, actor, Completeness::Held, PutsOf::default(), now)
+    coordinate_put_in(local, command, actor, PutsOf::default(), now)
 }
 
-/// As [`coordinate_put`], in a partition that the coordinator may not hold yet. `puts` are the
-/// remembered earlier puts of the object. A put among them is answered with the dot that it has,
-/// even if another has superseded it since.
+/// As [`coordinate_put`]. `puts` are the remembered earlier puts of the object. A put among them is
+/// answered with the dot that it has, even if another has superseded it since.
 ///
 /// # Errors
 /// [`PutRefusal`]; the record then stays as it is.
@@ -124,7 +123,6 @@ pub fn coordinate_put_in(
     local: &Record,
     command: &PutCommand,
     actor: &mut Actor,
-    custody: Completeness,
     puts: PutsOf<'_>,
     now: WallMs,
 ) -> Result<Minted, PutRefusal> {
@@ -135,7 +133,7 @@ pub fn coordinate_put_in(
         && command.context.as_ref().is_some_and(|seen| is_deleted_as_state(local, seen, now));
     if command.edit.is_some() || is_state_delete {
         let request = fingerprint(&command.content);
-        let (delta, dot) = edited(local, command, request, actor, custody, now)?;
+        let (delta, dot) = edited(local, command, request, actor, now)?;
         actor.mark_used();
         let record = reconciled(local.sync(&delta), command.reconciliation);
         let aliased = request.alias().map(|_| request);
@@ -145,7 +143,7 @@ pub fn coordinate_put_in(
     for twin in twin::seen_by_twin(local, &past, puts) {
         past.insert(twin.dot, twin.stamp.wall());
     }
-    let dot = next_dot(local, &past, actor, custody, now)?;
+    let dot = next_dot(local, &past, actor)?;
     let stamp = Hlc::after(stamp_floor(local, command), now);
     let mut content = command.content.clone();
     if command.reconciliation == Reconciliation::Siblings {
@@ -170,11 +168,10 @@ fn edited(
     command: &PutCommand,
     request: Fingerprint,
     actor: &Actor,
-    custody: Completeness,
     now: WallMs,
 ) -> Result<(Record, Dot), PutRefusal> {
     let shown = causal_past(local, command, now);
-    let dot = next_dot(local, &shown, actor, custody, now)?;
+    let dot = next_dot(local, &shown, actor)?;
     // Only a delete replaces the versions that its client has seen and this node has not.
     let mut past = if command.edit.is_none() { shown } else { Dvv::new() };
     past.insert_up_to(dot.actor, dot.counter, now);
@@ -196,19 +193,8 @@ fn edited(
 }
 
 /// The dot of the next version, unless the causal past of its client shows a lost write.
-fn next_dot(
-    local: &Record,
-    past: &Dvv,
-    actor: &Actor,
-    custody: Completeness,
-    now: WallMs,
-) -> Result<Dot, PutRefusal> {
-    // An epoch that has minted nothing yet has lost nothing. So the retry after LostCounter succeeds,
-    // although the context still shows the lost dot.
-    let rule = LossRule::new(actor.id(), custody, now);
-    if let Some(seen) = rule.lost_epoch(past, local.clock())
-        && !actor.is_fresh_after(seen)
-    {
+fn next_dot(local: &Record, past: &Dvv, actor: &Actor) -> Result<Dot, PutRefusal> {
+    if let Some(seen) = lost_epoch(actor.id(), past, local.clock()) {
         return Err(PutRefusal::LostCounter { seen });
     }
     let counter = local
@@ -235,7 +221,7 @@ pub struct Merged {
 }
 
 /// Merges a record or delta from another replica into the local record of node `me`. Every dot of
-/// the node that its record lacks counts as a sign of loss; [`merge_in`] knows the exceptions.
+/// the node that its record lacks counts as a sign of loss; [`merge_in`] knows the present epoch.
 pub fn merge(
     local: &Record,
     incoming: &Record,
@@ -252,13 +238,10 @@ pub fn merge_in(
     local: &Record,
     incoming: &Record,
     present: ActorId,
-    custody: Completeness,
     reconciliation: Reconciliation,
     puts: PutsOf<'_>,
-    now: WallMs,
 ) -> Merged {
-    let rule = LossRule::new(present, custody, now);
-    let lost_epoch = rule.lost_epoch(incoming.clock(), local.clock());
+    let lost_epoch = lost_epoch(present, incoming.clock(), local.clock());
     merged(local, incoming, lost_epoch, reconciliation, puts)
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::time::Mono;
-use dynamo_core::versions::actor::Completeness;
+use dynamo_core::versions::actor::{Completeness, may_have_vanished};
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::codec::record::encode_record;
@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 use super::preload::Access;
 use super::shared::{Derived, StoreShared};
 use super::tables::RECORDS;
+use super::tree::{Suspicion, leaf_of};
 use crate::engine::Tables;
 use crate::engine::error::{EngineError, StoreError};
 use crate::engine::writer::WriteJob;
@@ -29,8 +30,7 @@ pub struct MergeRequest {
     pub record: Record,
     /// Tells who reconciles versions in the object's bucket: the application or the store.
     pub reconciliation: Reconciliation,
-    /// Tells if the node holds the object's partition. If it does, writes that it lacks are lost
-    /// writes.
+    /// Tells if the node holds the object's partition.
     pub custody: Completeness,
 }
 
@@ -103,19 +103,15 @@ impl MergeJob {
         let local = stored.unwrap_or_default();
         let position = request.object.position();
         let mut memory = shared.dedup_cache();
-        let merged = merge_in(
-            &local,
-            &request.record,
-            shared.epochs.actor(),
-            request.custody,
-            request.reconciliation,
-            memory.of(position),
-            shared.clock.wall(),
-        );
+        let (me, puts) = (shared.epochs.actor(), memory.of(position));
+        let merged = merge_in(&local, &request.record, me, request.reconciliation, puts);
         memory.learn(position, &request.record, &[], shared.clock.mono());
         drop(memory);
         if let Some(seen) = merged.lost_epoch {
             shared.epochs.end(seen, "another replica shows a write of this node that it lost");
+        }
+        if may_have_vanished(me.node, request.custody, request.record.clock(), local.clock()) {
+            shared.tree.suspect(leaf_of(&key), Suspicion::Sum);
         }
         if merged.changed {
             tables.put_owned(RECORDS, &key, encode_record(&key, &merged.record))?;

@@ -7,7 +7,6 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::SIBLINGS_WARN;
 use dynamo_core::params::Durability;
 use dynamo_core::time::Mono;
-use dynamo_core::versions::actor::Completeness;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::codec::record::encode_record;
@@ -101,9 +100,7 @@ impl PutJob {
             let minted = self
                 .shared
                 .epochs
-                .mint(|actor| {
-                    coordinate_put_in(local, command, actor, Completeness::Held, puts, now)
-                })
+                .mint(|actor| coordinate_put_in(local, command, actor, puts, now))
                 .map_err(|_| StoreError::Unavailable)?;
             match minted {
                 Err(PutRefusal::LostCounter { seen }) => {

@@ -22,14 +22,12 @@ use dynamo_core::repair::reap::{
 };
 use dynamo_core::ring::{PartitionSet, Partitions, RingVersion};
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::actor::{Actor, Completeness};
+use dynamo_core::versions::actor::Actor;
 use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::record::{Content, Record};
 use dynamo_core::versions::clock::truncate::truncate;
 use dynamo_core::versions::dedup_cache::PutsOf;
-use dynamo_core::versions::replica::{
-    PutCommand, PutRefusal, coordinate_put, coordinate_put_in, merge_in,
-};
+use dynamo_core::versions::replica::{PutCommand, PutRefusal, coordinate_put, merge_in};
 use simulation::values::{context_of, node, put};
 
 const THEN: WallMs = WallMs(1_700_000_000_000);
@@ -292,13 +290,10 @@ fn truncated_clock_entries_do_not_count_as_lost() {
 
     let me = ActorId { node: node(1), epoch: 7 };
     let (siblings, none) = (Reconciliation::Siblings, PutsOf::default());
-    let merge_at = |present, at| {
-        merge_in(&short, &full, present, Completeness::Held, siblings, none, at).lost_epoch
-    };
-    assert_eq!(merge_at(me, late), None, "a late replica shows it again");
-    assert_eq!(merge_at(me, THEN.plus(Duration::from_secs(60))), Some(1), "too young for it");
+    let lost = |present| merge_in(&short, &full, present, siblings, none).lost_epoch;
+    assert_eq!(lost(me), None, "a late replica shows it again");
     let same = ActorId { node: node(1), epoch: 1 };
-    assert_eq!(merge_at(same, late), Some(1), "the present epoch is never truncated");
+    assert_eq!(lost(same), Some(1), "the present epoch is never truncated");
 
     let mut actor = Actor::resumed(node(1), 7);
     let old_context = put(50, Some(context_of(&full)));
@@ -309,24 +304,20 @@ fn truncated_clock_entries_do_not_count_as_lost() {
     assert_eq!(refused, Err(PutRefusal::LostCounter { seen: 1 }));
 }
 
+/// Regression: a context has no times, so a truncated entry came back as a recent one, and its node
+/// reported a lost write.
 #[test]
-fn records_missing_during_a_transfer_do_not_count_as_lost() {
-    let full = long_clock();
-    let soon = THEN.plus(Duration::from_secs(60));
-    let nothing = Record::default();
-    let (siblings, none) = (Reconciliation::Siblings, PutsOf::default());
-    let lost = |epoch, custody| {
-        let present = ActorId { node: node(1), epoch };
-        merge_in(&nothing, &full, present, custody, siblings, none, soon).lost_epoch
-    };
-    assert_eq!(lost(2, Completeness::Arriving), None, "the epoch ended when it became wanted");
-    assert_eq!(lost(1, Completeness::Arriving), Some(1), "the present epoch must have it");
-    assert_eq!(lost(2, Completeness::Held), Some(1));
-    let mut actor = Actor::resumed(node(1), 2);
-    let command = put(50, Some(context_of(&full)));
-    let arriving =
-        coordinate_put_in(&nothing, &command, &mut actor, Completeness::Arriving, none, soon);
-    assert!(arriving.is_ok());
-    let held = coordinate_put(&nothing, &command, &mut actor, soon);
-    assert_eq!(held, Err(PutRefusal::LostCounter { seen: 1 }));
+fn a_context_from_before_a_truncation_ends_no_epoch() {
+    let late = THEN.plus(Duration::from_millis(CLOCK_TRUNCATE_AGE_MS + 60_000));
+    let (mut me, mut other) = (Actor::resumed(node(1), 7), Actor::resumed(node(2), 7));
+    let update = put(50, Some(context_of(&long_clock())));
+    let read = coordinate_put(&long_clock(), &update, &mut other, late).unwrap().record;
+    let mut short = read.clone();
+    truncate(&mut short, &[ActorId { node: node(1), epoch: 1 }]);
+
+    let next = put(51, Some(context_of(&read)));
+    coordinate_put(&short, &next, &mut me, late).unwrap();
+    let delta = coordinate_put(&short, &next, &mut other, late).unwrap().delta;
+    let merged = merge_in(&short, &delta, me.id(), Reconciliation::Siblings, PutsOf::default());
+    assert_eq!(merged.lost_epoch, None);
 }

@@ -19,7 +19,8 @@ use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::clock::record::{Record, Sibling};
-use dynamo_core::versions::replica::{Minted, PutRefusal, coordinate_put, merge};
+use dynamo_core::versions::dedup_cache::PutsOf;
+use dynamo_core::versions::replica::{Minted, PutRefusal, coordinate_put, merge_in};
 use simulation::values::{node, put, text, text_of};
 
 const NODES: usize = 5;
@@ -205,7 +206,7 @@ impl Cluster {
     fn receive(&mut self, at: usize, key: usize, incoming: &Record) {
         let local = self.load(at, key);
         let replica = &mut self.replicas[at];
-        let merged = merge(&local, incoming, replica.actor.id().node, Siblings);
+        let merged = merge_in(&local, incoming, replica.actor.id(), Siblings, PutsOf::default());
         if self.rule == Rule::Atoll
             && let Some(seen) = merged.lost_epoch
         {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use dynamo_core::id::{KeyHash, PutId};
 use dynamo_core::limits::PUT_ID_MEMORY_S;
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::actor::{Actor, Completeness};
+use dynamo_core::versions::actor::Actor;
 use dynamo_core::versions::blind_delete::context_to_delete;
 use dynamo_core::versions::client_view::put_view;
 use dynamo_core::versions::clock::record::{Content, Record};
@@ -30,9 +30,9 @@ impl Replica {
         let passed = Duration::from_secs(second);
         self.memory.expire(Mono(0).plus(passed));
         let (mut actor, puts) = (Actor::resumed(node(0), 1), self.memory.of(KEY));
-        let (held, now) = (Completeness::Held, START.plus(passed));
+        let now = START.plus(passed);
         let minted =
-            coordinate_put_in(&self.record, command, &mut actor, held, puts, now).expect("legal");
+            coordinate_put_in(&self.record, command, &mut actor, puts, now).expect("legal");
         self.memory.learn(KEY, &minted.delta, &[], Mono(0).plus(passed));
         self.record = minted.record.clone();
         minted

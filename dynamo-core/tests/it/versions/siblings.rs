@@ -259,9 +259,8 @@ fn a_context_that_shows_a_lost_dot_ends_the_epoch_once() {
     // The next put of that key needs no new epoch.
     written(&minted.record, 3, Some(context_of(&minted.record)), &mut by);
     assert_eq!(by.id().epoch, 2);
-    // The same context is shown for another key. The epoch is in use now, so it ends again.
-    let refused = coordinate_put(&Record::default(), &command, &mut by, NOW);
-    assert_eq!(refused, Err(PutRefusal::LostCounter { seen: 1 }));
+    // Another key has lost a write of the same epoch, which has ended already.
+    coordinate_put(&Record::default(), &command, &mut by, NOW).expect("no second epoch");
 }
 
 /// A clock with a counter that was never minted costs an epoch, but no write. No client can sign

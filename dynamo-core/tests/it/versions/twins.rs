@@ -15,7 +15,7 @@ use dynamo_core::requests::quorum::CatchUp;
 use dynamo_core::requests::quorum::catch_up::is_late;
 use dynamo_core::ring::ReplicaSets;
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::actor::{Actor, Completeness};
+use dynamo_core::versions::actor::Actor;
 use dynamo_core::versions::client_view::write_context;
 use dynamo_core::versions::clock::record::{Content, Record};
 use dynamo_core::versions::clock::twin::{join, settle};
@@ -75,7 +75,7 @@ impl Scene {
 
 fn merged(local: &Record, incoming: &Record, puts: PutsOf<'_>) -> Merged {
     let me = Actor::resumed(node(2), 1).id();
-    merge_in(local, incoming, me, Completeness::Held, Reconciliation::Siblings, puts, NOW)
+    merge_in(local, incoming, me, Reconciliation::Siblings, puts)
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn a_put_supersedes_duplicates_of_what_its_client_saw() {
     // The coordinator may know the first version only from its memory.
     let memory = Scene::new().memory();
     let puts = memory.of(object().position());
-    let minted = coordinate_put_in(&b.record, &command, &mut by, Completeness::Held, puts, NOW);
+    let minted = coordinate_put_in(&b.record, &command, &mut by, puts, NOW);
     assert_eq!(values(&minted.expect("a legal put").record), set(&["9"]));
 }
 
@@ -139,7 +139,7 @@ fn a_late_attempt_is_answered_with_the_dot_of_the_first() {
     let puts = memory.of(object().position());
     let mut by = Actor::resumed(node(2), 1);
     let mut late = |local: &Record, command: &PutCommand, puts| {
-        coordinate_put_in(local, command, &mut by, Completeness::Held, puts, NOW)
+        coordinate_put_in(local, command, &mut by, puts, NOW)
     };
     let again = late(&q.record, &put(P, None), puts).expect("a retry");
     assert!(again.replayed);
@@ -187,9 +187,7 @@ fn last_write_wins_decides_between_duplicates_by_stamp() {
     let puts = memory.of(object().position());
     let me = Actor::resumed(node(2), 1).id();
     let lww = Reconciliation::Lww;
-    let merge = |local: &Record, incoming: &Record| {
-        merge_in(local, incoming, me, Completeness::Held, lww, puts, NOW).record
-    };
+    let merge = |local: &Record, incoming: &Record| merge_in(local, incoming, me, lww, puts).record;
     let (here, there) =
         (merge(&scene.q.record, &scene.b.record), merge(&scene.b.record, &scene.q.record));
     assert_eq!(here, there);
@@ -231,10 +229,9 @@ fn duplicates_are_superseded_in_any_order_of_arrival() {
         let puts = memory.of(key);
         assert_eq!(values(&merged(&b.record, &q.record, puts).record), set(&["8"]));
         let (command, mut by) = (put(9, Some(context_of(&a.record))), Actor::resumed(node(1), 1));
-        let minted = coordinate_put_in(&b.record, &command, &mut by, Completeness::Held, puts, NOW);
+        let minted = coordinate_put_in(&b.record, &command, &mut by, puts, NOW);
         assert_eq!(values(&minted.expect("a legal put").record), set(&["9"]));
-        let again =
-            coordinate_put_in(&q.record, &put(P, None), &mut by, Completeness::Held, puts, NOW);
+        let again = coordinate_put_in(&q.record, &put(P, None), &mut by, puts, NOW);
         assert_eq!(again.expect("a retry").dot, a.dot, "the version that the record knows");
     }
 }

@@ -158,5 +158,13 @@ fn amnesia_ends_the_epoch_and_the_put_goes_on() {
     };
     block_on(store.merge(vec![merge], Durability::Fsync, None)).unwrap();
     let minted = put(&store, "k", command(3, "last", None), Durability::Fsync).unwrap();
-    assert_eq!(minted.dot.actor.epoch, 6, "minted was something under 5, so it is over");
+    assert_eq!(minted.dot.actor.epoch, 5, "epoch 4 has ended already");
+    let merge = MergeRequest {
+        object: object("third"),
+        record: minted.record,
+        reconciliation: Reconciliation::Siblings,
+        custody: Completeness::Held,
+    };
+    block_on(store.merge(vec![merge], Durability::Fsync, None)).unwrap();
+    assert_eq!((store.shared.epochs.actor().epoch, metrics.epochs.losses.get()), (6, 2));
 }

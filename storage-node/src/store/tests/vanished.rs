@@ -7,6 +7,7 @@ use dynamo_core::class::Class;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::repair::merkle::Leaf;
 use dynamo_core::versions::actor::{Actor, Completeness};
+use dynamo_core::versions::clock::digest::RecordDigest;
 
 use super::super::Store;
 use super::super::merge::MergeRequest;
@@ -139,6 +140,36 @@ fn a_merge_over_an_unreadable_record_makes_its_leaf_suspect() {
     check(&store);
     assert_eq!(metrics.epochs.ended.get(), 1, "once, for the unreadable record");
     assert!(matches!(store.next_scrub(), Some(ScrubStep::Regular(_))));
+}
+
+/// Regression: a replica that was one step behind in a removal caused a warning about lost data.
+#[test]
+fn a_missing_write_of_an_earlier_epoch_is_a_loss_only_if_its_record_vanished() {
+    for is_removed_in_order in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let (engine, store, metrics) = filled(dir.path());
+        let name = object("k7");
+        let record = store.read(&name).unwrap().unwrap();
+        if is_removed_in_order {
+            let removal = vec![(name.clone(), RecordDigest::of(&record))];
+            assert_eq!(block_on(store.clear_away(removal)), Ok(1));
+        } else {
+            store.shared.epochs.end_in_order("test");
+            let key = name.storage_key();
+            engine.transact(Commit::Durable, &mut |tables| tables.remove(RECORDS, &key)).unwrap();
+        }
+        put(&store, "other", command(KEYS, "v", None), Durability::Buffered).unwrap();
+
+        let leaf = Leaf::of(name.position());
+        let (reconciliation, custody) = (Reconciliation::Siblings, Completeness::Held);
+        let merge = MergeRequest { object: name, record, reconciliation, custody };
+        block_on(store.merge(vec![merge], Durability::Fsync, None)).unwrap();
+        assert_eq!(metrics.epochs.losses.get(), 0);
+        assert_eq!(store.next_scrub(), Some(ScrubStep::Suspect(leaf)));
+        store.scrub(ScrubStep::Suspect(leaf)).unwrap();
+        let losses = u64::from(!is_removed_in_order);
+        assert_eq!((metrics.epochs.losses.get(), metrics.epochs.ended.get()), (losses, 1 + losses));
+    }
 }
 
 #[test]

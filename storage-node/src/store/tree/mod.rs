@@ -92,7 +92,8 @@ struct Pending {
 /// The reason to compare a leaf with its records soon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Suspicion {
-    /// The records that were listed for a peer do not add up to the leaf's sum.
+    /// A record may be missing: the records that were listed for a peer do not add up to the leaf's
+    /// sum, or a peer has a write of this node that the store lacks.
     Sum,
     /// A record in the leaf is or was unreadable. Its share in the sum is unknown.
     Unreadable,

@@ -4,7 +4,6 @@ use super::*;
 use crate::id::KeyHash;
 use crate::limits::STATE_RECEIPTS_BRIEF_MAX;
 use crate::time::Mono;
-use crate::versions::actor::Completeness;
 use crate::versions::dedup_cache::{DedupCache, Fingerprint, fingerprint};
 use crate::versions::replica::{Minted, coordinate_put_in};
 use crate::versions::state::STATE_CONTENT_TYPE;
@@ -51,7 +50,7 @@ impl Replicas {
         };
         let (local, actor) = (&self.records[at], &mut self.actors[at]);
         let puts = memory.of(KEY);
-        let minted = coordinate_put_in(local, &command, actor, Completeness::Held, puts, self.now)?;
+        let minted = coordinate_put_in(local, &command, actor, puts, self.now)?;
         self.records[at] = minted.record.clone();
         Ok(minted)
     }

@@ -22,7 +22,7 @@ use dynamo_core::repair::transfer::{
     Inventory, MoveEffect, MoveEvent, Progress, TransferScheduler,
 };
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::actor::{Actor, Completeness};
+use dynamo_core::versions::actor::Actor;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::dedup_cache::PutsOf;
@@ -321,12 +321,9 @@ impl World {
         if !host.inventory.accepts(partition, object.bucket()) {
             return false;
         }
-        let held = host.inventory.holds(partition, object.bucket());
-        let custody = if held { Completeness::Held } else { Completeness::Arriving };
         let local = host.records.get(object).cloned().unwrap_or_default();
         let siblings = Reconciliation::Siblings;
-        let merged =
-            merge_in(&local, incoming, host.actor.id(), custody, siblings, PutsOf::default(), WALL);
+        let merged = merge_in(&local, incoming, host.actor.id(), siblings, PutsOf::default());
         assert_eq!(merged.lost_epoch, None, "nothing was lost, whatever moved");
         host.records.insert(object.clone(), merged.record);
         true
@@ -386,7 +383,6 @@ impl World {
 
     /// Makes a blind put, and records it if it is acknowledged.
     pub(crate) fn write(&mut self, object: &ObjectKey) {
-        let partition = partitions().of(object.position());
         let sets = self.view.replica_sets(object);
         let targets: Vec<usize> =
             sets.write_targets().into_iter().map(|node| self.index(node)).collect();
@@ -400,15 +396,12 @@ impl World {
         let command = put(self.next_put, None);
         self.next_put += 1;
         let host = &mut self.hosts[coordinator];
-        let held = host.inventory.holds(partition, object.bucket());
-        let custody = if held { Completeness::Held } else { Completeness::Arriving };
         let local = host.records.get(object).cloned().unwrap_or_default();
         if local.sibling_count() > 60 {
             return;
         }
         let minted =
-            coordinate_put_in(&local, &command, &mut host.actor, custody, PutsOf::default(), WALL)
-                .unwrap();
+            coordinate_put_in(&local, &command, &mut host.actor, PutsOf::default(), WALL).unwrap();
         host.records.insert(object.clone(), minted.record);
         let mut got = BTreeSet::from([self.hosts[coordinator].id]);
         for at in live.into_iter().filter(|at| *at != coordinator) {
