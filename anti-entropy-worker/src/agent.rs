@@ -29,7 +29,7 @@ pub const RING_READY: &str = "ring";
 /// A description of the error in the snapshot.
 pub fn parse_view(json: &[u8]) -> Result<ClusterView, String> {
     let snapshot: RingSnapshot = serde_json::from_slice(json).map_err(|e| e.to_string())?;
-    ClusterView::from_snapshot(snapshot).map_err(|e| e.to_string())
+    ClusterView::for_process(snapshot).map_err(|e| e.to_string())
 }
 
 /// Asks the local agent for the identity of this host, until it answers or the process stops
@@ -99,9 +99,9 @@ impl Follower {
             if let Some(view) = view {
                 if joined != Some(view.cluster()) {
                     self.progress.join_cluster(view.cluster())?;
-                    self.identity.set_cluster(view.cluster());
                     joined = Some(view.cluster());
                 }
+                self.identity.set_cluster(view.cluster(), view.cluster_version());
                 self.reach.retain(|node| view.is_present(node));
                 self.view.store(Some(view));
                 self.readiness.set(RING_READY);

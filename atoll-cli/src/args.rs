@@ -202,6 +202,9 @@ pub enum Command {
     AntiEntropy,
     /// Show the response times of the nodes as their peers see them, to find a slow host
     Peers,
+    /// Show and finalize an upgrade
+    #[command(subcommand)]
+    Upgrade(cmd::upgrade::UpgradeCommand),
     /// List and forget other regions
     #[command(subcommand)]
     Region(cmd::region::RegionCommand),

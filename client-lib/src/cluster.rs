@@ -8,9 +8,11 @@ use bytes::Bytes;
 use dynamo_core::key::{Bucket as BucketName, ObjectKey};
 use dynamo_core::membership::messages::membership::{
     BUCKETS_PATH, BucketDocument, BucketsDocument, CLUSTER_PATH, COMMIT_PATH, ClusterDocument,
-    CommitDocument, PLAN_PATH, PlanDocument, STAGE_PATH, StageRequest as Stage, StagedDocument,
+    CommitDocument, FINALIZE_PATH, FinalizeDocument, PLAN_PATH, PlanDocument, STAGE_PATH,
+    StageRequest as Stage, StagedDocument,
 };
 use dynamo_core::membership::messages::ring::{RING_PATH, RingSnapshot};
+use dynamo_core::operators::messages::upgrade::{UPGRADE_PATH, UpgradeStatus};
 use dynamo_core::operators::messages::usage::{BucketList, ClusterHosts, HOSTS_PATH};
 use dynamo_core::operators::usage::estimate::Estimate;
 use dynamo_core::params::{BucketProps, Regions};
@@ -310,6 +312,22 @@ impl Cluster {
         }
         let props = BucketsDocument { defaults: answer.defaults, buckets: answer.buckets };
         Ok(BucketList::new(props, &Estimate::default(), |_| true))
+    }
+
+    /// The cluster version, the release of each process, and what prevents finalizing an upgrade.
+    ///
+    /// # Errors
+    /// Those of any call; 404 from a router of a release before 0.4.0.
+    pub async fn upgrade_status(&self) -> Result<UpgradeStatus, Error> {
+        self.read(UPGRADE_PATH).await
+    }
+
+    /// Finalizes an upgrade. Hosts cannot be downgraded afterwards. Repeating it changes nothing.
+    ///
+    /// # Errors
+    /// Those of any call; `conflict` while a host runs an older release or does not respond.
+    pub async fn finalize_upgrade(&self) -> Result<FinalizeDocument, Error> {
+        self.send(Request::new(Method::POST, FINALIZE_PATH, Kind::NamedWrite)).await
     }
 
     /// Version, capacity and objects of each host.

@@ -44,11 +44,12 @@ mod transport;
 pub use client::{Client, ClientBuilder, Mode};
 pub use cluster::{Cluster, Health, Preference, PreferenceEntry};
 pub use context::Context;
+pub use dynamo_core::cluster_version::ClusterVersion;
 pub use dynamo_core::id::PutId;
 pub use dynamo_core::key::NameError;
 pub use dynamo_core::membership::messages::membership::{
-    BucketDocument, BucketsDocument, ClusterDocument, CommitDocument, MemberView, MoveView,
-    NoteView, PlanDocument, PlanNode, SpreadView, StageRequest as Stage, StagedDocument,
+    BucketDocument, BucketsDocument, ClusterDocument, CommitDocument, FinalizeDocument, MemberView,
+    MoveView, NoteView, PlanDocument, PlanNode, SpreadView, StageRequest as Stage, StagedDocument,
 };
 pub use dynamo_core::membership::messages::ring::{NodeInfo, RingSnapshot};
 pub use dynamo_core::operators::messages::compaction::{
@@ -63,6 +64,7 @@ pub use dynamo_core::operators::messages::operations::{
     RootRequest, SafeToStop, StopReasonView,
 };
 pub use dynamo_core::operators::messages::peers::{ClusterPeers, NodeSight};
+pub use dynamo_core::operators::messages::upgrade::{ProcessState, ProcessUpgrade, UpgradeStatus};
 pub use dynamo_core::operators::messages::usage::{
     BucketEntry, BucketList, ClusterHosts, HostDocument,
 };

@@ -160,6 +160,7 @@ impl Cluster {
         });
         let ring = RingSnapshot {
             format: RING_FORMAT,
+            cluster_version: Default::default(),
             local_buckets: BTreeSet::new(),
             links: Vec::new(),
             cluster: ClusterId(9),

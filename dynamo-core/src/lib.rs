@@ -8,7 +8,7 @@
 //!
 //! | chapter | subject |
 //! |---|---|
-//! | the modules of this file | ids, names, time, randomness, parameters, limits, binary fields |
+//! | the modules of this file | ids, names, time, randomness, parameters, limits, the cluster version |
 //! | [`wire`] | the form in which messages are packed |
 //! | [`ring`] | partitions, their owners and holders, and the order in which nodes are asked |
 //! | [`versions`] | versions of an object, and the work of one replica with them |
@@ -29,6 +29,7 @@ pub mod binary;
 pub mod by_bucket;
 pub mod class;
 pub mod cluster_time;
+pub mod cluster_version;
 pub mod entropy;
 pub mod id;
 pub mod key;

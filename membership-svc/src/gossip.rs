@@ -214,7 +214,7 @@ async fn after(
             agent.fence(*newer).await;
         }
         RoundError::Refused { problem, .. } if problem.code() == ErrorCode::WrongCluster => {
-            tracing::warn!(peer = peer.address, %error, "a peer belongs to another cluster");
+            tracing::warn!(peer = peer.address, %error, "a peer refuses this node as part of its cluster");
         }
         // The peer is down or restarting, which is ordinary, or this node reached itself through a
         // seed address.

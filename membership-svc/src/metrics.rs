@@ -30,6 +30,10 @@ metrics! {
         pub partitions_pending: IntGauge = "atoll_membership_partitions_pending",
             "Partitions of which an owner does not hold the data yet.";
         pub staged: IntGauge = "atoll_membership_staged_changes", "Changes that are staged.";
+        pub cluster_version: IntGauge = "atoll_membership_cluster_version",
+            "The cluster version, which decides the formats that are written.";
+        pub upgrade_unfinalized: IntGauge = "atoll_membership_upgrade_unfinalized",
+            "1 while this host supports a higher cluster version than the cluster has.";
         let rounds: IntCounterVec = "atoll_membership_gossip_rounds_total",
             "Gossip rounds opened here, by how they ended.", by(&["result"]);
         pub rounds_equal: IntCounter = rounds["equal"];

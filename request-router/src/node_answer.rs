@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use dynamo_core::id::NodeId;
 use dynamo_core::time::Mono;
-use service_kit::http::error::Problem;
+use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::time::Clock;
 use tokio::sync::Mutex;
 
@@ -26,9 +26,14 @@ pub enum NodeResponse {
 }
 
 impl NodeAnswer {
-    /// True if the process of the node answered at all.
+    /// True if the process of the node answered, and can take part in the cluster. A release that
+    /// does not support the cluster version refuses every message.
     pub fn is_reachable(&self) -> bool {
-        !matches!(self.said, NodeResponse::Unreachable)
+        match &self.said {
+            NodeResponse::Ok(_) => true,
+            NodeResponse::Error(problem) => problem.code() != ErrorCode::ProtocolVersion,
+            NodeResponse::Unreachable => false,
+        }
     }
 
     /// The number in the field `name` of its answer.

@@ -58,7 +58,7 @@ impl RingView {
         let snapshot: RingSnapshot = serde_json::from_slice(bytes)?;
         let whole = EncodedRing::new(&snapshot)?;
         let version = header(snapshot.version.to_string())?;
-        let view = ClusterView::from_snapshot(snapshot)?;
+        let view = ClusterView::for_process(snapshot)?;
         Ok(Self { view, whole, version })
     }
 

@@ -2,8 +2,10 @@
 //! and its guard are built from it. Tests compare it with the API description and the matrix of
 //! permissions.
 
+use dynamo_core::membership::messages::membership::FINALIZE_PATH;
 use dynamo_core::operators::messages::compaction::COMPACTION_PATH;
 use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
+use dynamo_core::operators::messages::upgrade::UPGRADE_PATH;
 use dynamo_core::regions::messages::{
     LINK_CHECK_PATH, LINK_DIGESTS_PATH, LINK_HELLO_PATH, LINK_KEYS_PATH, LINK_REAP_PATH,
     LINK_RECORDS_PATH, REGIONS_PATH,
@@ -14,7 +16,7 @@ use service_kit::http::routes;
 use crate::api::regions::link;
 use crate::api::{
     anti_entropy, batch, buckets, bulk, cluster, compaction, health, hints, kv, load, log_level,
-    regions, ring, transfers, usage,
+    regions, ring, transfers, upgrade, usage,
 };
 use crate::request::path::{BUCKET_ROUTE, OBJECT_ROUTE};
 use crate::state::App;
@@ -107,6 +109,8 @@ fn of_cluster() -> Vec<Route> {
             .delete(Operator, cluster::unstage),
         route("/v1/cluster/plan", Admin).get(Operator, cluster::plan),
         route("/v1/cluster/commit", Admin).post(Operator, cluster::commit),
+        route(UPGRADE_PATH, Admin).get(Known, upgrade::status),
+        route(FINALIZE_PATH, Admin).post(Operator, upgrade::finalize),
         route("/v1/ring", Polls).get(Known, ring::ring),
         route("/v1/ring/preference", Admin).get(Known, ring::preference),
         route("/v1/hints", Admin).get(Operator, hints::hints),

@@ -185,10 +185,7 @@ async fn follow_ring(app: App, readiness: service_kit::readiness::Readiness) {
     let mut changes = app.watch.subscribe();
     loop {
         if let Some(ring) = changes.borrow_and_update().clone() {
-            let identity = app.peers.identity();
-            if identity.cluster() != Some(ring.view.cluster()) {
-                identity.set_cluster(ring.view.cluster());
-            }
+            app.peers.identity().set_cluster(ring.view.cluster(), ring.view.cluster_version());
             app.balance.retain(|node| ring.view.is_present(node));
             readiness.set(RING);
         }

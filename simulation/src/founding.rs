@@ -167,7 +167,7 @@ impl Founding {
         if index < config.nodes {
             let states = (0..config.nodes).map(state_of).collect();
             let (events, buckets) = (vec![self.event.clone()], first_entries(config));
-            let delta = Delta { events, states, buckets, staged: None };
+            let delta = Delta { events, states, buckets, ..Delta::default() };
             membership.apply(delta, Mono(0)).expect("a founding event fits an empty history");
         }
         membership

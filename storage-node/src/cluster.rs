@@ -49,7 +49,7 @@ pub enum ClusterError {
 /// The reason why it is invalid.
 pub fn parse_view(json: &[u8]) -> Result<ClusterView, String> {
     let snapshot: RingSnapshot = serde_json::from_slice(json).map_err(|e| e.to_string())?;
-    ClusterView::from_snapshot(snapshot).map_err(|e| e.to_string())
+    ClusterView::for_process(snapshot).map_err(|e| e.to_string())
 }
 
 /// Asks the local agent for this host's identity until it answers. `None` if the process stops
@@ -130,7 +130,8 @@ pub async fn follow(
         let view = rings.borrow_and_update().clone();
         if let Some(view) = view {
             node.epochs.join_cluster(view.cluster())?;
-            identity.set_cluster(view.cluster());
+            node.epochs.raise_version(view.cluster_version());
+            identity.set_cluster(view.cluster(), view.cluster_version());
             if let Some((prober, _)) = &unready {
                 let checking = AgeKeeper::start(Arc::clone(&node), prober.client.clone(), &view);
                 let Some(keeper) = shutdown.unless_requested(checking).await else { return Ok(()) };

@@ -9,6 +9,7 @@
 
 use std::path::{Path, PathBuf};
 
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::{ActorId, ClusterId, StoreId};
 use dynamo_core::versions::actor::Actor;
 use parking_lot::Mutex;
@@ -45,7 +46,7 @@ pub struct EpochKeeper {
 struct Inner {
     actor: Actor,
     file: NodeFile,
-    /// True if the file on disk lacks the actor's epoch.
+    /// True if the file on disk lacks the actor's epoch or the cluster version.
     unwritten: bool,
     /// True if the records are sealed for an earlier process. The file must not be ahead of them:
     /// the next start would take the records for an older state.
@@ -183,6 +184,20 @@ impl EpochKeeper {
         Ok(())
     }
 
+    /// Writes a higher cluster version into the file, so that older releases refuse the directory.
+    /// If it cannot be written, this is logged and minting stops until it can.
+    pub fn raise_version(&self, version: ClusterVersion) {
+        let mut inner = self.inner.lock();
+        if version <= inner.file.cluster_version {
+            return;
+        }
+        inner.file = inner.file.at_version(version);
+        inner.unwritten = true;
+        if self.write_if_needed(&mut inner).is_err() {
+            tracing::error!(%version, "puts are refused until the cluster version is written");
+        }
+    }
+
     /// Notes that the store was closed in order. This is the last action of a process.
     ///
     /// # Errors
@@ -231,6 +246,7 @@ mod tests {
     fn keeper(dir: &Path, actor: Actor) -> EpochKeeper {
         let file = NodeFile {
             format: NODE_FILE_FORMAT,
+            cluster_version: ClusterVersion::FIRST,
             cluster_id: None,
             node_id: NodeId(1),
             store_id: StoreId(2),

@@ -12,6 +12,7 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use dynamo_core::cluster_version::{ClusterVersion, Format, Unsupported};
 use dynamo_core::id::{ClusterId, Incarnation, NodeId, StoreId};
 use serde::{Deserialize, Serialize};
 use service_kit::disk::checked_json;
@@ -21,10 +22,13 @@ use service_kit::disk::suspect::is_damage;
 use crate::engine::space::{DirVolume, with_reserve};
 use crate::limits::NODE_FILE_BYTES_MAX;
 
-/// The format that this build writes. Raise it whenever a build writes other files of the directory
-/// in a form that earlier builds cannot read. Those builds then refuse the directory. Otherwise
-/// they would treat the unknown form as damage.
+/// The format that every release reads.
 pub const NODE_FILE_FORMAT: u32 = 2;
+
+/// The format with the cluster version. Releases before 0.4.0 refuse the directory because of the
+/// format, later ones because of a version that they do not support. Otherwise they would treat the
+/// new forms in its other files as damage.
+const VERSIONED_FORMAT: u32 = 3;
 
 /// The format without a checksum. This build still reads it, but does not continue its epoch.
 const UNCHECKED_FORMAT: u32 = 1;
@@ -49,6 +53,9 @@ pub struct NodeFile {
     pub clean: bool,
     /// Incarnation of the process. Every start gets a higher one.
     pub incarnation: Incarnation,
+    /// The highest cluster version that the node has seen.
+    #[serde(default, skip_serializing_if = "ClusterVersion::is_first")]
+    pub cluster_version: ClusterVersion,
 }
 
 /// Reasons why a data directory is refused. Nothing in it was changed.
@@ -71,12 +78,15 @@ pub enum NodeFileError {
         reason: String,
     },
     /// The file was written by a newer build.
-    #[error("{path} has format {found}; this build knows up to {NODE_FILE_FORMAT}")]
+    #[error("{path} has format {found}; this build knows up to {VERSIONED_FORMAT}")]
     Newer {
         path: PathBuf,
         /// Its format.
         found: u32,
     },
+    /// The cluster was finalized by a newer release.
+    #[error("{path}: {source}")]
+    Unsupported { path: PathBuf, source: Unsupported },
     /// The data belongs to another node or cluster.
     #[error("{path} belongs to {what} {found}, not {expected}")]
     Foreign {
@@ -113,8 +123,10 @@ pub fn read_node_file(data_dir: &Path) -> Result<Option<NodeFile>, NodeFileError
 fn parse(text: &[u8], path: &Path) -> Result<NodeFile, NodeFileError> {
     /// The part that all formats have in common, also later ones.
     #[derive(Deserialize)]
-    struct Format {
+    struct Common {
         format: u32,
+        #[serde(default)]
+        cluster_version: ClusterVersion,
     }
     let path = path.to_owned();
     let Some(json) = checked_json::verified(text) else {
@@ -126,8 +138,11 @@ fn parse(text: &[u8], path: &Path) -> Result<NodeFile, NodeFileError> {
         path: path.clone(),
         reason: error.to_string(),
     };
-    let Format { format } = serde_json::from_slice(&json).map_err(unreadable)?;
-    if format > NODE_FILE_FORMAT {
+    let Common { format, cluster_version } = serde_json::from_slice(&json).map_err(unreadable)?;
+    if let Err(source) = cluster_version.check_supported() {
+        return Err(NodeFileError::Unsupported { path, source });
+    }
+    if format > VERSIONED_FORMAT {
         return Err(NodeFileError::Newer { path, found: format });
     }
     serde_json::from_slice(&json).map_err(unreadable)
@@ -145,12 +160,19 @@ pub fn write_node_file(data_dir: &Path, file: &NodeFile) -> Result<(), NodeFileE
 }
 
 impl NodeFile {
+    /// The same file at `cluster_version`, in the format which that version allows.
+    pub fn at_version(self, cluster_version: ClusterVersion) -> Self {
+        let is_versioned = cluster_version.allows(Format::VersionedIdentity);
+        let format = if is_versioned { VERSIONED_FORMAT } else { NODE_FILE_FORMAT };
+        Self { format, cluster_version, ..self }
+    }
+
     /// Encodes the text of the file.
     pub fn encode(&self) -> Vec<u8> {
         checked_json::encode(self).expect("ids, numbers and truth are always JSON")
     }
 
-    /// Decodes the text of a file of this format. `None` for everything else.
+    /// Decodes the text of a file of [`NODE_FILE_FORMAT`]. `None` for everything else.
     pub fn decode(text: &[u8]) -> Option<Self> {
         let file: Self = serde_json::from_slice(&checked_json::verified(text)?).ok()?;
         (file.format == NODE_FILE_FORMAT).then_some(file)
@@ -207,6 +229,7 @@ impl NodeFile {
             epoch: 3,
             clean: true,
             incarnation: Incarnation(4),
+            cluster_version: ClusterVersion::FIRST,
         }
     }
 }
@@ -232,6 +255,11 @@ mod tests {
         assert_eq!(written, golden(2, ",\n  \"crc32c\": \"385a8e69\""));
         assert_eq!(read_node_file(dir.path()).unwrap(), Some(NodeFile::sample()));
         assert_eq!(NodeFile::decode(written.as_bytes()), Some(NodeFile::sample()));
+        let finalized = NodeFile::sample().at_version(ClusterVersion::V0_4);
+        write_node_file(dir.path(), &finalized).unwrap();
+        let written = std::fs::read_to_string(node_file_path(dir.path())).unwrap();
+        assert_eq!(written, golden(3, ",\n  \"cluster_version\": 2,\n  \"crc32c\": \"7a4999d1\""));
+        assert_eq!(read_node_file(dir.path()).unwrap(), Some(finalized));
         // The first format, without a checksum.
         std::fs::write(node_file_path(dir.path()), golden(1, "")).unwrap();
         let old = read_node_file(dir.path()).unwrap().unwrap();
@@ -242,12 +270,14 @@ mod tests {
     #[test]
     fn foreign_files_are_refused_and_damaged_ones_are_reported_as_damaged() {
         let checked = |json: &serde_json::Value| checked_json::encode(json).unwrap();
-        let newer = checked(&serde_json::json!({ "format": 3, "something": "else" }));
+        let newer = checked(&serde_json::json!({ "format": 4, "something": "else" }));
+        let finalized = checked(&serde_json::json!({ "format": 4, "cluster_version": 3 }));
         let foreign = checked(&serde_json::json!({ "format": 2, "surprise": 1 }));
         let unchecked = br#"{"format":3,"something":"else"}"#.to_vec();
         let extra = br#"{"format":1,"node_id":"00000000000000000000000000000001","x":1}"#.to_vec();
         let cases = [
             (newer, "newer"),
+            (finalized, "unsupported"),
             (foreign, "unreadable"),
             (unchecked, "damaged"),
             (extra, "damaged"),
@@ -260,6 +290,7 @@ mod tests {
             std::fs::write(&path, &text).unwrap();
             let found = match read_node_file(dir.path()).unwrap_err() {
                 NodeFileError::Newer { .. } => "newer",
+                NodeFileError::Unsupported { .. } => "unsupported",
                 NodeFileError::Unreadable { .. } => "unreadable",
                 NodeFileError::Damaged { .. } => "damaged",
                 other => panic!("{other}"),

@@ -177,6 +177,9 @@ impl Parts {
         let identity =
             PeerIdentity::new(me, file.incarnation, ProcessRole::Storage, file.cluster_id)
                 .proven_by(context.peer_auth.clone());
+        if let Some(cluster) = file.cluster_id {
+            identity.set_cluster(cluster, file.cluster_version);
+        }
         let client = context.peer_client(identity.clone());
         let view: Arc<ArcSwapOption<ClusterView>> = Arc::default();
         let health = Arc::new(PeerHealth::new(metrics.peers.clone()));

@@ -75,6 +75,7 @@ impl Agents {
         };
         let mut ring = RingSnapshot {
             format: RING_FORMAT,
+            cluster_version: Default::default(),
             local_buckets: BTreeSet::new(),
             links: Vec::new(),
             cluster: CLUSTER,

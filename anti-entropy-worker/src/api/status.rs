@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use dynamo_core::id::{ClusterId, Incarnation, NodeId, PartitionId};
+use dynamo_core::operators::messages::upgrade::ProcessVersion;
 use dynamo_core::regions::messages::RegionStatus;
 use dynamo_core::repair::messages::worker::{
     AntiEntropyDocument, PartitionAgreement, PeerExchange,
@@ -30,6 +31,11 @@ pub struct PingDocument {
 /// `GET /v1/regions`.
 pub async fn regions(State(worker): State<Arc<Worker>>) -> JsonAnswer<Vec<RegionStatus>> {
     JsonAnswer(worker.regions.statuses())
+}
+
+/// `GET /v1/version`.
+pub async fn version(State(worker): State<Arc<Worker>>) -> JsonAnswer<ProcessVersion> {
+    JsonAnswer(ProcessVersion::new(worker.identity.cluster_version()))
 }
 
 /// `GET /v1/ping`.

@@ -24,7 +24,9 @@ impl Regions {
             let is_up = link.is_ok();
             if *region.link.borrow() != link {
                 match &link {
-                    Ok(far) => tracing::info!(region.name, %far.cluster, "the link is up"),
+                    Ok(far) => {
+                        tracing::info!(region.name, %far.cluster, %far.cluster_version, "the link is up");
+                    }
                     Err(why) => tracing::warn!(region.name, why, "the link is down"),
                 }
                 region.link.send_modify(|known| *known = link);
@@ -64,7 +66,8 @@ impl Regions {
         if !hello.is_linked {
             return Err(format!("it refuses: {}", Unwelcome::Unlinked(view.cluster())));
         }
-        Ok(Far { cluster: hello.cluster, partitions: hello.partitions })
+        let Hello { cluster, partitions, cluster_version, .. } = hello;
+        Ok(Far { cluster, partitions, cluster_version })
     }
 
     /// Asks the agent to link `cluster`. The next ring has the link.

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::{ClusterId, NodeId, PartitionId};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::messages::RegionStatus;
@@ -37,6 +38,7 @@ use crate::peers::region::Routers;
 struct Far {
     cluster: ClusterId,
     partitions: Partitions,
+    cluster_version: ClusterVersion,
 }
 
 impl Far {

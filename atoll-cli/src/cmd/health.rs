@@ -71,6 +71,15 @@ impl Health {
                 rows.add_row(vec!["clocks apart".into(), clocks_apart(ms)]);
             }
             output.table(&rows)?;
+            let outdated = health.more.get("outdated").and_then(serde_json::Value::as_array);
+            for name in outdated.into_iter().flatten().filter_map(serde_json::Value::as_str) {
+                output.note(format!(
+                    "{name} runs a release that cannot read counters, sets and maps: upgrade it"
+                ));
+            }
+            if health.more.get("upgrade_unfinalized").is_some_and(|flag| *flag == true) {
+                output.note(super::upgrade::UNFINALIZED);
+            }
         }
         let well = health.status == "healthy" || (health.status == "degraded" && !self.strict);
         Ok(if well { exit::OK } else { exit::UNAVAILABLE })

@@ -39,6 +39,7 @@ pub(crate) mod smoke;
 pub(crate) mod stage;
 pub(crate) mod status;
 pub(crate) mod transfers;
+pub(crate) mod upgrade;
 pub(crate) mod version;
 pub(crate) mod watch;
 
@@ -121,6 +122,7 @@ async fn run_with_client(command: Command, global: &Global, output: Output) -> D
         Command::LogLevel(args) => args.run(&client, output).await,
         Command::AntiEntropy => anti_entropy::run(&client, output).await,
         Command::Peers => peers::run(&client, output).await,
+        Command::Upgrade(command) => command.run(&client, output).await,
         Command::Region(command) => command.run(&client, output).await,
         Command::Compact(args) => args.run(&client, output).await,
         Command::Repair(args) => args.run(&client, output).await,

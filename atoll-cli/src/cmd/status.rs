@@ -43,6 +43,9 @@ pub(crate) async fn run(client: &Client, output: Output) -> Done {
              set-aside` there"
         ));
     }
+    if cluster.upgrade_unfinalized {
+        output.note(super::upgrade::UNFINALIZED);
+    }
     if cluster.staged > 0 {
         output.note(format!("{} staged changes; see `atoll plan`", cluster.staged));
     }

@@ -1,11 +1,11 @@
 //! The headers that a storage node expects of its callers, as between processes. A client takes the
 //! role of a router.
 
-use dynamo_core::id::{Incarnation, NodeId};
+use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::wire::frame::FRAME_CONTENT_TYPE;
 use dynamo_core::wire::headers;
-use dynamo_core::wire::sender::SenderLine;
+use dynamo_core::wire::sender::{CLIENT_INCARNATION, CLIENT_ROLE, SenderLine};
 use reqwest::Method;
 
 use crate::error::Error;
@@ -13,12 +13,6 @@ use crate::transport::exchange::{DeadlineHeader, Kind, Request};
 
 /// The protocol version that this client speaks.
 const PROTOCOL: u32 = 1;
-
-/// The role that a client has towards storage nodes.
-const ROLE: &str = "router";
-
-/// A client never restarts under the same identity.
-const INCARNATION: Incarnation = Incarnation(1);
 
 /// The random identity of one client. No node has it, and it owns nothing.
 #[derive(Debug, Clone, Copy)]
@@ -50,8 +44,8 @@ impl Sender {
             protocol: PROTOCOL,
             cluster: Some(view.cluster()),
             node: self.0,
-            role: ROLE,
-            incarnation: INCARNATION,
+            role: CLIENT_ROLE,
+            incarnation: CLIENT_INCARNATION,
         };
         request.header(headers::SENDER, &sender.to_string())?;
         request.header(headers::RING_VERSION, &view.version().to_string())?;

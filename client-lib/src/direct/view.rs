@@ -197,6 +197,7 @@ mod tests {
     fn ring(number: u64) -> RingSnapshot {
         RingSnapshot {
             format: RING_FORMAT,
+            cluster_version: Default::default(),
             local_buckets: BTreeSet::new(),
             links: Vec::new(),
             cluster: ClusterId(1),

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use crate::by_bucket::ByBucket;
 use crate::class::Class;
+use crate::cluster_version::{ClusterVersion, Unsupported};
 use crate::id::{ClusterId, NodeId, PartitionId, StoreId};
 use crate::key::{Bucket, NameError, ObjectKey};
 use crate::limits::{BUCKETS_MAX, NODES_KNOWN_MAX};
@@ -30,6 +31,8 @@ pub enum SnapshotError {
     /// This build does not read the format.
     #[error("ring snapshot format {0} is not known to this build (it reads {RING_FORMAT})")]
     Format(u32),
+    #[error(transparent)]
+    Unsupported(#[from] Unsupported),
     /// More nodes or buckets than a cluster may have.
     #[error("ring snapshot has too many {0}")]
     TooMany(&'static str),
@@ -64,6 +67,7 @@ pub enum SnapshotError {
 #[derive(Debug, Clone)]
 pub struct ClusterView {
     cluster: ClusterId,
+    cluster_version: ClusterVersion,
     spacing: u8,
     ring: Arc<Ring>,
     replication: ByBucket<Replication>,
@@ -134,6 +138,7 @@ impl ClusterView {
         let ring = Arc::new(ring);
         Ok(Self {
             cluster: snapshot.cluster,
+            cluster_version: snapshot.cluster_version,
             spacing: snapshot.spacing,
             replication: replication(&ring, nodes.values(), &by_bucket, n_max),
             ring,
@@ -149,6 +154,13 @@ impl ClusterView {
         })
     }
 
+    /// As [`Self::from_snapshot`], for a process of the cluster. Unlike a client, it must support
+    /// the cluster version.
+    pub fn for_process(snapshot: RingSnapshot) -> Result<Self, SnapshotError> {
+        snapshot.cluster_version.check_supported()?;
+        Self::from_snapshot(snapshot)
+    }
+
     /// The snapshot that this view was built from.
     pub fn to_snapshot(&self) -> RingSnapshot {
         let ids: Vec<NodeId> = self.nodes.keys().copied().collect();
@@ -156,6 +168,7 @@ impl ClusterView {
         RingSnapshot {
             format: RING_FORMAT,
             cluster: self.cluster,
+            cluster_version: self.cluster_version,
             version: self.version(),
             partitions: self.partitions(),
             spacing: self.spacing,
@@ -171,6 +184,11 @@ impl ClusterView {
 
     pub fn cluster(&self) -> ClusterId {
         self.cluster
+    }
+
+    /// Decides which formats may be written: see [`ClusterVersion::allows`].
+    pub fn cluster_version(&self) -> ClusterVersion {
+        self.cluster_version
     }
 
     /// The other regions.
@@ -238,6 +256,12 @@ impl ClusterView {
     /// while there is one.
     pub fn node_without_states(&self) -> Option<&NodeInfo> {
         self.nodes().find(|node| node.status.may_hold() && !node.reads_states)
+    }
+
+    /// The nodes that hold data and run a release that cannot read states. As coordinators they
+    /// return counters, sets and maps as opaque bytes.
+    pub fn outdated_nodes(&self) -> impl Iterator<Item = &NodeInfo> {
+        self.nodes().filter(|node| node.holds.is_some() && !node.reads_states)
     }
 
     /// The node with this id or name. If several nodes have the name, the one nearest to the ring

@@ -98,6 +98,8 @@ impl ClusterDocument {
             members,
             staged: view.staged().len(),
             partitions_pending: moves.unsettled(),
+            cluster_version: view.cluster_version(),
+            upgrade_unfinalized: view.is_unfinalized(),
         }
     }
 }

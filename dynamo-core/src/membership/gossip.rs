@@ -5,6 +5,7 @@
 //! - a message of another cluster, or of an older life of its sender, changes nothing;
 //! - an agent without a cluster joins one only through a seed or a node it already knew, and an
 //!   agent with a cluster never joins another;
+//! - every message states the cluster version, and an agent takes it only from its own cluster;
 //! - a round that fails is forgotten: no node is declared dead (paper section 4.8.3).
 //!
 //! Not here: sockets, the content of a round ([`super::reconcile`]), and its form on the wire
@@ -20,6 +21,7 @@ use super::member::MemberStatus;
 use super::reconcile::{compare, digest, give, summary};
 use super::state::Stamp;
 use super::view::Membership;
+use crate::cluster_version::ClusterVersion;
 use crate::entropy::Entropy;
 use crate::id::{ClusterId, NodeId};
 use crate::limits::{
@@ -285,8 +287,14 @@ impl Gossip {
         now: Mono,
     ) -> Vec<GossipEffect> {
         let shared = message.cluster == view.cluster();
+        let stated = (message.cluster, message.cluster_version);
         match message.body {
             GossipBody::Digest(digest) => {
+                let judged = with_version(view, stated, Judged::default());
+                let mut effects = Vec::new();
+                if !judged.accept.is_empty() {
+                    effects.push(GossipEffect::Accept(judged));
+                }
                 let equal = digest == Digest::default();
                 if equal {
                     self.equal_at = Some(now);
@@ -294,16 +302,18 @@ impl Gossip {
                 let (delta, want) =
                     compare(view, &digest, shared, reads >= GOSSIP_PROTOCOL_BUCKETS);
                 if delta.is_empty() && want == Want::default() {
-                    return vec![GossipEffect::Done { equal }];
+                    effects.push(GossipEffect::Done { equal });
+                    return effects;
                 }
                 let peer = round.peer.clone();
                 self.rounds.insert(id, round);
                 let message = seal(view, GossipBody::Push { delta, want });
-                vec![GossipEffect::Send { round: id, peer, message }]
+                effects.push(GossipEffect::Send { round: id, peer, message });
+                effects
             }
             GossipBody::Give(delta) => {
                 // The peer was chosen here, as a seed or as a known node.
-                let judged = view.judge(delta, true);
+                let judged = with_version(view, stated, view.judge(delta, true));
                 vec![GossipEffect::Accept(judged), GossipEffect::Done { equal: false }]
             }
             GossipBody::Probe(_) | GossipBody::Push { .. } => Vec::new(),
@@ -326,17 +336,20 @@ impl Gossip {
         let known = view.states().get(message.from).is_some();
         check_sender(view, &message, known)?;
         let shared = message.cluster == view.cluster();
+        let stated = (message.cluster, message.cluster_version);
         match message.body {
             GossipBody::Probe(theirs) => {
                 let digest = digest(view, &theirs, shared);
                 if digest == Digest::default() {
                     self.equal_at = Some(now);
                 }
-                Ok(GossipReply { judged: Judged::default(), body: GossipBody::Digest(digest) })
+                let judged = with_version(view, stated, Judged::default());
+                Ok(GossipReply { judged, body: GossipBody::Digest(digest) })
             }
             GossipBody::Push { delta, want } => {
                 let body = GossipBody::Give(give(view, &want));
-                Ok(GossipReply { judged: view.judge(delta, known), body })
+                let judged = with_version(view, stated, view.judge(delta, known));
+                Ok(GossipReply { judged, body })
             }
             GossipBody::Digest(_) | GossipBody::Give(_) => Err(GossipRefusal::OutOfTurn),
         }
@@ -346,6 +359,21 @@ impl Gossip {
 /// Puts a step into this agent's envelope.
 pub fn seal(view: &Membership, body: GossipBody) -> GossipMessage {
     GossipMessage::seal(view.cluster(), view.me(), view.my_state().stamp, body)
+        .at_version(view.cluster_version())
+}
+
+/// Accepts the cluster version that a message states, if it is higher and belongs to this agent's
+/// cluster. An agent without a cluster accepts it together with the founding event.
+fn with_version(
+    view: &Membership,
+    (cluster, version): (Option<ClusterId>, ClusterVersion),
+    mut judged: Judged,
+) -> Judged {
+    let mine = view.cluster().or_else(|| judged.accept.events.first()?.cluster());
+    if mine.is_some() && mine == cluster && version > view.cluster_version() {
+        judged.accept.cluster_version = Some(version);
+    }
+    judged
 }
 
 /// Checks that this agent may accept a message of this sender.

@@ -13,6 +13,7 @@
 //! | [`view`], [`judge`] | all of it together, as one agent knows it; checks of incoming data |
 //! | [`stage`](mod@stage), [`plan`](mod@plan) | stage, plan, commit |
 //! | [`auto_join`](mod@auto_join) | joining without an administrator, once |
+//! | [`finalize`](mod@finalize) | raising the cluster version |
 //! | [`gossip`] | exchange of knowledge between two agents |
 //! | [`cluster_view`] | members and ring, as every process works from them |
 //! | [`messages`] | between agents, and between an agent and its callers |
@@ -32,6 +33,7 @@ pub mod auto_join;
 pub mod buckets;
 pub mod cluster_view;
 mod documents;
+pub mod finalize;
 pub mod fold;
 pub mod gossip;
 pub mod history;

@@ -16,6 +16,7 @@ use super::history::{Change, Event, EventId, Joiner};
 use super::registers::{StagedChange, StagedEntry};
 use super::stage::check;
 use super::view::{Delta, Membership};
+use crate::cluster_version::ClusterVersion;
 use crate::id::{ClusterId, NodeId, PartitionId};
 use crate::limits::{HISTORY_EVENTS_MAX, NODES_EVER_MAX};
 use crate::params::BucketProps;
@@ -194,7 +195,9 @@ pub fn commit(
     let cluster = view.cluster().unwrap_or(new_cluster);
     let staged =
         StagedEntry { stamp: view.stamp(wall), cluster: Some(cluster), changes: Vec::new() };
-    Ok(Delta { events: vec![event], staged: Some(staged), ..Delta::default() })
+    // Only a founding sets the version. It makes a new cluster id, so it finalizes no other cluster.
+    let cluster_version = event.founds().then_some(ClusterVersion::LATEST);
+    Ok(Delta { events: vec![event], staged: Some(staged), cluster_version, ..Delta::default() })
 }
 
 /// The changes of the event, made from the staged ones and the states of the nodes.

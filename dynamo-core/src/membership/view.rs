@@ -22,6 +22,7 @@ use super::member::MemberStatus;
 use super::moves::Moves;
 use super::registers::{BucketEntry, Registers, StagedChange, StagedEntry, WriteStamp};
 use super::state::{NodeState, StateError, States};
+use crate::cluster_version::ClusterVersion;
 use crate::id::{ClusterId, NodeId};
 use crate::key::Bucket;
 use crate::limits::{CANDIDATE_REFRESH_MS, SNAPSHOT_STATES_BYTES_MAX};
@@ -47,6 +48,9 @@ pub struct Delta {
     pub buckets: BTreeMap<String, BucketEntry>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub states: Vec<NodeState>,
+    /// A higher cluster version. Gossip has it in the envelope of every message instead.
+    #[serde(skip)]
+    pub cluster_version: Option<ClusterVersion>,
 }
 
 impl Delta {
@@ -62,7 +66,10 @@ impl Delta {
     /// True if its loss in a crash would break a promise. Nodes repeat their states. Everything
     /// else is a decision that was acknowledged to an administrator.
     pub fn must_be_durable(&self) -> bool {
-        !self.events.is_empty() || self.staged.is_some() || !self.buckets.is_empty()
+        !self.events.is_empty()
+            || self.staged.is_some()
+            || !self.buckets.is_empty()
+            || self.cluster_version.is_some()
     }
 }
 
@@ -91,6 +98,7 @@ pub struct Membership {
     pub(super) fold: Option<Arc<Fold>>,
     pub(super) states: States,
     pub(super) registers: Registers,
+    cluster_version: ClusterVersion,
     said_at: Mono,
 }
 
@@ -108,6 +116,7 @@ impl Membership {
             fold: None,
             states,
             registers: Registers::default(),
+            cluster_version: ClusterVersion::FIRST,
             said_at: now,
         }
     }
@@ -155,6 +164,16 @@ impl Membership {
     pub fn cluster(&self) -> Option<ClusterId> {
         let known = self.fold.as_ref().map(|fold| fold.cluster);
         known.or_else(|| self.outline.as_ref().map(|outline| outline.cluster))
+    }
+
+    /// The highest cluster version that this agent has learned.
+    pub fn cluster_version(&self) -> ClusterVersion {
+        self.cluster_version
+    }
+
+    /// True if this agent belongs to a cluster, and supports a higher version than that has.
+    pub fn is_unfinalized(&self) -> bool {
+        self.cluster().is_some() && !self.cluster_version.is_finalized()
     }
 
     /// The version of history and ring.
@@ -278,6 +297,7 @@ impl Membership {
     /// [`HistoryError`] if an event does not fit the history. This never happens with a judged
     /// delta, so the caller's file is damaged. Parts that were applied before stay.
     pub fn apply(&mut self, accept: Delta, now: Mono) -> Result<(), HistoryError> {
+        self.cluster_version = self.cluster_version.max(accept.cluster_version.unwrap_or_default());
         let mut changed = false;
         for event in accept.events {
             changed |= self.history.insert(event)?;
@@ -331,6 +351,7 @@ impl Membership {
             staged: self.registers.staged.clone(),
             buckets: self.registers.buckets.clone(),
             states: self.states.iter().cloned().collect(),
+            cluster_version: Some(self.cluster_version).filter(|version| !version.is_first()),
         }
     }
 
@@ -404,6 +425,7 @@ impl Membership {
         Some(RingSnapshot {
             format: RING_FORMAT,
             cluster: fold.cluster,
+            cluster_version: self.cluster_version,
             version: fold.ring.version(),
             partitions: fold.partitions(),
             spacing: fold.spacing,

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`health`] | the partitions that have all their copies, and those that do not |
 //! | [`stopping`] | the nodes that may stop now |
+//! | [`upgrade`] | whether an upgrade can be finalized |
 //! | [`evenness`] | balance of load over the nodes |
 //! | [`usage`] | objects and bytes of each bucket |
 //! | [`visibility`] | the ring without the buckets of others |
@@ -15,5 +16,6 @@ pub mod evenness;
 pub mod health;
 pub mod messages;
 pub mod stopping;
+pub mod upgrade;
 pub mod usage;
 pub mod visibility;

@@ -167,6 +167,7 @@ mod tests {
             buckets.iter().map(|n| (format!("b{n}"), props(*n))).collect();
         ClusterView::from_snapshot(RingSnapshot {
             format: RING_FORMAT,
+            cluster_version: Default::default(),
             local_buckets: std::collections::BTreeSet::new(),
             links: Vec::new(),
             cluster: ClusterId(1),

@@ -77,6 +77,7 @@ pub fn hello(view: &ClusterView, from: ClusterId) -> Hello {
         defaults: Rules::new(Class::of(view.defaults().n), view.defaults()),
         buckets: view.buckets().map(rules).collect(),
         is_linked: view.links().any(|link| link.cluster == from),
+        cluster_version: view.cluster_version(),
     }
 }
 

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::outbox::{Lane, Row};
 use crate::class::Class;
+use crate::cluster_version::ClusterVersion;
 use crate::id::ClusterId;
 use crate::limits::OUTBOX_PAGE_BYTES_MIN;
 use crate::params::{BucketProps, Reconciliation, Regions};
@@ -113,6 +114,9 @@ pub struct Hello {
     pub buckets: BTreeMap<String, Rules>,
     /// True if it has linked the cluster that greets.
     pub is_linked: bool,
+    /// Decides which formats the region reads.
+    #[serde(default, skip_serializing_if = "ClusterVersion::is_first")]
+    pub cluster_version: ClusterVersion,
 }
 
 impl Hello {

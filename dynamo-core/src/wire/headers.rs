@@ -39,6 +39,9 @@ pub const SENT: &str = "x-atoll-sent";
 /// Between processes: the sender of the message, as [`SenderLine`](super::sender::SenderLine)
 /// writes it.
 pub const SENDER: &str = "x-atoll-sender";
+/// Between processes: the highest cluster version that the sender supports. Absent if that is the
+/// protocol in [`SENDER`].
+pub const SUPPORTS: &str = "x-atoll-supports";
 /// Between processes: the node that the message is for. Its address can have passed to another one.
 pub const RECEIVER: &str = "x-atoll-receiver";
 /// Between processes: remaining milliseconds of the request's deadline.

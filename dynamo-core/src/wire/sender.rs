@@ -5,7 +5,8 @@
 //! x-atoll-sender: <protocol> <cluster, or -> <node> <role> <incarnation>
 //! ```
 //! All in one line, as a header costs both sides more than its content. The protocol comes first:
-//! it decides how the rest is read.
+//! it decides how the rest is read. A process of the cluster states the cluster version that it
+//! knows as its protocol, so releases that do not support that version refuse its messages.
 
 use std::fmt;
 
@@ -14,6 +15,12 @@ use crate::wire::headers::number;
 
 /// Stands for a cluster that the sender does not know yet.
 const NO_CLUSTER: &str = "-";
+
+/// The role that a client library states when it calls a storage node.
+pub const CLIENT_ROLE: &str = "router";
+
+/// The incarnation that a client library states. Routers state 0.
+pub const CLIENT_INCARNATION: Incarnation = Incarnation(1);
 
 /// The sender of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,6 +40,11 @@ impl<'a> SenderLine<'a> {
     /// The protocol alone, even if this build does not know the protocol.
     pub fn protocol_of(line: &str) -> Option<u32> {
         number(line.split(' ').next()?)?.try_into().ok()
+    }
+
+    /// True for a client library. Clients store nothing, so they work at every cluster version.
+    pub fn is_client(&self) -> bool {
+        (self.role, self.incarnation) == (CLIENT_ROLE, CLIENT_INCARNATION)
     }
 
     /// The sender that `line` names; `None` if it does not have the form.

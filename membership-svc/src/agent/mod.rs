@@ -99,6 +99,9 @@ impl Agent {
         let (published, _) = watch::channel(None);
         parts.readiness.require(IDENTITY);
         parts.readiness.set(IDENTITY);
+        if let Some(cluster) = parts.view.cluster() {
+            parts.identity.set_cluster(cluster, parts.view.cluster_version());
+        }
         let agent = Arc::new(Self {
             view: RwLock::new(parts.view),
             gossip: Mutex::new(Gossip::new()),
@@ -192,7 +195,8 @@ impl Agent {
         if self.is_fenced() {
             return Err(ChangeError::Fenced);
         }
-        let carries = matches!(message.body, GossipBody::Push { .. });
+        let carries = matches!(message.body, GossipBody::Push { .. })
+            || message.cluster_version > self.view().cluster_version();
         let turn = if carries { Some(Arc::clone(&self.turn).lock_owned().await) } else { None };
         let (now, sender) = (self.clock.mono(), message.from);
         let reply: GossipReply = {
@@ -361,21 +365,24 @@ impl Agent {
 
     fn apply(&self, delta: Delta) {
         let events = delta.events.clone();
+        if let Some(version) = delta.cluster_version {
+            tracing::info!(%version, "the cluster version is set: older releases are refused");
+        }
         let mut view = self.view.write();
         let applied = view.apply(delta, self.clock.mono());
         let (version, cluster) = (view.version(), view.cluster());
-        let fold = view.fold().cloned();
+        let (fold, cluster_version) = (view.fold().cloned(), view.cluster_version());
         drop(view);
         if let Err(error) = applied {
             // Judged deltas always fit. A part that is left out here comes again with the next
             // round.
             tracing::error!(%error, "an accepted event could not be applied");
         }
-        if let Some(cluster) = cluster
-            && self.identity.cluster() != Some(cluster)
-        {
-            tracing::info!(%cluster, "this node belongs to the cluster");
-            self.identity.set_cluster(cluster);
+        if let Some(cluster) = cluster {
+            if self.identity.cluster() != Some(cluster) {
+                tracing::info!(%cluster, "this node belongs to the cluster");
+            }
+            self.identity.set_cluster(cluster, cluster_version);
         }
         for event in &events {
             log_event(event, fold.as_deref(), version);

@@ -76,6 +76,8 @@ impl Agent {
         let gauge = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
         self.metrics.history_events.set(gauge(view.history().len()));
         self.metrics.history_incomplete.set(view.lacks_events().into());
+        self.metrics.cluster_version.set(view.cluster_version().0.into());
+        self.metrics.upgrade_unfinalized.set(view.is_unfinalized().into());
         self.metrics.staged.set(gauge(view.staged().len()));
         let members = view.fold().map_or(0, |fold| fold.members.len());
         let violations = view.fold().map_or(&[][..], |fold| &fold.violations);

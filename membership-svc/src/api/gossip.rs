@@ -15,6 +15,7 @@ use http::header::CONTENT_TYPE;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::require_json;
 use service_kit::peer::X_ATOLL_INCARNATION;
+use service_kit::peer::gate::sender_supports;
 use service_kit::tls::PeerCertificate;
 
 use super::{ApiState, problem};
@@ -28,7 +29,7 @@ use super::{ApiState, problem};
 /// |---|---|
 /// | 400 | the body is no gossip message, or is damaged |
 /// | 401 | the certificate belongs to another node |
-/// | 409 | `wrong_cluster` or `stale_incarnation` |
+/// | 409 | `stale_incarnation`; `wrong_cluster`, also for a release that the cluster has left behind |
 /// | 426 | another protocol version |
 /// | 503 | too much gossip arrives |
 pub async fn receive(State(state): State<ApiState>, request: Request) -> Result<Response, Problem> {
@@ -70,7 +71,7 @@ async fn read(state: &ApiState, request: Request) -> Result<GossipMessage, Probl
     let decoded = GossipMessage::decode(held.bytes()).map_err(|error| match error {
         GossipDecodeError::Json(_) => Problem::new(ErrorCode::BadJson, error.to_string()),
         GossipDecodeError::Checksum => Problem::new(ErrorCode::DigestMismatch, error.to_string()),
-        GossipDecodeError::Protocol(_) => {
+        GossipDecodeError::Protocol(_) | GossipDecodeError::Unsupported(_) => {
             Problem::new(ErrorCode::ProtocolVersion, error.to_string())
                 .versions(*GOSSIP_PROTOCOLS.start(), *GOSSIP_PROTOCOLS.end())
         }
@@ -78,6 +79,14 @@ async fn read(state: &ApiState, request: Request) -> Result<GossipMessage, Probl
     let message = decoded?;
     if let Some(shown) = parts.extensions.get::<PeerCertificate>() {
         shown.check(message.from)?;
+    }
+    if let Some(supports) = sender_supports(&parts.headers) {
+        let admitted = state.agent.view().cluster_version().admit(supports);
+        admitted.map_err(|error| {
+            tracing::warn!(node = %message.from, %error, "gossip of an older release was refused");
+            // Earlier releases log the detail of a refusal only if it has this code.
+            Problem::new(ErrorCode::WrongCluster, error.to_string())
+        })?;
     }
     Ok(message)
 }

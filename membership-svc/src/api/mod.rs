@@ -7,6 +7,7 @@
 //! | [`cluster`] | `GET /v1/cluster`, `…/plan`, `POST …/stage`, `…/commit`, `DELETE …/stage` |
 //! | [`buckets`] | `/v1/buckets` |
 //! | [`regions`] | `/v1/regions` |
+//! | [`upgrade`] | `GET /v1/version`, `POST /v1/cluster/upgrade/finalize` |
 //! | [`node`] | `GET /v1/node`, `POST /v1/local/storage` |
 //! | [`gossip`] | `POST /v1/gossip` |
 //!
@@ -19,6 +20,7 @@ pub mod node;
 pub mod regions;
 pub mod ring;
 pub mod routes;
+pub mod upgrade;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -57,6 +59,7 @@ pub struct ApiState {
     stopping: service_kit::shutdown::Shutdown,
     /// The address that the agent listens on.
     own_ip: Option<IpAddr>,
+    older_routers: upgrade::OlderRouters,
 }
 
 /// All routes.
@@ -74,7 +77,8 @@ pub fn router(
         ByteBudget::new(4 * PEER_MESSAGE_BYTES_MAX),
     );
     let own_ip = context.config.listen.parse().ok().map(|at: SocketAddr| at.ip().to_canonical());
-    let state = ApiState { agent, client, bodies, stopping: context.shutdown.clone(), own_ip };
+    let (stopping, older_routers) = (context.shutdown.clone(), upgrade::OlderRouters::default());
+    let state = ApiState { agent, client, bodies, stopping, own_ip, older_routers };
     let admission = |name, limit| AdmissionPool::register(name, limit, &context.registry);
     let http = HttpMetrics::register(&context.registry, "api", context.clock.clone())?;
     // Gossip messages carry their own identity, under a checksum. The core checks it.

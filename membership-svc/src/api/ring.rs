@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::{RawQuery, State};
 use axum::response::{IntoResponse, Response};
@@ -10,6 +11,7 @@ use dynamo_core::wire::headers::TIME;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use service_kit::http::error::{ErrorCode, Problem, escape_echo};
+use service_kit::peer::gate::PeerContext;
 
 use super::ApiState;
 use crate::agent::Published;
@@ -22,9 +24,12 @@ use crate::agent::Published;
 pub async fn snapshot(
     State(state): State<ApiState>,
     RawQuery(query): RawQuery,
+    Extension(peer): Extension<PeerContext>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let wait = wait_of(query.as_deref())?;
+    let _older =
+        peer.sender.and_then(|sender| state.older_routers.poll(sender, &state.agent.clock));
     let known = headers.get(IF_NONE_MATCH).and_then(|tag| tag.to_str().ok());
     let (mut published, mut steps) = (state.agent.subscribe(), state.agent.time.steps());
     let is_news = |published: &Option<Published>| {

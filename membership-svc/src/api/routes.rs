@@ -3,14 +3,16 @@
 
 use dynamo_core::membership::messages::gossip::GOSSIP_PATH;
 use dynamo_core::membership::messages::membership::{
-    BUCKETS_PATH, CLUSTER_PATH, COMMIT_PATH, LOCAL_STORAGE_PATH, NODE_PATH, PLAN_PATH, STAGE_PATH,
+    BUCKETS_PATH, CLUSTER_PATH, COMMIT_PATH, FINALIZE_PATH, LOCAL_STORAGE_PATH, NODE_PATH,
+    PLAN_PATH, STAGE_PATH,
 };
 use dynamo_core::membership::messages::ring::RING_PATH;
 use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
+use dynamo_core::operators::messages::upgrade::VERSION_PATH;
 use service_kit::http::routes::Host;
 use service_kit::http::{log_level, routes};
 
-use super::{ApiState, buckets, cluster, gossip, node, regions, ring};
+use super::{ApiState, buckets, cluster, gossip, node, regions, ring, upgrade};
 
 /// The pool of requests in flight that a route belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +40,8 @@ pub fn table() -> Vec<Route> {
         route(STAGE_PATH, Admin).post(Host, cluster::stage).delete(Host, cluster::drop_staged),
         route(PLAN_PATH, Admin).get(Host, cluster::plan),
         route(COMMIT_PATH, Admin).post(Host, cluster::commit),
+        route(FINALIZE_PATH, Admin).post(Host, upgrade::finalize),
+        route(VERSION_PATH, Admin).get(Host, upgrade::version),
         route(LOG_LEVEL_PATH, Admin).get(Host, log_level::read).put(Host, log_level::change),
         route(BUCKETS_PATH, Admin).get(Host, buckets::list),
         route("/v1/buckets/{bucket}", Admin)

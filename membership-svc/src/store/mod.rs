@@ -10,6 +10,7 @@ mod node_file;
 
 use std::path::{Path, PathBuf};
 
+use dynamo_core::cluster_version::{ClusterVersion, Format};
 use dynamo_core::id::{Incarnation, NodeId};
 use dynamo_core::membership::history::{Event, History, Outline};
 use dynamo_core::membership::registers::{BucketEntry, StagedEntry};
@@ -25,8 +26,11 @@ use service_kit::disk::state_file::{
 
 use self::node_file::NodeFile;
 
-/// The format that this build reads and writes.
+/// The format that every release reads.
 const FORMAT: u32 = 1;
+
+/// The format with the cluster version. Releases before 0.4.0 refuse to start on it.
+const VERSIONED_FORMAT: u32 = 2;
 
 /// Name of the database in the data directory.
 const DATABASE_FILE: &str = "membership.redb";
@@ -42,6 +46,7 @@ const STATES: TableDefinition<'_, u128, &[u8]> = TableDefinition::new("states");
 const WHOLE_STATES: TableDefinition<'_, u128, &[u8]> = TableDefinition::new("whole_states");
 
 const STAGED_KEY: &str = "staged";
+const CLUSTER_VERSION_KEY: &str = "cluster_version";
 
 /// Identity of this agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,7 +96,7 @@ impl Store {
         mint: impl FnOnce() -> NodeId,
     ) -> Result<(Self, Identity, Delta), StateFileError> {
         let named = NodeFile::read(directory)?;
-        let (file, found, damage) =
+        let (file, mut found, damage) =
             state_file::open(directory, DATABASE_FILE, CACHE_BYTES, |file| read(file, directory))?;
         let (node_id, lived) = match (found.identity, &named) {
             (Some(known), Some(named)) if known.node_id != named.node_id => {
@@ -130,11 +135,16 @@ impl Store {
         };
         let incarnation = Incarnation((lived + 1).max(now.0 / 1000));
         let identity = Identity { format: FORMAT, node_id, incarnation };
+        let noted = named.as_ref().map(|named| named.cluster_version);
+        let version = found.everything.cluster_version.max(noted).unwrap_or_default();
+        found.everything.cluster_version = Some(version).filter(|version| !version.is_first());
         let mut outline = named.and_then(|named| named.history);
         if let Some(known) = found.outline {
             outline = Some(joined(known, outline));
         }
-        let named = Mutex::new(NodeFile::new(node_id, identity.incarnation, outline));
+        let mut named = NodeFile::new(node_id, identity.incarnation, outline);
+        named.raise(version);
+        let named = Mutex::new(named);
         let (directory, unsaved) = (directory.to_owned(), Mutex::default());
         let store = Self { file, directory, named, unsaved };
         match store.write_identity(&identity) {
@@ -159,6 +169,10 @@ impl Store {
     /// The database cannot write the delta. Then nothing of it is stored.
     pub fn persist(&self, delta: &Delta) -> Result<(), StateFileError> {
         self.save_identity()?;
+        let identity = {
+            let named = self.named();
+            Identity { format: FORMAT, node_id: named.node_id, incarnation: named.incarnation }
+        };
         self.file.write(|transaction| {
             let mut events = transaction.open_table(EVENTS)?;
             for event in &delta.events {
@@ -166,6 +180,9 @@ impl Store {
                 events.insert(key, seal_json(event).as_slice())?;
             }
             let mut meta = transaction.open_table(META)?;
+            if let Some(version) = delta.cluster_version {
+                insert_identity(&mut meta, &identity, version)?;
+            }
             if let Some(staged) = &delta.staged {
                 meta.insert(STAGED_KEY, seal_json(staged).as_slice())?;
             }
@@ -181,12 +198,13 @@ impl Store {
             }
             Ok(())
         })?;
-        if !delta.events.is_empty() {
+        if !delta.events.is_empty() || delta.cluster_version.is_some() {
             let mut named = self.named();
+            named.raise(delta.cluster_version.unwrap_or_default());
             named.note(&delta.events);
             // The note is needed only if the file is lost as well. The next write repeats it.
             if let Err(error) = named.write(&self.directory) {
-                tracing::warn!(%error, "the length of the history could not be saved");
+                tracing::warn!(%error, "node.json could not be updated");
             }
         }
         Ok(())
@@ -222,9 +240,9 @@ impl Store {
     }
 
     fn write_identity(&self, identity: &Identity) -> Result<(), StateFileError> {
+        let version = self.named().cluster_version;
         self.file.write(|transaction| {
-            let mut meta = transaction.open_table(META)?;
-            meta.insert(IDENTITY_KEY, seal_json(identity).as_slice())?;
+            insert_identity(&mut transaction.open_table(META)?, identity, version)?;
             // All tables exist from the first commit on.
             transaction.open_table(EVENTS)?;
             transaction.open_table(BUCKETS)?;
@@ -248,10 +266,25 @@ impl Store {
     }
 }
 
+/// Writes the identity in the format that `version` allows, and the version with it.
+fn insert_identity(
+    meta: &mut redb::Table<'_, &'static str, &'static [u8]>,
+    identity: &Identity,
+    version: ClusterVersion,
+) -> Result<(), redb::StorageError> {
+    let mut identity = *identity;
+    if version.allows(Format::VersionedIdentity) {
+        identity.format = VERSIONED_FORMAT;
+        meta.insert(CLUSTER_VERSION_KEY, seal_json(&version).as_slice())?;
+    }
+    meta.insert(IDENTITY_KEY, seal_json(&identity).as_slice()).map(drop)
+}
+
 fn read(file: &StateFile, directory: &Path) -> Result<StoredState, StateFileError> {
-    let identity: Option<Identity> = state_file::identity(file, FORMAT, directory)?;
+    let identity: Option<Identity> = state_file::identity(file, VERSIONED_FORMAT, directory)?;
     let everything =
         if identity.is_some() { file.read(read_everything)? } else { Delta::default() };
+    node_file::check_supported(everything.cluster_version.unwrap_or_default(), directory)?;
     let mut history = History::new();
     for event in &everything.events {
         history.insert(event.clone()).map_err(|_| StateFileError::Damaged("history"))?;
@@ -269,6 +302,9 @@ fn read_everything(transaction: &ReadTransaction) -> Result<Delta, StateFileErro
     let meta = transaction.open_table(META)?;
     if let Some(staged) = meta.get(STAGED_KEY)? {
         delta.staged = Some(unseal_json::<StagedEntry>(staged.value(), "staged changes")?);
+    }
+    if let Some(version) = meta.get(CLUSTER_VERSION_KEY)? {
+        delta.cluster_version = Some(unseal_json(version.value(), "cluster version")?);
     }
     let buckets = transaction.open_table(BUCKETS)?;
     for row in buckets.iter()? {

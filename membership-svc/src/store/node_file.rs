@@ -1,9 +1,11 @@
-//! `node.json`: the identity of this agent and a summary of its history. Both survive the loss of
-//! the membership file. It has a checksum. A damaged one is rewritten from the membership file.
+//! `node.json`: the identity of this agent, a summary of its history and the cluster version. They
+//! survive the loss of the membership file. It has a checksum.
+//! A damaged one is rewritten from the membership file.
 
 use std::io::ErrorKind;
 use std::path::Path;
 
+use dynamo_core::cluster_version::{ClusterVersion, Format};
 use dynamo_core::id::{Incarnation, NodeId};
 use dynamo_core::membership::history::{Event, Outline};
 use serde::{Deserialize, Serialize};
@@ -12,8 +14,11 @@ use service_kit::disk::datadir::write_atomic;
 use service_kit::disk::state_file::{AnyFormat, StateFileError};
 use service_kit::disk::suspect::is_damage;
 
-/// The format that this build writes.
+/// The format that every release reads.
 const FORMAT: u32 = 2;
+
+/// The format with the cluster version. Releases before 0.4.0 refuse to start on it.
+const VERSIONED_FORMAT: u32 = 3;
 
 /// The format without checksum and history. This build still reads it.
 const UNCHECKED_FORMAT: u32 = 1;
@@ -32,11 +37,37 @@ pub(super) struct NodeFile {
     /// Summary of the history. Absent before the founding.
     #[serde(default)]
     pub(super) history: Option<Outline>,
+    #[serde(default, skip_serializing_if = "ClusterVersion::is_first")]
+    pub(super) cluster_version: ClusterVersion,
+}
+
+/// The cluster version in a file of this or a later format.
+#[derive(Deserialize)]
+struct AnyVersion {
+    #[serde(default)]
+    cluster_version: ClusterVersion,
+}
+
+/// Refuses a directory whose cluster was finalized by a newer release.
+pub(super) fn check_supported(
+    version: ClusterVersion,
+    directory: &Path,
+) -> Result<(), StateFileError> {
+    version.check_supported().map_err(|error| StateFileError::foreign(directory, error.to_string()))
 }
 
 impl NodeFile {
     pub(super) fn new(node_id: NodeId, incarnation: Incarnation, history: Option<Outline>) -> Self {
-        Self { format: FORMAT, node_id, incarnation, history }
+        let cluster_version = ClusterVersion::FIRST;
+        Self { format: FORMAT, node_id, incarnation, history, cluster_version }
+    }
+
+    /// Notes a cluster version, and takes the format that it allows.
+    pub(super) fn raise(&mut self, version: ClusterVersion) {
+        self.cluster_version = self.cluster_version.max(version);
+        if self.cluster_version.allows(Format::VersionedIdentity) {
+            self.format = VERSIONED_FORMAT;
+        }
     }
 
     /// Reads the file of `directory`. `None` if it is missing or damaged. This happens before any
@@ -63,7 +94,10 @@ impl NodeFile {
         let unreadable = |_| {
             StateFileError::foreign(directory, "node.json does not belong to a membership agent")
         };
-        serde_json::from_slice::<AnyFormat>(&json).map_err(unreadable)?.up_to(FORMAT, directory)?;
+        let AnyVersion { cluster_version } = serde_json::from_slice(&json).map_err(unreadable)?;
+        check_supported(cluster_version, directory)?;
+        let format: AnyFormat = serde_json::from_slice(&json).map_err(unreadable)?;
+        format.up_to(VERSIONED_FORMAT, directory)?;
         serde_json::from_slice(&json).map(Some).map_err(unreadable)
     }
 

@@ -66,6 +66,8 @@ export function causes() {
   }
   const slow = present.filter((node) => node.sight?.slow);
   if (slow.length > 0) add('slow', 'warn', [h('b', {}, namesOf(slow)), ` ${verb(slow, 'is', 'are')} slow for ${verb(slow, 'its', 'their')} peers.`]);
+  const outdated = sources.health.data?.outdated ?? [];
+  if (outdated.length > 0) add('outdated', 'warn', [h('b', {}, listed(outdated)), ` ${verb(outdated, 'runs', 'run')} a release that cannot read counters, sets and maps.`]);
   const apart = sources.health.data?.clocks_apart_ms ?? 0;
   if (apart > CLOCKS_APART_MS) add('clocks', 'warn', [`Clocks are ${duration(apart)} apart: `, h('code', {}, 'atoll health'), ' names the host.']);
   for (const status of regions()) {

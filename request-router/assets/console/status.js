@@ -71,6 +71,10 @@ function alarms(failing) {
   return h('div.note.bad', { 'data-key': 'asking' }, h('ul', {}, lines), h('button', { type: 'button', onclick: retry }, 'Try now'));
 }
 
+// An unfinalized upgrade is no trouble, but it has a next step.
+const upgradeNote = () => Boolean(sources.health.data?.upgrade_unfinalized) && h('div.note', { 'data-key': 'upgrade' },
+  h('p', {}, h('b', {}, 'The upgrade is not finalized'), ', so hosts can still be downgraded. Once all hosts run the new release, run', h('code', {}, 'atoll upgrade finalize')));
+
 function freshness(failing) {
   if (document.hidden) return state('none', 'paused');
   const { health } = sources;
@@ -93,7 +97,7 @@ export function showStatus() {
   const failing = trouble();
   speak(failing);
   put(document.getElementById('strip'), tiles());
-  put(document.getElementById('alarms'), alarms(failing), failing.includes(sources.health) ? [] : causeList());
+  put(document.getElementById('alarms'), alarms(failing), failing.includes(sources.health) ? [] : [causeList(), upgradeNote()]);
   put(document.getElementById('freshness'), freshness(failing));
   const { health, cluster, ring } = sources;
   document.body.classList.toggle('stale', Boolean(health.at && (health.error || health.stale)));

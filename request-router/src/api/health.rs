@@ -42,6 +42,14 @@ pub struct Health {
     /// Milliseconds between the clock that is furthest ahead and the one that is furthest behind.
     #[serde(skip_serializing_if = "Option::is_none")]
     clocks_apart_ms: Option<u64>,
+    /// The cluster version, which decides the formats that are written.
+    cluster_version: u32,
+    /// True while this router supports a higher cluster version. It does not affect `status`.
+    upgrade_unfinalized: bool,
+    /// Names of the nodes whose release cannot read counters, sets and maps. They make the cluster
+    /// `degraded`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    outdated: Vec<String>,
 }
 
 /// The health of the cluster
@@ -71,6 +79,9 @@ async fn check(call: &Call<'_>) -> Result<Health, Problem> {
         pending_moves: health.pending_moves,
         hints: answers.iter().filter_map(|answer| answer.number("hints")).sum(),
         clocks_apart_ms: clocks().max().zip(clocks().min()).map(|(last, first)| last - first),
+        cluster_version: ring.view.cluster_version().0,
+        upgrade_unfinalized: !ring.view.cluster_version().is_finalized(),
+        outdated: ring.view.outdated_nodes().map(|node| node.name.clone()).collect(),
     })
 }
 

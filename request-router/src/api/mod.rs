@@ -5,6 +5,7 @@
 //! |---|---|
 //! | [`kv`] | `/v1/kv/…`: objects |
 //! | [`buckets`], [`cluster`] | `/v1/buckets…`, `/v1/cluster…`: passed to the membership agent |
+//! | [`upgrade`] | `/v1/cluster/upgrade…`: the releases of all processes, and finalizing |
 //! | [`usage`] | the buckets and the hosts, with their sizes |
 //! | [`ring`], [`health`], [`hints`] | `/v1/ring…`, health, `/v1/hints…` |
 //! | [`load`] | what clients experience, how evenly the nodes share it, who is slow |
@@ -29,6 +30,7 @@ pub mod log_level;
 pub mod regions;
 pub mod ring;
 pub mod transfers;
+pub mod upgrade;
 pub mod usage;
 
 use axum::response::{IntoResponse, Response};

@@ -17,7 +17,7 @@ use shared::SharedComponents;
 use crate::answer::siblings::with_status;
 use crate::api::{
     anti_entropy, batch, buckets, bulk, cluster, compaction, health, hints, kv, load, log_level,
-    regions, ring, transfers, usage,
+    regions, ring, transfers, upgrade, usage,
 };
 
 /// The description.
@@ -46,7 +46,8 @@ use crate::api::{
         bulk::records, bulk::keys, bulk::digest, bulk::merge,
         regions::list, regions::forget, regions::of_bucket, regions::link::hello, regions::link::digests,
         regions::link::keys, regions::link::records, regions::link::check, regions::link::reap,
-        compaction::status, compaction::start, log_level::read, log_level::change, document,
+        compaction::status, compaction::start, log_level::read, log_level::change,
+        upgrade::status, upgrade::finalize, document,
     ),
     components(schemas(
         shared::Problem, shared::ReplicaResult,

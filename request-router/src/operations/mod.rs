@@ -12,8 +12,10 @@ use dynamo_core::params::Quorum;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::messages::coordinate::GetMessage;
 use dynamo_core::versions::messages::operations::OperationMessage;
+use dynamo_core::versions::state::STATE_CONTENT_TYPE;
 use http::HeaderValue;
 use service_kit::auth::scope::Scope;
+use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::request_id::RequestId;
 
 pub(crate) use self::write::not_upgraded;
@@ -143,9 +145,25 @@ impl Router {
         let forward = Forward::read(get, self.ring()?, origin);
         let message = OperationMessage::Get(get.message());
         let found = self.forward(forward, &message, &Bytes::new()).await?;
+        self.check_decoded(&found)?;
         self.metrics.siblings.observe(found.versions.sibling_count as f64);
         let bytes: usize = found.values.iter().map(Bytes::len).sum();
         self.metrics.value_bytes_out.observe(bytes as f64);
         Ok(found)
+    }
+
+    /// Refuses the result of a coordinator whose release cannot read counters, sets and maps: it
+    /// returns their stored bytes as if they were a plain value.
+    pub(crate) fn check_decoded(&self, found: &Coordinated) -> Result<(), Problem> {
+        let mut siblings = found.versions.siblings.iter();
+        if !siblings.any(|sibling| sibling.content_type.as_deref() == Some(STATE_CONTENT_TYPE)) {
+            return Ok(());
+        }
+        let ring = self.ring()?;
+        let outdated = ring.view.outdated_nodes().find(|node| node.id == found.trip.coordinator);
+        outdated.map_or(Ok(()), |node| {
+            let detail = format!("{} runs a release that cannot read this value", node.name);
+            Err(Problem::new(ErrorCode::NotImplemented, detail))
+        })
     }
 }

@@ -86,6 +86,19 @@ fn hosts_of_earlier_releases_get_single_requests() {
     assert_eq!(messages(&cluster), 0);
 }
 
+/// Regression: a coordinator that could not read a map returned its stored bytes, and the client got
+/// them with 200.
+#[test]
+fn undecoded_bytes_of_an_outdated_coordinator_are_refused() {
+    let cluster = Cluster::start(1);
+    let stored_form = [("content-type", dynamo_core::versions::state::STATE_CONTENT_TYPE)];
+    assert_eq!(cluster.put("/v1/kv/b/map", &stored_form, b"opaque").status, 204);
+    assert_eq!(cluster.put("/v1/kv/b/plain", &[], b"v").status, 204);
+    publish(&cluster, 2, |ring| ring.nodes[0].reads_states = false);
+    let get = |path| request(cluster.router, "GET", path, &[], b"").status;
+    assert_eq!((get("/v1/kv/b/map"), get("/v1/kv/b/plain")), (501, 200));
+}
+
 #[test]
 fn a_change_waits_for_a_host_that_is_starting() {
     let cluster = Cluster::start(3);

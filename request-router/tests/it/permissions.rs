@@ -28,7 +28,7 @@ const REPLICATE: Needed = &[Scope::Replicate];
 
 /// The scopes that each route needs. They are written by hand, so that a change of the router's
 /// table is noticed.
-const ROUTES: [(&str, &str, Needed); 52] = [
+const ROUTES: [(&str, &str, Needed); 54] = [
     ("GET", "/v1/kv/{bucket}/{*key}", READ),
     ("HEAD", "/v1/kv/{bucket}/{*key}", READ),
     ("PUT", "/v1/kv/{bucket}/{*key}", WRITE),
@@ -52,6 +52,8 @@ const ROUTES: [(&str, &str, Needed); 52] = [
     ("DELETE", "/v1/cluster/stage", ADMIN),
     ("GET", "/v1/cluster/plan", ADMIN),
     ("POST", "/v1/cluster/commit", ADMIN),
+    ("GET", "/v1/cluster/upgrade", &[]),
+    ("POST", "/v1/cluster/upgrade/finalize", ADMIN),
     ("GET", "/v1/ring", &[]),
     ("GET", "/v1/ring/preference", &[]),
     ("GET", "/v1/hints", ADMIN),

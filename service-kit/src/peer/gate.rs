@@ -1,6 +1,6 @@
 //! The receiving side of [`super::PeerIdentity`]. It refuses messages of another cluster, another
-//! protocol, or an older incarnation of their sender. Handlers get the facts that the message
-//! states.
+//! protocol, a release that does not support the cluster version, or an older incarnation of their
+//! sender. Handlers get the facts that the message states.
 //!
 //! Invariants: a handler behind a strict gate never sees a message from an unidentified sender. If
 //! peers are authenticated, no handler sees an unsigned message, not even a plain one. If hosts
@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::Request;
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::{ClusterId, Incarnation, NodeId};
 use dynamo_core::limits::TIMEOUT_MS_MAX;
 use dynamo_core::time::Mono;
@@ -26,7 +27,7 @@ use prometheus::{IntCounterVec, Registry};
 use super::auth::PeerAuth;
 use super::identity::{
     PROTOCOL_MAX, PROTOCOL_MIN, PeerIdentity, ProcessRole, X_ATOLL_DEADLINE_MS, X_ATOLL_RECEIVER,
-    X_ATOLL_SENDER,
+    X_ATOLL_SENDER, X_ATOLL_SUPPORTS,
 };
 use crate::http::entrance::Check;
 use crate::http::error::{ErrorCode, Problem, escape_echo};
@@ -52,6 +53,8 @@ pub struct PeerSender {
     pub role: ProcessRole,
     /// The incarnation of the process.
     pub incarnation: Incarnation,
+    /// The highest cluster version that it supports; `None` for a client library.
+    pub supports: Option<ClusterVersion>,
 }
 
 /// Checks the messages that arrive for one process. Clones share the known incarnations.
@@ -132,7 +135,15 @@ impl PeerGate {
         self.check_receiver(headers)?;
         let role = ProcessRole::parse(line.role)
             .ok_or_else(|| malformed(&X_ATOLL_SENDER, line.role.as_bytes()))?;
-        let sender = PeerSender { node: line.node, role, incarnation: line.incarnation };
+        let supports = supported(&line, headers)?;
+        if let Some(supports) = supports {
+            let version = self.identity.cluster_version();
+            version.admit(supports).map_err(|error| {
+                Problem::new(ErrorCode::ProtocolVersion, error.to_string())
+                    .versions(version.0, PROTOCOL_MAX)
+            })?;
+        }
+        let sender = PeerSender { node: line.node, role, incarnation: line.incarnation, supports };
         self.check_incarnation(sender)?;
         Ok(PeerContext { sender: Some(sender), deadline })
     }
@@ -265,6 +276,21 @@ fn sender_line(headers: &HeaderMap) -> Result<SenderLine<'_>, Problem> {
     SenderLine::parse(line).ok_or_else(malformed)
 }
 
+/// The highest cluster version that the sender of a message supports; `None` for a client library.
+fn supported(
+    line: &SenderLine<'_>,
+    headers: &HeaderMap,
+) -> Result<Option<ClusterVersion>, Problem> {
+    let stated = stated(headers, &X_ATOLL_SUPPORTS, |text| u32::try_from(number(text)?).ok())?;
+    let version = ClusterVersion(stated.unwrap_or_default().max(line.protocol));
+    Ok((!line.is_client()).then_some(version))
+}
+
+/// [`PeerSender::supports`] of a message behind [`SignatureOnly`]; `None` if it names no sender.
+pub fn sender_supports(headers: &HeaderMap) -> Option<ClusterVersion> {
+    supported(&sender_line(headers).ok()?, headers).ok()?
+}
+
 fn malformed(name: &HeaderName, value: &[u8]) -> Problem {
     let shown = escape_echo(value);
     Problem::new(ErrorCode::BadHeader, format!("header '{name}' has the invalid value '{shown}'"))
@@ -350,7 +376,7 @@ mod tests {
             (|h| drop(h.insert(X_ATOLL_RECEIVER, "x".parse().unwrap())), ErrorCode::BadHeader),
             // The other words of such a message do not matter.
             (
-                |h| drop(h.insert(X_ATOLL_SENDER, "2 x".parse().unwrap())),
+                |h| drop(h.insert(X_ATOLL_SENDER, "3 x".parse().unwrap())),
                 ErrorCode::ProtocolVersion,
             ),
             (|h| reword(h, 0, "+1"), ErrorCode::BadHeader),
@@ -376,6 +402,26 @@ mod tests {
     }
 
     #[test]
+    fn a_finalized_process_refuses_older_processes_but_no_client() {
+        let gate = gate();
+        let unfinalized = stamped(&identity(Some(1), 3));
+        let mut older = unfinalized.clone();
+        older.remove(X_ATOLL_SUPPORTS);
+        assert!(gate.check_headers(&older).is_ok());
+
+        gate.identity.set_cluster(ClusterId(1), ClusterVersion::LATEST);
+        gate.identity.set_cluster(ClusterId(1), ClusterVersion::FIRST);
+        let finalized = stamped(&gate.identity);
+        assert!(finalized[X_ATOLL_SENDER].as_bytes().starts_with(b"2 ") && finalized.len() == 1);
+        assert!(gate.check_headers(&unfinalized).is_ok());
+        reword(&mut older, 3, "router");
+        reword(&mut older, 4, "0");
+        assert_eq!(gate.check_headers(&older).unwrap_err().code(), ErrorCode::ProtocolVersion);
+        reword(&mut older, 4, "1");
+        assert!(gate.check_headers(&older).is_ok(), "a client library of any release");
+    }
+
+    #[test]
     fn plain_requests_pass_only_if_allowed() {
         let gate = gate();
         assert!(gate.check_headers(&HeaderMap::new()).is_err());
@@ -398,7 +444,7 @@ mod tests {
         let cases: [(Edit, ErrorCode); 4] = [
             (|h| drop(h.insert(X_ATOLL_RECEIVER, text(&NodeId(8)))), ErrorCode::WrongNode),
             (|h| reword(h, 1, &"2".repeat(32)), ErrorCode::WrongCluster),
-            (|h| reword(h, 0, "2"), ErrorCode::ProtocolVersion),
+            (|h| reword(h, 0, "3"), ErrorCode::ProtocolVersion),
             (|h| drop(h.insert(X_ATOLL_DEADLINE_MS, "-1".parse().unwrap())), ErrorCode::BadHeader),
         ];
         for (edit, code) in cases {
@@ -413,7 +459,7 @@ mod tests {
         let newcomer = identity(None, 1);
         let stated = |identity| sender_line(&stamped(identity)).unwrap().cluster;
         assert_eq!(stated(&newcomer), None);
-        newcomer.clone().set_cluster(ClusterId(1));
+        newcomer.clone().set_cluster(ClusterId(1), ClusterVersion::FIRST);
         assert_eq!(newcomer.cluster(), Some(ClusterId(1)));
         assert_eq!(stated(&newcomer), Some(ClusterId(1)));
     }

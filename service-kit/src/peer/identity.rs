@@ -2,11 +2,12 @@
 //! proof.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use arc_swap::ArcSwap;
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::{ClusterId, Incarnation, NodeId};
-use dynamo_core::wire::headers::{DEADLINE_MS, RECEIVER, SENDER};
+use dynamo_core::wire::headers::{DEADLINE_MS, RECEIVER, SENDER, SUPPORTS};
 use dynamo_core::wire::sender::SenderLine;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
@@ -16,6 +17,8 @@ use super::auth::PeerAuth;
 /// refuses it. Of two processes with the same node and role, only the later incarnation is
 /// accepted.
 pub const X_ATOLL_SENDER: HeaderName = HeaderName::from_static(SENDER);
+/// The highest cluster version that the sender supports, if that is above its protocol.
+pub(super) const X_ATOLL_SUPPORTS: HeaderName = HeaderName::from_static(SUPPORTS);
 /// The node that the message is for, if that matters; another node refuses it.
 pub const X_ATOLL_RECEIVER: HeaderName = HeaderName::from_static(RECEIVER);
 /// In the answer to an agent with an old incarnation: the incarnation that is accepted.
@@ -24,13 +27,9 @@ pub const X_ATOLL_INCARNATION: HeaderName = HeaderName::from_static("x-atoll-inc
 pub const X_ATOLL_DEADLINE_MS: HeaderName = HeaderName::from_static(DEADLINE_MS);
 
 /// Lowest supported protocol version of a message.
-pub const PROTOCOL_MIN: u32 = 1;
-/// Highest supported protocol version of a message.
-pub const PROTOCOL_MAX: u32 = 1;
-/// The protocol version that this process sends. The previous release must understand it, so that
-/// hosts can be upgraded one by one. So a new version is understood one release before it is sent.
-const PROTOCOL_SPOKEN: u32 = 1;
-const _: () = assert!(PROTOCOL_MIN <= PROTOCOL_SPOKEN && PROTOCOL_SPOKEN <= PROTOCOL_MAX);
+pub const PROTOCOL_MIN: u32 = ClusterVersion::FIRST.0;
+/// Highest supported protocol version of a message. A process sends the cluster version it knows.
+pub const PROTOCOL_MAX: u32 = ClusterVersion::LATEST.0;
 
 /// The processes of a host. Each has incarnations of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -78,6 +77,7 @@ pub struct PeerIdentity {
 /// The cluster, and the header with the whole identity, ready to be cloned into each message.
 struct Current {
     cluster: Option<ClusterId>,
+    version: ClusterVersion,
     header: HeaderValue,
 }
 
@@ -87,10 +87,11 @@ impl Current {
         incarnation: Incarnation,
         role: ProcessRole,
         cluster: Option<ClusterId>,
+        version: ClusterVersion,
     ) -> Self {
-        let (protocol, role) = (PROTOCOL_SPOKEN, role.as_str());
+        let (protocol, role) = (version.0, role.as_str());
         let header = text(&SenderLine { protocol, cluster, node, role, incarnation });
-        Self { cluster, header }
+        Self { cluster, version, header }
     }
 }
 
@@ -102,7 +103,7 @@ impl PeerIdentity {
         role: ProcessRole,
         cluster: Option<ClusterId>,
     ) -> Self {
-        let current = Current::new(node, incarnation, role, cluster);
+        let current = Current::new(node, incarnation, role, cluster, ClusterVersion::FIRST);
         let current = Arc::new(ArcSwap::from_pointee(current));
         Self { node, incarnation, role, current, auth: PeerAuth::off() }
     }
@@ -117,10 +118,19 @@ impl PeerIdentity {
         &self.auth
     }
 
-    /// Sets the cluster; from now on every message names it.
-    pub fn set_cluster(&self, cluster: ClusterId) {
-        let current = Current::new(self.node, self.incarnation, self.role, Some(cluster));
-        self.current.store(Arc::new(current));
+    /// Sets the cluster and its version; from now on every message names them, and processes that
+    /// do not support the version are refused. The version of one cluster is never lowered.
+    pub fn set_cluster(&self, cluster: ClusterId, version: ClusterVersion) {
+        self.current.rcu(|known| {
+            let is_same = known.cluster == Some(cluster);
+            let version = if is_same { version.max(known.version) } else { version };
+            Current::new(self.node, self.incarnation, self.role, Some(cluster), version)
+        });
+    }
+
+    /// The cluster version that this process knows.
+    pub fn cluster_version(&self) -> ClusterVersion {
+        self.current.load().version
     }
 
     /// The cluster, if it is known.
@@ -140,7 +150,13 @@ impl PeerIdentity {
 
     /// Adds the identity to a message.
     pub(crate) fn stamp(&self, headers: &mut HeaderMap) {
-        headers.insert(X_ATOLL_SENDER, self.current.load().header.clone());
+        let current = self.current.load();
+        headers.insert(X_ATOLL_SENDER, current.header.clone());
+        if !current.version.is_finalized() {
+            // A receiver that has the new version already must tell this process from an older one.
+            static LATEST: LazyLock<HeaderValue> = LazyLock::new(|| PROTOCOL_MAX.into());
+            headers.insert(X_ATOLL_SUPPORTS, LATEST.clone());
+        }
     }
 }
 

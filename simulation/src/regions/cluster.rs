@@ -135,6 +135,7 @@ impl Region {
         let lww = BucketProps { reconciliation: Reconciliation::Lww, ..BucketProps::default() };
         let snapshot = RingSnapshot {
             format: RING_FORMAT,
+            cluster_version: Default::default(),
             cluster: cluster_id(index),
             version: RingVersion { number: 1, hash: index as u64 },
             partitions,

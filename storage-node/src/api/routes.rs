@@ -5,6 +5,7 @@ use dynamo_core::operators::messages::compaction::COMPACTION_PATH;
 use dynamo_core::operators::messages::load::LOAD_PATH;
 use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
 use dynamo_core::operators::messages::peers::PEERS_PATH;
+use dynamo_core::operators::messages::upgrade::VERSION_PATH;
 use dynamo_core::operators::messages::usage::{HOST_PATH, USAGE_PATH};
 use dynamo_core::regions::messages::OUTBOX_PATH;
 use dynamo_core::repair::messages::partition::{
@@ -82,6 +83,7 @@ pub fn table() -> Vec<Route> {
         route("/v1/store", Admin).get(Host, status::store),
         route(USAGE_PATH, Names).post(Host, usage::usage),
         route(HOST_PATH, Admin).get(Host, usage::host),
+        route(VERSION_PATH, Admin).get(Host, status::version),
         route(LOAD_PATH, Admin).get(Host, status::load),
         route(PEERS_PATH, Admin).get(Host, status::peers),
         route(LOG_LEVEL_PATH, Admin).get(Host, log_level::read).put(Host, log_level::change),

@@ -6,6 +6,7 @@ use dynamo_core::id::{ClusterId, Incarnation, NodeId, StoreId};
 use dynamo_core::limits::{PEER_SIGHT_WINDOW_S, TREE_LEAF_BITS};
 use dynamo_core::operators::messages::load::LoadDocument;
 use dynamo_core::operators::messages::peers::PeersDocument;
+use dynamo_core::operators::messages::upgrade::ProcessVersion;
 use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::WallMs;
@@ -132,4 +133,9 @@ pub async fn peers(State(api): State<Api>) -> Json<PeersDocument> {
     let peers = node.health.sights(others.map(|info| info.id));
     let store = node.store.state().as_str().to_owned();
     Json(PeersDocument { node: node.me, window_s: PEER_SIGHT_WINDOW_S, store, peers })
+}
+
+/// `GET /v1/version`.
+pub async fn version(State(api): State<Api>) -> Json<ProcessVersion> {
+    Json(ProcessVersion::new(api.node.epochs.file().cluster_version))
 }

@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::{Incarnation, NodeId, StoreId};
 use dynamo_core::repair::transfer::Inventory;
@@ -141,8 +142,8 @@ pub fn open_data_dir(
     let actor =
         if clean { Actor::resumed(me, before.epoch) } else { Actor::restarted(me, before.epoch) };
     let epoch = actor.id().epoch;
-    let file =
-        NodeFile { format: NODE_FILE_FORMAT, store_id, epoch, clean: false, incarnation, ..before };
+    let file = NodeFile { store_id, epoch, clean: false, incarnation, ..before }
+        .at_version(before.cluster_version);
     let beginning = match named {
         Some(_) => begin(records.engine.as_ref(), data_dir, &file).map_err(error)?,
         None => {
@@ -239,6 +240,7 @@ fn recover_node_file(
         epoch: forgotten_epoch(now, 0),
         clean: false,
         incarnation: Incarnation(0),
+        cluster_version: ClusterVersion::FIRST,
     };
     Ok((found, file))
 }

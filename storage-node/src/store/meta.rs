@@ -21,6 +21,7 @@
 
 use std::str::FromStr;
 
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::StoreId;
 use dynamo_core::repair::transfer::{Inventory, StoredInventory};
 use dynamo_core::ring::PartitionSet;
@@ -63,9 +64,10 @@ pub fn stamp(engine: &dyn Engine, node: &NodeFile) -> Result<(), EngineError> {
     })
 }
 
-/// Writes a copy of the node file.
+/// Writes a copy of the node file, without the cluster version: the next ring brings that back, and
+/// earlier releases set records aside whose copy they cannot read.
 pub(super) fn write_node(tables: &mut dyn Tables, node: &NodeFile) -> Result<(), EngineError> {
-    tables.put(META, NODE_KEY, &node.encode())
+    tables.put(META, NODE_KEY, &node.at_version(ClusterVersion::FIRST).encode())
 }
 
 /// The copy of the node file; `None` if it is damaged or missing, as in files of earlier builds. It

@@ -52,7 +52,7 @@ use crate::agent::CLUSTER;
 use crate::cluster::{Cluster, node};
 
 /// The need of each route. Written by hand, so that a change of the node's table is noticed.
-const ROUTES: [(&str, &str, Need); 32] = [
+const ROUTES: [(&str, &str, Need); 33] = [
     ("POST", "/v1/coordinate/get", Need::Permitted),
     ("POST", "/v1/coordinate/put", Need::Permitted),
     ("POST", "/v1/coordinate/operations", Need::Host),
@@ -69,6 +69,7 @@ const ROUTES: [(&str, &str, Need); 32] = [
     ("GET", "/v1/peers", Need::Host),
     ("POST", "/v1/usage", Need::Host),
     ("GET", "/v1/host", Need::Host),
+    ("GET", "/v1/version", Need::Host),
     ("GET", "/v1/admin/log-level", Need::Host),
     ("PUT", "/v1/admin/log-level", Need::Host),
     ("GET", "/v1/admin/compaction", Need::Host),

@@ -20,6 +20,7 @@ use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster_version::{ClusterVersion, Format, Unsupported};
 use crate::id::{ClusterId, Incarnation, NodeId};
 use crate::membership::links::is_fact;
 use crate::membership::registers::{BucketEntry, WriteStamp};
@@ -43,9 +44,12 @@ pub const GOSSIP_PROTOCOL_REGIONS: u32 = 2;
 /// [links](crate::membership::links), which are made only if all agents read it.
 pub const GOSSIP_PROTOCOL_BUCKETS: u32 = 3;
 
-/// The versions that this build reads. A release that brings a new form reads it and writes the old
-/// one. The release after it writes the new one. So hosts can be upgraded one by one.
-pub const GOSSIP_PROTOCOLS: RangeInclusive<u32> = GOSSIP_PROTOCOL..=GOSSIP_PROTOCOL_BUCKETS;
+/// The version that also has [`GossipMessage::cluster_version`]. An agent writes all its messages in
+/// it once the cluster version allows [`Format::VersionedGossip`].
+pub const GOSSIP_PROTOCOL_VERSIONED: u32 = 4;
+
+/// The versions that this build reads.
+pub const GOSSIP_PROTOCOLS: RangeInclusive<u32> = GOSSIP_PROTOCOL..=GOSSIP_PROTOCOL_VERSIONED;
 
 /// Hashes of everything the sender knows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -147,6 +151,9 @@ pub struct GossipMessage {
     /// The sender's cluster; absent before it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterId>,
+    /// The version of that cluster, as far as the sender knows.
+    #[serde(default, skip_serializing_if = "ClusterVersion::is_first")]
+    pub cluster_version: ClusterVersion,
     /// The sending node.
     pub from: NodeId,
     /// The sending agent's incarnation.
@@ -168,6 +175,8 @@ pub enum GossipDecodeError {
     /// Written in another version of the protocol.
     #[error("gossip protocol {0} is not supported")]
     Protocol(u32),
+    #[error(transparent)]
+    Unsupported(#[from] Unsupported),
     /// Damaged on the way.
     #[error("checksum mismatch")]
     Checksum,
@@ -185,6 +194,7 @@ impl GossipMessage {
         let mut message = Self {
             protocol: body.protocol(),
             cluster,
+            cluster_version: ClusterVersion::FIRST,
             from,
             incarnation: stamp.incarnation,
             life: stamp.life,
@@ -193,6 +203,15 @@ impl GossipMessage {
         };
         message.checksum = message.sum();
         message
+    }
+
+    /// The same message from an agent that knows `cluster_version`.
+    pub fn at_version(mut self, cluster_version: ClusterVersion) -> Self {
+        if cluster_version.allows(Format::VersionedGossip) {
+            (self.protocol, self.cluster_version) = (GOSSIP_PROTOCOL_VERSIONED, cluster_version);
+            self.checksum = self.sum();
+        }
+        self
     }
 
     /// Reads a message and checks version and checksum. Limits of the content are checked when it
@@ -215,6 +234,7 @@ impl GossipMessage {
         if message.checksum != message.sum() {
             return Err(GossipDecodeError::Checksum);
         }
+        message.cluster_version.check_supported()?;
         Ok(message)
     }
 
@@ -230,6 +250,10 @@ impl GossipMessage {
             (self.protocol, self.cluster, self.from, self.incarnation, self.life, &self.body);
         let encoded = serde_json::to_vec(&covered)
             .expect("a message has string keys only and no failing serializer");
-        crc32c::crc32c(&encoded)
+        let sum = crc32c::crc32c(&encoded);
+        if self.cluster_version.is_first() {
+            return sum;
+        }
+        crc32c::crc32c_append(sum, &self.cluster_version.0.to_be_bytes())
     }
 }

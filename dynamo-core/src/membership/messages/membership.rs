@@ -1,11 +1,12 @@
 //! Administration of membership: staging, plan, commit, members, bucket properties, and the reports
 //! of a storage node to its agent. Served by the membership agent, proxied by the router.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use crate::by_bucket::ByBucket;
+use crate::cluster_version::ClusterVersion;
 use crate::id::{ClusterId, Incarnation, NodeId, PartitionId, StoreId};
 use crate::membership::history::Change;
 use crate::membership::member::{Addresses, MemberStatus};
@@ -26,6 +27,9 @@ pub const PLAN_PATH: &str = "/v1/cluster/plan";
 pub const COMMIT_PATH: &str = "/v1/cluster/commit";
 /// `GET`: a [`BucketsDocument`]; `GET`, `PUT`, `DELETE` below it: a [`BucketDocument`].
 pub const BUCKETS_PATH: &str = "/v1/buckets";
+/// `POST`, answered by a [`FinalizeDocument`]. A router takes no body, checks all hosts, and sends
+/// its agent a [`FinalizeRequest`].
+pub const FINALIZE_PATH: &str = "/v1/cluster/upgrade/finalize";
 /// `POST` of a [`StorageReport`] by the storage node of the same host.
 pub const LOCAL_STORAGE_PATH: &str = "/v1/local/storage";
 
@@ -195,6 +199,28 @@ pub struct ClusterDocument {
     pub staged: usize,
     /// Partitions of which an owner does not hold the data yet.
     pub partitions_pending: usize,
+    #[serde(default)]
+    pub cluster_version: ClusterVersion,
+    /// True if the answering host supports a higher cluster version.
+    #[serde(default)]
+    pub upgrade_unfinalized: bool,
+}
+
+/// Asks an agent to raise the cluster version.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FinalizeRequest {
+    pub cluster_version: ClusterVersion,
+    /// The nodes that were found to support it.
+    pub checked: BTreeSet<NodeId>,
+}
+
+/// The result of finalizing an upgrade.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FinalizeDocument {
+    pub cluster_version: ClusterVersion,
+    /// False if the cluster had this version already.
+    pub changed: bool,
 }
 
 /// One replica to be copied.

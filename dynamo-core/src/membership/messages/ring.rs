@@ -12,6 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::by_bucket::ByBucket;
+use crate::cluster_version::ClusterVersion;
 use crate::id::{ClusterId, Incarnation, NodeId, StoreId};
 use crate::membership::links::Link;
 use crate::membership::member::{Addresses, MemberStatus};
@@ -102,6 +103,9 @@ pub struct RingSnapshot {
     /// [`RING_FORMAT`].
     pub format: u32,
     pub cluster: ClusterId,
+    /// Decides which formats may be written.
+    #[serde(default, skip_serializing_if = "ClusterVersion::is_first")]
+    pub cluster_version: ClusterVersion,
     pub version: RingVersion,
     /// Number of partitions.
     pub partitions: Partitions,

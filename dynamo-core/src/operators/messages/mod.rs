@@ -7,6 +7,7 @@
 //! | [`usage`] | buckets and hosts with their sizes |
 //! | [`compaction`] | sizes of files, and their compaction |
 //! | [`log_level`] | log levels, read and set |
+//! | [`upgrade`] | the release of each process |
 //! | [`operations`] | the workers of all nodes, backups, verification |
 
 pub mod compaction;
@@ -14,4 +15,5 @@ pub mod load;
 pub mod log_level;
 pub mod operations;
 pub mod peers;
+pub mod upgrade;
 pub mod usage;

@@ -62,6 +62,7 @@ fn view(partitions: u32, before: u32, owners: u32) -> ClusterView {
         };
         ClusterView::from_snapshot(RingSnapshot {
             format: RING_FORMAT,
+            cluster_version: Default::default(),
             cluster: ClusterId(1),
             version: RingVersion { number: 1, hash: 1 },
             partitions: Partitions::new(partitions).unwrap(),

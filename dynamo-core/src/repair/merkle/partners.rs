@@ -90,6 +90,7 @@ mod tests {
         let two = BucketProps { n: 2, ..BucketProps::default() };
         let snapshot = RingSnapshot {
             format: RING_FORMAT,
+            cluster_version: Default::default(),
             local_buckets: BTreeSet::new(),
             links: Vec::new(),
             cluster: ClusterId(1),

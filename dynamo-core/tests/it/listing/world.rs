@@ -71,6 +71,7 @@ fn view(held: &[u8], members: usize) -> ClusterView {
     };
     let snapshot = RingSnapshot {
         format: RING_FORMAT,
+        cluster_version: Default::default(),
         local_buckets: BTreeSet::new(),
         links: Vec::new(),
         cluster: ClusterId(7),

@@ -7,12 +7,13 @@
 
 use std::path::PathBuf;
 
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::{ClusterId, Incarnation, NodeId};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::member::Addresses;
 use dynamo_core::membership::messages::gossip::{
-    Digest, GOSSIP_PROTOCOL_BUCKETS, GOSSIP_PROTOCOL_REGIONS, GOSSIP_PROTOCOLS, GossipBody,
-    GossipMessage, Summary, Want,
+    Digest, GOSSIP_PROTOCOL_BUCKETS, GOSSIP_PROTOCOL_REGIONS, GOSSIP_PROTOCOL_VERSIONED,
+    GOSSIP_PROTOCOLS, GossipBody, GossipMessage, Summary, Want,
 };
 use dynamo_core::membership::messages::ring::RingSnapshot;
 use dynamo_core::membership::registers::{BucketEntry, StagedChange, StagedEntry, WriteStamp};
@@ -105,10 +106,11 @@ fn delta() -> Delta {
         ]
         .into(),
         states: vec![full_state(), bare],
+        cluster_version: None,
     }
 }
 
-/// Messages of a protocol: all kinds in the first, and in a later one those that need it.
+/// Messages of a protocol: all kinds in the first and the last, and in the others those that need it.
 fn messages(protocol: u32) -> Vec<GossipMessage> {
     let version = RingVersion { number: 3, hash: 0xabc };
     let stamp = Stamp { incarnation: Incarnation(2), life: 9, version: 4 };
@@ -151,7 +153,9 @@ fn messages(protocol: u32) -> Vec<GossipMessage> {
         }
         _ => bodies.into(),
     };
-    let seal = |body| GossipMessage::seal(Some(ClusterId(7)), node(0), stamp, body);
+    let is_versioned = protocol == GOSSIP_PROTOCOL_VERSIONED;
+    let at = if is_versioned { ClusterVersion::V0_4 } else { ClusterVersion::FIRST };
+    let seal = |body| GossipMessage::seal(Some(ClusterId(7)), node(0), stamp, body).at_version(at);
     bodies.into_iter().map(seal).collect()
 }
 
@@ -189,4 +193,11 @@ fn the_ring_has_its_golden_form_and_readers_skip_what_a_later_release_adds() {
         object.insert("something_new".into(), serde_json::json!({ "a": 1 }));
     }
     assert_eq!(serde_json::from_value::<RingSnapshot>(later).unwrap(), snapshot);
+
+    // Finalizing adds one field, which clients of earlier releases skip.
+    let finalized = RingSnapshot { cluster_version: ClusterVersion::V0_4, ..snapshot };
+    let mut golden: serde_json::Value = serde_json::from_str(&golden).unwrap();
+    golden["cluster_version"] = 2.into();
+    assert_eq!(serde_json::to_value(&finalized).unwrap(), golden);
+    assert_eq!(serde_json::from_value::<RingSnapshot>(golden).unwrap(), finalized);
 }

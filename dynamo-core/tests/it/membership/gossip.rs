@@ -33,7 +33,18 @@ fn join(index: usize) -> StagedChange {
 
 /// A founded cluster of `members`, with the rest of `count` as candidates.
 pub(crate) fn cluster(count: usize, members: usize, seed: u64) -> Sim {
+    found(Sim::new(count, &[0, 1], seed), members)
+}
+
+/// The same, founded by a release before cluster versions.
+pub(crate) fn unfinalized_cluster(count: usize, members: usize, seed: u64) -> Sim {
     let mut sim = Sim::new(count, &[0, 1], seed);
+    sim.founds_unfinalized = true;
+    found(sim, members)
+}
+
+fn found(mut sim: Sim, members: usize) -> Sim {
+    let count = sim.agents.len();
     sim.rounds_to_converge(view_bound(count)).expect("candidates find each other");
     for index in 0..members {
         sim.stage(0, join(index));
@@ -75,7 +86,7 @@ fn any_node_can_found_and_all_follow() {
 
 #[test]
 fn holdings_of_buckets_reach_every_agent_that_reads_them_and_no_other() {
-    let mut sim = cluster(4, 4, 12);
+    let mut sim = unfinalized_cluster(4, 4, 12);
     let knows = |sim: &Sim| -> Vec<bool> {
         let of_first = |view: &Membership| view.states().get(node(0)).unwrap().has_buckets();
         sim.agents.iter().map(|agent| of_first(&agent.view)).collect()
@@ -398,11 +409,11 @@ fn damaged_messages_and_those_of_other_protocols_are_not_read() {
     }
     assert!(missed.is_empty(), "flips that went unnoticed: {missed:?}");
     let text = String::from_utf8(bytes).unwrap();
-    let newer = text.replace("\"protocol\":1", "\"protocol\":4");
+    let newer = text.replace("\"protocol\":4", "\"protocol\":5");
     let newer = newer.replace("\"body\":", "\"something_new\":1,\"body\":");
     assert_eq!(
         GossipMessage::decode(newer.as_bytes()),
-        Err(GossipDecodeError::Protocol(4)),
+        Err(GossipDecodeError::Protocol(5)),
         "the version is wrong, not the field"
     );
     let unknown = text.replace("\"body\":", "\"something_new\":1,\"body\":");

@@ -11,4 +11,5 @@ mod host_addresses;
 mod links;
 mod plan;
 mod support;
+mod upgrade;
 mod view;

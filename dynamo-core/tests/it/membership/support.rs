@@ -129,6 +129,8 @@ pub(crate) struct Sim {
     /// One message in this many is lost; 0 for none.
     pub(crate) loss_one_in: u64,
     pub(crate) bytes: usize,
+    /// True if a founding is that of a release before cluster versions.
+    pub(crate) founds_unfinalized: bool,
 }
 
 impl Sim {
@@ -149,6 +151,7 @@ impl Sim {
             side: vec![0; count],
             loss_one_in: 0,
             bytes: 0,
+            founds_unfinalized: false,
         }
     }
 
@@ -168,7 +171,8 @@ impl Sim {
         let plan = plan::plan(view, founding(), |_| None).unwrap();
         assert_eq!(plan.refusals, []);
         let cluster = ClusterId::random(&mut self.entropy);
-        let delta = plan::commit(view, founding(), &plan.tag(), cluster, WALL).unwrap();
+        let mut delta = plan::commit(view, founding(), &plan.tag(), cluster, WALL).unwrap();
+        delta.cluster_version.take_if(|_| self.founds_unfinalized);
         self.apply(index, delta);
     }
 
@@ -250,6 +254,7 @@ impl Sim {
         self.agents.iter().all(|agent| {
             agent.view.version() == first.version()
                 && agent.view.states().ranges() == first.states().ranges()
+                && agent.view.cluster_version() == first.cluster_version()
                 && agent.view.registers() == first.registers()
         })
     }

@@ -63,6 +63,7 @@ pub(crate) fn view(holders: &[u128]) -> Arc<ClusterView> {
     };
     let snapshot = RingSnapshot {
         format: RING_FORMAT,
+        cluster_version: Default::default(),
         local_buckets: BTreeSet::new(),
         links: Vec::new(),
         cluster: ClusterId(1),

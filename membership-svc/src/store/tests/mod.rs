@@ -71,6 +71,7 @@ fn delta() -> Delta {
         buckets: [("b".to_owned(), BucketEntry { stamp, props: None, regions: Regions::All })]
             .into(),
         states: vec![state(8), state(9)],
+        cluster_version: None,
     }
 }
 
@@ -134,7 +135,9 @@ fn foreign_directories_are_refused_and_left_alone() {
         }
     };
     let checked = |json| checked_json::encode(&json).unwrap();
-    check(checked(serde_json::json!({ "format": 3, "other": true })), "format 3");
+    check(checked(serde_json::json!({ "format": 4, "other": true })), "format 4");
+    let finalized = serde_json::json!({ "format": 4, "cluster_version": 3 });
+    check(checked(finalized), "finalized at cluster version 3");
     let foreign = serde_json::json!({ "format": 2, "store_id": 1 });
     check(checked(foreign), "does not belong to a membership agent");
     let other = r#"{"format":1,"node_id":"00000000000000000000000000000009","incarnation":1}"#;
@@ -167,6 +170,32 @@ fn the_node_file_is_the_golden_one() {
     let (store, identity, _) = open(dir.path(), never).unwrap();
     assert_eq!(identity.incarnation, Incarnation(5));
     assert_eq!(store.outline(), delta_outline());
+}
+
+#[test]
+fn the_cluster_version_survives_the_loss_of_either_file() {
+    let finalized = Delta { cluster_version: Some(ClusterVersion::V0_4), ..Delta::default() };
+    let golden = r#"{
+  "format": 3,
+  "node_id": "00000000000000000000000000000007",
+  "incarnation": 1,
+  "history": null,
+  "cluster_version": 2,
+  "crc32c": "0e46588c"
+}
+"#;
+    for lost in [NODE_FILE, DATABASE_FILE] {
+        let dir = tempfile::tempdir().unwrap();
+        open(dir.path(), mint).unwrap().0.persist(&finalized).unwrap();
+        assert_eq!(std::fs::read_to_string(dir.path().join(NODE_FILE)).unwrap(), golden);
+        std::fs::remove_file(dir.path().join(lost)).unwrap();
+        let (store, _, everything) = open(dir.path(), never).unwrap();
+        assert_eq!(everything, finalized, "{lost}");
+        assert_eq!(NodeFile::read(dir.path()).unwrap().unwrap().cluster_version.0, 2, "{lost}");
+        // The check that earlier releases make.
+        let refused = state_file::identity::<Identity>(&store.file, FORMAT, dir.path());
+        assert!(matches!(refused, Err(StateFileError::Foreign { .. })), "{lost}");
+    }
 }
 
 fn delta_outline() -> Option<Outline> {

@@ -89,7 +89,9 @@ pub(super) async fn watch(
     let result = match answered {
         Some(Ok(Some(found))) => {
             let condition = condition.as_ref();
-            answer::read::respond(&found, answer::read::Wish { params, accept: &accept, condition })
+            let wish = answer::read::Wish { params, accept: &accept, condition };
+            let decoded = call.app.check_decoded(&found).map_err(Refused::from);
+            decoded.and_then(|()| answer::read::respond(&found, wish))
         }
         Some(Err(refused)) => Err(refused),
         Some(Ok(None)) => Ok(unchanged(message.context.as_deref())),

@@ -67,6 +67,7 @@ pub(crate) fn snapshot(number: u64, nodes: &[(NodeId, SocketAddr)]) -> RingSnaps
     let count = u32::try_from(nodes.len()).unwrap();
     RingSnapshot {
         format: RING_FORMAT,
+        cluster_version: Default::default(),
         local_buckets: std::collections::BTreeSet::new(),
         links: Vec::new(),
         cluster: ClusterId(7),

@@ -85,6 +85,7 @@ pub(super) fn store_at(
 ) -> (Store, Metrics) {
     let file = NodeFile {
         format: NODE_FILE_FORMAT,
+        cluster_version: Default::default(),
         cluster_id: None,
         node_id: ME,
         store_id: StoreId(5),

@@ -51,6 +51,7 @@ pub(super) fn view_of(
     let index = |owner: &usize| Some(u32::try_from(*owner).unwrap());
     ClusterView::from_snapshot(RingSnapshot {
         format: RING_FORMAT,
+        cluster_version: Default::default(),
         local_buckets: std::collections::BTreeSet::new(),
         links: Vec::new(),
         cluster: ClusterId(1),

@@ -1,0 +1,139 @@
+//! `atoll upgrade`.
+
+use std::time::{Duration, Instant};
+
+use atoll_client::{Client, Error, ProcessState, UpgradeStatus};
+use clap::Subcommand;
+
+use super::confirm::{can_ask, is_agreed};
+use crate::exit;
+use crate::output::{Done, Failure, Output, table};
+
+/// The next step while an upgrade is not finalized.
+pub(crate) const UNFINALIZED: &str = "the upgrade is not finalized, so hosts can still be \
+    downgraded; once all hosts run the new release, run `atoll upgrade finalize`";
+
+/// Time for the new version to reach every process. Gossip takes a few seconds.
+const SPREAD_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// Pause between two looks at the processes.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The last step of a rolling upgrade.
+#[derive(Debug, Subcommand)]
+pub enum UpgradeCommand {
+    /// Show the cluster version, the release of each process, and the next step
+    Status,
+    /// Allow the formats of the new release, and end downgrades
+    ///
+    /// Refused while a host runs an older release or does not respond. Afterwards older releases
+    /// do not start on the data and cannot join. Repeating the command changes nothing.
+    Finalize {
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
+    },
+}
+
+impl UpgradeCommand {
+    pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
+        let status = client.cluster().upgrade_status().await.map_err(explained)?;
+        match self {
+            Self::Status => show(&status, output),
+            Self::Finalize { yes } => finalize(client, &status, yes, output).await,
+        }
+    }
+}
+
+fn explained(error: Error) -> Failure {
+    if error.code() == Some("not_found") {
+        let message = "this router runs a release before 0.4.0: upgrade its host first";
+        return Failure::new(exit::CONFLICT, message);
+    }
+    error.into()
+}
+
+fn show(status: &UpgradeStatus, output: Output) -> Done {
+    if output.is_json() {
+        output.document(status)?;
+        return Ok(exit::OK);
+    }
+    let UpgradeStatus { cluster_version, latest, finalized, obstacles, processes } = status;
+    output.line(if *finalized {
+        format!("cluster version {cluster_version}, finalized")
+    } else {
+        format!(
+            "cluster version {cluster_version}, not finalized; finalizing raises it to {latest}"
+        )
+    })?;
+    let mut rows = table(vec!["NAME", "PROCESS", "RELEASE", "STATE"]);
+    for one in processes {
+        let release = one.release.as_deref().unwrap_or("-");
+        rows.add_row(vec![&one.name, one.process.as_str(), release, one.state.as_str()]);
+    }
+    output.table(&rows)?;
+    for obstacle in obstacles {
+        output.note(obstacle);
+    }
+    if !finalized && obstacles.is_empty() {
+        output.note("all hosts are upgraded; to end downgrades, run `atoll upgrade finalize`");
+    }
+    Ok(exit::OK)
+}
+
+async fn finalize(client: &Client, before: &UpgradeStatus, yes: bool, output: Output) -> Done {
+    // With obstacles there is nothing to confirm yet.
+    if before.finalize_request().is_none() {
+        let message = format!("the upgrade cannot be finalized: {}", before.obstacles.join("; "));
+        return Err(Failure::new(exit::CONFLICT, message));
+    }
+    if !yes && !before.finalized {
+        if !can_ask() {
+            return Err(Failure::new(exit::USAGE, "this cannot be undone; confirm it with --yes"));
+        }
+        if !is_agreed("Finalize the upgrade? No host can be downgraded afterwards.")? {
+            return Err(Failure::new(exit::CONFLICT, "not finalized"));
+        }
+    }
+    let done = client.cluster().finalize_upgrade().await?;
+    if !before.finalized {
+        wait_for_processes(client).await?;
+    }
+    if output.is_json() {
+        output.document(&done)?;
+    } else {
+        let already = if done.changed { "" } else { "already " };
+        let version = done.cluster_version;
+        output.line(format!("the upgrade is {already}finalized: cluster version {version}"))?;
+    }
+    Ok(exit::OK)
+}
+
+/// Waits until every process has the new version. A host may have stopped, or been downgraded, at
+/// the moment of finalizing.
+async fn wait_for_processes(client: &Client) -> Result<(), Failure> {
+    let deadline = Instant::now() + SPREAD_TIME_MAX;
+    loop {
+        let lagging = match client.cluster().upgrade_status().await {
+            Ok(status) => {
+                let lagging = status.processes.into_iter();
+                let lagging = lagging.filter(|process| process.state != ProcessState::Finalized);
+                let mut names: Vec<String> = lagging.map(|process| process.name).collect();
+                names.dedup();
+                if names.is_empty() {
+                    return Ok(());
+                }
+                names.join(", ")
+            }
+            Err(error) => format!("any host ({error})"),
+        };
+        if Instant::now() >= deadline {
+            let message = format!(
+                "the upgrade is finalized, but that is not confirmed by {lagging}; see `atoll \
+                 upgrade status`"
+            );
+            return Err(Failure::new(exit::UNAVAILABLE, message));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,108 @@
+//! The cluster version: one number that decides which formats a cluster may write.
+//!
+//! A new binary keeps writing the formats of the release before it, so a host can be downgraded.
+//! When an operator finalizes the upgrade, the version rises to [`ClusterVersion::LATEST`]. From
+//! then on the new formats are allowed, and binaries that do not support the version are refused.
+//!
+//! To add a format, add a [`Format`] and ask [`ClusterVersion::allows`] before writing it. The first
+//! new format after a release also needs a new version. Readers never ask: hosts learn of a new
+//! version one after the other.
+//!
+//! Invariants: the version of a cluster only rises, and never passes to another cluster.
+//!
+//! Not here: how it is raised ([`crate::membership::finalize`]), and whether the hosts are ready
+//! for that ([`crate::operators::upgrade`]).
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// The release of this build.
+pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
+
+/// The version of a cluster. A message or file that states none has [`Self::FIRST`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct ClusterVersion(pub u32);
+
+/// A format that earlier releases cannot read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Format {
+    /// The identity files of agents and storage nodes, with the cluster version in them.
+    VersionedIdentity,
+    /// Gossip with the cluster version in its envelope.
+    VersionedGossip,
+}
+
+impl Format {
+    /// The first cluster version that allows the format.
+    pub fn since(self) -> ClusterVersion {
+        match self {
+            Self::VersionedIdentity | Self::VersionedGossip => ClusterVersion::V0_4,
+        }
+    }
+}
+
+/// A cluster version that a binary does not support.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Unsupported {
+    /// This binary is too old.
+    #[error(
+        "the cluster was finalized at cluster version {0}, and Atoll {RELEASE} supports only up to \
+         {latest}: run a newer release",
+        latest = ClusterVersion::LATEST
+    )]
+    Here(ClusterVersion),
+    /// The sender of a message is too old.
+    #[error(
+        "the cluster was finalized at cluster version {version}, and the sender supports only up to \
+         {supports}: upgrade the sender to Atoll {RELEASE}"
+    )]
+    Sender { version: ClusterVersion, supports: ClusterVersion },
+}
+
+impl ClusterVersion {
+    /// All releases before 0.4.0.
+    pub const FIRST: Self = Self(1);
+    /// Release 0.4.0.
+    pub const V0_4: Self = Self(2);
+    /// The highest version that this build supports. New clusters start with it.
+    pub const LATEST: Self = Self::V0_4;
+
+    /// True if a cluster at this version may write `format`.
+    pub fn allows(self, format: Format) -> bool {
+        self >= format.since()
+    }
+
+    /// True if this build has nothing left to finalize.
+    pub fn is_finalized(self) -> bool {
+        self >= Self::LATEST
+    }
+
+    /// True for the version that is not written, because earlier releases would refuse the field.
+    pub fn is_first(&self) -> bool {
+        *self == Self::FIRST
+    }
+
+    /// Checks that this build can take part in a cluster at this version.
+    pub fn check_supported(self) -> Result<(), Unsupported> {
+        if self <= Self::LATEST { Ok(()) } else { Err(Unsupported::Here(self)) }
+    }
+
+    /// Checks that a process that `supports` versions up to this one can take part in the cluster.
+    pub fn admit(self, supports: Self) -> Result<(), Unsupported> {
+        if supports >= self { Ok(()) } else { Err(Unsupported::Sender { version: self, supports }) }
+    }
+}
+
+impl Default for ClusterVersion {
+    fn default() -> Self {
+        Self::FIRST
+    }
+}
+
+impl fmt::Display for ClusterVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}

@@ -1,0 +1,117 @@
+//! Whether an upgrade can be finalized. Every process of every member, leaving node and candidate
+//! must report just now that it supports the latest cluster version. A process that does not
+//! respond may come back with any release, so it counts as an obstacle.
+//!
+//! Not here: raising the version ([`crate::membership::finalize`]).
+
+use std::collections::BTreeSet;
+
+use super::messages::log_level::ProcessName;
+use super::messages::upgrade::{ProcessState, ProcessUpgrade, ProcessVersion, UpgradeStatus};
+use crate::cluster_version::{ClusterVersion, RELEASE};
+use crate::id::NodeId;
+use crate::limits::CANDIDATE_SILENCE_MS;
+use crate::membership::cluster_view::{ClusterView, MemberStatus, NodeInfo};
+use crate::membership::messages::membership::FinalizeRequest;
+
+/// The processes of a host that have an address between hosts. Agents report on the routers.
+const ASKED: [ProcessName; 3] =
+    [ProcessName::MembershipSvc, ProcessName::StorageNode, ProcessName::AntiEntropyWorker];
+
+/// The response of a process to the question for its version.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Reply {
+    Version(ProcessVersion),
+    /// It does not know the question, or the protocol.
+    Older,
+    /// No response, or another refusal.
+    Unreachable,
+}
+
+/// The nodes whose `process` must be asked. A host may be set up without a worker.
+pub fn to_ask(view: &ClusterView, process: ProcessName) -> impl Iterator<Item = &NodeInfo> {
+    view.nodes().filter(move |node| {
+        let runs = process != ProcessName::AntiEntropyWorker || node.addresses.worker.is_some();
+        runs && view.is_present(node.id)
+    })
+}
+
+/// The state of the upgrade, from the replies of the processes of [`to_ask`].
+pub fn status(view: &ClusterView, reply: impl Fn(NodeId, ProcessName) -> Reply) -> UpgradeStatus {
+    let mut cluster_version = view.cluster_version();
+    let mut processes = Vec::new();
+    for process in ASKED {
+        for node in to_ask(view, process) {
+            let mut add = |process, state, release| {
+                let (node, name) = (node.id, node.name.clone());
+                processes.push(ProcessUpgrade { node, name, process, state, release });
+            };
+            match reply(node.id, process) {
+                Reply::Older => add(process, ProcessState::Older, None),
+                Reply::Unreachable => add(process, ProcessState::Unreachable, None),
+                Reply::Version(version) => {
+                    cluster_version = cluster_version.max(version.cluster_version);
+                    add(process, state_of(view, &version), Some(version.release));
+                    if version.older_router {
+                        add(ProcessName::RequestRouter, ProcessState::Older, None);
+                    }
+                }
+            }
+        }
+    }
+    processes.sort_by(|a, b| (&a.name, a.node).cmp(&(&b.name, b.node)));
+    let hosts = processes.chunk_by(|a, b| a.node == b.node);
+    UpgradeStatus {
+        cluster_version,
+        latest: ClusterVersion::LATEST,
+        finalized: cluster_version.is_finalized(),
+        obstacles: hosts.filter_map(|host| obstacle(view, host)).collect(),
+        processes,
+    }
+}
+
+fn state_of(view: &ClusterView, version: &ProcessVersion) -> ProcessState {
+    if version.supports < ClusterVersion::LATEST {
+        ProcessState::Older
+    } else if version.cluster_version.is_finalized() {
+        ProcessState::Finalized
+    } else if version.ring.is_some_and(|ring| ring != view.version()) {
+        ProcessState::Syncing
+    } else {
+        ProcessState::Upgraded
+    }
+}
+
+/// The most important obstacle among the processes of one host.
+fn obstacle(view: &ClusterView, host: &[ProcessUpgrade]) -> Option<String> {
+    let ProcessUpgrade { node, name, .. } = host.first()?;
+    let those = |state| {
+        let found = host.iter().filter(|process| process.state == state);
+        let names: Vec<&str> = found.map(|found| found.process.as_str()).collect();
+        (!names.is_empty()).then(|| names.join(", "))
+    };
+    if let Some(which) = those(ProcessState::Older) {
+        return Some(format!("{name} runs an older release ({which}): upgrade it to {RELEASE}"));
+    }
+    if let Some(which) = those(ProcessState::Unreachable) {
+        let otherwise = if view.node(*node)?.status == MemberStatus::Candidate {
+            let minutes = CANDIDATE_SILENCE_MS / 60_000;
+            format!("leave it off for {minutes} minutes, after which a candidate is forgotten")
+        } else {
+            "remove it from the cluster if it is gone for good".to_owned()
+        };
+        return Some(format!("{name} does not respond ({which}): start it, or {otherwise}"));
+    }
+    those(ProcessState::Syncing)
+        .map(|_| format!("{name} is catching up with a membership change: try again"))
+}
+
+impl UpgradeStatus {
+    /// The request that finalizes the upgrade; `None` while there are obstacles. Once any process
+    /// has the new version, the upgrade is finalized and nothing is an obstacle to repeating it.
+    pub fn finalize_request(&self) -> Option<FinalizeRequest> {
+        let checked: BTreeSet<NodeId> = self.processes.iter().map(|process| process.node).collect();
+        (self.finalized || self.obstacles.is_empty())
+            .then_some(FinalizeRequest { cluster_version: self.latest, checked })
+    }
+}

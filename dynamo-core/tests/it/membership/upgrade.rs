@@ -1,0 +1,168 @@
+//! The cluster version: how it is set, spreads and is refused, and when an upgrade can be finalized.
+
+use dynamo_core::cluster_version::{ClusterVersion, Format, Unsupported};
+use dynamo_core::id::ClusterId;
+use dynamo_core::membership::cluster_view::{ClusterView, RingSnapshot};
+use dynamo_core::membership::finalize::{FinalizeError, finalize};
+use dynamo_core::membership::gossip::seal;
+use dynamo_core::membership::messages::gossip::{
+    GOSSIP_PROTOCOL_BUCKETS, GossipBody, GossipDecodeError, GossipMessage, Want,
+};
+use dynamo_core::membership::messages::membership::FinalizeRequest;
+use dynamo_core::membership::registers::StagedChange;
+use dynamo_core::membership::view::{Delta, Membership};
+use dynamo_core::operators::health::{HealthStatus, PartitionHealth};
+use dynamo_core::operators::messages::log_level::ProcessName;
+use dynamo_core::operators::messages::upgrade::ProcessVersion;
+use dynamo_core::operators::upgrade::{Reply, status};
+use dynamo_core::regions::far::hello;
+use dynamo_core::regions::messages::Hello;
+use dynamo_core::ring::{PartitionSet, RingVersion};
+
+use crate::membership::gossip::{cluster, unfinalized_cluster};
+use crate::membership::support::{Sim, node, partitions, state};
+
+const FIRST: ClusterVersion = ClusterVersion::FIRST;
+const LATEST: ClusterVersion = ClusterVersion::LATEST;
+const NEXT: ClusterVersion = ClusterVersion(LATEST.0 + 1);
+
+fn versions(sim: &Sim) -> Vec<ClusterVersion> {
+    sim.agents.iter().map(|agent| agent.view.cluster_version()).collect()
+}
+
+fn request(cluster_version: ClusterVersion, nodes: usize) -> FinalizeRequest {
+    FinalizeRequest { cluster_version, checked: (0..nodes).map(node).collect() }
+}
+
+fn push(delta: Delta) -> GossipBody {
+    GossipBody::Push { delta, want: Want::default() }
+}
+
+#[test]
+fn a_new_cluster_starts_finalized() {
+    assert_eq!(versions(&cluster(4, 3, 1)), [LATEST; 4]);
+    assert!(LATEST.allows(Format::VersionedGossip) && !FIRST.allows(Format::VersionedGossip));
+}
+
+#[test]
+fn an_empty_host_that_joins_finalizes_nothing_and_older_agents_read_its_gossip() {
+    let mut sim = unfinalized_cluster(4, 3, 2);
+    sim.agents[1].reads = GOSSIP_PROTOCOL_BUCKETS;
+    sim.agents[3].view = Membership::new(state(3), sim.now);
+    sim.founds_unfinalized = false;
+    sim.rounds_to_converge(20).unwrap();
+    sim.stage(3, StagedChange::Join { node: node(3), zone: None, weight: None });
+    sim.commit(3);
+    sim.rounds_to_converge(20).unwrap();
+    assert_eq!(versions(&sim), [FIRST; 4]);
+}
+
+#[test]
+fn finalizing_needs_every_node_checked_and_reaches_a_host_from_a_snapshot() {
+    let mut sim = unfinalized_cluster(4, 3, 3);
+    let snapshot = sim.agents[2].view.clone();
+    let view = &sim.agents[0].view;
+    let candidate = FinalizeError::Unchecked(vec!["n3".to_owned()]);
+    assert_eq!(finalize(view, &request(LATEST, 3)), Err(candidate));
+    assert_eq!(finalize(view, &request(NEXT, 4)), Err(Unsupported::Here(NEXT).into()));
+    let delta = finalize(view, &request(LATEST, 4)).unwrap().unwrap();
+    assert!(delta.must_be_durable());
+    sim.apply(0, delta);
+    sim.rounds_to_converge(20).unwrap();
+
+    sim.agents[2].view = snapshot;
+    sim.rounds_to_converge(20).unwrap();
+    sim.apply(1, Delta { cluster_version: Some(FIRST), ..Delta::default() });
+    assert_eq!(versions(&sim), [LATEST; 4]);
+    assert_eq!(finalize(&sim.agents[1].view, &request(LATEST, 0)), Ok(None));
+}
+
+#[test]
+fn the_version_is_taken_only_with_its_cluster() {
+    let sim = cluster(3, 3, 4);
+    let finalized = &sim.agents[0].view;
+    let offered = |view: &Membership, delta| {
+        let message = seal(finalized, push(delta));
+        let reply = sim.agents[1].gossip.clone().on_request(view, message, sim.now);
+        reply.ok().and_then(|reply| reply.judged.accept.cluster_version)
+    };
+    let mut empty = Membership::new(state(5), sim.now);
+    empty.apply(Delta::of_state(state(0)), sim.now).unwrap();
+    assert_eq!(offered(&empty, Delta::default()), None);
+    assert_eq!(offered(&empty, finalized.everything()), Some(LATEST));
+    let other = unfinalized_cluster(3, 3, 5);
+    assert_eq!(offered(&other.agents[1].view, finalized.everything()), None);
+}
+
+#[test]
+fn a_newer_version_is_refused_by_processes_but_not_by_clients() {
+    let view = &cluster(3, 3, 6).agents[0].view;
+    let message = seal(view, push(Delta::default()));
+    let newer = message.clone().at_version(NEXT).encode();
+    assert_eq!(GossipMessage::decode(&newer), Err(Unsupported::Here(NEXT).into()));
+    let flipped = GossipMessage { cluster_version: NEXT, ..message }.encode();
+    assert_eq!(GossipMessage::decode(&flipped), Err(GossipDecodeError::Checksum));
+
+    let ring = RingSnapshot { cluster_version: NEXT, ..view.snapshot().unwrap() };
+    assert!(ClusterView::for_process(ring.clone()).is_err());
+    assert!(ClusterView::from_snapshot(ring).is_ok());
+}
+
+#[test]
+fn a_linked_region_is_told_the_version() {
+    for (sim, stated) in [(cluster(3, 3, 7), Some(2)), (unfinalized_cluster(3, 3, 7), None)] {
+        let view = sim.agents[0].view.cluster_view().unwrap();
+        let json = serde_json::to_value(hello(&view, ClusterId(1))).unwrap();
+        assert_eq!(json["cluster_version"].as_u64(), stated);
+        let read: Hello = serde_json::from_value(json).unwrap();
+        assert_eq!(read.cluster_version, view.cluster_version());
+    }
+}
+
+#[test]
+fn each_obstacle_names_its_host() {
+    use ProcessName::{MembershipSvc as Agent, StorageNode as Storage};
+    let view = unfinalized_cluster(4, 3, 8).agents[0].view.cluster_view().unwrap();
+    let ready = || ProcessVersion::new(FIRST);
+    let router = Reply::Version(ProcessVersion { older_router: true, ..ready() });
+    let behind = Reply::Version(ProcessVersion { ring: Some(RingVersion::default()), ..ready() });
+    let cases = [
+        (1, Storage, Reply::Older, "n1 runs an older release (storage-node)"),
+        (2, Agent, router, "n2 runs an older release (request-router)"),
+        (0, Agent, Reply::Unreachable, "n0 does not respond (membership-svc): start it, or remove"),
+        (3, Storage, Reply::Unreachable, "n3 does not respond (storage-node): start it, or leave"),
+        (1, Agent, behind, "n1 is catching up"),
+    ];
+    for (index, process, reply, expected) in cases {
+        let found = status(&view, |asked, of| {
+            let is_odd = (asked, of) == (node(index), process);
+            if is_odd { reply.clone() } else { Reply::Version(ready()) }
+        });
+        assert!(matches!(&found.obstacles[..], [one] if one.starts_with(expected)), "{found:?}");
+        assert_eq!(found.finalize_request(), None);
+    }
+    let all_ready = status(&view, |_, _| Reply::Version(ready()));
+    assert_eq!(all_ready.finalize_request(), Some(request(LATEST, 4)));
+
+    // Another host has finalized, and this router has not heard of it yet.
+    let done = Reply::Version(ProcessVersion::new(LATEST));
+    let late = status(&view, |asked, _| if asked == node(0) { Reply::Older } else { done.clone() });
+    assert!(late.finalized && late.obstacles.len() == 1 && late.finalize_request().is_some());
+}
+
+/// Regression: a host went back to a release without counters, sets and maps, and the cluster
+/// stayed healthy while that host returned them as opaque bytes.
+#[test]
+fn a_host_that_cannot_read_states_degrades_the_cluster() {
+    let mut ring = unfinalized_cluster(3, 3, 9).agents[0].view.snapshot().unwrap();
+    for node in &mut ring.nodes {
+        (node.holds, node.reads_states) = (Some(PartitionSet::full(partitions())), true);
+    }
+    let health = |ring: &RingSnapshot| {
+        let view = ClusterView::from_snapshot(ring.clone()).unwrap();
+        PartitionHealth::of_cluster(&view, |_| true).status()
+    };
+    assert_eq!(health(&ring), HealthStatus::Healthy);
+    ring.nodes[0].reads_states = false;
+    assert_eq!(health(&ring), HealthStatus::Degraded);
+}
