@@ -353,14 +353,16 @@ def schema(chart: Chart) -> str:
 def queries(chart: Chart) -> str:
     """Rules are valid and do what they say; every metric that rules and dashboards name is registered somewhere."""
     here, rules = chart.root / "tests/deploy", chart.path / "rules/atoll.rules.yaml"
-    for command in [["promtool", "check", "rules", rules], ["promtool", "test", "rules", here / "rules_test.yaml"]]:
+    files = [here / "rules_test.yaml", here / "rules_slow_test.yaml"]
+    for command in [["promtool", "check", "rules", rules], ["promtool", "test", "rules", *files]]:
         done = subprocess.run(command, capture_output=True, text=True, cwd=here, check=False)
         if done.returncode:
             raise Failed(f"{command[1]} {command[2]}: {done.stdout}{done.stderr}")
     rules_by_name = rules_of(chart)
     alerts = {name: rule["expr"] for name, rule in rules_by_name.items()}
-    tested = {a["alertname"] for t in yaml.safe_load((here / "rules_test.yaml").read_text())["tests"] for a in t["alert_rule_test"]}
-    fired = {a["alertname"] for t in yaml.safe_load((here / "rules_test.yaml").read_text())["tests"] for a in t["alert_rule_test"] if a["exp_alerts"]}
+    cases = [case for file in files for test in yaml.safe_load(file.read_text())["tests"] for case in test["alert_rule_test"]]
+    tested = {case["alertname"] for case in cases}
+    fired = {case["alertname"] for case in cases if case["exp_alerts"]}
     if fired != tested:
         raise Failed(f"alerts that no test lets fire: {tested - fired}")
     in_step = instep.check(chart.root, rules_by_name, tested)

@@ -352,8 +352,10 @@ NODE = {
     ], [
         Panel("Membership", "none", "Nodes that are known, by status.",
               ("{{status}}", "max by (status) (atoll_membership_nodes{@})"), alerts=("AtollNodeRemoved",)),
-        Panel("History", "none", "Events of the membership, and changes that are staged.",
-              ("events", "max(atoll_membership_history_events{@})"), ("staged", "max(atoll_membership_staged_changes{@})")),
+        Panel("History", "none", "Events of the membership, changes that are staged, the cluster version, and 1 while an upgrade is not finalized.",
+              ("events", "max(atoll_membership_history_events{@})"), ("staged", "max(atoll_membership_staged_changes{@})"),
+              ("cluster version", "max(atoll_membership_cluster_version{@})"),
+              ("upgrade not finalized", "max(atoll_membership_upgrade_unfinalized{@})"), alerts=("AtollUpgradeUnfinalized",)),
         Panel("Epochs", "none", "Actor epochs that ended, and those of them that ended because data was missing or unreadable.",
               ("{{pod}}", "sum by (pod) (atoll_actor_epochs_ended_total{@})"),
               ("{{pod}}, data missing", "sum by (pod) (atoll_actor_losses_total{@})"), alerts=("AtollEpochEnded",)),

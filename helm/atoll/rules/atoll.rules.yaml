@@ -161,6 +161,14 @@ groups:
           summary: Anti-entropy is halted
           description: "The worker of {{ $labels.pod }} was paused by an operator an hour ago: nothing is compared, moved or removed there."
           runbook_url: docs/runbooks/AtollWorkerPaused.md
+      - alert: AtollUpgradeUnfinalized
+        expr: max by (namespace) (atoll_membership_upgrade_unfinalized) > 0
+        for: 7d
+        labels: {severity: warning}
+        annotations:
+          summary: An upgrade is not finalized
+          description: "The cluster has kept the formats of the previous release for a week. If no downgrade is planned, run `atoll upgrade finalize`."
+          runbook_url: docs/runbooks/AtollUpgradeUnfinalized.md
       - alert: AtollRecordsUnrepaired
         expr: max by (namespace, pod) (atoll_corrupt_keys) > 0
         for: 1h

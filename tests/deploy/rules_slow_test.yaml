@@ -1,0 +1,25 @@
+# As rules_test.yaml, for alerts that wait for days. Evaluating every minute would take long.
+rule_files: [../../helm/atoll/rules/atoll.rules.yaml]
+evaluation_interval: 1h
+tests:
+  - name: AtollUpgradeUnfinalized fires
+    interval: 1h
+    input_series:
+      - {series: 'atoll_membership_upgrade_unfinalized{namespace="shop",pod="atoll-0"}', values: '1x170'}
+    alert_rule_test:
+      - eval_time: 169h
+        alertname: AtollUpgradeUnfinalized
+        exp_alerts:
+          - exp_labels: {namespace: shop, severity: warning}
+            exp_annotations:
+              summary: "An upgrade is not finalized"
+              description: "The cluster has kept the formats of the previous release for a week. If no downgrade is planned, run `atoll upgrade finalize`."
+              runbook_url: docs/runbooks/AtollUpgradeUnfinalized.md
+  - name: AtollUpgradeUnfinalized rests
+    interval: 1h
+    input_series:
+      - {series: 'atoll_membership_upgrade_unfinalized{namespace="shop",pod="atoll-0"}', values: '1x48 0x122'}
+    alert_rule_test:
+      - eval_time: 169h
+        alertname: AtollUpgradeUnfinalized
+        exp_alerts: []
