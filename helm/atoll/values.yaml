@@ -116,7 +116,7 @@ redis:
 
 ## @section Regions
 
-## @param regions [object] Other regions by their names. Each has `routers`, a list of URLs, and `existingSecret`: a Secret with the `api-key` of that cluster and, for https, its `ca.crt`. The first one ends the way back to earlier releases
+## @param regions [object] Other regions by their names. Each has `routers`, a list of URLs, and `existingSecret`: a Secret with the `api-key` of that cluster and, for https, its `ca.crt`
 regions: {}
 
 ## @section Processes
