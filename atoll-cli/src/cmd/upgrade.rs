@@ -46,7 +46,7 @@ impl UpgradeCommand {
 }
 
 fn explained(error: Error) -> Failure {
-    if error.code() == Some("not_found") {
+    if matches!(error.code(), Some("unknown_route" | "not_found")) {
         let message = "this router runs a release before 0.4.0: upgrade its host first";
         return Failure::new(exit::CONFLICT, message);
     }

@@ -19,6 +19,10 @@ use crate::node_answer::{NodeAnswer, NodeResponse};
 use crate::refused::Refused;
 use crate::state::App;
 
+/// The refusals of a release that lacks the route, or the protocol of a finalized cluster.
+const OF_OLDER: [ErrorCode; 3] =
+    [ErrorCode::UnknownRoute, ErrorCode::NotFound, ErrorCode::ProtocolVersion];
+
 /// The state of an upgrade
 ///
 /// The cluster version, the release of each process, and what prevents finalizing.
@@ -88,11 +92,7 @@ fn reply(said: &NodeResponse) -> Reply {
         NodeResponse::Ok(json) => {
             serde_json::from_value(json.clone()).map_or(Reply::Unreachable, Reply::Version)
         }
-        NodeResponse::Error(problem)
-            if matches!(problem.code(), ErrorCode::NotFound | ErrorCode::ProtocolVersion) =>
-        {
-            Reply::Older
-        }
+        NodeResponse::Error(problem) if OF_OLDER.contains(&problem.code()) => Reply::Older,
         NodeResponse::Error(_) | NodeResponse::Unreachable => Reply::Unreachable,
     }
 }
