@@ -11,9 +11,10 @@ use crate::limits::PUT_ID_MEMORY_S;
 use crate::params::Reconciliation;
 use crate::time::WallMs;
 use crate::versions::clock::expired::written_expiry;
-use crate::versions::clock::record::{Record, Sibling};
+use crate::versions::clock::record::{Content, Record, Sibling};
 use crate::versions::dedup_cache::{AppliedPut, PutsOf};
 use crate::versions::messages::coordinate::{ContentDto, PutMessage};
+use crate::versions::replica::PutCommand;
 
 const MEMORY: Duration = Duration::from_secs(PUT_ID_MEMORY_S);
 
@@ -37,6 +38,18 @@ impl WriteShape {
             is_blind_delete: is_delete && message.context.is_none(),
             has_condition: message.condition.is_some(),
         }
+    }
+
+    /// The shape of `command`.
+    pub fn of_command(command: &PutCommand, has_condition: bool) -> Self {
+        let is_blind_delete = command.content == Content::Tombstone && command.context.is_none();
+        Self { reconciliation: command.reconciliation, is_blind_delete, has_condition }
+    }
+
+    /// True if a sender marks even its first attempt of this put or delete as repeated. The message
+    /// has no field for `is_named`, unlike the message of a change or touch.
+    pub fn is_sent_as_repeated(self, is_named: bool) -> bool {
+        is_named && self.is_harmful_twice()
     }
 
     /// True if a second application would replace later writes, or be refused because of them. If

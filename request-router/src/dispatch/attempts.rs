@@ -8,14 +8,13 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use dynamo_core::id::NodeId;
-use dynamo_core::limits::DEADLINE_HOP_MS;
 use dynamo_core::requests::failure_detector::FailureKind;
 use dynamo_core::requests::quorum::Outcome as Applied;
 use dynamo_core::requests::routing::{
     AttemptCause, AttemptEnd, Race, RaceEffect, RaceEvent, RaceFailure, RaceKind,
 };
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::messages::operations::{OperationLine, OperationMessage};
+use dynamo_core::versions::messages::operations::{Deadlines, OperationLine, OperationMessage};
 use dynamo_core::wire::headers::RING_VERSION;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::request_id::RequestId;
@@ -132,10 +131,9 @@ impl<'a> Attempts<'a> {
         let Self { router, message, value, began, .. } = *self;
         let Forward { origin, deadline, .. } = self.forward;
         let ring = Arc::clone(&self.forward.ring);
-        let left_ms = u64::try_from(deadline.since(now).as_millis()).unwrap_or(u64::MAX);
         let line = OperationLine {
             op: Cow::Borrowed(message),
-            timeout_ms: Some(left_ms.saturating_sub(DEADLINE_HOP_MS)),
+            timeout_ms: Some(Deadlines::stated_ms(deadline, now)),
             id: origin.id.map(RequestId::as_str).map(Cow::Borrowed),
             traceparent: origin.trace.and_then(|trace| trace.to_str().ok()).map(Cow::Borrowed),
             repeated: is_repeated || origin.is_repeated,
@@ -166,7 +164,9 @@ impl<'a> Attempts<'a> {
         for index in 0..self.running.len() {
             if let Poll::Ready(reply) = self.running[index].reply.as_mut().poll(cx) {
                 let Running { node, sent, .. } = self.running.remove(index);
-                return Poll::Ready(RaceEvent::Ended { node, end: self.judge(node, sent, reply) });
+                let is_resent = matches!(reply, Reply::Refused { is_resent: true, .. });
+                let end = self.judge(node, sent, reply);
+                return Poll::Ready(RaceEvent::Ended { node, end, is_resent });
             }
         }
         Poll::Pending
@@ -176,7 +176,7 @@ impl<'a> Attempts<'a> {
     fn judge(&mut self, node: NodeId, sent: Mono, reply: Reply) -> AttemptEnd<Refused> {
         let Router { clock, balance, metrics, .. } = self.router;
         let now = clock.mono();
-        let (refusal, is_resent) = match reply {
+        let refusal = match reply {
             Reply::Answered(answer) => {
                 balance.answered(node, now, now.since(sent));
                 self.answer = Some((node, answer));
@@ -190,7 +190,7 @@ impl<'a> Attempts<'a> {
                     PeerError::TooLarge { .. } | PeerError::BadResponse(_) => AttemptEnd::Unusable,
                 };
             }
-            Reply::Refused { refusal, is_resent } => (refusal, is_resent),
+            Reply::Refused { refusal, .. } => refusal,
         };
         match refusal.problem.code() {
             ErrorCode::Overloaded
@@ -203,7 +203,7 @@ impl<'a> Attempts<'a> {
             Outcome::NotApplied => Applied::NotApplied,
             _ => Applied::Unknown,
         };
-        let end = if refusal.problem.code() == ErrorCode::NotOwner {
+        if refusal.problem.code() == ErrorCode::NotOwner {
             metrics.not_owner.inc();
             let theirs = refusal.headers.get(RING_VERSION);
             let has_other_ring = theirs.is_some_and(|ring| *ring != self.forward.ring.version);
@@ -212,8 +212,7 @@ impl<'a> Attempts<'a> {
             AttemptEnd::Unable { refusal, outcome }
         } else {
             AttemptEnd::Refused { refusal, outcome }
-        };
-        if is_resent { end.of_resent() } else { end }
+        }
     }
 
     /// The coordinators under a newer ring; none if there is no such ring.

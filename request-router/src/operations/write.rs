@@ -148,8 +148,8 @@ impl Router {
         let mut is_repeated = origin.is_repeated;
         if let OperationMessage::Put(put) = &message {
             // The first attempt of a named write cannot be told from its retry.
-            is_repeated |= write.name.is_some()
-                && WriteShape::of(put, props.reconciliation).is_harmful_twice();
+            is_repeated |=
+                WriteShape::of(put, props.reconciliation).is_sent_as_repeated(write.name.is_some());
         } else if ring.view.node_without_states().is_some() {
             // Boxed because it is rare: inline it would enlarge every request's future.
             ring = Box::pin(self.ring_with_states(write.deadline)).await?;

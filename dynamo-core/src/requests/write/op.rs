@@ -159,11 +159,7 @@ impl WriteOp {
     }
 
     fn is_harmful_twice(&self) -> bool {
-        let shape = WriteShape {
-            reconciliation: self.plan.reconciliation,
-            is_blind_delete: self.is_delete() && self.command.context.is_none(),
-            has_condition: self.condition.is_some(),
-        };
+        let shape = WriteShape::of_command(&self.command, self.condition.is_some());
         self.command.edit.is_some() || shape.is_harmful_twice()
     }
 

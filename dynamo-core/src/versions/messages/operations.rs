@@ -16,7 +16,8 @@ use serde::{Deserialize, Serialize};
 
 use super::coordinate::{ContentDto, EditMessage, GetAnswer, GetMessage, PutAnswer, PutMessage};
 use crate::limits::{
-    FRAME_HEADER_BYTES_MAX, OPERATIONS_MAX, RECORD_MESSAGE_BYTES_MAX, TIMEOUT_MS_MAX,
+    DEADLINE_HOP_MS, FRAME_HEADER_BYTES_MAX, OPERATIONS_MAX, RECORD_MESSAGE_BYTES_MAX,
+    TIMEOUT_MS_MAX,
 };
 use crate::time::{Mono, WallMs};
 use crate::wire::frame::FrameError;
@@ -87,6 +88,12 @@ pub struct Deadlines {
 }
 
 impl Deadlines {
+    /// The milliseconds that a sender with `deadline` states at `now`. It keeps time for the response.
+    pub fn stated_ms(deadline: Mono, now: Mono) -> u64 {
+        let left = u64::try_from(deadline.since(now).as_millis()).unwrap_or(u64::MAX);
+        left.saturating_sub(DEADLINE_HOP_MS)
+    }
+
     /// For a message with these [`OperationLine::timeout_ms`], whose head has stated `of_message`.
     pub fn new(
         timeouts_ms: impl IntoIterator<Item = u64>,

@@ -68,7 +68,7 @@ pub enum AttemptEnd<R> {
 impl<R> AttemptEnd<R> {
     /// The same end for a message that was sent twice, after its connection broke. A refusal tells
     /// only about the second copy. The first may have been applied.
-    pub fn of_resent(self) -> Self {
+    fn of_resent(self) -> Self {
         let outcome = Outcome::Unknown;
         match self {
             Self::NotSent | Self::NotOwner { .. } => Self::Lost,
@@ -87,6 +87,8 @@ pub enum RaceEvent<R> {
     Ended {
         node: NodeId,
         end: AttemptEnd<R>,
+        /// True if the message was sent again after its connection broke.
+        is_resent: bool,
     },
     /// The answer to [`RaceEffect::RefreshRing`]: the order under a newer ring, or none.
     Order(Vec<NodeId>),
@@ -207,7 +209,10 @@ impl<R> Race<R> {
     ) -> Vec<RaceEffect<R>> {
         match event {
             RaceEvent::Timer => self.on_timer(nodes, now),
-            RaceEvent::Ended { node, end } => Vec::from_iter(self.on_end(node, end, nodes, now)),
+            RaceEvent::Ended { node, end, is_resent } => {
+                let end = if is_resent { end.of_resent() } else { end };
+                Vec::from_iter(self.on_end(node, end, nodes, now))
+            }
             RaceEvent::Order(fresh) => {
                 if !fresh.is_empty() {
                     self.order.truncate(self.next);

@@ -82,7 +82,7 @@ fn start(setting: Setting) -> (Known, Race<&'static str>, Vec<Effect>) {
 }
 
 fn ended(node: u128, end: End) -> Event {
-    RaceEvent::Ended { node: NodeId(node), end }
+    RaceEvent::Ended { node: NodeId(node), end, is_resent: false }
 }
 
 fn unable(refusal: &'static str, outcome: Outcome) -> End {
@@ -304,7 +304,8 @@ fn a_write_that_was_sent_twice_is_never_refused_as_not_applied() {
         (WRITE, Answered, answer(First, 1)),
         (READ, refused("no", NotApplied), pass_on("no", NotApplied)),
     ] {
-        check(Setting { order: &[1], ..setting }, &[(1, ended(1, end.of_resent()), &[effect])]);
+        let resent = RaceEvent::Ended { node: NodeId(1), end, is_resent: true };
+        check(Setting { order: &[1], ..setting }, &[(1, resent, &[effect])]);
     }
 }
 
@@ -430,7 +431,7 @@ fn check_seed(seed: u64) {
             now = Mono(now.0 + rng.below((timer.0 - now.0).max(1)));
             sent -= usize::from(end == NotSent);
             (is_open, is_answered) = (is_open || may_be_applied, end == Answered);
-            RaceEvent::Ended { node, end }
+            RaceEvent::Ended { node, end, is_resent: false }
         };
         let is_timer = event == Timer;
         let known = Known { setting: any_setting(rng), spent: Cell::new(0) };
