@@ -155,6 +155,15 @@ pub const STAMP_MS_MAX: u64 = 253_402_300_799_999;
 /// write.
 pub const LAST_WRITE_TRIES: usize = 3;
 
+/// Milliseconds for which a replica repeats its report that a last-write-wins version has lost. A
+/// message is resent within the deadline of its request. A client's later retry must not be told,
+/// or it could overwrite newer writes.
+pub const LOST_WRITE_MEMORY_MS: u64 = 5_000;
+
+/// Such reports that a replica remembers, in about 300 kB. Beyond that the oldest is forgotten, and
+/// its version is not written again if its merge is resent.
+pub const LOST_WRITES_MAX: usize = 4_096;
+
 /// Sets of versions that an entity tag is compared with, if several coordinators have taken the
 /// puts behind them. If there are more, only the first set counts, and a condition may fail for its
 /// own writer.

@@ -8,6 +8,7 @@
 //! | [`replica`] | put, merge and read on one record |
 //! | [`dedup_cache`] | recent puts, so that a repeated one is not applied twice |
 //! | [`repetition`] | if a write is a repetition, and which writes must ask |
+//! | [`lost_writes`] | last-write-wins versions that have just lost |
 //! | [`blind_delete`] | a delete without a context |
 //! | [`state`] | counters, sets, registers and maps |
 //! | [`edit`] | changes and touches |
@@ -30,6 +31,7 @@ pub mod dedup_cache;
 pub mod edit;
 pub mod expiry;
 pub mod growth;
+pub mod lost_writes;
 pub mod messages;
 pub mod name_state;
 pub mod repetition;

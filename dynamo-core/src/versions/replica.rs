@@ -216,7 +216,8 @@ pub struct Merged {
     /// has lost data, and its epoch must end (rule c of [`crate::versions::actor`]).
     pub lost_epoch: Option<u64>,
     /// For last-write-wins buckets. The new version was not taken, as there is one with this later
-    /// stamp, which the coordinator of the new version did not know.
+    /// stamp, which the coordinator of the new version did not know. For a version that arrives
+    /// again, see [`crate::versions::lost_writes`].
     pub later: Option<Hlc>,
 }
 

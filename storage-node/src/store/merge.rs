@@ -105,7 +105,8 @@ impl MergeJob {
         let mut memory = shared.dedup_cache();
         let (me, puts) = (shared.epochs.actor(), memory.of(position));
         let merged = merge_in(&local, &request.record, me, request.reconciliation, puts);
-        memory.learn(position, &request.record, &[], shared.clock.mono());
+        let now = shared.clock.mono();
+        memory.learn(position, &request.record, &[], now);
         drop(memory);
         if let Some(seen) = merged.lost_epoch {
             shared.epochs.end(seen, "another replica shows a write of this node that it lost");
@@ -120,7 +121,12 @@ impl MergeJob {
             shared.corrupt.heal(&key);
             shared.metrics.corrupt_keys.set(shared.corrupt.len() as i64);
         }
-        Ok(merged.later)
+        Ok(match request.reconciliation {
+            Reconciliation::Siblings => None,
+            Reconciliation::Lww => {
+                shared.lost_writes.lock().report(position, &local, &request.record, &merged, now)
+            }
+        })
     }
 }
 

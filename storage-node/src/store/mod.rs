@@ -150,6 +150,7 @@ impl Store {
             epochs: Arc::clone(&epochs),
             corrupt: CorruptKeys::default(),
             puts: Mutex::new(DedupCache::new(&mut OsEntropy)),
+            lost_writes: Mutex::default(),
             tree,
             names,
             watchers: Arc::default(),

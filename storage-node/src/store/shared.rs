@@ -13,6 +13,7 @@ use dynamo_core::versions::clock::expired::next_shed;
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::codec::record::decode_record;
 use dynamo_core::versions::dedup_cache::DedupCache;
+use dynamo_core::versions::lost_writes::LostWrites;
 use dynamo_core::versions::name_state::NameState;
 use parking_lot::Mutex;
 use service_kit::time::Clock;
@@ -35,6 +36,7 @@ pub(crate) struct StoreShared {
     pub(crate) epochs: Arc<EpochKeeper>,
     pub(crate) corrupt: CorruptKeys,
     pub(crate) puts: Mutex<DedupCache>,
+    pub(crate) lost_writes: Mutex<LostWrites>,
     pub(crate) tree: TreeKeeper,
     pub(crate) names: NamesKeeper,
     pub(crate) watchers: Arc<Watchers>,

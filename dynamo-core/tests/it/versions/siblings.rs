@@ -4,12 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynamo_core::entropy::{Entropy, SplitMix};
-use dynamo_core::id::{ActorId, PutId};
+use dynamo_core::id::{ActorId, KeyHash, PutId};
 use dynamo_core::limits::{
-    CLOCK_ACTORS_THRESHOLD, CLOCK_TRUNCATE_AGE_MS, FORGOTTEN_EPOCHS_MAX, SIBLINGS_MAX,
+    CLOCK_ACTORS_THRESHOLD, CLOCK_TRUNCATE_AGE_MS, FORGOTTEN_EPOCHS_MAX, LOST_WRITE_MEMORY_MS,
+    LOST_WRITES_MAX, SIBLINGS_MAX,
 };
 use dynamo_core::params::Reconciliation;
-use dynamo_core::time::WallMs;
+use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::actor::Actor;
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::dot::Dot;
@@ -17,6 +18,7 @@ use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::clock::record::{Content, Record};
 use dynamo_core::versions::clock::truncate::{truncatable, truncate};
+use dynamo_core::versions::lost_writes::LostWrites;
 use dynamo_core::versions::replica::{PutCommand, PutRefusal, coordinate_put, merge};
 use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 use simulation::model::events_of;
@@ -359,17 +361,50 @@ fn an_unknown_last_write_is_superseded_by_the_next_try() {
     assert_eq!((merged.later, values(&merged.record).contains("2")), (None, true));
 }
 
-/// An expected failure, see docs/known-issues.md.
 #[test]
-#[should_panic(expected = "the response to the second copy")]
 fn a_resent_last_write_is_still_told_that_it_lost() {
+    let lww = |id, context| PutCommand { reconciliation: Reconciliation::Lww, ..put(id, context) };
+    let empty = Record::default();
+    let first = coordinate_put(&empty, &lww(1, None), &mut actor(0), NOW).expect("a put");
+    let early = WallMs(NOW.0 - 300_000);
+    let second = coordinate_put(&empty, &lww(2, None), &mut actor(1), early).expect("a put");
+    let mut lost = LostWrites::default();
+    let mut receive = |key, local: &Record, ms: u64| {
+        let merged = merge(local, &second.delta, node(0), Reconciliation::Lww);
+        (lost.report(KeyHash(key), local, &second.delta, &merged, Mono(ms * 1_000)), merged.record)
+    };
+    let (later, record) = receive(0, &first.record, 0);
+    assert_eq!(later, Some(first.record.latest_stamp()));
+    assert_eq!(receive(0, &record, 1).0, later, "the response to the second copy");
+    assert_eq!(receive(0, &record, LOST_WRITE_MEMORY_MS).0, None, "a client's later retry");
+
+    let replacing = lww(3, Some(context_of(&second.record)));
+    let third = coordinate_put(&empty, &replacing, &mut actor(2), NOW).expect("a put");
+    assert_eq!(receive(1, &third.record, 1).0, None, "a client has read and replaced it");
+
+    for key in 1..=LOST_WRITES_MAX {
+        receive(key as u128, &first.record, 1);
+    }
+    assert_eq!(receive(0, &record, 1).0, None, "the memory is bounded");
+}
+
+/// An expected failure, see docs/known-issues.md. The replica first learns of the write from the
+/// record of another replica, in which it has already lost.
+#[test]
+#[should_panic(expected = "retried-write-loses")]
+fn a_last_write_that_has_lost_elsewhere_is_told_so() {
     let lww = |id| PutCommand { reconciliation: Reconciliation::Lww, ..put(id, None) };
     let first = coordinate_put(&Record::default(), &lww(1), &mut actor(0), NOW).expect("a put");
     let early = WallMs(NOW.0 - 300_000);
     let second = coordinate_put(&Record::default(), &lww(2), &mut actor(1), early).expect("a put");
-    let merge_into = |record: &Record| merge(record, &second.delta, node(0), Reconciliation::Lww);
-    let once = merge_into(&first.record);
-    assert_eq!(merge_into(&once.record).later, once.later, "the response to the second copy");
+    let elsewhere = merge(&first.record, &second.delta, node(2), Reconciliation::Lww).record;
+    let (mut lost, mut record, mut later) = (LostWrites::default(), first.record, None);
+    for incoming in [&elsewhere, &second.delta] {
+        let merged = merge(&record, incoming, node(0), Reconciliation::Lww);
+        later = lost.report(KeyHash(0), &record, incoming, &merged, Mono(0));
+        record = merged.record;
+    }
+    assert!(later.is_some(), "retried-write-loses");
 }
 
 /// Within the tolerance a later write has the greater stamp, whatever the wall clocks show.
