@@ -1,9 +1,11 @@
 //! The checks of a history: reliability invariants, and the promised outcome of each put. Each
-//! check takes a history and returns the violation that it finds.
+//! check takes a history and returns the violation that it finds. A violation with the cause of a
+//! [`KnownIssue`] is a finding instead.
 
 use std::collections::BTreeSet;
 
 use crate::history::{History, PutEnd, PutEntry, Versions};
+use crate::known::{Findings, KnownIssue};
 use dynamo_core::id::PutId;
 use dynamo_core::params::Reconciliation;
 
@@ -20,11 +22,12 @@ pub struct Promises {
     pub ordered: bool,
 }
 
-/// Runs all checks.
+/// Runs all checks, and returns the known issues that the history shows.
 ///
 /// # Errors
 /// The first broken invariant, with details.
-pub fn check(history: &History, promises: Promises) -> Result<(), String> {
+pub fn check(history: &History, promises: Promises) -> Result<Findings, String> {
+    let mut findings = Findings::new();
     check_ended(history)?;
     check_nothing_invented(history)?;
     check_refused_never_seen(history)?;
@@ -32,7 +35,7 @@ pub fn check(history: &History, promises: Promises) -> Result<(), String> {
     match promises.rule {
         Reconciliation::Siblings => {
             check_acknowledged_survive(history)?;
-            check_superseded_gone(history)?;
+            findings = check_superseded_gone(history)?;
             if promises.lossless {
                 check_shown_stay(history)?;
             }
@@ -40,11 +43,14 @@ pub fn check(history: &History, promises: Promises) -> Result<(), String> {
         Reconciliation::Lww => {
             check_last_write_survives(history, promises.lossless)?;
             if promises.ordered {
-                check_last_write_is_last(history)?;
+                findings = check_last_write_is_last(history)?;
             }
         }
     }
-    if promises.strict { check_strict_reads(history, promises.rule) } else { Ok(()) }
+    if promises.strict {
+        check_strict_reads(history, promises.rule)?;
+    }
+    Ok(findings)
 }
 
 /// Checks that every put has ended.
@@ -99,30 +105,33 @@ pub fn check_last_write_survives(history: &History, lossless: bool) -> Result<()
 }
 
 /// Checks the order of last-write-wins writes, whatever the clocks show. The remaining write must
-/// not have been acknowledged before another acknowledged write began. Excepted is a write of which
-/// a late attempt made a second version, and one that lost while its client asked a second time:
-/// the nodes cannot tell if the other one came before it or after.
+/// not have been acknowledged before another acknowledged write began.
 ///
 /// # Errors
 /// A write that lost against an earlier one.
-pub fn check_last_write_is_last(history: &History) -> Result<(), String> {
+pub fn check_last_write_is_last(history: &History) -> Result<Findings, String> {
+    let mut findings = Findings::new();
     for key in history.last.keys() {
         for winner in last(history, *key) {
-            let Some(won) = history.puts.get(&winner).filter(|put| put.minted == 1) else {
+            let Some(won) = history.puts.get(&winner).filter(|put| put.end == Some(PutEnd::Ok))
+            else {
                 continue;
             };
-            let is_later =
-                |put: &PutEntry| put.key == *key && won.ended < put.began && !put.repeated;
-            if won.end == Some(PutEnd::Ok)
-                && let Some((lost, _)) = history.promised().find(|(_, put)| is_later(put))
-            {
-                return Err(format!(
-                    "put {lost} of key {key} lost against {winner}, an earlier one"
-                ));
+            let is_later = |put: &PutEntry| put.key == *key && won.ended < put.began;
+            for (id, lost) in history.promised().filter(|(_, put)| is_later(put)) {
+                let what = format!("put {id} of key {key} lost against {winner}, an earlier one");
+                let issue = if won.attempts > 1 && won.minted > 1 {
+                    KnownIssue::RetryAppliedTwice
+                } else if lost.is_loss_hidden {
+                    KnownIssue::RetriedWriteLoses
+                } else {
+                    return Err(what);
+                };
+                findings.entry(issue).or_insert(what);
             }
         }
     }
-    Ok(())
+    Ok(findings)
 }
 
 /// Checks that every version that was read or kept was put to that key, with those bytes.
@@ -145,23 +154,25 @@ pub fn check_nothing_invented(history: &History) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that versions superseded by an acknowledged put are gone in the end. Excepted are puts of
-/// which a retry made a second version, if a process that remembered the put has ended.
+/// Checks that versions superseded by an acknowledged put are gone in the end.
 ///
 /// # Errors
 /// A version that came back.
-pub fn check_superseded_gone(history: &History) -> Result<(), String> {
+pub fn check_superseded_gone(history: &History) -> Result<Findings, String> {
+    let mut findings = Findings::new();
     for (id, put) in history.promised() {
-        let excepted =
-            |id: &PutId| history.puts.get(id).is_some_and(|put| put.minted > 1 && put.forgotten);
-        let kept = last(history, put.key);
-        if let Some(back) = kept.intersection(&put.seen).find(|id| !excepted(id)) {
-            return Err(format!(
-                "resurrected version: {back} is back, although put {id} superseded it"
-            ));
+        for back in last(history, put.key).intersection(&put.seen) {
+            let what =
+                format!("resurrected version: {back} is back, although put {id} superseded it");
+            // The first attempt of a delete may have found nothing, and so made no version.
+            let is_second = |back: &PutEntry| back.minted > 1 || back.last_minted > back.ended;
+            if !history.puts.get(back).is_some_and(|back| is_second(back) && back.forgotten) {
+                return Err(what);
+            }
+            findings.entry(KnownIssue::ReplacedValueReturns).or_insert(what);
         }
     }
-    Ok(())
+    Ok(findings)
 }
 
 /// Checks that a version shown by a read of all primaries stays until something supersedes it.

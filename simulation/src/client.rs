@@ -6,7 +6,6 @@ use std::time::Duration;
 use crate::config::Workload;
 use crate::history::{GetEntry, PutEnd, PutEntry};
 use crate::network::Answer;
-use crate::retrying::is_harmful_twice;
 use crate::router::Router;
 use crate::sizes::large;
 use crate::store::Key;
@@ -23,6 +22,7 @@ use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::expired::KEPT_BYTES_MAX;
 use dynamo_core::versions::clock::record::Content;
 use dynamo_core::versions::messages::coordinate::Condition;
+use dynamo_core::versions::repetition::WriteShape;
 use dynamo_core::versions::replica::PutCommand;
 
 /// A client's knowledge of one key.
@@ -81,7 +81,7 @@ impl Client {
     pub(super) fn repeats_harmfully(&self, put: PutId) -> bool {
         let resent = self.current.as_ref().filter(|current| current.is_resent);
         matches!(resent.map(|current| &current.task), Some(Task::Put(command, condition))
-            if command.put_id == put && is_harmful_twice(command, condition.as_ref()))
+            if command.put_id == put && WriteShape::of_command(command, condition.is_some()).is_harmful_twice())
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -259,10 +259,10 @@ impl World {
                 entry.end = Some(end);
                 entry.ended = now;
             }
-            if self.config.is_named(command.put_id) && end == PutEnd::Ok {
+            if self.config.is_sent_again(command.put_id) && end == PutEnd::Ok {
                 self.clients[client].to_resend.get_or_insert((current.key, current.task));
                 if self.rng.chance(1, 10) {
-                    self.stop_cleanly(0);
+                    self.restart_before_repetition();
                 }
             }
         }

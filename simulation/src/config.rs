@@ -78,6 +78,8 @@ pub struct SimConfig {
     pub loss: u64,
     /// Messages delivered twice, of 1,000.
     pub doubled: u64,
+    /// Requests whose connection breaks early, of 1,000. The sender then resends the request.
+    pub breaks: u64,
     /// Longest delay of a message in microseconds.
     pub delay_us: u64,
     /// Longest time of a flush in microseconds.
@@ -180,6 +182,7 @@ impl SimConfig {
             skew: rng.chance(1, 2),
             conditions: rng.chance(1, 2),
             sync_fails: one_of(&mut rng, &[0, 0, 20]),
+            breaks: one_of(&mut rng, &[0, 20, 200]),
             zones: 0,
             reap: None,
             expiry: false,
@@ -229,6 +232,7 @@ impl SimConfig {
             durability: Durability::Fsync,
             loss: 0,
             doubled: 0,
+            breaks: 0,
             restarts: false,
             crashes: false,
             freezes: false,

@@ -372,6 +372,9 @@ impl World {
         })?;
         if minted.replayed {
             self.covered("put replayed");
+            if !minted.is_current() {
+                self.note_hidden_loss(command.put_id);
+            }
             return Ok((minted, self.nodes[at].store.last_ticket()));
         }
         self.demand_once(key, command);
@@ -400,6 +403,7 @@ impl World {
         let stamp = minted.delta.sibling(&minted.dot).map(|sibling| sibling.stamp);
         let Some(entry) = self.history.puts.get_mut(&command.put_id) else { return };
         entry.minted += 1;
+        entry.last_minted = self.now;
         if let Some(stamp) = stamp {
             entry.stamps = (entry.stamps.0.min(stamp), entry.stamps.1.max(stamp));
         }

@@ -1,13 +1,16 @@
 //! The checks of a history with changes and touches, on the values that are left in the end.
 //!
 //! A write that was acknowledged from memory and lost with all its copies counts as unknown. The
-//! other exceptions are the fields of [`Edit`], and stand in docs/types.md, "Limits of the merge".
+//! fields of [`Edit`] record the causes of known issues, so that a violation can be given its name.
 
 use std::collections::BTreeSet;
 
+use crate::check::Promises;
 use crate::history::{History, PutEnd, PutEntry};
+use crate::known::{Findings, KnownIssue};
 use crate::store::Key;
 use dynamo_core::id::PutId;
+use dynamo_core::params::Reconciliation;
 
 /// All keys from this one on are sessions.
 pub(super) const FIRST_SESSION: Key = 3;
@@ -66,15 +69,18 @@ pub struct Edit {
     /// The shown writes with an attempt that this removal has not seen, and that the state cannot
     /// know as one.
     pub half_seen: BTreeSet<PutId>,
+    /// The shown writes that the only attempt of this removal has found at its coordinator.
+    pub found: BTreeSet<PutId>,
     /// True for a delete whose coordinator found no state.
     pub is_tombstone: bool,
 }
 
 impl Edit {
-    /// A write that has met no limit.
+    /// A write that has met the cause of no known issue.
     #[must_use]
     pub fn new(effect: Effect) -> Self {
-        Self { effect, recounts: 0, half_seen: BTreeSet::new(), is_tombstone: false }
+        let (half_seen, found) = (BTreeSet::new(), BTreeSet::new());
+        Self { effect, recounts: 0, half_seen, found, is_tombstone: false }
     }
 }
 
@@ -90,87 +96,132 @@ fn is_promised(put: &PutEntry) -> bool {
     put.end == Some(PutEnd::Ok) && !put.volatile
 }
 
-/// Runs all checks. `strict` says that every read finds the writes that were acknowledged before.
+/// Runs all checks, and returns the known issues that the history shows.
 ///
 /// # Errors
 /// The first broken promise, with details.
-pub fn check_edits(history: &History, strict: bool) -> Result<(), String> {
+pub fn check_edits(history: &History, promises: Promises) -> Result<Findings, String> {
+    let mut findings = Findings::new();
     for (key, value) in &history.values {
         let all = history.edits.iter().map(|(id, edit)| (*id, &history.puts[id], edit));
         let writes: Vec<Write<'_>> =
             all.filter(|(_, put, _)| put.key == *key && put.end != Some(PutEnd::Fail)).collect();
-        let outcome = match Role::of(*key) {
-            Role::Counter => check_count(&writes, value.as_deref()),
+        let violations = match Role::of(*key) {
+            Role::Counter => Vec::from_iter(check_count(&writes, value.as_deref())),
             role => {
                 let kept = names_in(value.as_deref());
-                check_removed_gone(&writes, &kept, role, strict)
-                    .and_then(|()| check_added_stay(&writes, &kept))
+                let gone =
+                    kept.iter().flat_map(|name| check_kept(&writes, &kept, *name, role, promises));
+                gone.chain(check_added_stay(&writes, &kept, role, promises.rule)).collect()
             }
         };
-        outcome.map_err(|what| format!("{what}; key {key} is {value:?}"))?;
+        for (issue, what) in violations {
+            let what = format!("{what}; key {key} is {value:?}");
+            let Some(issue) = issue else { return Err(what) };
+            findings.entry(issue).or_insert(what);
+        }
     }
-    Ok(())
+    Ok(findings)
 }
 
-fn check_count(writes: &[Write<'_>], value: Option<&str>) -> Result<(), String> {
-    let (mut least, mut most) = (0, 0);
+/// A broken promise, with the known issue that explains it.
+type Violation = (Option<KnownIssue>, String);
+
+fn check_count(writes: &[Write<'_>], value: Option<&str>) -> Option<Violation> {
+    let (mut least, mut most, mut recounted) = (0, 0, 0);
     for (_, put, edit) in writes {
         if let Effect::Increment(amount) = edit.effect {
             least += amount * u64::from(is_promised(put));
-            most += amount * (1 + edit.recounts);
+            most += amount;
+            recounted += amount * edit.recounts;
         }
     }
-    match value.unwrap_or("0").parse() {
-        Ok(count) if (least..=most).contains(&count) => Ok(()),
-        _ => Err(format!("wrong count: {least} to {most} are due")),
-    }
+    let issue = match value.unwrap_or("0").parse() {
+        Ok(count) if (least..=most).contains(&count) => return None,
+        Ok(count) if (most..=most + recounted).contains(&count) => {
+            Some(KnownIssue::IncrementCountsTwice)
+        }
+        _ => None,
+    };
+    Some((issue, format!("wrong count: {least} to {most} are due")))
 }
 
-fn check_removed_gone(
+/// Checks that a member or session that is left was written, counts once, and was not removed.
+fn check_kept(
+    writes: &[Write<'_>],
+    kept: &[PutId],
+    name: PutId,
+    role: Role,
+    promises: Promises,
+) -> Vec<Violation> {
+    if kept.iter().filter(|other| **other == name).count() > 1 {
+        return vec![(None, format!("counted twice: {}", name.0))];
+    }
+    let Some((_, made, _)) = writes.iter().find(|(id, ..)| *id == name) else {
+        return vec![(None, format!("invented value: {} was never written, or refused", name.0))];
+    };
+    let is_plain = made.body.is_some();
+    let of_removal = |(id, put, edit): &Write<'_>| {
+        let (Effect::Remove { shown, has_context } | Effect::Delete { shown, has_context }) =
+            &edit.effect
+        else {
+            return None;
+        };
+        if !is_promised(put) || !shown.contains(&name) {
+            return None;
+        }
+        let is_fresh = promises.strict && is_promised(made) && made.ended < put.began;
+        let has_seen = *has_context || is_fresh || edit.found.contains(&name);
+        let issue = match (has_seen, edit.half_seen.contains(&name), is_plain) {
+            // Without a context, a removal from a CRDT takes what its read finds.
+            (false, _, false) => return None,
+            (false, _, true) => Some(KnownIssue::LogoutMissesSession),
+            (true, true, true) => Some(KnownIssue::RetryAppliedTwice),
+            (true, true, false) => Some(KnownIssue::RemovedChangeReturns),
+            (true, false, false) if edit.is_tombstone => Some(KnownIssue::CheckoutLeavesCart),
+            (true, false, _) => None,
+        };
+        let what = if role == Role::Session { "deleted session" } else { "removed member" };
+        Some((issue, format!("{what} is back: {}, which put {id} took", name.0)))
+    };
+    writes.iter().filter_map(of_removal).collect()
+}
+
+fn check_added_stay(
     writes: &[Write<'_>],
     kept: &[PutId],
     role: Role,
-    strict: bool,
-) -> Result<(), String> {
-    for name in kept {
-        if kept.iter().filter(|other| *other == name).count() > 1 {
-            return Err(format!("counted twice: {}", name.0));
-        }
-        let Some((_, made, origin)) = writes.iter().find(|(id, ..)| id == name) else {
-            return Err(format!("invented value: {} was never written, or refused", name.0));
-        };
-        for (id, put, edit) in writes.iter().filter(|(_, put, _)| is_promised(put)) {
-            let (Effect::Remove { shown, has_context } | Effect::Delete { shown, has_context }) =
-                &edit.effect
-            else {
-                continue;
-            };
-            let must_see = *has_context || (strict && is_promised(made) && made.ended < put.began);
-            // A tombstone does not hold against a change of a state. Against a plain value it does.
-            let is_of_state = origin.effect == Effect::Add || made.body.is_none();
-            let is_exempt = edit.half_seen.contains(name) || (edit.is_tombstone && is_of_state);
-            if shown.contains(name) && must_see && !is_exempt {
-                let what = if role == Role::Session { "deleted session" } else { "removed member" };
-                return Err(format!("{what} is back: {}, which put {id} took", name.0));
-            }
-        }
-    }
-    Ok(())
-}
-
-fn check_added_stay(writes: &[Write<'_>], kept: &[PutId]) -> Result<(), String> {
-    for (name, add, _) in writes.iter().filter(|(.., edit)| edit.effect == Effect::Add) {
+    rule: Reconciliation,
+) -> Vec<Violation> {
+    // A remove from a set names its member. A drop takes all increments that it finds in its field.
+    let takes_all_found = |edit: &Edit| match edit.effect {
+        Effect::Delete { has_context, .. } => !has_context,
+        Effect::Remove { has_context, .. } => !has_context && role == Role::Cart,
+        _ => false,
+    };
+    let of_add = |(name, add, _): &Write<'_>| {
         let may_take = |(_, put, edit): &Write<'_>| match &edit.effect {
-            // An attempt without an answer may be applied at any later time.
-            Effect::Delete { has_context: false, .. } => {
-                put.ended > add.began || put.repeated || put.end == Some(PutEnd::Info)
-            }
+            // A write of unknown outcome may be applied at any later time.
+            _ if takes_all_found(edit) => put.ended > add.began || put.end == Some(PutEnd::Info),
             Effect::Remove { shown, .. } | Effect::Delete { shown, .. } => shown.contains(name),
             _ => false,
         };
-        if is_promised(add) && !kept.contains(name) && !writes.iter().any(may_take) {
-            return Err(format!("lost member: {}, which no removal has seen", name.0));
+        if !is_promised(add) || kept.contains(name) || writes.iter().any(may_take) {
+            return None;
         }
-    }
-    Ok(())
+        let is_applied_late = |(_, put, edit): &Write<'_>| {
+            takes_all_found(edit) && put.attempts > 1 && put.last_minted > add.began
+        };
+        let is_later_tombstone =
+            |(_, put, edit): &Write<'_>| edit.is_tombstone && put.stamps.1 >= add.stamps.0;
+        let issue = if writes.iter().any(is_applied_late) {
+            Some(KnownIssue::RetryAppliedTwice)
+        } else if rule == Reconciliation::Lww && writes.iter().any(is_later_tombstone) {
+            Some(KnownIssue::LwwCheckoutTakesUnseen)
+        } else {
+            None
+        };
+        Some((issue, format!("lost member: {}, which no removal has seen", name.0)))
+    };
+    writes.iter().filter(|(.., edit)| edit.effect == Effect::Add).filter_map(of_add).collect()
 }

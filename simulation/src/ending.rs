@@ -7,6 +7,7 @@ use crate::check::{Promises, check, check_ended};
 use crate::edit_check::check_edits;
 use crate::founding::{PARTITIONS, buckets};
 use crate::history::PutEnd;
+use crate::known::KnownIssue;
 use crate::ring_audit::agree;
 use crate::store::Key;
 use crate::world::{World, index_of};
@@ -53,18 +54,22 @@ impl World {
         }
         if self.violation.is_none() {
             self.note_volatile();
-            if self.config.edits() {
-                self.note_limits();
-                let checked = check_edits(&self.history, self.config.reads_its_writes());
-                return self.demand(check_ended(&self.history).and(checked));
-            }
             let promises = Promises {
                 rule: self.config.reconciliation,
                 lossless: !self.config.loses_data(),
                 strict: self.config.reads_its_writes(),
                 ordered: self.config.orders_its_writes(),
             };
-            self.violation = check(&self.history, promises).err();
+            let checked = if self.config.edits() {
+                self.note_causes();
+                check_ended(&self.history).and_then(|()| check_edits(&self.history, promises))
+            } else {
+                check(&self.history, promises)
+            };
+            match checked {
+                Ok(findings) => self.findings.extend(findings),
+                Err(what) => self.violate(what),
+            }
             self.check_watchers();
         }
     }
@@ -198,8 +203,7 @@ impl World {
         })
     }
 
-    /// Waits until all dead records are removed. Excepted are records of which a node has a copy
-    /// that it should not have.
+    /// Waits until all dead records are removed.
     fn reap(&mut self) {
         if self.config.reap.is_none() {
             return;
@@ -208,17 +212,25 @@ impl World {
         let end = began.plus(REAP_MAX);
         while self.violation.is_none() {
             if self.now >= look {
-                let left =
-                    |key: &Key| self.is_dead(*key, began) && self.copies_elsewhere(*key) == 0;
-                let Some(key) = (0..self.config.keys).find(left) else { return };
-                if self.now > end {
-                    self.violate(format!("dead record: key {key} is dead, and is not removed"));
+                let left: Vec<Key> =
+                    (0..self.config.keys).filter(|key| self.is_dead(*key, began)).collect();
+                if left.is_empty() || self.now > end {
+                    return left.into_iter().for_each(|key| self.report_unreaped(key));
                 }
                 look = self.now.plus(LOOK);
             }
             if !self.step() {
                 self.violate("nothing happens any more".to_owned());
             }
+        }
+    }
+
+    fn report_unreaped(&mut self, key: Key) {
+        let what = format!("dead record: key {key} is dead, and is not removed");
+        if self.copies_elsewhere(key) > 0 {
+            self.findings.entry(KnownIssue::StrayCopyKeepsTombstone).or_insert(what);
+        } else {
+            self.violate(what);
         }
     }
 

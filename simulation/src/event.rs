@@ -3,7 +3,7 @@
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::faults::Fault;
-use crate::network::{Body, Endpoint, Message};
+use crate::network::{Body, Endpoint, Message, Request};
 use crate::store::Ticket;
 use dynamo_core::membership::gossip::RoundId;
 use dynamo_core::time::Mono;
@@ -14,6 +14,7 @@ pub(super) enum Event {
     Deliver { to: Endpoint, message: Message },
     Flushed { node: usize, generation: u64, ticket: Ticket },
     CallTimeout { node: usize, generation: u64, call: u64 },
+    CallBroken { node: usize, generation: u64, call: u64, request: Box<Request> },
     GetTimer { node: usize, generation: u64, op: u64, at: Mono },
     PutTimer { node: usize, generation: u64, op: u64, at: Mono },
     CatchUpTimer { node: usize, generation: u64, op: u64 },
@@ -37,6 +38,7 @@ impl Event {
         match self {
             Self::Flushed { node, generation, .. }
             | Self::CallTimeout { node, generation, .. }
+            | Self::CallBroken { node, generation, .. }
             | Self::GetTimer { node, generation, .. }
             | Self::PutTimer { node, generation, .. }
             | Self::CatchUpTimer { node, generation, .. }
@@ -73,6 +75,7 @@ impl Event {
             }
             Self::Flushed { node, ticket, .. } => (6, *node as u64, *ticket),
             Self::CallTimeout { node, call, .. } => (7, *node as u64, *call),
+            Self::CallBroken { node, call, .. } => (25, *node as u64, *call),
             Self::GetTimer { node, op, .. } => (8, *node as u64, *op),
             Self::PutTimer { node, op, .. } => (9, *node as u64, *op),
             Self::CatchUpTimer { node, op, .. } => (19, *node as u64, *op),

@@ -5,7 +5,7 @@ use crate::audit::Audit;
 use crate::founding::object;
 use crate::mutant::Mutant;
 use crate::network::Request;
-use crate::node::{Delivery, HintDelivery, Purpose};
+use crate::node::{Delivery, HintDelivery, Node, Purpose};
 use crate::store::Key;
 use crate::world::{World, index_of};
 use dynamo_core::entropy::Entropy;
@@ -14,6 +14,7 @@ use dynamo_core::membership::member::MemberStatus;
 use dynamo_core::params::Durability;
 use dynamo_core::repair::handoff::{BatchEnd, HintWork, may_delete};
 use dynamo_core::versions::clock::digest::RecordDigest;
+use dynamo_core::versions::clock::record::Record;
 
 /// Hints of one delivery.
 const HINT_BATCH: usize = 4;
@@ -127,6 +128,21 @@ impl World {
         if same && !owed && !node.accepts(key) {
             self.covered("record kept for a hint alone cleared away");
             self.remove_record(at, key);
+        }
+    }
+
+    /// Notes that node `at` removes its record of `key`, after the owners in its own ring have
+    /// stored it. The node may have acknowledged a hint whose sender has another ring, and still waits
+    /// for other receivers. That hint was delivered, although the record is gone when the hint is.
+    pub(super) fn note_passed_on(&mut self, at: usize, key: Key, record: &Record) {
+        let id = self.nodes[at].id;
+        for Node { deliveries, store, .. } in &mut self.nodes {
+            for (owed, delivery) in deliveries {
+                let Some(out) = delivery.get_mut(&key) else { continue };
+                if store.hinted(*owed, key).is_some_and(|hint| record.contains(&hint)) {
+                    out.to.retain(|receiver| *receiver != id);
+                }
+            }
         }
     }
 

@@ -39,8 +39,13 @@ pub struct PutEntry {
     /// True if a process that remembered it has ended. If another coordinator made a version of it,
     /// that version may stand beside the one that superseded the first.
     pub forgotten: bool,
-    /// True if its client asked a second coordinator.
-    pub repeated: bool,
+    /// Number of its attempts that have reached a coordinator, including resent messages.
+    pub attempts: u32,
+    /// True if a node knew its version as superseded before it ended, and could not tell if an
+    /// earlier write had won: the node got that from another node's record, or has restarted since.
+    pub is_loss_hidden: bool,
+    /// Time when a coordinator last made a version of it.
+    pub last_minted: Mono,
     /// The earliest and the latest stamp that a coordinator gave it.
     pub stamps: (Hlc, Hlc),
     /// True if it was acknowledged from memory and every copy was lost before a flush. A buffered
@@ -66,7 +71,9 @@ impl PutEntry {
             expires: false,
             minted: 0,
             forgotten: false,
-            repeated: false,
+            attempts: 0,
+            is_loss_hidden: false,
+            last_minted: Mono(0),
             stamps: (Hlc(u64::MAX), Hlc::default()),
             volatile: false,
             end: None,

@@ -33,6 +33,26 @@ macro_rules! known_issues {
 known_issues! {
     /// A last-write-wins write is acknowledged, and an earlier write stays.
     RetriedWriteLoses = "retried-write-loses",
+    /// A second attempt of a write replaces or deletes a later write.
+    RetryAppliedTwice = "retry-applied-twice",
+    /// The second version of a retried put outlives the write that replaced the put.
+    ReplacedValueReturns = "replaced-value-returns",
+    /// An increment that two coordinators took counts twice.
+    IncrementCountsTwice = "increment-counts-twice",
+    /// The second attempt of a change outlives the removal that saw the change.
+    RemovedChangeReturns = "removed-change-returns",
+    /// A delete or drop leaves increments that it has seen.
+    ResetOfBusyCounter = "reset-of-busy-counter",
+    /// A delete at a coordinator without the CRDT leaves all of its content.
+    CheckoutLeavesCart = "checkout-leaves-cart",
+    /// In a last-write-wins bucket, such a delete removes changes that it has not seen.
+    LwwCheckoutTakesUnseen = "lww-checkout-takes-unseen",
+    /// A last-write-wins delete without a context leaves a value that its read has missed.
+    LogoutMissesSession = "logout-misses-session",
+    /// A last-write-wins put that has not seen a delete restores the value.
+    SaveUndoesLogout = "save-undoes-logout",
+    /// A copy on a node that is no owner stays, and keeps the owners from removing a dead record.
+    StrayCopyKeepsTombstone = "stray-copy-keeps-tombstone",
 }
 
 /// The known issues that a run has shown, each with the details of its first violation.

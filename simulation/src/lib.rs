@@ -8,6 +8,7 @@
 //! [`HintSchedule`](dynamo_core::repair::handoff::HintSchedule)). Only the shell is simulated:
 //!
 //! - messages are delayed, lost, doubled or cut off in one direction;
+//! - connections break, and their requests are resent;
 //! - disks lose data that was not flushed;
 //! - processes crash, freeze and come back;
 //! - clocks disagree.
@@ -45,9 +46,21 @@
 //! round after round. So in the end all replicas are equal without any client, and then nothing
 //! moves any more. The tree of each store matches its records at any time.
 //!
-//! A read with a sloppy quorum may miss an acknowledged write, even one of the reader's own. It may
-//! even report the key as absent, as long as a replica that answers lacks the write. The simulation
-//! counts such reads. It demands fresh reads only if they are promised:
+//! # What is a violation
+//!
+//! The checks allow what Dynamo's model allows, and nothing else:
+//!
+//! - a read with a sloppy quorum is stale, and so is the read of a CRDT removal without a context;
+//! - concurrent writes become siblings, or are ordered by timestamp if their quorums do not overlap;
+//! - a write of unknown outcome appears at any later time, or never;
+//! - a write is lost with all of its copies, as when a buffered write meets a power loss.
+//!
+//! Lost acknowledged data, a false success or refusal, an undone delete or removal, and a double count
+//! are violations, whatever the manual says. A violation fails the run, unless the run has recorded
+//! the cause of a [`known::KnownIssue`] for it. It is then reported in [`SimReport::findings`].
+//!
+//! The simulation counts stale reads, including those that miss the reader's own write or report a
+//! key as absent. It demands fresh reads where they are promised:
 //!
 //! - no key is absent once every node that must answer for it has it on its disk;
 //! - no key is deleted if each of these nodes has a value that the delete has not seen;
@@ -118,6 +131,8 @@ pub use sizes::LARGE_MUST_COVER;
 pub struct SimReport {
     /// The first broken invariant, with details; `None` for a good run.
     pub violation: Option<String>,
+    /// The violations that known issues explain.
+    pub findings: known::Findings,
     /// Number of times that each required behaviour was reached.
     pub coverage: BTreeMap<&'static str, u64>,
     /// Hash over every event in order.
@@ -191,7 +206,10 @@ pub const MUST_COVER: &[&str] = &[
     "refusal beside an attempt that may be applied",
     "refusal waited for another attempt",
     "request out of time",
+    "request to a coordinator resent",
+    "request to a replica resent",
     "request while views differ",
+    "resent request refused",
     "retry made a second version",
     "ring changed",
     "router and coordinator see different rings",

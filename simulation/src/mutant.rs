@@ -61,6 +61,10 @@ pub enum Mutant {
     ReapWithoutEvidence,
     /// A router believes a refusal although another attempt may have been applied.
     RefusalForgetsAttempts,
+    /// A router believes the refusal of a resent message, although the first copy may be applied.
+    RefusalForgetsFirstCopy,
+    /// A replica reports only to the first copy of a merge that its version has lost.
+    LossReportedOnce,
     /// A last-write-wins put is acknowledged although replicas keep a later version that its
     /// coordinator did not know.
     LostLastWriteAcknowledged,
@@ -92,7 +96,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 40] = [
+    pub const ALL: [Self; 42] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
@@ -120,6 +124,8 @@ impl Mutant {
         Self::RecordBytesUnbounded,
         Self::ReapWithoutEvidence,
         Self::RefusalForgetsAttempts,
+        Self::RefusalForgetsFirstCopy,
+        Self::LossReportedOnce,
         Self::LostLastWriteAcknowledged,
         Self::OwnClockOnly,
         Self::CacheTrustedAfterFailedSync,
@@ -154,6 +160,10 @@ impl Mutant {
             | Self::ReadersAloneConfirm => SimConfig::copies(seed),
             Self::ReapWithoutEvidence | Self::ShedsByOwnClock => SimConfig::reaping(seed),
             Self::LostLastWriteAcknowledged => SimConfig::last_write(seed),
+            Self::LossReportedOnce => {
+                SimConfig { breaks: 900, keys: 24, ..SimConfig::last_write(seed) }
+            }
+            Self::RefusalForgetsFirstCopy => SimConfig { breaks: 500, ..SimConfig::of(seed) },
             Self::OwnClockOnly => SimConfig { skew: true, ..SimConfig::reaping(seed) },
             Self::CacheTrustedAfterFailedSync => {
                 SimConfig { sync_fails: 100, ..SimConfig::harsh(seed).settled() }

@@ -141,6 +141,10 @@ pub(super) enum ClientOp {
         condition: Option<Condition>,
         ring: RingVersion,
         attempt: Attempt,
+        /// The time that the line of the operation states. It is the same in a resent message.
+        timeout_ms: u64,
+        /// The time that the head of the message states.
+        left_ms: u64,
     },
 }
 

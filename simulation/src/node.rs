@@ -25,6 +25,7 @@ use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::dedup_cache::DedupCache;
+use dynamo_core::versions::lost_writes::LostWrites;
 use dynamo_core::versions::replica::{Minted, PutCommand};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -134,6 +135,7 @@ pub(super) enum AfterCommit {
 #[derive(Debug)]
 pub(super) struct HintDelivery {
     pub(super) sent: RecordDigest,
+    /// The receivers that must have the record when the hint is dropped.
     pub(super) to: Vec<NodeId>,
     /// Number of receivers that have not answered yet.
     pub(super) open: usize,
@@ -178,6 +180,7 @@ pub(super) struct Node {
     /// Clients that wait for a change.
     pub(super) watches: BTreeMap<Requester, Watch>,
     pub(super) memory: DedupCache,
+    pub(super) lost_writes: LostWrites,
     /// Acknowledged hints: target, key and digest.
     pub(super) taken: BTreeSet<(NodeId, Key, RecordDigest)>,
     pub(super) clock: HostClock,
@@ -213,6 +216,7 @@ impl Node {
             catch_ups: BTreeMap::new(),
             watches: BTreeMap::new(),
             memory: DedupCache::default(),
+            lost_writes: LostWrites::default(),
             taken: BTreeSet::new(),
             clock,
         }
@@ -234,6 +238,7 @@ impl Node {
         self.writes.clear();
         self.catch_ups.clear();
         self.watches.clear();
+        self.lost_writes = LostWrites::default();
         self.agent.stop();
         self.restart_worker();
     }

@@ -7,6 +7,7 @@ use crate::network::{Answer, Body, Endpoint, Reply, Request};
 use crate::node::{Call, Purpose, Requester};
 use crate::work::WorkAnswer;
 use crate::world::{Event, World, id_of, index_of};
+use dynamo_core::entropy::Entropy;
 use dynamo_core::id::NodeId;
 use dynamo_core::requests::failure_detector::{FailureKind, PeerChange};
 use dynamo_core::requests::quorum::{GetEvent, PutEvent, ReplicaFailure};
@@ -32,9 +33,33 @@ impl World {
         let to = index_of(to);
         let sent = self.now;
         self.nodes[at].calls.insert(call, Call { to, sent, purpose });
-        self.send(at, to, Body::Request { call, request });
         let generation = self.nodes[at].generation;
+        let is_for_replica =
+            matches!(request, Request::Read { .. } | Request::FindPut { .. } | Request::Merge(_));
+        if is_for_replica && let Some(pause) = self.connection_breaks() {
+            let request = Box::new(request.clone());
+            self.after(pause, Event::CallBroken { node: at, generation, call, request });
+        }
+        self.send(at, to, Body::Request { call, request });
         self.after(CALL_TIMEOUT, Event::CallTimeout { node: at, generation, call });
+    }
+
+    /// The time after which the connection of a new request breaks, if it does.
+    pub(super) fn connection_breaks(&mut self) -> Option<Duration> {
+        let breaks = !self.healed && self.rng.chance(self.config.breaks, 1_000);
+        let round_trip = 2 * self.config.delay_us + self.config.flush_us;
+        breaks.then(|| Duration::from_micros(self.rng.below(round_trip)))
+    }
+
+    /// Sends a call once more, as the peer client does if its connection breaks. The first copy may
+    /// still arrive, but its reply is lost.
+    pub(super) fn resend_call(&mut self, at: usize, first: u64, request: Request) {
+        let Some(open) = self.nodes[at].calls.remove(&first) else { return };
+        self.covered("request to a replica resent");
+        let (call, generation) = (self.number(), self.nodes[at].generation);
+        self.send(at, open.to, Body::Request { call, request });
+        self.at(open.sent.plus(CALL_TIMEOUT), Event::CallTimeout { node: at, generation, call });
+        self.nodes[at].calls.insert(call, open);
     }
 
     pub(super) fn reply(&mut self, at: usize, to: Endpoint, call: u64, reply: Reply) {

@@ -91,7 +91,24 @@ impl World {
         for put in forgotten.puts() {
             if let Some(entry) = self.history.puts.get_mut(&put) {
                 entry.forgotten = true;
+                entry.is_loss_hidden |= entry.end.is_none();
             }
+        }
+    }
+
+    /// Notes the running puts of which a merge tells a replica only that they are superseded.
+    pub(super) fn note_hidden_losses(&mut self, key: Key, local: &Record, incoming: &Record) {
+        if !self.config.orders_its_writes() {
+            return;
+        }
+        for put in self.audit.puts_superseded_unseen(key, local, incoming) {
+            self.note_hidden_loss(put);
+        }
+    }
+
+    pub(super) fn note_hidden_loss(&mut self, put: PutId) {
+        if let Some(entry) = self.history.puts.get_mut(&put) {
+            entry.is_loss_hidden |= entry.end.is_none();
         }
     }
 

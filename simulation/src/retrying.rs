@@ -1,5 +1,6 @@
 //! Clients that send an acknowledged write again, as if its answer was lost, and delete without a
-//! context. One node restarts in between. Nothing else fails, so some replica remembers each write.
+//! context. One node restarts in between, so that some replica remembers each write. In every fifth
+//! run all nodes restart, and forget it. Nothing else fails.
 //!
 //! Two rules must hold: a write that is harmful twice is applied once, and a delete without a
 //! context finds every value that was acknowledged before it began.
@@ -7,14 +8,15 @@
 use crate::config::{SimConfig, Workload};
 use crate::founding::object;
 use crate::history::PutEnd;
+use crate::known::KnownIssue;
+use crate::node::Node;
 use crate::store::Key;
 use crate::world::World;
 use dynamo_core::id::PutId;
 use dynamo_core::params::{Durability, Reconciliation};
-use dynamo_core::versions::clock::record::{Content, Record};
+use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::dedup_cache::AppliedPut;
-use dynamo_core::versions::messages::coordinate::Condition;
-use dynamo_core::versions::repetition::{WriteShape, is_applied};
+use dynamo_core::versions::repetition::is_applied;
 use dynamo_core::versions::replica::PutCommand;
 
 /// Behaviours that the runs of [`SimConfig::retrying`] must reach.
@@ -53,22 +55,19 @@ impl SimConfig {
         }
     }
 
-    /// True if the client has named this write, and so may send it again.
+    fn restarts_all(&self) -> bool {
+        self.seed % 5 == 4
+    }
+
+    /// True if the client has sent an idempotency key with this write.
     pub(super) fn is_named(&self, put: PutId) -> bool {
+        self.is_sent_again(put) || (self.edits() && put.0.is_multiple_of(4))
+    }
+
+    /// True if the client may send this write again after it was acknowledged.
+    pub(super) fn is_sent_again(&self, put: PutId) -> bool {
         self.workload == Workload::Retrying && !put.0.is_multiple_of(3)
     }
-}
-
-/// True for a delete without a context.
-fn is_blind_delete(command: &PutCommand) -> bool {
-    command.content == Content::Tombstone && command.context.is_none()
-}
-
-/// True if a second application of this write would do harm.
-pub(super) fn is_harmful_twice(command: &PutCommand, condition: Option<&Condition>) -> bool {
-    let (reconciliation, has_condition) = (command.reconciliation, condition.is_some());
-    WriteShape { reconciliation, is_blind_delete: is_blind_delete(command), has_condition }
-        .is_harmful_twice()
 }
 
 impl World {
@@ -119,7 +118,19 @@ impl World {
         let id = command.put_id;
         let is_done = self.history.puts.get(&id).is_some_and(|put| put.end == Some(PutEnd::Ok));
         if is_done && self.clients.iter().any(|client| client.repeats_harmfully(id)) {
-            self.violate(format!("applied twice: put {id} of key {key} made another version"));
+            let what = format!("applied twice: put {id} of key {key} made another version");
+            let remembers = |node: &Node| node.memory.puts().any(|put| put == id);
+            if self.config.restarts_all() && !self.nodes.iter().any(remembers) {
+                self.findings.entry(KnownIssue::RetryAppliedTwice).or_insert(what);
+            } else {
+                self.violate(what);
+            }
         }
+    }
+
+    /// Restarts nodes between a write and its repetition.
+    pub(super) fn restart_before_repetition(&mut self) {
+        let count = if self.config.restarts_all() { self.nodes.len() } else { 1 };
+        (0..count).for_each(|node| self.stop_cleanly(node));
     }
 }

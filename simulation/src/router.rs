@@ -1,7 +1,8 @@
 //! The router of a simulated client: it performs the effects of the core's [`Race`].
 //!
 //! What it believes of the coordinators is drawn anew for each event, as no opinion may break a
-//! promise. Attempts that it drops go on at their coordinators.
+//! promise. Attempts that it drops go on at their coordinators. If the connection of an attempt
+//! breaks, the router may resend the message once, as the peer client does.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +12,6 @@ use crate::client::Task;
 use crate::founding::object;
 use crate::mutant::Mutant;
 use crate::network::{Answer, Body, ClientOp, Message};
-use crate::retrying::is_harmful_twice;
 use crate::store::Key;
 use crate::world::{Event, World, index_of};
 use dynamo_core::entropy::Entropy;
@@ -27,6 +27,10 @@ use dynamo_core::requests::write::Attempt;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::clock::record::Content;
+use dynamo_core::versions::messages::coordinate::Condition;
+use dynamo_core::versions::messages::operations::Deadlines;
+use dynamo_core::versions::repetition::WriteShape;
+use dynamo_core::versions::replica::PutCommand;
 
 /// Time after which the connection of an attempt without an answer breaks.
 const ATTEMPT: Duration = Duration::from_millis(700);
@@ -57,11 +61,20 @@ struct Forward {
     key: Key,
     task: Task,
     began: WallMs,
-    /// The coordinators of the attempts that have not ended, by the numbers of their messages.
-    running: BTreeMap<u64, NodeId>,
+    deadline: Mono,
+    /// The attempts that have not ended, by the numbers of their messages.
+    running: BTreeMap<u64, Running>,
     timer: Option<Mono>,
     /// The last answer of a coordinator.
     answer: Option<Answer>,
+}
+
+/// An attempt that has not ended.
+#[derive(Debug)]
+struct Running {
+    node: NodeId,
+    ask: ClientOp,
+    is_resent: bool,
 }
 
 /// What a router believes at one moment.
@@ -116,7 +129,8 @@ impl World {
         let opinion = Opinion::drawn(&mut self.rng);
         let (race, effects) = Race::start(kind_of(&task), order, deadline, &opinion, self.now);
         let (began, running) = (self.wall(self.clients[client].router.host), BTreeMap::new());
-        let forward = Forward { race, key, task, began, running, timer: None, answer: None };
+        let forward =
+            Forward { race, key, task, began, deadline, running, timer: None, answer: None };
         self.drive_race(client, forward, effects);
     }
 
@@ -129,16 +143,30 @@ impl World {
 
     pub(super) fn attempt_lost(&mut self, client: usize, request: u64) {
         let Some(forward) = &mut self.clients[client].router.forward else { return };
-        if let Some(node) = forward.running.remove(&request) {
-            self.race_event(client, RaceEvent::Ended { node, end: AttemptEnd::Lost });
+        let Some(Running { node, mut ask, is_resent }) = forward.running.remove(&request) else {
+            return;
+        };
+        // Only a message on a connection that was used before is resent.
+        if is_resent || self.config.breaks == 0 || self.rng.chance(1, 4) {
+            let end = AttemptEnd::Lost;
+            return self.race_event(client, RaceEvent::Ended { node, end, is_resent });
         }
+        if let ClientOp::Put { left_ms, .. } = &mut ask {
+            *left_ms = Deadlines::stated_ms(forward.deadline, self.now);
+        }
+        self.covered("request to a coordinator resent");
+        let Some(mut forward) = self.clients[client].router.forward.take() else { return };
+        self.send_attempt(client, &mut forward, Running { node, ask, is_resent: true });
+        self.clients[client].router.forward = Some(forward);
     }
 
     pub(super) fn router_receives(&mut self, client: usize, message: Message) {
         let Body::Answer { request, answer } = message.body else { return };
         let ring = self.clients[client].router.version();
         let Some(forward) = &mut self.clients[client].router.forward else { return };
-        let Some(node) = forward.running.remove(&request) else { return };
+        let Some(Running { node, is_resent, .. }) = forward.running.remove(&request) else {
+            return;
+        };
         let end = match answer {
             Answer::Got { .. } | Answer::Stored { .. } => AttemptEnd::Answered,
             Answer::NotOwner(theirs) => AttemptEnd::NotOwner { has_other_ring: theirs != ring },
@@ -149,7 +177,11 @@ impl World {
         forward.answer = Some(answer);
         let is_final = matches!(end, AttemptEnd::Refused { .. });
         self.note(|| format!("client {client} from node {}: {end:?}", index_of(node)));
-        self.race_event(client, RaceEvent::Ended { node, end });
+        if is_resent && is_final {
+            self.covered("resent request refused");
+        }
+        let is_resent = is_resent && !self.config.is(Mutant::RefusalForgetsFirstCopy);
+        self.race_event(client, RaceEvent::Ended { node, end, is_resent });
         if is_final && self.clients[client].router.forward.is_some() {
             self.covered("refusal waited for another attempt");
         }
@@ -224,24 +256,45 @@ impl World {
         let ask = match forward.task.clone() {
             Task::Get => ClientOp::Get { key },
             Task::Put(command, condition) => {
-                // The router cannot tell the first attempt of a named write.
-                let asks_first = self.config.is_named(command.put_id)
-                    && is_harmful_twice(&command, condition.as_ref())
-                    && !self.config.is(Mutant::RetryAsksNobody);
-                let is_repeated = is_repeated || asks_first;
-                let attempt = Attempt { is_repeated, is_named: false, sent: Some(forward.began) };
-                if let Some(entry) = self.history.puts.get_mut(&command.put_id) {
-                    entry.repeated = is_repeated;
-                }
+                let attempt = Attempt {
+                    sent: Some(forward.began),
+                    ..self.attempt_of(&command, condition.as_ref(), is_repeated)
+                };
                 let ring = self.clients[client].router.version();
-                ClientOp::Put { key, command, condition, ring, attempt }
+                let timeout_ms = Deadlines::stated_ms(forward.deadline, self.now);
+                let left_ms = timeout_ms;
+                ClientOp::Put { key, command, condition, ring, attempt, timeout_ms, left_ms }
             }
         };
-        let (request, to) = (self.number(), index_of(node));
-        forward.running.insert(request, node);
+        self.send_attempt(client, forward, Running { node, ask, is_resent: false });
+    }
+
+    /// What the message of a write says about other attempts. Only a change or touch has `is_named`.
+    fn attempt_of(
+        &self,
+        command: &PutCommand,
+        condition: Option<&Condition>,
+        is_repeated: bool,
+    ) -> Attempt {
+        let is_named =
+            self.config.is_named(command.put_id) && !self.config.is(Mutant::RetryAsksNobody);
+        if command.edit.is_some() {
+            return Attempt { is_repeated, is_named, sent: None };
+        }
+        let shape = WriteShape::of_command(command, condition.is_some());
+        Attempt {
+            is_repeated: is_repeated || shape.is_sent_as_repeated(is_named),
+            ..Attempt::default()
+        }
+    }
+
+    fn send_attempt(&mut self, client: usize, forward: &mut Forward, running: Running) {
+        let (request, to, ask) = (self.number(), index_of(running.node), running.ask.clone());
+        forward.running.insert(request, running);
         self.note(|| format!("client {client} to node {to}: {ask:?}"));
         self.send(self.nodes.len() + client, to, Body::ClientOp { request, ask });
-        self.after(ATTEMPT, Event::AttemptLost { client, request });
+        let lasts = self.connection_breaks().unwrap_or(ATTEMPT);
+        self.after(lasts, Event::AttemptLost { client, request });
     }
 
     /// Takes over the ring of the host's agent.

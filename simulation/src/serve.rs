@@ -24,6 +24,7 @@ use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::clock::record::{Content, Record, Sibling};
+use dynamo_core::versions::messages::operations::Deadlines;
 use dynamo_core::versions::replica::{merge_in, reconciled};
 
 /// Longest time that a buffered write stays in memory.
@@ -162,10 +163,21 @@ impl World {
         match ask {
             ClientOp::Get { key } => self.start_get(at, asker, key, deadline, None),
             ClientOp::Watch { key, seen } => self.begin_watch(at, asker, key, seen),
-            ClientOp::Put { key, command, condition, ring: theirs, attempt } => {
+            ClientOp::Put {
+                key,
+                command,
+                condition,
+                ring: theirs,
+                attempt,
+                timeout_ms,
+                left_ms,
+            } => {
                 if theirs != ring {
                     self.covered("router and coordinator see different rings");
                 }
+                let of_message = self.now.plus(Duration::from_millis(left_ms));
+                let deadlines = Deadlines::new([timeout_ms], self.now, Some(of_message));
+                let deadline = deadlines.of(Some(timeout_ms)).unwrap_or(deadline);
                 let terms = Terms { key, asker, stand_in: theirs == ring, deadline };
                 self.start_write(at, terms, write_of(command, condition, attempt));
             }
@@ -221,7 +233,10 @@ impl World {
         let puts = node.memory.of(object(key).position());
         let rule = self.config.reconciliation;
         let merged = merge_in(&local, incoming, node.actor.id(), rule, puts);
-        let later = merged.later;
+        let (position, now) = (object(key).position(), self.now);
+        let reported = self.nodes[at].lost_writes.report(position, &local, incoming, &merged, now);
+        let later = if self.config.is(Mutant::LossReportedOnce) { merged.later } else { reported };
+        self.note_hidden_losses(key, &local, incoming);
         self.remember(at, key, incoming, &[]);
         if let Some(seen) = merged.lost_epoch {
             self.end_epoch(at, seen, "epoch ended: a merge shows a lost dot");

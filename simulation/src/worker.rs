@@ -334,6 +334,7 @@ impl World {
             self.end_epoch(at, 0, "epoch ended: a record that it wrote is removed");
         }
         self.note(|| format!("node {at} key {key}: removed"));
+        self.note_passed_on(at, key, &record);
         let is_heard = !self.config.is(Mutant::TreeForgetsRemoval);
         let ticket = self.nodes[at].store.remove(key, is_heard);
         self.flush_soon(at, ticket, Durability::Fsync);

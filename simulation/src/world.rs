@@ -14,6 +14,7 @@ use crate::editing::Version;
 pub(super) use crate::event::Event;
 use crate::founding::{Founding, first_store};
 use crate::history::History;
+use crate::known::Findings;
 use crate::listing::Lister;
 use crate::network::{Body, Endpoint, Message, Network};
 use crate::node::{Node, ProcessState};
@@ -63,6 +64,7 @@ pub(super) struct World {
     pub(super) cart: Cart,
     pub(super) coverage: BTreeMap<&'static str, u64>,
     pub(super) violation: Option<String>,
+    pub(super) findings: Findings,
     log: Vec<String>,
     /// True after the last fault and the last request.
     pub(super) healed: bool,
@@ -117,6 +119,7 @@ impl World {
             cart: Cart::default(),
             coverage: BTreeMap::new(),
             violation: None,
+            findings: Findings::new(),
             log: Vec::new(),
             healed: false,
             agreed_at: None,
@@ -138,6 +141,7 @@ impl World {
         self.conclude();
         SimReport {
             violation: self.violation,
+            findings: self.findings,
             coverage: self.coverage,
             trace: self.trace,
             events: self.events,
@@ -211,6 +215,7 @@ impl World {
             Event::Deliver { to, message } => self.node_receives(to, message),
             Event::Flushed { node, ticket, .. } => self.flushed(node, ticket),
             Event::CallTimeout { node, call, .. } => self.call_timed_out(node, call),
+            Event::CallBroken { node, call, request, .. } => self.resend_call(node, call, *request),
             Event::GetTimer { node, op, at, .. } => self.get_timer(node, op, at),
             Event::PutTimer { node, op, at, .. } => self.put_timer(node, op, at),
             Event::CatchUpTimer { node, op, .. } => self.continue_catch_up(node, op),

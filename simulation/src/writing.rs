@@ -107,6 +107,9 @@ impl World {
             deadline,
         };
         let (put, has_condition) = (write.id, write.condition.is_some());
+        if let Some(entry) = self.history.puts.get_mut(&put) {
+            entry.attempts += 1;
+        }
         let is_blind_delete = write.action == Action::Delete && write.context.is_none();
         let (id, now) = (self.number(), self.now_at(at));
         let (op, effect) = WriteOp::start(write, plan, &mut Own { world: self, at, key }, now);

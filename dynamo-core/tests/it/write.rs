@@ -19,7 +19,9 @@ use dynamo_core::versions::actor::Actor;
 use dynamo_core::versions::clock::record::{Record, Value};
 use dynamo_core::versions::dedup_cache::DedupCache;
 use dynamo_core::versions::messages::coordinate::Condition;
-use dynamo_core::versions::replica::{Minted, PutRefusal, coordinate_put};
+use dynamo_core::versions::replica::{
+    Minted, PutRefusal, coordinate_put, coordinate_put_in, merge,
+};
 use dynamo_core::versions::state::EditRefusal;
 use dynamo_core::versions::state::change::Change;
 use simulation::values::{context_of, node, put};
@@ -262,4 +264,17 @@ fn a_condition_that_fails_for_siblings_is_checked_twice() {
 fn a_node_that_gives_up_the_partition_begins_nothing() {
     let own = Own { gives_up: true, ..Own::default() };
     Run::start_at(write(Action::Delete), Siblings, 2, own).is("NotOwner");
+}
+
+/// An expected failure, see docs/known-issues.md. The session is on replicas that the read has missed.
+#[test]
+#[should_panic(expected = "logout-misses-session")]
+fn a_last_write_delete_that_finds_nothing_leaves_a_tombstone() {
+    let Run { effect, own, .. } =
+        Run::start(write(Action::Delete), Lww).then("read 2", read(Record::default()));
+    let WriteEffect::Put(command) = effect else { panic!("a put follows the read") };
+    let (mut actor, puts) = (Actor::restarted(node(9), 0), own.cache.of(KeyHash(1)));
+    let deleted = coordinate_put_in(&own.record, &command, &mut actor, puts, WALL);
+    let merged = merge(&minted(1).record, &deleted.expect("a delete").delta, node(1), Lww);
+    assert!(merged.record.is_deleted(WALL), "logout-misses-session");
 }

@@ -2,11 +2,11 @@
 //!
 //! Each key has one [`Role`]. Expiries lie beyond the end of the run, whatever the clocks show.
 
-mod limits;
+mod causes;
 
 use bytes::Bytes;
 
-pub(super) use self::limits::Version;
+pub(super) use self::causes::Version;
 use crate::config::{SimConfig, Workload};
 use crate::edit_check::{Edit as Entry, Effect, FIRST_SESSION, Role, names_in};
 use crate::history::PutEnd;
@@ -172,8 +172,10 @@ impl World {
         let id = PutId(u128::from(self.number()));
         let mut shown = names_in(value);
         let role = Role::of(key);
-        // A drop without a context would excuse the loss of any increment.
-        let context = context.filter(|_| role == Role::Cart || !self.rng.chance(1, 4));
+        // A removal without a context may take any earlier increment of a cart, and so hides a lost
+        // one. Most runs therefore have no such removals.
+        let needs_context = role == Role::Cart && self.config.seed % 7 > 1;
+        let context = context.filter(|_| needs_context || !self.rng.chance(1, 4));
         let has_context = context.is_some();
         let (effect, mut command) = match (role, self.draw_request(key, !shown.is_empty())) {
             (Role::Counter, 0) | (Role::Set | Role::Cart | Role::Session, 0..TOUCH) => return None,
@@ -190,12 +192,12 @@ impl World {
                 let command = change(id, &format!(r#"{{"remove":["{}"]}}"#, shown[0].0));
                 (Effect::Remove { shown, has_context }, PutCommand { context, ..command })
             }
-            (Role::Cart, 4 | 5) if has_context && !shown.is_empty() => {
+            (Role::Cart, 4 | 5) if (has_context || !needs_context) && !shown.is_empty() => {
                 self.covered("field dropped");
                 let command = change(id, &self.cart.drop_field(&mut shown));
                 (Effect::Remove { shown, has_context }, PutCommand { context, ..command })
             }
-            (Role::Cart, 6) if !has_context => return None,
+            (Role::Cart, 6) if needs_context && !has_context => return None,
             (Role::Set | Role::Cart, 6) | (Role::Session, 6..LOGIN) => {
                 let command = PutCommand { content: Content::Tombstone, ..put(id.0, context) };
                 (Effect::Delete { shown, has_context }, command)

@@ -13,6 +13,7 @@ use dynamo_core::versions::replica::{Minted, coordinate_put};
 use simulation::audit::Audit;
 use simulation::check::{self, Promises};
 use simulation::history::{GetEntry, History, PutEnd, PutEntry};
+use simulation::known::{Findings, KnownIssue};
 use simulation::values::{context_of, node, put};
 
 /// All promises that a run with siblings can make.
@@ -29,7 +30,9 @@ fn good() -> History {
         expires: false,
         minted: 1,
         forgotten: false,
-        repeated: false,
+        attempts: 1,
+        is_loss_hidden: false,
+        last_minted: Mono(1),
         stamps: (Hlc(0), Hlc(0)),
         volatile: false,
         end: Some(end),
@@ -113,7 +116,7 @@ fn bad() -> [(&'static str, &'static str, Spoil); 14] {
 /// Every check notices the history that breaks its rule, and none complains of a good one.
 #[test]
 fn the_checks_notice_bad_histories() {
-    assert_eq!(check::check(&good(), ALL), Ok(()));
+    assert_eq!(check::check(&good(), ALL), Ok(Findings::new()));
     let version = |id: u128, body: &str| (PutId(id), Some(body.to_owned()));
     for (name, expected, spoil) in bad() {
         let mut history = good();
@@ -137,7 +140,7 @@ fn the_checks_notice_bad_histories() {
         one.retain(|v| v.0 != PutId(3));
         one.push(version(5, "five"));
     });
-    assert_eq!(check::check(&history, ALL), Ok(()));
+    assert_eq!(check::check(&history, ALL), Ok(Findings::new()));
 }
 
 /// The last write is found by the order of acknowledgements, not by stamps.
@@ -150,8 +153,12 @@ fn last_write_that_lost_against_an_earlier_one_is_noticed() {
     history.puts.get_mut(&PutId(2)).expect("put").began = Mono(11);
     let found = check::check_last_write_is_last(&history).expect_err("a lost write");
     assert!(found.contains("an earlier one"), "{found}");
+    history.puts.get_mut(&PutId(2)).expect("put").is_loss_hidden = true;
+    let findings = check::check_last_write_is_last(&history).expect("a known issue");
+    assert!(findings.into_keys().eq([KnownIssue::RetriedWriteLoses]));
     history.puts.get_mut(&PutId(2)).expect("put").end = Some(PutEnd::Info);
-    check::check_last_write_is_last(&history).expect("nobody was told that it was taken");
+    let findings = check::check_last_write_is_last(&history);
+    assert_eq!(findings, Ok(Findings::new()), "nobody was told that it was taken");
 }
 
 /// The audit notices stored records that break its rules.

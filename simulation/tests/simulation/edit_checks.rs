@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 
 use dynamo_core::id::PutId;
 use dynamo_core::time::Mono;
+use simulation::check::Promises;
 use simulation::edit_check::{Edit, Effect, check_edits};
 use simulation::history::PutEnd::{Fail, Info, Ok as Acked};
 use simulation::history::{History, PutEnd, PutEntry};
+use simulation::known::Findings;
 
 const COUNTER: usize = 0;
 const SET: usize = 1;
@@ -32,7 +34,9 @@ fn history(key: usize, writes: &[(Effect, PutEnd)], value: &str) -> History {
 
 #[track_caller]
 fn check(history: &History, expected: &str) {
-    let found = check_edits(history, true).err().unwrap_or_else(|| "good".to_owned());
+    let promises = Promises { strict: true, ..Promises::default() };
+    let name = |findings: Findings| findings.keys().next().map_or("good", |issue| issue.name());
+    let found = check_edits(history, promises).map_or_else(|what| what, |found| name(found).into());
     assert!(found.starts_with(expected), "{found}");
 }
 
@@ -44,7 +48,7 @@ fn a_count_lies_between_the_acknowledged_and_the_possible() {
     }
     let mut twice = history(COUNTER, &writes, "7");
     twice.edits.get_mut(&PutId(1)).unwrap().recounts = 1;
-    check(&twice, "good");
+    check(&twice, "increment-counts-twice");
 }
 
 #[test]
@@ -59,7 +63,7 @@ fn a_removal_takes_what_it_has_seen_and_nothing_else() {
         let mut back = history(SET, &writes, r#"["1","2"]"#);
         check(&back, "removed member is back");
         back.edits.get_mut(&PutId(3)).unwrap().half_seen = BTreeSet::from([PutId(1)]);
-        check(&back, "good");
+        check(&back, "removed-change-returns");
     }
 }
 

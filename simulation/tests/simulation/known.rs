@@ -1,6 +1,7 @@
 //! The known issues, and their page in the manual.
 
 use simulation::known::KnownIssue;
+use simulation::{SimConfig, run};
 
 const PAGE: &str = include_str!("../../../docs/known-issues.md");
 
@@ -16,4 +17,36 @@ fn the_page_has_one_section_with_a_test_for_each_known_issue() {
     headings.sort_unstable();
     names.sort_unstable();
     assert_eq!(headings, names);
+}
+
+/// Seeds that are tried if the pinned one no longer shows its issue.
+const SEEDS_MAX: u64 = 200;
+
+/// Fails if no run shows `issue` any more. If a change of the core makes another run of the `pinned`
+/// seed, the test only takes longer.
+#[track_caller]
+fn check_still_occurs(issue: KnownIssue, of: fn(u64) -> SimConfig, pinned: u64) {
+    let shows = |seed: &u64| {
+        let report = run(&of(*seed));
+        assert_eq!(report.violation, None, "seed {seed}");
+        report.findings.contains_key(&issue)
+    };
+    let (name, seed) = (issue.name(), [pinned].into_iter().chain(0..SEEDS_MAX).find(shows));
+    println!("{name}: seed {seed:?}");
+    assert!(seed.is_some(), "{name} no longer occurs: delete its variant, section and test");
+}
+
+#[test]
+fn retry_applied_twice() {
+    check_still_occurs(KnownIssue::RetryAppliedTwice, SimConfig::retrying, 9);
+}
+
+#[test]
+fn replaced_value_returns() {
+    check_still_occurs(KnownIssue::ReplacedValueReturns, SimConfig::retrying, 4);
+}
+
+#[test]
+fn stray_copy_keeps_tombstone() {
+    check_still_occurs(KnownIssue::StrayCopyKeepsTombstone, SimConfig::reaping, 33);
 }

@@ -38,19 +38,21 @@ const SEEDS_MAX: u64 = 1_000;
 /// Seeds that notice a mutant which the first seeds miss. They are tried first. If a change of the
 /// core makes other runs of them, the test only takes longer.
 const NOTICED_AT: &[(Mutant, u64)] = &[
-    (Mutant::AnswerBeforeHint, 112),
-    (Mutant::DeleteReadsTooFew, 127),
-    (Mutant::EmptyDeleteForgotten, 30),
-    (Mutant::FirstVersionRemembered, 182),
-    (Mutant::KeepsEpochOnRemoval, 328),
-    (Mutant::LeaverDropsAll, 24),
-    (Mutant::LostLastWriteAcknowledged, 69),
-    (Mutant::OwnClockOnly, 193),
-    (Mutant::PutsForgotten, 5),
-    (Mutant::RaisedCountsAsHeld, 26),
-    (Mutant::ReapWithoutEvidence, 13),
-    (Mutant::RetryAsksNobody, 15),
+    (Mutant::AnswerBeforeHint, 186),
+    (Mutant::DeleteReadsTooFew, 13),
+    (Mutant::FallbackConfirmsDelete, 16),
+    (Mutant::FirstVersionRemembered, 117),
+    (Mutant::KeepsEpochOnRemoval, 188),
+    (Mutant::LeaverDropsAll, 22),
+    (Mutant::LossReportedOnce, 26),
+    (Mutant::NewDiskOldEpoch, 12),
+    (Mutant::OwnClockOnly, 682),
+    (Mutant::RaisedCountsAsHeld, 106),
+    (Mutant::ReadersAloneConfirm, 185),
 ];
+
+/// Seeds of a kind that reach a rare behaviour, or once showed a bug in a check.
+const ALSO_RUN: &[(&str, u64)] = &[("moving", 971), ("reaping", 10_150)];
 
 /// A kind of run.
 struct Kind {
@@ -120,6 +122,8 @@ fn setting(name: &str) -> Option<u64> {
 #[derive(Default)]
 struct Batch {
     coverage: BTreeMap<&'static str, u64>,
+    /// The seeds that have shown each known issue.
+    known: BTreeMap<&'static str, Vec<u64>>,
     events: u64,
     settled_in: Duration,
     acked: usize,
@@ -129,7 +133,10 @@ struct Batch {
 }
 
 impl Batch {
-    fn add(&mut self, report: SimReport) {
+    fn add(&mut self, seed: u64, report: SimReport) {
+        for issue in report.findings.keys() {
+            self.known.entry(issue.name()).or_default().push(seed);
+        }
         for (what, count) in report.coverage {
             *self.coverage.entry(what).or_insert(0) += count;
         }
@@ -150,7 +157,8 @@ impl Batch {
 
     fn print(&self) {
         let of = |(missed, all): (u64, u64)| format!("{missed} of {all}");
-        println!("{} events, {} acknowledged puts, none lost", self.events, self.acked);
+        println!("{} events, {} acknowledged puts", self.events, self.acked);
+        println!("known issues, with their seeds: {:?}", self.known);
         println!("convergence: all settled within {:?} of the last fault", self.settled_in);
         println!("monotonic reads: {} reads went backwards", of(self.backwards));
         println!("fresh reads: {} reads missed the reader's own write", of(self.own_missed));
@@ -181,6 +189,7 @@ fn replays(kind: &Kind) -> bool {
     let report = run(&config);
     println!("{}\n{config:#?}\n{:#?}", report.log.join("\n"), report.coverage);
     println!("seed {seed}: {} events, trace {:016x}", report.events, report.trace);
+    println!("known issues: {:#?}", report.findings);
     assert_eq!(report.violation, None);
     true
 }
@@ -194,13 +203,14 @@ fn check_kind(kind: &Kind) {
     let base = setting("ATOLL_SIM_BASE").unwrap_or(10_000);
     let seeds = setting("ATOLL_SIM_SEEDS").unwrap_or(SEEDS) / kind.one_of;
     let mut batch = Batch::default();
-    for seed in REGRESSIONS.iter().copied().chain(base..base + seeds) {
-        batch.add(check_seed(kind, seed));
+    let own = ALSO_RUN.iter().filter(|(name, _)| *name == kind.name).map(|(_, seed)| *seed);
+    for seed in REGRESSIONS.iter().copied().chain(own).chain(base..base + seeds) {
+        batch.add(seed, check_seed(kind, seed));
     }
     let mut next = base + seeds;
     while let Some(what) = batch.missing(kind) {
         assert!(next < base + SEEDS_MAX / kind.one_of, "no run reached: {what}");
-        batch.add(check_seed(kind, next));
+        batch.add(next, check_seed(kind, next));
         next += 1;
     }
     println!("{} seeds {base}..{next}", kind.name);

@@ -183,6 +183,7 @@ fn a_resent_merge_is_told_again_that_it_lost() {
         object: object("k"),
         record: lost.delta,
         reconciliation: Reconciliation::Lww,
+        custody: Completeness::Held,
     };
     // One job, so that a stall of the machine cannot come between the two copies.
     let later = block_on(store.merge(vec![merge.clone(), merge], Durability::Fsync, None)).unwrap();

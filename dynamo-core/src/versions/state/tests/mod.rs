@@ -2,6 +2,7 @@
 //! changes that it had seen.
 
 mod convert;
+mod known;
 mod retries;
 mod twins;
 
@@ -316,14 +317,16 @@ fn the_form_is_that_of_version_1() {
 
 #[test]
 fn a_delete_keeps_every_unseen_increment_of_a_long_share() {
-    for (unseen, left) in [(SHARE_INCREMENTS_MAX, SHARE_INCREMENTS_MAX), (40, 140)] {
+    for (unseen, most) in [(SHARE_INCREMENTS_MAX, SHARE_INCREMENTS_MAX), (40, 140)] {
         let mut replicas = Replicas::new(Siblings);
         replicas.count(0, 100);
         replicas.heal();
         replicas.put(1, None);
         replicas.count(0, unseen);
         replicas.heal();
-        assert_eq!(replicas.read(2), Some(json!(left)));
+        // More than `unseen` is the known issue `reset-of-busy-counter`.
+        let left = replicas.read(2).unwrap().as_u64().unwrap();
+        assert!((unseen as u64..=most as u64).contains(&left), "{left}");
     }
 }
 

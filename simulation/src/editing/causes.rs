@@ -1,4 +1,5 @@
-//! Finds the cases of "Limits of the merge" in docs/types.md among the versions of a run.
+//! Finds the causes of known issues among the versions of a run. A cause is no violation: it only
+//! names one that [`crate::edit_check`] finds.
 
 use crate::edit_check::{Effect, Role};
 use crate::store::Key;
@@ -93,8 +94,8 @@ impl<'a> Versions<'a> {
 }
 
 impl World {
-    /// Enters these cases into the history.
-    pub(crate) fn note_limits(&mut self) {
+    /// Enters the causes into the history.
+    pub(crate) fn note_causes(&mut self) {
         let all = std::mem::take(&mut self.versions);
         for version in &all {
             let versions = Versions(all.iter().filter(|other| other.key == version.key).collect());
@@ -103,7 +104,10 @@ impl World {
             match &version.effect {
                 Effect::Increment(_) => self.note_recount(version, &versions),
                 Effect::Remove { shown, .. } | Effect::Delete { shown, .. } => {
-                    shown.iter().for_each(|put| self.note_half_seen(version, *put, &versions));
+                    for put in shown {
+                        self.note_found(version, *put, &versions);
+                        self.note_half_seen(version, *put, &versions);
+                    }
                 }
                 _ => {}
             }
@@ -126,6 +130,15 @@ impl World {
                 self.history.edits.entry(increment.put).and_modify(|entry| entry.recounts += 1);
                 return;
             }
+        }
+    }
+
+    fn note_found(&mut self, removal: &Version, put: PutId, versions: &Versions<'_>) {
+        let is_only = self.history.puts[&removal.put].attempts == 1;
+        if is_only && versions.attempts(put).any(|attempt| removal.has_shown(attempt)) {
+            self.history.edits.entry(removal.put).and_modify(|entry| {
+                entry.found.insert(put);
+            });
         }
     }
 

@@ -1,0 +1,84 @@
+//! Expected failures. Each test asserts the right result, and fails with the name of its section in
+//! `docs/known-issues.md`. When the issue is fixed, remove `should_panic`.
+
+use serde_json::json;
+
+use super::Replicas;
+use crate::limits::{SHARE_INCREMENTS_MAX, STATE_RECEIPTS_LASTING_MAX};
+use crate::params::Reconciliation::{Lww, Siblings};
+use crate::versions::client_view::read_context;
+
+#[test]
+#[should_panic(expected = "increment-counts-twice")]
+fn an_increment_that_two_hosts_took_counts_once() {
+    let mut replicas = Replicas::new(Siblings);
+    replicas.repeats = Some(replicas.change(0, &json!({"increment": 100})).unwrap());
+    replicas.change(1, &json!({"increment": 100})).unwrap();
+    replicas.count(0, SHARE_INCREMENTS_MAX);
+    replicas.heal();
+    assert_eq!(replicas.read(2), Some(json!(100 + SHARE_INCREMENTS_MAX)), "increment-counts-twice");
+}
+
+#[test]
+#[should_panic(expected = "removed-change-returns")]
+fn a_remove_cancels_both_attempts_of_an_add() {
+    let mut replicas = Replicas::new(Siblings);
+    replicas.repeats = Some(replicas.change(0, &json!({"add": ["book"]})).unwrap());
+    replicas.change(1, &json!({"add": ["book"]})).unwrap();
+    replicas.change(0, &json!({"remove": ["book"]})).unwrap();
+    for _ in 0..STATE_RECEIPTS_LASTING_MAX {
+        replicas.change(0, &json!({"add": ["pen"]})).unwrap();
+    }
+    replicas.heal();
+    assert_eq!(replicas.read(2), Some(json!(["pen"])), "removed-change-returns");
+}
+
+#[test]
+#[should_panic(expected = "reset-of-busy-counter")]
+fn a_delete_removes_every_increment_that_it_has_seen() {
+    let mut replicas = Replicas::new(Siblings);
+    replicas.count(0, 100);
+    let read = read_context(&replicas.records[0], None);
+    replicas.count(0, 40);
+    replicas.context = read;
+    replicas.write(0, None, None).unwrap();
+    assert_eq!(replicas.read(0), Some(json!(40)), "reset-of-busy-counter");
+}
+
+/// A cart of which replica 1 has never heard gets a pen, and is then checked out at replica 1.
+fn check_out_elsewhere(replicas: &mut Replicas) {
+    replicas.change(0, &json!({"add": ["book"]})).unwrap();
+    let read = read_context(&replicas.records[0], None);
+    replicas.change(0, &json!({"add": ["pen"]})).unwrap();
+    replicas.context = read;
+    replicas.write(1, None, None).unwrap();
+    replicas.heal();
+}
+
+#[test]
+#[should_panic(expected = "checkout-leaves-cart")]
+fn a_checkout_at_a_host_without_the_cart_removes_what_it_has_seen() {
+    let mut replicas = Replicas::new(Siblings);
+    check_out_elsewhere(&mut replicas);
+    assert_eq!(replicas.read(2), Some(json!(["pen"])), "checkout-leaves-cart");
+}
+
+#[test]
+#[should_panic(expected = "lww-checkout-takes-unseen")]
+fn a_checkout_at_a_host_without_the_cart_keeps_what_it_has_not_seen() {
+    let mut replicas = Replicas::new(Lww);
+    check_out_elsewhere(&mut replicas);
+    assert_eq!(replicas.read(2), Some(json!(["pen"])), "lww-checkout-takes-unseen");
+}
+
+#[test]
+#[should_panic(expected = "save-undoes-logout")]
+fn a_delete_wins_over_a_put_that_has_not_seen_it() {
+    let mut replicas = Replicas::new(Lww);
+    replicas.put(0, Some("1"));
+    replicas.heal();
+    replicas.put(0, None);
+    replicas.put(1, Some("2"));
+    replicas.heal();
+    assert!(replicas.records[2].is_deleted(replicas.now), "save-undoes-logout");
+}
