@@ -174,6 +174,7 @@ def main(binary: str, count: int) -> None:
             hosts.heal()
             print(f"cut into {SIDES[0]} | {SIDES[1]} for {time.monotonic() - began:.0f} s", flush=True)
             eventually("the hints are delivered and the replicas equal", lambda: hosts.hints() == 0 and not hosts.unequal(), 180, 1)
+            hosts.assert_no_lost_writes()
             wrong = {}
             for name, client in clients.items():
                 wrong |= wrong_carts(hosts, client, trials[name])

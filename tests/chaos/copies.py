@@ -190,6 +190,7 @@ def main(binary: str, seed: int) -> None:
     with Hosts(binary, JOINING, founders=FOUNDERS, settings=SETTINGS) as hosts:
         scenario = Scenario(hosts, seed)
         scenario.run()
+        hosts.assert_no_lost_writes()
     load = scenario.load
     print(f"\n| bucket | {' | '.join(KINDS)} |\n|{'---|' * (len(KINDS) + 1)}")
     for bucket in BUCKETS:

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Faults alone and in pairs, against what applications do with a store: `workloads.py` and `merging.py` have the workloads and
 what must hold. Prints one row for each fault, and fails if anything acknowledged is lost, anything superseded comes back, a refused write
-is there, or an increment counts twice.
+is there, or an increment counts twice. Violations that a known issue explains are listed under its name, and do not fail it.
 
 Usage: hostile.py BINARY [SECONDS] [short]     (SECONDS of each fault, 8 by default; `short`: three pairs that have all faults)
        hostile.py BINARY copies [SEED]         (buckets of several N through kills, moves and a wiped disk: `copies.py`)
@@ -24,7 +24,7 @@ from harness import eventually
 from hosts import Hosts, get_json
 from split import Hangs
 
-COLUMNS = ("fault", "acknowledged", "violations", "longest wait", "equal after")
+COLUMNS = ("fault", "acknowledged", "violations", "expected failures", "longest wait", "equal after")
 LAST_WRITE_WINS = (workloads.Registers.bucket, merging.Sessions.bucket)
 SMALL = "96m"
 DAY_S = 86_400
@@ -124,14 +124,16 @@ def run(hosts, faults, names, seconds, tag):
     began = time.monotonic()
     eventually("the hosts serve and are equal", lambda: equal(hosts), 180, 0.5)
     took = time.monotonic() - began
-    verdicts = {workload.bucket: +workload.verdict() for workload in running}
+    verdicts = {workload.bucket: workload.verdict() for workload in running}
     acknowledged = sum(workload.acknowledged() for workload in running)
-    violations = sum(verdict.total() for verdict in verdicts.values())
+    wrong = {bucket: verdict.unexpected() for bucket, verdict in verdicts.items() if not verdict.is_good()}
+    violations = sum(sum(counts.values()) for counts in wrong.values())
+    expected = [f"{name} ({count})" for verdict in verdicts.values() for name, count in (+verdict).items() if name not in verdict.unexpected()]
     longest_s = max(workload.longest_s() for workload in running)
     # Without a fault, a workload of which nothing is acknowledged is broken, and its check empty.
     assert names or all(workload.acknowledged() for workload in running), [workload.problems() for workload in running]
-    row = (" + ".join(names) or "none", f"{acknowledged:,}", violations, f"{longest_s:.1f} s", f"{took:.0f} s")
-    return row, {bucket: dict(verdict) for bucket, verdict in verdicts.items() if verdict}
+    row = (" + ".join(names) or "none", f"{acknowledged:,}", violations, ", ".join(expected) or "none", f"{longest_s:.1f} s", f"{took:.0f} s")
+    return row, wrong
 
 
 def main(binary, seconds, is_short):
@@ -153,6 +155,7 @@ def main(binary, seconds, is_short):
                 eventually("every host knows the buckets", lambda: all(
                     "lww" in hosts.atoll("bucket", "get", bucket, endpoint=k) for bucket in LAST_WRITE_WINS for k in hosts.numbers()))
                 bad = table(hosts, faults, SHORT if is_short else pairs, seconds)
+                hosts.assert_no_lost_writes()
         finally:
             subprocess.run(["umount", faults.small], check=True)
     assert not bad, f"wrong: {bad}"

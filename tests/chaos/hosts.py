@@ -7,6 +7,7 @@ made here is named after this process and removed at the end; processes are stop
 
 import json
 import os
+import re
 import secrets
 import signal
 import subprocess
@@ -22,6 +23,8 @@ ROUTER, STORAGE, MEMBERSHIP, WORKER = 7700, 7710, 7720, 7730
 # In the order in which a host starts them.
 SERVICES = {"membership": MEMBERSHIP, "storage-node": STORAGE, "router": ROUTER, "anti-entropy-worker": WORKER}
 EXCHANGE_INTERVAL_S = 2
+# The warnings of a storage node that takes a record or a context as proof that it has lost data.
+LOST_WRITE = re.compile(r"^.*(?:a write of this node that it lost|a lost write of this node).*$", re.MULTILINE)
 
 
 def sh(*args):
@@ -78,6 +81,8 @@ class Hosts:
         self.folder = tempfile.TemporaryDirectory(prefix="atoll-chaos-")
         self.secret = secrets.token_hex(32)
         self.processes = {}
+        # The hosts that run another binary from their next start on.
+        self.binaries = {}
 
     def __enter__(self):
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
@@ -142,7 +147,7 @@ class Hosts:
             config = self._settings(k, service)
             environment = {**os.environ, **self.environment.get((k, service), {})}
             # The pipe ends with this process, however it ends, and the host's process with it.
-            command = [self.binary, service, "--exit-on-stdin-eof", "--config", str(config)]
+            command = [self.binaries.get(k, self.binary), service, "--exit-on-stdin-eof", "--config", str(config)]
             with open(self.data(k) / f"{service}.log", "ab") as log:
                 self.processes[k, service] = subprocess.Popen(
                     ["nsenter", f"--net=/run/netns/{self.tag}-{k}", *command],
@@ -276,6 +281,14 @@ class Hosts:
         """What a process has logged."""
         return (self.data(k) / f"{service}.log").read_text(errors="replace")
 
+    def assert_no_lost_writes(self, numbers=None, since=0):
+        """Fails if one of these hosts, or any, has logged that it lost a write, after character `since` of its log.
+
+        Only a host whose files were damaged or put back may say so. A crash or an empty disk is no reason."""
+        for k in numbers or self.numbers():
+            warnings = LOST_WRITE.findall(self.log(k, "storage-node"), since)
+            assert not warnings, f"host {k} has lost nothing, but says so {len(warnings)} times: {warnings[0]}"
+
     def _nft(self, rules):
         switch = f"--net=/run/netns/{self.switch()}"
         subprocess.run(["nsenter", switch, "nft", "-f", "-"], input=rules.encode(), check=True)
@@ -408,6 +421,7 @@ class Workload:
         eventually("all hints are delivered", lambda: self.hosts.hints() == 0)
         eventually("the replicas are equal", lambda: not self.hosts.unequal(), 120, 1)
         self.judge()
+        self.hosts.assert_no_lost_writes()
         print("nothing lost, nothing invented, nothing risen")
 
     def judge(self):

@@ -9,6 +9,7 @@ import json
 import random
 import uuid
 
+import known
 from workloads import OK, REFUSED, UNKNOWN, Door, Verdict, Workload
 
 ATTEMPTS = 3
@@ -19,10 +20,10 @@ History = list[tuple]
 Stored = dict[str, list[str]]
 
 
-def attempts(door: Door, method: str, path: str, change: dict | None = None, at_most: int = ATTEMPTS) -> list[str]:
+def attempts(door: Door, method: str, path: str, change: dict | None = None) -> list[str]:
     """The outcomes of all attempts at one named write, each through a random router."""
-    name, outcomes = {"Idempotency-Key": str(uuid.uuid4())}, []
-    while len(outcomes) < at_most and (OK not in outcomes or random.random() < LOST_RESPONSES):
+    name, outcomes = {"Idempotency-Key": str(uuid.uuid4())}, list[str]()
+    while len(outcomes) < ATTEMPTS and (OK not in outcomes or random.random() < LOST_RESPONSES):
         outcomes.append(door.write(method, path, change and json.dumps(change), name)[0])
     return outcomes
 
@@ -32,38 +33,47 @@ def overall(outcomes: list[str]) -> str:
     return next(outcome for outcome in (OK, UNKNOWN, REFUSED) if outcome in outcomes)
 
 
-class Counters(Workload):
-    """All clients increment the same counters: acknowledged <= count <= acknowledged + unknown.
+def copies(outcomes: list[str]) -> int:
+    """The number of attempts that a host may have applied."""
+    return sum(outcome != REFUSED for outcome in outcomes)
 
-    A repetition at another host counts once only within 16 increments (docs/types.md). So the counters that get repetitions stay
-    that small, and one that grows without end gets none."""
+
+class Counters(Workload):
+    """All clients increment the same counters, small ones and one that grows without end: acknowledged <= count <= acknowledged + unknown."""
 
     bucket = "counters"
     # Of each of the two clients. Every other turn is for the large counter.
     TURNS_PER_KEY = 16
+    # A counter recognizes a retry among so many increments.
+    REMEMBERED = 16
 
     def step(self, client: int, door: Door, turn: int) -> None:
-        key, at_most = ("large", 1) if turn % 2 else (f"k{turn // self.TURNS_PER_KEY}", ATTEMPTS)
-        self.history.append((key, overall(attempts(door, "POST", self.path(key), {"increment": 1}, at_most))))
+        key = "large" if turn % 2 else f"k{turn // self.TURNS_PER_KEY}"
+        outcomes = attempts(door, "POST", self.path(key), {"increment": 1})
+        self.history.append((key, copies(outcomes), overall(outcomes)))
 
     @staticmethod
     def check(history: History, stored: Stored) -> Verdict:
-        verdict, sent = Verdict(), collections.Counter(history)
+        verdict = Verdict()
         for key, values in stored.items():
             (count,) = map(int, values or ["0"])
-            verdict["lost"] += max(0, sent[key, OK] - count)
-            verdict["counted too often"] += max(0, count - sent[key, OK] - sent[key, UNKNOWN])
+            sent = [(applied, outcome) for of, applied, outcome in history if of == key and outcome != REFUSED]
+            verdict["lost"] += max(0, sum(outcome == OK for _, outcome in sent) - count)
+            excess = max(0, count - len(sent))
+            retries = sum(applied - 1 for applied, _ in sent) if len(sent) > Counters.REMEMBERED else 0
+            verdict["increment-counts-twice"] += min(excess, retries)
+            verdict["counted too often"] += max(0, excess - retries)
         return verdict
 
 
 class Members(Workload):
-    """All clients add members to the same sets, each member once, and remove those whose add was acknowledged.
-
-    A remove also takes an attempt at the add that it has not seen, within 64 adds (docs/types.md). So the sets stay that small."""
+    """All clients add members to the same sets, small ones and one that lasts, each member once. They remove those whose add was acknowledged."""
 
     bucket = "members"
-    # Up to three hosts take each add.
-    ADDS_PER_KEY = 64 // 3
+    # A set recognizes a retry among so many adds.
+    REMEMBERED = 64
+    # Up to three hosts take each add. Every other add is for the large set.
+    ADDS_PER_KEY = 2 * (REMEMBERED // ATTEMPTS)
 
     def __init__(self, hosts: object, tag: object):
         self.removable: collections.deque[tuple[str, str]] = collections.deque()
@@ -72,11 +82,13 @@ class Members(Workload):
 
     def step(self, client: int, door: Door, turn: int) -> None:
         # One client removes, so that none finds the queue emptied by another.
-        is_remove = client == 0 and turn % 2 == 1 and len(self.removable) > 0
-        key, member = self.removable.pop() if is_remove else (f"k{next(self.adds) // self.ADDS_PER_KEY}", f"{client}-{turn}")
-        verb = "remove" if is_remove else "add"
+        if client == 0 and turn % 2 == 1 and self.removable:
+            verb, (key, member) = "remove", self.removable.pop()
+        else:
+            number = next(self.adds)
+            verb, key, member = "add", "large" if number % 2 else f"k{number // self.ADDS_PER_KEY}", f"{client}-{turn}"
         outcomes = attempts(door, "POST", self.path(key), {verb: [member]})
-        self.history.append((key, verb, member, overall(outcomes)))
+        self.history.append((key, verb, member, copies(outcomes), overall(outcomes)))
         if verb == "add" and OK in outcomes:
             self.removable.append((key, member))
 
@@ -84,11 +96,14 @@ class Members(Workload):
     def check(history: History, stored: Stored) -> Verdict:
         verdict = Verdict()
         there = {(key, member) for key, values in stored.items() for value in values for member in json.loads(value)}
-        added, removed = ({(key, member): outcome for key, of, member, outcome in history if of == verb} for verb in ("add", "remove"))
-        for member, outcome in added.items():
+        removed = {(key, member): outcome for key, verb, member, _, outcome in history if verb == "remove"}
+        added = {(key, member): (applied, outcome) for key, verb, member, applied, outcome in history if verb == "add"}
+        adds = collections.Counter(key for (key, _), (applied, _) in added.items() for _ in range(applied))
+        for member, (applied, outcome) in added.items():
             is_missing = outcome == OK and member not in there
+            is_forgotten = applied > 1 and adds[member[0]] > Members.REMEMBERED
             verdict["lost"] += is_missing and member not in removed
-            verdict["resurrected"] += member in there and removed.get(member) == OK
+            verdict["removed-change-returns" if is_forgotten else "resurrected"] += member in there and removed.get(member) == OK
             verdict["refused but applied"] += (outcome == REFUSED and member in there) or (is_missing and removed.get(member) == REFUSED)
         return verdict
 
@@ -133,22 +148,28 @@ ALL = (Counters, Members, Sessions)
 def self_test() -> None:
     """Each case has a history, the values of its key, and what is wrong, if anything."""
     assert [overall(outcomes) for outcomes in ([UNKNOWN, OK], [UNKNOWN, REFUSED], [REFUSED])] == [OK, UNKNOWN, REFUSED]
-    counted = [(OK,), (OK,), (UNKNOWN,), (REFUSED,)]
-    added, touched = ("add", "a", OK), [("login", OK), ("touch", OK)]
+    counted, busy = [(2, OK), (1, OK), (1, UNKNOWN), (0, REFUSED)], [(1, OK)] * Counters.REMEMBERED
+    added, touched = ("add", "a", 1, OK), [("login", OK), ("touch", OK)]
+    retried, removed = ("add", "a", 2, OK), ("remove", "a", 1, OK)
+    others = [("add", number, 1, UNKNOWN) for number in range(Members.REMEMBERED)]
     for workload, history, values, wrong in (
         (Counters, counted, ["2"], None),
         (Counters, counted, ["3"], None),
         (Counters, counted, ["1"], "lost"),
         (Counters, counted[1:], [], "lost"),
         (Counters, counted, ["4"], "counted too often"),
+        (Counters, [(2, OK), *busy], ["18"], "increment-counts-twice"),
+        (Counters, [(1, OK), *busy], ["18"], "counted too often"),
         (Members, [added], ['["a"]'], None),
         (Members, [added], ["[]"], "lost"),
-        (Members, [added, ("remove", "a", OK)], ["[]"], None),
-        (Members, [added, ("remove", "a", OK)], ['["a"]'], "resurrected"),
-        (Members, [added, ("remove", "a", UNKNOWN)], ["[]"], None),
-        (Members, [added, ("remove", "a", UNKNOWN)], ['["a"]'], None),
-        (Members, [added, ("remove", "a", REFUSED)], ["[]"], "refused but applied"),
-        (Members, [("add", "a", REFUSED)], ['["a"]'], "refused but applied"),
+        (Members, [added, removed], ["[]"], None),
+        (Members, [retried, removed], ['["a"]'], "resurrected"),
+        (Members, [added, removed, *others], ['["a"]'], "resurrected"),
+        (Members, [retried, removed, *others], ['["a"]'], "removed-change-returns"),
+        (Members, [added, ("remove", "a", 1, UNKNOWN)], ["[]"], None),
+        (Members, [added, ("remove", "a", 1, UNKNOWN)], ['["a"]'], None),
+        (Members, [added, ("remove", "a", 0, REFUSED)], ["[]"], "refused but applied"),
+        (Members, [("add", "a", 0, REFUSED)], ['["a"]'], "refused but applied"),
         (Sessions, touched, ["user"], None),
         (Sessions, touched, [], "lost"),
         (Sessions, [*touched, ("logout", REFUSED)], [], "lost"),
@@ -158,4 +179,4 @@ def self_test() -> None:
         (Sessions, [("login", REFUSED)], ["user"], "refused but applied"),
     ):
         found = workload.check([("k", *write) for write in history], {"k": values})
-        assert +found == ({wrong: 1} if wrong else {}) and found.is_good() == (not wrong), (workload, history, values, found)
+        assert +found == ({wrong: 1} if wrong else {}) and found.is_good() == (not wrong or wrong in known.listed()), (workload, history, values, found)

@@ -112,6 +112,8 @@ class Round:
                 writes = workload.after_loss(writes, lost.name, line.cuts[-1][0]) if lost else writes
                 verdict = workload.check(writes, self.stored[name], line.cuts)
                 assert verdict.is_good(), "\n".join(map(str, [f"{name} has {self.stored[name]}: {+verdict}; cuts: {line.cuts}", *writes]))
+                if +verdict:
+                    print(f"expected failure of {name}: {dict(+verdict)}")
         for site in sites[1:]:
             self.check_again(site)
 
@@ -149,6 +151,8 @@ class Scenario:
                 phase()
                 assert not self.eu.failures + self.us.failures, f"requests have failed: {self.eu.failures[:5]} in eu, {self.us.failures[:5]} in us"
             self.check_waits()
+            for site in self.sites:
+                site.hosts.assert_no_lost_writes()
         finally:
             for one in self.rounds:
                 one.over.set()

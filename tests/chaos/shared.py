@@ -14,6 +14,7 @@ import time
 import uuid
 from collections.abc import Sequence
 
+import known
 import merging
 from hosts import eventually
 from sites import TIMEOUT_MS, Site
@@ -173,7 +174,7 @@ class Counters(Shared):
 
     @staticmethod
     def check(writes: list[Write], stored: list[str], cuts: Cuts) -> Verdict:
-        return merging.Counters.check([("key", write.outcome) for write in writes], {"key": stored})
+        return merging.Counters.check([("key", 1, write.outcome) for write in writes], {"key": stored})
 
 
 class Carts(Shared):
@@ -184,8 +185,8 @@ class Carts(Shared):
 
     bucket, KEYS = "shop-carts", 6
     PRODUCTS = ("book", "coffee", "pen", "plant")
-    # Of one product at one site. If a removal has missed more, it may leave too much (docs/types.md).
-    ADDS_MAX = 16
+    # A counter can tell so many increments of one host apart.
+    REMEMBERED = 16
 
     def __init__(self, tag: str, site: Site) -> None:
         super().__init__(tag, site)
@@ -214,7 +215,7 @@ class Carts(Shared):
             self._send(client, name, Write(site, None, saw, drops=self.PRODUCTS), "/checkout", {"shown": json.dumps(collections.Counter(saw))})
         elif product in saw and luck < 0.25:
             self._send(client, name, Write(site, None, saw, drops=[product]), "/remove", {"product": product})
-        elif sum((write.site, write.value) == (site, product) for write in self.writes[name]) < self.ADDS_MAX:
+        else:
             self._send(client, name, Write(site, product, saw), "/add", {"product": product, "request": uuid.uuid4().hex})
 
     def _send(self, client: Client, name: str, write: Write, path: str, form: dict[str, str]) -> None:
@@ -251,7 +252,11 @@ class Carts(Shared):
             drops = [write for write in writes if add.value in write.drops]
             least[add.value] += add.outcome == OK and not any(may_take(drop, add) for drop in drops)
             most[add.value] += not any(takes(drop, add) for drop in drops)
-        return Verdict({"lost": (least - found).total(), "resurrected": (found - most).total()})
+        verdict, adds = Verdict({"lost": (least - found).total()}), collections.Counter((write.value, write.site) for write in writes)
+        for product, count in (found - most).items():
+            is_busy = any(of == product and number > Carts.REMEMBERED for (of, _), number in adds.items())
+            verdict["reset-of-busy-counter" if is_busy and found[product] <= sum(write.value == product for write in writes) else "resurrected"] += count
+        return verdict
 
 
 ALL = (Notes, Latest, Counters, Carts)
@@ -276,6 +281,7 @@ def self_test() -> None:
         (Counters, [a, b, b, ("eu", "a", ["2"])], [["3"], ["4"]], [(["2"], "lost")], lost),
         (Carts, [pen, ("us", "pen")], [["pen", "pen"]], [(["pen"], "lost")], {}),
         (Carts, [pen, drop_here, pen], [["pen"]], [([], "lost"), (["pen", "pen"], "resurrected")], {}),
+        (Carts, [pen, drop_here, *[pen] * 16], [["pen"] * 16], [(["pen"] * 17, "reset-of-busy-counter")], {}),
         (Carts, [pen, drop_there], [[], ["pen"]], [(["book"], "resurrected")], {}),
         (Carts, [pen, drop_there], [["pen"]], [([], "lost")], cut),
         (Carts, [pen, drop_there], [[]], [(["pen"], "resurrected")], {"cuts": [(5, 100)], "first is everywhere": True}),
@@ -290,4 +296,4 @@ def self_test() -> None:
             writes = workload.after_loss(writes, "us", how["lost at"])
         for stored, wrong in [(stored, None) for stored in good] + bad:
             found = workload.check(writes, stored, how.get("cuts", []))
-            assert +found == ({wrong: 1} if wrong else {}) and found.is_good() == (not wrong), (workload, steps, stored, how, found)
+            assert +found == ({wrong: 1} if wrong else {}) and found.is_good() == (not wrong or wrong in known.listed()), (workload, steps, stored, how, found)

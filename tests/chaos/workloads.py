@@ -13,6 +13,8 @@ import sys
 import threading
 import time
 
+import known
+
 CLIENTS = 2
 KEYS = 4
 PAUSE_S = 0.01
@@ -22,21 +24,23 @@ OK, REFUSED, UNKNOWN = "acknowledged", "refused", "unknown"
 
 
 class Verdict(collections.Counter):
-    """Numbers of what is wrong, by the `NAMES`."""
+    """Numbers of violations, by their kind, or by the name of the known issue that explains them."""
 
-    NAMES = ("lost", "resurrected", "refused but applied", "counted too often")
+    def unexpected(self):
+        """Those that are not expected failures."""
+        return {name: count for name, count in (+self).items() if name not in known.listed()}
 
     def is_good(self):
-        """True if nothing is."""
-        return not any(self[name] for name in self.NAMES)
+        """True if there are none but expected failures."""
+        return not self.unexpected()
 
 
 class Door:
-    """Speaks to a random router at each request, and remembers the longest one."""
+    """Speaks to a random router at each request, or to the router of the host `only`, and remembers the longest request."""
 
-    def __init__(self, hosts):
-        self.hosts, self.links, self.longest_s = hosts, {}, 0.0
-        # Why writes were not acknowledged, for whoever has to find out.
+    def __init__(self, hosts, only=None):
+        self.hosts, self.only, self.links, self.longest_s = hosts, only, {}, 0.0
+        # Why requests have failed, for whoever has to find out.
         self.problems = []
 
     def ask(self, method, path, body=None, headers=None):
@@ -44,7 +48,7 @@ class Door:
         serving = list(self.hosts.numbers())
         for gone in self.links.keys() - serving:
             self.links.pop(gone).close()
-        k = random.choice(serving)
+        k = self.only or random.choice(serving)
         link = self.links.setdefault(k, http.client.HTTPConnection(self.hosts.address(k, 7700), timeout=10))
         began = time.monotonic()
         try:
@@ -76,13 +80,15 @@ class Door:
         """The values under a key and the headers, or None if that is not known now."""
         try:
             status, headers, body = self.ask("GET", path, headers=sent)
-        except (OSError, http.client.HTTPException):
+        except (OSError, http.client.HTTPException) as error:
+            self.problems.append(repr(error))
             return None
         if status == 404:
             return [], headers
         if status == 200:
             return [body], headers
         if status != 300:
+            self.problems.append(body.decode())
             return None
         siblings = json.loads(body)["siblings"]
         return [base64.b64decode(s["value_base64"]) if "value_base64" in s else s["value"].encode() for s in siblings], headers
@@ -119,7 +125,7 @@ class Workload:
         return max(door.longest_s for door in self.doors)
 
     def problems(self):
-        """Some reasons for writes that were not acknowledged."""
+        """Some reasons for requests that have failed."""
         return [problem for door in self.doors for problem in door.problems][:5]
 
     def verdict(self):

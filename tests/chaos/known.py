@@ -1,0 +1,13 @@
+"""Expected failures. A check names the known issue that explains a violation, if there is one. The violation is expected only while
+docs/known-issues.md has a section of that name, so the scenarios fail on it once a fix has deleted the section."""
+
+import re
+from collections.abc import Collection
+from pathlib import Path
+
+PAGE = Path(__file__).resolve().parents[2] / "docs/known-issues.md"
+
+
+def listed() -> Collection[str]:
+    """The names of the known issues."""
+    return re.findall(r"^## (\S+)$", PAGE.read_text(encoding="utf-8"), re.MULTILINE)
