@@ -42,10 +42,17 @@ def lose_store(hosts):
     eventually("all hosts read alike", lambda: not hosts.unequal())
 
 
-def named(hosts, name):
-    """Every node of this name by its status, as router 1 sees them."""
-    members = get_json(f"{hosts.url(1)}/v1/cluster")["members"]
+def named(hosts, name, at=1):
+    """Every node of this name by its status, as the router of host `at` sees them."""
+    members = get_json(f"{hosts.url(at)}/v1/cluster")["members"]
     return {member["status"]: member["node"] for member in members if member["name"] == name}
+
+
+def strike_off(hosts, name, at=1):
+    """Removes the dead member that a new one of its name has replaced. It never says that it holds nothing any more."""
+    hosts.atoll("stage", "force-remove", named(hosts, name, at)["leaving"], endpoint=at)
+    hosts.atoll("commit", json.loads(hosts.atoll("plan", "--json", endpoint=at))["plan"], endpoint=at)
+    eventually("the old member is struck off", lambda: list(named(hosts, name, at)) == ["member"])
 
 
 def lose_host(hosts):
@@ -59,10 +66,7 @@ def lose_host(hosts):
     print(hosts.atoll("replace", "host-3", "--with", "host-3", "--yes", "--wait", "--timeout-s", "600"))
     hosts.ready(3)
     print(f"replaced in {time.monotonic() - started:.1f} s")
-    # The dead one never says that it holds nothing any more.
-    hosts.atoll("stage", "force-remove", named(hosts, "host-3")["leaving"])
-    hosts.atoll("commit", json.loads(hosts.atoll("plan", "--json"))["plan"])
-    eventually("the old member is struck off", lambda: list(named(hosts, "host-3")) == ["member"])
+    strike_off(hosts, "host-3")
     workload.conclude()
 
 

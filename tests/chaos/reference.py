@@ -1,0 +1,205 @@
+"""The reference of `aged.py`: every operation on a key, and what the key must hold once all replicas are equal.
+
+Each add, increment of a cart, put and login creates a *token* that no other operation creates. So a read shows exactly which operations
+it has seen, and a removal with the context of that read must remove exactly those tokens. Time is counted in days.
+
+`self_test` shows the checks bad histories that they must refuse.
+"""
+
+import collections
+import dataclasses
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from workloads import OK, REFUSED, UNKNOWN
+
+CARTS, LISTS, NOTES, SESSIONS, VIEWS = "carts", "lists", "notes", "sessions", "views"
+LOST, BACK, INVENTED, COUNTED, LARGE = "lost", "removed or expired, and back", "refused or never written", "counted too often", "too large"
+# What is written on one day is still there so many days later, and has expired the day after.
+LIFE_DAYS = 2
+
+# A clock of ten actors takes 300 characters. It is not truncated during a network partition, and eight hosts add an actor a day each.
+CONTEXT_CHARS_MAX = 1_500
+# The receipts of a CRDT take up to 4 kB.
+RECORD_BYTES_BASE, RECORD_BYTES_PER_TOKEN = 4_096, 100
+# A map of counters may grow by this factor after its first week.
+GROWTH_MAX = 3
+
+
+class Cut(NamedTuple):
+    """A network partition, and its first and last day."""
+
+    first: int
+    last: int
+
+
+class Place(NamedTuple):
+    """Where a request was sent. `side` is the side of `cut`."""
+
+    region: str = ""
+    cut: Cut | None = None
+    side: int = 0
+
+    def is_cut_from(self, other: "Place") -> bool:
+        """True if both are in the same network partition, on different sides."""
+        return self.cut is not None and self.cut == other.cut and self.side != other.side
+
+
+@dataclasses.dataclass(eq=False)
+class Op:
+    """One write with all its attempts."""
+
+    verb: str
+    day: int
+    place: Place = dataclasses.field(default_factory=Place)
+    outcome: str = OK
+    adds: Collection[str] = ()
+    removes: Collection[str] = ()
+    # It sets the expiry of its key anew.
+    extends: bool = False
+    # The day on which its context was read.
+    read_on: int | None = None
+
+
+class Violation(NamedTuple):
+    """`issue` is the known issue whose cause the history shows, if any."""
+
+    what: str
+    subject: str
+    issue: str | None = None
+
+
+def is_alive(born: int, extensions: Iterable[Op], day: int) -> bool:
+    """True if the extensions, in order, keep something from the day `born` alive until `day`."""
+    last = born + LIFE_DAYS
+    for op in extensions:
+        if op.day <= last:
+            last = max(last, op.day + LIFE_DAYS)
+    return day <= last
+
+
+@dataclasses.dataclass
+class History:
+    """The operations on one key, in order, and what the disks have shown of its record."""
+
+    bucket: str
+    ops: list[Op] = dataclasses.field(default_factory=list)
+    # The first day on which its clock was seen to have lost an actor.
+    truncated_on: int | None = None
+    first_week_bytes: int = 0
+
+    def check(self, found: Collection[str], day: int) -> Iterator[Violation]:
+        """Compares the tokens of a key with its history."""
+        born = {token: at for at, op in enumerate(self.ops) if op.outcome != REFUSED for token in op.adds}
+        yield from (Violation(INVENTED, token) for token in found if token not in born)
+        for token, at in born.items():
+            add, later = self.ops[at], [op for op in self.ops[at + 1 :] if op.outcome != REFUSED]
+            removals = [op for op in later if token in op.removes]
+            if token in found:
+                if acknowledged := [op for op in removals if op.outcome == OK]:
+                    issues = [self._why_back(add, removal, later) for removal in acknowledged]
+                    yield Violation(BACK, token, issues[0] if all(issues) else None)
+                elif add.extends and not is_alive(add.day, (op for op in later if op.extends), day):
+                    yield Violation(BACK, token)
+            elif add.outcome == OK and not removals:
+                sure = [op for op in later if self._surely_extends(op, add, later)]
+                if not add.extends or is_alive(add.day, sure, day):
+                    yield Violation(LOST, token, self._why_lost(add, sure, later))
+
+    def check_counts(self, found: Mapping[str, int]) -> Iterator[Violation]:
+        """The same for a map of counters, whose operations add 1 to each field that they name."""
+        sent = collections.Counter((field, op.outcome) for op in self.ops for field in op.adds)
+        for field in sorted({field for field, _ in sent} | found.keys()):
+            if found.get(field, 0) < sent[field, OK]:
+                yield Violation(LOST, field)
+            elif found.get(field, 0) > sent[field, OK] + sent[field, UNKNOWN]:
+                yield Violation(COUNTED, field)
+
+    def check_size(self, tokens: int, record_bytes: int, context_chars: int) -> Iterator[Violation]:
+        """Size must follow content, not age."""
+        if context_chars > CONTEXT_CHARS_MAX:
+            yield Violation(LARGE, "context")
+        if self.bucket == VIEWS:
+            if record_bytes > GROWTH_MAX * self.first_week_bytes:
+                yield Violation(LARGE, "record", "counters-grow-daily")
+        elif record_bytes > RECORD_BYTES_BASE + RECORD_BYTES_PER_TOKEN * tokens:
+            # A CRDT keeps an entry for each epoch, also after its clock has dropped it.
+            has_many_epochs = self.bucket in (CARTS, LISTS) and self.truncated_on is not None
+            yield Violation(LARGE, "record", "counters-grow-daily" if has_many_epochs else None)
+
+    @staticmethod
+    def _surely_extends(op: Op, add: Op, later: Sequence[Op]) -> bool:
+        """An extension need not hold for what it cannot have seen. In a `lww` bucket a touch loses against a concurrent put."""
+        is_outdone = op.verb == "touch" and any(other.verb == "save" and other.place.is_cut_from(op.place) for other in later)
+        return op.extends and op.outcome == OK and not op.place.is_cut_from(add.place) and not is_outdone
+
+    def _why_lost(self, add: Op, sure: Sequence[Op], later: Sequence[Op]) -> str | None:
+        for write in later:
+            # It came after the expiry that its side knew, as the extensions were on the other side.
+            known = [op for op in sure if op.day < write.day and not op.place.is_cut_from(write.place)]
+            if self.bucket == CARTS and write.place.cut and not is_alive(add.day, known, write.day):
+                return "minority-empties-cart"
+        return None
+
+    def _why_back(self, add: Op, removal: Op, later: Sequence[Op]) -> str | None:
+        has_not_arrived = removal.place.is_cut_from(add.place) or (removal.day == add.day and removal.place.region != add.place.region)
+        if self.bucket == SESSIONS:
+            if any(op.verb == "save" for op in later[later.index(removal) :]):
+                return "save-undoes-logout"
+            return "logout-misses-session" if removal.verb == "logout of nothing" else None
+        if self.bucket == NOTES:
+            return None
+        if has_not_arrived:
+            return "remove-after-failover"
+        is_truncated = self.truncated_on is not None and removal.read_on is not None and self.truncated_on <= removal.read_on
+        return "remove-from-old-list" if is_truncated and add.day < removal.day else None
+
+
+def self_test() -> None:
+    """Each case has a history, what its key holds on a day, and the violation with its known issue, if any."""
+    here, there = (Place("eu", Cut(1, 4), side) for side in (0, 1))
+    add, item = Op("add", 0, adds=["a"]), Op("add", 0, adds=["a"], extends=True)
+    remove, pen = Op("remove", 3, removes=["a"], read_on=3), Op("add", 3, there, adds=["b"], extends=True)
+    touch, logout, save = Op("touch", 2, here, extends=True), Op("logout", 1, here, removes=["a"]), Op("save", 1, there, extends=True)
+    but = dataclasses.replace
+    cases: list[tuple[History, str, int, tuple[str, str | None] | None]] = [
+        (History(LISTS, [add]), "a", 99, None),
+        (History(LISTS, [add]), "", 0, (LOST, None)),
+        (History(LISTS, [add]), "ab", 0, (INVENTED, None)),
+        (History(LISTS, [but(add, outcome=REFUSED)]), "a", 0, (INVENTED, None)),
+        (History(LISTS, [but(add, outcome=UNKNOWN)]), "", 0, None),
+        (History(LISTS, [add, remove]), "", 3, None),
+        (History(LISTS, [add, remove]), "a", 3, (BACK, None)),
+        (History(LISTS, [add, but(remove, outcome=UNKNOWN)]), "a", 3, None),
+        (History(LISTS, [add, but(remove, outcome=REFUSED)]), "", 3, (LOST, None)),
+        (History(LISTS, [add, remove], truncated_on=2), "a", 3, (BACK, "remove-from-old-list")),
+        (History(LISTS, [add, remove], truncated_on=4), "a", 4, (BACK, None)),
+        (History(NOTES, [add, remove], truncated_on=2), "a", 3, (BACK, None)),
+        (History(LISTS, [but(add, day=1, place=here), but(remove, place=there)]), "a", 4, (BACK, "remove-after-failover")),
+        (History(LISTS, [but(add, day=1, place=here), but(remove, place=here)]), "a", 4, (BACK, None)),
+        (History(CARTS, [item]), "", 2, (LOST, None)),
+        (History(CARTS, [item]), "", 3, None),
+        (History(CARTS, [item]), "a", 3, (BACK, None)),
+        (History(CARTS, [item, pen]), "ab", 4, (BACK, None)),
+        (History(CARTS, [item, touch]), "", 4, (LOST, None)),
+        (History(CARTS, [item, but(touch, outcome=UNKNOWN)]), "", 4, None),
+        (History(CARTS, [item, touch, pen]), "ab", 4, None),
+        (History(CARTS, [item, touch, pen]), "b", 4, (LOST, "minority-empties-cart")),
+        (History(CARTS, [item, touch, but(pen, place=here)]), "b", 4, (LOST, None)),
+        (History(SESSIONS, [item, logout]), "a", 2, (BACK, None)),
+        (History(SESSIONS, [item, save, logout]), "a", 2, (BACK, None)),
+        (History(SESSIONS, [item, logout, save]), "a", 2, (BACK, "save-undoes-logout")),
+        (History(SESSIONS, [item, but(logout, verb="logout of nothing")]), "a", 2, (BACK, "logout-misses-session")),
+        (History(SESSIONS, [item, save, touch]), "", 4, None),
+        (History(SESSIONS, [item, but(save, place=here), touch]), "", 4, (LOST, None)),
+    ]
+    for history, found, day, wrong in cases:
+        violations = [(violation.what, violation.issue) for violation in history.check(set(found), day)]
+        assert violations == ([wrong] if wrong else []), (history, found, day, violations)
+    views = History(VIEWS, [but(add, outcome=outcome) for outcome in (OK, UNKNOWN, REFUSED)], first_week_bytes=1_000)
+    counts: list[tuple[dict[str, int], list[str]]] = [({}, [LOST]), ({"a": 1}, []), ({"a": 2}, []), ({"a": 3}, [COUNTED]), ({"a": 1, "b": 1}, [COUNTED])]
+    for fields, whats in counts:
+        assert [violation.what for violation in views.check_counts(fields)] == whats, fields
+    assert not [*views.check_size(1, 3_000, CONTEXT_CHARS_MAX), *History(LISTS).check_size(10, 5_000, 0)]
+    assert [*views.check_size(1, 3_001, 0)] == [Violation(LARGE, "record", "counters-grow-daily")]
+    assert [*History(LISTS).check_size(1, 5_000, CONTEXT_CHARS_MAX + 1)] == [Violation(LARGE, "context"), Violation(LARGE, "record")]
