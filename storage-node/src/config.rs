@@ -4,8 +4,8 @@
 use std::path::PathBuf;
 
 use dynamo_core::limits::{
-    HINT_AGE_MS_MAX, HINT_BYTES_MAX, HINTS_MAX, PEER_MESSAGE_BYTES_MAX, SLICES_MAX, SLICES_MIN,
-    VALUE_BYTES_MAX,
+    DEDUP_BYTES_DEFAULT, DEDUP_BYTES_MIN, HINT_AGE_MS_MAX, HINT_BYTES_MAX, HINTS_MAX,
+    PEER_MESSAGE_BYTES_MAX, SLICES_MAX, SLICES_MIN, VALUE_BYTES_MAX,
 };
 use dynamo_core::repair::admission::{SliceController, Thresholds};
 use serde::{Deserialize, Serialize};
@@ -87,6 +87,9 @@ pub struct StoreSettings {
     pub engine: EngineKind,
     /// Bytes of the page cache.
     pub cache_bytes: usize,
+    /// Largest number of bytes of memory for idempotency keys. Ten minutes of keys take about 35 MB
+    /// for every 1,000 writes a second. At the limit the oldest keys are forgotten early.
+    pub idempotency_bytes: usize,
     /// Keep the Merkle tree. Without it replicas are not compared and nothing is scrubbed. Switch
     /// it off only to measure its cost.
     pub tree: bool,
@@ -193,7 +196,12 @@ impl Default for StorageConfig {
 
 impl Default for StoreSettings {
     fn default() -> Self {
-        Self { engine: EngineKind::default(), cache_bytes: STORE_CACHE_BYTES_DEFAULT, tree: true }
+        Self {
+            engine: EngineKind::default(),
+            cache_bytes: STORE_CACHE_BYTES_DEFAULT,
+            idempotency_bytes: DEDUP_BYTES_DEFAULT,
+            tree: true,
+        }
     }
 }
 
@@ -255,6 +263,10 @@ impl Validate for StorageConfig {
         if self.store.cache_bytes < CACHE_BYTES_MIN {
             let reason = format!("must be at least {CACHE_BYTES_MIN}");
             return Err(Invalid::new("store.cache_bytes", reason));
+        }
+        if self.store.idempotency_bytes < DEDUP_BYTES_MIN {
+            let reason = format!("must be at least {DEDUP_BYTES_MIN}");
+            return Err(Invalid::new("store.idempotency_bytes", reason));
         }
         // A message holds the value and its metadata, and a record several values.
         let value_max = PEER_MESSAGE_BYTES_MAX / 2;
@@ -324,6 +336,7 @@ mod tests {
             (|c| c.membership.clear(), "membership"),
             (|c| c.membership = "no-port".to_owned(), "membership"),
             (|c| c.store.cache_bytes = 5, "store.cache_bytes"),
+            (|c| c.store.idempotency_bytes = 5, "store.idempotency_bytes"),
             (|c| c.limits.coordinated = 0, "limits.coordinated"),
             (|c| c.limits.body_bytes = VALUE_BYTES_MAX, "limits.body_bytes"),
             (|c| c.hints.handover_s = 3600, "hints.handover_s"),

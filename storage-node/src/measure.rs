@@ -1,5 +1,5 @@
-//! The loops that measure the node: its load, the response times of its peers, the size of the
-//! index of names, and the freshness of reads.
+//! The loops that measure the node: its load, the response times of its peers, the sizes of the
+//! key index and the deduplication cache, and the freshness of reads.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +22,7 @@ async fn read_counters(node: Arc<Node>, shutdown: Shutdown) {
     loop {
         node.load.tick(&node.metrics);
         node.store.show_names();
+        node.store.show_dedup_cache();
         let view = node.view.load();
         node.health.times.tick(|peer| Some(view.as_deref()?.node(peer)?.name.clone()));
         let weight = view.as_deref().and_then(|view| {

@@ -169,6 +169,8 @@ impl Parts {
             metrics.records_file.clone(),
         )
         .map_err(|error| RunError::io("the store's writer", error))?;
+        store.dedup_cache().set_bytes_max(config.store.idempotency_bytes);
+        store.show_dedup_cache();
         if !config.store.tree {
             tracing::warn!("the Merkle tree is off: replicas are neither compared nor scrubbed");
             store.disable_tree();

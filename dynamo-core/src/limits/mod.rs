@@ -177,9 +177,18 @@ pub const DOUBTED_PUTS_MAX: usize = 4;
 /// the value of the first one is still alive.
 pub const PUT_ID_MEMORY_S: u64 = 600;
 
-/// Versions of puts remembered by one replica, 160 bytes each; beyond it the oldest are
-/// forgotten first.
-pub const PUT_ID_MEMORY_MAX: usize = 200_000;
+/// Default bytes of a replica's deduplication cache; beyond it the oldest puts are forgotten early.
+/// A put takes about 55 bytes, and a change whose JSON is not canonical 18 more. So
+/// [`PUT_ID_MEMORY_S`] holds up to 7,500 writes a second, or 5,500 such changes.
+pub const DEDUP_BYTES_DEFAULT: usize = 256 * 1024 * 1024;
+
+/// Least bytes of a deduplication cache. Memory is allocated in pieces of up to 120 kB, and the part
+/// for old versions needs several.
+pub const DEDUP_BYTES_MIN: usize = 8 * 1024 * 1024;
+
+/// One in so many bytes of a deduplication cache is for versions that were older than
+/// [`PUT_ID_MEMORY_S`] when they arrived: 300,000 by default. Beyond it the oldest are forgotten.
+pub const DEDUP_PART_FOR_OLD: usize = 16;
 
 /// Superseded puts of one object that a replica is told of along with a hint. Beyond it a late
 /// version of a put that was not named may show as a sibling.

@@ -55,7 +55,7 @@ pub const TOMBSTONE_GRACE_MS_DEFAULT: u64 = 24 * 60 * 60 * 1000;
 
 /// Least grace that may be configured, for tests: the longest request and the longest pause between
 /// two deliveries of a hint. A record also stays for this time after a node first heard of one of
-/// its versions, as far as the node remembers ([`super::PUT_ID_MEMORY_MAX`]). This protects the record if
+/// its versions, as far as the node remembers ([`super::DEDUP_PART_FOR_OLD`]). This protects the record if
 /// the clock of its writer was behind.
 pub const TOMBSTONE_GRACE_MS_MIN: u64 = TIMEOUT_MS_MAX + HINT_BACKOFF_MS_MAX;
 

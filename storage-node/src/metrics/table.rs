@@ -97,6 +97,10 @@ metrics! {
             "Reads that the file refused.";
         pub siblings_warned: IntCounter = "atoll_siblings_warned_total",
             "Keys that came to have many siblings.";
+        pub idempotency_window: IntGauge = "atoll_idempotency_window_seconds",
+            "Time for which idempotency keys are kept: 600, or less if their memory is full.";
+        pub idempotency_bytes: IntGauge = "atoll_idempotency_bytes",
+            "Bytes of memory that the idempotency keys of recent writes take.";
         pub tree: TreeMetrics;
         pub names: NamesMetrics;
         pub partitions: PartitionMetrics;

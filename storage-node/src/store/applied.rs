@@ -41,8 +41,16 @@ impl Store {
 
     /// Remembers the puts in a record from another replica, and the puts in `told`.
     pub fn learn_puts(&self, object: &ObjectKey, record: &Record, told: &[(PutId, AppliedPut)]) {
-        let now = self.shared.clock.mono();
-        self.shared.dedup_cache().learn(object.position(), record, told, now);
+        let (now, wall) = (self.shared.clock.mono(), self.shared.clock.wall());
+        self.shared.dedup_cache().learn_at(object.position(), record, told, now, wall);
+    }
+
+    /// Updates the metrics of the cache. Called every second, so an idle node frees its memory too.
+    pub fn show_dedup_cache(&self) {
+        let (cache, metrics) = (self.shared.dedup_cache(), &self.shared.metrics);
+        let window = cache.window(self.shared.clock.mono()).as_secs();
+        metrics.idempotency_window.set(i64::try_from(window).unwrap_or(i64::MAX));
+        metrics.idempotency_bytes.set(i64::try_from(cache.bytes()).unwrap_or(i64::MAX));
     }
 
     /// The remembered puts that `record` has superseded.

@@ -106,7 +106,7 @@ impl MergeJob {
         let (me, puts) = (shared.epochs.actor(), memory.of(position));
         let merged = merge_in(&local, &request.record, me, request.reconciliation, puts);
         let now = shared.clock.mono();
-        memory.learn(position, &request.record, &[], now);
+        memory.learn_at(position, &request.record, &[], now, shared.clock.wall());
         drop(memory);
         if let Some(seen) = merged.lost_epoch {
             shared.epochs.end(seen, "another replica shows a write of this node that it lost");

@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 
 use dynamo_core::id::StoreId;
 use dynamo_core::versions::codec::record::decode_record;
-use dynamo_core::versions::dedup_cache::DedupCache;
 use service_kit::rng::OsEntropy;
 use tokio::sync::oneshot;
 
@@ -83,7 +82,7 @@ impl ReplacementPolicy for RecordsReplacement {
         shared.life.fetch_add(1, Ordering::AcqRel);
         shared.corrupt.clear();
         shared.show_corrupt();
-        *shared.dedup_cache() = DedupCache::new(&mut OsEntropy);
+        shared.dedup_cache().clear();
     }
 
     fn name(&mut self) -> Result<(), EngineError> {

@@ -19,7 +19,7 @@ use storage_node::api::replica_json::ReplicaDocument;
 use storage_node::api::status::{PingDocument, StoreDocument};
 
 use crate::client::{Ask, Client, r, w, with};
-use crate::cluster::{Cluster, node, number};
+use crate::cluster::{Cluster, node, number, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_put_is_read_at_every_coordinator() {
@@ -218,6 +218,15 @@ async fn a_retry_of_a_conditional_put_is_answered_as_the_first_attempt_was() {
         let found = client.get(cluster.address(id), "k", r(3)).await.unwrap();
         assert_eq!(found.texts(), ["w"], "{id}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn metrics_show_the_memory_and_the_window_of_idempotency_keys() {
+    let cluster = Cluster::start(3).await;
+    assert_eq!(cluster.metric(2, "atoll_idempotency_window_seconds"), 600.0);
+    assert_eq!(cluster.metric(2, "atoll_idempotency_bytes"), 0.0);
+    Client::new(5).put(cluster.address(1), "k", "v", w(3)).await.unwrap();
+    until("a replica counts the put", || cluster.metric(2, "atoll_idempotency_bytes") > 0.0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -123,7 +123,8 @@ impl WriteOp {
         match (std::mem::replace(&mut self.step, Step::Done), event) {
             (Step::CatchUp(put, next), WriteEvent::CatchUp(found, applied)) => {
                 let told: Vec<_> = applied.into_iter().map(|applied| (put, applied)).collect();
-                own.with_cache(|cache| cache.learn(self.plan.key, &found, &told, now.mono));
+                let key = self.plan.key;
+                own.with_cache(|cache| cache.learn_at(key, &found, &told, now.mono, now.wall));
                 let local = own.record();
                 // A known record may still show that a sibling is the twin of a superseded version.
                 if found.is_empty() || (local.contains(&found) && local.sibling_count() < 2) {
@@ -228,7 +229,7 @@ impl WriteOp {
         let (key, id) = (self.plan.key, self.command.put_id);
         let held = own.with_cache(|cache| {
             // A version that the write supersedes may have another dot here than the client was told.
-            cache.learn(key, &seen, &[], now.mono);
+            cache.learn_at(key, &seen, &[], now.mono, now.wall);
             let check = |condition| check_condition(condition, &seen, id, cache.of(key), now.wall);
             self.condition.as_ref().map_or(Ok(()), check)
         });

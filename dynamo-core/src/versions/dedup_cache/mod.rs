@@ -14,20 +14,27 @@
 //! The memory is not on disk: after a restart the other replicas still remember. If all have
 //! forgotten, a retry of a superseded put is a new write.
 //!
+//! The cache has a limit in bytes. At the limit it forgets the oldest versions early, and
+//! [`DedupCache::window`] says how early. Repairs and partition transfers bring versions that were
+//! written long ago, at any rate. These have a queue of their own, so they evict no recent write.
+//!
 //! Not here: the consequences for a record ([`crate::versions::replica`],
 //! [`crate::versions::clock::twin`]).
 
+mod chunk;
 mod identity;
+mod index;
 mod queue;
 
 use std::time::Duration;
 
 pub use self::identity::{Fingerprint, fingerprint};
-use self::queue::{HeardQueue, RememberedPut, Search};
+use self::index::Search;
+use self::queue::{Found, Queue};
 use crate::entropy::Entropy;
 use crate::id::{ActorId, KeyHash, NodeId, PutId};
-use crate::limits::{PUT_ID_MEMORY_MAX, PUT_ID_MEMORY_S, TOLD_PUTS_MAX};
-use crate::time::Mono;
+use crate::limits::{DEDUP_BYTES_DEFAULT, DEDUP_PART_FOR_OLD, PUT_ID_MEMORY_S, TOLD_PUTS_MAX};
+use crate::time::{Mono, WallMs};
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::record::{Content, Record};
@@ -58,26 +65,67 @@ impl AppliedPut {
     }
 }
 
-/// The versions of recent puts: at most [`PUT_ID_MEMORY_MAX`], of the last [`PUT_ID_MEMORY_S`]
-/// seconds. The oldest are forgotten first.
-#[derive(Debug, Default)]
+/// The versions of the puts of the last [`PUT_ID_MEMORY_S`] seconds, within a limit of bytes. The
+/// oldest are forgotten first.
+#[derive(Debug)]
 pub struct DedupCache {
-    versions: HeardQueue,
+    /// Versions of recent writes.
+    recent: Queue,
+    /// Versions that were older than [`PUT_ID_MEMORY_S`] when they arrived.
+    old: Queue,
+    seed: u64,
     /// Time of the first [`Self::expire`]. Nothing earlier is remembered.
     began: Option<Mono>,
 }
 
+impl Default for DedupCache {
+    /// An empty cache with a fixed seed, for tests and simulations.
+    fn default() -> Self {
+        let mut cache =
+            Self { recent: Queue::default(), old: Queue::default(), seed: 0, began: None };
+        cache.set_bytes_max(DEDUP_BYTES_DEFAULT);
+        cache
+    }
+}
+
 impl DedupCache {
-    /// An empty cache. Its hash tables get a random seed, because clients choose the ids of puts.
+    /// An empty cache with the limit [`DEDUP_BYTES_DEFAULT`]. Its hashes get a random seed, because
+    /// clients choose keys and put ids.
     pub fn new(entropy: &mut impl Entropy) -> Self {
-        Self { versions: HeardQueue::new(entropy.next_u64()), began: None }
+        Self { seed: entropy.next_u64(), ..Self::default() }
     }
 
-    /// Forgets the versions that are too old. Call it before each use: on a quiet node no new
-    /// version pushes them out.
+    /// Sets the limit of [`Self::bytes`], at least [`crate::limits::DEDUP_BYTES_MIN`].
+    pub fn set_bytes_max(&mut self, bytes_max: usize) {
+        let for_old = bytes_max / DEDUP_PART_FOR_OLD;
+        self.old.set_bytes_max(for_old);
+        self.recent.set_bytes_max(bytes_max - for_old);
+    }
+
+    /// Forgets everything, as a restart does. The limit stays.
+    pub fn clear(&mut self) {
+        self.recent.clear();
+        self.old.clear();
+        self.began = None;
+    }
+
+    /// The bytes that the cache has allocated.
+    pub fn bytes(&self) -> usize {
+        self.recent.bytes() + self.old.bytes()
+    }
+
+    /// The age up to which no write was forgotten: [`PUT_ID_MEMORY_S`], or less if the cache has
+    /// reached its limit within that time.
+    pub fn window(&self, now: Mono) -> Duration {
+        self.recent.evicted().map_or(MEMORY, |at| now.since(at).min(MEMORY))
+    }
+
+    /// Forgets the versions that are too old, and frees their memory. Call it before each use: on a
+    /// quiet node no new version pushes them out.
     pub fn expire(&mut self, now: Mono) {
         self.began.get_or_insert(now);
-        self.versions.trim(PUT_ID_MEMORY_MAX, |at| now.since(at) > MEMORY);
+        self.recent.expire(now, MEMORY);
+        self.old.expire(now, MEMORY);
     }
 
     /// The age of this cache, while other replicas may remember puts from before it.
@@ -90,37 +138,50 @@ impl DedupCache {
         PutsOf { memory: Some(self), key }
     }
 
-    /// Remembers a version of a put, and forgets versions that are too old or too many.
+    /// Remembers a version of a put, and forgets versions that are too old or exceed the limit.
     pub fn insert(&mut self, put: PutId, key: KeyHash, applied: AppliedPut, now: Mono) {
-        if applied.content.alias().is_some() {
+        let search = self.search(key, Some(put));
+        if let Some(alias) = applied.content.alias() {
             // The version may be known from a stored state, which has only the exact fingerprint.
             let known =
                 AppliedPut { content: Fingerprint::exact(applied.content.exact), ..applied };
-            self.versions.replace(Search(key, Some(put)), known, applied);
+            self.recent.add_alias(search, known, alias);
+            self.old.add_alias(search, known, alias);
         }
-        self.insert_with((key, put, applied.dot), || applied.content, now);
-    }
-
-    fn insert_with(
-        &mut self,
-        (key, put, dot): (KeyHash, PutId, Dot),
-        content: impl FnOnce() -> Fingerprint,
-        now: Mono,
-    ) {
-        if self.heard(key, put, dot).is_some() {
-            return;
+        if !self.has(search, applied.dot) {
+            self.recent.expire(now, MEMORY);
+            self.recent.push(search, put, applied, now);
         }
-        self.versions.trim(PUT_ID_MEMORY_MAX - 1, |at| now.since(at) > MEMORY);
-        self.versions.push(RememberedPut {
-            key,
-            put,
-            applied: AppliedPut { dot, content: content() },
-            at: now,
-        });
     }
 
     /// Remembers the puts of all siblings of a record that another replica has sent, and the
-    /// superseded puts that it has told of ([`PutsOf::superseded`]).
+    /// superseded puts that it has told of ([`PutsOf::superseded`]). `wall` tells the siblings of
+    /// recent writes from old ones.
+    pub fn learn_at(
+        &mut self,
+        key: KeyHash,
+        record: &Record,
+        told: &[(PutId, AppliedPut)],
+        now: Mono,
+        wall: WallMs,
+    ) {
+        for (put, applied) in told {
+            self.insert(*put, key, *applied, now);
+        }
+        for sibling in record.siblings() {
+            let search = self.search(key, Some(sibling.put_id));
+            if self.has(search, sibling.dot) {
+                continue;
+            }
+            let is_old = wall.since(sibling.stamp.wall()) > MEMORY;
+            let queue = if is_old { &mut self.old } else { &mut self.recent };
+            let applied = AppliedPut { dot: sibling.dot, content: fingerprint(&sibling.content) };
+            queue.expire(now, MEMORY);
+            queue.push(search, sibling.put_id, applied, now);
+        }
+    }
+
+    /// Like [`Self::learn_at`], with every sibling taken for a recent write.
     pub fn learn(
         &mut self,
         key: KeyHash,
@@ -128,38 +189,52 @@ impl DedupCache {
         told: &[(PutId, AppliedPut)],
         now: Mono,
     ) {
-        for (put, applied) in told {
-            self.insert(*put, key, *applied, now);
-        }
-        for sibling in record.siblings() {
-            let name = (key, sibling.put_id, sibling.dot);
-            self.insert_with(name, || fingerprint(&sibling.content), now);
-        }
+        self.learn_at(key, record, told, now, WallMs(0));
     }
 
     /// All remembered puts.
     pub fn puts(&self) -> impl Iterator<Item = PutId> + '_ {
-        self.versions.all().map(|heard| heard.put)
+        self.old.puts().chain(self.recent.puts())
     }
 
     /// Forgets a version whose commit failed.
     pub fn remove(&mut self, put: PutId, key: KeyHash, dot: Dot) {
-        self.versions.remove(Search(key, Some(put)), |heard| heard.applied.dot == dot);
+        let search = self.search(key, Some(put));
+        self.recent.remove(search, |applied| applied.dot == dot);
+        self.old.remove(search, |applied| applied.dot == dot);
     }
 
     /// Forgets all puts of an object whose record is gone.
     pub fn forget(&mut self, key: KeyHash) {
-        self.versions.remove(Search(key, None), |_| true);
+        let search = self.search(key, None);
+        self.recent.remove(search, |_| true);
+        self.old.remove(search, |_| true);
     }
 
-    fn heard(&self, key: KeyHash, put: PutId, dot: Dot) -> Option<&RememberedPut> {
-        self.versions.find(Search(key, Some(put))).find(|heard| heard.applied.dot == dot)
+    fn search(&self, key: KeyHash, put: Option<PutId>) -> Search {
+        Search::new(self.seed, key, put)
+    }
+
+    fn find(&self, search: Search) -> impl Iterator<Item = Found> + '_ {
+        self.recent.find(search).chain(self.old.find(search))
+    }
+
+    fn has(&self, search: Search, dot: Dot) -> bool {
+        self.find(search).any(|found| found.applied.dot == dot)
+    }
+
+    /// The time at which the replica first heard of a version.
+    fn arrival(&self, key: KeyHash, put: PutId, dot: Dot) -> Option<Mono> {
+        let search = self.search(key, Some(put));
+        [&self.recent, &self.old].into_iter().find_map(|queue| {
+            queue.arrival(queue.find(search).find(|found| found.applied.dot == dot)?.number)
+        })
     }
 
     /// The versions of a put in dot order, which is the same at every replica.
     fn of_put(&self, key: KeyHash, put: PutId) -> Vec<AppliedPut> {
-        let found = self.versions.find(Search(key, Some(put)));
-        let mut versions: Vec<_> = found.map(|heard| heard.applied).collect();
+        let found = self.find(self.search(key, Some(put)));
+        let mut versions: Vec<_> = found.map(|found| found.applied).collect();
         versions.sort_unstable_by_key(|applied| applied.dot);
         versions
     }
@@ -188,10 +263,10 @@ impl PutsOf<'_> {
     /// count, as they come from the clocks of other nodes. A version that is not remembered is old.
     pub fn is_recent(&self, record: &Record, now: Mono, age: Duration) -> bool {
         let Some(memory) = self.memory else { return false };
-        let mut heard = record
+        let mut arrivals = record
             .siblings()
-            .filter_map(|version| memory.heard(self.key, version.put_id, version.dot));
-        heard.any(|heard| now.since(heard.at) < age)
+            .filter_map(|version| memory.arrival(self.key, version.put_id, version.dot));
+        arrivals.any(|at| now.since(at) < age)
     }
 
     /// The remembered puts that a record has superseded: the last [`TOLD_PUTS_MAX`]. A replica that
@@ -200,94 +275,10 @@ impl PutsOf<'_> {
     pub fn superseded(&self, record: &Record) -> Vec<(PutId, AppliedPut)> {
         let Some(memory) = self.memory else { return Vec::new() };
         memory
-            .versions
-            .find(Search(self.key, None))
-            .map(|heard| (heard.put, heard.applied))
+            .find(memory.search(self.key, None))
+            .map(|found| (found.put, found.applied))
             .filter(|(_, applied)| record.supersedes(&applied.dot))
             .take(TOLD_PUTS_MAX)
             .collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::params::Reconciliation;
-    use crate::time::WallMs;
-    use crate::versions::actor::Actor;
-    use crate::versions::clock::record::Content;
-    use crate::versions::replica::{PutCommand, coordinate_put};
-
-    fn applied(counter: u64) -> AppliedPut {
-        let actor = ActorId { node: NodeId(1), epoch: 1 };
-        AppliedPut { dot: Dot { actor, counter }, content: Fingerprint::exact(0) }
-    }
-
-    /// A coordinator whose clock is behind stamps its tombstones as if they were old.
-    #[test]
-    fn a_version_heard_of_lately_is_recent_despite_an_old_stamp() {
-        let (age, key) = (Duration::from_secs(60), KeyHash(5));
-        let mut actor = Actor::resumed(NodeId(1), 1);
-        let delete = PutCommand {
-            put_id: PutId(1),
-            context: None,
-            content: Content::Tombstone,
-            reconciliation: Reconciliation::Siblings,
-            after: None,
-            edit: None,
-        };
-        let minted = coordinate_put(&Record::default(), &delete, &mut actor, WallMs(1));
-        let record = minted.expect("a legal put").record;
-        let is_recent = |memory: &DedupCache, now| memory.of(key).is_recent(&record, now, age);
-        let mut memory = DedupCache::default();
-        assert!(!is_recent(&memory, Mono(0)), "what is not remembered is old");
-        memory.learn(key, &record, &[], Mono(1));
-        memory.learn(key, &record, &[], Mono(1).plus(age));
-        assert!(is_recent(&memory, Mono(0).plus(age)));
-        assert!(!is_recent(&memory, Mono(1).plus(age)), "the first time counts");
-    }
-
-    #[test]
-    fn every_version_of_a_put_is_remembered() {
-        let (key, put) = (KeyHash(5), PutId(1));
-        let mut memory = DedupCache::default();
-        for (counter, at) in [(2, 0), (1, 1), (2, 2)] {
-            memory.insert(put, key, applied(counter), Mono(at));
-        }
-        // Another put of this object, and the same put id for another object.
-        memory.insert(PutId(2), key, applied(3), Mono(0));
-        memory.insert(put, KeyHash(6), applied(4), Mono(0));
-        let puts = memory.of(key);
-        assert_eq!(puts.versions(put).collect::<Vec<_>>(), [applied(1), applied(2)]);
-        for known in [1, 2] {
-            let mut clock = Dvv::new();
-            clock.insert(applied(known).dot, WallMs(0));
-            assert_eq!(puts.get(put, &clock), Some(applied(known)));
-        }
-        assert!(puts.get(put, &Dvv::new()).is_some(), "it was applied, wherever that is known");
-    }
-
-    #[test]
-    fn age_and_number_are_bounded() {
-        let (key, known) = (KeyHash(5), Dvv::new());
-        let get = |memory: &DedupCache, put| memory.of(key).get(PutId(put), &known);
-        let mut memory = DedupCache::default();
-        memory.insert(PutId(1), key, applied(1), Mono(0));
-        assert_eq!(get(&memory, 1), Some(applied(1)));
-        let later = Mono(0).plus(Duration::from_secs(PUT_ID_MEMORY_S + 1));
-        memory.insert(PutId(2), key, applied(2), later);
-        assert_eq!(get(&memory, 1), None);
-        for id in 0..PUT_ID_MEMORY_MAX as u128 {
-            memory.insert(PutId(100 + id), key, applied(3), later);
-        }
-        assert_eq!(get(&memory, 2), None);
-        assert_eq!(memory.puts().count(), PUT_ID_MEMORY_MAX);
-        memory.remove(PutId(100), key, applied(3).dot);
-        assert_eq!(get(&memory, 100), None);
-        memory.insert(PutId(7), KeyHash(6), applied(4), later);
-        memory.forget(key);
-        assert_eq!(memory.puts().count(), 1);
-        assert_eq!(memory.of(KeyHash(6)).get(PutId(7), &known), Some(applied(4)));
-        assert_eq!(PutsOf::default().get(PutId(7), &known), None);
     }
 }

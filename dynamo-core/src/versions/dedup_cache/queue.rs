@@ -1,193 +1,254 @@
-//! The versions in the order of their arrival, with an index by object and one by put.
+//! The versions in the order of their arrival, within a limit of bytes.
 //!
-//! Every write adds a version and forgets the oldest, and a search rarely finds one. An ordered map
-//! would walk cold memory three times for that. Here each index is a hash table of chains that lead
-//! from newer versions to older ones. So forgetting the oldest touches no index: a chain just ends
-//! at the front of the queue.
-//!
-//! Invariant: results depend neither on the seed nor on the size of the tables.
+//! Entries are numbered as they arrive. They are stored in chunks ([`super::chunk`]) and indexed in
+//! generations ([`super::index`]). Both are allocated at the back and freed at the front, so memory
+//! follows the write rate, and no entry is ever copied or rehashed.
 
 use std::collections::VecDeque;
-
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use std::time::Duration;
 
 use super::AppliedPut;
-use crate::id::{KeyHash, PutId};
+use super::chunk::{CHUNK_ENTRIES, Chunk, Entry};
+use super::index::{GENERATION_MAX, Generation, Search};
+use crate::id::PutId;
 use crate::time::Mono;
 
-/// A version of a put to an object.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct RememberedPut {
-    pub(super) key: KeyHash,
+const CHUNK: u64 = CHUNK_ENTRIES as u64;
+
+/// Microseconds within which entries share one arrival time: the latest, so none expires early.
+const TICK_US: u64 = 100_000;
+
+/// Entries of the smallest generation.
+const GENERATION_MIN: usize = 256;
+
+/// A new generation has room for this many times the present entries, so a search visits few.
+const GROWTH: usize = 4;
+
+/// A generation is closed early if it is this many times larger than a new one would be. Otherwise
+/// a slow trickle of writes would keep the index of a past peak.
+const OVERSIZE: usize = 8;
+
+/// Bytes of the limit for each entry of the largest generation, which so indexes about a quarter of
+/// a full queue. The oldest and the newest generation are only partly in use.
+const LIMIT_BYTES_PER_SLOT: usize = 200;
+
+/// The arrival time of the entries before `end`, back to the previous tick.
+#[derive(Debug, Clone, Copy)]
+struct Tick {
+    end: u64,
+    at: Mono,
+}
+
+/// A version that a search has found.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Found {
+    pub(super) number: u64,
     pub(super) put: PutId,
     pub(super) applied: AppliedPut,
-    /// Time at which the replica first heard of it.
-    pub(super) at: Mono,
 }
 
-/// A search for the versions of an object, or only for those of one of its puts.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Search(pub(super) KeyHash, pub(super) Option<PutId>);
-
+/// The progress of a search.
 #[derive(Debug)]
-struct Slot {
-    heard: RememberedPut,
-    /// Distances to the next older slots in its two chains; 0 for none.
-    older_of_key: u32,
-    older_of_put: u32,
-    /// A removed version keeps its slot, because chains lead through it.
-    is_removed: bool,
+struct Cursor {
+    search: Search,
+    /// Generations that are not visited yet.
+    generations: usize,
+    /// The next entry of the present chain.
+    next: Option<u64>,
 }
 
-/// The queue. Slots are numbered from 1 in the order of their arrival.
 #[derive(Debug, Default)]
-pub(super) struct HeardQueue {
-    slots: VecDeque<Slot>,
-    /// Number of the last slot that has left.
-    left: u64,
-    /// Number of the newest slot of each chain. Even places are for objects, odd ones for puts.
-    heads: Vec<u64>,
-    seed: u64,
+pub(super) struct Queue {
+    /// The first chunk has the entry `front`.
+    chunks: VecDeque<Chunk>,
+    generations: VecDeque<Generation>,
+    ticks: VecDeque<Tick>,
+    /// Number of the oldest entry.
+    front: u64,
+    /// Number of the next entry.
+    end: u64,
+    /// Bytes that the chunks and generations have allocated.
+    allocated: usize,
+    bytes_max: usize,
+    /// Arrival time of the newest entry that was dropped for lack of memory.
+    evicted: Option<Mono>,
 }
 
-impl HeardQueue {
-    pub(super) fn new(seed: u64) -> Self {
-        Self { seed, ..Self::default() }
+impl Queue {
+    /// Sets the limit. It applies from the next change on.
+    pub(super) fn set_bytes_max(&mut self, bytes_max: usize) {
+        self.bytes_max = bytes_max;
     }
 
-    /// Adds the newest version.
-    pub(super) fn push(&mut self, heard: RememberedPut) {
-        self.slots.push_back(Slot { heard, older_of_key: 0, older_of_put: 0, is_removed: false });
-        let mut linked = self.slots.len() - 1;
-        if self.heads.len() < 2 * self.slots.len() {
-            (self.heads, linked) = (vec![0; 2 * self.slots.len().next_power_of_two()], 0);
+    /// Forgets everything but the limit.
+    pub(super) fn clear(&mut self) {
+        *self = Self { bytes_max: self.bytes_max, ..Self::default() };
+    }
+
+    /// All bytes that the queue has allocated.
+    pub(super) fn bytes(&self) -> usize {
+        self.allocated
+            + self.chunks.capacity() * size_of::<Chunk>()
+            + self.generations.capacity() * size_of::<Generation>()
+            + self.ticks.capacity() * size_of::<Tick>()
+    }
+
+    /// Arrival time of the newest entry that was dropped for lack of memory.
+    pub(super) fn evicted(&self) -> Option<Mono> {
+        self.evicted
+    }
+
+    /// Adds the newest version. `search` is the search for its put.
+    pub(super) fn push(&mut self, search: Search, put: PutId, applied: AppliedPut, now: Mono) {
+        let number = self.end;
+        let links = self.open_generation().link(search, number);
+        if number.is_multiple_of(CHUNK) {
+            let chunk = Chunk::new();
+            self.allocated += chunk.bytes();
+            self.chunks.push_back(chunk);
         }
-        (linked..self.slots.len()).for_each(|place| self.link(place));
+        self.end += 1;
+        match self.ticks.back_mut() {
+            Some(tick) if now.0 / TICK_US <= tick.at.0 / TICK_US => {
+                *tick = Tick { end: self.end, at: tick.at.max(now) };
+            }
+            _ => self.ticks.push_back(Tick { end: self.end, at: now }),
+        }
+        self.change(number, |chunk, _| chunk.push(search.tag, put, applied, links));
+        self.evict();
     }
 
-    /// Forgets the oldest versions, while there are more than `max` or they are old.
-    pub(super) fn trim(&mut self, max: usize, is_old: impl Fn(Mono) -> bool) {
-        while self.slots.front().is_some_and(|slot| self.slots.len() > max || is_old(slot.heard.at))
-        {
-            self.slots.pop_front();
-            self.left += 1;
+    /// Forgets the versions that arrived more than `age` ago.
+    pub(super) fn expire(&mut self, now: Mono, age: Duration) {
+        let old = self.ticks.iter().take_while(|tick| now.since(tick.at) > age).last();
+        if let Some(tick) = old {
+            self.advance(tick.end);
         }
     }
 
-    /// All versions, the oldest first.
-    pub(super) fn all(&self) -> impl Iterator<Item = &RememberedPut> {
-        self.slots.iter().filter(|slot| !slot.is_removed).map(|slot| &slot.heard)
+    /// The puts of all versions.
+    pub(super) fn puts(&self) -> impl Iterator<Item = PutId> + '_ {
+        let entries = (self.front..self.end).filter_map(|number| self.entry(number));
+        entries.filter(|entry| !entry.is_removed()).map(|entry| entry.put)
     }
 
     /// The versions that `search` names, the newest first.
-    pub(super) fn find(&self, search: Search) -> impl Iterator<Item = &RememberedPut> {
-        self.places(search).map(|(_, heard)| heard)
+    pub(super) fn find(&self, search: Search) -> impl Iterator<Item = Found> + '_ {
+        let mut cursor = self.cursor(search);
+        std::iter::from_fn(move || self.next(&mut cursor))
     }
 
-    /// Removes those versions of `search` for which `is_gone` is true.
-    pub(super) fn remove(&mut self, search: Search, is_gone: impl Fn(&RememberedPut) -> bool) {
-        let gone = self.places(search).filter(|(_, heard)| is_gone(heard));
-        for place in gone.map(|(place, _)| place).collect::<Vec<_>>() {
-            if let Some(slot) = self.slots.get_mut(place) {
-                slot.is_removed = true;
+    /// The arrival time of an entry.
+    pub(super) fn arrival(&self, number: u64) -> Option<Mono> {
+        self.ticks.get(self.ticks.partition_point(|tick| tick.end <= number)).map(|tick| tick.at)
+    }
+
+    /// Removes the versions of `search` for which `is_gone` is true.
+    pub(super) fn remove(&mut self, search: Search, is_gone: impl Fn(AppliedPut) -> bool) {
+        let mut cursor = self.cursor(search);
+        while let Some(found) = self.next(&mut cursor) {
+            if is_gone(found.applied) {
+                self.change(found.number, Chunk::remove);
             }
         }
     }
 
-    /// Replaces the version `old` of `search`, if it is there. It keeps its age.
-    pub(super) fn replace(&mut self, search: Search, old: AppliedPut, new: AppliedPut) {
-        let found = self.places(search).find(|(_, heard)| heard.applied == old);
-        if let Some(slot) = found.map(|(place, _)| place).and_then(|at| self.slots.get_mut(at)) {
-            slot.heard.applied = new;
+    /// Gives the version `known` of `search` a canonical fingerprint. It keeps its age.
+    pub(super) fn add_alias(&mut self, search: Search, known: AppliedPut, alias: u128) {
+        let found = self.find(search).find(|found| found.applied == known);
+        if let Some(found) = found {
+            self.change(found.number, |chunk, place| chunk.add_alias(place, alias));
+            self.evict();
         }
     }
 
-    fn places(&self, search: Search) -> impl Iterator<Item = (usize, &RememberedPut)> {
-        let Search(key, put) = search;
-        let at = |place: usize| Some((place, self.slots.get(place)?));
-        let newest = self.heads.get(self.chain(search)).and_then(|number| self.place(*number));
-        let chain = std::iter::successors(newest.and_then(at), move |(place, slot)| {
-            let distance = if put.is_some() { slot.older_of_put } else { slot.older_of_key };
-            at(place.checked_sub(distance as usize).filter(|_| distance > 0)?)
-        });
-        chain
-            .filter(|(_, slot)| !slot.is_removed)
-            .map(|(place, slot)| (place, &slot.heard))
-            .filter(move |(_, heard)| heard.key == key && put.is_none_or(|put| put == heard.put))
+    fn cursor(&self, search: Search) -> Cursor {
+        Cursor { search, generations: self.generations.len(), next: None }
     }
 
-    /// Makes the slot at `place` the newest of its two chains.
-    fn link(&mut self, place: usize) {
-        let Some(RememberedPut { key, put, .. }) = self.slots.get(place).map(|slot| slot.heard)
-        else {
-            return;
+    fn next(&self, cursor: &mut Cursor) -> Option<Found> {
+        let Search { tag, put, .. } = cursor.search;
+        loop {
+            let Some((number, entry)) = cursor.next.and_then(|at| Some((at, self.entry(at)?)))
+            else {
+                cursor.generations = cursor.generations.checked_sub(1)?;
+                cursor.next = self.generations.get(cursor.generations)?.newest(cursor.search);
+                continue;
+            };
+            let distance = if put.is_some() { entry.links().put } else { entry.links().key };
+            cursor.next = (distance > 0).then(|| number - distance);
+            if entry.tag() == tag && put.is_none_or(|put| put == entry.put) && !entry.is_removed() {
+                let (chunk, place) = self.locate(number)?;
+                let applied = self.chunks.get(chunk)?.applied(place)?;
+                return Some(Found { number, put: entry.put, applied });
+            }
+        }
+    }
+
+    /// The chunk of an entry and its place there, unless the entry has left.
+    fn locate(&self, number: u64) -> Option<(usize, usize)> {
+        let chunk = || (number / CHUNK - self.front / CHUNK) as usize;
+        (number >= self.front).then(|| (chunk(), (number % CHUNK) as usize))
+    }
+
+    fn entry(&self, number: u64) -> Option<&Entry> {
+        let (chunk, place) = self.locate(number)?;
+        self.chunks.get(chunk)?.entry(place)
+    }
+
+    /// Changes the chunk of an entry, and accounts for its growth.
+    fn change(&mut self, number: u64, change: impl FnOnce(&mut Chunk, usize)) {
+        let Some((chunk, place)) = self.locate(number) else { return };
+        let Some(chunk) = self.chunks.get_mut(chunk) else { return };
+        let before = chunk.bytes();
+        change(chunk, place);
+        self.allocated += chunk.bytes() - before;
+    }
+
+    /// The generation for the next entry.
+    fn open_generation(&mut self) -> &mut Generation {
+        let largest = (self.bytes_max / LIMIT_BYTES_PER_SLOT).clamp(GENERATION_MIN, GENERATION_MAX);
+        let wanted = (GROWTH * (self.end - self.front) as usize).clamp(GENERATION_MIN, largest);
+        let is_open = |last: &Generation| {
+            self.end - last.first < last.capacity() as u64 && last.capacity() <= OVERSIZE * wanted
         };
-        let distances = [None, Some(put)].map(|put| {
-            let chain = self.chain(Search(key, put));
-            let older = std::mem::replace(self.heads.get_mut(chain)?, self.left + 1 + place as u64);
-            u32::try_from(place - self.place(older)?).ok()
-        });
-        if let Some(slot) = self.slots.get_mut(place) {
-            [slot.older_of_key, slot.older_of_put] = distances.map(Option::unwrap_or_default);
+        if !self.generations.back().is_some_and(is_open) {
+            let generation = Generation::new(self.end, 1 << wanted.ilog2());
+            self.allocated += generation.bytes();
+            self.generations.push_back(generation);
+        }
+        self.generations.back_mut().expect("a generation is open")
+    }
+
+    /// Drops the oldest chunks while the queue is over its limit. The newest chunk stays.
+    fn evict(&mut self) {
+        while self.bytes() > self.bytes_max && self.chunks.len() > 1 {
+            let front = (self.front / CHUNK + 1) * CHUNK;
+            self.evicted = self.arrival(front - 1);
+            self.advance(front);
         }
     }
 
-    /// The place of the slot with this number, unless it has left.
-    fn place(&self, number: u64) -> Option<usize> {
-        usize::try_from(number.checked_sub(self.left + 1)?).ok()
-    }
-
-    /// The place of a chain among the heads.
-    fn chain(&self, Search(key, put): Search) -> usize {
-        let name = [key.0, put.map_or(0, |put| put.0)].map(u128::to_le_bytes);
-        let hash = xxh3_64_with_seed(name.as_flattened(), self.seed) as usize;
-        (hash << 1 | usize::from(put.is_some())) & self.heads.len().saturating_sub(1)
+    /// Forgets the entries before `front`, and frees what only they needed.
+    fn advance(&mut self, front: u64) {
+        if front == self.end {
+            return self.clear();
+        }
+        let chunks = (front / CHUNK - self.front / CHUNK) as usize;
+        self.allocated -= self.chunks.drain(..chunks).map(|chunk| chunk.bytes()).sum::<usize>();
+        let past = self.generations.iter().skip(1).take_while(|next| next.first <= front).count();
+        self.allocated -= self.generations.drain(..past).map(|past| past.bytes()).sum::<usize>();
+        let ticks = self.ticks.iter().take_while(|tick| tick.end <= front).count();
+        self.ticks.drain(..ticks);
+        self.front = front;
+        shrink(&mut self.chunks);
+        shrink(&mut self.ticks);
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::entropy::{Entropy, SplitMix};
-    use crate::id::{ActorId, NodeId};
-    use crate::versions::clock::dot::Dot;
-    use crate::versions::dedup_cache::Fingerprint;
-
-    #[test]
-    fn the_queue_finds_the_same_as_a_plain_list() {
-        for seed in 0..40 {
-            let (mut random, max) = (SplitMix::new(seed), 1 + 3 * seed as usize);
-            let (mut queue, mut list) =
-                (HeardQueue::new(seed), VecDeque::<Option<RememberedPut>>::new());
-            for counter in 0..1_000 {
-                let (key, put) = (KeyHash(random.below(20).into()), PutId(random.below(5).into()));
-                let search = Search(key, (random.below(2) == 0).then_some(put));
-                let is_named =
-                    |of: &RememberedPut| of.key == key && (search.1.is_none() || of.put == put);
-                let named = list.iter().rev().flatten().filter(|heard| is_named(heard));
-                assert!(queue.find(search).eq(named), "seed {seed}");
-                if random.below(10) == 0 {
-                    queue.remove(search, |_| true);
-                    list.iter_mut().for_each(|slot| *slot = slot.filter(|heard| !is_named(heard)));
-                }
-                let dot = Dot { actor: ActorId { node: NodeId(1), epoch: 1 }, counter };
-                let heard = RememberedPut {
-                    key,
-                    put,
-                    applied: AppliedPut { dot, content: Fingerprint::exact(0) },
-                    at: Mono(0),
-                };
-                queue.push(heard);
-                queue.trim(max, |_| false);
-                list.push_back(Some(heard));
-                list.drain(..list.len().saturating_sub(max));
-            }
-            assert!(queue.all().eq(list.iter().flatten()), "seed {seed}");
-        }
-    }
-
-    #[test]
-    fn a_version_takes_the_bytes_that_the_limit_names() {
-        assert_eq!(size_of::<Slot>() + 2 * size_of::<u64>(), 160);
+/// Frees the spare capacity of a list that is mostly empty.
+fn shrink<T>(list: &mut VecDeque<T>) {
+    if list.capacity() > 4 * list.len() {
+        list.shrink_to(2 * list.len());
     }
 }

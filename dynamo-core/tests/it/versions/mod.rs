@@ -4,6 +4,7 @@
 mod amnesia;
 mod codec_wire;
 mod context_tokens;
+mod dedup_cache;
 mod golden;
 mod growth;
 mod operations;
