@@ -169,10 +169,10 @@ storage:
   handoverSeconds: 10
   ## @param storage.config Further settings, merged over the generated file
   config: {}
-  ## @param storage.resources [object] Resources; an eighth of the memory is the page cache (`store.cache_bytes`), a quarter is for messages (`limits.body_bytes`)
+  ## @param storage.resources [object] Resources; an eighth of the memory is the page cache (`store.cache_bytes`), a sixth is for messages (`limits.body_bytes`), a sixth, up to 256 MiB, for idempotency keys
   resources:
     requests: {cpu: 250m, memory: 256Mi}
-    limits: {memory: 1Gi}
+    limits: {memory: 1536Mi}
   ## @param storage.extraArgs Further arguments
   extraArgs: []
   ## @param storage.extraEnv Further environment variables

@@ -347,8 +347,8 @@ def stopping(r: Rendered, sources: Sources) -> None:
 
 
 def memory(r: Rendered, sources: Sources) -> None:
-    """Bodies, which take up to twice their size, pages, and half as much for the commit log fit into the memory of their container,
-    with room for the rest."""
+    """Bodies, which take up to twice their size, pages, half as much for the commit log, and idempotency keys fit into the memory of their
+    container, with room for the rest."""
     if not any(o["metadata"]["name"].endswith("-config") for o in r.of("ConfigMap")):
         return
     units = {"Mi": 2**20, "Gi": 2**30}
@@ -356,6 +356,9 @@ def memory(r: Rendered, sources: Sources) -> None:
         settings = r.settings()[SERVICES[name][1]]
         limit = r.containers()[name]["resources"]["limits"]["memory"]
         most = 2 * settings["limits"]["body_bytes"] + 1.5 * settings.get("store", {}).get("cache_bytes", 0)
+        if name == "storage-node":
+            env = {e["name"]: e.get("value") for e in r.containers()[name].get("env", [])}
+            most += int(env.get("ATOLL_STORE__IDEMPOTENCY_BYTES", settings["store"].get("idempotency_bytes", 256 * 2**20)))
         part = most / (int(limit[:-2]) * units[limit[-2:]])
         assert 0.3 < part < 0.7, f"{name}: {most} bytes in {limit}"
 

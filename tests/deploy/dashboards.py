@@ -279,6 +279,11 @@ NODE = {
         Panel("Tree", "none", "Changes of the tree that are not folded yet, and whether the tree is complete (1).",
               ("{{pod}} changes", "max by (pod) (atoll_tree_log_entries{@})"), ("{{pod}} complete", "min by (pod) (atoll_tree_built{@})"),
               alerts=("AtollTreeIncomplete",)),
+    ], [
+        Panel("Idempotency window", "s", "Time for which each host keeps idempotency keys. Below ten minutes, their memory is full.",
+              ("{{pod}}", "min by (pod) (atoll_idempotency_window_seconds{@})"), alerts=("AtollIdempotencyWindowShort",)),
+        Panel("Idempotency memory", "bytes", "Memory for the idempotency keys of recent writes. Its limit is store.idempotency_bytes.",
+              ("{{pod}}", "max by (pod) (atoll_idempotency_bytes{@})")),
     ]],
     "Replica work": [[
         Panel("Answers to peers, p99", "s", "Which host is slow: 99 of 100 messages to its replicas took at most this long, as the peer measured that sees it best.",

@@ -827,6 +827,27 @@ tests:
       - eval_time: 15m
         alertname: AtollSiblingsMany
         exp_alerts: []
+  - name: AtollIdempotencyWindowShort fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_idempotency_window_seconds{namespace="shop",pod="atoll-0"}', values: '240x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollIdempotencyWindowShort
+        exp_alerts:
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+            exp_annotations:
+              summary: "Idempotency keys are forgotten early"
+              description: "atoll-0 keeps idempotency keys for 240 seconds instead of 600, because their memory is full. A later retry of a write may be applied again."
+              runbook_url: docs/runbooks/AtollIdempotencyWindowShort.md
+  - name: AtollIdempotencyWindowShort rests
+    interval: 1m
+    input_series:
+      - {series: 'atoll_idempotency_window_seconds{namespace="shop",pod="atoll-0"}', values: '240x10 600x20'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollIdempotencyWindowShort
+        exp_alerts: []
   - name: AtollDiskFull fires
     interval: 1m
     input_series:

@@ -184,6 +184,14 @@ groups:
           summary: Keys gather many siblings
           description: "{{ $value | humanize }} keys came to have 25 versions or more. A client writes without the context that it read; at 100 versions its writes are refused with `too_many_siblings`."
           runbook_url: docs/runbooks/AtollSiblingsMany.md
+      - alert: AtollIdempotencyWindowShort
+        expr: min by (namespace, pod) (atoll_idempotency_window_seconds) < 600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Idempotency keys are forgotten early
+          description: "{{ $labels.pod }} keeps idempotency keys for {{ $value }} seconds instead of 600, because their memory is full. A later retry of a write may be applied again."
+          runbook_url: docs/runbooks/AtollIdempotencyWindowShort.md
       - alert: AtollReadsStale
         expr: min by (namespace, n, r, w) (atoll_freshness_ratio{after_ms="1000"}) < 0.999
         for: 15m

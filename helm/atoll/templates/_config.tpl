@@ -102,7 +102,7 @@ storage.toml:
   store:
     cache_bytes: {{ . }}
   {{- end }}
-  {{- with include "atoll.memoryPart" (dict "values" $v.storage "part" 4 "least" 16777216) }}
+  {{- with include "atoll.memoryPart" (dict "values" $v.storage "part" 6 "least" 16777216) }}
   limits:
     body_bytes: {{ . }}
   {{- end }}

@@ -103,6 +103,17 @@ believes any certificate. */}}
 {{- toYaml (merge (dict "httpGet" $get) (deepCopy .values) .defaults) -}}
 {{- end -}}
 
+{{/* Environment of the storage node: less memory for idempotency keys than the default, if its limit is small.
+Version 0.1 refuses this setting, and its pods read the ConfigMap again when they restart during an upgrade. */}}
+{{- define "atoll.storageEnv" -}}
+{{- $bytes := include "atoll.memoryPart" (dict "values" .Values.storage "part" 6 "least" 8388608) -}}
+{{- $isSet := or .Values.existingConfigMap (dig "store" "idempotency_bytes" "" (.Values.storage.config | default dict)) -}}
+{{- if and $bytes (not $isSet) (lt (int64 $bytes) 268435456) -}}
+- name: ATOLL_STORE__IDEMPOTENCY_BYTES
+  value: {{ $bytes | quote }}
+{{- end -}}
+{{- end -}}
+
 {{/* Environment of the membership agent: what differs from pod to pod. */}}
 {{- define "atoll.membershipEnv" -}}
 {{- $domain := include "atoll.peersDomain" . -}}

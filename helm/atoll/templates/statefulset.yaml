@@ -119,6 +119,7 @@ spec:
               "port" (dict "name" "storage" "number" $v.ports.storage)
               "metricsPort" (dict "name" "storage-metrics" "number" $v.ports.storageMetrics)
               "config" "storage.toml" "dataPath" "/var/lib/atoll/storage"
+              "env" (include "atoll.storageEnv" . | fromYamlArray)
               "mounts" (prepend $directMounts $secretMount)) | nindent 8 }}
       containers:
         {{- $lifecycle := dict }}
