@@ -45,12 +45,12 @@ class Cluster(Dev):
             time.sleep(0.1)
         self.process.wait()
 
-    def atoll(self, *words):
-        """A command that must succeed; what it prints."""
+    def atoll(self, *words, status=0):
+        """A command that must end with `status`; what it prints, or its complaint."""
         env = {**os.environ, "ATOLL_ENDPOINT": f"http://127.0.0.1:{BASE_PORT}"}
         done = subprocess.run([self.binary, *words], env=env, capture_output=True, text=True, check=False)
-        assert done.returncode == 0, f"{words}: {done.stdout}{done.stderr}"
-        return done.stdout
+        assert done.returncode == status, f"{words}: {done.returncode}: {done.stdout}{done.stderr}"
+        return done.stderr if status else done.stdout
 
 
 def ask(host, method, path, body=None, headers=None):

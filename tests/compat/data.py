@@ -1,5 +1,5 @@
 """Data of earlier releases opens whole: every object is seen through every host as the release showed it, listings have the living
-keys, the host that was away gets what it missed, and a second start finds the same.
+keys, the host that was away gets what it missed, the upgrade can be finalized, and a second start finds the same.
 Usage: data.py BINARY"""
 
 import json
@@ -40,6 +40,41 @@ def check(cluster, want):
     cluster.atoll("verify")
 
 
+def formats(cluster: Cluster) -> list[int]:
+    """The formats of the identity files of all agents and storage nodes. Earlier releases read up to 2."""
+    return [json.loads(file.read_bytes())["format"] for file in Path(cluster.data).glob("host-*/*/node.json")]
+
+
+def is_ready_to_finalize(cluster: Cluster) -> bool:
+    """True if every process has responded, and is upgraded."""
+    return not json.loads(cluster.atoll("upgrade", "status", "--json"))["obstacles"]
+
+
+def finalize(cluster: Cluster) -> None:
+    """The upgrade is shown, and is finalized only on request and with every process running."""
+    assert json.loads(cluster.atoll("status", "--json"))["upgrade_unfinalized"]
+    assert json.loads(cluster.atoll("health", "--json"))["upgrade_unfinalized"]
+    worker = ("3", "--service", "anti-entropy-worker", "--data", cluster.data)
+    cluster.atoll("dev", "stop", *worker)
+    assert "host-3 does not respond" in cluster.atoll("upgrade", "finalize", "--yes", status=4)
+    status, _, body = ask(2, "POST", "/v1/cluster/upgrade/finalize")
+    assert status == 409 and b"host-3 does not respond" in body, (status, body)
+    cluster.atoll("dev", "start", *worker)
+    eventually("all processes respond", lambda: is_ready_to_finalize(cluster))
+    assert formats(cluster) == [2] * 2 * len(HOSTS)
+    # A stalled machine makes a process miss its turn to respond.
+    eventually("a confirmation is asked for", lambda: "--yes" in cluster.atoll("upgrade", "finalize", status=2), tolerated=(AssertionError,))
+    eventually("the upgrade is finalized", lambda: cluster.atoll("upgrade", "finalize", "--yes"), tolerated=(AssertionError,))
+    assert formats(cluster) == [3] * 2 * len(HOSTS)
+
+
+def stays_finalized(cluster: Cluster) -> None:
+    """A restart keeps the version, and finalizing again changes nothing."""
+    assert not json.loads(cluster.atoll("status", "--json"))["upgrade_unfinalized"]
+    assert json.loads(cluster.atoll("upgrade", "finalize", "--json")) == {"cluster_version": 2, "changed": False}
+    assert formats(cluster) == [3] * 2 * len(HOSTS)
+
+
 def main(binary):
     """Opens each directory twice."""
     alone()
@@ -49,9 +84,10 @@ def main(binary):
         with tempfile.TemporaryDirectory() as folder:
             subprocess.run(["tar", "-C", folder, "-xf", archive], check=True)
             want = json.loads(Path(folder, "want.json").read_text(encoding="utf-8"))
-            for start in ("first", "second"):
+            for start, upgrade in (("first", finalize), ("second", stays_finalized)):
                 with Cluster(binary, f"{folder}/data") as cluster:
                     check(cluster, want)
+                    upgrade(cluster)
                 print(f"ok   {archive.name}: {len(want)} objects through {len(HOSTS)} hosts at the {start} start", flush=True)
 
 
