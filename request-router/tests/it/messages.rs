@@ -3,6 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use dynamo_core::membership::messages::ring::RingSnapshot;
+use dynamo_core::versions::clock::record::{Content, Record};
+use dynamo_core::versions::state::STATE_CONTENT_TYPE;
 
 use crate::support::{Cluster, Mode, SLOW_KEY, request, snapshot};
 
@@ -91,8 +93,13 @@ fn hosts_of_earlier_releases_get_single_requests() {
 #[test]
 fn undecoded_bytes_of_an_outdated_coordinator_are_refused() {
     let cluster = Cluster::start(1);
-    let stored_form = [("content-type", dynamo_core::versions::state::STATE_CONTENT_TYPE)];
-    assert_eq!(cluster.put("/v1/kv/b/map", &stored_form, b"opaque").status, 204);
+    assert_eq!(cluster.put("/v1/kv/b/map", &[], b"opaque").status, 204);
+    for record in cluster.shared.records.lock().unwrap().values_mut() {
+        let mut sibling = record.siblings().next().unwrap().clone();
+        let Content::Value(value) = &mut sibling.content else { panic!("a value was put") };
+        value.content_type = Some(STATE_CONTENT_TYPE.to_owned());
+        *record = Record::new(record.clock().clone(), [sibling]);
+    }
     assert_eq!(cluster.put("/v1/kv/b/plain", &[], b"v").status, 204);
     publish(&cluster, 2, |ring| ring.nodes[0].reads_states = false);
     let get = |path| request(cluster.router, "GET", path, &[], b"").status;
