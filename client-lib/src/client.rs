@@ -322,6 +322,17 @@ impl Client {
         routers.call(request, routers.any(), timeout).await
     }
 
+    /// Sends a request to the first router that responds. Hosts learn of changes to the cluster by
+    /// gossip, so only the same host is sure to know the result of the request before.
+    pub(crate) async fn routed_to_first(
+        &self,
+        request: &Request,
+        timeout: Duration,
+    ) -> Result<Answer, Error> {
+        let routers = &self.0.regions.first;
+        routers.call(request, Route::over(routers.endpoints.fixed_order()), timeout).await
+    }
+
     /// The base URLs of the endpoints.
     pub(crate) fn endpoints(&self) -> Vec<Arc<str>> {
         self.0.regions.first.endpoints.bases()

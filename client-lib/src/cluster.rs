@@ -344,7 +344,7 @@ impl Cluster {
 
     pub(crate) async fn send<T: DeserializeOwned>(&self, request: Request) -> Result<T, Error> {
         let timeout: Duration = self.client.timeout_or(None)?;
-        let answer = self.client.routed(&request, timeout).await?;
+        let answer = self.client.routed_to_first(&request, timeout).await?;
         parse(&answer, request.kind)
     }
 }

@@ -104,7 +104,15 @@ impl Endpoints {
     /// All endpoints, in the order in which the next call tries them. The trusted ones take turns,
     /// and the suspect ones come last.
     pub(crate) fn next_order(&self) -> Vec<Arc<str>> {
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+        self.order(self.turn.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// All endpoints in their configured order, the suspect ones last.
+    pub(crate) fn fixed_order(&self) -> Vec<Arc<str>> {
+        self.order(0)
+    }
+
+    fn order(&self, turn: usize) -> Vec<Arc<str>> {
         let list = self.list.lock();
         let mut order = Vec::with_capacity(list.len());
         for health in [Health::Trusted, Health::Silent, Health::Failed] {
@@ -311,7 +319,9 @@ mod tests {
         let (endpoints, _) = set(&["a", "b", "c", "a"]);
         let order = || endpoints.next_order().concat();
         assert_eq!([order(), order(), order(), order()], ["abc", "bca", "cab", "abc"]);
+        assert_eq!([(); 2].map(|()| endpoints.fixed_order().concat()), ["abc", "abc"]);
         endpoints.failed("a", Instant::now());
+        assert_eq!(endpoints.fixed_order().concat(), "bca");
         assert_eq!([order(), order()], ["bca", "cba"]);
         endpoints.silent("b", Instant::now());
         assert_eq!(order(), "cba");
