@@ -2,18 +2,16 @@
 //! proves that this is safe ([`dynamo_core::repair::reap`]). The store only checks that the record
 //! has not changed since, and that no live data would be removed.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dynamo_core::id::ActorId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::TOMBSTONE_GRACE_MS_MIN;
 use dynamo_core::repair::messages::reap::{ReapAction, ReapItem, ReapPresence, ReapResult};
 use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::clock::truncate::truncate;
+use dynamo_core::versions::clock::truncate::{may_truncate, superseded_at, truncate};
 use dynamo_core::versions::codec::record::encode_record;
 use tokio::sync::oneshot;
 
@@ -96,6 +94,7 @@ impl ReapJob {
                 if !may_truncate(&record, actors, shared.epochs.actor()) {
                     return Ok(ReapResult::Changed);
                 }
+                note_removal(tables, superseded_at(&record, actors).unwrap_or_default())?;
                 let before = Some(Derived::of(&record));
                 let mut shorter = record;
                 truncate(&mut shorter, actors);
@@ -107,14 +106,6 @@ impl ReapJob {
             }
         }
     }
-}
-
-/// True if `actors` can be dropped: none is this node, or wrote a sibling or a loose dot.
-fn may_truncate(record: &Record, actors: &[ActorId], me: ActorId) -> bool {
-    let live = record.siblings().map(|sibling| sibling.dot.actor);
-    let loose = record.clock().loose().map(|run| run.actor);
-    let needed: BTreeSet<ActorId> = live.chain(loose).chain([me]).collect();
-    actors.iter().all(|actor| !needed.contains(actor))
 }
 
 impl WriteJob for ReapJob {

@@ -5,7 +5,8 @@
 //! deleted, and would spread it. Two times on disk tell the cases apart:
 //!
 //! - *in use*: the store notes the time now and then, and before it answers for a removal;
-//! - *horizon*: the latest time at which a record died that the store has removed.
+//! - *horizon*: the latest time at which a record died that the store has removed, or at which a
+//!   version was superseded whose entry the store has truncated from a clock.
 //!
 //! A removed record died a grace period before the round. So no horizon is later than the time in
 //! use of any store that took part. If one is, that store has lost its last day, or more.

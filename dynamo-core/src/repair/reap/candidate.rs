@@ -19,7 +19,8 @@ use crate::versions::clock::truncate::truncatable;
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Reason {
     Dead,
-    LongClock(Box<Record>),
+    /// With the grace period.
+    LongClock(Box<Record>, Duration),
 }
 
 /// One record that may be removed or truncated.
@@ -52,7 +53,7 @@ impl Candidate {
         let reason = match dead_since(record, now) {
             Some(since) if now.since(since) > grace => Reason::Dead,
             _ if record.clock().vector().count() > CLOCK_ACTORS_THRESHOLD => {
-                Reason::LongClock(Box::new(record.clone()))
+                Reason::LongClock(Box::new(record.clone()), grace)
             }
             _ => return None,
         };
@@ -83,8 +84,11 @@ impl Candidate {
     pub fn action(&self, current: &BTreeSet<ActorId>, now: WallMs) -> Option<ReapAction> {
         match &self.reason {
             Reason::Dead => Some(ReapAction::Remove),
-            Reason::LongClock(record) => {
-                let actors = truncatable(record, current, now);
+            Reason::LongClock(record, grace) => {
+                let mut actors = truncatable(record, current, now);
+                // The grace period may be longer than the minimum age.
+                let is_old = |at| now.since(at) > *grace;
+                actors.retain(|actor| record.clock().updated_at(*actor).is_some_and(is_old));
                 (!actors.is_empty()).then_some(ReapAction::Truncate(actors))
             }
         }

@@ -13,8 +13,8 @@
 //! and above the run before it; two clocks are equal when they cover the same dots, whatever the
 //! times beside them.
 //!
-//! Each entry also has the time at which its actor last updated the key (paper section 4.4). Only
-//! truncation uses it; no comparison does.
+//! Each entry also has the time at which its actor last updated the key (paper section 4.4), or at
+//! which its last version was superseded. Only truncation uses it; no comparison does.
 
 use std::collections::BTreeMap;
 use std::fmt;

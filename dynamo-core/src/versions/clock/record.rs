@@ -162,14 +162,21 @@ impl Record {
 
     /// Joins two records: a sibling stays unless the other side has seen and superseded it.
     pub fn sync(&self, other: &Self) -> Self {
-        let mut siblings = Vec::new();
+        let (mut siblings, mut clock) = (Vec::new(), self.clock.clone());
+        clock.merge(&other.clock);
         for (from, to) in [(self, other), (other, self)] {
-            siblings.extend(from.siblings.iter().filter(|s| !to.supersedes(&s.dot)).cloned());
+            for sibling in &from.siblings {
+                if to.supersedes(&sibling.dot) {
+                    // Only its entry keeps a copy in a snapshot from coming back. So the entry is as
+                    // young as this change, and is not truncated yet.
+                    clock.insert(sibling.dot, to.latest_stamp().wall());
+                } else {
+                    siblings.push(sibling.clone());
+                }
+            }
         }
         siblings.sort_by_key(|sibling| sibling.dot);
         siblings.dedup_by_key(|sibling| sibling.dot);
-        let mut clock = self.clock.clone();
-        clock.merge(&other.clock);
         Self { clock, siblings }
     }
 

@@ -4,7 +4,8 @@
 //! descendants look concurrent and lets counters restart. Here an entry is dropped only if:
 //! - no sibling's dot belongs to its actor;
 //! - its actor is not the current one of a primary;
-//! - it is past a minimum age;
+//! - its last version was superseded long enough ago: a snapshot may still have that version
+//!   ([`crate::repair::reap::age`]);
 //! - the caller has just seen all primaries equal.
 //!
 //! Entries are dropped in the order of (time, actor), so replicas that truncate the same record
@@ -40,6 +41,20 @@ pub fn truncatable(record: &Record, current: &BTreeSet<ActorId>, now: WallMs) ->
         .collect();
     candidates.sort_unstable();
     candidates.into_iter().take(excess).map(|(_, actor)| actor).collect()
+}
+
+/// True if `actors` can be dropped: none is `me`, or wrote a sibling or a loose dot.
+pub fn may_truncate(record: &Record, actors: &[ActorId], me: ActorId) -> bool {
+    let live = record.siblings().map(|sibling| sibling.dot.actor);
+    let loose = record.clock().loose().map(|run| run.actor);
+    let needed: BTreeSet<ActorId> = live.chain(loose).chain([me]).collect();
+    actors.iter().all(|actor| !needed.contains(actor))
+}
+
+/// The latest time at which a version of one of `actors` was superseded. It is the horizon of their
+/// truncation, as the time of death is the horizon of a removal.
+pub fn superseded_at(record: &Record, actors: &[ActorId]) -> Option<WallMs> {
+    actors.iter().filter_map(|actor| record.clock().updated_at(*actor)).max()
 }
 
 /// Drops `actors` from the record's clock. Pass only what [`truncatable`] returned for this very

@@ -465,6 +465,21 @@ fn truncation_drops_only_safe_entries() {
     assert_eq!(truncatable(&gap, &nobody, NOW), [id(2), id(3)], "never with a gap above it");
 }
 
+/// Regression: an old value was replaced, its entry was truncated at once, and a snapshot from an
+/// hour before brought the value back.
+#[test]
+fn the_entry_of_a_version_that_was_just_superseded_is_not_truncated() {
+    let snapshot = crowded(2 * CLOCK_ACTORS_THRESHOLD as u64, |_| OLD);
+    let command = put(2, Some(context_of(&snapshot)));
+    let minted = coordinate_put(&snapshot, &command, &mut actor(99), NOW).expect("put");
+    for mut record in [snapshot.sync(&minted.delta), minted.record] {
+        let actors = truncatable(&record, &BTreeSet::new(), NOW);
+        assert!(!actors.is_empty());
+        truncate(&mut record, &actors);
+        assert_eq!(record.sync(&snapshot).sibling_count(), 1);
+    }
+}
+
 /// Some replicas are truncated and one is not. They still hold the same siblings after any further
 /// puts. The replica that truncates late brings nothing back.
 #[test]
