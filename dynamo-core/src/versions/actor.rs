@@ -3,7 +3,7 @@
 //! A coordinator that has lost records would otherwise mint a counter again. The old write of that
 //! name would silently swallow the new one (the data-loss bug of Dynamo-style stores). So the epoch
 //! ends:
-//! - (a) if the store was not closed cleanly, was restored or is new;
+//! - (a) at every start ([`Actor::started`]);
 //! - (b) if a record is found missing or unreadable;
 //! - (c) if a record or a context has a dot of the present epoch, or of a later one, that the local
 //!   record lacks ([`lost_epoch`]).
@@ -33,12 +33,21 @@ pub struct Actor {
 }
 
 impl Actor {
-    /// The actor of a store that was closed cleanly under `epoch`: it keeps the epoch.
+    /// The actor of a process that starts at `now`, on a store whose last epoch is `last` (rule a).
+    ///
+    /// The store may be from a snapshot, even if it was closed cleanly. Then `last` and the epochs
+    /// after it were used for writes that it lacks. The clock is ahead of all of these
+    /// ([`forgotten_epoch`]).
+    pub fn started(node: NodeId, last: u64, now: WallMs) -> Self {
+        Self { node, epoch: last.saturating_add(1).max(now.0), used: false }
+    }
+
+    /// An actor that may have minted dots under `epoch`.
     pub fn resumed(node: NodeId, epoch: u64) -> Self {
         Self { node, epoch, used: true }
     }
 
-    /// The actor of a store that may have lost data after `epoch`: it begins the next one (rule a).
+    /// An actor that begins the epoch after `epoch`.
     pub fn restarted(node: NodeId, epoch: u64) -> Self {
         Self { node, epoch: epoch.saturating_add(1), used: false }
     }

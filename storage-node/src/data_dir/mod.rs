@@ -139,8 +139,7 @@ pub fn open_data_dir(
     let incarnation = Incarnation(before.incarnation.0 + 1);
     let error = |source| OpenError::Engine { path: path.clone(), source };
     let clean = was_clean && named.is_some() && before.is_checked();
-    let actor =
-        if clean { Actor::resumed(me, before.epoch) } else { Actor::restarted(me, before.epoch) };
+    let actor = Actor::started(me, before.epoch, now);
     let epoch = actor.id().epoch;
     let file = NodeFile { store_id, epoch, clean: false, incarnation, ..before }
         .at_version(before.cluster_version);

@@ -27,18 +27,34 @@ fn mark_clean(dir: &Path) {
 }
 
 #[test]
-fn each_start_is_counted_and_only_an_unclean_end_costs_an_epoch() {
+fn each_start_is_counted_and_begins_an_epoch() {
     let dir = tempfile::tempdir().unwrap();
     let first = open(dir.path(), EngineKind::Logged, 1).unwrap();
     assert_eq!((first.file.epoch, first.file.incarnation.0, first.inventory), (1, 1, None));
     drop((first.records, first.hints));
     mark_clean(dir.path());
     let second = open(dir.path(), EngineKind::Logged, 2).unwrap();
-    assert_eq!((second.file.epoch, second.file.incarnation.0), (1, 2));
+    assert_eq!((second.file.epoch, second.file.incarnation.0), (2, 2));
     assert_eq!((second.file.store_id, second.file.clean), (first.file.store_id, false));
     drop((second.records, second.hints));
     let third = open(dir.path(), EngineKind::Logged, 3).unwrap();
-    assert_eq!((third.file.epoch, third.file.incarnation.0), (2, 3));
+    assert_eq!((third.file.epoch, third.file.incarnation.0), (3, 3));
+}
+
+/// Regression: a host that was restored from a snapshot minted dots a second time, and the other
+/// replicas dropped these acknowledged writes.
+#[test]
+fn a_snapshot_continues_no_epoch_that_was_used_after_it() {
+    let (dir, snapshot) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    drop(open_at(dir.path(), EngineKind::Logged, 1, WallMs(1_000)).unwrap());
+    mark_clean(dir.path());
+    for file in std::fs::read_dir(dir.path()).unwrap().map(Result::unwrap) {
+        std::fs::copy(file.path(), snapshot.path().join(file.file_name())).unwrap();
+    }
+    let later = open_at(dir.path(), EngineKind::Logged, 2, WallMs(2_000)).unwrap();
+    let restored = open_at(snapshot.path(), EngineKind::Logged, 3, WallMs(3_000)).unwrap();
+    assert_eq!(restored.file.store_id, later.file.store_id);
+    assert!(restored.actor.is_fresh_after(later.file.epoch + 100));
 }
 
 #[test]
@@ -87,7 +103,7 @@ fn a_start_may_end_before_it_wrote_the_node_file() {
             .unwrap();
         let next = open(dir.path(), EngineKind::Logged, 2).unwrap();
         assert_eq!((next.file.store_id, next.file.incarnation.0), (store, 2));
-        assert_eq!(next.file.epoch, file.epoch + u64::from(!clean));
+        assert_eq!(next.file.epoch, file.epoch + 1);
     }
 }
 
@@ -159,8 +175,8 @@ fn a_damaged_node_file_costs_an_epoch_and_no_records() {
         drop((opened.records, opened.hints));
         mark_clean(dir.path());
         let next = open_at(dir.path(), EngineKind::Logged, 3, WallMs(now)).unwrap();
-        assert_eq!((next.file.epoch, next.file.store_id), (used, first.file.store_id));
-        life += 1;
+        assert_eq!((next.file.epoch, next.file.store_id), (used + 1, first.file.store_id));
+        (used, life) = (used + 1, life + 1);
         drop((next.records, next.hints));
         mark_clean(dir.path());
     }

@@ -12,7 +12,7 @@ fn file(cluster: &Cluster, id: usize) -> NodeFile {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn data_survives_and_only_an_unclean_end_begins_an_epoch() {
+async fn data_survives_and_each_start_begins_an_epoch() {
     let mut cluster = Cluster::start(3).await;
     let client = Client::new(31);
     let put = client.put(cluster.address(1), "k", "v", w(3)).await.unwrap();
@@ -23,16 +23,14 @@ async fn data_survives_and_only_an_unclean_end_begins_an_epoch() {
     cluster.start_node(1).await.unwrap();
     cluster.settle().await;
     let resumed = file(&cluster, 1);
-    assert_eq!(
-        (resumed.epoch, resumed.clean, resumed.store_id),
-        (before.epoch, false, before.store_id)
-    );
+    assert_eq!((resumed.clean, resumed.store_id), (false, before.store_id));
+    assert!(resumed.epoch > before.epoch);
     assert_eq!(resumed.incarnation.0, before.incarnation.0 + 1);
     client.put(cluster.address(1), "k", "w", with(put.versions.context)).await.unwrap();
     cluster.kill(1).await;
     cluster.start_node(1).await.unwrap();
     cluster.settle().await;
-    assert_eq!(file(&cluster, 1).epoch, before.epoch + 1);
+    assert!(file(&cluster, 1).epoch > resumed.epoch);
     assert_eq!(client.get(cluster.address(1), "k", Ask::default()).await.unwrap().texts(), ["w"]);
     client.put(cluster.address(1), "k", "x", Ask::default()).await.unwrap();
     let read = client.get(cluster.address(2), "k", Ask::default()).await.unwrap();
