@@ -31,6 +31,18 @@ macro_rules! known_issues {
 }
 
 known_issues! {
+    /// A CRDT grows with every epoch in which it is changed.
+    CountersGrowDaily = "counters-grow-daily",
+    /// A delete in a `lww` bucket finds nothing, and the value arrives afterwards.
+    LogoutInOtherRegion = "logout-in-other-region",
+    /// A host that has missed an extension takes a CRDT for expired, and removes its content.
+    MinorityEmptiesCart = "minority-empties-cart",
+    /// A removal is acknowledged by hosts that have not received what it removes.
+    RemoveAfterFailover = "remove-after-failover",
+    /// A removal with a truncated context leaves old items.
+    RemoveFromOldList = "remove-from-old-list",
+    /// A region that is restored from snapshots undoes deletes, or loses new writes.
+    SiteFromSnapshot = "site-from-snapshot",
     /// A last-write-wins write is acknowledged, and an earlier write stays.
     RetriedWriteLoses = "retried-write-loses",
     /// A second attempt of a write replaces or deletes a later write.

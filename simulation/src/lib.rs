@@ -30,6 +30,7 @@
 //! | `clocks` | wrong clocks, and the time that a node uses |
 //! | `worker`, `compare`, `reaping`, `work` | the background worker of each storage node |
 //! | [`regions`] | several clusters with their links, in a simulation of their own |
+//! | [`aged`] | years of a shop on such clusters, in accelerated time |
 //! | [`audit`], [`ring_audit`] | the rules that must hold after every step |
 //! | `ending` | the quiet period, and the comparison of all replicas |
 //! | [`history`], [`check`] | the operations as clients saw them, and their checks |
@@ -71,6 +72,7 @@
 
 #![allow(clippy::indexing_slicing, reason = "indexes of simulated nodes come from the same world")]
 
+pub mod aged;
 mod agent;
 pub mod audit;
 mod cart;

@@ -16,7 +16,7 @@ pub(super) type Key = usize;
 
 /// A replica kept for another node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Hint {
+pub(crate) enum Hint {
     /// The record itself.
     Copy(Record),
     /// The record of the main store under the same key.

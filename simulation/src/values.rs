@@ -3,10 +3,14 @@
 use bytes::Bytes;
 
 use dynamo_core::id::{NodeId, PutId};
+use dynamo_core::limits::VALUE_BYTES_MAX;
 use dynamo_core::params::Reconciliation;
+use dynamo_core::requests::write::{Action, ChangeAction};
+use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::record::{Content, Record, Value};
 use dynamo_core::versions::replica::PutCommand;
+use dynamo_core::versions::state::change::Change;
 
 /// The `number`-th node of a test.
 #[must_use]
@@ -43,6 +47,17 @@ pub fn put(id: u128, context: Option<CausalContext>) -> PutCommand {
         after: None,
         edit: None,
     }
+}
+
+/// The change that a client has sent as `json`.
+pub(crate) fn change_action(json: &str, expires_at: Option<WallMs>) -> Action {
+    Action::Change(Box::new(ChangeAction {
+        change: Change::parse(json.as_bytes()).expect("clients send well-formed changes"),
+        json: Bytes::copy_from_slice(json.as_bytes()),
+        expires_at,
+        bytes_max: VALUE_BYTES_MAX,
+        converts: false,
+    }))
 }
 
 /// The context of a client that was shown all of `record`.

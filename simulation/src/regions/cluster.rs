@@ -1,11 +1,11 @@
-//! One simulated region: its ring, its nodes, and their answers to workers.
+//! One simulated region: its ring, its network, and the repair among its nodes.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use dynamo_core::class::Class;
-use dynamo_core::id::{ClusterId, Incarnation, NodeId, StoreId};
+use dynamo_core::cluster_version::ClusterVersion;
+use dynamo_core::id::{ClusterId, Incarnation, KeyHash, NodeId, StoreId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::{
     Addresses, ClusterView, MemberStatus, NodeInfo, RingSnapshot,
@@ -14,231 +14,240 @@ use dynamo_core::membership::links::Link;
 use dynamo_core::membership::messages::ring::RING_FORMAT;
 use dynamo_core::params::{BucketProps, Reconciliation};
 use dynamo_core::regions::far;
-use dynamo_core::regions::outbox::Row;
-use dynamo_core::repair::merkle::{KeyEntry, Leaf, Prefix, TreeDigest, entry_digest, scan_order};
-use dynamo_core::repair::messages::reap::{ReapCheckAnswer, ReapItem, ReapPresence, ReapResult};
-use dynamo_core::repair::reap::must_end_epoch;
+use dynamo_core::repair::reap::age::AgeCheck;
 use dynamo_core::ring::{PartitionSet, Partitions, RingVersion};
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::actor::Actor;
-use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::replica::merge;
 
-use super::clients::{LWW_BUCKET, objects};
+use super::node::{Disk, Node};
 
-pub(super) const NODES: usize = 4;
+/// The bucket in which the last write wins. All others keep siblings.
+pub(crate) const LWW_BUCKET: &str = "sessions";
 
 /// The copies of every object.
-pub(super) const CLASS: Class = Class::of(3);
+const CLASS: Class = Class::of(3);
 
-/// Time after its last change in which a record is not removed. A record that a worker has read is
-/// delivered sooner, or never.
-pub(super) const RECENT: Duration = Duration::from_secs(60);
-
-#[derive(Debug)]
-pub(super) struct Node {
-    pub(super) actor: Actor,
-    /// Each record with the time of its last change.
-    pub(super) records: BTreeMap<ObjectKey, (Record, WallMs)>,
-    pub(super) outbox: BTreeMap<(ClusterId, ObjectKey), Row>,
-}
-
-impl Node {
-    pub(super) fn record(&self, object: &ObjectKey) -> Record {
-        self.records.get(object).map(|(record, _)| record.clone()).unwrap_or_default()
-    }
-
-    pub(super) fn end_epoch(&mut self) {
-        self.actor = Actor::restarted(self.actor.id().node, self.actor.id().epoch);
-    }
-
-    /// The sum of the records in a subtree.
-    pub(super) fn digest(&self, prefix: Prefix) -> TreeDigest {
-        let inside =
-            self.records.iter().filter(|(key, _)| prefix.contains(Leaf::of(key.position())));
-        let sums =
-            inside.map(|(key, (r, _))| entry_digest(&key.storage_key(), RecordDigest::of(r)));
-        TreeDigest(sums.fold(0, u128::wrapping_add))
-    }
-
-    pub(super) fn keys(&self, leaves: &[Leaf]) -> Vec<KeyEntry> {
-        let inside =
-            self.records.iter().filter(|(key, _)| leaves.contains(&Leaf::of(key.position())));
-        let entry = |(object, (record, _)): (&ObjectKey, &(Record, WallMs))| KeyEntry {
-            object: object.clone(),
-            digest: RecordDigest::of(record),
-            dead_since: None,
-        };
-        let mut keys: Vec<KeyEntry> = inside.map(entry).collect();
-        keys.sort_by(|a, b| scan_order(&a.object, &b.object));
-        keys
-    }
-
-    pub(super) fn reap(&mut self, items: &[ReapItem]) -> Vec<ReapResult> {
-        let mut one = |item: &ReapItem| match self.record(&item.object) {
-            record if record.is_empty() => ReapResult::Absent,
-            record if RecordDigest::of(&record) != item.digest => ReapResult::Changed,
-            record => {
-                if must_end_epoch(&record, self.actor.id()) {
-                    self.end_epoch();
-                }
-                self.records.remove(&item.object);
-                ReapResult::Done
-            }
-        };
-        items.iter().map(&mut one).collect()
-    }
-}
+/// The id of a node has its region, its index there, and the number of hosts that it has replaced.
+const REGION_SHIFT: u32 = 48;
+const INDEX_SHIFT: u32 = 32;
 
 #[derive(Debug)]
-pub(super) struct Region {
-    pub(super) view: Arc<ClusterView>,
-    pub(super) nodes: Vec<Node>,
+pub(crate) struct Region {
+    pub(crate) view: Arc<ClusterView>,
+    pub(crate) nodes: Vec<Node>,
 }
 
 fn cluster_id(region: usize) -> ClusterId {
-    ClusterId(1_000 + region as u128)
+    ClusterId((1 << 64) + region as u128)
 }
 
+fn info(node: &Node) -> NodeInfo {
+    NodeInfo {
+        id: node.id(),
+        name: format!("n{}", Region::index(node.id())),
+        zone: None,
+        weight: 1,
+        addresses: Addresses::default(),
+        status: MemberStatus::Member,
+        incarnation: Incarnation(1),
+        holds: None,
+        store_id: Some(StoreId(0)),
+        founding_store: None,
+        epoch: 0,
+        buckets: None,
+        reads_states: true,
+    }
+}
+
+pub(super) fn viewed(snapshot: RingSnapshot) -> Arc<ClusterView> {
+    Arc::new(ClusterView::from_snapshot(snapshot).expect("the ring of a simulated region"))
+}
+
+/// The ring.
 impl Region {
-    pub(super) fn new(index: usize, count: usize) -> Self {
+    /// The region `index` of `count`, with `hosts` nodes.
+    pub(super) fn new((index, count): (usize, usize), hosts: usize, now: WallMs) -> Self {
         let partitions = Partitions::new([8, 32, 4][index]).expect("a power of two");
-        let id = |node: usize| NodeId((index * NODES + node) as u128);
-        let info = |node: usize| {
-            let mut holds = PartitionSet::full(partitions);
-            // The owners of a partition are three nodes in a row.
-            for partition in partitions.iter().filter(|p| (p.0 as usize + 3) % NODES == node) {
-                holds.remove(partition);
-            }
-            NodeInfo {
-                id: id(node),
-                name: format!("n{node}"),
-                zone: None,
-                weight: 1,
-                addresses: Addresses::default(),
-                status: MemberStatus::Member,
-                incarnation: Incarnation(1),
-                holds: Some(holds),
-                store_id: Some(StoreId(0)),
-                founding_store: None,
-                epoch: 0,
-                buckets: None,
-                reads_states: true,
-            }
+        let node = |node| {
+            Node::new(NodeId((index as u128) << REGION_SHIFT | (node as u128) << INDEX_SHIFT), now)
         };
+        let nodes: Vec<Node> = (0..hosts).map(node).collect();
         let link = |other| Link {
             name: format!("r{other}"),
             cluster: cluster_id(other),
             forgotten: false,
         };
         let lww = BucketProps { reconciliation: Reconciliation::Lww, ..BucketProps::default() };
-        let snapshot = RingSnapshot {
+        let mut snapshot = RingSnapshot {
             format: RING_FORMAT,
-            cluster_version: Default::default(),
             cluster: cluster_id(index),
+            cluster_version: ClusterVersion::LATEST,
             version: RingVersion { number: 1, hash: index as u64 },
             partitions,
             spacing: 3,
-            nodes: (0..NODES).map(info).collect(),
-            owners: partitions.iter().map(|p| Some(p.0 % NODES as u32)).collect(),
+            nodes: nodes.iter().map(info).collect(),
+            owners: partitions.iter().map(|p| Some(p.0 % hosts as u32)).collect(),
             defaults: BucketProps::default(),
             buckets: [(LWW_BUCKET.to_owned(), lww)].into(),
             local_buckets: [].into(),
             links: (0..count).filter(|other| *other != index).map(link).collect(),
             buckets_changed: None,
         };
-        let node = |node| Node {
-            actor: Actor::restarted(id(node), 0),
-            records: BTreeMap::new(),
-            outbox: BTreeMap::new(),
-        };
-        Self { view: viewed(snapshot), nodes: (0..NODES).map(node).collect() }
+        let empty = viewed(snapshot.clone());
+        for node in &mut snapshot.nodes {
+            let holds = node.holds.insert(PartitionSet::empty(partitions));
+            for partition in partitions.iter().filter(|p| empty.wants(node.id, *p)) {
+                holds.insert(partition);
+            }
+        }
+        Self { view: viewed(snapshot), nodes }
     }
 
     /// The index of a node of this region.
     pub(super) fn index(node: NodeId) -> usize {
-        node.0 as usize % NODES
+        usize::from((node.0 >> INDEX_SHIFT) as u16)
     }
 
-    pub(super) fn owners(&self, object: &ObjectKey) -> Vec<usize> {
+    pub(crate) fn owners(&self, object: &ObjectKey) -> Vec<usize> {
         self.view.replica_sets(object).owners.into_iter().map(Self::index).collect()
     }
 
-    pub(super) fn replicas(&self, object: &ObjectKey) -> Vec<Record> {
+    pub(crate) fn replicas(&self, object: &ObjectKey) -> Vec<Record> {
         self.owners(object).into_iter().map(|node| self.nodes[node].record(object)).collect()
     }
 
-    /// The node that answers another region for this position.
-    pub(super) fn holder(&self, position: dynamo_core::id::KeyHash) -> Option<NodeId> {
-        far::holder(&self.view, CLASS.n(), position, |_| true)
+    pub(super) fn rule(&self, object: &ObjectKey) -> Reconciliation {
+        self.view.bucket(object.bucket()).reconciliation
     }
 
-    pub(super) fn merge(&mut self, node: usize, object: &ObjectKey, record: &Record, now: WallMs) {
-        let (rule, node) =
-            (self.view.bucket(object.bucket()).reconciliation, &mut self.nodes[node]);
-        let merged = merge(&node.record(object), record, node.actor.id().node, rule);
-        if merged.lost_epoch.is_some_and(|seen| seen >= node.actor.id().epoch) {
-            node.end_epoch();
-        }
-        if merged.changed {
-            node.records.insert(object.clone(), (merged.record, now));
-        }
+    pub(super) fn reaches(&self, from: usize, to: usize) -> bool {
+        let (from, to) = (&self.nodes[from], &self.nodes[to]);
+        from.is_up && to.is_up && from.side == to.side
     }
 
-    /// Merges at all owners but the one with the index `skipped`, if there is one.
+    /// True if every node reaches every other.
+    pub(crate) fn is_whole(&self) -> bool {
+        (0..self.nodes.len()).all(|node| self.reaches(0, node))
+    }
+
+    /// True if the router that serves other regions reaches the node.
+    fn is_behind_link(&self, node: usize) -> bool {
+        let router = self.nodes.iter().position(|node| node.is_up);
+        router.is_some_and(|router| self.reaches(router, node))
+    }
+
+    /// The node that responds to another region for this position.
+    pub(super) fn holder(&self, position: KeyHash) -> Option<NodeId> {
+        far::holder(&self.view, CLASS.n(), position, |node| self.is_behind_link(Self::index(node)))
+    }
+
+    /// Publishes the id, the store and the epoch of a node.
+    fn publish(&mut self, index: usize, store: Option<StoreId>) {
+        let (mut snapshot, node) = (self.view.to_snapshot(), &self.nodes[index]);
+        let place = snapshot.nodes.iter_mut().find(|info| Self::index(info.id) == index);
+        let info = place.expect("every place has a node");
+        (info.id, info.epoch) = (node.id(), node.actor.id().epoch);
+        info.store_id = store.or(info.store_id);
+        self.view = viewed(snapshot);
+    }
+}
+
+/// Repair.
+impl Region {
+    /// Merges a record of another region at the owners, apart from `skipped`. Returns true if a
+    /// quorum has it.
     pub(super) fn merge_at_quorum(
         &mut self,
-        (object, record): (&ObjectKey, &Record),
+        record: (&ObjectKey, &Record),
         skipped: usize,
         now: WallMs,
-    ) {
-        for node in self.owners(object).into_iter().filter(|node| *node != skipped) {
-            self.merge(node, object, record, now);
+    ) -> bool {
+        let (mut owners, rule) = (self.owners(record.0), self.rule(record.0));
+        owners.retain(|node| *node != skipped && self.is_behind_link(*node));
+        for node in &owners {
+            self.nodes[*node].merge(record, rule, now);
         }
+        2 * owners.len() > usize::from(CLASS.n())
     }
 
-    /// Makes the replicas of this region equal, as its own comparisons do.
-    pub(super) fn repair(&mut self, now: WallMs) {
-        for object in objects() {
-            for record in self.replicas(&object) {
-                self.merge_at_quorum((&object, &record), NODES, now);
+    /// Delivers hints, and makes the replicas that reach each other equal. The simulation of one
+    /// cluster covers the messages of both.
+    pub(crate) fn repair(&mut self, now: WallMs) {
+        for node in 0..self.nodes.len() {
+            self.deliver_hints(node, now);
+        }
+        let all = self.nodes.iter().flat_map(|node| node.disk.records.keys().cloned());
+        for object in all.collect::<BTreeSet<ObjectKey>>() {
+            let (owners, rule) = (self.owners(&object), self.rule(&object));
+            for (from, to) in owners.iter().flat_map(|from| owners.iter().map(|to| (*from, *to))) {
+                let digest = |at: usize| self.nodes[at].disk.records.get(&object).map(|s| s.digest);
+                if self.reaches(from, to) && digest(from).is_some() && digest(from) != digest(to) {
+                    let record = self.nodes[from].record(&object);
+                    self.nodes[to].merge((&object, &record), rule, now);
+                }
             }
         }
     }
 
-    /// The node begins empty, and gets its partitions back from the others.
-    pub(super) fn lose_disk(&mut self, index: usize, is_noticed: bool, now: WallMs) {
-        let node = &mut self.nodes[index];
-        (node.records, node.outbox) = (BTreeMap::new(), BTreeMap::new());
-        node.end_epoch();
-        self.repair(now);
-        if is_noticed {
-            let mut snapshot = self.view.to_snapshot();
-            snapshot.nodes[index].store_id = Some(StoreId(now.0.into()));
-            self.view = viewed(snapshot);
-        }
-    }
-
-    pub(super) fn check(&self, node: usize, objects: &[ObjectKey], now: WallMs) -> ReapCheckAnswer {
-        let node = &self.nodes[node];
-        let of = |object| {
-            node.records.get(object).map_or_else(ReapPresence::default, |(record, changed)| {
-                let (digest, recent) =
-                    (Some(RecordDigest::of(record)), now.since(*changed) < RECENT);
-                ReapPresence { digest, hint: false, recent }
-            })
-        };
-        ReapCheckAnswer {
-            ring: self.view.version(),
-            store: StoreId(0),
-            epoch: node.actor.id().epoch,
-            presence: objects.iter().map(of).collect(),
-            actors: Vec::new(),
+    fn deliver_hints(&mut self, at: usize, now: WallMs) {
+        let hints = self.nodes[at].disk.hints.keys().filter(|(owed, _)| self.reaches(at, *owed));
+        for key in hints.cloned().collect::<Vec<_>>() {
+            let (record, (owed, object)) = (self.nodes[at].hinted(&key), &key);
+            let rule = self.rule(object);
+            self.nodes[*owed].merge((object, &record), rule, now);
+            self.nodes[at].disk.hints.remove(&key);
+            if !self.nodes[at].owes(object) && !self.owners(object).contains(&at) {
+                self.nodes[at].remove(object);
+            }
         }
     }
 }
 
-pub(super) fn viewed(snapshot: RingSnapshot) -> Arc<ClusterView> {
-    Arc::new(ClusterView::from_snapshot(snapshot).expect("the ring of a simulated region"))
+/// The lives of hosts.
+impl Region {
+    /// Starts nodes that are down. A node whose disk is from a snapshot that is too old sets it
+    /// aside. Returns true if one did.
+    pub(crate) fn start(&mut self, started: &[usize], now: WallMs) -> bool {
+        for index in started {
+            self.nodes[*index].start(now);
+            self.publish(*index, None);
+        }
+        let outdated: Vec<usize> =
+            started.iter().copied().filter(|index| self.is_outdated(*index, now)).collect();
+        for index in &outdated {
+            let node = &mut self.nodes[*index];
+            node.disk = Disk::default();
+            node.end_epoch(0);
+            self.refill(*index, now);
+        }
+        !outdated.is_empty()
+    }
+
+    fn is_outdated(&self, index: usize, now: WallMs) -> bool {
+        let node = &self.nodes[index];
+        let Some(mut check) = AgeCheck::start(node.id(), node.disk.in_use, now) else {
+            return false;
+        };
+        let mut peers = check.open(&self.view).into_iter().map(|peer| (peer, Self::index(peer)));
+        peers.any(|(peer, at)| {
+            self.reaches(index, at) && check.on_horizon(peer, self.nodes[at].disk.horizon, now)
+        })
+    }
+
+    /// Gives a node an empty disk. It gets its partitions back from the other nodes.
+    pub(crate) fn lose_disk(&mut self, index: usize, is_noticed: bool, now: WallMs) {
+        self.nodes[index] = Node::new(self.nodes[index].id(), now);
+        if is_noticed { self.refill(index, now) } else { self.repair(now) }
+    }
+
+    /// Replaces a host that is lost by a host with another id.
+    pub(crate) fn replace(&mut self, index: usize, now: WallMs) {
+        self.nodes[index] = Node::new(NodeId(self.nodes[index].id().0 + 1), now);
+        self.refill(index, now);
+    }
+
+    fn refill(&mut self, index: usize, now: WallMs) {
+        self.publish(index, Some(StoreId(now.0.into())));
+        self.repair(now);
+    }
 }

@@ -8,18 +8,24 @@
 //! are exact, no write is lost, nothing deleted is back, the dead are gone, and nothing moves.
 
 mod clients;
-mod cluster;
+pub(crate) mod cluster;
+pub(crate) mod node;
+mod requests;
 mod workers;
+pub(crate) mod world;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use dynamo_core::entropy::{Entropy, SplitMix};
+use dynamo_core::entropy::Entropy;
 use dynamo_core::time::WallMs;
 
 use self::clients::Ledger;
-use self::cluster::{NODES, RECENT, Region};
-use self::workers::Worker;
+use self::node::RECENT;
+use self::world::World;
+
+/// Nodes of each region.
+const NODES: usize = 4;
 
 /// Time for which dead records stay.
 const GRACE: Duration = Duration::from_secs(120);
@@ -58,103 +64,70 @@ pub const MUST_COVER: &[&str] = &[
 /// # Errors
 /// The first rule that was broken.
 pub fn run(seed: u64, mutant: Option<RegionMutant>) -> Result<BTreeSet<&'static str>, String> {
-    let mut world = World::new(seed, mutant);
+    let count = if seed.is_multiple_of(3) { 3 } else { 2 };
+    let loses_disks = seed % 2 == 1;
+    // Without lost disks the comparisons begin last, so that they hide no fault of the outbox.
+    let mut world = World::new(seed, (count, NODES), GRACE);
+    (world.mutant, world.compares) = (mutant, loses_disks);
+    world.covered.extend((count == 3).then_some("three regions"));
+    let mut run = Run { world, loses_disks, ledger: Ledger::default() };
     for _ in 0..BUSY_EVENTS {
-        world.step(true);
+        run.step(true);
     }
-    world.end_with_long_cut();
-    world.settle()?;
-    Ok(world.covered)
+    run.end_with_long_cut();
+    run.settle()?;
+    Ok(run.world.covered)
 }
 
-struct World {
-    random: SplitMix,
-    now: WallMs,
-    mutant: Option<RegionMutant>,
-    regions: Vec<Region>,
-    workers: Vec<Worker>,
-    /// The links that are cut, with the time at which they heal.
-    cuts: BTreeMap<[usize; 2], WallMs>,
-    /// Without lost disks the comparisons begin last, so that they hide no fault of the outbox.
+struct Run {
+    world: World,
     loses_disks: bool,
     ledger: Ledger,
-    /// Records that have been sent from one region to another.
-    moved: u64,
-    covered: BTreeSet<&'static str>,
 }
 
-impl World {
-    fn new(seed: u64, mutant: Option<RegionMutant>) -> Self {
-        let count = if seed.is_multiple_of(3) { 3 } else { 2 };
-        let regions: Vec<Region> = (0..count).map(|index| Region::new(index, count)).collect();
-        Self {
-            random: SplitMix::new(seed),
-            now: WallMs(1_800_000_000_000),
-            mutant,
-            workers: Worker::all(count),
-            regions,
-            cuts: BTreeMap::new(),
-            loses_disks: seed % 2 == 1,
-            ledger: Ledger::default(),
-            moved: 0,
-            covered: BTreeSet::from_iter((count == 3).then_some("three regions")),
-        }
-    }
-
-    fn below(&mut self, bound: usize) -> usize {
-        self.random.below(bound as u64) as usize
-    }
-
-    fn is(&self, mutant: RegionMutant) -> bool {
-        self.mutant == Some(mutant)
-    }
-
-    fn is_cut(&self, one: usize, other: usize) -> bool {
-        self.cuts.get(&[one.min(other), one.max(other)]).is_some_and(|until| *until > self.now)
-    }
-
+impl Run {
     fn step(&mut self, is_busy: bool) {
-        self.now = WallMs(self.now.0 + self.random.below(200));
-        let (region, node) = (self.below(self.regions.len()), self.below(NODES));
-        match self.below(1_000) {
+        let world = &mut self.world;
+        world.now = WallMs(world.now.0 + world.random.below(200));
+        let (region, node) = world.any_host();
+        match world.below(1_000) {
             0 if is_busy => self.cut(region),
             1..=2 if is_busy && self.loses_disks => self.lose_disk(region, node),
-            3..=80 if is_busy => self.client_writes(region),
-            81..=100 => self.regions[region].repair(self.now),
-            _ => {
-                let worker = self.below(self.workers.len());
-                self.work(worker);
-            }
+            3..=80 if is_busy => self.ledger.client_writes(world, region),
+            81..=100 => world.regions[region].repair(world.now),
+            _ => world.work_anywhere(),
         }
     }
 
     fn cut(&mut self, one: usize) {
-        let other = (one + 1) % self.regions.len();
-        let length = Duration::from_millis(self.random.below(3 * GRACE.as_millis() as u64));
+        let world = &mut self.world;
+        let length = Duration::from_millis(world.random.below(3 * GRACE.as_millis() as u64));
         if length > GRACE {
-            self.covered.insert("cut longer than the grace");
+            world.covered.insert("cut longer than the grace");
         }
-        self.cuts.insert([one.min(other), one.max(other)], self.now.plus(length));
+        world.cut(one, (one + 1) % world.regions.len(), length);
     }
 
     /// The last writes of one region stay there for longer than the grace. No later write hides what
     /// becomes of them.
     fn end_with_long_cut(&mut self) {
-        let until = self.now.plus(2 * (GRACE + RECENT));
-        self.cuts = (1..self.regions.len()).map(|other| ([0, other], until)).collect();
-        (0..20).for_each(|_| self.client_writes(0));
-        while self.now < until {
+        let length = 2 * (GRACE + RECENT);
+        let until = self.world.now.plus(length);
+        (1..self.world.regions.len()).for_each(|other| self.world.cut(0, other, length));
+        (0..20).for_each(|_| self.ledger.client_writes(&mut self.world, 0));
+        while self.world.now < until {
             self.step(false);
         }
     }
 
     fn lose_disk(&mut self, region: usize, node: usize) {
-        if !self.regions[region].nodes[node].outbox.is_empty() {
-            self.covered.insert("disk lost with rows in its outbox");
+        let world = &mut self.world;
+        if !world.regions[region].nodes[node].disk.outbox.is_empty() {
+            world.covered.insert("disk lost with rows in its outbox");
         }
-        let is_noticed = !self.is(RegionMutant::LostDiskUnnoticed);
-        self.regions[region].lose_disk(node, is_noticed, self.now);
-        self.workers.iter_mut().for_each(|worker| worker.restart_if_at(region, node));
+        let is_noticed = !world.is(RegionMutant::LostDiskUnnoticed);
+        world.regions[region].lose_disk(node, is_noticed, world.now);
+        world.restart_workers(region, node);
     }
 
     /// Runs until nothing is left to do, and checks the result. Then it checks that it stays so.
@@ -162,20 +135,20 @@ impl World {
         // The writes must arrive without the regular comparisons.
         self.until(Self::check_values)?;
         // A removal that a cut has interrupted needs them: they send the dead record back.
-        self.loses_disks = true;
-        self.until(|world| {
-            world.workers.iter_mut().for_each(Worker::forget_comparison);
-            world.check_at_rest()
+        self.world.compares = true;
+        self.until(|run| {
+            run.world.forget_comparisons();
+            run.world.check_at_rest(Duration::ZERO)
         })?;
         // Any record that moves after one more comparison would move for ever.
         self.rest();
-        let moved = self.moved;
-        self.workers.iter_mut().for_each(Worker::forget_comparison);
+        let moved = self.world.moved;
+        self.world.forget_comparisons();
         self.rest();
-        if self.moved != moved {
+        if self.world.moved != moved {
             return Err("records go on moving between equal regions".to_owned());
         }
-        self.check_at_rest()?;
+        self.world.check_at_rest(Duration::ZERO)?;
         self.check_values()
     }
 
@@ -194,24 +167,6 @@ impl World {
     }
 
     fn check_values(&mut self) -> Result<(), String> {
-        self.regions.iter().try_for_each(|region| self.ledger.check(region, self.now))
-    }
-
-    fn check_at_rest(&self) -> Result<(), String> {
-        let mut nodes = self.regions.iter().flat_map(|region| &region.nodes);
-        if nodes.any(|node| !node.outbox.is_empty()) {
-            return Err("an outbox is not empty".to_owned());
-        }
-        for object in clients::objects() {
-            let mut replicas = self.regions.iter().flat_map(|region| region.replicas(&object));
-            let first = replicas.next().unwrap_or_default();
-            if replicas.any(|other| other != first) {
-                return Err(format!("the replicas of {object:?} differ"));
-            }
-            if !first.is_empty() && first.is_deleted(self.now) {
-                return Err(format!("the dead record of {object:?} stays"));
-            }
-        }
-        Ok(())
+        self.world.regions.iter().try_for_each(|region| self.ledger.check(region, self.world.now))
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dynamo_core::id::{NodeId, StoreId};
+use dynamo_core::id::{NodeId, PartitionId, StoreId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::regions::compare::{occasion, plans};
 use dynamo_core::regions::far;
@@ -12,13 +12,16 @@ use dynamo_core::regions::outbox::{Lane, Row};
 use dynamo_core::repair::merkle::exchange::{
     Exchange, ExchangeEffect, ExchangeEnd, ExchangeEvent, MergeAnswer, ReadAnswer, RecordRead, Side,
 };
+use dynamo_core::repair::messages::reap::{ReapAction, ReapCheckAnswer, ReapItem, ReapResult};
 use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::repair::reap::{Candidate, ReapEffect, ReapEvent, ReapRound};
-use dynamo_core::time::{Mono, WallMs};
+use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::record::Record;
 
-use super::cluster::{NODES, Node, Region, viewed};
-use super::{GRACE, RegionMutant, World};
+use super::RegionMutant;
+use super::cluster::{Region, viewed};
+use super::node::{Node, mono};
+use super::world::World;
 
 /// A worker gives up what it has read if its next call does not end within this time.
 const CALL_TIMEOUT: Duration = Duration::from_secs(25);
@@ -44,8 +47,10 @@ enum Task {
         done: Option<u64>,
         running: Option<Box<Comparison>>,
     },
-    Reap(Option<Box<(ReapRound, VecDeque<ReapEffect>)>>),
+    Reap(Option<Round>),
 }
+
+type Round = Box<(ReapRound, VecDeque<ReapEffect>)>;
 
 /// The progress of a page of the outbox.
 #[derive(Debug, Default)]
@@ -66,7 +71,7 @@ struct Comparison {
 }
 
 impl Worker {
-    pub(super) fn all(regions: usize) -> Vec<Self> {
+    pub(super) fn all(regions: usize, hosts: usize) -> Vec<Self> {
         let of_node = |region: usize, node| {
             let others = (0..regions).filter(move |other| *other != region);
             let for_others = others.flat_map(|other| {
@@ -76,18 +81,14 @@ impl Worker {
             let tasks = for_others.chain([Task::Reap(None)]);
             tasks.map(move |task| Self { region, node, task, last_step: WallMs(0) })
         };
-        (0..regions).flat_map(|r| (0..NODES).flat_map(move |node| of_node(r, node))).collect()
+        (0..regions).flat_map(|r| (0..hosts).flat_map(move |node| of_node(r, node))).collect()
     }
 
-    pub(super) fn restart_if_at(&mut self, region: usize, node: usize) {
-        if (self.region, self.node) == (region, node) {
-            self.give_up();
-        }
-    }
-
-    pub(super) fn forget_comparison(&mut self) {
-        if let Task::Compare { done, .. } = &mut self.task {
-            *done = None;
+    fn is_busy(&self) -> bool {
+        match &self.task {
+            Task::Send { page, .. } => !matches!(page, Page::None),
+            Task::Compare { running, .. } => running.is_some(),
+            Task::Reap(round) => round.is_some(),
         }
     }
 
@@ -101,9 +102,57 @@ impl Worker {
 }
 
 impl World {
-    /// Lets a task take one step.
-    pub(super) fn work(&mut self, index: usize) {
+    /// Lets a random task take one step.
+    pub(crate) fn work_anywhere(&mut self) {
+        let index = self.below(self.workers.len());
+        self.work(index);
+    }
+
+    /// Runs every task until it has nothing to do, or cannot go on.
+    pub(crate) fn finish_work(&mut self) {
+        for index in 0..self.workers.len() {
+            // What is under way, and then one more page or comparison.
+            for _ in 0..2 {
+                self.work(index);
+                while self.workers[index].is_busy() {
+                    self.work(index);
+                }
+            }
+        }
+    }
+
+    /// Runs a round of removals for every partition that has candidates.
+    pub(crate) fn reap_everywhere(&mut self) {
+        let reapers = self.workers.iter().filter(|worker| matches!(worker.task, Task::Reap(_)));
+        for at in reapers.map(|worker| (worker.region, worker.node)).collect::<Vec<_>>() {
+            for (partition, candidates) in self.candidates(at) {
+                let mut running = self.begin_round(at, partition, candidates);
+                while let Some(round) = running {
+                    running = self.reap(at, round);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn restart_workers(&mut self, region: usize, node: usize) {
+        let here = self.workers.iter_mut().filter(|w| (w.region, w.node) == (region, node));
+        here.for_each(Worker::give_up);
+    }
+
+    /// Makes the regular comparisons due.
+    pub(crate) fn forget_comparisons(&mut self) {
+        for worker in &mut self.workers {
+            if let Task::Compare { done, .. } = &mut worker.task {
+                *done = None;
+            }
+        }
+    }
+
+    fn work(&mut self, index: usize) {
         let worker = &mut self.workers[index];
+        if !self.regions[worker.region].nodes[worker.node].is_up {
+            return worker.give_up();
+        }
         if self.now.since(std::mem::replace(&mut worker.last_step, self.now)) > CALL_TIMEOUT {
             worker.give_up();
         }
@@ -114,7 +163,8 @@ impl World {
                 let running = self.compare(at, with, &mut done, running);
                 Task::Compare { with, done, running }
             }
-            Task::Reap(round) => Task::Reap(self.reap(at, round)),
+            Task::Reap(Some(round)) => Task::Reap(self.reap(at, round)),
+            Task::Reap(None) => Task::Reap(self.begin_any_round(at)),
         };
     }
 
@@ -126,7 +176,7 @@ impl World {
         let cluster = self.regions[to].view.cluster();
         match page {
             Page::None => {
-                let rows = self.node(at).outbox.iter().filter(|((of, _), _)| *of == cluster);
+                let rows = self.node(at).disk.outbox.iter().filter(|((of, _), _)| *of == cluster);
                 let rows: Vec<_> = rows.map(|((_, object), row)| (object.clone(), *row)).collect();
                 if rows.is_empty() { Page::None } else { Page::Rows(rows) }
             }
@@ -136,12 +186,16 @@ impl World {
             }
             Page::Records(..) if self.is_cut(at.0, to) => Page::None,
             Page::Records(rows, records) => {
-                self.merge_far(to, rows.iter().map(|(object, _)| object).zip(&records));
-                Page::Sent(rows)
+                let objects = rows.iter().map(|(object, _)| object);
+                if self.merge_far(to, objects.zip(&records)) {
+                    Page::Sent(rows)
+                } else {
+                    Page::None
+                }
             }
             Page::Sent(rows) => {
                 let is_careless = self.is(RegionMutant::RowRemovedAfterWrite);
-                let outbox = &mut self.regions[at.0].nodes[at.1].outbox;
+                let outbox = &mut self.regions[at.0].nodes[at.1].disk.outbox;
                 for (object, sent) in rows {
                     let key = (cluster, object);
                     let answered =
@@ -157,16 +211,19 @@ impl World {
         }
     }
 
+    /// Returns true if a quorum has each record.
     fn merge_far<'a>(
         &mut self,
         to: usize,
         records: impl Iterator<Item = (&'a ObjectKey, &'a Record)>,
-    ) {
+    ) -> bool {
+        let mut are_all_merged = true;
         for record in records.filter(|(_, record)| !record.is_empty()) {
-            let skipped = self.below(2 * NODES);
-            self.regions[to].merge_at_quorum(record, skipped, self.now);
+            let skipped = self.below(2 * self.regions[to].nodes.len());
+            are_all_merged &= self.regions[to].merge_at_quorum(record, skipped, self.now);
             self.moved += 1;
         }
+        are_all_merged
     }
 
     fn compare(
@@ -176,13 +233,13 @@ impl World {
         done: &mut Option<u64>,
         running: Option<Box<Comparison>>,
     ) -> Option<Box<Comparison>> {
-        let (view, now) = (Arc::clone(&self.regions[at.0].view), Mono(self.now.0 * 1_000));
-        let (me, far) = (self.node(at).actor.id().node, self.regions[with].view.partitions());
+        let (view, now) = (Arc::clone(&self.regions[at.0].view), mono(self.now));
+        let (me, far) = (self.node(at).id(), self.regions[with].view.partitions());
         let begin = |occasion, plan: usize| {
             let (exchange, effects) = Exchange::start(plans(&view, me, far)[plan].clone(), now);
             Some(Box::new(Comparison { occasion, plan, exchange, effects: effects.into() }))
         };
-        if !self.loses_disks || self.is_cut(at.0, with) {
+        if !self.compares || self.is_cut(at.0, with) {
             return None;
         }
         let Some(mut running) = running else {
@@ -254,19 +311,15 @@ impl World {
             ExchangeEffect::Merge { side, records } => {
                 assert_eq!(side, Side::Far, "a comparison with a region only pushes");
                 self.covered.insert("comparison sent a record");
-                self.merge_far(with, records.iter().map(|(object, record)| (object, record)));
+                let all = records.iter().map(|(object, record)| (object, record));
+                self.merge_far(with, all).then_some(())?;
                 ExchangeEvent::Merged { side, answers: vec![MergeAnswer::Merged; records.len()] }
             }
             ExchangeEffect::Wait { .. } | ExchangeEffect::Done(_) => return None,
         })
     }
 
-    fn reap(
-        &mut self,
-        at: (usize, usize),
-        running: Option<Box<(ReapRound, VecDeque<ReapEffect>)>>,
-    ) -> Option<Box<(ReapRound, VecDeque<ReapEffect>)>> {
-        let Some(mut running) = running else { return self.begin_round(at) };
+    fn reap(&mut self, at: (usize, usize), mut running: Round) -> Option<Round> {
         let (round, effects) = &mut *running;
         for effect in std::mem::take(effects) {
             let event = match effect {
@@ -277,31 +330,10 @@ impl World {
                     return None;
                 }
                 ReapEffect::Check { node, objects } => {
-                    let answer = match self.region_as(node) {
-                        None => {
-                            Some(self.regions[at.0].check(Region::index(node), &objects, self.now))
-                        }
-                        Some(other) if self.is_cut(at.0, other) => None,
-                        Some(other) => {
-                            let region = &self.regions[other];
-                            let of = |id| (id, region.check(Region::index(id), &objects, self.now));
-                            let answers = region.view.nodes().map(|node| of(node.id)).collect();
-                            far::presence(&region.view, &objects, &answers)
-                        }
-                    };
-                    ReapEvent::Checked { node, answer }
+                    ReapEvent::Checked { node, answer: self.check(at, node, &objects) }
                 }
                 ReapEffect::Reap { node, items, .. } => {
-                    let results = match self.region_as(node) {
-                        None => Some(self.regions[at.0].nodes[Region::index(node)].reap(&items)),
-                        Some(other) if self.is_cut(at.0, other) => None,
-                        Some(other) => {
-                            let nodes = self.regions[other].nodes.iter_mut();
-                            let all: Vec<_> = nodes.map(|node| node.reap(&items)).collect();
-                            Some(far::reaped(items.len(), &all))
-                        }
-                    };
-                    ReapEvent::Reaped { node, results }
+                    ReapEvent::Reaped { node, results: self.order(at, node, &items) }
                 }
             };
             effects.extend(round.on_event(event));
@@ -309,31 +341,98 @@ impl World {
         Some(running)
     }
 
-    /// The region that takes part under this id.
-    fn region_as(&self, node: NodeId) -> Option<usize> {
-        self.regions.iter().position(|region| region.view.cluster().0 == node.0)
+    /// The region that takes part under the id `node`, if the worker `at` reaches all its nodes.
+    fn region_as(&self, at: (usize, usize), node: NodeId) -> Option<usize> {
+        let other = self.regions.iter().position(|region| region.view.cluster().0 == node.0)?;
+        (!self.is_cut(at.0, other) && self.regions[other].is_whole()).then_some(other)
+    }
+
+    /// The index of `node`, if it is a node of the worker's region, and the worker reaches it.
+    fn peer_as(&self, at: (usize, usize), node: NodeId) -> Option<usize> {
+        let region = &self.regions[at.0];
+        let index = region.nodes.iter().position(|peer| peer.id() == node)?;
+        region.reaches(at.1, index).then_some(index)
+    }
+
+    fn check(
+        &self,
+        at: (usize, usize),
+        node: NodeId,
+        objects: &[ObjectKey],
+    ) -> Option<ReapCheckAnswer> {
+        if let Some(peer) = self.peer_as(at, node) {
+            return Some(self.node((at.0, peer)).check(
+                &self.regions[at.0].view,
+                objects,
+                self.now,
+            ));
+        }
+        let Region { view, nodes } = &self.regions[self.region_as(at, node)?];
+        let answers = nodes.iter().map(|node| (node.id(), node.check(view, objects, self.now)));
+        far::presence(view, objects, &answers.collect())
+    }
+
+    fn order(
+        &mut self,
+        at: (usize, usize),
+        node: NodeId,
+        items: &[ReapItem],
+    ) -> Option<Vec<ReapResult>> {
+        let results = match self.peer_as(at, node) {
+            Some(peer) => self.regions[at.0].nodes[peer].reap(items, self.now),
+            None => {
+                let other = self.region_as(at, node)?;
+                let nodes = self.regions[other].nodes.iter_mut();
+                far::reaped(
+                    items.len(),
+                    &nodes.map(|n| n.reap(items, self.now)).collect::<Vec<_>>(),
+                )
+            }
+        };
+        for (item, result) in items.iter().zip(&results) {
+            if item.action != ReapAction::Remove && *result == ReapResult::Done {
+                self.covered.insert("clock truncated");
+                self.truncated.insert(item.object.clone());
+            }
+        }
+        Some(results)
+    }
+
+    /// The records that a node may remove or truncate, in the partitions whose rounds it leads.
+    fn candidates(&self, at: (usize, usize)) -> BTreeMap<PartitionId, Vec<Candidate>> {
+        let (view, node) = (&self.regions[at.0].view, self.node(at));
+        let mut found = BTreeMap::<_, Vec<Candidate>>::new();
+        for (object, stored) in &node.disk.records {
+            let partition = view.partitions().of(object.position());
+            if view.wanting(partition)[0] == node.id()
+                && let Some(due) =
+                    Candidate::of_record(object, &stored.record, self.now, self.grace)
+            {
+                found.entry(partition).or_default().push(due);
+            }
+        }
+        found
+    }
+
+    fn begin_any_round(&mut self, at: (usize, usize)) -> Option<Round> {
+        let found = self.candidates(at);
+        let chosen = self.below(found.len().max(1));
+        let (partition, candidates) = found.into_iter().nth(chosen)?;
+        self.begin_round(at, partition, candidates)
     }
 
     fn begin_round(
-        &mut self,
+        &self,
         at: (usize, usize),
-    ) -> Option<Box<(ReapRound, VecDeque<ReapEffect>)>> {
-        let (mut view, me) = (Arc::clone(&self.regions[at.0].view), self.node(at).actor.id().node);
+        partition: PartitionId,
+        candidates: Vec<Candidate>,
+    ) -> Option<Round> {
+        let (mut view, me) = (Arc::clone(&self.regions[at.0].view), self.node(at).id());
         if self.is(RegionMutant::ReapWithoutAsking) {
             let mut alone = view.to_snapshot();
             alone.links.clear();
             view = viewed(alone);
         }
-        let mut found = BTreeMap::<_, Vec<Candidate>>::new();
-        for (object, (record, _)) in &self.node(at).records {
-            let partition = view.partitions().of(object.position());
-            let dead = Candidate::of_record(object, record, self.now, GRACE);
-            if let Some(dead) = dead.filter(|c| c.is_dead() && view.wanting(partition)[0] == me) {
-                found.entry(partition).or_default().push(dead);
-            }
-        }
-        let chosen = self.below(found.len().max(1));
-        let (partition, candidates) = found.into_iter().nth(chosen)?;
         let (round, effects) = ReapRound::start(me, view, partition, candidates, self.now).ok()?;
         Some(Box::new((round, effects.into())))
     }

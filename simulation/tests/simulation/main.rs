@@ -8,6 +8,7 @@
 
 #![allow(clippy::print_stdout, reason = "what a batch reached is part of its result")]
 
+mod aged;
 mod bounds;
 mod checks;
 mod edit_checks;

@@ -1,0 +1,64 @@
+//! Attributes violations to known issues. A violation counts as known only if the cause of that
+//! issue was seen at a write of the same item. Nothing here influences the workload or the reference.
+
+use std::collections::BTreeMap;
+
+use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::state::stored::is_state;
+
+use super::reference::{Operation, Reference, Removal, Response, Violation};
+use super::shop::Kind;
+use crate::known::KnownIssue;
+
+/// The items of one object that a known issue may have harmed.
+#[derive(Debug, Default)]
+pub(super) struct Causes {
+    lost: BTreeMap<String, KnownIssue>,
+    back: BTreeMap<String, KnownIssue>,
+}
+
+impl Causes {
+    /// Looks at a write before the reference records it. Its coordinator applied it to `before`.
+    pub(super) fn observe(
+        &mut self,
+        kind: Kind,
+        (operation, reference): (&Operation, &Reference),
+        before: &Record,
+        is_truncated: bool,
+    ) {
+        if operation.response == Response::NotApplied {
+            return;
+        }
+        let had = kind.shown(before, operation.at).items;
+        for expired in before.siblings().filter(|s| is_state(s) && !s.is_live(operation.at)) {
+            let alone = Record::new(before.clock().clone(), [expired.clone()]);
+            let items = kind.shown(&alone, expired.stamp.wall()).items.into_iter();
+            self.lost.extend(items.map(|item| (item, KnownIssue::MinorityEmptiesCart)));
+        }
+        match &operation.removes {
+            Removal::Seen(seen) if kind != Kind::Note => {
+                for item in seen {
+                    if !had.contains(item) {
+                        self.back.insert(item.clone(), KnownIssue::RemoveAfterFailover);
+                    } else if is_truncated {
+                        self.back.insert(item.clone(), KnownIssue::RemoveFromOldList);
+                    }
+                }
+            }
+            Removal::Earlier if operation.adds.is_none() && had.is_empty() => {
+                let promised = reference.promised(operation.at).cloned();
+                self.back.extend(promised.map(|item| (item, KnownIssue::LogoutInOtherRegion)));
+            }
+            _ => {}
+        }
+    }
+
+    /// The known issue that has caused a violation.
+    pub(super) fn of(&self, violation: &Violation) -> Option<KnownIssue> {
+        match violation {
+            Violation::Lost(item) => self.lost.get(item).copied(),
+            Violation::Back(item) => self.back.get(item).copied(),
+            Violation::Miscounted { .. } => None,
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! Aged runs: years of a shop on one or two [regions](crate::regions), with default settings.
+//!
+//! Time passes in periods of six hours. In each, faults begin and end, customers send some requests,
+//! and the background work runs: hints, repair, replication between regions, the removal of
+//! tombstones, and the truncation of clocks.
+//!
+//! At the end of each period without a fault, all replicas must be equal. Every object must then
+//! show what its [`reference`](mod@reference) demands, and its record and context must be within
+//! bounds that follow from its content, not from its age.
+
+mod causes;
+mod faults;
+pub mod reference;
+mod shop;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use dynamo_core::entropy::Entropy;
+use dynamo_core::id::PutId;
+use dynamo_core::limits::{CONTEXT_BYTES_MAX, TOMBSTONE_GRACE_MS_DEFAULT};
+use dynamo_core::versions::client_view::read_context;
+use dynamo_core::versions::clock::context::ContextKeys;
+use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::codec::record::encode_record;
+use dynamo_core::versions::state::stored::is_state;
+
+use self::faults::Faults;
+use self::reference::{Shown, Violation};
+use self::shop::{Kind, Object};
+use crate::known::{Findings, KnownIssue};
+use crate::regions::world::World;
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+const PERIODS_OF_A_DAY: usize = 4;
+const PERIOD: Duration = Duration::from_secs(DAY.as_secs() / PERIODS_OF_A_DAY as u64);
+const GRACE: Duration = Duration::from_millis(TOMBSTONE_GRACE_MS_DEFAULT);
+
+/// Visits of customers in one period.
+const VISITS: usize = 16;
+
+/// Passes of the background work after which all replicas must be equal.
+const PASSES_MAX: usize = 8;
+
+/// The bound of a record: its clock and the memory of recent changes, each item, and each counter
+/// at each of its replicas.
+const RECORD_BYTES: usize = 6 * 1024;
+const ITEM_BYTES: usize = 100;
+const SHARE_BYTES: usize = 500;
+
+/// The bound of a context. It leaves room for weeks in which no clock can be truncated.
+const CONTEXT_BYTES: usize = CONTEXT_BYTES_MAX / 4;
+
+/// Behaviours that every batch of runs must reach.
+pub const MUST_COVER: &[&str] = &[
+    "clock truncated",
+    "crash",
+    "dead record removed in all regions",
+    "disk lost",
+    "host replaced",
+    "link between regions cut",
+    "network partition",
+    "old snapshot set aside",
+    "region restored",
+    "rolling upgrade",
+    "snapshot restored",
+    "write acknowledged",
+    "write of unknown outcome",
+    "write refused",
+];
+
+/// The result of a run without an unknown violation.
+#[derive(Debug, Default)]
+pub struct AgedReport {
+    pub findings: Findings,
+    /// The behaviours that the run has reached.
+    pub covered: BTreeSet<&'static str>,
+    /// The bytes of the largest record and of the longest context.
+    pub record_bytes: usize,
+    pub context_bytes: usize,
+}
+
+/// Runs one seed for a number of days.
+///
+/// # Errors
+/// The first violation that no known issue explains.
+pub fn run(seed: u64, days: usize) -> Result<AgedReport, String> {
+    let shape = [(1, 5), (2, 3), (1, 3), (2, 5)][(seed % 4) as usize];
+    let mut run = Run {
+        world: World::new(seed, shape, GRACE),
+        faults: Faults::default(),
+        objects: Vec::new(),
+        numbers: 0,
+        is_restored: false,
+        report: AgedReport::default(),
+    };
+    for kind in Kind::ALL.into_iter().flat_map(|kind| vec![kind; kind.count()]) {
+        let object = Object::new(kind, run.number().0);
+        run.objects.push(object);
+    }
+    let mut period = 0;
+    while period < days * PERIODS_OF_A_DAY || !run.world.is_whole() {
+        run.faults.strike(&mut run.world, period);
+        period += 1;
+        run.period().map_err(|broken| format!("day {}: {broken}", period / PERIODS_OF_A_DAY))?;
+    }
+    if run.world.regions.len() > 1 {
+        run.restore_region().map_err(|broken| format!("after a restore: {broken}"))?;
+    }
+    Ok(AgedReport { covered: run.world.covered, ..run.report })
+}
+
+struct Run {
+    world: World,
+    faults: Faults,
+    objects: Vec<Object>,
+    numbers: u128,
+    /// True once a whole region is back from snapshots.
+    is_restored: bool,
+    report: AgedReport,
+}
+
+impl Run {
+    fn number(&mut self) -> PutId {
+        self.numbers += 1;
+        PutId(self.numbers)
+    }
+
+    fn period(&mut self) -> Result<(), String> {
+        let end = self.world.now.plus(PERIOD);
+        self.serve_customers();
+        self.world.now = end;
+        self.faults.take_snapshots(&self.world);
+        if !self.world.is_whole() {
+            self.background();
+            return Ok(());
+        }
+        self.settle()?;
+        self.audit()?;
+        self.faults.lose_data(&mut self.world);
+        Ok(())
+    }
+
+    fn serve_customers(&mut self) {
+        for _ in 0..VISITS {
+            // Mostly seconds, in which workers are between two of their steps.
+            let most = if self.world.random.chance(1, 4) { 30 * 60_000 } else { 5_000 };
+            let pause = Duration::from_millis(1 + self.world.random.below(most));
+            self.world.now = self.world.now.plus(pause);
+            // Some objects are far busier than others. Each kind has an equal share of the visits.
+            let kind = Kind::ALL[self.world.below(Kind::ALL.len() + 2) % Kind::ALL.len()];
+            let among = 1 + self.world.below(kind.count());
+            let (index, id) = (self.world.below(among), self.number());
+            let mut of_kind = self.objects.iter_mut().filter(|object| object.kind == kind);
+            of_kind.nth(index).expect("the kind has so many").visit(&mut self.world, id);
+            (0..self.world.below(24)).for_each(|_| self.world.work_anywhere());
+            self.faults.upgrade(&mut self.world);
+        }
+    }
+
+    fn background(&mut self) {
+        let now = self.world.now;
+        self.world.finish_work();
+        self.world.regions.iter_mut().for_each(|region| region.repair(now));
+        self.world.reap_everywhere();
+    }
+
+    /// Runs the background work until all replicas are equal and old tombstones are gone.
+    fn settle(&mut self) -> Result<(), String> {
+        let mut at_rest = Ok(());
+        for _ in 0..PASSES_MAX {
+            self.background();
+            at_rest = self.world.check_at_rest(GRACE + PERIOD);
+            if at_rest.is_ok() {
+                break;
+            }
+            self.world.forget_comparisons();
+            self.world.now = self.world.now.plus(Duration::from_secs(120));
+        }
+        at_rest
+    }
+
+    fn audit(&mut self) -> Result<(), String> {
+        for index in 0..self.objects.len() {
+            let (object, now) = (&mut self.objects[index], self.world.now);
+            let record = self.world.regions[0].replicas(&object.key).swap_remove(0);
+            let shown = object.kind.shown(&record, now);
+            for violation in object.reference.compare(&shown, now) {
+                let details = format!("{:?}: {violation:?}", object.key);
+                let restored = self.is_restored.then_some(KnownIssue::SiteFromSnapshot);
+                match (object.causes.of(&violation).or(restored), &violation) {
+                    (Some(issue), _) => drop(self.report.findings.entry(issue).or_insert(details)),
+                    (None, Violation::Lost(item) | Violation::Back(item)) => {
+                        return Err(details + &object.reference.history_of(item));
+                    }
+                    (None, Violation::Miscounted { .. }) => return Err(details),
+                }
+            }
+            self.check_size(index, &record, &shown)?;
+        }
+        Ok(())
+    }
+
+    fn check_size(&mut self, index: usize, record: &Record, shown: &Shown) -> Result<(), String> {
+        let Object { kind, key, .. } = &self.objects[index];
+        let keys = ContextKeys::derive([&b"secret"[..]]).expect("one secret");
+        let token = read_context(record, None).map(|context| keys.encode(key, &context));
+        let context = token.map_or(0, |token| token.map_or(usize::MAX, |token| token.len()));
+        if context > CONTEXT_BYTES {
+            return Err(format!("the context of {key:?} has {context} bytes"));
+        }
+        let counters = shown.counts.len() + if *kind == Kind::Cart { shown.items.len() } else { 0 };
+        let shares = counters * 3 * self.world.regions.len();
+        let most = RECORD_BYTES + ITEM_BYTES * shown.items.len() + SHARE_BYTES * shares;
+        let bytes = encode_record(&key.storage_key(), record).len();
+        self.report.record_bytes = self.report.record_bytes.max(bytes);
+        self.report.context_bytes = self.report.context_bytes.max(context);
+        if bytes <= most {
+            return Ok(());
+        }
+        let details = format!("{key:?} has {bytes} bytes, and its content explains {most}");
+        if !record.siblings().any(is_state) {
+            return Err(details);
+        }
+        // The shop moves to a new key, so that the run stays fast.
+        self.report.findings.entry(KnownIssue::CountersGrowDaily).or_insert(details);
+        let (kind, id) = (*kind, self.number());
+        std::mem::replace(&mut self.objects[index], Object::new(kind, id.0))
+            .delete(&mut self.world, id);
+        self.settle()
+    }
+
+    /// The last event of a run: one region is lost, and comes back from snapshots.
+    fn restore_region(&mut self) -> Result<(), String> {
+        self.settle()?;
+        self.faults.restore_region(&mut self.world);
+        self.is_restored = true;
+        self.serve_customers();
+        match self.settle() {
+            Ok(()) => self.audit(),
+            Err(details) => {
+                self.report.findings.entry(KnownIssue::SiteFromSnapshot).or_insert(details);
+                Ok(())
+            }
+        }
+    }
+}

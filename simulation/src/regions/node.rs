@@ -1,0 +1,314 @@
+//! One node of a simulated region: its disk, its memory of puts, and its part in requests.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use dynamo_core::id::{NodeId, PutId, StoreId};
+use dynamo_core::key::ObjectKey;
+use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::params::Reconciliation;
+use dynamo_core::regions::outbox::{Row, destinations};
+use dynamo_core::repair::merkle::{KeyEntry, Leaf, Prefix, TreeDigest, entry_digest, scan_order};
+use dynamo_core::repair::messages::reap::{
+    ReapAction, ReapCheckAnswer, ReapItem, ReapPresence, ReapResult,
+};
+use dynamo_core::repair::reap::candidate::dead_since;
+use dynamo_core::repair::reap::must_end_epoch;
+use dynamo_core::time::{Mono, WallMs};
+use dynamo_core::versions::actor::Actor;
+use dynamo_core::versions::clock::digest::RecordDigest;
+use dynamo_core::versions::clock::hlc::Hlc;
+use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::clock::truncate::{may_truncate, superseded_at, truncate};
+use dynamo_core::versions::dedup_cache::{AppliedPut, DedupCache, fingerprint};
+use dynamo_core::versions::replica::{
+    Minted, PutCommand, PutRefusal, coordinate_put_in, joined, merge_in, reconciled,
+};
+
+use crate::store::Hint;
+
+/// Time after its last change in which a record is not removed. A record that a worker has read is
+/// delivered sooner, or never.
+pub(super) const RECENT: Duration = Duration::from_secs(60);
+
+/// All hosts of these runs have the same clock.
+pub(super) fn mono(now: WallMs) -> Mono {
+    Mono(now.0 * 1_000)
+}
+
+/// A record on a disk.
+#[derive(Debug, Clone)]
+pub(crate) struct Stored {
+    pub(crate) record: Record,
+    pub(crate) digest: RecordDigest,
+    changed: WallMs,
+}
+
+/// All that outlasts a process. A copy of it is a snapshot.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Disk {
+    pub(crate) records: BTreeMap<ObjectKey, Stored>,
+    /// By the index of the node that is owed the write.
+    pub(crate) hints: BTreeMap<(usize, ObjectKey), Hint>,
+    pub(crate) outbox: BTreeMap<(dynamo_core::id::ClusterId, ObjectKey), Row>,
+    /// The two times of [`dynamo_core::repair::reap::age`].
+    pub(crate) in_use: WallMs,
+    pub(crate) horizon: Option<WallMs>,
+    /// The epoch of the last process.
+    epoch: u64,
+}
+
+#[derive(Debug)]
+pub(crate) struct Node {
+    pub(super) actor: Actor,
+    pub(crate) disk: Disk,
+    pub(super) cache: DedupCache,
+    pub(crate) is_up: bool,
+    /// During a network partition, nodes reach only the nodes on their side.
+    pub(crate) side: bool,
+}
+
+/// The process.
+impl Node {
+    /// A running node with an empty disk.
+    pub(super) fn new(id: NodeId, now: WallMs) -> Self {
+        let actor = Actor::started(id, 0, now);
+        let disk = Disk { in_use: now, ..Disk::default() };
+        Self { actor, disk, cache: DedupCache::default(), is_up: true, side: false }
+    }
+
+    pub(crate) fn id(&self) -> NodeId {
+        self.actor.id().node
+    }
+
+    /// The disk as a crash at `now` would leave it.
+    pub(crate) fn snapshot(&self, now: WallMs) -> Disk {
+        if !self.is_up {
+            return self.disk.clone();
+        }
+        Disk { in_use: now, epoch: self.actor.id().epoch, ..self.disk.clone() }
+    }
+
+    pub(crate) fn stop(&mut self, now: WallMs) {
+        if self.is_up {
+            self.disk = self.snapshot(now);
+            self.is_up = false;
+        }
+    }
+
+    pub(super) fn start(&mut self, now: WallMs) {
+        self.actor = Actor::started(self.id(), self.disk.epoch, now);
+        self.cache = DedupCache::default();
+        self.cache.expire(mono(now));
+        self.is_up = true;
+    }
+
+    /// Ends the epoch. `seen` is the highest epoch of this node that another node has shown.
+    pub(super) fn end_epoch(&mut self, seen: u64) {
+        // The epoch reaches the disk with `snapshot`.
+        let _is_new = self.actor.on_loss(seen);
+    }
+
+    pub(super) fn cache(&mut self, now: WallMs) -> &mut DedupCache {
+        self.cache.expire(mono(now));
+        &mut self.cache
+    }
+}
+
+/// Requests.
+impl Node {
+    pub(crate) fn record(&self, object: &ObjectKey) -> Record {
+        self.disk.records.get(object).map(|stored| stored.record.clone()).unwrap_or_default()
+    }
+
+    /// The record together with the hints that the node keeps for others.
+    pub(super) fn read(&self, object: &ObjectKey, rule: Reconciliation) -> Record {
+        let copies = self.disk.hints.iter().filter_map(|((_, of), hint)| match hint {
+            Hint::Copy(copy) if of == object => Some(copy),
+            _ => None,
+        });
+        reconciled(copies.fold(self.record(object), |all, copy| joined(&all, copy, rule)), rule)
+    }
+
+    pub(crate) fn store(&mut self, object: &ObjectKey, record: Record, now: WallMs) {
+        let stored = Stored { digest: RecordDigest::of(&record), record, changed: now };
+        self.disk.records.insert(object.clone(), stored);
+    }
+
+    /// Applies a put as its coordinator, and notes it in the outbox.
+    pub(super) fn coordinate(
+        &mut self,
+        view: &ClusterView,
+        (object, command): (&ObjectKey, &PutCommand),
+        now: WallMs,
+    ) -> Result<Minted, PutRefusal> {
+        let (local, key) = (self.record(object), object.position());
+        let apply = |node: &mut Self| {
+            let puts = node.cache.of(key);
+            coordinate_put_in(&local, command, &mut node.actor, puts, now)
+        };
+        let minted = match apply(self) {
+            Err(PutRefusal::LostCounter { seen }) => {
+                self.end_epoch(seen);
+                apply(self)?
+            }
+            outcome => outcome?,
+        };
+        if !minted.replayed {
+            let applied = AppliedPut { dot: minted.dot, content: fingerprint(&command.content) };
+            self.cache(now).insert(command.put_id, key, applied, mono(now));
+            self.store(object, minted.record.clone(), now);
+        }
+        for other in destinations(view, object.bucket()).filter(|_| !minted.record.is_empty()) {
+            let key = (other, object.clone());
+            let row = Row::of_write(&minted.record, now).after(self.disk.outbox.get(&key).copied());
+            self.disk.outbox.insert(key, row);
+        }
+        Ok(minted)
+    }
+
+    /// Remembers the puts of a record that another node has sent.
+    pub(super) fn learn(
+        &mut self,
+        (object, record): (&ObjectKey, &Record),
+        told: &[(PutId, AppliedPut)],
+        now: WallMs,
+    ) {
+        self.cache(now).learn_at(object.position(), record, told, mono(now), now);
+    }
+
+    /// Merges a record. Returns the stamp of a later last write that this node keeps instead.
+    pub(super) fn merge(
+        &mut self,
+        (object, record): (&ObjectKey, &Record),
+        rule: Reconciliation,
+        now: WallMs,
+    ) -> Option<Hlc> {
+        self.cache.expire(mono(now));
+        let (local, puts) = (self.record(object), self.cache.of(object.position()));
+        let merged = merge_in(&local, record, self.actor.id(), rule, puts);
+        self.learn((object, record), &[], now);
+        if let Some(seen) = merged.lost_epoch {
+            self.end_epoch(seen);
+        }
+        if merged.changed {
+            self.store(object, merged.record, now);
+        }
+        merged.later
+    }
+
+    /// Keeps a record for the node `owed`.
+    pub(super) fn keep_copy(
+        &mut self,
+        owed: usize,
+        (object, record): (&ObjectKey, &Record),
+        rule: Reconciliation,
+    ) {
+        let key = (owed, object.clone());
+        let all = joined(&self.hinted(&key), record, rule);
+        self.disk.hints.insert(key, Hint::Copy(reconciled(all, rule)));
+    }
+
+    /// Notes that the node `owed` lacks this node's record.
+    pub(super) fn keep_reference(&mut self, owed: usize, object: &ObjectKey, rule: Reconciliation) {
+        if let Some(Hint::Copy(_)) = self.disk.hints.get(&(owed, object.clone())) {
+            return self.keep_copy(owed, (object, &self.record(object)), rule);
+        }
+        self.disk.hints.insert((owed, object.clone()), Hint::Reference);
+    }
+
+    /// The record that a hint stands for.
+    pub(super) fn hinted(&self, key: &(usize, ObjectKey)) -> Record {
+        match self.disk.hints.get(key) {
+            Some(Hint::Copy(record)) => record.clone(),
+            Some(Hint::Reference) => self.record(&key.1),
+            None => Record::default(),
+        }
+    }
+
+    pub(super) fn owes(&self, object: &ObjectKey) -> bool {
+        self.disk.hints.keys().any(|(_, of)| of == object)
+    }
+}
+
+/// Background work.
+impl Node {
+    /// The sum of the records in a subtree.
+    pub(super) fn digest(&self, prefix: Prefix) -> TreeDigest {
+        let inside =
+            self.disk.records.iter().filter(|(key, _)| prefix.contains(Leaf::of(key.position())));
+        let sums = inside.map(|(key, stored)| entry_digest(&key.storage_key(), stored.digest));
+        TreeDigest(sums.fold(0, u128::wrapping_add))
+    }
+
+    pub(super) fn keys(&self, leaves: &[Leaf]) -> Vec<KeyEntry> {
+        let inside =
+            self.disk.records.iter().filter(|(key, _)| leaves.contains(&Leaf::of(key.position())));
+        let entry = |(object, stored): (&ObjectKey, &Stored)| KeyEntry {
+            object: object.clone(),
+            digest: stored.digest,
+            dead_since: None,
+        };
+        let mut keys: Vec<KeyEntry> = inside.map(entry).collect();
+        keys.sort_by(|a, b| scan_order(&a.object, &b.object));
+        keys
+    }
+
+    pub(super) fn check(
+        &self,
+        view: &ClusterView,
+        objects: &[ObjectKey],
+        now: WallMs,
+    ) -> ReapCheckAnswer {
+        let of = |object| {
+            let stored = self.disk.records.get(object);
+            ReapPresence {
+                digest: stored.map(|stored| stored.digest),
+                hint: self.owes(object),
+                recent: stored.is_some_and(|stored| now.since(stored.changed) < RECENT),
+            }
+        };
+        ReapCheckAnswer {
+            ring: view.version(),
+            store: StoreId(0),
+            epoch: self.actor.id().epoch,
+            presence: objects.iter().map(of).collect(),
+            actors: Vec::new(),
+        }
+    }
+
+    pub(super) fn reap(&mut self, items: &[ReapItem], now: WallMs) -> Vec<ReapResult> {
+        items.iter().map(|item| self.reap_one(item, now)).collect()
+    }
+
+    fn reap_one(&mut self, item: &ReapItem, now: WallMs) -> ReapResult {
+        let Some(stored) = self.disk.records.get_mut(&item.object) else {
+            return ReapResult::Absent;
+        };
+        match &item.action {
+            _ if stored.digest != item.digest => return ReapResult::Changed,
+            ReapAction::Remove => {
+                self.disk.horizon = self.disk.horizon.max(dead_since(&stored.record, now));
+                self.remove(&item.object);
+            }
+            ReapAction::Truncate(actors) => {
+                if !may_truncate(&stored.record, actors, self.actor.id()) {
+                    return ReapResult::Changed;
+                }
+                self.disk.horizon = self.disk.horizon.max(superseded_at(&stored.record, actors));
+                truncate(&mut stored.record, actors);
+                stored.digest = RecordDigest::of(&stored.record);
+            }
+        }
+        ReapResult::Done
+    }
+
+    /// Removes a record, and with it the knowledge of the counters that were minted for its key.
+    pub(super) fn remove(&mut self, object: &ObjectKey) {
+        let Some(stored) = self.disk.records.remove(object) else { return };
+        if must_end_epoch(&stored.record, self.actor.id()) {
+            self.end_epoch(0);
+        }
+        self.cache.forget(object.position());
+    }
+}

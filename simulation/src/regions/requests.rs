@@ -1,0 +1,291 @@
+//! The requests of clients in one region. A coordinator performs the effects of the core's
+//! [`GetOp`], [`WriteOp`] and [`PutOp`], and every call returns at once.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dynamo_core::entropy::Entropy;
+use dynamo_core::id::NodeId;
+use dynamo_core::key::ObjectKey;
+use dynamo_core::limits::{PATIENCE_MS_MIN, TIMEOUT_MS_DEFAULT};
+use dynamo_core::params::BucketProps;
+use dynamo_core::requests::failure_detector::PeerState;
+use dynamo_core::requests::quorum::{
+    CatchUp, GetEffect, GetEvent, GetFailure, GetOp, GetOutcome, GetPlan, LocalFailure, PutEffect,
+    PutEvent, PutFailure, PutOp, PutOutcome, PutPlan, ReplicaFailure, ReplicaReply, WriteGoal,
+};
+use dynamo_core::requests::write::{
+    Now, OwnReplica, Question, ReadNeeds, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp,
+    WritePlan, Written,
+};
+use dynamo_core::ring::ReplicaSets;
+use dynamo_core::time::{Mono, WallMs};
+use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::dedup_cache::DedupCache;
+use dynamo_core::versions::replica::{Minted, PutCommand, settled};
+
+use super::cluster::Region;
+use super::node::mono;
+
+const PATIENCE: Duration = Duration::from_millis(PATIENCE_MS_MIN);
+
+/// One request at its coordinator, with the quorums of its bucket.
+pub(crate) struct Request<'r> {
+    region: &'r mut Region,
+    object: &'r ObjectKey,
+    sets: ReplicaSets,
+    props: BucketProps,
+    at: usize,
+    now: WallMs,
+    /// A node that does not respond to this request, if there is one with this index.
+    silent: usize,
+    /// True if the coordinator knows which nodes it does not reach.
+    is_informed: bool,
+    /// The coordinator's record, just before it applied the write.
+    pub(crate) applied_to: Record,
+}
+
+impl Region {
+    /// Sends a request to the router of the host `router`. Its coordinator is an owner that it
+    /// reaches, or else a fallback. `None` if the host is down.
+    pub(crate) fn request<'r>(
+        &'r mut self,
+        (router, object): (usize, &'r ObjectKey),
+        random: &mut impl Entropy,
+        now: WallMs,
+    ) -> Option<Request<'r>> {
+        let sets = self.view.replica_sets(object);
+        let mut order = sets.owners.clone();
+        order.rotate_left(random.below(sets.owners.len() as u64) as usize);
+        let mut order = order.iter().chain(&sets.fallbacks).map(|node| Self::index(*node));
+        let at = order.find(|node| self.reaches(router, *node))?;
+        Some(Request {
+            silent: random.below(2 * self.nodes.len() as u64) as usize,
+            is_informed: random.chance(3, 4),
+            props: self.view.bucket(object.bucket()),
+            applied_to: Record::default(),
+            region: self,
+            object,
+            sets,
+            at,
+            now,
+        })
+    }
+}
+
+impl OwnReplica for Request<'_> {
+    fn gives_up(&self) -> bool {
+        false
+    }
+
+    fn record(&mut self) -> Record {
+        self.region.nodes[self.at].record(self.object)
+    }
+
+    fn with_cache<T>(&mut self, work: impl FnOnce(&mut DedupCache) -> T) -> T {
+        work(self.region.nodes[self.at].cache(self.now))
+    }
+}
+
+impl Request<'_> {
+    pub(crate) fn get(&mut self) -> Result<GetOutcome, GetFailure> {
+        let (r, pr) = (self.r(), self.props.pr);
+        self.read(ReadNeeds { r, pr, notfound_ok: false, explain: false })
+    }
+
+    pub(crate) fn write(&mut self, write: Write) -> Result<Written, WriteFailure> {
+        let BucketProps { reconciliation, pr, .. } = self.props;
+        let (r, w) = (self.r(), self.w().count());
+        let (key, deadline) = (self.object.position(), self.deadline());
+        let plan = WritePlan { key, reconciliation, r, pr, w, bucket_w: w, deadline };
+        let now = Now { mono: mono(self.now), wall: self.now };
+        let (mut op, mut effect) = WriteOp::start(write, plan, self, now);
+        loop {
+            let event = match effect {
+                WriteEffect::Read(needs) => WriteEvent::Read(self.read(needs)),
+                WriteEffect::CatchUp(question) => self.catch_up(question),
+                WriteEffect::Merge { record, .. } => {
+                    self.merge(self.me(), &record);
+                    WriteEvent::Merge(Ok(()))
+                }
+                WriteEffect::Put(command) => WriteEvent::Put(self.put(&command)),
+                WriteEffect::Respond(result) => return result,
+            };
+            effect = op.on_event(event, self, now);
+        }
+    }
+
+    fn me(&self) -> NodeId {
+        self.region.nodes[self.at].id()
+    }
+
+    fn r(&self) -> u8 {
+        self.props.r.resolve(self.props.n).expect("the R of a bucket fits its N")
+    }
+
+    fn w(&self) -> WriteGoal {
+        WriteGoal::resolve(self.props.w, self.props.n).expect("the W of a bucket fits its N")
+    }
+
+    fn deadline(&self) -> Mono {
+        mono(self.now).plus(Duration::from_millis(TIMEOUT_MS_DEFAULT))
+    }
+
+    fn responds(&self, node: NodeId) -> bool {
+        let index = Region::index(node);
+        index == self.at || (index != self.silent && self.region.reaches(self.at, index))
+    }
+
+    fn state(&self, node: NodeId) -> PeerState {
+        let is_down = self.is_informed && !self.region.reaches(self.at, Region::index(node));
+        if is_down { PeerState::Down } else { PeerState::Up }
+    }
+
+    fn record_at(&self, node: NodeId) -> Record {
+        self.region.nodes[Region::index(node)].read(self.object, self.props.reconciliation)
+    }
+
+    fn merge(&mut self, node: NodeId, record: &Record) -> PutEvent {
+        let replica = &mut self.region.nodes[Region::index(node)];
+        let later = replica.merge((self.object, record), self.props.reconciliation, self.now);
+        PutEvent::Acked { from: node, later }
+    }
+
+    fn read(&mut self, needs: ReadNeeds) -> Result<GetOutcome, GetFailure> {
+        let (ReadNeeds { r, pr, notfound_ok, explain }, now) = (needs, mono(self.now));
+        let plan = GetPlan {
+            me: self.me(),
+            n: self.props.n,
+            r,
+            pr,
+            notfound_ok,
+            reconciliation: self.props.reconciliation,
+            all: false,
+            explain,
+            replicas: &self.sets,
+            deadline: self.deadline(),
+            wall: self.now,
+        };
+        let (mut op, effects) = GetOp::start(&plan, |node| self.state(node), |_| PATIENCE, now)?;
+        let (mut effects, mut result) = (VecDeque::from(effects), None);
+        while let Some(effect) = effects.pop_front() {
+            match effect {
+                GetEffect::Read { node, .. } => effects.extend(op.on_event(self.reply(node), now)),
+                GetEffect::Answer(mut outcome) => {
+                    let puts = self.region.nodes[self.at].cache.of(self.object.position());
+                    outcome.record = settled(outcome.record, self.props.reconciliation, puts);
+                    result = Some(Ok(outcome));
+                }
+                GetEffect::Fail(failure) => result = Some(Err(failure)),
+                GetEffect::Repair { node, record } => drop(self.merge(node, &record)),
+                GetEffect::Overdue { .. } | GetEffect::SetTimer(_) | GetEffect::Done => {}
+            }
+        }
+        result.expect("a get whose calls have all returned has a result")
+    }
+
+    fn reply(&self, from: NodeId) -> GetEvent {
+        if !self.responds(from) {
+            return GetEvent::Failed { from, failure: ReplicaFailure::Unreachable };
+        }
+        let reply = match self.record_at(from) {
+            record if !record.is_empty() => ReplicaReply::Record(record),
+            _ => ReplicaReply::Absent { holds: self.sets.owners.contains(&from) },
+        };
+        GetEvent::Reply { from, reply }
+    }
+
+    fn catch_up(&mut self, question: Question) -> WriteEvent {
+        let may_answer = |node| self.state(node) == PeerState::Up;
+        let mut op = CatchUp::start(self.me(), &self.sets, may_answer);
+        for node in op.open().collect::<Vec<_>>() {
+            if self.responds(node) {
+                let record = self.record_at(node);
+                let cache = self.region.nodes[Region::index(node)].cache(self.now);
+                let applied = cache.of(self.object.position()).get(question.put, record.clock());
+                op.on_answer(node, &record, applied);
+            } else {
+                op.on_silence(node);
+            }
+        }
+        let (found, applied) = op.finish();
+        WriteEvent::CatchUp(found, applied)
+    }
+
+    fn put(&mut self, command: &PutCommand) -> Result<(PutOutcome, Arc<Minted>), PutFailure> {
+        let now = mono(self.now);
+        let plan = PutPlan {
+            me: self.me(),
+            n: self.props.n,
+            w: self.w(),
+            pw: self.props.pw,
+            durability: self.props.durability,
+            stand_in: true,
+            replicas: &self.sets,
+            deadline: self.deadline(),
+        };
+        let (mut op, effects) = PutOp::start(&plan, |node| self.state(node), |_| PATIENCE, now)?;
+        let (mut effects, mut minted, mut result) = (VecDeque::from(effects), None, None);
+        while let Some(effect) = effects.pop_front() {
+            let events = match (effect, minted.clone()) {
+                (PutEffect::WriteLocal, _) => match self.write_local(command) {
+                    Ok(new) => {
+                        minted = Some(Arc::new(new));
+                        vec![PutEvent::Minted, PutEvent::LocalDone]
+                    }
+                    Err(failure) => vec![PutEvent::LocalFailed(failure)],
+                },
+                (PutEffect::Send { node, hint_for, .. }, Some(minted)) => {
+                    vec![self.send((node, hint_for), command, &minted)]
+                }
+                (PutEffect::KeepHint { for_node }, Some(minted)) if !minted.delta.is_empty() => {
+                    let (owed, rule) = (Region::index(for_node), self.props.reconciliation);
+                    self.region.nodes[self.at].keep_reference(owed, self.object, rule);
+                    continue;
+                }
+                (PutEffect::Answer(outcome), Some(minted)) => {
+                    result = Some(Ok((outcome, minted)));
+                    continue;
+                }
+                (PutEffect::Fail(failure), _) => {
+                    result = Some(Err(failure));
+                    continue;
+                }
+                _ => continue,
+            };
+            effects.extend(events.into_iter().flat_map(|event| op.on_event(event, now)));
+        }
+        result.expect("a put whose calls have all returned has a result")
+    }
+
+    fn write_local(&mut self, command: &PutCommand) -> Result<Minted, LocalFailure> {
+        if command.after.is_none() {
+            self.applied_to = self.record();
+        }
+        let (view, node) = (&self.region.view, &mut self.region.nodes[self.at]);
+        node.coordinate(view, (self.object, command), self.now).map_err(LocalFailure::Refused)
+    }
+
+    fn send(
+        &mut self,
+        (from, hint_for): (NodeId, Option<NodeId>),
+        command: &PutCommand,
+        minted: &Minted,
+    ) -> PutEvent {
+        if !self.responds(from) {
+            return PutEvent::Failed { from, failure: ReplicaFailure::Unreachable };
+        }
+        let (node, delta) = (&mut self.region.nodes[Region::index(from)], &minted.delta);
+        node.learn((self.object, delta), &minted.told(command.put_id), self.now);
+        match hint_for.filter(|owed| *owed != from) {
+            _ if delta.is_empty() => {}
+            Some(owed) => {
+                let rule = self.props.reconciliation;
+                node.keep_copy(Region::index(owed), (self.object, delta), rule);
+            }
+            None => return self.merge(from, delta),
+        }
+        PutEvent::Acked { from, later: None }
+    }
+}

@@ -1,0 +1,131 @@
+//! Aged runs, and bad histories for their reference. `ATOLL_SIM_SEEDS` and `ATOLL_SIM_SEED` count
+//! here too, and `ATOLL_SIM_DAYS` sets the length of a run.
+
+use std::collections::BTreeSet;
+
+use dynamo_core::time::WallMs;
+use simulation::aged::reference::{
+    Items, Operation, Reference, Removal, Response, Shown, Violation,
+};
+use simulation::aged::{MUST_COVER, run};
+use simulation::known::{Findings, KnownIssue};
+
+use super::{SEEDS, setting};
+
+/// One of so many seeds of the other simulations runs here.
+const ONE_OF: u64 = 50;
+
+/// The length of a run. `just nightly` runs three years.
+const DAYS: u64 = 120;
+
+/// The known issues that every batch of runs must show.
+const EXPECTED: &[KnownIssue] = &[
+    KnownIssue::CountersGrowDaily,
+    KnownIssue::LogoutInOtherRegion,
+    KnownIssue::MinorityEmptiesCart,
+    KnownIssue::RemoveAfterFailover,
+    KnownIssue::RemoveFromOldList,
+    KnownIssue::SiteFromSnapshot,
+];
+
+#[test]
+fn aged_runs_show_the_known_issues_and_no_other_fault() {
+    let (only, days) = (setting("ATOLL_SIM_SEED"), setting("ATOLL_SIM_DAYS").unwrap_or(DAYS));
+    let count = setting("ATOLL_SIM_SEEDS").unwrap_or(0).max(SEEDS) / ONE_OF;
+    let (mut covered, mut findings) = (BTreeSet::new(), Findings::new());
+    for seed in only.map_or(0..count, |seed| seed..seed + 1) {
+        let replay = format!("ATOLL_SIM_SEED={seed} cargo test -p simulation aged_runs");
+        let report = run(seed, days as usize).unwrap_or_else(|broken| panic!("{broken}\n{replay}"));
+        let (record, context) = (report.record_bytes, report.context_bytes);
+        println!("seed {seed}: records up to {record} bytes, contexts up to {context}");
+        report.findings.iter().for_each(|(issue, first)| println!("  {}: {first}", issue.name()));
+        covered.extend(report.covered);
+        findings.extend(report.findings);
+    }
+    if only.is_none() {
+        let missed: Vec<_> = MUST_COVER.iter().filter(|name| !covered.contains(**name)).collect();
+        assert!(missed.is_empty(), "never reached: {missed:?}");
+        let found: Vec<KnownIssue> = findings.into_keys().collect();
+        let missed: Vec<_> = EXPECTED.iter().filter(|issue| !found.contains(issue)).collect();
+        assert!(missed.is_empty(), "these are fixed, or no longer found: {missed:?}");
+    }
+}
+
+fn items(names: &[&str]) -> Items {
+    names.iter().map(|name| (*name).to_owned()).collect()
+}
+
+fn add(name: &str, response: Response) -> Operation {
+    Operation { adds: Some(name.to_owned()), response, ..Operation::default() }
+}
+
+fn remove(removes: Removal, response: Response) -> Operation {
+    Operation { removes, response, ..Operation::default() }
+}
+
+fn compare(history: &[Operation], shown: &[&str], now: u64) -> Vec<Violation> {
+    let mut reference = Reference::default();
+    history.iter().for_each(|operation| reference.record(operation.clone()));
+    reference.compare(&Shown { items: items(shown), ..Shown::default() }, WallMs(now))
+}
+
+fn lost(name: &str) -> [Violation; 1] {
+    [Violation::Lost(name.to_owned())]
+}
+
+fn back(name: &str) -> [Violation; 1] {
+    [Violation::Back(name.to_owned())]
+}
+
+#[test]
+fn the_reference_demands_what_was_acknowledged_and_refuses_what_was_not_applied() {
+    use Response::{Acknowledged, NotApplied, Unknown};
+    let history = [add("a", Acknowledged), add("b", Unknown), add("c", NotApplied)];
+    assert_eq!(compare(&history, &["a"], 0), []);
+    assert_eq!(compare(&history, &["a", "b"], 0), []);
+    assert_eq!(compare(&history, &["b"], 0), lost("a"));
+    assert_eq!(compare(&history, &["a", "c"], 0), back("c"));
+    assert_eq!(compare(&history, &["a", "d"], 0), back("d"));
+}
+
+#[test]
+fn the_reference_removes_what_a_removal_has_seen_and_nothing_else() {
+    use Response::{Acknowledged, Unknown};
+    let after = |removes, response| {
+        [add("a", Acknowledged), add("b", Acknowledged), remove(removes, response)]
+    };
+    let seen = || Removal::Seen(items(&["a"]));
+    assert_eq!(compare(&after(seen(), Acknowledged), &["a", "b"], 0), back("a"));
+    assert_eq!(compare(&after(seen(), Acknowledged), &[], 0), lost("b"));
+    assert_eq!(compare(&after(seen(), Unknown), &["a", "b"], 0), []);
+    assert_eq!(compare(&after(seen(), Unknown), &["b"], 0), []);
+    assert_eq!(compare(&after(Removal::Earlier, Acknowledged), &["b"], 0), back("b"));
+}
+
+#[test]
+fn the_reference_keeps_what_an_extension_has_returned_until_the_new_expiry() {
+    let first = Operation { expires_at: Some(WallMs(10)), ..add("a", Response::Acknowledged) };
+    let touch = |at, returned| Operation {
+        at: WallMs(at),
+        expires_at: Some(WallMs(at + 10)),
+        returned: items(returned),
+        ..Operation::default()
+    };
+    assert_eq!(compare(&[first.clone(), touch(5, &["a"])], &[], 14), lost("a"));
+    assert_eq!(compare(&[first.clone(), touch(5, &["a"])], &["a"], 15), back("a"));
+    assert_eq!(compare(&[first.clone(), touch(5, &[])], &[], 14), []);
+    assert_eq!(compare(&[first, touch(10, &["a"])], &["a"], 14), back("a"));
+}
+
+#[test]
+fn the_reference_counts_each_increment_once() {
+    for (shown, is_right) in [(0, false), (1, true), (2, true), (3, false)] {
+        let mut reference = Reference::default();
+        for response in [Response::Acknowledged, Response::Unknown, Response::NotApplied] {
+            let increments = vec!["a".to_owned()];
+            reference.record(Operation { increments, response, ..Operation::default() });
+        }
+        let read = Shown { counts: [("a".to_owned(), shown)].into(), ..Shown::default() };
+        assert_eq!(reference.compare(&read, WallMs(0)).is_empty(), is_right, "{shown}");
+    }
+}
