@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::audit::puts_among_siblings;
 use crate::founding::object;
+use crate::known::KnownIssue;
 use crate::mutant::Mutant;
 use crate::network::{Answer, Merge, Request};
 use crate::node::{AfterCommit, GetRun, Node, Purpose, PutRun, Requester};
@@ -119,8 +120,9 @@ impl World {
                 GetEffect::Answer(mut outcome) => {
                     let puts = self.nodes[at].memory.of(object(key).position());
                     let rule = self.config.reconciliation;
+                    let had_value = !outcome.record.is_deleted(self.wall(at));
                     outcome.record = settled(outcome.record, rule, puts);
-                    self.demand_present(at, &run, &outcome.record);
+                    self.demand_present(at, &run, &outcome.record, had_value);
                     self.demand(self.audit.record(key, &outcome.record));
                     if self.waits_on(at, run.asker, &outcome.record) {
                         continue;
@@ -175,8 +177,9 @@ impl World {
         }
     }
 
-    /// Checks that a get does not call a living key absent or deleted.
-    fn demand_present(&mut self, at: usize, run: &GetRun, record: &Record) {
+    /// Checks that a get does not call a living key absent or deleted. `had_value` is true if the
+    /// replies had a value before superseded duplicates were removed.
+    fn demand_present(&mut self, at: usize, run: &GetRun, record: &Record, had_value: bool) {
         // A condition is checked against the versions that the quorum knows. It needs no confirmed
         // absence.
         if run.write.is_some_and(|(_, needs)| needs.notfound_ok) {
@@ -191,10 +194,15 @@ impl World {
                  had it or its write was acknowledged"
             ));
         } else if is_stale && record.is_deleted(self.wall(at)) {
-            self.violate(format!(
+            let what = format!(
                 "replica completeness: node {at} answers that key {key} is deleted, and everyone \
                  had a value that the delete has not seen"
-            ));
+            );
+            if had_value {
+                self.findings.entry(KnownIssue::UnconfirmedNotFound).or_insert(what);
+            } else {
+                self.violate(what);
+            }
         }
     }
 

@@ -65,6 +65,8 @@ known_issues! {
     SaveUndoesLogout = "save-undoes-logout",
     /// A copy on a node that is no owner stays, and keeps the owners from removing a dead record.
     StrayCopyKeepsTombstone = "stray-copy-keeps-tombstone",
+    /// A read reports a key as deleted although no owner has confirmed that.
+    UnconfirmedNotFound = "unconfirmed-not-found",
 }
 
 /// The known issues that a run has shown, each with the details of its first violation.

@@ -50,3 +50,8 @@ fn replaced_value_returns() {
 fn stray_copy_keeps_tombstone() {
     check_still_occurs(KnownIssue::StrayCopyKeepsTombstone, SimConfig::reaping, 33);
 }
+
+#[test]
+fn unconfirmed_not_found() {
+    check_still_occurs(KnownIssue::UnconfirmedNotFound, SimConfig::deleting, 16);
+}

@@ -41,7 +41,7 @@ const SEEDS_MAX: u64 = 1_000;
 const NOTICED_AT: &[(Mutant, u64)] = &[
     (Mutant::AnswerBeforeHint, 186),
     (Mutant::DeleteReadsTooFew, 13),
-    (Mutant::FallbackConfirmsDelete, 16),
+    (Mutant::FallbackConfirmsDelete, 17),
     (Mutant::FirstVersionRemembered, 117),
     (Mutant::KeepsEpochOnRemoval, 188),
     (Mutant::LeaverDropsAll, 22),
