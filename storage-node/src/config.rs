@@ -323,7 +323,7 @@ mod tests {
     #[test]
     fn each_wrong_setting_is_named() {
         type Edit = fn(&mut StorageConfig);
-        let cases: [(Edit, &str); 9] = [
+        let cases: [(Edit, &str); 10] = [
             (
                 |c| {
                     c.auth.mode = Some(AuthMode::Keys);

@@ -10,7 +10,6 @@ use dynamo_core::limits::TOMBSTONE_GRACE_MS_MIN;
 use dynamo_core::repair::messages::reap::{ReapAction, ReapItem, ReapPresence, ReapResult};
 use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::versions::clock::digest::RecordDigest;
-use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::clock::truncate::{may_truncate, superseded_at, truncate};
 use dynamo_core::versions::codec::record::encode_record;
 use tokio::sync::oneshot;
