@@ -33,8 +33,6 @@ macro_rules! known_issues {
 known_issues! {
     /// A CRDT grows with every epoch in which it is changed.
     CountersGrowDaily = "counters-grow-daily",
-    /// A delete in a `lww` bucket finds nothing, and the value arrives afterwards.
-    LogoutInOtherRegion = "logout-in-other-region",
     /// A host that has missed an extension takes a CRDT for expired, and removes its content.
     MinorityEmptiesCart = "minority-empties-cart",
     /// A removal is acknowledged by hosts that have not received what it removes.

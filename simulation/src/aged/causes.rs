@@ -47,7 +47,7 @@ impl Causes {
             }
             Removal::Earlier if operation.adds.is_none() && had.is_empty() => {
                 let promised = reference.promised(operation.at).cloned();
-                self.back.extend(promised.map(|item| (item, KnownIssue::LogoutInOtherRegion)));
+                self.back.extend(promised.map(|item| (item, KnownIssue::LogoutMissesSession)));
             }
             _ => {}
         }

@@ -21,7 +21,7 @@ const DAYS: u64 = 120;
 /// The known issues that every batch of runs must show.
 const EXPECTED: &[KnownIssue] = &[
     KnownIssue::CountersGrowDaily,
-    KnownIssue::LogoutInOtherRegion,
+    KnownIssue::LogoutMissesSession,
     KnownIssue::MinorityEmptiesCart,
     KnownIssue::RemoveAfterFailover,
     KnownIssue::RemoveFromOldList,
