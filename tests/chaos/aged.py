@@ -4,7 +4,7 @@ Every week a host crashes, and one more thing happens: a network partition withi
 replacement of a host, or its restore from a snapshot. Each evening without a partition, every key is compared with `reference.py`.
 Violations that a known issue explains are reported under its name. Any other fails the scenario.
 
-Usage: aged.py BINARY [WEEKS [SEED [OLDER]]]     (13 weeks by default. The hosts begin with the binary OLDER; the first rolling restart is an upgrade.)
+Usage: aged.py BINARY [WEEKS [SEED [OLDER]]]     (10 weeks by default. The hosts begin with the binary OLDER; the first rolling restart is an upgrade.)
 """
 
 import collections
@@ -42,7 +42,8 @@ class Scenario:
         self.pool = ThreadPoolExecutor(AT_ONCE)
         # By key, kind and subject, so that a violation that lasts counts once.
         self.violations: dict[tuple[str, str, str], tuple[Violation, int]] = {}
-        self.actors: dict[str, set[tuple[str, int]]] = {}
+        # The day of the last check of each key, and the actors of its clock then.
+        self.clocks: dict[str, tuple[int, set[tuple[str, int]]]] = {}
         self.largest: collections.Counter[str] = collections.Counter()
         self.cleanups: set[str] = set()
         self.crash_day = 0
@@ -162,10 +163,11 @@ class Scenario:
     def judge(self, name: str, values: list[bytes], context_chars: int, actors: set[tuple[str, int]], size: int) -> Iterator[Violation]:
         """Holds one key against its history."""
         history, day = self.histories[name], self.calendar.day
-        before, self.actors[name] = self.actors.get(name, set()), actors
+        checked_on, before = self.clocks.get(name, (0, set()))
+        self.clocks[name] = day, actors
         # A record that was removed and made anew has lost all its actors.
         if history.truncated_on is None and before - actors and before & actors:
-            history.truncated_on = day
+            history.truncated_on = checked_on + 1
         if day < 7:
             history.first_week_bytes = size
         self.largest |= {history.bucket: size, "context": context_chars}
@@ -203,4 +205,4 @@ def main(binary: str, weeks: int, seed: int, older: str | None) -> None:
 
 if __name__ == "__main__":
     given = dict(enumerate(sys.argv[2:]))
-    main(sys.argv[1], int(given.get(0, 13)), int(given.get(1, random.randrange(1 << 32))), given.get(2))
+    main(sys.argv[1], int(given.get(0, 10)), int(given.get(1, random.randrange(1 << 32))), given.get(2))

@@ -84,7 +84,7 @@ class History:
 
     bucket: str
     ops: list[Op] = dataclasses.field(default_factory=list)
-    # The first day on which its clock was seen to have lost an actor.
+    # The earliest day on which its clock can have been truncated, once that was seen.
     truncated_on: int | None = None
     first_week_bytes: int = 0
 
