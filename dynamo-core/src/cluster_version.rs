@@ -32,13 +32,17 @@ pub enum Format {
     VersionedIdentity,
     /// Gossip with the cluster version in its envelope.
     VersionedGossip,
+    /// The second format of CRDTs. Linked regions must allow it too.
+    SecondCrdt,
 }
 
 impl Format {
     /// The first cluster version that allows the format.
     pub fn since(self) -> ClusterVersion {
         match self {
-            Self::VersionedIdentity | Self::VersionedGossip => ClusterVersion::V0_4,
+            Self::VersionedIdentity | Self::VersionedGossip | Self::SecondCrdt => {
+                ClusterVersion::V0_4
+            }
         }
     }
 }

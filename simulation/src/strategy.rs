@@ -109,8 +109,9 @@ pub fn records() -> impl Strategy<Value = Record> {
 
 /// A causal context.
 pub fn contexts() -> impl Strategy<Value = CausalContext> {
-    (clocks(), any::<u64>(), option::of(nodes()))
-        .prop_map(|(clock, stamp, fastest)| CausalContext { clock, stamp: Hlc(stamp), fastest })
+    (clocks(), any::<u64>(), option::of(nodes())).prop_map(|(clock, stamp, fastest)| {
+        CausalContext { clock, stamp: Hlc(stamp), fastest, seen: None }
+    })
 }
 
 /// The name of an object: any bytes, short and as long as allowed.

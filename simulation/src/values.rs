@@ -63,5 +63,10 @@ pub(crate) fn change_action(json: &str, expires_at: Option<WallMs>) -> Action {
 /// The context of a client that was shown all of `record`.
 #[must_use]
 pub fn context_of(record: &Record) -> CausalContext {
-    CausalContext { clock: record.clock().clone(), stamp: record.latest_stamp(), fastest: None }
+    CausalContext {
+        clock: record.clock().clone(),
+        stamp: record.latest_stamp(),
+        fastest: None,
+        seen: None,
+    }
 }

@@ -21,6 +21,7 @@ use dynamo_core::versions::dedup_cache::DedupCache;
 use dynamo_core::versions::edit::Edit;
 use dynamo_core::versions::messages::coordinate::Condition;
 use dynamo_core::versions::replica::PutCommand;
+use dynamo_core::versions::state::Format;
 
 /// The request that a write belongs to.
 #[derive(Debug, Clone, Copy)]
@@ -104,6 +105,7 @@ impl World {
             pr: if self.config.strict { r } else { 0 },
             w: w.max(1),
             bucket_w: w.max(1),
+            format: self.format(),
             deadline,
         };
         let (put, has_condition) = (write.id, write.condition.is_some());
@@ -132,6 +134,12 @@ impl World {
         let (key, now) = (run.terms.key, self.now_at(at));
         let effect = run.op.on_event(event, &mut Own { world: self, at, key }, now);
         self.perform_write(at, id, run, effect);
+    }
+
+    /// Of seven runs, one is finalized while its clients write, and one never.
+    fn format(&self) -> Format {
+        let finalized_at = [0, 0, 0, 0, 0, 2_000_000, u64::MAX][(self.config.seed % 7) as usize];
+        Format::allowed(self.now.0 >= finalized_at)
     }
 
     fn now_at(&self, at: usize) -> Now {

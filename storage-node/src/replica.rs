@@ -7,10 +7,12 @@ use dynamo_core::membership::cluster_view::{ClusterView, MemberStatus};
 use dynamo_core::params::Durability;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::Mono;
-use dynamo_core::versions::clock::context::CausalContext;
+use dynamo_core::versions::client_view::read_context;
 use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::messages::replica::{ReplicaOp, ReplicaResult};
+use dynamo_core::versions::state::downgrade::in_first_format;
+use dynamo_core::versions::state::stored::has_second_format;
 use service_kit::http::error::ErrorCode;
 
 use crate::engine::writer::StoreState;
@@ -33,6 +35,8 @@ pub struct Terms {
     /// Read only this node's own replicas, without hints for other nodes. Background work compares
     /// stored records, and a hint is not stored as a replica.
     pub stored_only: bool,
+    /// True if its sender reads CRDTs in their second format.
+    pub reads_second_crdt: bool,
 }
 
 /// Options of a read.
@@ -266,23 +270,22 @@ impl Node {
             self.metrics.replica.reads_same.inc();
             return ReplicaResult::Same;
         }
-        let token = if wanted.token {
-            let context = CausalContext {
-                clock: record.clock().clone(),
-                stamp: record.latest_stamp(),
-                fastest: Some(self.me),
-            };
-            match self.token(object, &context) {
-                Ok(token) => Some(token),
-                Err(error) => {
-                    tracing::warn!(%error, "a context token could not be made");
-                    return refused(ErrorCode::Internal);
-                }
-            }
+        if !wanted.token {
+            return ReplicaResult::Record { record, token: None, applied };
+        }
+        let context = read_context(&record, Some(self.me)).unwrap_or_default();
+        let (token, record) = if !terms.reads_second_crdt && has_second_format(&record) {
+            (self.contexts.encode_downgraded(object, &context), in_first_format(&record))
         } else {
-            None
+            (self.token(object, &context), record)
         };
-        ReplicaResult::Record { record, token, applied }
+        match token {
+            Ok(token) => ReplicaResult::Record { record, token: Some(token), applied },
+            Err(error) => {
+                tracing::warn!(%error, "a context token could not be made");
+                refused(ErrorCode::Internal)
+            }
+        }
     }
 }
 

@@ -2,8 +2,8 @@
 //! buckets fit together.
 
 use bytes::Bytes;
-use dynamo_core::id::ClusterId;
 use dynamo_core::limits::REGION_RETRY;
+use dynamo_core::membership::links::notes_second_crdt;
 use dynamo_core::regions::far::{Unwelcome, compare_buckets};
 use dynamo_core::regions::messages::{Greeting, Hello, LINK_HELLO_PATH, LinkRequest, REGIONS_PATH};
 use http::header::CONTENT_TYPE;
@@ -59,9 +59,16 @@ impl Regions {
         if before != unlike && !unlike.is_empty() {
             tracing::warn!(region.name, ?unlike, "buckets have other properties there");
         }
+        let cluster_version = hello.cluster_version.min(view.cluster_version());
+        let request = LinkRequest { cluster: hello.cluster, cluster_version };
         if self.linked(&view, region) != Some(hello.cluster) {
-            self.link(region, hello.cluster).await?;
+            self.link(region, request).await?;
             return Err("it is being linked".to_owned());
+        }
+        if notes_second_crdt(view.cluster_version(), hello.cluster_version)
+            && view.links().any(|link| link.cluster == hello.cluster && !link.reads_second_crdt)
+        {
+            self.link(region, request).await?;
         }
         if !hello.is_linked {
             return Err(format!("it refuses: {}", Unwelcome::Unlinked(view.cluster())));
@@ -70,11 +77,10 @@ impl Regions {
         Ok(Far { cluster, partitions, cluster_version })
     }
 
-    /// Asks the agent to link `cluster`. The next ring has the link.
-    async fn link(&self, region: &Region, cluster: ClusterId) -> Result<(), String> {
+    /// Asks the agent to link a cluster. The next ring has the link.
+    async fn link(&self, region: &Region, link: LinkRequest) -> Result<(), String> {
         let (address, client) = &self.agent;
-        let body =
-            serde_json::to_vec(&LinkRequest { cluster }).map_err(|error| error.to_string())?;
+        let body = serde_json::to_vec(&link).map_err(|error| error.to_string())?;
         let request = PeerRequest {
             address,
             receiver: None,

@@ -1,6 +1,7 @@
 //! The headers that a storage node expects of its callers, as between processes. A client takes the
 //! role of a router.
 
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::wire::frame::FRAME_CONTENT_TYPE;
@@ -48,6 +49,7 @@ impl Sender {
             incarnation: CLIENT_INCARNATION,
         };
         request.header(headers::SENDER, &sender.to_string())?;
+        request.header(headers::SUPPORTS, &ClusterVersion::LATEST.to_string())?;
         request.header(headers::RING_VERSION, &view.version().to_string())?;
         Ok(request)
     }

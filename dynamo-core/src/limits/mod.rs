@@ -45,6 +45,22 @@ pub const STATE_NAME_BYTES_MAX: usize = KEY_BYTES_MAX;
 /// that two coordinators took counts once, while no more than these are made unaware of it.
 pub const SHARE_INCREMENTS_MAX: usize = 16;
 
+/// Seconds without an increment after which a share of a busy counter keeps only its sum. A retry
+/// that another coordinator took has been merged long before, unless the network is partitioned.
+pub const SHARE_IDLE_S: u64 = 12 * 60 * 60;
+
+/// Maps inside each other, including the object itself. A cart with lines and their options has
+/// three. Every level takes stack space in each join.
+pub const STATE_DEPTH_MAX: usize = 4;
+
+/// Removals that wait in one state for writes that it has not received. Each takes some hundred
+/// bytes, and time in every join. More: 409.
+pub const STATE_REMOVALS_MAX: usize = 64;
+
+/// Seconds for which a state keeps its expired content after a new life has begun. If the expiry was
+/// extended behind a network partition, the removals from that content still count at the heal.
+pub const STATE_PAST_KEPT_S: u64 = 7 * 24 * 60 * 60;
+
 /// Changes that a state remembers by name, so that a removal also takes an attempt that another
 /// coordinator took. After more, that attempt stays. These are increments and settings of registers.
 /// They are few, as each adds about 20 bytes to every read and write of a small object.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crate::by_bucket::ByBucket;
 use crate::class::Class;
-use crate::cluster_version::{ClusterVersion, Unsupported};
+use crate::cluster_version::{ClusterVersion, Format, Unsupported};
 use crate::id::{ClusterId, NodeId, PartitionId, StoreId};
 use crate::key::{Bucket, NameError, ObjectKey};
 use crate::limits::{BUCKETS_MAX, NODES_KNOWN_MAX};
@@ -189,6 +189,12 @@ impl ClusterView {
     /// Decides which formats may be written: see [`ClusterVersion::allows`].
     pub fn cluster_version(&self) -> ClusterVersion {
         self.cluster_version
+    }
+
+    /// True if all hosts of this cluster and of its linked regions read CRDTs in their second format.
+    pub fn allows_second_crdt(&self) -> bool {
+        self.cluster_version.allows(Format::SecondCrdt)
+            && self.links().all(|link| link.reads_second_crdt)
     }
 
     /// The other regions.

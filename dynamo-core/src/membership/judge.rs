@@ -113,7 +113,7 @@ impl Membership {
     }
 
     fn judge_buckets(&self, buckets: BTreeMap<String, BucketEntry>, judged: &mut Judged) {
-        // Each link has two facts. They have room of their own, so that one can always be forgotten.
+        // Each link has three facts. They have room of their own, so that one can always be forgotten.
         let facts = self.registers.buckets.keys().filter(|name| is_fact(name)).count();
         let mut for_facts = (4 * LINKS_KNOWN_MAX).saturating_sub(facts);
         let mut for_buckets = BUCKETS_MAX.saturating_sub(self.registers.buckets.len() - facts);

@@ -1,6 +1,7 @@
 //! The other regions that this cluster is linked with, and those that it has forgotten.
 //!
-//! Two *facts* describe a link: that it was made, and that it was forgotten. A fact is a register of
+//! *Facts* describe a link: that it was made, that the other region reads CRDTs in their second
+//! format, and that it was forgotten. A fact is a register of
 //! a bucket without properties, under a name that no bucket can have. So it is stored and gossiped as
 //! these are.
 //!
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::registers::{BucketEntry, Registers};
 use super::view::{Delta, Membership};
+use crate::cluster_version::{ClusterVersion, Format};
 use crate::id::{ClusterId, NodeId};
 use crate::limits::{LINKS_KNOWN_MAX, LINKS_MAX, REGION_NAME_BYTES_MAX};
 use crate::params::Regions;
@@ -19,6 +21,9 @@ use crate::time::WallMs;
 
 /// The fact `_linked.CLUSTER.NAME`.
 const LINKED: &str = "_linked.";
+
+/// The fact `_crdt2.CLUSTER`. Earlier releases refuse it, so only a finalized cluster has it.
+const SECOND_CRDT: &str = "_crdt2.";
 
 /// The fact `_forgotten.CLUSTER`.
 const FORGOTTEN: &str = "_forgotten.";
@@ -32,6 +37,9 @@ pub struct Link {
     /// True if an operator has given it up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub forgotten: bool,
+    /// True if it is known to allow [`Format::SecondCrdt`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reads_second_crdt: bool,
 }
 
 impl Link {
@@ -48,6 +56,11 @@ pub enum LinkError {
     NotFounded,
     #[error("regions need all hosts upgraded and started; {0} is not")]
     NotUpgraded(String),
+    #[error(
+        "this cluster writes formats that the other region does not read; upgrade that region, and \
+         run `atoll upgrade finalize` there"
+    )]
+    RegionNotFinalized,
     #[error("the name of a region is 1 to {REGION_NAME_BYTES_MAX} of a-z 0-9 - _")]
     Name,
     #[error("the routers of the region are those of this cluster")]
@@ -92,9 +105,13 @@ fn forgotten(register: &str) -> Option<ClusterId> {
     register.strip_prefix(FORGOTTEN)?.parse().ok()
 }
 
+fn second_crdt(register: &str) -> Option<ClusterId> {
+    register.strip_prefix(SECOND_CRDT)?.parse().ok()
+}
+
 /// True if the register with this name is a fact about a link.
 pub(super) fn is_fact(register: &str) -> bool {
-    linked(register).is_some() || forgotten(register).is_some()
+    linked(register).is_some() || forgotten(register).or(second_crdt(register)).is_some()
 }
 
 /// All links, by cluster. If two agents have linked one cluster under two names, the first counts.
@@ -105,6 +122,7 @@ pub(super) fn links(registers: &Registers) -> Vec<Link> {
         name: name.to_owned(),
         cluster,
         forgotten: gone.contains(&cluster),
+        reads_second_crdt: registers.buckets.contains_key(&format!("{SECOND_CRDT}{cluster}")),
     };
     let mut links: Vec<Link> = names().filter_map(|name| linked(name)).map(link).collect();
     links.dedup_by_key(|link| link.cluster);
@@ -122,14 +140,21 @@ pub fn check_hosts(view: &Membership) -> Result<(), LinkError> {
         .map_or(Ok(()), |node| Err(LinkError::NotUpgraded(node.name.clone())))
 }
 
-/// Links `cluster` as the region `name`. `None` if it is linked already.
+/// True if a cluster at the version `here` notes that a region at the version `there` reads CRDTs in
+/// their second format.
+pub fn notes_second_crdt(here: ClusterVersion, there: ClusterVersion) -> bool {
+    here.min(there).allows(Format::SecondCrdt)
+}
+
+/// Links `cluster`, which has the cluster version `version`, as the region `name`. `None` if that
+/// is known already.
 ///
 /// # Errors
 /// [`LinkError`].
 pub fn link(
     view: &Membership,
     name: &str,
-    cluster: ClusterId,
+    (cluster, version): (ClusterId, ClusterVersion),
     wall: WallMs,
 ) -> Result<Option<Delta>, LinkError> {
     check_name(name)?;
@@ -137,10 +162,12 @@ pub fn link(
         return Err(LinkError::Itself);
     }
     let known = links(view.registers());
+    let is_noted = notes_second_crdt(view.cluster_version(), version);
+    let format = is_noted.then(|| format!("{SECOND_CRDT}{cluster}"));
     match known.iter().find(|link| link.cluster == cluster) {
         Some(link) if link.forgotten => return Err(LinkError::Forgotten(cluster)),
         Some(link) if link.name != name => return Err(LinkError::OtherName(link.name.clone())),
-        Some(_) => return Ok(None),
+        Some(link) => return Ok(facts(view, format.filter(|_| !link.reads_second_crdt), wall)),
         None => {}
     }
     let active = || known.iter().filter(|link| !link.forgotten);
@@ -151,7 +178,10 @@ pub fn link(
         return Err(LinkError::TooMany);
     }
     check_hosts(view)?;
-    Ok(facts(view, [format!("{LINKED}{cluster}.{name}")], wall))
+    if view.cluster_version().allows(Format::SecondCrdt) && !is_noted {
+        return Err(LinkError::RegionNotFinalized);
+    }
+    Ok(facts(view, format.into_iter().chain([format!("{LINKED}{cluster}.{name}")]), wall))
 }
 
 /// Forgets the region `name`. `None` if it is forgotten already.

@@ -130,6 +130,9 @@ impl Hello {
 #[serde(deny_unknown_fields)]
 pub struct LinkRequest {
     pub cluster: ClusterId,
+    /// The version of that cluster. Only a finalized cluster states it: earlier agents refuse it.
+    #[serde(default, skip_serializing_if = "ClusterVersion::is_first")]
+    pub cluster_version: ClusterVersion,
 }
 
 /// The body of `PUT /v1/buckets/{bucket}/regions`.

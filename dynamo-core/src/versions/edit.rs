@@ -11,9 +11,9 @@ use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::record::{Content, Record, Sibling};
-use crate::versions::state::EditRefusal;
 use crate::versions::state::change::Change;
 use crate::versions::state::stored::{is_delete, is_state};
+use crate::versions::state::{EditRefusal, Format};
 
 /// The upper half of the put id of a touched value. The lower half is the time of the touch.
 const TOUCHED: u128 = u64::from_be_bytes(*b"\0touched") as u128;
@@ -40,11 +40,16 @@ pub struct ChangeEdit {
     pub has_asked: bool,
     /// True if a plain JSON value becomes a state first.
     pub converts: bool,
+    /// True if the change states the initial value of an absent key, as an import does. Several of
+    /// them at once give the value of one.
+    pub is_initial: bool,
+    /// The latest format that all hosts read.
+    pub format: Format,
 }
 
 impl Edit {
     /// True if the coordinator must first merge the records of the other replicas into its own,
-    /// which `local` reads. A removal can only take what is there.
+    /// which `local` reads. A removal can only take what is there, unless its context lets it wait.
     pub fn reads_first(
         &self,
         context: Option<&CausalContext>,
@@ -59,7 +64,8 @@ impl Edit {
                 true
             }
             Self::Change(edit) => {
-                edit.change.removes() && context.is_none_or(|context| lacks(&local(), context))
+                let cannot_wait = |c: &CausalContext| c.seen.is_none() && lacks(&local(), c);
+                edit.change.removes() && context.is_none_or(cannot_wait)
             }
         }
     }
@@ -79,6 +85,12 @@ pub fn is_out_of_reach(seen: &Record, context: &CausalContext, primaries: u8, n:
 /// True if the coordinator of a delete cannot tell from `local` if the client has seen a state.
 pub fn may_hide_state(local: &Record, context: &CausalContext, now: WallMs) -> bool {
     lacks(local, context) && !local.siblings().any(|s| is_state(s) || s.is_live(now))
+}
+
+/// True if a removal with this context would have to wait for versions that `local` lacks. The
+/// replicas that respond may have them, and then it is done or refused at once.
+pub fn would_wait(local: impl FnOnce() -> Record, context: &CausalContext) -> bool {
+    context.seen.is_some() && lacks(&local(), context)
 }
 
 /// The plain value that a touch is for; `None` if it is for a state.

@@ -16,7 +16,8 @@ use crate::versions::clock::twin;
 use crate::versions::dedup_cache::{AppliedPut, Fingerprint, NO_VERSION, PutsOf, fingerprint};
 use crate::versions::edit::{self, Edit};
 use crate::versions::state::EditRefusal;
-use crate::versions::state::stored::{Draft, has_receipt, is_deleted_as_state, is_state};
+use crate::versions::state::draft::Draft;
+use crate::versions::state::stored::{self, has_receipt, is_deleted_as_state, is_state};
 use crate::versions::{growth, repetition};
 
 /// One client put, as its coordinator applies it.
@@ -130,7 +131,7 @@ pub fn coordinate_put_in(
         return Ok(minted);
     }
     let is_state_delete = command.content == Content::Tombstone
-        && command.context.as_ref().is_some_and(|seen| is_deleted_as_state(local, seen, now));
+        && is_deleted_as_state(local, command.context.as_ref(), now);
     if command.edit.is_some() || is_state_delete {
         let request = fingerprint(&command.content);
         let (delta, dot) = edited(local, command, request, actor, now)?;
@@ -139,6 +140,7 @@ pub fn coordinate_put_in(
         let aliased = request.alias().map(|_| request);
         return Ok(Minted { record, delta, dot, replayed: false, aliased });
     }
+    check_blind_put(local, command, now)?;
     let mut past = causal_past(local, command, now);
     for twin in twin::seen_by_twin(local, &past, puts) {
         past.insert(twin.dot, twin.stamp.wall());
@@ -162,6 +164,17 @@ pub fn coordinate_put_in(
     Ok(Minted { record, delta, dot, replayed: false, aliased: None })
 }
 
+/// Refuses a put without a context on a CRDT: it would break it as a sibling, or replace it unread.
+/// Routers of earlier releases replace CRDTs in this way for Redis clients, in `lww` buckets.
+fn check_blind_put(local: &Record, command: &PutCommand, now: WallMs) -> Result<(), EditRefusal> {
+    let is_blind = command.context.is_none()
+        && command.after.is_none()
+        && command.content != Content::Tombstone
+        && (command.reconciliation == Reconciliation::Siblings || stored::has_second_format(local));
+    let live = is_blind.then(|| stored::joined(local)).flatten().filter(|s| s.is_live(now));
+    live.and_then(|state| state.kind()).map_or(Ok(()), |kind| Err(EditRefusal::BlindPut(kind)))
+}
+
 /// The delta and the dot of a change, a touch, or the delete of a state.
 fn edited(
     local: &Record,
@@ -172,8 +185,7 @@ fn edited(
 ) -> Result<(Record, Dot), PutRefusal> {
     let shown = causal_past(local, command, now);
     let dot = next_dot(local, &shown, actor)?;
-    // Only a delete replaces the versions that its client has seen and this node has not.
-    let mut past = if command.edit.is_none() { shown } else { Dvv::new() };
+    let mut past = Dvv::new();
     past.insert_up_to(dot.actor, dot.counter, now);
     if command.edit == Some(Edit::Touch)
         && let Some(value) = edit::to_touch(local, command.reconciliation, now)?
@@ -182,7 +194,7 @@ fn edited(
         return Ok((Record::new(past, [edit::touched(value, &command.content, dot, now)]), dot));
     }
     let draft = Draft::of(local, command, now)?;
-    draft.supersede(&mut past);
+    draft.supersede(&mut past, &shown);
     let floor = stamp_floor(local, command).max(local.latest_stamp());
     let content = draft.finish(dot, Hlc::after(floor, now), request)?;
     // A touch only just outranks the state that it copies, so that it loses against a later put.

@@ -36,7 +36,12 @@ const FORGOTTEN: ClusterId = ClusterId(3);
 const DIGEST: RecordDigest = RecordDigest(0xd1);
 
 fn links() -> Vec<Link> {
-    let link = |name: &str, cluster, forgotten| Link { name: name.to_owned(), cluster, forgotten };
+    let link = |name: &str, cluster, forgotten| Link {
+        name: name.to_owned(),
+        cluster,
+        forgotten,
+        reads_second_crdt: false,
+    };
     vec![link("us", LINKED, false), link("asia", FORGOTTEN, true)]
 }
 
@@ -103,7 +108,7 @@ fn region_messages_v1() {
         line("greeting", &Greeting { from: LINKED }),
         line("hello", &far::hello(&view, LINKED)),
         line("check answer", &presence(&view, object("carts"))),
-        line("link request", &LinkRequest { cluster: LINKED }),
+        line("link request", &LinkRequest { cluster: LINKED, cluster_version: Default::default() }),
         line("links of a ring", &links()),
         line("regions of a bucket", &BucketRegions { regions: Regions::None }),
         line("outbox request", &report),

@@ -126,8 +126,16 @@ impl Run {
 
     fn start_at(write: Write, reconciliation: Reconciliation, w: u8, mut own: Own) -> Self {
         let deadline = now().mono.plus(Duration::from_secs(2));
-        let plan =
-            WritePlan { key: KeyHash(1), reconciliation, r: 2, pr: 0, w, bucket_w: 2, deadline };
+        let plan = WritePlan {
+            key: KeyHash(1),
+            reconciliation,
+            r: 2,
+            pr: 0,
+            w,
+            bucket_w: 2,
+            format: dynamo_core::versions::state::Format::Second,
+            deadline,
+        };
         let (op, effect) = WriteOp::start(write, plan, &mut own, now());
         Self { op, effect, own }
     }

@@ -17,10 +17,10 @@ use super::{ApiState, problem};
 pub async fn link(
     State(state): State<ApiState>,
     Path(name): Path<String>,
-    StrictJson(LinkRequest { cluster }): StrictJson<LinkRequest>,
+    StrictJson(LinkRequest { cluster, cluster_version }): StrictJson<LinkRequest>,
 ) -> Result<StatusCode, Problem> {
     let wall = state.agent.clock.wall();
-    if change(&state, |view| links::link(view, &name, cluster, wall)).await? {
+    if change(&state, |view| links::link(view, &name, (cluster, cluster_version), wall)).await? {
         tracing::info!(target: "audit", region = name, %cluster, "a region is linked");
     }
     Ok(StatusCode::NO_CONTENT)
@@ -57,7 +57,7 @@ async fn change(
 pub(super) fn refused(error: &LinkError) -> Problem {
     let code = match error {
         LinkError::NotFounded => ErrorCode::NotReady,
-        LinkError::NotUpgraded(_) => ErrorCode::NotImplemented,
+        LinkError::NotUpgraded(_) | LinkError::RegionNotFinalized => ErrorCode::NotImplemented,
         LinkError::Name | LinkError::Itself => ErrorCode::Unprocessable,
         LinkError::Unknown => ErrorCode::NotFound,
         LinkError::Forgotten(_)

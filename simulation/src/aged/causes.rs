@@ -17,26 +17,38 @@ pub(super) struct Causes {
     back: BTreeMap<String, KnownIssue>,
 }
 
+/// The circumstances of a write.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Circumstances<'a> {
+    /// The record to which its coordinator applied it.
+    pub(super) before: &'a Record,
+    /// True if the clock of the object was ever truncated.
+    pub(super) is_truncated: bool,
+    /// True if the upgrade is not finalized, or the context is from before that.
+    pub(super) is_first: bool,
+}
+
 impl Causes {
-    /// Looks at a write before the reference records it. Its coordinator applied it to `before`.
+    /// Looks at a write before the reference records it.
     pub(super) fn observe(
         &mut self,
         kind: Kind,
         (operation, reference): (&Operation, &Reference),
-        before: &Record,
-        is_truncated: bool,
+        Circumstances { before, is_truncated, is_first }: Circumstances<'_>,
     ) {
         if operation.response == Response::NotApplied {
             return;
         }
         let had = kind.shown(before, operation.at).items;
-        for expired in before.siblings().filter(|s| is_state(s) && !s.is_live(operation.at)) {
+        for expired in
+            before.siblings().filter(|s| is_first && is_state(s) && !s.is_live(operation.at))
+        {
             let alone = Record::new(before.clock().clone(), [expired.clone()]);
             let items = kind.shown(&alone, expired.stamp.wall()).items.into_iter();
             self.lost.extend(items.map(|item| (item, KnownIssue::MinorityEmptiesCart)));
         }
         match &operation.removes {
-            Removal::Seen(seen) if kind != Kind::Note => {
+            Removal::Seen(seen) if is_first && kind != Kind::Note => {
                 for item in seen {
                     if !had.contains(item) {
                         self.back.insert(item.clone(), KnownIssue::RemoveAfterFailover);

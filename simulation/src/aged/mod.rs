@@ -16,6 +16,7 @@ mod shop;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::PutId;
 use dynamo_core::limits::{CONTEXT_BYTES_MAX, TOMBSTONE_GRACE_MS_DEFAULT};
@@ -23,7 +24,7 @@ use dynamo_core::versions::client_view::read_context;
 use dynamo_core::versions::clock::context::ContextKeys;
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::codec::record::encode_record;
-use dynamo_core::versions::state::stored::is_state;
+use dynamo_core::versions::state::stored::{has_second_format, is_state};
 
 use self::faults::Faults;
 use self::reference::{Shown, Violation};
@@ -80,11 +81,12 @@ pub struct AgedReport {
     pub context_bytes: usize,
 }
 
-/// Runs one seed for a number of days.
+/// Runs one seed for a number of days. Its clusters are of the release before until the day
+/// `finalized_on`.
 ///
 /// # Errors
 /// The first violation that no known issue explains.
-pub fn run(seed: u64, days: usize) -> Result<AgedReport, String> {
+pub fn run(seed: u64, days: usize, finalized_on: usize) -> Result<AgedReport, String> {
     let shape = [(1, 5), (2, 3), (1, 3), (2, 5)][(seed % 4) as usize];
     let mut run = Run {
         world: World::new(seed, shape, GRACE),
@@ -100,6 +102,10 @@ pub fn run(seed: u64, days: usize) -> Result<AgedReport, String> {
     }
     let mut period = 0;
     while period < days * PERIODS_OF_A_DAY || !run.world.is_whole() {
+        let is_finalized = period >= finalized_on * PERIODS_OF_A_DAY;
+        let version = if is_finalized { ClusterVersion::LATEST } else { ClusterVersion::FIRST };
+        let behind = run.world.regions.iter_mut().filter(|r| r.view.cluster_version() != version);
+        behind.for_each(|region| region.set_version(version));
         run.faults.strike(&mut run.world, period);
         period += 1;
         run.period().map_err(|broken| format!("day {}: {broken}", period / PERIODS_OF_A_DAY))?;
@@ -219,7 +225,7 @@ impl Run {
             return Ok(());
         }
         let details = format!("{key:?} has {bytes} bytes, and its content explains {most}");
-        if !record.siblings().any(is_state) {
+        if !record.siblings().any(is_state) || has_second_format(record) {
             return Err(details);
         }
         // The shop moves to a new key, so that the run stays fast.

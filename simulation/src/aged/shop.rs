@@ -9,14 +9,14 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::requests::quorum::Outcome;
 use dynamo_core::requests::write::{Action, Attempt, Write, WriteFailure};
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::client_view::read_context;
+use dynamo_core::versions::client_view::news::context_at;
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::record::{Record, Value};
 use dynamo_core::versions::state::stored::{is_state, joined};
 use serde_json::{Value as Json, json};
 
 use super::DAY;
-use super::causes::Causes;
+use super::causes::{Causes, Circumstances};
 use super::reference::{Items, Operation, Reference, Removal, Response, Shown};
 use crate::regions::cluster::LWW_BUCKET;
 use crate::regions::world::World;
@@ -222,17 +222,19 @@ impl Object {
         let request = world.regions[region].request((router, &self.key), &mut world.random, now);
         if let Some(Ok(read)) = request.map(|mut request| request.get()) {
             let items = self.kind.shown(&read.record, now).items;
-            self.pages.push_front(Page { items, context: read_context(&read.record, None) });
+            self.pages.push_front(Page { items, context: context_at(&read.record, now, None) });
             self.pages.truncate(PAGES);
         }
     }
 
     fn send(&mut self, world: &mut World, id: PutId, intent: Intent, expires_at: Option<WallMs>) {
         let ((region, router), now) = (world.any_host(), world.now);
+        let is_finalized = world.regions[region].view.allows_second_crdt();
         let request = world.regions[region].request((router, &self.key), &mut world.random, now);
         let Some(mut request) = request else { return };
         let Intent { action, context, operation } = intent;
         let attempt = Attempt::default();
+        let is_first = !is_finalized || context.as_ref().is_some_and(|c| c.seen.is_none());
         let (response, returned) =
             match request.write(Write { id, action, context, condition: None, attempt }) {
                 Ok(written) => {
@@ -245,7 +247,8 @@ impl Object {
             };
         let operation = Operation { at: now, response, expires_at, returned, ..operation };
         let (before, is_truncated) = (request.applied_to, world.truncated.contains(&self.key));
-        self.causes.observe(self.kind, (&operation, &self.reference), &before, is_truncated);
+        let circumstances = Circumstances { before: &before, is_truncated, is_first };
+        self.causes.observe(self.kind, (&operation, &self.reference), circumstances);
         self.reference.record(operation);
         world.covered.insert(match response {
             Response::Acknowledged => "write acknowledged",

@@ -76,6 +76,7 @@ impl Region {
             name: format!("r{other}"),
             cluster: cluster_id(other),
             forgotten: false,
+            reads_second_crdt: true,
         };
         let lww = BucketProps { reconciliation: Reconciliation::Lww, ..BucketProps::default() };
         let mut snapshot = RingSnapshot {
@@ -139,6 +140,10 @@ impl Region {
     /// The node that responds to another region for this position.
     pub(super) fn holder(&self, position: KeyHash) -> Option<NodeId> {
         far::holder(&self.view, CLASS.n(), position, |node| self.is_behind_link(Self::index(node)))
+    }
+
+    pub(crate) fn set_version(&mut self, cluster_version: ClusterVersion) {
+        self.view = viewed(RingSnapshot { cluster_version, ..self.view.to_snapshot() });
     }
 
     /// Publishes the id, the store and the epoch of a node.

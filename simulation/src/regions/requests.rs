@@ -24,6 +24,7 @@ use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::dedup_cache::DedupCache;
 use dynamo_core::versions::replica::{Minted, PutCommand, settled};
+use dynamo_core::versions::state::Format;
 
 use super::cluster::Region;
 use super::node::mono;
@@ -98,7 +99,8 @@ impl Request<'_> {
         let BucketProps { reconciliation, pr, .. } = self.props;
         let (r, w) = (self.r(), self.w().count());
         let (key, deadline) = (self.object.position(), self.deadline());
-        let plan = WritePlan { key, reconciliation, r, pr, w, bucket_w: w, deadline };
+        let format = Format::allowed(self.region.view.allows_second_crdt());
+        let plan = WritePlan { key, reconciliation, r, pr, w, bucket_w: w, format, deadline };
         let now = Now { mono: mono(self.now), wall: self.now };
         let (mut op, mut effect) = WriteOp::start(write, plan, self, now);
         loop {

@@ -18,37 +18,46 @@ const ONE_OF: u64 = 50;
 /// The length of a run. `just nightly` runs three years.
 const DAYS: u64 = 120;
 
-/// The known issues that every batch of runs must show.
-const EXPECTED: &[KnownIssue] = &[
+/// The faults of CRDTs in their first format.
+const UNTIL_FINALIZED: &[KnownIssue] = &[
     KnownIssue::CountersGrowDaily,
-    KnownIssue::LogoutMissesSession,
     KnownIssue::MinorityEmptiesCart,
     KnownIssue::RemoveAfterFailover,
     KnownIssue::RemoveFromOldList,
-    KnownIssue::SiteFromSnapshot,
 ];
 
-#[test]
-fn aged_runs_show_the_known_issues_and_no_other_fault() {
-    let (only, days) = (setting("ATOLL_SIM_SEED"), setting("ATOLL_SIM_DAYS").unwrap_or(DAYS));
+/// Runs a batch. Returns the known issues that it has shown; `None` for the replay of one seed.
+fn batch(test: &str, days: u64, finalized_on: impl Fn(u64) -> u64) -> Option<Vec<KnownIssue>> {
+    let (only, days) = (setting("ATOLL_SIM_SEED"), setting("ATOLL_SIM_DAYS").unwrap_or(days));
     let count = setting("ATOLL_SIM_SEEDS").unwrap_or(0).max(SEEDS) / ONE_OF;
     let (mut covered, mut findings) = (BTreeSet::new(), Findings::new());
     for seed in only.map_or(0..count, |seed| seed..seed + 1) {
-        let replay = format!("ATOLL_SIM_SEED={seed} cargo test -p simulation aged_runs");
-        let report = run(seed, days as usize).unwrap_or_else(|broken| panic!("{broken}\n{replay}"));
+        let replay = format!("ATOLL_SIM_SEED={seed} cargo test -p simulation {test}");
+        let report = run(seed, days as usize, finalized_on(seed) as usize);
+        let report = report.unwrap_or_else(|broken| panic!("{broken}\n{replay}"));
         let (record, context) = (report.record_bytes, report.context_bytes);
         println!("seed {seed}: records up to {record} bytes, contexts up to {context}");
         report.findings.iter().for_each(|(issue, first)| println!("  {}: {first}", issue.name()));
         covered.extend(report.covered);
         findings.extend(report.findings);
     }
-    if only.is_none() {
-        let missed: Vec<_> = MUST_COVER.iter().filter(|name| !covered.contains(**name)).collect();
-        assert!(missed.is_empty(), "never reached: {missed:?}");
-        let found: Vec<KnownIssue> = findings.into_keys().collect();
-        let missed: Vec<_> = EXPECTED.iter().filter(|issue| !found.contains(issue)).collect();
-        assert!(missed.is_empty(), "these are fixed, or no longer found: {missed:?}");
-    }
+    let missed: Vec<_> = MUST_COVER.iter().filter(|name| !covered.contains(**name)).collect();
+    assert!(only.is_some() || missed.is_empty(), "never reached: {missed:?}");
+    only.is_none().then(|| findings.into_keys().collect())
+}
+
+#[test]
+fn aged_runs_show_the_known_issues_and_no_other_fault() {
+    let Some(found) = batch("aged_runs_show", DAYS, |_| 0) else { return };
+    assert_eq!(found, [KnownIssue::SiteFromSnapshot, KnownIssue::LogoutMissesSession]);
+}
+
+/// After the upgrade, no write may show these faults, and old CRDTs must shrink.
+#[test]
+fn aged_runs_find_the_faults_of_the_first_format_until_the_upgrade() {
+    let Some(found) = batch("aged_runs_find", DAYS, |seed| 90 + seed % 10) else { return };
+    let missed: Vec<_> = UNTIL_FINALIZED.iter().filter(|issue| !found.contains(issue)).collect();
+    assert!(missed.is_empty(), "no longer found: {missed:?}");
 }
 
 fn items(names: &[&str]) -> Items {

@@ -5,9 +5,10 @@
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
+use dynamo_core::cluster_version::{ClusterVersion, Format};
 use dynamo_core::versions::messages::replica::{ReplicaOp, decode_request, encode_response};
 use dynamo_core::wire::frame::FrameError;
-use dynamo_core::wire::headers::{BACKGROUND, BUCKETS_CHANGED, number};
+use dynamo_core::wire::headers::{BACKGROUND, BUCKETS_CHANGED, SUPPORTS, number};
 use http::request::Parts;
 use service_kit::auth::scope::Scope;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
@@ -43,11 +44,13 @@ pub async fn batch(
         ));
     }
     let slice = api.node.slices.admit(&headers, peer.deadline).await?;
+    let supports = headers.get(SUPPORTS).and_then(|version| version.to_str().ok()?.parse().ok());
     let terms = Terms {
         senders_ring: senders_ring(&headers),
         senders_buckets: headers.get(BUCKETS_CHANGED).and_then(|at| number(at.to_str().ok()?)),
         deadline: peer.deadline,
         stored_only: slice.is_some(),
+        reads_second_crdt: supports.is_some_and(|n| ClusterVersion(n).allows(Format::SecondCrdt)),
     };
     let results = api.node.apply(ops, terms).await;
     let frame = encode_response(&results).map_err(|error| {

@@ -154,11 +154,15 @@ fn edit_refused(refusal: &EditRefusal) -> Problem {
         | EditRefusal::Plain
         | EditRefusal::Inconvertible
         | EditRefusal::Siblings
+        | EditRefusal::BlindPut(_)
         | EditRefusal::PlainSibling => ErrorCode::WrongType,
         // The coordinator asks and tries again, so this is a mistake in the program.
         EditRefusal::Unasked => ErrorCode::Internal,
         EditRefusal::Absent => ErrorCode::NotFound,
-        EditRefusal::Overflow => ErrorCode::Conflict,
+        EditRefusal::Overflow | EditRefusal::PartlySeen | EditRefusal::TooManyRemovals => {
+            ErrorCode::Conflict
+        }
+        EditRefusal::NotFinalized => ErrorCode::NotImplemented,
         EditRefusal::TooManyEntries | EditRefusal::TooLarge(_) => ErrorCode::PayloadTooLarge,
     };
     Problem::new(code, refusal.to_string())

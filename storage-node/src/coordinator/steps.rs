@@ -11,6 +11,7 @@ use dynamo_core::requests::write::{
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::dedup_cache::DedupCache;
 use dynamo_core::versions::messages::replica::{ReplicaOp, ReplicaResult};
+use dynamo_core::versions::state::Format;
 use tokio::sync::mpsc;
 
 use super::get::gather;
@@ -33,6 +34,7 @@ pub(super) async fn run(
         pr: props.pr,
         w,
         bucket_w: WriteGoal::resolve(props.w, props.n).map_or(w, WriteGoal::count),
+        format: Format::allowed(request.view.allows_second_crdt()),
         deadline: request.deadline,
     };
     let now = || Now { mono: node.clock.mono(), wall: node.clock.wall() };

@@ -19,7 +19,7 @@ use dynamo_core::versions::edit::{ChangeEdit, Edit};
 use dynamo_core::versions::replica::{PutCommand, coordinate_put};
 use dynamo_core::versions::state::change::{Change, Kind};
 use dynamo_core::versions::state::stored::{is_state, joined};
-use dynamo_core::versions::state::{STATE_CONTENT_TYPE, State, decode, encode};
+use dynamo_core::versions::state::{Format, STATE_CONTENT_TYPE, State, decode, encode};
 use fuzz::{in_proportion, parts};
 use serde_json::value::RawValue;
 
@@ -113,7 +113,16 @@ impl Replicas {
             0 => {
                 let Ok(change) = in_proportion(json.len(), || Change::parse(&json)) else { return };
                 let (bytes_max, has_asked, converts) = (usize::MAX, true, true);
-                let edit = ChangeEdit { change, bytes_max, is_repeated, has_asked, converts };
+                let format = Format::allowed(choice / 24 % 2 == 1);
+                let edit = ChangeEdit {
+                    change,
+                    bytes_max,
+                    is_repeated,
+                    has_asked,
+                    converts,
+                    is_initial: false,
+                    format,
+                };
                 (value(json), Some(Edit::Change(Box::new(edit))))
             }
             1 => (value(Bytes::new()), Some(Edit::Touch)),

@@ -199,6 +199,8 @@ fn states_that_join_to_nothing_are_no_object() {
         is_repeated: true,
         has_asked: true,
         converts: false,
+        is_initial: false,
+        format: crate::versions::state::Format::First,
     };
     let add = PutCommand {
         put_id: PutId(1),

@@ -38,8 +38,8 @@ use crate::versions::conditions::ConditionFailed;
 use crate::versions::dedup_cache::{AppliedPut, DedupCache};
 use crate::versions::messages::coordinate::Condition;
 use crate::versions::replica::{Minted, PutCommand};
-use crate::versions::state::EditRefusal;
 use crate::versions::state::change::Change;
+use crate::versions::state::{EditRefusal, Format};
 
 /// One attempt of a client's write.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,6 +101,8 @@ pub struct WritePlan {
     /// The W of this write, and the bucket's W.
     pub w: u8,
     pub bucket_w: u8,
+    /// The latest format of CRDTs that all hosts read.
+    pub format: Format,
     pub deadline: Mono,
 }
 
@@ -143,7 +145,7 @@ pub enum CatchUpCause {
     Repetition,
     /// The condition fails for a sibling that may be the duplicate of a superseded version.
     Condition,
-    /// The local record does not show if the context of a delete has seen a CRDT.
+    /// The context of a removal has seen a CRDT, or may have, that the local record lacks.
     UnseenState,
     /// The local record has refused a change, and may be outdated.
     Misfit,

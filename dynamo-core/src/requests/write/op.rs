@@ -22,12 +22,14 @@ use crate::versions::clock::digest::RecordDigest;
 use crate::versions::clock::record::{Content, Record, Value};
 use crate::versions::conditions::{check_condition, doubted_puts};
 use crate::versions::dedup_cache::AppliedPut;
-use crate::versions::edit::{ChangeEdit, Edit, is_out_of_reach, may_hide_state, to_touch};
+use crate::versions::edit::{
+    ChangeEdit, Edit, is_out_of_reach, may_hide_state, to_touch, would_wait,
+};
 use crate::versions::messages::coordinate::Condition;
 use crate::versions::repetition::{WriteShape, is_applied, predates_memory};
 use crate::versions::replica::{Minted, PutCommand, PutRefusal};
-use crate::versions::state::STATE_CONTENT_TYPE;
 use crate::versions::state::stored::is_state;
+use crate::versions::state::{Format, STATE_CONTENT_TYPE};
 
 /// One write at its coordinator, see [the module](super).
 #[derive(Debug)]
@@ -87,7 +89,7 @@ impl WriteOp {
     ) -> (Self, WriteEffect) {
         let Write { id, action, context, condition, attempt } = write;
         let is_repeated = attempt.is_repeated || may_be_repeated(attempt, own, now);
-        let (content, edit) = content_of(action, is_repeated);
+        let (content, edit) = content_of(action, is_repeated, condition.as_ref(), plan.format);
         let reconciliation = plan.reconciliation;
         let mut op = Self {
             plan,
@@ -255,7 +257,12 @@ impl WriteOp {
             let WritePlan { r, w, bucket_w, .. } = self.plan;
             return self.read_value(replies_with_value(r, w, bucket_w));
         }
-        if self.is_delete() && context.is_some_and(|c| may_hide_state(&own.record(), c, now.wall)) {
+        let is_removal = self.is_delete() || self.command.edit.is_some();
+        let asks_first = |context| {
+            (is_removal && would_wait(|| own.record(), context))
+                || (self.is_delete() && may_hide_state(&own.record(), context, now.wall))
+        };
+        if context.is_some_and(asks_first) {
             let id = self.command.put_id;
             return self.catch_up(id, CatchUpCause::UnseenState, Next::Put, own, now);
         }
@@ -306,8 +313,11 @@ impl WriteOp {
     /// this outcome, stores nothing, and tells the other replicas.
     fn delete(&mut self, seen: &Record, own: &mut impl OwnReplica, now: Now) -> WriteEffect {
         let (key, id, local) = (self.plan.key, self.command.put_id, own.record());
-        self.found = context_to_delete(seen, &local, now.wall).map(Box::new);
-        self.has_found_nothing = self.found.is_none()
+        let found = context_to_delete(seen, &local, now.wall);
+        let is_nothing = found.is_none();
+        // Such a CRDT is deleted whole. Its context would spare what has arrived since the read.
+        self.found = found.filter(|context| context.seen.is_none()).map(Box::new);
+        self.has_found_nothing = is_nothing
             && own.with_cache(|cache| {
                 let is_new = !is_applied(&local, id, cache.of(key), now.wall);
                 if is_new {
@@ -375,7 +385,7 @@ impl WriteOp {
             let dot = AppliedPut::nothing_to_delete().dot;
             own.with_cache(|cache| cache.remove(id, self.plan.key, dot));
         }
-        let is_misfit = matches!(self.command.edit, Some(Edit::Change(_)))
+        let is_misfit = self.command.edit != Some(Edit::Touch)
             && matches!(
                 failure.kind,
                 PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Edit(_)))
@@ -400,7 +410,12 @@ fn may_be_repeated(attempt: Attempt, own: &mut impl OwnReplica, now: Now) -> boo
 
 /// An action as replicas apply it. The content of a change or touch has the expiry to set, and gives
 /// the write its fingerprint. With its reserved type, it differs from a put of the same bytes.
-fn content_of(action: Action, is_repeated: bool) -> (Content, Option<Edit>) {
+fn content_of(
+    action: Action,
+    is_repeated: bool,
+    condition: Option<&Condition>,
+    format: Format,
+) -> (Content, Option<Edit>) {
     let of_edit = |bytes: Bytes, expires_at: Option<WallMs>| {
         let content_type = Some(STATE_CONTENT_TYPE.to_owned());
         Content::Value(Value { bytes, content_type, meta: Vec::new(), expires_at })
@@ -411,7 +426,17 @@ fn content_of(action: Action, is_repeated: bool) -> (Content, Option<Edit>) {
         Action::Touch { expires_at } => (of_edit(Bytes::new(), expires_at), Some(Edit::Touch)),
         Action::Change(action) => {
             let ChangeAction { change, json, expires_at, bytes_max, converts } = *action;
-            let edit = ChangeEdit { change, bytes_max, is_repeated, has_asked: false, converts };
+            let (has_asked, is_initial) =
+                (false, converts && condition == Some(&Condition::Absent));
+            let edit = ChangeEdit {
+                change,
+                bytes_max,
+                is_repeated,
+                has_asked,
+                converts,
+                is_initial,
+                format,
+            };
             (of_edit(json, expires_at), Some(Edit::Change(Box::new(edit))))
         }
     }

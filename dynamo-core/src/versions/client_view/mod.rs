@@ -21,7 +21,7 @@ use crate::versions::clock::record::{Content, Record, Sibling, Value};
 use crate::versions::dedup_cache::{AppliedPut, PutsOf, fingerprint};
 use crate::versions::messages::coordinate::{SiblingView, VersionsView};
 use crate::versions::replica::Minted;
-use crate::versions::state::stored::{is_state, joined};
+use crate::versions::state::stored::{is_state, joined, shown_dots};
 
 /// The entity tag of the versions that a reader at `now` is shown; `None` if there are none.
 pub fn version_set_etag(record: &Record, now: WallMs) -> Option<Etag> {
@@ -79,6 +79,7 @@ pub fn read_context(record: &Record, fastest: Option<NodeId>) -> Option<CausalCo
         clock: record.clock().clone(),
         stamp: record.latest_stamp(),
         fastest,
+        seen: shown_dots(record).map(Box::new),
     })
 }
 
@@ -107,7 +108,7 @@ pub fn write_context(
             clock.insert(equal.dot, equal.stamp.wall());
         }
     }
-    CausalContext { clock, stamp, fastest: Some(coordinator) }
+    CausalContext { clock, stamp, fastest: Some(coordinator), seen: None }
 }
 
 /// The versions that a reader of `record` is shown at `now`, and the values for the frame's body,

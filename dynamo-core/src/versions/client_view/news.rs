@@ -12,6 +12,8 @@ use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::record::{Content, Record};
+use crate::versions::state::SeenDots;
+use crate::versions::state::stored::{has_several, is_state, joined};
 
 /// The versions that a waiting client has seen. Without any, it waits until the key exists.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -64,9 +66,13 @@ pub fn next_step(seen: &KnownVersions, record: &Record, now: WallMs) -> NextStep
 /// The context of a reader who is shown `record` at `now`, with the expiries up to then. `None` if
 /// nothing was ever written.
 pub fn context_at(record: &Record, now: WallMs, fastest: Option<NodeId>) -> Option<CausalContext> {
-    let context = read_context(record, fastest)?;
-    let stamp = stamp_after_expiries(record, now).unwrap_or(context.stamp);
-    Some(CausalContext { stamp, ..context })
+    let mut context = read_context(record, fastest)?;
+    context.stamp = stamp_after_expiries(record, now).unwrap_or(context.stamp);
+    // The content of an expired CRDT is not shown, and may have been extended elsewhere.
+    if let Some(seen) = context.seen.as_mut().filter(|_| record.is_deleted(now)) {
+        **seen = SeenDots::default();
+    }
+    Some(context)
 }
 
 /// The next time after `now` at which a version of `record` expires.
@@ -81,10 +87,14 @@ fn stamp_after_expiries(record: &Record, now: WallMs) -> Option<Hlc> {
 }
 
 fn expiries(record: &Record) -> impl Iterator<Item = WallMs> {
-    record.siblings().filter_map(|sibling| match &sibling.content {
+    // Several CRDTs expire together, at a time that only their join tells.
+    let together = has_several(record).then(|| joined(record)?.expires_at());
+    let alone = record.siblings().filter(move |sibling| together.is_none() || !is_state(sibling));
+    let alone = alone.filter_map(|sibling| match &sibling.content {
         Content::Value(value) => value.expires_at,
         Content::Tombstone => None,
-    })
+    });
+    alone.chain(together.flatten())
 }
 
 #[cfg(test)]

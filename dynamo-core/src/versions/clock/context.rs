@@ -25,12 +25,17 @@ use crate::limits::{CONTEXT_BYTES_MAX, CONTEXT_TOKENS_MAX};
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::codec::clock::{NodeTable, actors, read_clock, write_clock};
+use crate::versions::state::SeenDots;
 
 /// The version of the form that this build writes.
 pub const CONTEXT_FORMAT: u8 = 1;
 
 const MAC_BYTES: usize = 16;
 const FLAG_FASTEST: u8 = 1;
+/// Only the read of a CRDT in the second format sets it, so no earlier release gets such a token.
+const FLAG_SEEN: u8 = 2;
+/// Of several such tokens, the reader was shown only the one with the latest stamp.
+const FLAG_LATEST: u8 = 4;
 
 /// The versions of one key that a client has seen.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -42,6 +47,9 @@ pub struct CausalContext {
     /// The node that answered the read fastest: the preferred coordinator of the put that follows
     /// (paper section 5).
     pub fastest: Option<NodeId>,
+    /// The changes of a CRDT that it was shown. `clock` cannot tell them: it lacks truncated actors,
+    /// and also covers content that has expired.
+    pub seen: Option<Box<SeenDots>>,
 }
 
 /// Why a context header is refused.
@@ -97,16 +105,38 @@ impl ContextKeys {
         object: &ObjectKey,
         context: &CausalContext,
     ) -> Result<String, ContextError> {
+        self.encode_with(object, context, 0)
+    }
+
+    /// As [`Self::encode`], for a record that is sent in the first format
+    /// ([`crate::versions::state::downgrade`]).
+    pub fn encode_downgraded(
+        &self,
+        object: &ObjectKey,
+        context: &CausalContext,
+    ) -> Result<String, ContextError> {
+        self.encode_with(object, context, FLAG_LATEST)
+    }
+
+    fn encode_with(
+        &self,
+        object: &ObjectKey,
+        context: &CausalContext,
+        flags: u8,
+    ) -> Result<String, ContextError> {
         let mut form = Writer::with_capacity(128);
         form.u8(CONTEXT_FORMAT);
-        form.u8(if context.fastest.is_some() { FLAG_FASTEST } else { 0 });
+        let fastest = context.fastest.map_or(0, |_| FLAG_FASTEST);
+        form.u8(flags | fastest | context.seen.as_ref().map_or(0, |_| FLAG_SEEN));
         if let Some(node) = context.fastest {
             form.u128(node.0);
         }
         form.varint(context.stamp.0);
-        let table = NodeTable::of(actors(&context.clock));
+        let seen = context.seen.iter().flat_map(|seen| seen.actors());
+        let table = NodeTable::of(actors(&context.clock).chain(seen));
         table.write(&mut form);
         write_clock(&context.clock, &table, false, &mut form);
+        context.seen.iter().for_each(|seen| seen.write(&table, &mut form));
         let key = self.keys.first().expect("a key ring is never empty");
         let tag = mac(key, object, form.as_slice());
         form.raw(&tag);
@@ -125,12 +155,19 @@ impl ContextKeys {
             if index >= CONTEXT_TOKENS_MAX {
                 return Err(ContextError::TooLong);
             }
-            let context = self.decode_one(object, token)?;
+            let (context, flags) = self.decode_one(object, token)?;
             merged = Some(match merged {
                 None => context,
+                Some(all) if flags & FLAG_LATEST != 0 && all.stamp >= context.stamp => all,
+                Some(_) if flags & FLAG_LATEST != 0 => context,
                 Some(mut all) => {
                     all.clock.merge(&context.clock);
                     all.stamp = all.stamp.max(context.stamp);
+                    // Without the dots of each token, only the clock tells what was shown.
+                    all.seen = all.seen.zip(context.seen).map(|(mut all, seen)| {
+                        all.merge(&seen);
+                        all
+                    });
                     all
                 }
             });
@@ -138,7 +175,11 @@ impl ContextKeys {
         merged.ok_or(ContextError::Invalid)
     }
 
-    fn decode_one(&self, object: &ObjectKey, token: &str) -> Result<CausalContext, ContextError> {
+    fn decode_one(
+        &self,
+        object: &ObjectKey,
+        token: &str,
+    ) -> Result<(CausalContext, u8), ContextError> {
         let (version, form, tag) = open(token)?;
         if version != CONTEXT_FORMAT {
             return Err(ContextError::Version(version));
@@ -183,19 +224,21 @@ fn open(token: &str) -> Result<(u8, Bytes, Bytes), ContextError> {
     Ok((version, form, tag))
 }
 
-fn parse(form: Bytes) -> Result<CausalContext, DecodeError> {
+/// Reads a context, and the flags of its token.
+fn parse(form: Bytes) -> Result<(CausalContext, u8), DecodeError> {
     let mut input = Reader::new(form);
     input.u8()?;
-    let fastest = match input.u8()? {
-        0 => None,
-        FLAG_FASTEST => Some(NodeId(input.u128()?)),
-        _ => return Err(DecodeError::Invalid("flags")),
-    };
+    let flags = input.u8()?;
+    if flags & !(FLAG_FASTEST | FLAG_SEEN | FLAG_LATEST) != 0 {
+        return Err(DecodeError::Invalid("flags"));
+    }
+    let fastest = (flags & FLAG_FASTEST != 0).then(|| input.u128()).transpose()?.map(NodeId);
     let stamp = Hlc(input.varint()?);
     let table = NodeTable::read(&mut input)?;
     let clock = read_clock(&table, false, &mut input)?;
+    let seen = (flags & FLAG_SEEN != 0).then(|| SeenDots::read(&table, &mut input)).transpose()?;
     input.finish()?;
-    Ok(CausalContext { clock, stamp, fastest })
+    Ok((CausalContext { clock, stamp, fastest, seen: seen.map(Box::new) }, flags))
 }
 
 fn mac(key: &Hmac<Sha256>, object: &ObjectKey, form: &[u8]) -> [u8; MAC_BYTES] {

@@ -8,7 +8,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::limits::STATE_NAME_BYTES_MAX;
+use super::Format;
+use crate::limits::{STATE_DEPTH_MAX, STATE_NAME_BYTES_MAX};
 
 /// The type of a value that merges by itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,7 +21,7 @@ pub enum Kind {
     Set,
     /// Any JSON value.
     Register,
-    /// Fields of the other types.
+    /// Fields of any type.
     Map,
 }
 
@@ -58,7 +59,7 @@ pub enum Change {
     Register(Bytes),
     /// `update` and `drop`.
     Map {
-        /// Changes by field; none is of a map. An empty list creates the map.
+        /// Changes by field. An empty list creates the map.
         update: Option<BTreeMap<Bytes, Change>>,
         /// Fields to remove.
         drop: BTreeSet<Bytes>,
@@ -73,22 +74,28 @@ pub struct BadChange(String);
 const EXPECTED: &str = "a change is a JSON object with 'increment', or 'add' and 'remove', or 'set', or 'update' and 'drop', \
     such as {\"update\":{\"book\":{\"increment\":-1}},\"drop\":[\"pen\"]}";
 
+/// Bytes of the longest number of 64 bits.
+const NUMBER_BYTES_MAX: usize = 20;
+
 type Words = BTreeMap<String, Box<RawValue>>;
 
 impl Change {
     /// Reads a change.
     pub fn parse(json: &[u8]) -> Result<Self, BadChange> {
-        Self::read(json, true)
+        Self::read(json, 0)
     }
 
-    fn read(json: &[u8], is_whole: bool) -> Result<Self, BadChange> {
+    /// Reads the change of a field that is inside `depth` maps.
+    fn read(json: &[u8], depth: usize) -> Result<Self, BadChange> {
         let mut words: Words = serde_json::from_slice(json).map_err(|_| bad(EXPECTED))?;
         let has = |names: [&str; 2]| names.iter().any(|name| words.contains_key(*name));
         let (is_set, is_map) = (has(["add", "remove"]), has(["update", "drop"]));
-        let change = if is_map && !is_whole {
-            return Err(bad("a map has one level; for a nested value use 'set'"));
+        let change = if is_map && depth >= STATE_DEPTH_MAX {
+            let most = format!("maps are nested at most {STATE_DEPTH_MAX} deep");
+            return Err(bad(format!("{most}; for a deeper value use 'set'")));
         } else if is_map {
             let update: Option<Words> = take(&mut words, "update", "an object of changes")?;
+            let field = |entry| field(entry, depth + 1);
             let update =
                 update.map(|fields| fields.into_iter().map(field).collect()).transpose()?;
             Self::Map { update, drop: names(&mut words, "drop")?.unwrap_or_default() }
@@ -144,6 +151,18 @@ impl Change {
         }
     }
 
+    /// The first format that can store its result.
+    pub(super) fn format(&self) -> Format {
+        let Self::Map { update: Some(fields), .. } = self else { return Format::First };
+        let is_nested = fields.values().any(|field| field.kind() == Kind::Map);
+        if is_nested { Format::Second } else { Format::First }
+    }
+
+    /// The whole number that it sets.
+    pub(super) fn assigned(&self) -> Option<i64> {
+        if let Self::Register(json) = self { whole_number(json) } else { None }
+    }
+
     /// False if it only removes. Such a change creates nothing.
     pub fn adds(&self) -> bool {
         match self {
@@ -178,8 +197,8 @@ impl Change {
     }
 }
 
-fn field((key, json): (String, Box<RawValue>)) -> Result<(Bytes, Change), BadChange> {
-    let change = Change::read(json.get().as_bytes(), false);
+fn field((key, json): (String, Box<RawValue>), depth: usize) -> Result<(Bytes, Change), BadChange> {
+    let change = Change::read(json.get().as_bytes(), depth);
     let change = change.map_err(|error| bad(format!("field '{}': {error}", short(&key))))?;
     Ok((name(key)?, change))
 }
@@ -203,6 +222,12 @@ fn name(text: String) -> Result<Bytes, BadChange> {
         return Err(bad(format!("a member or a name has at most {STATE_NAME_BYTES_MAX} bytes")));
     }
     Ok(text.into())
+}
+
+/// The value of JSON that is a whole number of 64 bits.
+pub(super) fn whole_number(json: &[u8]) -> Option<i64> {
+    let short = Some(json).filter(|json| json.len() <= NUMBER_BYTES_MAX)?;
+    std::str::from_utf8(short).ok()?.parse().ok()
 }
 
 /// The beginning of a client's text, fit for a message.

@@ -1,19 +1,23 @@
-//! A counter has one share for each actor, which only that actor adds to.
+//! A counter has one share for each run of an actor ([`SeenDots`]), which only that actor adds to.
 //!
-//! A share lists its last increments with their dots, and sums the older ones under the dot of their
-//! newest. A removal takes the beginning of a share. It is exact unless the sum has increments of
-//! both kinds, seen and unseen. Then the sum stays: nothing unseen is lost.
+//! A share lists its last increments with their dots, and sums the older ones. A removal takes the
+//! beginning of a share. It is exact unless the sum has increments of both kinds, seen and unseen.
+//! Then the removal is refused, or, in a join, the sum stays: nothing unseen is lost.
 //!
 //! If two coordinators have taken one write, two shares have an increment of that name. It is
 //! counted once, and the greater actor takes its own back with its next increment. If one of the
 //! two is removed, anybody sets the other to 0, and a join keeps that.
+//!
+//! The shares of a node's retired epochs become one amount. Every replica has the same shares of
+//! these, so all that fold them get the same.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::receipts::Twins;
-use super::{EditRefusal, Event, Side};
-use crate::id::ActorId;
-use crate::limits::SHARE_INCREMENTS_MAX;
+use super::{EditRefusal, Event, Format, SeenDots, Side};
+use crate::id::NodeId;
+use crate::limits::{PUT_ID_MEMORY_S, SHARE_IDLE_S, SHARE_INCREMENTS_MAX};
+use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,14 +25,49 @@ pub(super) struct Increment {
     /// The counter of its dot.
     pub(super) at: u64,
     pub(super) amount: i64,
+    pub(super) write: Write,
+}
+
+/// The write that has made an increment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Write {
     /// See [`Event::name`].
     pub(super) name: u64,
+    /// Seconds on the clock of its coordinator; 0 in the first format.
+    pub(super) at_s: u64,
     pub(super) is_repeated: bool,
+}
+
+/// Increments by their name, amount and time.
+#[derive(Default)]
+struct Names(BTreeSet<(u64, i64, u64)>);
+
+impl Names {
+    fn add(&mut self, share: &Share) {
+        let counted = share.named().filter(|increment| increment.amount != 0);
+        self.0.extend(counted.map(|own| (own.write.name, own.amount, own.write.at_s)));
+    }
+
+    fn of<'s>(shares: impl Iterator<Item = (&'s Dot, &'s Share)>) -> Self {
+        let mut names = Self::default();
+        shares.for_each(|(_, share)| names.add(share));
+        names
+    }
+
+    /// True if one of them is another attempt of `increment`. A name that is used again after its
+    /// time, or with another amount, is a new write.
+    fn has_twin(&self, increment: &Increment) -> bool {
+        let Increment { amount, write: Write { name, at_s, .. }, .. } = *increment;
+        let mut named = self.0.range((name, amount, 0)..=(name, amount, u64::MAX));
+        named.any(|(.., other)| at_s.min(*other) == 0 || at_s.abs_diff(*other) < PUT_ID_MEMORY_S)
+    }
 }
 
 /// The older increments of a share.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Sum {
+    /// The counter of the oldest one's dot. The first format has 1 instead.
+    pub(super) first: u64,
     /// The counter of the newest one's dot.
     pub(super) at: u64,
     pub(super) amount: i128,
@@ -36,7 +75,7 @@ pub(super) struct Sum {
     pub(super) doubted: Vec<Increment>,
 }
 
-/// The increments of one actor. Invariant: `recent` is not empty, and ascends after `older`.
+/// The increments of one run. Invariant: `recent` is not empty, and ascends after `older`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Share {
     pub(super) older: Option<Sum>,
@@ -46,16 +85,32 @@ pub(super) struct Share {
 impl Share {
     fn first(&self) -> u64 {
         let recent = || self.recent.first().map_or(0, |increment| increment.at);
-        self.older.as_ref().map_or_else(recent, |sum| sum.at)
+        self.older.as_ref().map_or_else(recent, |sum| sum.first)
     }
 
     fn last(&self) -> u64 {
         self.recent.last().map_or(0, |increment| increment.at)
     }
 
+    /// Orders the versions of a share by what they know: later increments, then removals, then
+    /// listed increments.
+    fn rank(&self) -> (u64, u64, usize) {
+        (self.last(), self.first(), self.recent.len())
+    }
+
     /// The increments whose names are known.
     fn named(&self) -> impl Iterator<Item = &Increment> {
         self.older.iter().flat_map(|sum| &sum.doubted).chain(&self.recent)
+    }
+
+    /// The sum of its increments, without the twins of `counted`.
+    fn amount(&self, counted: &Names) -> i128 {
+        let sum = |all: &mut dyn Iterator<Item = &Increment>| -> i128 {
+            all.map(|increment| i128::from(increment.amount)).sum()
+        };
+        let twins = sum(&mut self.named().filter(|increment| counted.has_twin(increment)));
+        let older = self.older.as_ref().map_or(0, |sum| sum.amount);
+        older.saturating_add(sum(&mut self.recent.iter()) - twins)
     }
 
     /// Removes entries from the beginning while `is_over`. False if none is left.
@@ -75,135 +130,206 @@ impl Share {
         }
     }
 
-    /// False if the increment was removed. A sum may have any that is not after it.
-    fn may_have(&self, at: u64) -> bool {
-        self.older.is_some() || at >= self.first()
-    }
-
-    /// Sets the increments with these names to 0. Their places stay.
-    fn take_back(&mut self, names: &BTreeSet<u64>) {
+    /// Sets the twins of `counted` to 0. Their places stay.
+    fn take_back(&mut self, counted: &Names) {
         if let Some(sum) = &mut self.older {
-            let taken = sum.doubted.extract_if(.., |increment| names.contains(&increment.name));
+            let taken = sum.doubted.extract_if(.., |increment| counted.has_twin(increment));
             let taken: i128 = taken.map(|increment| i128::from(increment.amount)).sum();
             sum.amount = sum.amount.saturating_sub(taken);
         }
-        for increment in self.recent.iter_mut().filter(|own| names.contains(&own.name)) {
+        for increment in self.recent.iter_mut().filter(|own| counted.has_twin(own)) {
             increment.amount = 0;
         }
     }
 
-    /// Moves the oldest increment into the sum if there are too many. `shared` are the names that
-    /// other shares have.
-    fn fold(&mut self, shared: &BTreeSet<u64>) {
-        if self.recent.len() <= SHARE_INCREMENTS_MAX {
-            return;
+    /// Moves all but the `kept` newest increments into the sum. `shared` are the increments of other
+    /// shares.
+    fn sum_up(&mut self, kept: usize, shared: &Names, format: Format) {
+        for oldest in self.recent.drain(..self.recent.len().saturating_sub(kept)) {
+            let first = if format == Format::First { 1 } else { oldest.at };
+            let sum = self.older.get_or_insert_with(|| Sum { first, ..Sum::default() });
+            sum.at = oldest.at;
+            sum.amount = sum.amount.saturating_add(oldest.amount.into());
+            if oldest.amount != 0 && (oldest.write.is_repeated || shared.has_twin(&oldest)) {
+                sum.doubted.push(oldest);
+            }
         }
-        let (oldest, sum) = (self.recent.remove(0), self.older.get_or_insert_default());
-        sum.at = oldest.at;
-        sum.amount = sum.amount.saturating_add(oldest.amount.into());
-        if oldest.amount != 0 && (oldest.is_repeated || shared.contains(&oldest.name)) {
-            sum.doubted.push(oldest);
-        }
-        let is_alone = |increment: &Increment| !shared.contains(&increment.name);
-        let alone = sum.doubted.iter().filter(|increment| is_alone(increment)).count();
+        let Some(sum) = &mut self.older else { return };
+        let alone = sum.doubted.iter().filter(|increment| !shared.has_twin(increment)).count();
         let mut excess = alone.saturating_sub(SHARE_INCREMENTS_MAX);
         sum.doubted.retain(|increment| {
-            let goes = excess > 0 && is_alone(increment);
+            let goes = excess > 0 && !shared.has_twin(increment);
             excess -= usize::from(goes);
             !goes
         });
     }
 }
 
-/// The shares of a counter.
+/// The increments of a node's retired epochs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Folded {
+    /// The dots of the newest and of the oldest.
+    pub(super) last: Dot,
+    pub(super) first: Dot,
+    pub(super) amount: i128,
+}
+
+/// The increments of a counter.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Counter(pub(super) BTreeMap<ActorId, Share>);
+pub(super) struct Counter {
+    /// By the first dot of their runs.
+    pub(super) shares: BTreeMap<Dot, Share>,
+    pub(super) folded: BTreeMap<NodeId, Folded>,
+}
 
 impl Counter {
-    /// Takes the later share of each actor, without what the other side has seen and lacks.
+    /// Takes the later version of each share, without what the other side has seen and lacks.
     pub(super) fn join(ours: Side<'_, Self>, theirs: Side<'_, Self>) -> Self {
-        let mut shares = BTreeMap::new();
+        let mut joined = Self::default();
         for ((this, _), (that, that_saw)) in [(ours, theirs), (theirs, ours)] {
-            for (actor, share) in &this.0 {
+            for (run, share) in &this.shares {
                 let mut share = share.clone();
-                let is_left = match that.0.get(actor) {
-                    Some(other) if other.last() > share.last() => false,
+                let is_left = match that.shares.get(run) {
+                    Some(other) if other.rank() > share.rank() => false,
                     Some(other) => {
                         share.follow(other);
                         share.cut(|at| at < other.first())
                     }
-                    None => share.cut(|counter| that_saw.covers(Dot { actor: *actor, counter })),
+                    None => share.cut(|counter| that_saw.covers(Dot { counter, ..*run })),
                 };
                 if is_left {
-                    shares.insert(*actor, share);
+                    joined.shares.insert(*run, share);
+                }
+            }
+            for (node, folded) in &this.folded {
+                if !that_saw.covers(folded.last) || that.may_have(folded.last) {
+                    let known = joined.folded.entry(*node).or_insert(*folded);
+                    *known = *folded.max(known);
                 }
             }
         }
-        Self(shares)
+        joined
     }
 
-    /// The sum of all increments. Those made at the same time may take it beyond 64 bits: it stops
-    /// there.
-    pub(super) fn value(&self) -> i64 {
-        let total = self.total();
+    /// False if the increment with this dot was removed. A sum may have any within its range.
+    fn may_have(&self, dot: Dot) -> bool {
+        let mut runs = self.shares.range(Dot { counter: 0, ..dot }..=dot);
+        runs.next_back().is_some_and(|(_, share)| dot.counter >= share.first())
+            || self.folded.get(&dot.actor.node).is_some_and(|f| (f.first..=f.last).contains(&dot))
+    }
+
+    /// The sum of `base` and all increments. Those made at the same time may take it beyond 64 bits:
+    /// it stops there.
+    pub(super) fn value(&self, base: i64) -> i64 {
+        let total = self.total(base);
         i64::try_from(total).unwrap_or(if total < 0 { i64::MIN } else { i64::MAX })
     }
 
-    fn total(&self) -> i128 {
-        let mut total = 0i128;
-        let mut owners = BTreeMap::new();
-        for (actor, share) in &self.0 {
-            total = total.saturating_add(share.older.as_ref().map_or(0, |sum| sum.amount));
-            for increment in &share.recent {
-                total = total.saturating_add(increment.amount.into());
-            }
-            for increment in share.named().filter(|increment| increment.amount != 0) {
-                if *owners.entry(increment.name).or_insert(actor) != actor {
-                    total = total.saturating_sub(increment.amount.into());
-                }
-            }
-        }
-        total
+    fn total(&self, base: i64) -> i128 {
+        let folded = self.folded.values().map(|folded| folded.amount);
+        folded.chain(amounts(self.shares.values())).fold(base.into(), i128::saturating_add)
     }
 
-    pub(super) fn increment(&mut self, amount: i64, event: Event<'_>) -> Result<(), EditRefusal> {
-        let before = self.total();
+    pub(super) fn increment(
+        &mut self,
+        (base, amount): (i64, i64),
+        event: Event<'_>,
+    ) -> Result<(), EditRefusal> {
+        let before = self.total(base);
         let after = before.saturating_add(amount.into());
         if i64::try_from(after).is_err() && after.unsigned_abs() > before.unsigned_abs() {
             return Err(EditRefusal::Overflow);
         }
-        let me = event.dot.actor;
-        let names = |is_meant: &dyn Fn(ActorId) -> bool| -> BTreeSet<u64> {
-            let shares = self.0.iter().filter(|(actor, _)| is_meant(**actor));
-            let counted = shares.flat_map(|(_, share)| share.named()).filter(|i| i.amount != 0);
-            counted.map(|increment| increment.name).collect()
-        };
-        let (of_lesser, of_greater) = (names(&|actor| actor < me), names(&|actor| actor > me));
-        let share = self.0.entry(me).or_default();
-        share.take_back(&of_lesser);
-        let Event { dot, name, is_repeated, .. } = event;
-        share.recent.push(Increment { at: dot.counter, amount, name, is_repeated });
-        share.fold(&of_greater);
+        let Event { dot, run, stamp, name, is_repeated, format, .. } = event;
+        let lesser = Names::of(self.shares.range(..run));
+        let greater = Names::of(self.shares.range(run..).filter(|(other, _)| **other != run));
+        let share = self.shares.entry(run).or_default();
+        share.take_back(&lesser);
+        let at_s = if format == Format::First { 0 } else { stamp.wall().0 / 1_000 };
+        let write = Write { name, at_s, is_repeated };
+        share.recent.push(Increment { at: dot.counter, amount, write });
+        share.sum_up(SHARE_INCREMENTS_MAX, &greater, format);
         Ok(())
     }
 
     /// Removes the listed increments whose twins are gone. Behind one that stays they become 0.
     pub(super) fn settle(&mut self, twins: &Twins) {
-        let is_there =
-            |dot: Dot| self.0.get(&dot.actor).is_some_and(|share| share.may_have(dot.counter));
-        let dots = self.0.iter().flat_map(|(actor, share)| {
-            share.recent.iter().map(|increment| Dot { actor: *actor, counter: increment.at })
+        let dots = self.shares.iter().flat_map(|(run, share)| {
+            share.recent.iter().map(|increment| Dot { counter: increment.at, ..*run })
         });
-        let outdone: BTreeSet<Dot> = dots.filter(|dot| twins.is_outdone(*dot, is_there)).collect();
-        self.0.retain(|actor, share| {
-            let is_outdone = |counter| outdone.contains(&Dot { actor: *actor, counter });
+        let outdone: BTreeSet<Dot> =
+            dots.filter(|dot| twins.is_outdone(*dot, |twin| self.may_have(twin))).collect();
+        self.shares.retain(|run, share| {
+            let is_outdone = |counter| outdone.contains(&Dot { counter, ..*run });
             share.recent.iter_mut().filter(|own| is_outdone(own.at)).for_each(|own| own.amount = 0);
             share.cut(is_outdone)
         });
     }
 
-    /// Removes the increments that `has_seen` names.
-    pub(super) fn forget(&mut self, has_seen: &dyn Fn(Dot) -> bool) {
-        self.0.retain(|actor, share| share.cut(|counter| has_seen(Dot { actor: *actor, counter })));
+    /// Removes the increments that `has_seen` names. Returns false if some of them stay in a sum.
+    pub(super) fn forget(&mut self, has_seen: &dyn Fn(Dot) -> bool) -> bool {
+        let mut is_exact = true;
+        self.shares.retain(|run, share| {
+            let has_seen = |counter| has_seen(Dot { counter, ..*run });
+            let is_left = share.cut(has_seen);
+            is_exact &= share.older.as_ref().is_none_or(|sum| !has_seen(sum.first));
+            is_left
+        });
+        self.folded.retain(|_, folded| {
+            let ends = [folded.first, folded.last].map(has_seen);
+            is_exact &= ends[0] == ends[1];
+            ends != [true; 2]
+        });
+        is_exact
     }
+
+    /// Folds the shares of retired epochs, and sums up the idle shares of a busy counter.
+    pub(super) fn compact(&mut self, seen: &SeenDots, now: WallMs) {
+        if self.shares.keys().any(|run| seen.is_retired(run.actor)) {
+            self.fold(seen);
+        }
+        if self.shares.values().map(|share| share.recent.len()).sum::<usize>()
+            <= SHARE_INCREMENTS_MAX
+        {
+            return;
+        }
+        let is_idle = |share: &Share| match share.recent.as_slice() {
+            [_, .., newest] => newest.write.at_s.saturating_add(SHARE_IDLE_S) < now.0 / 1_000,
+            _ => false,
+        };
+        let idle = self.shares.iter().filter(|(_, share)| is_idle(share));
+        for run in idle.map(|(run, _)| *run).collect::<Vec<_>>() {
+            let others = Names::of(self.shares.iter().filter(|(other, _)| **other != run));
+            self.shares.entry(run).and_modify(|share| share.sum_up(1, &others, Format::Second));
+        }
+    }
+
+    fn fold(&mut self, seen: &SeenDots) {
+        let is_retired = |run: &Dot| seen.is_retired(run.actor);
+        let others = Names::of(self.shares.iter().filter(|(run, _)| !is_retired(run)));
+        let retired = self.shares.iter().filter(|(run, _)| is_retired(run));
+        // Twins are folded together, or else both would count.
+        if retired.flat_map(|(_, share)| share.named()).any(|own| others.has_twin(own)) {
+            return;
+        }
+        let retired: Vec<(Dot, Share)> =
+            self.shares.extract_if(.., |run, _| is_retired(run)).collect();
+        let amounts = amounts(retired.iter().map(|(_, share)| share));
+        for ((run, share), amount) in retired.iter().zip(amounts) {
+            let [first, last] =
+                [share.first(), share.last()].map(|counter| Dot { counter, ..*run });
+            let all =
+                self.folded.entry(run.actor.node).or_insert(Folded { last, first, amount: 0 });
+            (all.last, all.amount) = (all.last.max(last), all.amount.saturating_add(amount));
+        }
+    }
+}
+
+/// The amount of each share. Of twins the first counts.
+fn amounts<'s>(shares: impl Iterator<Item = &'s Share>) -> impl Iterator<Item = i128> {
+    let (mut counted, mut before) = (Names::default(), None);
+    shares.map(move |share| {
+        before.replace(share).inspect(|before| counted.add(before));
+        share.amount(&counted)
+    })
 }

@@ -1,13 +1,15 @@
 //! One value of a type: a whole object, or a field of a map.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::change::{Change, Kind};
+use super::change::{Change, Kind, short, whole_number};
 use super::counter::Counter;
 use super::receipts::Twins;
-use super::{EditRefusal, Event, Mark, Side, join_entries};
+use super::removal::Part;
+use super::{EditRefusal, Event, Format, Mark, SeenDots, Side, join_entries};
+use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 
 /// The type that a change gave to a field. A register has its JSON here.
@@ -21,52 +23,116 @@ pub(super) enum Shape {
 
 /// A field exists while it has a mark. Coordinators may have given it several types at the same
 /// time: the latest is shown, and the next change removes the others.
+///
+/// A counter and a register with a whole number are one type. The register is the counter's *base*,
+/// to which its increments are added.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Field {
     pub(super) marks: BTreeSet<Mark<Shape>>,
     /// A member has several dots if it was added several times at once.
     pub(super) members: BTreeSet<(Bytes, Dot)>,
     pub(super) counter: Counter,
+    pub(super) fields: BTreeMap<Bytes, Field>,
 }
+
+/// Names a field in a refusal.
+type Subject<'a> = &'a dyn Fn() -> String;
 
 impl Field {
     pub(super) fn join((ours, we_saw): Side<'_, Self>, (theirs, they_saw): Side<'_, Self>) -> Self {
+        let none = Self::default();
+        let names: BTreeSet<&Bytes> = ours.fields.keys().chain(theirs.fields.keys()).collect();
+        let fields = names.into_iter().map(|name| {
+            let [ours, theirs] = [ours, theirs].map(|map| map.fields.get(name).unwrap_or(&none));
+            (name.clone(), Self::join((ours, we_saw), (theirs, they_saw)))
+        });
         Self {
             marks: join_entries((&ours.marks, we_saw), (&theirs.marks, they_saw), |mark| mark.dot),
             members: join_entries((&ours.members, we_saw), (&theirs.members, they_saw), |m| m.1),
             counter: Counter::join((&ours.counter, we_saw), (&theirs.counter, they_saw)),
+            fields: fields.filter(|(_, field)| *field != none).collect(),
         }
     }
 
     pub(super) fn kind(&self) -> Option<Kind> {
+        let is_counted = || self.marks.iter().any(|mark| mark.value == Shape::Counter);
         self.marks.last().map(|mark| match mark.value {
             Shape::Counter => Kind::Counter,
             Shape::Set => Kind::Set,
+            Shape::Register(_) if is_counted() && self.base().is_some() => Kind::Counter,
             Shape::Register(_) => Kind::Register,
             Shape::Map => Kind::Map,
         })
     }
 
-    /// Applies a change. Of a map only the mark is here. `replaced` gets the dots of the members and
-    /// registers that it replaces. `subject` names the field in a refusal.
+    /// The latest register, if it has a whole number. Redis clients store one as a string.
+    fn base(&self) -> Option<(&Mark<Shape>, i64)> {
+        let (mark, json) = self.marks.iter().rev().find_map(|mark| match &mark.value {
+            Shape::Register(json) => Some((mark, json)),
+            _ => None,
+        })?;
+        let quoted = json.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\""));
+        Some((mark, whole_number(quoted.unwrap_or(json))?))
+    }
+
+    fn base_amount(&self) -> i64 {
+        self.base().map_or(0, |(_, amount)| amount)
+    }
+
+    /// True if an increment may use the register as its base.
+    fn takes_increment(&self, event: Event<'_>) -> bool {
+        let is_bare = |mark: &Mark<Shape>| matches!(&mark.value, Shape::Register(json) if !json.starts_with(b"\""));
+        self.base().is_some_and(|(mark, _)| event.converts || is_bare(mark))
+    }
+
+    /// The value of a counter.
+    pub(super) fn count(&self) -> i64 {
+        self.counter.value(self.base_amount())
+    }
+
+    /// Applies a change. `replaced` gets the dots of the members, registers and fields that it
+    /// replaces.
     pub(super) fn apply(
         &mut self,
         change: &Change,
         event: Event<'_>,
         replaced: &mut BTreeSet<Dot>,
-        subject: impl FnOnce() -> String,
+        subject: Subject<'_>,
     ) -> Result<(), EditRefusal> {
         let (present, asked) = (self.kind(), change.kind());
-        if let Some(present) = present.filter(|present| *present != asked) {
+        let has_numbers = event.format == Format::Second;
+        let assigns = has_numbers && change.assigned().is_some();
+        let is_number = match (present, asked) {
+            (Some(Kind::Counter), _) => assigns,
+            (Some(Kind::Register), Kind::Counter) => has_numbers && self.takes_increment(event),
+            _ => false,
+        };
+        if let Some(present) = present.filter(|present| *present != asked && !is_number) {
             return Err(EditRefusal::OtherType { subject: subject(), present, asked });
         }
-        if present.is_none() && change.adds() && !event.may_create {
+        // An assignment must replace the increments that were acknowledged before it.
+        if (assigns || (present.is_none() && change.adds())) && !event.has_asked {
             return Err(EditRefusal::Unasked);
         }
-        let shape = match change {
+        // A removal makes no mark: it must not bring back a field that was dropped meanwhile.
+        if change.adds() {
+            self.clear_other_types(asked, present == Some(Kind::Counter) && assigns);
+        }
+        let mark = |value| Mark { stamp: event.stamp, dot: event.dot, value };
+        let marks = match change {
+            Change::Counter(amount) if has_numbers && event.is_initial && present.is_none() => {
+                vec![mark(Shape::Counter), mark(Shape::Register(amount.to_string().into()))]
+            }
             Change::Counter(amount) => {
-                self.counter.increment(*amount, event)?;
-                Shape::Counter
+                self.counter.increment((self.base_amount(), *amount), event)?;
+                let base = self.base().filter(|_| has_numbers).map(|(base, _)| base.clone());
+                base.into_iter().chain([mark(Shape::Counter)]).collect()
+            }
+            Change::Register(json) => {
+                replaced.extend(self.marks.iter().map(|mark| mark.dot));
+                event.format.check_removal(self.counter.forget(event.has_seen))?;
+                let counter = is_number.then(|| mark(Shape::Counter));
+                counter.into_iter().chain([mark(Shape::Register(json.clone()))]).collect()
             }
             Change::Set { add, remove } => {
                 let is_added = |member| add.as_ref().is_some_and(|add| add.contains(member));
@@ -76,37 +142,93 @@ impl Field {
                 let kept = old.iter().filter(|(m, dot)| !is_added(m) && !is_removed(m, *dot));
                 let added = add.iter().flatten().map(|member| (member.clone(), event.dot));
                 self.members = kept.cloned().chain(added).collect();
-                Shape::Set
+                vec![mark(Shape::Set)]
             }
-            Change::Register(json) => {
-                replaced.extend(self.marks.iter().map(|mark| mark.dot));
-                Shape::Register(json.clone())
+            Change::Map { update, drop } => {
+                self.apply_to_fields((update.as_ref(), drop), event, replaced)?;
+                vec![mark(Shape::Map)]
             }
-            Change::Map { .. } => Shape::Map,
         };
-        // A removal makes no mark: it must not bring back a field that was dropped meanwhile.
         if change.adds() {
-            self.marks = [Mark { stamp: event.stamp, dot: event.dot, value: shape }].into();
-            if asked != Kind::Set {
-                self.members.clear();
-            }
-            if asked != Kind::Counter {
-                self.counter = Counter::default();
-            }
+            self.marks = marks.into_iter().collect();
         }
         Ok(())
     }
 
-    /// Removes the entries that `has_seen` names.
-    pub(super) fn forget(&mut self, has_seen: &dyn Fn(Dot) -> bool) {
+    /// Removes the content of types that other coordinators gave to the field at the same time.
+    fn clear_other_types(&mut self, kind: Kind, keeps_counter: bool) {
+        if kind != Kind::Set {
+            self.members.clear();
+        }
+        if kind != Kind::Counter && !keeps_counter {
+            self.counter = Counter::default();
+        }
+        if kind != Kind::Map {
+            self.fields.clear();
+        }
+    }
+
+    fn apply_to_fields(
+        &mut self,
+        (update, drop): (Option<&BTreeMap<Bytes, Change>>, &BTreeSet<Bytes>),
+        event: Event<'_>,
+        replaced: &mut BTreeSet<Dot>,
+    ) -> Result<(), EditRefusal> {
+        for name in drop {
+            let field = self.fields.entry(name.clone()).or_default();
+            if update.is_some_and(|update| update.contains_key(name)) {
+                replaced.extend(field.marks.iter().map(|mark| mark.dot));
+            }
+            event.format.check_removal(field.forget(event.has_seen))?;
+        }
+        for (name, change) in update.into_iter().flatten() {
+            let subject = || format!("the field '{}'", short(&String::from_utf8_lossy(name)));
+            self.fields
+                .entry(name.clone())
+                .or_default()
+                .apply(change, event, replaced, &subject)?;
+        }
+        self.fields.retain(|_, field| *field != Self::default());
+        Ok(())
+    }
+
+    /// Removes the entries that `has_seen` names. Returns false if some of them stay in a sum.
+    pub(super) fn forget(&mut self, has_seen: &dyn Fn(Dot) -> bool) -> bool {
         self.marks.retain(|mark| !has_seen(mark.dot));
         self.members.retain(|(_, dot)| !has_seen(*dot));
-        self.counter.forget(has_seen);
+        let mut is_exact = self.counter.forget(has_seen);
+        self.fields.retain(|_, field| {
+            is_exact &= field.forget(has_seen);
+            *field != Self::default()
+        });
+        is_exact
+    }
+
+    /// Removes the entries that `has_seen` names from a part of the field at `path`.
+    pub(super) fn remove(&mut self, path: &[Bytes], part: &Part, has_seen: &dyn Fn(Dot) -> bool) {
+        match (path.split_first(), part) {
+            (Some((name, rest)), _) => {
+                let Some(field) = self.fields.get_mut(name) else { return };
+                field.remove(rest, part, has_seen);
+                if *field == Self::default() {
+                    self.fields.remove(name);
+                }
+            }
+            (None, Part::All) => drop(self.forget(has_seen)),
+            (None, Part::Increments) => drop(self.counter.forget(has_seen)),
+            (None, Part::Member(name)) => {
+                self.members.retain(|(member, dot)| member != name || !has_seen(*dot));
+            }
+        }
     }
 
     /// Removes the entries whose twins are gone. The mark of a counter, set or map stands for all
     /// that is in it, so it goes only if nothing is left.
-    pub(super) fn settle(&mut self, twins: &Twins, has_fields: bool) {
+    pub(super) fn settle(&mut self, twins: &Twins) {
+        self.fields.retain(|_, field| {
+            field.settle(twins);
+            *field != Self::default()
+        });
         let is_outdone = |(member, dot): &&(Bytes, Dot)| {
             twins.is_outdone(*dot, |twin| self.members.contains(&(member.clone(), twin)))
         };
@@ -114,12 +236,25 @@ impl Field {
             self.members.remove(&entry);
         }
         self.counter.settle(twins);
-        let is_empty = !has_fields && self.members.is_empty() && self.counter.0.is_empty();
+        let is_empty =
+            self.fields.is_empty() && self.members.is_empty() && self.counter == Counter::default();
         let dots: Vec<Dot> = self.marks.iter().map(|mark| mark.dot).collect();
         self.marks.retain(|mark| {
             let may_go = is_empty || matches!(mark.value, Shape::Register(_));
             !(may_go && twins.is_outdone(mark.dot, |twin| dots.contains(&twin)))
         });
+    }
+
+    /// Makes all counters as small as their history allows.
+    pub(super) fn compact(&mut self, seen: &SeenDots, now: WallMs) {
+        self.counter.compact(seen, now);
+        self.fields.values_mut().for_each(|field| field.compact(seen, now));
+    }
+
+    /// The number of members and fields in it.
+    pub(super) fn entries(&self) -> usize {
+        let fields = self.fields.values().map(|field| field.entries().max(1));
+        self.distinct_members().count() + fields.sum::<usize>()
     }
 
     fn distinct_members(&self) -> impl Iterator<Item = &Bytes> {
@@ -128,15 +263,11 @@ impl Field {
         members.filter(move |member| last.replace(*member) != Some(*member))
     }
 
-    pub(super) fn member_count(&self) -> usize {
-        self.distinct_members().count()
-    }
-
     pub(super) fn write_json(&self, out: &mut Vec<u8>) {
-        match self.marks.last().map(|mark| &mark.value) {
-            Some(Shape::Counter) => out.extend(self.counter.value().to_string().bytes()),
-            Some(Shape::Register(json)) => out.extend_from_slice(json),
-            Some(Shape::Set) => {
+        match (self.kind(), self.marks.last().map(|mark| &mark.value)) {
+            (Some(Kind::Counter), _) => out.extend(self.count().to_string().bytes()),
+            (_, Some(Shape::Register(json))) => out.extend_from_slice(json),
+            (_, Some(Shape::Set)) => {
                 out.push(b'[');
                 for (index, member) in self.distinct_members().enumerate() {
                     if index > 0 {
@@ -146,8 +277,39 @@ impl Field {
                 }
                 out.push(b']');
             }
-            Some(Shape::Map) | None => out.extend_from_slice(b"null"),
+            (_, Some(Shape::Map)) => self.write_fields(Self::write_json, out),
+            _ => out.extend_from_slice(b"null"),
         }
+    }
+
+    /// Writes the change that makes this value of an absent field.
+    pub(super) fn write_change(&self, out: &mut Vec<u8>) {
+        let word = match self.kind() {
+            Some(Kind::Counter) => "increment",
+            Some(Kind::Set) => "add",
+            Some(Kind::Map) => "update",
+            Some(Kind::Register) | None => "set",
+        };
+        out.extend(format!("{{\"{word}\":").bytes());
+        match self.kind() {
+            Some(Kind::Map) => self.write_fields(Self::write_change, out),
+            _ => self.write_json(out),
+        }
+        out.push(b'}');
+    }
+
+    fn write_fields(&self, write: fn(&Self, &mut Vec<u8>), out: &mut Vec<u8>) {
+        out.push(b'{');
+        let shown = self.fields.iter().filter(|(_, field)| !field.marks.is_empty());
+        for (index, (name, field)) in shown.enumerate() {
+            if index > 0 {
+                out.push(b',');
+            }
+            write_text(name, out);
+            out.push(b':');
+            write(field, out);
+        }
+        out.push(b'}');
     }
 }
 

@@ -9,18 +9,28 @@
 //! |---|---|
 //! | [`change`] | a change as a client writes it |
 //! | `canonical` | one text for all ways to write a change |
+//! | `seen` | the dots that a state has seen |
+//! | `life` | the content of a state until its expiry |
 //! | `field` | one value of a type |
 //! | `counter` | the shares of a counter |
 //! | `receipts` | writes that several coordinators took |
+//! | `removal` | removals that wait for what they have seen |
 //! | `form` | the stored bytes |
 //! | [`stored`] | states among the siblings of a record |
+//! | `draft` | the next version of a state |
+//! | [`downgrade`] | states for clients that read only the first format |
 
 mod canonical;
 pub mod change;
 mod counter;
+pub mod downgrade;
+pub(crate) mod draft;
 mod field;
 mod form;
+mod life;
 mod receipts;
+mod removal;
+mod seen;
 pub mod stored;
 #[cfg(test)]
 mod tests;
@@ -29,15 +39,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use self::change::{Change, Kind, short};
-use self::field::{Field, write_text};
+use self::change::Kind;
+pub use self::draft::check_first_change;
 pub use self::form::STATE_CONTENT_TYPE;
 // For tests/fuzz.
 #[doc(hidden)]
 pub use self::form::{decode, encode};
-use self::receipts::{Attempt, Receipts};
-use crate::id::ActorId;
-use crate::limits::STATE_ENTRIES_MAX;
+use self::life::Life;
+use self::removal::Removal;
+pub use self::seen::SeenDots;
+use crate::limits::{SHARE_INCREMENTS_MAX, STATE_ENTRIES_MAX, STATE_REMOVALS_MAX};
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::hlc::Hlc;
@@ -89,28 +100,50 @@ pub enum EditRefusal {
     /// The state would have more bytes than this.
     #[error("an object has at most {0} bytes as it is stored")]
     TooLarge(usize),
+    /// A put without a context would become a sibling of the state.
+    #[error(
+        "the key has a {0}; change it with POST, or replace it by a PUT with the context of a read"
+    )]
+    BlindPut(Kind),
+    /// A sum has increments that the removal has seen, and others.
+    #[error(
+        "a counter had more than {SHARE_INCREMENTS_MAX} increments since this context was read, or \
+         the context is days old; read again, or subtract the amount that was read"
+    )]
+    PartlySeen,
+    /// The removal would have to wait, and too many others do.
+    #[error(
+        "{STATE_REMOVALS_MAX} removals already wait for writes that this host has not received; \
+         read again, and use that context"
+    )]
+    TooManyRemovals,
+    /// The change needs [`Format::Second`].
+    #[error("nested maps need `atoll upgrade finalize`, also in every linked region")]
+    NotFinalized,
 }
 
-/// The dots that a state has seen. An actor sees all of its own changes, so there are no gaps.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-struct SeenDots(BTreeMap<ActorId, u64>);
+/// The format of a state. It decides the stored bytes, and the rules of a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub enum Format {
+    /// The format of release 0ca4924. It is written until all hosts read the second.
+    #[default]
+    First,
+    /// Adds lives, waiting removals, retired epochs, assigned numbers and nested maps. A state that
+    /// has it keeps it.
+    Second,
+}
 
-impl SeenDots {
-    fn covers(&self, dot: Dot) -> bool {
-        self.0.get(&dot.actor).is_some_and(|counter| *counter >= dot.counter)
+impl Format {
+    const ALL: [Self; 2] = [Self::First, Self::Second];
+
+    /// The latest format that a coordinator may write.
+    pub fn allowed(allows_second: bool) -> Self {
+        if allows_second { Self::Second } else { Self::First }
     }
 
-    fn insert_up_to(&mut self, dot: Dot) {
-        let counter = self.0.entry(dot.actor).or_default();
-        *counter = dot.counter.max(*counter);
-    }
-
-    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.0.iter().map(|(actor, counter)| Dot { actor: *actor, counter: *counter })
-    }
-
-    fn merge(&mut self, other: &Self) {
-        other.dots().for_each(|dot| self.insert_up_to(dot));
+    /// Refuses a removal that was not exact. The first format cannot tell, and keeps too much.
+    fn check_removal(self, is_exact: bool) -> Result<(), EditRefusal> {
+        if is_exact || self == Self::First { Ok(()) } else { Err(EditRefusal::PartlySeen) }
     }
 }
 
@@ -139,13 +172,20 @@ fn join_entries<T: Ord + Clone>(
 #[derive(Clone, Copy)]
 struct Event<'a> {
     dot: Dot,
+    /// The first dot of its run, see [`SeenDots`].
+    run: Dot,
     stamp: Hlc,
+    format: Format,
     /// Equal for all attempts of the write.
     name: u64,
     /// True if another coordinator may have taken the write too.
     is_repeated: bool,
-    /// True if it may create the object or a field.
-    may_create: bool,
+    /// True if its coordinator has merged the records of the replicas that respond.
+    has_asked: bool,
+    /// True if it states the initial value of the object, so that its increments are assignments.
+    is_initial: bool,
+    /// True if it may increment a whole number that is stored as a string.
+    converts: bool,
     /// True for the entries that its client has seen.
     has_seen: &'a dyn Fn(Dot) -> bool,
 }
@@ -153,171 +193,84 @@ struct Event<'a> {
 /// A counter, set, register or map, with all that is needed to join it with another.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct State {
-    seen: SeenDots,
-    root: Field,
-    fields: BTreeMap<Bytes, Field>,
-    expiry: BTreeSet<Mark<Option<WallMs>>>,
-    receipts: Receipts,
+    format: Format,
+    life: Life,
+    /// The life before. It may turn out to have been extended, and then its removals still count.
+    past: Option<Life>,
+    /// By the dots of their writes.
+    waiting: BTreeMap<Dot, Removal>,
 }
 
 impl State {
-    /// Joins two states. Commutative, associative and idempotent.
+    /// Joins two states. Commutative and idempotent.
     pub fn join(&self, other: &Self) -> Self {
-        let join =
-            |ours: &Field, theirs: &Field| Field::join((ours, &self.seen), (theirs, &other.seen));
-        let none = Field::default();
-        let names: BTreeSet<&Bytes> = self.fields.keys().chain(other.fields.keys()).collect();
-        let fields = names.into_iter().map(|name| {
-            let [ours, theirs] = [self, other].map(|state| state.fields.get(name).unwrap_or(&none));
-            (name.clone(), join(ours, theirs))
-        });
-        let mut seen = self.seen.clone();
-        seen.merge(&other.seen);
-        let (ours, theirs) = ((&self.expiry, &self.seen), (&other.expiry, &other.seen));
-        Self {
-            seen,
-            root: join(&self.root, &other.root),
-            fields: fields.filter(|(_, field)| *field != none).collect(),
-            expiry: join_entries(ours, theirs, |mark| mark.dot),
-            receipts: self.receipts.join(&other.receipts),
+        Self::join_all(vec![self.clone(), other.clone()])
+    }
+
+    fn join_all(mut states: Vec<Self>) -> Self {
+        if states.iter().all(|state| state.format == Format::First) {
+            let lives = states.into_iter().map(|state| state.life);
+            let life = lives.reduce(|all, life| all.join(&life)).unwrap_or_default();
+            return Self { life, ..Self::default() };
         }
+        let mut waiting = BTreeMap::new();
+        for state in &mut states {
+            state.upgrade();
+            waiting.append(&mut state.waiting);
+        }
+        let lives = states.into_iter().flat_map(|state| state.past.into_iter().chain([state.life]));
+        let mut lives = Life::join_overlapping(lives.collect());
+        for life in &mut lives {
+            waiting.values().for_each(|removal| removal.apply(life));
+        }
+        let life = lives.pop().unwrap_or_default();
+        Self { format: Format::Second, life, past: lives.pop(), waiting }
+    }
+
+    fn upgrade(&mut self) {
+        if std::mem::replace(&mut self.format, Format::Second) == Format::First {
+            self.life.since = self.life.began().unwrap_or_default();
+        }
+    }
+
+    /// True if the state has received all that a removal has seen.
+    fn has_arrived(&self, removal: &Removal) -> bool {
+        let past = self.past.as_ref().unwrap_or(&self.life);
+        removal.seen.is_within(&[&self.life.seen, &past.seen])
     }
 
     /// Its type; `None` if it is deleted.
     pub fn kind(&self) -> Option<Kind> {
-        self.root.kind()
+        self.life.root.kind()
     }
 
     /// The time at which it expires.
     pub fn expires_at(&self) -> Option<WallMs> {
-        self.expiry.last().and_then(|mark| mark.value)
+        self.life.expires_at()
+    }
+
+    /// The expiry of the version that stores it.
+    fn version_expiry(&self) -> Option<WallMs> {
+        self.kind().map_or(Some(stored::DELETED), |_| self.expires_at())
     }
 
     /// True if it is neither deleted nor expired.
     pub fn is_live(&self, now: WallMs) -> bool {
-        self.kind().is_some() && self.expires_at().is_none_or(|at| at > now)
+        self.kind().is_some() && !self.life.has_expired(now)
     }
 
     /// The value that a client is shown. Members and fields are in the order of their bytes.
     pub fn to_json(&self) -> Bytes {
-        self.written(Field::write_json).into()
+        let mut out = Vec::new();
+        self.life.root.write_json(&mut out);
+        out.into()
     }
 
     /// The JSON of the change that makes this value of an absent key. Unlike the value, it tells the
     /// types of fields.
     pub fn to_change(&self) -> Bytes {
-        let json = self.written(|field, out| {
-            let word = match field.kind() {
-                Some(Kind::Counter) => "increment",
-                Some(Kind::Set) => "add",
-                _ => "set",
-            };
-            out.extend(format!("{{\"{word}\":").bytes());
-            field.write_json(out);
-            out.push(b'}');
-        });
-        match self.kind() {
-            Some(Kind::Map) => [&b"{\"update\":"[..], &json, b"}"].concat().into(),
-            _ => json.into(),
-        }
-    }
-
-    /// The JSON that `write` makes of the root, or an object with that of each field.
-    fn written(&self, write: impl Fn(&Field, &mut Vec<u8>)) -> Vec<u8> {
         let mut out = Vec::new();
-        if self.kind() != Some(Kind::Map) {
-            write(&self.root, &mut out);
-            return out;
-        }
-        out.push(b'{');
-        for (name, field) in self.fields.iter().filter(|(_, field)| field.kind().is_some()) {
-            if out.len() > 1 {
-                out.push(b',');
-            }
-            write_text(name, &mut out);
-            out.push(b':');
-            write(field, &mut out);
-        }
-        out.push(b'}');
-        out
-    }
-
-    /// Applies an attempt of a change, and keeps its receipt. After a refusal the state is of no use.
-    fn take(
-        &mut self,
-        change: &Change,
-        event: Event<'_>,
-        attempt: Attempt,
-    ) -> Result<(), EditRefusal> {
-        let replaced = self.apply(change, event)?;
-        if change.removes() {
-            self.receipts.keep(event.has_seen);
-            self.settle();
-        }
-        if change.adds() {
-            let is_lasting = event.is_repeated || change.adds_members();
-            self.receipts.insert(event.dot, attempt, &replaced, is_lasting);
-        }
-        Ok(())
-    }
-
-    /// Applies a change. Returns the dots of the members, registers and fields that it replaced.
-    fn apply(&mut self, change: &Change, event: Event<'_>) -> Result<BTreeSet<Dot>, EditRefusal> {
-        let (before, mut replaced) = (self.entries(), BTreeSet::new());
-        // The oldest mark tells when the object came to exist.
-        let oldest = self.root.marks.first().cloned();
-        self.root.apply(change, event, &mut replaced, || "the object".to_owned())?;
-        self.root.marks.extend(oldest);
-        if let Change::Map { update, drop } = change {
-            for name in drop {
-                let field = self.fields.entry(name.clone()).or_default();
-                if update.as_ref().is_some_and(|update| update.contains_key(name)) {
-                    replaced.extend(field.marks.iter().map(|mark| mark.dot));
-                }
-                field.forget(event.has_seen);
-            }
-            for (name, change) in update.iter().flatten() {
-                let subject = || format!("the field '{}'", short(&String::from_utf8_lossy(name)));
-                let field = self.fields.entry(name.clone()).or_default();
-                field.apply(change, event, &mut replaced, subject)?;
-            }
-            self.fields.retain(|_, field| *field != Field::default());
-        } else if change.adds() {
-            // They are of a map that another coordinator began at the same time.
-            self.fields.clear();
-        }
-        if self.entries() > STATE_ENTRIES_MAX.max(before) {
-            return Err(EditRefusal::TooManyEntries);
-        }
-        Ok(replaced)
-    }
-
-    /// Removes the entries that `has_seen` names. The expiry stays for the others.
-    fn forget(&mut self, has_seen: &dyn Fn(Dot) -> bool) {
-        self.root.forget(has_seen);
-        self.fields.retain(|_, field| {
-            field.forget(has_seen);
-            *field != Field::default()
-        });
-        self.receipts.keep(has_seen);
-        self.settle();
-    }
-
-    /// Removes the entries whose twins are gone. It follows every join and every removal.
-    fn settle(&mut self) {
-        let twins = self.receipts.twins();
-        if twins.is_empty() {
-            return;
-        }
-        self.fields.retain(|_, field| {
-            field.settle(&twins, false);
-            *field != Field::default()
-        });
-        self.root.settle(&twins, !self.fields.is_empty());
-    }
-
-    fn entries(&self) -> usize {
-        let fields = self.fields.values().map(|field| field.member_count().max(1));
-        self.root.member_count() + fields.sum::<usize>()
+        self.life.root.write_change(&mut out);
+        out.into()
     }
 }

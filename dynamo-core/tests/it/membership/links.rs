@@ -1,9 +1,10 @@
 //! Links with other regions, as agents make, gossip and forget them.
 
 use dynamo_core::by_bucket::ByBucket;
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::ClusterId;
 use dynamo_core::limits::LINKS_MAX;
-use dynamo_core::membership::links::{LinkError, forget, link};
+use dynamo_core::membership::links::{self, LinkError, forget};
 use dynamo_core::membership::messages::gossip::{
     GOSSIP_PROTOCOL_BUCKETS, GossipBody, GossipMessage,
 };
@@ -25,6 +26,16 @@ fn agent(is_upgraded: bool) -> Membership {
     store.buckets = is_upgraded.then(|| ByBucket::all(PartitionSet::full(partitions())));
     view.apply(view.describe(|state| state.store = Some(store)).unwrap(), NOW).unwrap();
     view
+}
+
+/// Links a cluster of the release before.
+fn link(
+    view: &Membership,
+    name: &str,
+    cluster: ClusterId,
+    wall: WallMs,
+) -> Result<Option<Delta>, LinkError> {
+    links::link(view, name, (cluster, ClusterVersion::FIRST), wall)
 }
 
 fn linked(view: &mut Membership, name: &str, cluster: ClusterId, wall: WallMs) -> Delta {
@@ -66,6 +77,23 @@ fn links_are_refused_with_their_reason() {
         linked(&mut view, &format!("r{number}"), ClusterId(number as u128), WALL);
     }
     assert_eq!(link(&view, "us", US, WALL), Err(LinkError::TooMany));
+}
+
+#[test]
+fn the_second_format_of_crdts_waits_for_all_regions() {
+    let allows = |view: &Membership| view.cluster_view().unwrap().allows_second_crdt();
+    let greet = |view: &Membership| links::link(view, "us", (US, ClusterVersion::LATEST), WALL);
+    let mut view = agent(true);
+    linked(&mut view, "us", US, WALL);
+    assert_eq!(greet(&view), Ok(None), "earlier releases would refuse the fact");
+
+    let cluster_version = Some(ClusterVersion::LATEST);
+    view.apply(Delta { cluster_version, ..Delta::default() }, NOW).unwrap();
+    assert_eq!(link(&view, "us", US, WALL), Ok(None));
+    assert!(!allows(&view));
+    view.apply(greet(&view).unwrap().unwrap(), NOW).unwrap();
+    assert!(allows(&view));
+    assert_eq!(link(&view, "eu", ClusterId(8), WALL), Err(LinkError::RegionNotFinalized));
 }
 
 #[test]

@@ -221,7 +221,8 @@ fn an_earlier_release_cannot_join_a_cluster_with_regions() {
     stage(&mut view, join(0));
     commit(&mut view).unwrap();
     assert!(stage::stage(&view, join(1), WALL).is_ok());
-    let link = links::link(&view, "us", ClusterId(2), WALL).unwrap().unwrap();
+    let link =
+        links::link(&view, "us", (ClusterId(2), view.cluster_version()), WALL).unwrap().unwrap();
     view.apply(link, NOW).unwrap();
     assert_eq!(stage::stage(&view, join(1), WALL).unwrap_err(), StageError::NotUpgraded(node(1)));
     assert!(stage::stage(&view, join(2), WALL).is_ok());

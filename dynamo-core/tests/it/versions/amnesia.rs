@@ -173,6 +173,7 @@ impl Cluster {
                 clock: seen.clock.clone(),
                 stamp: seen.stamp,
                 fastest: None,
+                seen: None,
             });
             let command = put(id, context);
             let first = coordinate_put(&local, &command, &mut replica.actor, NOW);

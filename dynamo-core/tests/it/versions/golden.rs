@@ -72,7 +72,12 @@ fn record() -> Record {
 
 fn context() -> CausalContext {
     let record = record();
-    CausalContext { clock: record.clock().clone(), stamp: record.latest_stamp(), fastest: Some(B) }
+    CausalContext {
+        clock: record.clock().clone(),
+        stamp: record.latest_stamp(),
+        fastest: Some(B),
+        seen: None,
+    }
 }
 
 fn path(name: &str) -> PathBuf {

@@ -150,6 +150,7 @@ impl Run {
             clock: minted.delta.clock().clone(),
             stamp: sibling.stamp,
             fastest: None,
+            seen: None,
         };
         self.contexts.push(Seen { context, events: delta.clone() });
         self.parcels.push(Parcel { record: minted.delta, known: delta });
@@ -170,6 +171,7 @@ impl Run {
             clock: replica.record.clock().clone(),
             stamp: replica.record.latest_stamp(),
             fastest: None,
+            seen: None,
         };
         self.contexts.push(Seen { context, events: replica.known.clone() });
     }

@@ -49,7 +49,12 @@ pub(super) fn object(key: &str) -> ObjectKey {
 }
 
 pub(super) fn context(record: &Record) -> CausalContext {
-    CausalContext { clock: record.clock().clone(), stamp: record.latest_stamp(), fastest: None }
+    CausalContext {
+        clock: record.clock().clone(),
+        stamp: record.latest_stamp(),
+        fastest: None,
+        seen: None,
+    }
 }
 
 /// The values of a record, sorted.

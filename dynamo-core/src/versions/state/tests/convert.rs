@@ -47,8 +47,15 @@ fn the_twins_of_a_put_are_converted_and_count_once() {
 #[test]
 fn a_conversion_reads_first_until_there_is_a_state() {
     let change = Change::Counter(1);
-    let edit =
-        ChangeEdit { change, bytes_max: 1, is_repeated: false, has_asked: false, converts: true };
+    let edit = ChangeEdit {
+        change,
+        bytes_max: 1,
+        is_repeated: false,
+        has_asked: false,
+        converts: true,
+        is_initial: false,
+        format: Format::First,
+    };
     let (edit, mut all) = (Edit::Change(Box::new(edit)), Replicas::new(Siblings));
     assert!(edit.reads_first(None, || all.records[0].clone()));
     all.count(0, 1);

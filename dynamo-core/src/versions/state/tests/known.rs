@@ -3,7 +3,7 @@
 
 use serde_json::json;
 
-use super::Replicas;
+use super::{Format, Replicas};
 use crate::limits::{SHARE_INCREMENTS_MAX, STATE_RECEIPTS_LASTING_MAX};
 use crate::params::Reconciliation::{Lww, Siblings};
 use crate::versions::client_view::read_context;
@@ -38,15 +38,16 @@ fn a_remove_cancels_both_attempts_of_an_add() {
 fn a_delete_removes_every_increment_that_it_has_seen() {
     let mut replicas = Replicas::new(Siblings);
     replicas.count(0, 100);
-    let read = read_context(&replicas.records[0], None);
+    replicas.heal();
+    replicas.put(1, None);
     replicas.count(0, 40);
-    replicas.context = read;
-    replicas.write(0, None, None).unwrap();
+    replicas.heal();
     assert_eq!(replicas.read(0), Some(json!(40)), "reset-of-busy-counter");
 }
 
 /// A cart of which replica 1 has never heard gets a pen, and is then checked out at replica 1.
 fn check_out_elsewhere(replicas: &mut Replicas) {
+    replicas.format = Format::First;
     replicas.change(0, &json!({"add": ["book"]})).unwrap();
     let read = read_context(&replicas.records[0], None);
     replicas.change(0, &json!({"add": ["pen"]})).unwrap();

@@ -4,6 +4,7 @@
 mod convert;
 mod known;
 mod retries;
+mod second;
 mod twins;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +15,7 @@ use serde_json::{Value as Json, json};
 
 use super::change::Change;
 use super::stored::joined;
-use super::{EditRefusal, State, form};
+use super::{EditRefusal, Format, State, form};
 use crate::id::{NodeId, PutId};
 use crate::limits::{SHARE_INCREMENTS_MAX, STATE_ENTRIES_MAX};
 use crate::params::Reconciliation::{self, Lww, Siblings};
@@ -38,6 +39,8 @@ struct Replicas {
     repeats: Option<PutId>,
     has_asked: bool,
     converts: bool,
+    is_initial: bool,
+    format: Format,
 }
 
 impl Replicas {
@@ -54,6 +57,8 @@ impl Replicas {
             repeats: None,
             has_asked: true,
             converts: false,
+            is_initial: false,
+            format: Format::Second,
         }
     }
 
@@ -88,6 +93,8 @@ impl Replicas {
             is_repeated,
             has_asked: self.has_asked,
             converts: self.converts,
+            is_initial: self.is_initial,
+            format: self.format,
         };
         self.write(at, Some(bytes), Some(Edit::Change(Box::new(edit))))
     }
@@ -200,12 +207,14 @@ fn reference(log: &[(Op, BTreeSet<usize>)], known: &BTreeSet<usize>) -> Option<J
     map.map(|map| json!(map))
 }
 
-/// Does the operations, and compares each result with the reference.
-fn run(rule: Reconciliation, ops: &[(usize, Op)]) -> Replicas {
+/// Does the operations, and compares each result with the reference. The second format is allowed
+/// from the step `upgrade` on.
+fn run(rule: Reconciliation, upgrade: usize, ops: &[(usize, Op)]) -> Replicas {
     let mut replicas = Replicas::new(rule);
     let (mut log, mut known) = (Vec::new(), <[BTreeSet<usize>; 3]>::default());
     let mut read: Option<(Record, BTreeSet<usize>)> = None;
     for (at, op) in ops.iter().cloned() {
+        replicas.format = Format::allowed(log.len() >= upgrade);
         let mut seen = known[at].clone();
         let removes = matches!(op, Op::Remove(_) | Op::Drop(_) | Op::Delete);
         replicas.context = read_context(&replicas.records[at], None).filter(|_| removes);
@@ -245,15 +254,23 @@ fn run(rule: Reconciliation, ops: &[(usize, Op)]) -> Replicas {
     replicas
 }
 
+fn upgrades() -> impl Strategy<Value = usize> {
+    prop_oneof![Just(0), 0..60usize, Just(usize::MAX)]
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().flat_map(|b| format!("{b:02x}").into_bytes()).map(char::from).collect()
+}
+
 proptest! {
     #[test]
-    fn a_state_is_what_its_changes_give(ops in ops(), is_lww: bool) {
-        run(if is_lww { Lww } else { Siblings }, &ops);
+    fn a_state_is_what_its_changes_give(ops in ops(), is_lww: bool, upgrade in upgrades()) {
+        run(if is_lww { Lww } else { Siblings }, upgrade, &ops);
     }
 
     #[test]
-    fn the_join_is_commutative_associative_and_idempotent(ops in ops()) {
-        let replicas = run(Siblings, &ops);
+    fn the_join_is_commutative_associative_and_idempotent(ops in ops(), is_first: bool) {
+        let replicas = run(Siblings, if is_first { usize::MAX } else { 0 }, &ops);
         let [a, b, c] = [0, 1, 2].map(|at| replicas.state(at));
         prop_assert_eq!(a.join(&b), b.join(&a));
         prop_assert_eq!(a.join(&b).join(&c), a.join(&b.join(&c)));
@@ -263,9 +280,10 @@ proptest! {
     #[test]
     fn the_form_keeps_a_state_and_survives_any_bytes(
         ops in ops(),
+        upgrade in upgrades(),
         damage in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 1..4),
     ) {
-        let state = run(Siblings, &ops).state(0);
+        let state = run(Siblings, upgrade, &ops).state(0);
         let bytes = form::encode(&state, 7);
         prop_assert_eq!(form::decode(bytes.clone()), Ok(state.clone()));
         let mut damaged = bytes.to_vec();
@@ -299,7 +317,7 @@ proptest! {
 
 #[test]
 fn the_form_is_that_of_version_1() {
-    let mut replicas = Replicas::new(Siblings);
+    let mut replicas = Replicas { format: Format::First, ..Replicas::new(Siblings) };
     let update = json!({"n": {"increment": -2}, "r": {"set": [null]}, "s": {"add": ["a", "b"]}});
     replicas.ttl_ms = Some(60_000);
     replicas.change(0, &json!({"update": update})).unwrap();
@@ -309,9 +327,7 @@ fn the_form_is_that_of_version_1() {
     }
     replicas.heal();
     let bytes = form::encode(&replicas.state(0), 7);
-    let hex: String =
-        bytes.iter().flat_map(|b| format!("{b:02x}").into_bytes()).map(char::from).collect();
-    assert_eq!(hex, include_str!("../golden/state_v1.txt").trim());
+    assert_eq!(hex(&bytes), include_str!("../golden/state_v1.txt").trim());
     assert_eq!(form::decode(bytes).unwrap().to_json(), r#"{"n":15,"r":[null],"s":["a","b"]}"#);
 }
 
@@ -453,7 +469,6 @@ fn json_that_is_no_change_is_refused() {
         r#"{"add":"a"}"#,
         r#"{"add":null}"#,
         r#"{"update":{"a":[1]}}"#,
-        r#"{"update":{"a":{"update":{}}}}"#,
         r#"{"drop":["a"],"more":1}"#,
         &long,
     ];

@@ -39,7 +39,15 @@ impl Replicas {
     ) -> Result<Minted, PutRefusal> {
         let change = Change::parse(json.as_bytes()).unwrap();
         let (is_repeated, has_asked, converts) = (false, true, false);
-        let edit = ChangeEdit { change, bytes_max: 1 << 20, is_repeated, has_asked, converts };
+        let edit = ChangeEdit {
+            change,
+            bytes_max: 1 << 20,
+            is_repeated,
+            has_asked,
+            converts,
+            is_initial: false,
+            format: self.format,
+        };
         let command = PutCommand {
             put_id: PUT,
             context: None,
@@ -111,7 +119,7 @@ fn attempts_at_two_coordinators_count_once_and_are_removed_together() {
 /// of each dot.
 #[test]
 fn what_earlier_releases_compare_depends_on_the_exact_bytes() {
-    let mut all = Replicas::new(Siblings);
+    let mut all = Replicas { format: Format::First, ..Replicas::new(Siblings) };
     let minted = all.send_text(0, TEXTS[1], &DedupCache::default()).unwrap();
     let stored = &minted.delta.siblings().next().unwrap().content;
     let exact = fingerprint(&content(TEXTS[1])).exact;
@@ -120,10 +128,10 @@ fn what_earlier_releases_compare_depends_on_the_exact_bytes() {
 
     let mut state = all.state(0);
     let with_alias = form::encode(&state, exact);
-    let receipt = state.receipts.0.get_mut(&minted.dot).unwrap();
-    receipt.attempt = super::super::Attempt::new(PUT, Fingerprint::exact(exact), all.now);
+    let receipt = state.life.receipts.0.get_mut(&minted.dot).unwrap();
+    receipt.attempt = super::super::receipts::Attempt::new(PUT, Fingerprint::exact(exact), all.now);
     let without = form::encode(&state, exact);
-    state.receipts.0.clear();
+    state.life.receipts.0.clear();
     let receipt = &without[form::encode(&state, exact).len()..];
     assert!(with_alias.ends_with(receipt) && with_alias.len() > without.len());
 }

@@ -9,7 +9,15 @@ impl Replicas {
         let bytes = Bytes::from(json.to_string());
         let change = Change::parse(&bytes).unwrap();
         let (is_repeated, has_asked, converts) = (false, true, false);
-        let edit = ChangeEdit { change, bytes_max: 1 << 20, is_repeated, has_asked, converts };
+        let edit = ChangeEdit {
+            change,
+            bytes_max: 1 << 20,
+            is_repeated,
+            has_asked,
+            converts,
+            is_initial: false,
+            format: self.format,
+        };
         self.repeats = Some(PutId(name));
         self.write(at, Some(bytes), Some(Edit::Change(Box::new(edit)))).unwrap();
     }

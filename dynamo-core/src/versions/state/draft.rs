@@ -1,0 +1,350 @@
+//! The version that a change, a touch or a delete makes of the CRDTs in a record.
+//!
+//! Invariant: a new version supersedes every sibling of its coordinator. So all that it has seen is
+//! in it, or was removed.
+
+use std::time::Duration;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::change::Change;
+use super::form::{self, STATE_CONTENT_TYPE};
+use super::life::Life;
+use super::receipts::{Attempt, Receipts};
+use super::removal::{Removal, Target};
+use super::stored::{is_state, joined, states};
+use super::{EditRefusal, Event, Format, Mark, SeenDots, State};
+use crate::id::{ActorId, NodeId, PutId};
+use crate::limits::{CLOCK_TRUNCATE_AGE_MS, STATE_PAST_KEPT_S, STATE_REMOVALS_MAX};
+use crate::time::WallMs;
+use crate::versions::clock::context::CausalContext;
+use crate::versions::clock::dot::Dot;
+use crate::versions::clock::dvv::Dvv;
+use crate::versions::clock::hlc::Hlc;
+use crate::versions::clock::record::{Content, Record, Sibling, Value};
+use crate::versions::dedup_cache::Fingerprint;
+use crate::versions::edit::{ChangeEdit, Edit};
+use crate::versions::replica::PutCommand;
+
+const PAST_KEPT: Duration = Duration::from_secs(STATE_PAST_KEPT_S);
+
+/// The write that creates an object with all its content, and has seen everything.
+fn creation(dot: Dot, stamp: Hlc, put: PutId, format: Format) -> Event<'static> {
+    Event {
+        dot,
+        run: Dot { counter: 1, ..dot },
+        stamp,
+        name: xxh3_64(&put.0.to_be_bytes()),
+        format,
+        is_repeated: false,
+        has_asked: true,
+        is_initial: true,
+        converts: false,
+        has_seen: &|_| true,
+    }
+}
+
+/// Checks that `change` can make a CRDT of an absent key.
+///
+/// # Errors
+/// The CRDT would be beyond its limits.
+pub fn check_first_change(change: &Change, bytes_max: usize) -> Result<(), EditRefusal> {
+    let dot = Dot { actor: ActorId { node: NodeId(0), epoch: u64::MAX }, counter: 1 };
+    let stamp = Hlc::at(WallMs(1 << 42));
+    for format in Format::ALL.into_iter().filter(|format| *format >= change.format()) {
+        let mut life = Life { since: stamp.wall(), ..Life::default() };
+        let event = Event { name: u64::MAX, ..creation(dot, stamp, PutId(0), format) };
+        let at_s = stamp.wall().0 / 1_000;
+        life.take(change, event, Attempt { name: u64::MAX, at_s, alias: Some(u64::MAX) })?;
+        life.expiry = [Mark { stamp, dot, value: Some(stamp.wall()) }].into();
+        life.seen.insert_up_to(dot);
+        if form::encode(&State { format, life, ..State::default() }, u128::MAX).len() > bytes_max {
+            return Err(EditRefusal::TooLarge(bytes_max));
+        }
+    }
+    Ok(())
+}
+
+/// The next version of a key, before it has a dot.
+pub(crate) struct Draft<'a> {
+    local: &'a Record,
+    command: &'a PutCommand,
+    state: State,
+    /// True if the state has the command's effect already, and only needs a later stamp.
+    is_applied: bool,
+    now: WallMs,
+}
+
+impl<'a> Draft<'a> {
+    /// Begins with the join of the CRDTs of `local`.
+    pub(crate) fn of(
+        local: &'a Record,
+        command: &'a PutCommand,
+        now: WallMs,
+    ) -> Result<Self, EditRefusal> {
+        let joined = joined(local);
+        let is_plain = |sibling: &Sibling| joined.is_none() || !is_state(sibling);
+        let plain: Vec<&Sibling> =
+            local.siblings().filter(|s| is_plain(s) && s.is_live(now)).collect();
+        let is_applied = command.after.is_some() && joined.is_some();
+        let mut draft = Self { local, command, state: joined.unwrap_or_default(), is_applied, now };
+        // Only a CRDT in the second format gives such a context, and so every host reads that.
+        let is_shown = command.context.as_ref().is_some_and(|context| context.seen.is_some());
+        if is_shown || draft.edit().is_some_and(|edit| edit.format == Format::Second) {
+            draft.state.upgrade();
+        }
+        if draft.edit().is_some_and(|edit| edit.change.format() > draft.state.format) {
+            return Err(EditRefusal::NotFinalized);
+        }
+        match draft.state.format {
+            Format::First => draft.clear_if_dead(),
+            Format::Second => draft.renew_if_dead(),
+        }
+        match (&command.edit, plain.as_slice()) {
+            (None, _) | (_, []) => {}
+            _ if command.after.is_some() => {}
+            // Twins of one put, and equal values, are one version for a reader.
+            _ if local.visible(now).len() > 1 || draft.state.kind().is_some() => {
+                return Err(EditRefusal::Siblings);
+            }
+            (Some(Edit::Change(edit)), [first, ..]) if edit.converts && edit.has_asked => {
+                draft.convert(first)?;
+            }
+            (Some(_), _) => return Err(EditRefusal::Plain),
+        }
+        Ok(draft)
+    }
+
+    fn edit(&self) -> Option<&'a ChangeEdit> {
+        match &self.command.edit {
+            Some(Edit::Change(edit)) => Some(edit),
+            Some(Edit::Touch) | None => None,
+        }
+    }
+
+    /// The expiry that the write sets.
+    fn asked_expiry(&self) -> Option<WallMs> {
+        match &self.command.content {
+            Content::Value(value) => value.expires_at,
+            Content::Tombstone => None,
+        }
+    }
+
+    /// The first format has one life. After its expiry a write removes all its content.
+    fn clear_if_dead(&mut self) {
+        if !self.state.is_live(self.now) {
+            let life = std::mem::take(&mut self.state.life);
+            // After a delete, the twins of what it took may still arrive.
+            let is_deleted = !life.has_expired(self.now);
+            let receipts = if is_deleted { life.receipts } else { Receipts::default() };
+            self.state.life = Life { seen: life.seen, receipts, ..Life::default() };
+        }
+    }
+
+    /// Begins a life if the write needs one. A removal alone needs none.
+    fn renew_if_dead(&mut self) {
+        let adds = self.edit().is_some_and(|edit| edit.change.adds());
+        let converts = self.edit().is_some_and(|edit| edit.converts);
+        let needs_life = adds || converts || self.asked_expiry().is_some();
+        let state = &mut self.state;
+        if self.is_applied || !needs_life {
+            return;
+        }
+        if state.life.seen.is_empty() || state.life.has_expired(self.now) {
+            let new = Life { since: self.now, ..Life::default() };
+            let past = std::mem::replace(&mut state.life, new);
+            state.past = Some(past).filter(|past| !past.seen.is_empty());
+        } else if state.kind().is_none() && adds {
+            state.life.expiry.clear();
+        }
+    }
+
+    /// Fills an empty life from a plain version. The entries get the dot of that version, so all
+    /// coordinators that convert it make the same.
+    fn convert(&mut self, plain: &Sibling) -> Result<(), EditRefusal> {
+        let Sibling { dot, stamp, put_id, content: Content::Value(value) } = plain else {
+            return Err(EditRefusal::Inconvertible);
+        };
+        let change = Change::of_plain(&value.bytes).ok_or(EditRefusal::Inconvertible)?;
+        let life = &mut self.state.life;
+        life.apply(&change, creation(*dot, *stamp, *put_id, self.state.format))?;
+        life.expiry = [Mark { stamp: *stamp, dot: *dot, value: value.expires_at }].into();
+        life.seen.insert_up_to(*dot);
+        Ok(())
+    }
+
+    /// Adds the versions that the new one supersedes to `past`. `shown` is the clock of the client.
+    pub(crate) fn supersede(&self, past: &mut Dvv, shown: &Dvv) {
+        let clock = self.local.clock();
+        // A delete also replaces the versions that its client has seen and this node has not. If
+        // they are CRDTs in the second format, it waits for them instead.
+        let waits = self.command.context.as_ref().is_some_and(|context| context.seen.is_some());
+        if self.command.edit.is_none() && !waits {
+            past.merge(shown);
+        }
+        if self.state.format == Format::Second {
+            return past.merge(clock);
+        }
+        // Actors that were truncated from the record's clock stay out.
+        for dot in self.state.life.seen.dots().filter(|dot| clock.covers(dot)) {
+            let at = clock.updated_at(dot.actor).unwrap_or(self.now);
+            past.insert_up_to(dot.actor, dot.counter, at);
+        }
+        for sibling in self.local.siblings() {
+            past.insert(sibling.dot, sibling.stamp.wall());
+        }
+    }
+
+    /// The content of the version with this dot and stamp. `request` is the command's fingerprint.
+    pub(crate) fn finish(
+        mut self,
+        dot: Dot,
+        stamp: Hlc,
+        request: Fingerprint,
+    ) -> Result<Content, EditRefusal> {
+        let shown = self.command.context.as_ref().map(|context| self.shown(context));
+        if self.state.format == Format::Second {
+            self.forget_old();
+        }
+        let needs_life = self.asked_expiry().is_some()
+            || self.edit().is_some_and(|edit| edit.change.adds() && !self.is_applied);
+        let seen = &mut self.state.life.seen;
+        let run = match self.state.format {
+            Format::First => seen.insert_up_to(dot),
+            Format::Second if seen.is_empty() && !needs_life => dot,
+            Format::Second => seen.insert(dot),
+        };
+        let attempt = Attempt::new(self.command.put_id, request, self.now);
+        let mut bytes_max = usize::MAX;
+        if !self.is_applied && !self.state.life.receipts.has(attempt) {
+            self.apply((dot, run), stamp, attempt, shown.as_ref())?;
+            if let Some(shown) = shown {
+                self.remove_later(dot, shown)?;
+            }
+            let growing = self.edit().filter(|edit| edit.change.adds());
+            bytes_max = growing.map_or(bytes_max, |edit| edit.bytes_max);
+        }
+        self.state.life.receipts.trim();
+        let mut bytes = form::encode(&self.state, request.exact);
+        if bytes.len() > bytes_max && self.state.past.take().is_some() {
+            bytes = form::encode(&self.state, request.exact);
+        }
+        if bytes.len() > bytes_max {
+            return Err(EditRefusal::TooLarge(bytes_max));
+        }
+        Ok(Content::Value(Value {
+            bytes,
+            content_type: Some(STATE_CONTENT_TYPE.to_owned()),
+            meta: Vec::new(),
+            expires_at: self.state.version_expiry(),
+        }))
+    }
+
+    /// Applies the command to the present life.
+    fn apply(
+        &mut self,
+        (dot, run): (Dot, Dot),
+        stamp: Hlc,
+        attempt: Attempt,
+        shown: Option<&SeenDots>,
+    ) -> Result<(), EditRefusal> {
+        let (command, format, asked) = (self.command, self.state.format, self.asked_expiry());
+        let loose = command.context.as_ref().filter(|context| context.seen.is_none());
+        let has_seen = |dot: Dot| {
+            shown.is_none_or(|shown| shown.covers(dot))
+                || loose.is_some_and(|context| context.clock.covers(&dot))
+        };
+        let life = &mut self.state.life;
+        match &command.edit {
+            Some(Edit::Change(edit)) => {
+                let event = Event {
+                    run,
+                    is_repeated: edit.is_repeated,
+                    has_asked: edit.has_asked || command.after.is_some(),
+                    is_initial: edit.is_initial,
+                    converts: edit.converts,
+                    has_seen: &has_seen,
+                    ..creation(dot, stamp, command.put_id, format)
+                };
+                life.take(&edit.change, event, attempt)?;
+            }
+            Some(Edit::Touch) if life.root.kind().is_none() => return Err(EditRefusal::Absent),
+            Some(Edit::Touch) => {}
+            None => {
+                format.check_removal(life.root.forget(&has_seen))?;
+                life.after_removal(&has_seen);
+            }
+        }
+        if asked.is_some() || command.edit == Some(Edit::Touch) {
+            life.expiry = [Mark { stamp, dot, value: asked }].into();
+        }
+        Ok(())
+    }
+
+    /// Makes a removal also take what its client has seen and the present life lacks.
+    fn remove_later(&mut self, dot: Dot, seen: SeenDots) -> Result<(), EditRefusal> {
+        let targets = match (&self.command.edit, self.state.format) {
+            (None, Format::First) => {
+                self.state.life.seen.merge(&seen);
+                return Ok(());
+            }
+            (Some(_), Format::First) | (Some(Edit::Touch), _) => return Ok(()),
+            (_, Format::Second) => Target::all_of(self.edit().map(|edit| &edit.change)),
+        };
+        if targets.is_empty() {
+            return Ok(());
+        }
+        let (state, removal) = (&mut self.state, Removal { at: self.now, seen, targets });
+        state.past.iter_mut().for_each(|past| removal.apply(past));
+        if state.has_arrived(&removal) {
+            return Ok(());
+        }
+        if state.waiting.len() >= STATE_REMOVALS_MAX {
+            state.waiting.retain(|_, removal| self.now.since(removal.at) < PAST_KEPT);
+        }
+        if state.waiting.len() >= STATE_REMOVALS_MAX {
+            return Err(EditRefusal::TooManyRemovals);
+        }
+        state.waiting.insert(dot, removal);
+        Ok(())
+    }
+
+    /// Drops what only grows with age: retired epochs, the past life, and finished removals.
+    fn forget_old(&mut self) {
+        let (state, clock) = (&mut self.state, self.local.clock());
+        // An actor is truncated only when all replicas are equal. Nothing is left to arrive then.
+        let is_open = |(dot, removal): &(Dot, Removal)| {
+            clock.highest(dot.actor) > 0 && !state.has_arrived(removal)
+        };
+        let waiting = state.waiting.clone().into_iter().filter(is_open).collect();
+        state.waiting = waiting;
+        if self.now.since(state.life.since) > PAST_KEPT {
+            state.past = None;
+        }
+        let Life { seen, root, receipts, .. } = &mut state.life;
+        seen.retire(clock);
+        root.compact(seen, self.now);
+        receipts.0.retain(|dot, _| !seen.is_retired(dot.actor));
+    }
+
+    /// The dots that the reader with this context has seen.
+    ///
+    /// A context of the first format has only a clock, which lacks truncated actors. Its reader has
+    /// seen these if it was shown a version that has, or a version from after their last writes.
+    fn shown(&self, context: &CausalContext) -> SeenDots {
+        if let Some(seen) = &context.seen {
+            return SeenDots::clone(seen);
+        }
+        let (mut shown, clock) = (SeenDots::default(), self.local.clock());
+        for (actor, entry) in context.clock.vector() {
+            shown.insert_up_to(Dot { actor, counter: entry.counter });
+        }
+        if context.stamp.wall().0.saturating_add(CLOCK_TRUNCATE_AGE_MS) >= self.now.0 {
+            shown.merge(&self.state.life.seen.outside(clock));
+        }
+        for (_, state) in states(self.local).iter().filter(|(dot, _)| context.clock.covers(dot)) {
+            shown.merge(&state.life.seen);
+        }
+        shown
+    }
+}

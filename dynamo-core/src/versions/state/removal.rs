@@ -1,0 +1,72 @@
+//! Removals that wait for what their clients have seen.
+//!
+//! A client may read at one host, and remove at a host or in a region that has not received all of
+//! that yet. The CRDT then keeps the removal, and every join applies it again.
+
+use bytes::Bytes;
+
+use super::SeenDots;
+use super::change::Change;
+use super::life::Life;
+use crate::time::WallMs;
+
+/// The part of a field that is removed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Part {
+    All,
+    Member(Bytes),
+    /// The increments that an assignment replaces.
+    Increments,
+}
+
+/// One place from which entries are removed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Target {
+    /// The names of the fields from the object down. It is empty for the object itself.
+    pub(super) path: Vec<Bytes>,
+    pub(super) part: Part,
+}
+
+impl Target {
+    /// The targets of a change, or of a delete.
+    pub(super) fn all_of(change: Option<&Change>) -> Vec<Self> {
+        let here = |part| Self { path: Vec::new(), part };
+        let below = |name: &Bytes, mut target: Self| {
+            target.path.insert(0, name.clone());
+            target
+        };
+        match change {
+            None => vec![here(Part::All)],
+            Some(change) if change.assigned().is_some() => vec![here(Part::Increments)],
+            Some(Change::Counter(_) | Change::Register(_)) => Vec::new(),
+            Some(Change::Set { remove, .. }) => {
+                remove.iter().map(|member| here(Part::Member(member.clone()))).collect()
+            }
+            Some(Change::Map { update, drop }) => {
+                let updated = update.iter().flatten().flat_map(|(name, change)| {
+                    Self::all_of(Some(change)).into_iter().map(|target| below(name, target))
+                });
+                drop.iter().map(|name| below(name, here(Part::All))).chain(updated).collect()
+            }
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Removal {
+    pub(super) at: WallMs,
+    /// What its client has seen.
+    pub(super) seen: SeenDots,
+    pub(super) targets: Vec<Target>,
+}
+
+impl Removal {
+    /// Removes what has arrived. It is too late to refuse, so a sum with unseen increments stays.
+    pub(super) fn apply(&self, life: &mut Life) {
+        let has_seen = |dot| self.seen.covers(dot);
+        for Target { path, part } in &self.targets {
+            life.root.remove(path, part, &has_seen);
+        }
+        life.after_removal(&has_seen);
+    }
+}

@@ -1,0 +1,361 @@
+//! What the second format adds: lives, waiting removals, numbers, nested maps and retired epochs.
+
+use super::*;
+use crate::key::ObjectKey;
+use crate::limits::{PUT_ID_MEMORY_S, SHARE_IDLE_S, STATE_DEPTH_MAX, STATE_REMOVALS_MAX};
+use crate::versions::client_view::news::{context_at, next_expiry};
+use crate::versions::clock::context::ContextKeys;
+use crate::versions::state::downgrade::in_first_format;
+use crate::versions::state::stored::has_second_format;
+
+impl Replicas {
+    fn apply(&mut self, at: usize, json: Json) {
+        self.change(at, &json).unwrap();
+    }
+
+    fn extend(&mut self, at: usize, ttl_ms: u64, json: Json) {
+        self.ttl_ms = Some(ttl_ms);
+        self.apply(at, json);
+    }
+
+    fn page(&self, at: usize) -> Option<CausalContext> {
+        context_at(&self.records[at], self.now, None)
+    }
+
+    /// Ends the epoch of a replica. Once all replicas are equal, it is truncated.
+    fn retire(&mut self, at: usize) {
+        let old = self.actors[at].id();
+        self.actors[at] = Actor::restarted(old.node, old.epoch);
+        self.count(at, 1);
+        self.heal();
+        self.records.iter_mut().for_each(|record| truncate(record, &[old]));
+    }
+
+    fn bytes(&self, at: usize) -> usize {
+        self.records[at].payload_bytes()
+    }
+}
+
+fn book(change: Json) -> Json {
+    json!({"update": {"book": change}})
+}
+
+#[test]
+fn an_expiry_removes_nothing_that_was_extended_elsewhere() {
+    for (rule, expiries) in [(Siblings, 1), (Lww, 1), (Siblings, 3)] {
+        let mut all = Replicas::new(rule);
+        all.extend(0, 100, json!({"add": ["book"]}));
+        all.heal();
+        all.extend(0, 10_000, json!({"add": ["ink"]}));
+        for _ in 0..expiries {
+            all.now.0 += 200;
+            all.extend(1, 100, json!({"add": ["pen"]}));
+            assert_eq!(all.read(1), Some(json!(["pen"])));
+        }
+        all.heal();
+        assert_eq!(all.read(2), Some(json!(["book", "ink", "pen"])), "{rule:?}, {expiries}");
+    }
+}
+
+#[test]
+fn a_removal_before_a_mistaken_expiry_still_counts() {
+    let mut all = Replicas::new(Siblings);
+    all.extend(0, 100, json!({"add": ["book", "ink"]}));
+    all.heal();
+    all.touch(0, 10_000).unwrap();
+    all.apply(1, json!({"remove": ["ink"]}));
+    all.now.0 += 200;
+    all.extend(1, 10_000, json!({"add": ["pen"]}));
+    all.heal();
+    assert_eq!(all.read(2), Some(json!(["book", "pen"])));
+}
+
+#[test]
+fn the_context_of_an_expired_object_removes_nothing() {
+    let mut all = Replicas::new(Siblings);
+    all.extend(0, 100, json!({"add": ["book"]}));
+    all.heal();
+    all.touch(0, 10_000).unwrap();
+    all.now.0 += 200;
+    all.context = all.page(1);
+    all.write(1, None, None).unwrap();
+    all.heal();
+    assert_eq!(all.read(2), Some(json!(["book"])));
+}
+
+#[test]
+fn a_removal_waits_for_what_its_client_has_seen() {
+    let cart = json!({"update": {"book": {"increment": 2}, "tags": {"add": ["a", "b"]}}});
+    let cases = [
+        (json!({"drop": ["book"]}), json!({"book": 1, "tags": ["a", "b"]})),
+        (json!({"update": {"tags": {"remove": ["a"]}}}), json!({"book": 3, "tags": ["b"]})),
+        (book(json!({"set": 7})), json!({"book": 8, "tags": ["a", "b"]})),
+        (Json::Null, json!({"book": 1})),
+    ];
+    for ((removal, left), rule) in cases.iter().flat_map(|case| [(case, Siblings), (case, Lww)]) {
+        let mut all = Replicas::new(rule);
+        all.extend(0, 10_000, cart.clone());
+        let page = all.page(0);
+        all.apply(0, book(json!({"increment": 1})));
+        all.context = page;
+        if removal.is_null() { all.write(1, None, None) } else { all.change(1, removal) }.unwrap();
+        all.heal();
+        assert_eq!(all.read(2).as_ref(), Some(left), "{removal}, {rule:?}");
+        all.apply(2, json!({"update": {}}));
+        assert!(all.state(2).waiting.is_empty() && all.state(2).expires_at().is_some());
+        assert_eq!(all.read(2).as_ref(), Some(left), "{removal}, {rule:?}");
+    }
+}
+
+#[test]
+fn only_so_many_removals_wait() {
+    let mut all = Replicas::new(Siblings);
+    all.apply(0, json!({"add": ["a"]}));
+    for waiting in 0..=STATE_REMOVALS_MAX {
+        all.context = all.page(0);
+        let refusal = all.change(1, &json!({"remove": ["a"]})).err();
+        let expected = (waiting == STATE_REMOVALS_MAX).then_some(EditRefusal::TooManyRemovals);
+        assert_eq!(refusal, expected.map(PutRefusal::Edit));
+    }
+}
+
+#[test]
+fn a_removal_that_would_split_a_sum_is_refused_and_a_blind_delete_is_not() {
+    let mut all = Replicas::new(Siblings);
+    all.count(0, 100);
+    let page = all.page(0);
+    all.count(0, 40);
+    all.context = page;
+    assert_eq!(all.write(0, None, None), Err(EditRefusal::PartlySeen.into()));
+    assert_eq!(all.read(0), Some(json!(140)));
+    all.write(0, None, None).unwrap();
+    assert_eq!(all.read(0), None);
+}
+
+#[test]
+fn a_number_is_assigned_and_incremented() {
+    for start in [json!({"increment": 5}), json!({"set": 5})] {
+        let mut all = Replicas::new(Siblings);
+        all.apply(0, book(start));
+        all.heal();
+        (0..2).for_each(|at| all.apply(at, book(json!({"set": 3}))));
+        all.heal();
+        assert_eq!(all.read(2), Some(json!({"book": 3})));
+        (1..3).for_each(|at| all.apply(at, book(json!({"increment": 1}))));
+        all.heal();
+        assert_eq!(all.state(0).to_change(), r#"{"update":{"book":{"increment":5}}}"#);
+        all.apply(1, book(json!({"increment": 1})));
+        all.apply(0, book(json!({"set": 10})));
+        all.heal();
+        assert_eq!(all.read(2), Some(json!({"book": 11})), "the unseen increment counts");
+        for other in [json!(1.5), json!("3")] {
+            assert!(all.change(0, &book(json!({"set": other}))).is_err());
+        }
+    }
+}
+
+#[test]
+fn initial_values_and_conversions_of_different_versions_count_once() {
+    let mut imports = Replicas { is_initial: true, ..Replicas::new(Siblings) };
+    let mut plain = Replicas { converts: true, ..Replicas::new(Siblings) };
+    for at in 0..2 {
+        imports.apply(at, book(json!({"increment": 2})));
+        plain.put(at, Some(r#"{"book":2}"#));
+        plain.apply(at, json!({"update": {}}));
+    }
+    for mut all in [imports, plain] {
+        all.heal();
+        assert_eq!(all.state(2).to_change(), r#"{"update":{"book":{"increment":2}}}"#);
+    }
+}
+
+#[test]
+fn a_name_that_is_used_again_loses_no_increment() {
+    for (amount, wait_s) in [(7, 0), (5, PUT_ID_MEMORY_S)] {
+        let mut all = Replicas::new(Siblings);
+        let name = all.change(0, &json!({"increment": 5})).unwrap();
+        all.count(0, 1);
+        all.heal();
+        all.now.0 += 1_000 * (wait_s + 1);
+        all.repeats = Some(name);
+        all.apply(1, json!({"increment": amount}));
+        all.count(1, 1);
+        assert_eq!(all.read(1), Some(json!(7 + amount)));
+    }
+}
+
+#[test]
+fn nested_maps_merge_field_by_field() {
+    let line = |change: Json| book(json!({"update": change}));
+    let mut all = Replicas::new(Siblings);
+    all.apply(0, line(json!({"qty": {"increment": 1}, "cover": {"set": "soft"}})));
+    all.heal();
+    all.apply(0, line(json!({"qty": {"increment": 1}})));
+    all.apply(1, line(json!({"cover": {"set": "hard"}, "tags": {"add": ["gift"]}})));
+    all.heal();
+    assert_eq!(all.read(2), Some(json!({"book": {"cover": "hard", "qty": 2, "tags": ["gift"]}})));
+
+    let mut copy = Replicas::new(Siblings);
+    copy.apply(0, serde_json::from_slice(&all.state(2).to_change()).unwrap());
+    assert_eq!(copy.state(0).to_change(), all.state(2).to_change());
+
+    all.apply(0, json!({"drop": ["book"]}));
+    all.apply(1, line(json!({"qty": {"increment": 1}})));
+    all.heal();
+    assert_eq!(all.read(2), Some(json!({"book": {"qty": 1}})));
+
+    let deepest = (0..STATE_DEPTH_MAX).fold(json!({"increment": 1}), |inner, _| book(inner));
+    Replicas::new(Siblings).apply(0, deepest.clone());
+    assert!(Change::parse(book(deepest).to_string().as_bytes()).is_err());
+}
+
+#[test]
+fn the_first_format_is_written_until_the_second_is_allowed() {
+    let mut all = Replicas { format: Format::First, ..Replicas::new(Siblings) };
+    all.extend(0, 10_000, book(json!({"increment": 1})));
+    all.heal();
+    let nested = json!({"update": {"pen": {"update": {}}}});
+    assert_eq!(all.change(0, &nested), Err(EditRefusal::NotFinalized.into()));
+    assert!(all.change(0, &book(json!({"set": 3}))).is_err());
+    all.apply(1, book(json!({"increment": 2})));
+    all.touch(1, 20_000).unwrap();
+    assert_eq!((all.state(1).format, all.page(1).unwrap().seen), (Format::First, None));
+
+    all.format = Format::Second;
+    all.apply(0, nested);
+    all.heal();
+    all.format = Format::First;
+    all.apply(2, book(json!({"increment": 4})));
+    assert_eq!(all.read(2), Some(json!({"book": 7, "pen": {}})));
+    assert_eq!(
+        (all.state(2).format, all.state(2).expires_at()),
+        (Format::Second, all.state(1).expires_at())
+    );
+}
+
+#[test]
+fn a_counter_does_not_grow_with_epochs() {
+    let mut all = Replicas { format: Format::First, ..Replicas::new(Siblings) };
+    let mut sizes = Vec::new();
+    for day in 0..90 {
+        all.format = Format::allowed(day >= 30);
+        (0..3).for_each(|at| all.count(at, 20));
+        all.now.0 += 2_000 * SHARE_IDLE_S;
+        all.retire(day % 3);
+        assert_eq!(all.read(0), Some(json!(61 * (day + 1))));
+        sizes.push(all.bytes(0));
+    }
+    assert!(4 * sizes[31] < sizes[29] && sizes[89] < sizes[32] + 100, "{sizes:?}");
+}
+
+#[test]
+fn folded_increments_are_removed_exactly_or_not_at_all() {
+    let mut all = Replicas::new(Siblings);
+    all.count(0, 5);
+    let early = all.page(0);
+    (0..2).for_each(|_| all.retire(0));
+    let (late, backup) = (all.page(2), all.records[2].clone());
+    all.context = early;
+    assert_eq!(all.write(1, None, None), Err(EditRefusal::PartlySeen.into()));
+    all.count(0, 2);
+    all.count(1, 1);
+    all.context = late;
+    all.write(2, None, None).unwrap();
+    all.heal();
+    all.records[0] = all.records[0].sync(&backup);
+    assert_eq!(all.read(0), Some(json!(3)));
+}
+
+#[test]
+fn a_number_in_a_string_is_incremented_only_by_a_conversion() {
+    let mut all = Replicas::new(Siblings);
+    all.apply(0, book(json!({"set": "5"})));
+    all.heal();
+    assert!(all.change(0, &book(json!({"increment": 1}))).is_err());
+    all.converts = true;
+    (0..2).for_each(|at| all.apply(at, book(json!({"increment": 1}))));
+    all.heal();
+    assert_eq!(all.read(2), Some(json!({"book": 7})));
+}
+
+#[test]
+fn an_earlier_client_reads_the_latest_replica_and_removes_only_that() {
+    let mut all = Replicas::new(Siblings);
+    let fields = json!({"n": {"increment": 2}, "m": book(json!({"set": 1})), "s": {"add": ["a"]}});
+    all.apply(0, json!({"update": fields}));
+    all.heal();
+    for (at, amount) in [(0, 10), (1, 100)] {
+        all.apply(at, json!({"update": {"n": {"increment": amount}}}));
+    }
+    let [one, other] = [0, 1].map(|at| in_first_format(&all.records[at]));
+    assert!(!has_second_format(&one));
+    let shown = joined(&one.sync(&other)).unwrap().to_json();
+    assert_eq!(shown, r#"{"m":{"book":1},"n":102,"s":["a"]}"#);
+
+    let keys = ContextKeys::derive([&b"secret"[..]]).unwrap();
+    let object = ObjectKey::parse("carts", "alice").unwrap();
+    let token = |at| keys.encode_downgraded(&object, &all.page(at).unwrap()).unwrap();
+    for tokens in [[0, 1], [1, 0]] {
+        assert_eq!(keys.decode(&object, &tokens.map(token).join(".")).ok(), all.page(1));
+    }
+}
+
+#[test]
+fn a_register_keeps_no_earlier_value() {
+    let mut all = Replicas::new(Siblings);
+    all.apply(0, json!({"set": "x".repeat(10_000)}));
+    all.apply(0, json!({"set": "y"}));
+    assert!(all.bytes(0) < 1_000);
+}
+
+#[test]
+fn a_put_without_a_context_does_not_break_a_crdt() {
+    for rule in [Siblings, Lww] {
+        let mut all = Replicas::new(rule);
+        all.count(0, 1);
+        let refusal = all.write(0, Some("2".into()), None);
+        assert_eq!(refusal, Err(EditRefusal::BlindPut(super::super::Kind::Counter).into()));
+        all.put(0, Some("2"));
+        assert_eq!(all.read(0), Some(json!(2)));
+    }
+}
+
+#[test]
+fn a_watch_wakes_at_the_expiry_of_a_join() {
+    let mut all = Replicas::new(Siblings);
+    all.apply(0, json!({"add": ["book"]}));
+    all.heal();
+    all.apply(1, json!({"add": ["pen"]}));
+    all.touch(0, 100).unwrap();
+    all.put(0, None);
+    all.heal();
+    assert!(all.state(2).expires_at().is_some());
+    assert_eq!(next_expiry(&all.records[2], all.now), all.state(2).expires_at());
+}
+
+#[test]
+fn the_form_is_that_of_version_2() {
+    let mut all = Replicas::new(Siblings);
+    all.extend(0, 10, json!({"add": ["past"]}));
+    all.now.0 += 20;
+    all.count(0, SHARE_INCREMENTS_MAX + 2);
+    all.retire(0);
+    all.count(1, SHARE_INCREMENTS_MAX + 1);
+    let counter = all.state(1);
+
+    let mut all = Replicas::new(Siblings);
+    let fields = json!({"n": {"set": -2}, "r": {"set": [null]}, "s": {"add": ["a", "b"]}});
+    all.apply(0, book(json!({"update": fields})));
+    all.context = all.page(0);
+    all.extend(1, 60_000, book(json!({"drop": ["r"], "update": {"s": {"remove": ["a"]}}})));
+    all.heal();
+
+    let golden = include_str!("../golden/state_v2.txt").lines();
+    let values = ["36", r#"{"book":{"n":-2,"s":["b"]}}"#];
+    for ((state, golden), value) in [counter, all.state(0)].iter().zip(golden).zip(values) {
+        let bytes = form::encode(state, 7);
+        assert_eq!(hex(&bytes), golden);
+        assert_eq!(form::decode(bytes).as_ref(), Ok(state));
+        assert_eq!(state.to_json(), value);
+    }
+}
