@@ -56,7 +56,8 @@ impl Object {
     pub(super) fn put(&self, bucket: &Bucket) -> Put {
         if self.is_change {
             // Applied to a state, it would count twice.
-            return bucket.change_json(&self.key, self.value.clone()).if_absent();
+            // Together the two make its counters initial values, so two imports at once count once.
+            return bucket.change_json(&self.key, self.value.clone()).if_absent().convert(true);
         }
         let mut put = bucket.put(&self.key, self.value.clone());
         if let Some(name) = &self.content_type {

@@ -33,12 +33,12 @@ impl Change {
         Self(json!({ "remove": texts(members) }))
     }
 
-    /// Sets a register.
+    /// Sets a register. A whole number also assigns a counter, and can be incremented.
     pub fn set(value: impl Into<Value>) -> Self {
         Self(json!({ "set": value.into() }))
     }
 
-    /// Changes fields of a map. Of two changes of one field, the last counts.
+    /// Changes fields of a map, which may be maps themselves. Of two changes of one field, the last counts.
     pub fn update<N: Into<String>>(fields: impl IntoIterator<Item = (N, Self)>) -> Self {
         let fields: Value = fields.into_iter().map(|(name, change)| (name, change.0)).collect();
         Self(json!({ "update": fields }))

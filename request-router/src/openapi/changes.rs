@@ -28,6 +28,8 @@ pub(crate) enum FieldChange {
     Counter(CounterChange),
     Set(SetChange),
     Register(RegisterChange),
+    #[schema(no_recursion)]
+    Map(MapChange),
 }
 
 /// Adds to a counter. Concurrent increments all count.
@@ -50,7 +52,8 @@ pub(crate) struct SetChange {
     remove: Option<Vec<String>>,
 }
 
-/// Replaces the value of a register. Of concurrent changes the later one wins.
+/// Replaces the value of a register. Of concurrent changes the later one wins. A whole number also
+/// assigns a counter, and can be incremented.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(examples(json!({"set": {"any": "JSON"}})))]
@@ -59,7 +62,8 @@ pub(crate) struct RegisterChange {
     set: Value,
 }
 
-/// Changes fields of a map. Removals come first. A field name has at most 1,024 bytes.
+/// Changes fields of a map. Removals come first. A field name has at most 1,024 bytes. Maps are
+/// nested at most four deep.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(min_properties = 1, examples(json!({"update": {"book": {"increment": 1}}, "drop": ["pen"]})))]
@@ -78,7 +82,7 @@ pub(crate) struct CounterValue(i64);
 #[derive(ToSchema)]
 pub(crate) struct SetValue(Vec<String>);
 
-/// The fields of a map. Each is the value of a counter, set or register.
+/// The fields of a map. Each is the value of a counter, set, register or map.
 #[derive(ToSchema)]
 pub(crate) struct MapValue(BTreeMap<String, Value>);
 

@@ -91,12 +91,20 @@ fn field_value(field: &Change) -> Bytes {
             };
             bytes.map_or_else(|| json.clone(), Bytes::from)
         }
-        Change::Set { add, .. } => {
-            let members = add.iter().flatten().map(|member| String::from_utf8_lossy(member));
-            members.collect::<Value>().to_string().into()
+        Change::Set { .. } | Change::Map { .. } => field_json(field).to_string().into(),
+    }
+}
+
+/// The value of a field as a read over HTTP shows it.
+fn field_json(field: &Change) -> Value {
+    let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
+    match field {
+        Change::Counter(number) => (*number).into(),
+        Change::Register(json) => serde_json::from_slice(json).unwrap_or_default(),
+        Change::Set { add, .. } => add.iter().flatten().map(text).collect(),
+        Change::Map { update, .. } => {
+            update.iter().flatten().map(|(name, field)| (text(name), field_json(field))).collect()
         }
-        // A map has one level.
-        Change::Map { .. } => Bytes::new(),
     }
 }
 
@@ -112,7 +120,12 @@ fn name(bytes: &[u8]) -> Result<&str, Failure> {
 }
 
 /// The change for an addition to the value `found`, and its reply if nobody else writes.
-fn plan(addition: &Addition, found: Option<&Found>) -> Result<(Value, Reply), Failure> {
+/// `has_numbers` is true if a register with a number can be incremented.
+fn plan(
+    addition: &Addition,
+    found: Option<&Found>,
+    has_numbers: bool,
+) -> Result<(Value, Reply), Failure> {
     match addition {
         Addition::Fields { pairs, replies_number } => {
             let present = fields(found)?;
@@ -153,10 +166,10 @@ fn plan(addition: &Addition, found: Option<&Found>) -> Result<(Value, Reply), Fa
             let before = before.ok_or_else(|| Failure::refused("hash value is not an integer"))?;
             let after = before.checked_add(*amount).ok_or_else(Failure::overflow)?;
             let change = match present {
-                None | Some(Change::Counter(_)) => {
-                    json!({"update": {field: {"increment": amount}}})
+                Some(Change::Register(_)) if !has_numbers => {
+                    json!({"drop": [field], "update": {field: {"increment": after}}})
                 }
-                Some(_) => json!({"drop": [field], "update": {field: {"increment": after}}}),
+                _ => json!({"update": {field: {"increment": amount}}}),
             };
             Ok((change, Reply::Number(after)))
         }
@@ -205,15 +218,19 @@ impl Run<'_> {
     ) -> Result<Reply, Failure> {
         let mut found = self.read(key, true).await?;
         let emptied = found.take_if(|found| found.is_emptied());
-        let (change, reply) = plan(addition, found.as_ref())?;
-        let convert = found.as_ref().is_some_and(|found| found.view.kind.is_none());
+        let has_numbers = self.app().ring().is_ok_and(|ring| ring.view.allows_second_crdt());
+        let (change, reply) = plan(addition, found.as_ref(), has_numbers)?;
+        let is_plain = found.as_ref().is_some_and(|found| found.view.kind.is_none());
+        // `HSET` stores a number as a string.
+        let convert = is_plain
+            || (has_numbers && found.is_some() && matches!(addition, Addition::FieldIncrement(..)));
         let change = Action::Change { json: self.encoded(&change)?, expires_at, convert };
         if let Some(emptied) = emptied {
             // Its type and its expiry must not pass to the new value.
             self.write(key, Action::Delete, emptied.context, false).await??;
         }
         let counts = matches!(addition, Addition::Increment(_) | Addition::FieldIncrement(..));
-        let context = found.filter(|_| !convert).and_then(|found| found.context);
+        let context = found.filter(|_| !is_plain).and_then(|found| found.context);
         let written = self.write(key, change, context, counts).await??;
         // The coordinator may know of increments that came since the read.
         let value = written.values.first().and_then(|json| serde_json::from_slice(json).ok());

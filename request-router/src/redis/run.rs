@@ -235,7 +235,19 @@ impl<'a> Run<'a> {
             return self.apply(key, Action::Delete).await;
         }
         let value = Value { bytes: value.clone(), expires_at: at, ..Value::default() };
-        self.apply(key, Action::Put(value)).await
+        self.replace(key, value).await
+    }
+
+    /// Stores a value in place of any other. Only a put with a context replaces a CRDT.
+    async fn replace(&self, key: &Bytes, value: Value) -> Result<(), Failure> {
+        match self.write(key, Action::Put(value.clone()), None, false).await? {
+            Err(problem) if problem.code() == ErrorCode::WrongType => {
+                let context = self.read(key, false).await?.and_then(|found| found.context);
+                self.write(key, Action::Put(value), context, false).await??
+            }
+            written => written?,
+        };
+        Ok(())
     }
 
     /// True if the key had a value. The delete also takes one that this read has not seen.
@@ -365,7 +377,7 @@ impl<'a> Run<'a> {
         let SiblingView { content_type, meta, expires_at, kind, .. } = view;
         if kind.is_none() {
             let value = Value { bytes, content_type, meta, expires_at, kept_expires_at: None };
-            self.apply(to, Action::Put(value)).await?;
+            self.replace(to, value).await?;
         } else {
             // A change would join what is there.
             let is_taken = self.read(to, false).await?.is_some();
