@@ -19,6 +19,7 @@ fuzz *ARGS:
 # Random tests with many more cases, and the scenarios that continuous integration leaves out. Needs root, and hours.
 nightly: (sim "20000")
     ATOLL_CASES=20 PROPTEST_CASES=5000 cargo test --release --locked --workspace
+    ATOLL_SIM_DAYS=1095 ATOLL_SIM_COUNTERS=250 cargo test --release --locked -p simulation aged_runs
     tests/fuzz/run 60
     tests/console/run
     tests/sessions/run all

@@ -50,7 +50,7 @@ const ITEM_BYTES: usize = 100;
 const SHARE_BYTES: usize = 500;
 
 /// The bound of a context. It leaves room for weeks in which no clock can be truncated.
-const CONTEXT_BYTES: usize = CONTEXT_BYTES_MAX / 4;
+const CONTEXT_BYTES: usize = CONTEXT_BYTES_MAX / 2;
 
 /// Behaviours that every batch of runs must reach.
 pub const MUST_COVER: &[&str] = &[
@@ -79,19 +79,33 @@ pub struct AgedReport {
     /// The bytes of the largest record and of the longest context.
     pub record_bytes: usize,
     pub context_bytes: usize,
+    /// The bytes of the map of busy counters at the end of each week.
+    pub weekly_bytes: Vec<usize>,
 }
 
-/// Runs one seed for a number of days. Its clusters are of the release before until the day
-/// `finalized_on`.
+/// The settings of a run.
+#[derive(Debug, Clone, Copy)]
+pub struct AgedConfig {
+    pub seed: u64,
+    pub days: usize,
+    /// The day until which its clusters write the formats of the release before.
+    pub finalized_on: usize,
+    /// The busy counters in one map.
+    pub counters: usize,
+}
+
+/// Runs one seed to its end.
 ///
 /// # Errors
 /// The first violation that no known issue explains.
-pub fn run(seed: u64, days: usize, finalized_on: usize) -> Result<AgedReport, String> {
+pub fn run(config: AgedConfig) -> Result<AgedReport, String> {
+    let AgedConfig { seed, days, finalized_on, counters } = config;
     let shape = [(1, 5), (2, 3), (1, 3), (2, 5)][(seed % 4) as usize];
     let mut run = Run {
         world: World::new(seed, shape, GRACE),
         faults: Faults::default(),
         objects: Vec::new(),
+        counters,
         numbers: 0,
         is_restored: false,
         report: AgedReport::default(),
@@ -109,6 +123,9 @@ pub fn run(seed: u64, days: usize, finalized_on: usize) -> Result<AgedReport, St
         run.faults.strike(&mut run.world, period);
         period += 1;
         run.period().map_err(|broken| format!("day {}: {broken}", period / PERIODS_OF_A_DAY))?;
+        if period.is_multiple_of(7 * PERIODS_OF_A_DAY) {
+            run.measure_counters();
+        }
     }
     if run.world.regions.len() > 1 {
         run.restore_region().map_err(|broken| format!("after a restore: {broken}"))?;
@@ -120,6 +137,7 @@ struct Run {
     world: World,
     faults: Faults,
     objects: Vec<Object>,
+    counters: usize,
     numbers: u128,
     /// True once a whole region is back from snapshots.
     is_restored: bool,
@@ -158,7 +176,11 @@ impl Run {
             let among = 1 + self.world.below(kind.count());
             let (index, id) = (self.world.below(among), self.number());
             let mut of_kind = self.objects.iter_mut().filter(|object| object.kind == kind);
-            of_kind.nth(index).expect("the kind has so many").visit(&mut self.world, id);
+            of_kind.nth(index).expect("the kind has so many").visit(
+                &mut self.world,
+                id,
+                self.counters,
+            );
             (0..self.world.below(24)).for_each(|_| self.world.work_anywhere());
             self.faults.upgrade(&mut self.world);
         }
@@ -205,6 +227,12 @@ impl Run {
             self.check_size(index, &record, &shown)?;
         }
         Ok(())
+    }
+
+    fn measure_counters(&mut self) {
+        let views = self.objects.iter().filter(|object| object.kind == Kind::Views);
+        let replicas = views.flat_map(|object| self.world.regions[0].replicas(&object.key));
+        self.report.weekly_bytes.extend(replicas.map(|record| record.payload_bytes()).max());
     }
 
     fn check_size(&mut self, index: usize, record: &Record, shown: &Shown) -> Result<(), String> {

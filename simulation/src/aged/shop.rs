@@ -25,10 +25,6 @@ use crate::values::{change_action, text_of};
 /// The pages of one object that its customer keeps open.
 const PAGES: usize = 3;
 
-/// The counters of a map of views, and the number of them that one change increments.
-pub(super) const COUNTERS: usize = 24;
-const COUNTERS_OF_A_CHANGE: usize = 8;
-
 /// The pieces of one line in a cart. Piece `i` adds `2^i`, so a quantity tells its pieces.
 const PIECES: u32 = 40;
 
@@ -153,8 +149,9 @@ impl Object {
         }
     }
 
-    /// The customer may load a page, and then sends one write from any open page.
-    pub(super) fn visit(&mut self, world: &mut World, id: PutId) {
+    /// The customer may load a page, and then sends one write from any open page. A map of views has
+    /// so many `counters`.
+    pub(super) fn visit(&mut self, world: &mut World, id: PutId, counters: usize) {
         if world.random.chance(2, 3) {
             self.load_page(world);
         }
@@ -191,7 +188,7 @@ impl Object {
                     .removing([member].into(), page)
             }
             (Kind::List, ..) => Intent::new(change(json!({ "add": [name] })), Some(name)),
-            (Kind::Views, ..) => views(world.below(COUNTERS), change),
+            (Kind::Views, ..) => views(world.below(counters), counters, change),
             (Kind::Address, ..) => {
                 Intent::new(change(json!({ "set": name })), Some(name)).replacing_all()
             }
@@ -262,10 +259,10 @@ fn line_of(piece: &str) -> &str {
     piece.split('/').next().unwrap_or(piece)
 }
 
-/// Increments some counters, beginning with `first`.
-fn views(first: usize, change: impl Fn(Json) -> Action) -> Intent {
-    let name = |offset| format!("article-{}", (first + offset) % COUNTERS);
-    let names: Vec<String> = (0..COUNTERS_OF_A_CHANGE).map(name).collect();
+/// Increments a third of the counters, beginning with `first`.
+fn views(first: usize, counters: usize, change: impl Fn(Json) -> Action) -> Intent {
+    let name = |offset| format!("article-{}", (first + offset) % counters);
+    let names: Vec<String> = (0..counters / 3).map(name).collect();
     let update: Json = names.iter().map(|name| (name, json!({ "increment": 1 }))).collect();
     let mut intent = Intent::new(change(json!({ "update": update })), None);
     intent.operation.increments = names;

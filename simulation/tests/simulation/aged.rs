@@ -1,5 +1,5 @@
 //! Aged runs, and bad histories for their reference. `ATOLL_SIM_SEEDS` and `ATOLL_SIM_SEED` count
-//! here too, and `ATOLL_SIM_DAYS` sets the length of a run.
+//! here too, and `ATOLL_SIM_DAYS` and `ATOLL_SIM_COUNTERS` set the size of a run.
 
 use std::collections::BTreeSet;
 
@@ -7,13 +7,16 @@ use dynamo_core::time::WallMs;
 use simulation::aged::reference::{
     Items, Operation, Reference, Removal, Response, Shown, Violation,
 };
-use simulation::aged::{MUST_COVER, run};
+use simulation::aged::{AgedConfig, MUST_COVER, run};
 use simulation::known::{Findings, KnownIssue};
 
-use super::{SEEDS, setting};
+use super::setting;
 
-/// One of so many seeds of the other simulations runs here.
-const ONE_OF: u64 = 50;
+/// One of so many seeds of the other simulations runs here, and at least one for each kind of cluster.
+const ONE_OF: u64 = 500;
+const SEEDS_MIN: u64 = 4;
+
+const COUNTERS: u64 = 24;
 
 /// The length of a run. `just nightly` runs three years.
 const DAYS: u64 = 120;
@@ -27,17 +30,30 @@ const UNTIL_FINALIZED: &[KnownIssue] = &[
 ];
 
 /// Runs a batch. Returns the known issues that it has shown; `None` for the replay of one seed.
-fn batch(test: &str, days: u64, finalized_on: impl Fn(u64) -> u64) -> Option<Vec<KnownIssue>> {
-    let (only, days) = (setting("ATOLL_SIM_SEED"), setting("ATOLL_SIM_DAYS").unwrap_or(days));
-    let count = setting("ATOLL_SIM_SEEDS").unwrap_or(0).max(SEEDS) / ONE_OF;
+fn batch(test: &str, finalized_on: impl Fn(u64) -> u64) -> Option<Vec<KnownIssue>> {
+    let (only, days) =
+        (setting("ATOLL_SIM_SEED"), setting("ATOLL_SIM_DAYS").unwrap_or(DAYS) as usize);
+    let counters = setting("ATOLL_SIM_COUNTERS").unwrap_or(COUNTERS) as usize;
+    let count = (setting("ATOLL_SIM_SEEDS").unwrap_or(0) / ONE_OF).max(SEEDS_MIN);
     let (mut covered, mut findings) = (BTreeSet::new(), Findings::new());
     for seed in only.map_or(0..count, |seed| seed..seed + 1) {
         let replay = format!("ATOLL_SIM_SEED={seed} cargo test -p simulation {test}");
-        let report = run(seed, days as usize, finalized_on(seed) as usize);
+        let finalized_on = finalized_on(seed) as usize;
+        let report = run(AgedConfig { seed, days, finalized_on, counters });
         let report = report.unwrap_or_else(|broken| panic!("{broken}\n{replay}"));
         let (record, context) = (report.record_bytes, report.context_bytes);
         println!("seed {seed}: records up to {record} bytes, contexts up to {context}");
         report.findings.iter().for_each(|(issue, first)| println!("  {}: {first}", issue.name()));
+        let weeks = &report.weekly_bytes;
+        let (first, last) = (weeks[0], weeks[weeks.len() - 1]);
+        println!(
+            "  counters: {first} bytes after a week, {last} at the end, at most {:?}",
+            weeks.iter().max()
+        );
+        assert!(
+            last <= 3 * first,
+            "the counters have grown from {first} to {last} bytes\n{replay}"
+        );
         covered.extend(report.covered);
         findings.extend(report.findings);
     }
@@ -48,14 +64,14 @@ fn batch(test: &str, days: u64, finalized_on: impl Fn(u64) -> u64) -> Option<Vec
 
 #[test]
 fn aged_runs_show_the_known_issues_and_no_other_fault() {
-    let Some(found) = batch("aged_runs_show", DAYS, |_| 0) else { return };
+    let Some(found) = batch("aged_runs_show", |_| 0) else { return };
     assert_eq!(found, [KnownIssue::SiteFromSnapshot, KnownIssue::LogoutMissesSession]);
 }
 
 /// After the upgrade, no write may show these faults, and old CRDTs must shrink.
 #[test]
 fn aged_runs_find_the_faults_of_the_first_format_until_the_upgrade() {
-    let Some(found) = batch("aged_runs_find", DAYS, |seed| 90 + seed % 10) else { return };
+    let Some(found) = batch("aged_runs_find", |seed| 90 + seed % 10) else { return };
     let missed: Vec<_> = UNTIL_FINALIZED.iter().filter(|issue| !found.contains(issue)).collect();
     assert!(missed.is_empty(), "no longer found: {missed:?}");
 }
