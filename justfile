@@ -25,6 +25,7 @@ nightly: (sim "20000")
     tests/sessions/run all
     tests/chaos/run
     tests/chaos/run "hostile.py copies" regions.py
+    tests/chaos/run --release aged.py
     tests/chaos/run --release many.py "space.py 400 1000"
     tests/deploy/run reliability
     tests/compat/run upgrade

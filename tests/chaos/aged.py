@@ -31,6 +31,9 @@ IDLE_DAYS = 7
 # Tombstones need two days, and clocks some weeks to grow beyond ten actors.
 CLEANUPS = {"atoll_reap_removed_keys_total": 1, "atoll_reap_truncated_keys_total": 3}
 
+# Only a cluster that began with an earlier release may show these.
+UNTIL_FINALIZED = ("counters-grow-daily", "minority-empties-cart", "remove-after-failover", "remove-from-old-list")
+
 
 class Scenario:
     """The weeks, and the violations that they have shown."""
@@ -175,9 +178,10 @@ class Scenario:
         yield from history.check_counts(json.loads(values[0]) if values else {}) if history.bucket == VIEWS else history.check(tokens, day)
         yield from history.check_size(len(tokens), size, context_chars)
 
-    def report(self) -> int:
+    def report(self, is_upgraded: bool) -> int:
         """Prints the violations, and returns the number of those that are not expected."""
-        listed, by_issue = known.listed(), collections.defaultdict(list)
+        listed = {name for name in known.listed() if is_upgraded or name not in UNTIL_FINALIZED}
+        by_issue = collections.defaultdict(list)
         for (name, *_), (violation, day) in self.violations.items():
             by_issue[violation.issue].append((name, violation, day))
         for issue, found in by_issue.items():
@@ -199,7 +203,7 @@ def main(binary: str, weeks: int, seed: int, older: str | None) -> None:
         try:
             scenario.run(weeks)
         finally:
-            unexpected = scenario.report()
+            unexpected = scenario.report(is_upgraded=older is not None)
     assert not unexpected, f"{unexpected} violations are not expected"
 
 

@@ -96,7 +96,7 @@ class Regions:
         self.cut: Cut | None = None
         # The two sides of the cut. Hosts that it does not name reach all others.
         self.sides: tuple[list[Host], list[Host]] = ([], [])
-        # Hosts that may report lost writes: they are of an earlier release, or were restored from a snapshot.
+        # Hosts that may report lost writes: they are of an earlier release.
         self.may_report_loss: set[Host] = set()
         self.log_read = dict.fromkeys(self.hosts, 0)
 
@@ -210,7 +210,6 @@ class Regions:
         cluster = self.clusters[host.region]
         self.crash(host)
         self.check_log(host)
-        self.may_report_loss.add(host)
         for service in SERVICES:
             shutil.rmtree(cluster.data_dir(host.k, service))
             shutil.move(self.folder / "snapshot" / service, cluster.data_dir(host.k, service))

@@ -230,6 +230,7 @@ fn a_refused_change_leaves_the_value_as_it_was() {
         ("POST", "b/n", r#"{"increment":"1"}"#, 422, "unprocessable"),
         ("POST", "b/n", r#"{"increment":1}"#, 409, "conflict"),
         ("POST", "b/n", r#"{"add":["a"]}"#, 409, "wrong_type"),
+        ("PUT", "b/n", r#"{"increment":-1}"#, 409, "wrong_type"),
         ("POST", "b/plain", r#"{"increment":1}"#, 409, "wrong_type"),
         ("POST", "b/large", &large, 413, "payload_too_large"),
         ("PATCH", "b/plain?ttl_s=1", "", 409, "wrong_type"),

@@ -52,10 +52,18 @@ fn both_protocols_see_the_same(cluster: &Cluster, redis: &mut Client) {
     over_http(cluster, "PUT", "redis-0/s", "w");
     over_http(cluster, "POST", "redis-0/h", r#"{"update":{"c":{"add":["x"]}},"drop":["a"]}"#);
     over_http(cluster, "POST", "redis-0/emptied?ttl_s=1000", r#"{"update":{}}"#);
+    let nested = r#"{"update":{"line":{"update":{"qty":{"increment":1}}}}}"#;
+    over_http(cluster, "POST", "redis-0/nested", nested);
     redis.check(&[
         ("GET s", "w"),
         ("HGETALL h", r#"[b \xac\xed c [\"x\"]]"#),
         ("GET h", "-WRONGTYPE"),
+        ("HGET nested line", r#"{\"qty\":1}"#),
+        ("HSET nested n 5", ":1"),
+        ("HINCRBY nested n 2", ":7"),
+        ("SET nested plain", "+OK"),
+        ("GET nested", "plain"),
+        ("DEL nested", ":1"),
         ("EXISTS emptied", ":0"),
         ("SADD emptied a", ":1"),
         ("TTL emptied", ":-1"),
