@@ -79,6 +79,8 @@ impl Backup {
         files.sort_by_key(|file| file.partition);
         let manifest = Manifest {
             cluster: ring.cluster,
+            // The upgrade may have been finalized meanwhile.
+            cluster_version: job.cluster.ring().await?.cluster_version,
             ring: ring.version,
             began_at,
             ended_at: rfc3339(SystemTime::now()),

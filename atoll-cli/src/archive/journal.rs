@@ -66,6 +66,7 @@ mod tests {
 
     fn manifest() -> Manifest {
         Manifest {
+            cluster_version: Default::default(),
             cluster: ClusterId(1),
             ring: dynamo_core::ring::RingVersion::default(),
             began_at: String::new(),

@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use crc32c::crc32c;
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::{ClusterId, PartitionId};
 use dynamo_core::params::BucketProps;
 use dynamo_core::ring::RingVersion;
@@ -67,6 +68,9 @@ pub struct FileEntry {
 pub struct Manifest {
     /// The cluster that was backed up.
     pub cluster: ClusterId,
+    /// Decides the formats of its records. Releases before 0.4.0 refuse a backup that states one.
+    #[serde(default, skip_serializing_if = "ClusterVersion::is_first")]
+    pub cluster_version: ClusterVersion,
     /// Its ring when the backup began.
     pub ring: RingVersion,
     /// Time when the backup began, RFC 3339.

@@ -72,7 +72,13 @@ impl Restore {
             return report_check(&manifest, output);
         }
         let cluster = client.cluster();
-        let target = cluster.ring().await?.cluster;
+        let ring = cluster.ring().await?;
+        if ring.cluster_version < manifest.cluster_version {
+            let message = "this backup has formats that the cluster does not allow yet; upgrade it \
+                           and run `atoll upgrade finalize`, or move the data with `atoll export`";
+            return Err(Failure::new(exit::CONFLICT, message));
+        }
+        let target = ring.cluster;
         if !self.no_buckets {
             restore_buckets(&cluster, &manifest, output).await?;
         }

@@ -16,6 +16,7 @@ fn manifest(partitions: u32) -> Manifest {
         crc32c: "00000000".to_owned(),
     };
     Manifest {
+        cluster_version: Default::default(),
         cluster: ClusterId(1),
         ring: RingVersion { number: 3, hash: 4 },
         began_at: "2026-01-01T00:00:00Z".to_owned(),
