@@ -57,6 +57,9 @@ pub const STATE_DEPTH_MAX: usize = 4;
 /// bytes, and time in every join. More: 409.
 pub const STATE_REMOVALS_MAX: usize = 64;
 
+/// Bytes of the names in these removals. They count against the size of the state. More: 409.
+pub const STATE_REMOVALS_BYTES_MAX: usize = 32 * 1024;
+
 /// Seconds for which a state keeps its expired content after a new life has begun. If the expiry was
 /// extended behind a network partition, the removals from that content still count at the heal.
 pub const STATE_PAST_KEPT_S: u64 = 7 * 24 * 60 * 60;

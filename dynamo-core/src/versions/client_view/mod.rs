@@ -21,7 +21,7 @@ use crate::versions::clock::record::{Content, Record, Sibling, Value};
 use crate::versions::dedup_cache::{AppliedPut, PutsOf, fingerprint};
 use crate::versions::messages::coordinate::{SiblingView, VersionsView};
 use crate::versions::replica::Minted;
-use crate::versions::state::stored::{is_state, joined, shown_dots};
+use crate::versions::state::stored::{has_second_format, is_state, joined, shown_dots};
 
 /// The entity tag of the versions that a reader at `now` is shown; `None` if there are none.
 pub fn version_set_etag(record: &Record, now: WallMs) -> Option<Etag> {
@@ -108,7 +108,9 @@ pub fn write_context(
             clock.insert(equal.dot, equal.stamp.wall());
         }
     }
-    CausalContext { clock, stamp, fastest: Some(coordinator), seen: None }
+    // The delete of a CRDT has shown nothing, but its clock covers content that may return.
+    let is_of_crdt = own.is_none_or(is_state) && has_second_format(&minted.record);
+    CausalContext { clock, stamp, fastest: Some(coordinator), seen: is_of_crdt.then(Box::default) }
 }
 
 /// The versions that a reader of `record` is shown at `now`, and the values for the frame's body,

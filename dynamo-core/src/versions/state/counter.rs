@@ -59,7 +59,7 @@ impl Names {
     fn has_twin(&self, increment: &Increment) -> bool {
         let Increment { amount, write: Write { name, at_s, .. }, .. } = *increment;
         let mut named = self.0.range((name, amount, 0)..=(name, amount, u64::MAX));
-        named.any(|(.., other)| at_s.min(*other) == 0 || at_s.abs_diff(*other) < PUT_ID_MEMORY_S)
+        named.any(|(.., other)| at_s.abs_diff(*other) < PUT_ID_MEMORY_S)
     }
 }
 

@@ -3,6 +3,8 @@
 //! Invariant: a new version supersedes every sibling of its coordinator. So all that it has seen is
 //! in it, or was removed.
 
+use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use xxhash_rust::xxh3::xxh3_64;
@@ -15,7 +17,9 @@ use super::removal::{Removal, Target};
 use super::stored::{is_state, joined, states};
 use super::{EditRefusal, Event, Format, Mark, SeenDots, State};
 use crate::id::{ActorId, NodeId, PutId};
-use crate::limits::{CLOCK_TRUNCATE_AGE_MS, STATE_PAST_KEPT_S, STATE_REMOVALS_MAX};
+use crate::limits::{
+    CLOCK_TRUNCATE_AGE_MS, STATE_PAST_KEPT_S, STATE_REMOVALS_BYTES_MAX, STATE_REMOVALS_MAX,
+};
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::dot::Dot;
@@ -249,10 +253,17 @@ impl<'a> Draft<'a> {
         shown: Option<&SeenDots>,
     ) -> Result<(), EditRefusal> {
         let (command, format, asked) = (self.command, self.state.format, self.asked_expiry());
-        let loose = command.context.as_ref().filter(|context| context.seen.is_none());
+        // A context of the first format does not tell if its reader has seen a retired epoch.
+        let first = command.context.as_ref().filter(|context| context.seen.is_none());
+        let known = first.map(|context| (&context.clock, self.state.life.seen.clone()));
+        let is_unsure = Cell::new(false);
         let has_seen = |dot: Dot| {
             shown.is_none_or(|shown| shown.covers(dot))
-                || loose.is_some_and(|context| context.clock.covers(&dot))
+                || known.as_ref().is_some_and(|(clock, all)| {
+                    let is_unknown = all.is_retired(dot.actor) && clock.highest(dot.actor) == 0;
+                    is_unsure.set(is_unsure.get() || is_unknown);
+                    clock.covers(&dot)
+                })
         };
         let life = &mut self.state.life;
         match &command.edit {
@@ -275,6 +286,7 @@ impl<'a> Draft<'a> {
                 life.after_removal(&has_seen);
             }
         }
+        format.check_removal(!is_unsure.get())?;
         if asked.is_some() || command.edit == Some(Edit::Touch) {
             life.expiry = [Mark { stamp, dot, value: asked }].into();
         }
@@ -299,10 +311,14 @@ impl<'a> Draft<'a> {
         if state.has_arrived(&removal) {
             return Ok(());
         }
-        if state.waiting.len() >= STATE_REMOVALS_MAX {
+        let is_full = |waiting: &BTreeMap<Dot, Removal>| {
+            let bytes: usize = waiting.values().chain([&removal]).map(Removal::bytes).sum();
+            waiting.len() >= STATE_REMOVALS_MAX || bytes > STATE_REMOVALS_BYTES_MAX
+        };
+        if is_full(&state.waiting) {
             state.waiting.retain(|_, removal| self.now.since(removal.at) < PAST_KEPT);
         }
-        if state.waiting.len() >= STATE_REMOVALS_MAX {
+        if is_full(&state.waiting) {
             return Err(EditRefusal::TooManyRemovals);
         }
         state.waiting.insert(dot, removal);
@@ -330,7 +346,8 @@ impl<'a> Draft<'a> {
     /// The dots that the reader with this context has seen.
     ///
     /// A context of the first format has only a clock, which lacks truncated actors. Its reader has
-    /// seen these if it was shown a version that has, or a version from after their last writes.
+    /// seen these if it was shown a version that has. The first format cannot refuse, so it also assumes
+    /// that of a version from after their last writes.
     fn shown(&self, context: &CausalContext) -> SeenDots {
         if let Some(seen) = &context.seen {
             return SeenDots::clone(seen);
@@ -339,7 +356,8 @@ impl<'a> Draft<'a> {
         for (actor, entry) in context.clock.vector() {
             shown.insert_up_to(Dot { actor, counter: entry.counter });
         }
-        if context.stamp.wall().0.saturating_add(CLOCK_TRUNCATE_AGE_MS) >= self.now.0 {
+        let is_recent = context.stamp.wall().0.saturating_add(CLOCK_TRUNCATE_AGE_MS) >= self.now.0;
+        if is_recent && self.state.format == Format::First {
             shown.merge(&self.state.life.seen.outside(clock));
         }
         for (_, state) in states(self.local).iter().filter(|(dot, _)| context.clock.covers(dot)) {

@@ -16,6 +16,8 @@ use crate::versions::clock::dot::Dot;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Shape {
     Counter,
+    /// A counter of the second format, which has a register with a whole number as its base.
+    Number,
     Set,
     Register(Bytes),
     Map,
@@ -55,11 +57,10 @@ impl Field {
     }
 
     pub(super) fn kind(&self) -> Option<Kind> {
-        let is_counted = || self.marks.iter().any(|mark| mark.value == Shape::Counter);
         self.marks.last().map(|mark| match mark.value {
-            Shape::Counter => Kind::Counter,
+            Shape::Counter | Shape::Number => Kind::Counter,
             Shape::Set => Kind::Set,
-            Shape::Register(_) if is_counted() && self.base().is_some() => Kind::Counter,
+            Shape::Register(_) if self.is_number() && self.base().is_some() => Kind::Counter,
             Shape::Register(_) => Kind::Register,
             Shape::Map => Kind::Map,
         })
@@ -75,8 +76,8 @@ impl Field {
         Some((mark, whole_number(quoted.unwrap_or(json))?))
     }
 
-    fn base_amount(&self) -> i64 {
-        self.base().map_or(0, |(_, amount)| amount)
+    fn is_number(&self) -> bool {
+        self.marks.iter().any(|mark| mark.value == Shape::Number)
     }
 
     /// True if an increment may use the register as its base.
@@ -87,7 +88,7 @@ impl Field {
 
     /// The value of a counter.
     pub(super) fn count(&self) -> i64 {
-        self.counter.value(self.base_amount())
+        self.counter.value(self.base().filter(|_| self.is_number()).map_or(0, |(_, base)| base))
     }
 
     /// Applies a change. `replaced` gets the dots of the members, registers and fields that it
@@ -102,12 +103,12 @@ impl Field {
         let (present, asked) = (self.kind(), change.kind());
         let has_numbers = event.format == Format::Second;
         let assigns = has_numbers && change.assigned().is_some();
-        let is_number = match (present, asked) {
+        let is_other_number = match (present, asked) {
             (Some(Kind::Counter), _) => assigns,
             (Some(Kind::Register), Kind::Counter) => has_numbers && self.takes_increment(event),
             _ => false,
         };
-        if let Some(present) = present.filter(|present| *present != asked && !is_number) {
+        if let Some(present) = present.filter(|present| *present != asked && !is_other_number) {
             return Err(EditRefusal::OtherType { subject: subject(), present, asked });
         }
         // An assignment must replace the increments that were acknowledged before it.
@@ -116,22 +117,26 @@ impl Field {
         }
         // A removal makes no mark: it must not bring back a field that was dropped meanwhile.
         if change.adds() {
-            self.clear_other_types(asked, present == Some(Kind::Counter) && assigns);
+            let keeps_counter =
+                present.map_or(asked == Kind::Counter, |kind| kind == Kind::Counter);
+            self.clear_other_types(asked, keeps_counter);
         }
         let mark = |value| Mark { stamp: event.stamp, dot: event.dot, value };
         let marks = match change {
             Change::Counter(amount) if has_numbers && event.is_initial && present.is_none() => {
-                vec![mark(Shape::Counter), mark(Shape::Register(amount.to_string().into()))]
+                vec![mark(Shape::Number), mark(Shape::Register(amount.to_string().into()))]
             }
             Change::Counter(amount) => {
-                self.counter.increment((self.base_amount(), *amount), event)?;
-                let base = self.base().filter(|_| has_numbers).map(|(base, _)| base.clone());
-                base.into_iter().chain([mark(Shape::Counter)]).collect()
+                let base = self.base().filter(|_| is_other_number || self.is_number());
+                let (base, start) = base.map(|(mark, start)| (mark.clone(), start)).unzip();
+                self.counter.increment((start.unwrap_or(0), *amount), event)?;
+                let shape = if has_numbers { Shape::Number } else { Shape::Counter };
+                base.into_iter().chain([mark(shape)]).collect()
             }
             Change::Register(json) => {
                 replaced.extend(self.marks.iter().map(|mark| mark.dot));
                 event.format.check_removal(self.counter.forget(event.has_seen))?;
-                let counter = is_number.then(|| mark(Shape::Counter));
+                let counter = is_other_number.then(|| mark(Shape::Number));
                 counter.into_iter().chain([mark(Shape::Register(json.clone()))]).collect()
             }
             Change::Set { add, remove } => {
@@ -160,7 +165,7 @@ impl Field {
         if kind != Kind::Set {
             self.members.clear();
         }
-        if kind != Kind::Counter && !keeps_counter {
+        if !keeps_counter {
             self.counter = Counter::default();
         }
         if kind != Kind::Map {
@@ -213,9 +218,12 @@ impl Field {
                 if *field == Self::default() {
                     self.fields.remove(name);
                 }
+                // An assignment also replaces the marks on its path, unless other fields need them.
+                if *part == Part::Number && self.fields.is_empty() {
+                    self.marks.retain(|mark| !has_seen(mark.dot));
+                }
             }
-            (None, Part::All) => drop(self.forget(has_seen)),
-            (None, Part::Increments) => drop(self.counter.forget(has_seen)),
+            (None, Part::All | Part::Number) => drop(self.forget(has_seen)),
             (None, Part::Member(name)) => {
                 self.members.retain(|(member, dot)| member != name || !has_seen(*dot));
             }

@@ -33,8 +33,9 @@ impl Life {
         let mut expiry = join_entries(ours, theirs, |mark| mark.dot);
         if self.since != other.since {
             // An expiry that was set for one life must not end the other early.
+            let is_endless = self.adds_without_expiry(other) || other.adds_without_expiry(self);
             let longest = expiry.iter().max_by_key(|mark| mark.value.unwrap_or(WallMs(u64::MAX)));
-            expiry = longest.cloned().into_iter().collect();
+            expiry = longest.filter(|_| !is_endless).cloned().into_iter().collect();
         }
         Self {
             since: self.since.min(other.since),
@@ -43,6 +44,11 @@ impl Life {
             expiry,
             receipts: self.receipts.join(&other.receipts),
         }
+    }
+
+    /// True if it was never given an expiry, and has content that `other` has not seen.
+    fn adds_without_expiry(&self, other: &Self) -> bool {
+        self.expiry.is_empty() && self.root.marks.iter().any(|mark| !other.seen.covers(mark.dot))
     }
 
     /// Joins the lives that overlap. Returns the remaining lives in their order.

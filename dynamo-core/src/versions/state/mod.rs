@@ -48,7 +48,7 @@ pub use self::form::{decode, encode};
 use self::life::Life;
 use self::removal::Removal;
 pub use self::seen::SeenDots;
-use crate::limits::{SHARE_INCREMENTS_MAX, STATE_ENTRIES_MAX, STATE_REMOVALS_MAX};
+use crate::limits::{SHARE_INCREMENTS_MAX, STATE_ENTRIES_MAX};
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::hlc::Hlc;
@@ -105,16 +105,16 @@ pub enum EditRefusal {
         "the key has a {0}; change it with POST, or replace it by a PUT with the context of a read"
     )]
     BlindPut(Kind),
-    /// A sum has increments that the removal has seen, and others.
+    /// A sum has increments that the removal has seen, and others. Or its context cannot tell.
     #[error(
-        "a counter had more than {SHARE_INCREMENTS_MAX} increments since this context was read, or \
-         the context is days old; read again, or subtract the amount that was read"
+        "this context is too old to remove exactly what it has seen; read again. If a counter gets \
+         more than {SHARE_INCREMENTS_MAX} increments after each read, subtract the amount instead"
     )]
     PartlySeen,
     /// The removal would have to wait, and too many others do.
     #[error(
-        "{STATE_REMOVALS_MAX} removals already wait for writes that this host has not received; \
-         read again, and use that context"
+        "this host has not received all that the context has seen, and too many removals already \
+         wait for that; read again, and use the new context"
     )]
     TooManyRemovals,
     /// The change needs [`Format::Second`].

@@ -15,8 +15,8 @@ use crate::time::WallMs;
 pub(super) enum Part {
     All,
     Member(Bytes),
-    /// The increments that an assignment replaces.
-    Increments,
+    /// The number that an assignment replaces.
+    Number,
 }
 
 /// One place from which entries are removed.
@@ -37,7 +37,7 @@ impl Target {
         };
         match change {
             None => vec![here(Part::All)],
-            Some(change) if change.assigned().is_some() => vec![here(Part::Increments)],
+            Some(change) if change.assigned().is_some() => vec![here(Part::Number)],
             Some(Change::Counter(_) | Change::Register(_)) => Vec::new(),
             Some(Change::Set { remove, .. }) => {
                 remove.iter().map(|member| here(Part::Member(member.clone()))).collect()
@@ -61,6 +61,14 @@ pub(super) struct Removal {
 }
 
 impl Removal {
+    /// The bytes of its names.
+    pub(super) fn bytes(&self) -> usize {
+        let names = self.targets.iter().flat_map(|Target { path, part }| {
+            path.iter().chain(if let Part::Member(member) = part { Some(member) } else { None })
+        });
+        names.map(|name| 1 + name.len()).sum()
+    }
+
     /// Removes what has arrived. It is too late to refuse, so a sum with unseen increments stays.
     pub(super) fn apply(&self, life: &mut Life) {
         let has_seen = |dot| self.seen.covers(dot);

@@ -128,16 +128,18 @@ impl Decoder {
         if depth > STATE_DEPTH_MAX {
             return Err(DecodeError::Invalid("depth"));
         }
+        let is_second = self.format == Format::Second;
         let marks = self.marks(|input| match input.u8()? {
             0 => Ok(Shape::Counter),
             1 => Ok(Shape::Set),
             2 => Ok(Shape::Map),
             3 => input.bytes(usize::MAX, "register").map(Shape::Register),
+            4 if is_second => Ok(Shape::Number),
             _ => Err(DecodeError::Invalid("type")),
         })?;
         let members = self.list(|form| Ok((form.name()?, form.dot()?)))?;
         let mut counter = Counter { shares: self.list(Self::share)?, folded: BTreeMap::new() };
-        if self.format == Format::Second {
+        if is_second {
             counter.folded = self.list(|form| {
                 let folded =
                     Folded { last: form.dot()?, first: form.dot()?, amount: form.amount()? };
@@ -145,7 +147,7 @@ impl Decoder {
             })?;
         }
         let mut fields = BTreeMap::new();
-        if depth == 0 || self.format == Format::Second {
+        if depth == 0 || is_second {
             fields = self.list(|form| Ok((form.name()?, form.field(depth + 1)?)))?;
         }
         Ok(Field { marks, members, counter, fields })
@@ -226,7 +228,7 @@ impl Decoder {
             let path = form.list(Self::name)?;
             let part = match form.input.u8()? {
                 0 => Part::All,
-                1 => Part::Increments,
+                1 => Part::Number,
                 2 => Part::Member(form.name()?),
                 _ => return Err(DecodeError::Invalid("part of a field")),
             };

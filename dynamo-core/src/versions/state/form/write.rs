@@ -137,6 +137,7 @@ impl Encoder {
     fn field(&mut self, field: &Field, is_root: bool) {
         self.marks(&field.marks, |out, shape| match shape {
             Shape::Counter => out.u8(0),
+            Shape::Number => out.u8(4),
             Shape::Set => out.u8(1),
             Shape::Map => out.u8(2),
             Shape::Register(json) => {
@@ -231,7 +232,7 @@ impl Encoder {
             form.list(&target.path, |form, name| form.out.bytes(name));
             match &target.part {
                 Part::All => form.out.u8(0),
-                Part::Increments => form.out.u8(1),
+                Part::Number => form.out.u8(1),
                 Part::Member(member) => {
                     form.out.u8(2);
                     form.out.bytes(member);

@@ -4,6 +4,7 @@ use super::*;
 use crate::key::ObjectKey;
 use crate::limits::{PUT_ID_MEMORY_S, SHARE_IDLE_S, STATE_DEPTH_MAX, STATE_REMOVALS_MAX};
 use crate::versions::client_view::news::{context_at, next_expiry};
+use crate::versions::client_view::write_context;
 use crate::versions::clock::context::ContextKeys;
 use crate::versions::state::downgrade::in_first_format;
 use crate::versions::state::stored::has_second_format;
@@ -71,6 +72,61 @@ fn a_removal_before_a_mistaken_expiry_still_counts() {
 }
 
 #[test]
+fn a_life_without_an_expiry_does_not_end_with_another() {
+    for deletes in [false, true] {
+        let mut all = Replicas::new(Siblings);
+        all.extend(0, 100, json!({"add": ["book"]}));
+        all.apply(1, json!({"add": ["pen"]}));
+        if deletes {
+            all.put(0, None);
+        }
+        let stale = all.records[1].clone();
+        all.heal();
+        assert_eq!(all.state(2).expires_at(), None);
+        all.touch(2, 100).unwrap();
+        assert!(all.state(2).join(&joined(&stale).unwrap()).expires_at().is_some());
+    }
+}
+
+#[test]
+fn the_context_after_a_delete_removes_nothing() {
+    let mut all = Replicas::new(Siblings);
+    all.count(0, 1);
+    let (record, context) = (&all.records[0], all.page(0));
+    let (put_id, content, reconciliation) = (PutId(1), Content::Tombstone, Siblings);
+    let delete = PutCommand { put_id, context, content, edit: None, reconciliation, after: None };
+    let minted = coordinate_put(record, &delete, &mut all.actors[0], all.now).unwrap();
+    assert_eq!(write_context(None, &minted, NodeId(1)).seen, Some(Box::default()));
+}
+
+#[test]
+fn a_number_that_a_waiting_assignment_has_replaced_does_not_return() {
+    for first in [json!({"set": 5}), json!({"increment": 5})] {
+        let mut all = Replicas::new(Siblings);
+        all.apply(0, book(first));
+        all.context = all.page(0);
+        all.apply(1, book(json!({"set": 3})));
+        all.put(1, None);
+        all.heal();
+        assert_eq!(all.read(2), None);
+    }
+}
+
+#[test]
+fn a_register_and_a_counter_of_the_first_format_are_not_added() {
+    for (earlier, later) in [("set", "increment"), ("increment", "set")] {
+        let mut all = Replicas { format: Format::First, ..Replicas::new(Siblings) };
+        all.apply(0, json!({ earlier: 7 }));
+        all.apply(1, json!({ later: 5 }));
+        all.heal();
+        assert_eq!(all.read(2), Some(json!(5)));
+        all.format = Format::Second;
+        all.count(2, 1);
+        assert_eq!(all.read(2), Some(json!(6)));
+    }
+}
+
+#[test]
 fn the_context_of_an_expired_object_removes_nothing() {
     let mut all = Replicas::new(Siblings);
     all.extend(0, 100, json!({"add": ["book"]}));
@@ -97,7 +153,7 @@ fn a_removal_waits_for_what_its_client_has_seen() {
         all.extend(0, 10_000, cart.clone());
         let page = all.page(0);
         all.apply(0, book(json!({"increment": 1})));
-        all.context = page;
+        (all.context, all.ttl_ms) = (page, Some(10_000));
         if removal.is_null() { all.write(1, None, None) } else { all.change(1, removal) }.unwrap();
         all.heal();
         assert_eq!(all.read(2).as_ref(), Some(left), "{removal}, {rule:?}");
@@ -117,6 +173,9 @@ fn only_so_many_removals_wait() {
         let expected = (waiting == STATE_REMOVALS_MAX).then_some(EditRefusal::TooManyRemovals);
         assert_eq!(refusal, expected.map(PutRefusal::Edit));
     }
+    let long: Vec<String> = (0..40).map(|member| format!("{member:01000}")).collect();
+    all.context = all.page(0);
+    assert_eq!(all.change(2, &json!({"remove": long})), Err(EditRefusal::TooManyRemovals.into()));
 }
 
 #[test]
@@ -171,13 +230,14 @@ fn initial_values_and_conversions_of_different_versions_count_once() {
 
 #[test]
 fn a_name_that_is_used_again_loses_no_increment() {
-    for (amount, wait_s) in [(7, 0), (5, PUT_ID_MEMORY_S)] {
-        let mut all = Replicas::new(Siblings);
+    let (first, second, long) = (Format::First, Format::Second, PUT_ID_MEMORY_S);
+    for (amount, wait_s, format) in [(7, 0, second), (5, long, second), (5, long, first)] {
+        let mut all = Replicas { format, ..Replicas::new(Siblings) };
         let name = all.change(0, &json!({"increment": 5})).unwrap();
         all.count(0, 1);
         all.heal();
         all.now.0 += 1_000 * (wait_s + 1);
-        all.repeats = Some(name);
+        (all.repeats, all.format) = (Some(name), second);
         all.apply(1, json!({"increment": amount}));
         all.count(1, 1);
         assert_eq!(all.read(1), Some(json!(7 + amount)));
@@ -264,6 +324,22 @@ fn folded_increments_are_removed_exactly_or_not_at_all() {
     all.heal();
     all.records[0] = all.records[0].sync(&backup);
     assert_eq!(all.read(0), Some(json!(3)));
+}
+
+#[test]
+fn a_context_of_the_first_format_removes_old_members_or_is_refused() {
+    let mut all = Replicas { format: Format::First, ..Replicas::new(Siblings) };
+    all.apply(1, json!({"add": ["a", "b"]}));
+    all.heal();
+    all.apply(0, json!({"add": ["c", "d"]}));
+    truncate(&mut all.records[0], &[all.actors[1].id()]);
+    let page = all.page(0);
+    all.format = Format::Second;
+    for (member, is_refused) in [("a", false), ("b", true), ("c", false)] {
+        all.context = page.clone();
+        assert_eq!(all.change(0, &json!({"remove": [member]})).is_err(), is_refused, "{member}");
+    }
+    assert_eq!(all.read(0), Some(json!(["b", "d"])));
 }
 
 #[test]
