@@ -53,7 +53,7 @@ export interface ValueOptions {
 export interface PutOptions extends DeleteOptions, ValueOptions {}
 
 export interface ChangeOptions extends DeleteOptions {
-  /** The context of a read. It limits `remove` and `drop` to what that read has shown. */
+  /** The context of a read. It limits `remove`, `drop` and the assignment of a counter to what that read has shown. */
   context?: string | undefined;
   /** The whole object expires after so many whole seconds. Without it the expiry stays, unless the bucket has one. */
   ttlSeconds?: number | undefined;

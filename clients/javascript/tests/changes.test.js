@@ -48,6 +48,15 @@ test('each type is changed and read', async () => {
   }
 });
 
+test('a quantity in a nested map is assigned', async () => {
+  const book = (fields) => ({ update: { book: { update: fields } } });
+  const { context } = await bucket.changeAndGet('lines', book({ quantity: { increment: 5 }, cover: { set: 'hard' } }));
+  await bucket.change('lines', book({ quantity: { increment: 1 } }));
+  await bucket.change('lines', book({ quantity: { set: 3 } }), { context });
+  await bucket.change('lines', book({ quantity: { set: 3 } }), { context });
+  assert.deepEqual((await bucket.get('lines')).json(), { book: { cover: 'hard', quantity: 4 } });
+});
+
 test('a removal from a missing object gives no value', async () => {
   assert.deepEqual((await bucket.changeAndGet('missing', { remove: ['a'] })).siblings, []);
 });
@@ -101,7 +110,7 @@ test('a batch changes and touches', async () => {
   const [touched, missing, refused] = await batch(
     { op: 'touch', key: 'b', ttlSeconds: 2 * DAY },
     { op: 'touch', key: 'missing', ttlSeconds: DAY },
-    { op: 'change', key: 'a', change: { set: 1 } },
+    { op: 'change', key: 'a', change: { set: 'one' } },
   );
   assert.deepEqual([touched.result, missing.result, refused.error.code], [true, false, 'wrong_type']);
   const [a, b] = await batch({ op: 'get', key: 'a' }, { op: 'get', key: 'b' });
@@ -115,6 +124,7 @@ test('refusals change nothing', async () => {
   for (const [code, call] of [
     ['wrong_type', () => bucket.update('one', () => assert.fail('the merge was called'))],
     ['wrong_type', () => bucket.change('one', { add: ['a'] })],
+    ['wrong_type', () => bucket.put('one', 'v')],
     ['wrong_type', () => bucket.change('plain', { increment: 1 })],
     ['wrong_type', () => bucket.touch('plain', { ttlSeconds: DAY })],
     ['unprocessable', () => bucket.change('one', { increment: Number.NaN })],

@@ -21,8 +21,9 @@ export async function use(client: Client): Promise<ReadResult | undefined> {
     | undefined;
   // @ts-expect-error: a change has one type.
   await bucket.change('k', { increment: 1, add: ['x'] });
-  // @ts-expect-error: a map has no maps.
-  await bucket.change('k', { update: { a: { drop: ['b'] } } });
+  await bucket.change('k', { update: { a: { update: { b: { update: { c: { increment: 1 } } } }, drop: ['d'] } } });
+  // @ts-expect-error: a nested change has one type, too.
+  await bucket.change('k', { update: { a: { update: { b: { increment: 1, drop: ['c'] } } } } });
   const [touched] = await client.batch([{ op: 'touch', bucket: 'b', key: 'k', ttlSeconds: 5 }]);
   if (touched.ok) touched.result satisfies boolean;
   const [got, put] = await client.batch([

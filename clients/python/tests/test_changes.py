@@ -62,6 +62,17 @@ def test_each_type_is_changed_and_read(bucket):
             assert (read.json(), read.version.type, days_left(read)) == (expected, kind, 1)
 
 
+def test_a_quantity_in_a_nested_map_is_assigned(bucket):
+    def book(**fields):
+        return {"update": {"book": {"update": fields}}}
+
+    shown = bucket.change_and_get("k", book(quantity={"increment": 5}, cover={"set": "hard"}))
+    bucket.change("k", book(quantity={"increment": 1}))
+    for _ in range(2):
+        bucket.change("k", book(quantity={"set": 3}), context=shown.context)
+    assert bucket.get("k").json() == {"book": {"cover": "hard", "quantity": 4}}
+
+
 def test_a_removal_from_a_missing_object_gives_no_value(bucket):
     assert not bucket.change_and_get("k", {"remove": ["a"]})
 
@@ -120,6 +131,7 @@ def test_refusals_change_nothing(bucket):
     for code, call in [
         ("wrong_type", lambda: bucket.update("counter", lambda _: pytest.fail("the function was called"))),
         ("wrong_type", lambda: bucket.change("counter", {"add": ["a"]})),
+        ("wrong_type", lambda: bucket.put("counter", "v")),
         ("wrong_type", lambda: bucket.change("plain", {"increment": 1})),
         ("wrong_type", lambda: bucket.touch("plain", ttl=DAY)),
         ("conflict", lambda: bucket.change("counter", {"increment": 2**63 - 1})),

@@ -17,6 +17,8 @@ def synchronous(client: Client) -> None:
     assert_type(client.batch([Get("b", "k")]), list[GetResult])
     assert_type(client.batch([Put("b", "k", "v"), Delete("b", "l")]), list[WriteResult])
     assert_type(bucket.change("k", {"update": {"a": {"increment": 1}, "b": {"add": ["x"]}, "c": {"set": None}}, "drop": ["d"]}, ttl=5), WriteResult)
+    bucket.change("k", {"update": {"a": {"update": {"b": {"update": {"c": {"increment": 1}}}, "d": {"set": 3}}, "drop": ["e"]}}})
+    bucket.change("k", {"update": {"a": {"update": {"b": 1}}}})  # type: ignore[dict-item]
     assert_type(bucket.change_and_get("k", {"remove": ["x"]}, context=None, w=1), GetResult)
     assert_type(bucket.touch("k", ttl=5), bool)
     assert_type(client.batch([Change("b", "k", {"increment": 1})]), list[WriteResult])

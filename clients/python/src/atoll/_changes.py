@@ -27,7 +27,7 @@ class RegisterChange(TypedDict):
 
 
 class MapChange(TypedDict, total=False):
-    update: Mapping[str, CounterChange | SetChange | RegisterChange]
+    update: Mapping[str, "AnyChange"]
     drop: list[str]
 
 
@@ -55,7 +55,8 @@ class ChangeOptions(Options, total=False):
 def change(bucket: BaseBucket, key: Key, change: AnyChange, **options: Unpack[ChangeOptions]) -> Plan[WriteResult]:
     """Changes a counter, set, register or map. Changes at the same time all count, and the first one decides the type.
 
-    `context` limits `remove` and `drop` to what that read has shown. Without `ttl` the expiry stays, unless the bucket has one.
+    Maps nest up to four deep. `set` with a whole number also assigns a counter.
+    `context` limits `remove`, `drop` and an assignment to what that read has shown. Without `ttl` the expiry stays, unless the bucket has one.
     With `convert` it first takes over a plain JSON value: a whole number as a counter, an array of strings as a set, an object as a map.
     """
     return _change(bucket, key, change, parse_write, None, **options)
