@@ -56,7 +56,7 @@ export function typeSteps(browser, cluster) {
       await browser.press('Save');
       await browser.sees('#editor-trouble', /the field 'book' is a counter/);
       await field('text').fill('{"book":5,"tags":["b","c"],"zip":5003,"price":1.10}');
-      await browser.sees('#editor', '"book":{"increment":3}');
+      await browser.sees('#editor', '"book":{"set":5}');
       await browser.shoot('edit-map');
       await write('POST', 'map', '{"update":{"book":{"increment":10},"tags":{"add":["a"]}}}');
       assert.equal(await saved('map'), '{"update":{"book":{"increment":15},"price":{"set":1.10},"tags":{"add":["a","b","c"]},"zip":{"set":5003}}}');
@@ -71,7 +71,7 @@ export function typeSteps(browser, cluster) {
       assert.equal(await saved('register'), '{"set":{"theme":12345678901234567890}}');
       assert.deepEqual(complaints, []);
     }],
-    ['an increment whose answer is lost counts once', async () => {
+    ['an edit whose response is lost counts once', async () => {
       await edit('counter', '9007199254740995');
       await page.route('**/v1/kv/typed/counter?*', async (route) => {
         await route.fetch();
@@ -98,11 +98,36 @@ export function typeSteps(browser, cluster) {
       await browser.sees('.sibling pre', /^\{\s+"book": 1\s+\}$/);
       browser.forgive();
     }],
+    ['nested maps are created, shown and edited field by field', async () => {
+      await open('?new=lines');
+      await field('type').selectOption('map');
+      await field('text').fill('{"a":{"b":{"c":{"d":{"e":1}}}},"shirt":{"gift":true,"quantity":5}}');
+      const deep = '"a":{"update":{"b":{"update":{"c":{"update":{"d":{"set":{"e":1}}}}}}}}';
+      assert.equal(await saved('lines', 'Create'), `{"update":{${deep},"shirt":{"update":{"gift":{"set":true},"quantity":{"increment":5}}}}}`);
+      assert.equal(await fact('Fields').textContent(), 'a.b.c.d registershirt.gift registershirt.quantity counter');
+      await edit('lines', '{"shirt":{"quantity":"many"}}');
+      await browser.sees('#editor', /the field 'shirt.quantity' is a counter/);
+      await field('text').fill('{"shirt":{"quantity":3}}');
+      // Somebody else enters the same quantity.
+      await write('POST', 'lines', '{"update":{"shirt":{"update":{"quantity":{"set":3},"size":{"set":"M"}}}}}');
+      assert.equal(await saved('lines'), '{"update":{"shirt":{"update":{"quantity":{"increment":3},"size":{"set":"M"}}}}}');
+      browser.forgive();
+    }],
+    ['a counter that is too busy to be assigned is changed by the difference', async () => {
+      await write('POST', 'busy', '{"increment":100}');
+      await edit('busy', '0');
+      for (let count = 0; count < 60; count += 1) await write('POST', 'busy', '{"increment":1}');
+      assert.equal(await saved('busy'), '{"increment":60}');
+      assert.match(complaints.join(), /status of 409/);
+      browser.forgive();
+    }],
     ['a map with a plain value beside it is not offered for a merge', async () => {
-      await write('PUT', 'map', '{"pen":1}');
+      const context = (await cluster.request('/v1/kv/typed/map')).headers.get('x-atoll-context');
+      await write('POST', 'map', '{"update":{"book":{"increment":1}}}');
+      await cluster.request('/v1/kv/typed/map', { method: 'PUT', body: '{"pen":1}', headers: { 'X-Atoll-Context': context } });
       await open('/map');
       await browser.sees('.sibling pre', /"pen": 1/);
-      await browser.sees('.sibling pre', /"book": 15/);
+      await browser.sees('.sibling pre', /"book": \d+/);
       await browser.sees('#key-answer', /a plain value beside a map/);
       assert.equal(await page.getByRole('button', { name: /Merge|Edit|Begin with/ }).count(), 0);
       await browser.shoot('type-beside-plain');

@@ -3,23 +3,30 @@
 
 import { compact, fieldsOf } from './json.js';
 
-const isWhole = (node) => /^-?\d+$/.test(node.text ?? '');
+const isWhole = (node) => /^-?\d+$/.test(node.text ?? '') && BigInt.asIntN(64, BigInt(node.text)) === BigInt(node.text);
 const isStrings = (node) => node.items?.every((item) => item.text?.startsWith('"')) ?? false;
 
-// The type of a new field of a map, by the rule of `convert`.
-function typeOf(node) {
-  if (isWhole(node) && BigInt.asIntN(64, BigInt(node.text)) === BigInt(node.text)) return 'counter';
+// Maps nest this deep, including the object. The router refuses more.
+const MAP_DEPTH_MAX = 4;
+
+// The type of a new field that is inside `depth` maps.
+function typeOf(node, depth) {
+  if (isWhole(node)) return 'counter';
+  if (node.fields && depth < MAP_DEPTH_MAX) return 'map';
   return isStrings(node) ? 'set' : 'register';
 }
 
-function counter(before, after, subject) {
-  if (!isWhole(after)) throw new RangeError(`${subject} is a counter, and takes a whole number`);
+const subjectOf = (path) => (path.length > 0 ? `the field '${path.join('.')}'` : 'this');
+
+function counter(before, after, { path, assigns }) {
+  if (!isWhole(after)) throw new RangeError(`${subjectOf(path)} is a counter, and takes a whole number of 64 bits`);
   const amount = BigInt(after.text) - BigInt(before?.text ?? 0);
-  return before && amount === 0n ? null : `{"increment":${amount}}`;
+  if (before && amount === 0n) return null;
+  return before && assigns ? `{"set":${BigInt(after.text)}}` : `{"increment":${amount}}`;
 }
 
-function set(before, after, subject) {
-  if (!isStrings(after)) throw new RangeError(`${subject} is a set, and takes a list of strings`);
+function set(before, after, { path }) {
+  if (!isStrings(after)) throw new RangeError(`${subjectOf(path)} is a set, and takes a list of strings`);
   const [old, wanted] = [before, after].map((node) => new Set(node?.items.map((item) => JSON.parse(item.text))));
   const add = [...wanted].filter((member) => !old.has(member));
   const remove = [...old].filter((member) => !wanted.has(member));
@@ -29,14 +36,15 @@ function set(before, after, subject) {
 
 const register = (before, after) => (before && compact(before) === compact(after) ? null : `{"set":${compact(after)}}`);
 
-function map(before, after, subject, fieldTypes) {
-  if (!after.fields) throw new RangeError(`${subject} is a map, and takes an object`);
+function map(before, after, { path, fieldTypes, assigns }) {
+  if (!after.fields) throw new RangeError(`${subjectOf(path)} is a map, and takes an object`);
   const old = before ? fieldsOf(before) : new Map();
   const wanted = fieldsOf(after);
   if (wanted.size < after.fields.length) throw new RangeError('a field is named twice');
   const update = [...wanted].flatMap(([name, value]) => {
-    const type = old.has(name) ? (fieldTypes.get(name) ?? typeOf(old.get(name))) : typeOf(value);
-    const change = BY_TYPE[type](old.get(name), value, `the field '${name}'`);
+    const known = old.has(name) ? fieldTypes?.get(name) : undefined;
+    const type = known?.type ?? typeOf(old.get(name) ?? value, path.length + 1);
+    const change = BY_TYPE[type](old.get(name), value, { path: [...path, name], fieldTypes: known?.fieldTypes, assigns });
     return change === null ? [] : `${JSON.stringify(name)}:${change}`;
   });
   const drop = [...old.keys()].filter((name) => !wanted.has(name));
@@ -47,8 +55,11 @@ function map(before, after, subject, fieldTypes) {
 const BY_TYPE = { counter, set, register, map };
 
 // Null if nothing changes. `before` is null for a new object. Throws a RangeError if `after` does not fit the type.
-export const changeBetween = (type, before, after, fieldTypes = new Map()) => BY_TYPE[type](before, after, 'this', fieldTypes);
+// With `assigns` a counter is set to its new value, and otherwise incremented by the difference.
+export const changeBetween = (type, before, after, { fieldTypes, assigns }) => BY_TYPE[type](before, after, { path: [], fieldTypes, assigns });
 
-// The types of a map's fields, from the answer to `?as_change`.
+const TYPE_OF_WORD = { increment: 'counter', add: 'set', set: 'register', update: 'map' };
+
+// The `type` and the nested `fieldTypes` of each field of a map, from the response to `?as_change`.
 export const fieldTypesOf = (change) => new Map(Object.entries(change.update ?? {}).map(([name, words]) =>
-  [name, 'increment' in words ? 'counter' : 'set' in words ? 'register' : 'set']));
+  [name, { type: TYPE_OF_WORD[Object.keys(words)[0]], fieldTypes: fieldTypesOf(words) }]));

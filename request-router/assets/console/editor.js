@@ -11,7 +11,7 @@ import { Writer, expiryOf, propsOf, read, refusalWords } from './stored.js';
 const JSON_TYPE = /^application\/([^;]*\+)?json\s*(;|$)/i;
 
 // What a new object can be, with an example of its value.
-const EXAMPLES = { plain: '{"any": "JSON or text"}', counter: '0', set: '["a", "b"]', register: '{"any": "JSON"}', map: '{"book": 2, "coupon": "SPRING"}' };
+const EXAMPLES = { plain: '{"any": "JSON or text"}', counter: '0', set: '["a", "b"]', register: '{"any": "JSON"}', map: '{"shirt": {"quantity": 2, "size": "M"}, "coupon": "SPRING"}' };
 
 const NEW_VERSION = { bytes: new Uint8Array(), text: '', tree: null, type: null, contentType: 'application/json', meta: [] };
 
@@ -56,6 +56,7 @@ function expiryChoices(found, props, type) {
 
 export class Editor {
   #writer = null;
+  #assigns = true;
 
   // To edit: `found` is the read, `version` the one to begin with, `props` those of the bucket.
   // To create: `bucket` and `key` are proposals. `ondone(bucket, key)` follows a write.
@@ -151,7 +152,25 @@ export class Editor {
   }
 
   #change() {
-    return changeBetween(this.#type, this.version.tree, treeOfTyped(this.fields.text.value), this.found?.fieldTypes);
+    return changeBetween(this.#type, this.version.tree, treeOfTyped(this.fields.text.value), { fieldTypes: this.found?.fieldTypes, assigns: this.#assigns });
+  }
+
+  // An assignment is refused before an upgrade is finalized, and if the counter has had many
+  // increments since the read. The difference keeps those increments too, so it is sent instead.
+  async #sendChange(change, ttl) {
+    try {
+      await this.#writer.change(change, ttl);
+    } catch (error) {
+      if (error.status !== 409 || error.uncertain || !this.#assigns) throw error;
+      this.#assigns = false;
+      const difference = this.#change();
+      if (difference === change) {
+        this.#assigns = true;
+        throw error;
+      }
+      this.#update();
+      await this.#writer.change(difference, ttl);
+    }
   }
 
   async #bytes(contentType) {
@@ -178,7 +197,7 @@ export class Editor {
     const contentType = typeField.value.trim();
     const content = this.#type ? this.#change() : { bytes: await this.#bytes(contentType), contentType, meta: metaOf(meta.value), ttl };
     if (!this.found) this.#writer = await this.#writerOfNewKey();
-    await (this.#type ? this.#writer.change(content, ttl) : this.#writer.put(content));
+    await (this.#type ? this.#sendChange(content, ttl) : this.#writer.put(content));
   }
 
   async #submit(event) {

@@ -75,7 +75,7 @@ export class ObjectView {
 
   #fail(words, error, again) {
     const remedy = error.wantsKey ? h('button', { type: 'button', 'data-act': 'key' }, 'Use another key')
-      : error.status === 412 ? button('Reload', () => this.load()) : button('Try again', again);
+      : [409, 412].includes(error.status) ? button('Reload', () => this.load()) : button('Try again', again);
     this.#message.replaceChildren(h('div.note.bad', {}, h('p', {}, words), remedy));
   }
 

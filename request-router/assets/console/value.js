@@ -21,12 +21,17 @@ const PICTURE_SIDE = 640;
 
 export const isIndented = (version) => version.tree !== null && version.bytes.length <= SHOWN_BYTES_MAX;
 
+// The path and the type of each field. A nested map is listed by its fields, if it has any.
+const typesByPath = (fieldTypes, prefix = '') => [...fieldTypes].flatMap(([name, field]) =>
+  (field.fieldTypes.size > 0 ? typesByPath(field.fieldTypes, `${prefix}${name}.`) : [[prefix + name, field.type]]));
+
 // `others`: all siblings. A fact in which they differ is marked.
 export function facts(version, others, fieldTypes) {
   const marked = (content, textOf) => (others.some((other) => textOf(other) !== textOf(version)) ? h('mark', {}, content) : content);
   const fact = (name, content) => h('div', {}, h('dt', {}, name), h('dd', {}, content));
   const pairs = (entries) => entries.map(([name, text]) => h('span.pair-of', {}, h('code', {}, name), ' ', text));
   const typeOf = (one) => one.type ?? one.contentType;
+  const fields = typesByPath(fieldTypes ?? []);
   return h('dl.facts', {},
     fact('Type', marked(typeOf(version), typeOf)),
     fact('Size', bytes(version.bytes.length)),
@@ -34,7 +39,7 @@ export function facts(version, others, fieldTypes) {
     fact('Expires', expiry(version.expires)),
     fact('ETag', h('code', {}, version.etag)),
     version.meta.length > 0 && fact('Metadata', marked(pairs(version.meta), (one) => JSON.stringify(one.meta))),
-    fieldTypes?.size > 0 && fieldTypes.size <= TYPED_FIELDS_MAX && fact('Fields', pairs([...fieldTypes])));
+    fields.length > 0 && fields.length <= TYPED_FIELDS_MAX && fact('Fields', pairs(fields)));
 }
 
 // `marks`: what merge.js has found to differ. `raw`: JSON keeps the spaces that it was stored with.
