@@ -9,7 +9,9 @@ import pytest
 from document import VALUES, Document
 
 FIELDS: list[object] = [{"increment": -(2**63)}, {"add": ["b", "a"], "remove": ["c"]}, {"add": []}, {"set": None}, {"set": {"any": [1.5]}}]
-CHANGES = [*FIELDS, {"update": {str(name): field for name, field in enumerate(FIELDS)}, "drop": ["x"]}, {"update": {}}]
+MAP = {"update": {str(name): field for name, field in enumerate(FIELDS)}, "drop": ["x"]}
+DEEPEST = {"update": {"a": {"update": {"b": {"update": {"c": MAP, "empty": {"update": {}}}}}}}}
+CHANGES = [*FIELDS, MAP, DEEPEST, {"update": {}}]
 NO_CHANGES = [
     {},
     [],
@@ -20,7 +22,8 @@ NO_CHANGES = [
     {"add": ["a"], "drop": ["a"]},
     {"set": 1, "more": 1},
     {"update": {"a": 1}},
-    {"update": {"a": {"update": {}}}},
+    {"update": {"a": {"update": {"b": 1}}}},
+    {"update": {"a": {"update": {}, "increment": 1}}},
 ]
 
 
