@@ -230,7 +230,9 @@ impl Run<'_> {
             self.write(key, Action::Delete, emptied.context, false).await??;
         }
         let counts = matches!(addition, Addition::Increment(_) | Addition::FieldIncrement(..));
-        let context = found.filter(|_| !is_plain).and_then(|found| found.context);
+        // `HSET` also replaces the increments that came since the read.
+        let replaces = matches!(addition, Addition::Fields { .. });
+        let context = found.filter(|_| !is_plain && !replaces).and_then(|found| found.context);
         let written = self.write(key, change, context, counts).await??;
         // The coordinator may know of increments that came since the read.
         let value = written.values.first().and_then(|json| serde_json::from_slice(json).ok());

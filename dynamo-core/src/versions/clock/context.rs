@@ -136,7 +136,7 @@ impl ContextKeys {
         let table = NodeTable::of(actors(&context.clock).chain(seen));
         table.write(&mut form);
         write_clock(&context.clock, &table, false, &mut form);
-        context.seen.iter().for_each(|seen| seen.write(&table, &mut form));
+        context.seen.iter().for_each(|seen| seen.write_beside(&context.clock, &table, &mut form));
         let key = self.keys.first().expect("a key ring is never empty");
         let tag = mac(key, object, form.as_slice());
         form.raw(&tag);
@@ -236,7 +236,9 @@ fn parse(form: Bytes) -> Result<(CausalContext, u8), DecodeError> {
     let stamp = Hlc(input.varint()?);
     let table = NodeTable::read(&mut input)?;
     let clock = read_clock(&table, false, &mut input)?;
-    let seen = (flags & FLAG_SEEN != 0).then(|| SeenDots::read(&table, &mut input)).transpose()?;
+    let seen = (flags & FLAG_SEEN != 0)
+        .then(|| SeenDots::read_beside(&clock, &table, &mut input))
+        .transpose()?;
     input.finish()?;
     Ok((CausalContext { clock, stamp, fastest, seen: seen.map(Box::new) }, flags))
 }

@@ -57,7 +57,7 @@ impl Field {
     }
 
     pub(super) fn kind(&self) -> Option<Kind> {
-        self.marks.last().map(|mark| match mark.value {
+        self.shown_mark().map(|mark| match mark.value {
             Shape::Counter | Shape::Number => Kind::Counter,
             Shape::Set => Kind::Set,
             Shape::Register(_) if self.is_number() && self.base().is_some() => Kind::Counter,
@@ -66,12 +66,25 @@ impl Field {
         })
     }
 
-    /// The latest register, if it has a whole number. Redis clients store one as a string.
-    fn base(&self) -> Option<(&Mark<Shape>, i64)> {
-        let (mark, json) = self.marks.iter().rev().find_map(|mark| match &mark.value {
+    /// The latest mark. But a register that is no number wins over increments at the same time: it
+    /// has replaced their base.
+    fn shown_mark(&self) -> Option<&Mark<Shape>> {
+        let last = self.marks.last()?;
+        let has_no_base = last.value == Shape::Number && self.base().is_none();
+        Some(self.register().filter(|_| has_no_base).map_or(last, |(mark, _)| mark))
+    }
+
+    /// The latest register, with its JSON.
+    fn register(&self) -> Option<(&Mark<Shape>, &Bytes)> {
+        self.marks.iter().rev().find_map(|mark| match &mark.value {
             Shape::Register(json) => Some((mark, json)),
             _ => None,
-        })?;
+        })
+    }
+
+    /// The latest register, if it has a whole number. Redis clients store one as a string.
+    fn base(&self) -> Option<(&Mark<Shape>, i64)> {
+        let (mark, json) = self.register()?;
         let quoted = json.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\""));
         Some((mark, whole_number(quoted.unwrap_or(json))?))
     }
@@ -272,7 +285,7 @@ impl Field {
     }
 
     pub(super) fn write_json(&self, out: &mut Vec<u8>) {
-        match (self.kind(), self.marks.last().map(|mark| &mark.value)) {
+        match (self.kind(), self.shown_mark().map(|mark| &mark.value)) {
             (Some(Kind::Counter), _) => out.extend(self.count().to_string().bytes()),
             (_, Some(Shape::Register(json))) => out.extend_from_slice(json),
             (_, Some(Shape::Set)) => {

@@ -115,7 +115,7 @@ impl SeenDots {
     }
 
     /// Writes `list(actor first last) list(actor)`.
-    pub(crate) fn write(&self, nodes: &NodeTable, out: &mut Writer) {
+    pub(super) fn write(&self, nodes: &NodeTable, out: &mut Writer) {
         out.len(self.runs.len());
         for (first, last) in &self.runs {
             nodes.write_actor(first.actor, out);
@@ -126,7 +126,38 @@ impl SeenDots {
         self.retired_actors().for_each(|actor| nodes.write_actor(actor, out));
     }
 
-    pub(crate) fn read(nodes: &NodeTable, input: &mut Reader) -> Result<Self, DecodeError> {
+    /// As [`Self::write`], for a reader that has `clock`. Most runs equal an entry of the clock, so
+    /// one byte for each entry comes first, and says if it is a run.
+    pub(crate) fn write_beside(&self, clock: &Dvv, nodes: &NodeTable, out: &mut Writer) {
+        let mut rest = self.clone();
+        for (actor, entry) in clock.vector() {
+            let first = Dot { actor, counter: 1 };
+            let is_run = rest.runs.get(&first) == Some(&entry.counter);
+            if is_run {
+                rest.runs.remove(&first);
+            }
+            out.u8(is_run.into());
+        }
+        rest.write(nodes, out);
+    }
+
+    pub(crate) fn read_beside(
+        clock: &Dvv,
+        nodes: &NodeTable,
+        input: &mut Reader,
+    ) -> Result<Self, DecodeError> {
+        let mut runs = BTreeMap::new();
+        for (actor, entry) in clock.vector() {
+            if input.u8()? != 0 {
+                runs.insert(Dot { actor, counter: 1 }, entry.counter);
+            }
+        }
+        let mut seen = Self::read(nodes, input)?;
+        seen.runs.append(&mut runs);
+        Ok(seen)
+    }
+
+    pub(super) fn read(nodes: &NodeTable, input: &mut Reader) -> Result<Self, DecodeError> {
         let mut seen = Self::default();
         for _ in 0..input.items("number of runs")? {
             let first = Dot { actor: nodes.read_actor(input)?, counter: input.varint()? };

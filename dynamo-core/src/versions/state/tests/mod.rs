@@ -2,6 +2,7 @@
 //! changes that it had seen.
 
 mod convert;
+mod formats;
 mod known;
 mod retries;
 mod second;

@@ -1,30 +1,26 @@
 //! What the second format adds: lives, waiting removals, numbers, nested maps and retired epochs.
 
 use super::*;
-use crate::key::ObjectKey;
 use crate::limits::{PUT_ID_MEMORY_S, SHARE_IDLE_S, STATE_DEPTH_MAX, STATE_REMOVALS_MAX};
 use crate::versions::client_view::news::{context_at, next_expiry};
 use crate::versions::client_view::write_context;
-use crate::versions::clock::context::ContextKeys;
-use crate::versions::state::downgrade::in_first_format;
-use crate::versions::state::stored::has_second_format;
 
 impl Replicas {
-    fn apply(&mut self, at: usize, json: Json) {
+    pub(super) fn apply(&mut self, at: usize, json: Json) {
         self.change(at, &json).unwrap();
     }
 
-    fn extend(&mut self, at: usize, ttl_ms: u64, json: Json) {
+    pub(super) fn extend(&mut self, at: usize, ttl_ms: u64, json: Json) {
         self.ttl_ms = Some(ttl_ms);
         self.apply(at, json);
     }
 
-    fn page(&self, at: usize) -> Option<CausalContext> {
+    pub(super) fn page(&self, at: usize) -> Option<CausalContext> {
         context_at(&self.records[at], self.now, None)
     }
 
     /// Ends the epoch of a replica. Once all replicas are equal, it is truncated.
-    fn retire(&mut self, at: usize) {
+    pub(super) fn retire(&mut self, at: usize) {
         let old = self.actors[at].id();
         self.actors[at] = Actor::restarted(old.node, old.epoch);
         self.count(at, 1);
@@ -32,12 +28,12 @@ impl Replicas {
         self.records.iter_mut().for_each(|record| truncate(record, &[old]));
     }
 
-    fn bytes(&self, at: usize) -> usize {
+    pub(super) fn bytes(&self, at: usize) -> usize {
         self.records[at].payload_bytes()
     }
 }
 
-fn book(change: Json) -> Json {
+pub(super) fn book(change: Json) -> Json {
     json!({"update": {"book": change}})
 }
 
@@ -109,20 +105,6 @@ fn a_number_that_a_waiting_assignment_has_replaced_does_not_return() {
         all.put(1, None);
         all.heal();
         assert_eq!(all.read(2), None);
-    }
-}
-
-#[test]
-fn a_register_and_a_counter_of_the_first_format_are_not_added() {
-    for (earlier, later) in [("set", "increment"), ("increment", "set")] {
-        let mut all = Replicas { format: Format::First, ..Replicas::new(Siblings) };
-        all.apply(0, json!({ earlier: 7 }));
-        all.apply(1, json!({ later: 5 }));
-        all.heal();
-        assert_eq!(all.read(2), Some(json!(5)));
-        all.format = Format::Second;
-        all.count(2, 1);
-        assert_eq!(all.read(2), Some(json!(6)));
     }
 }
 
@@ -270,30 +252,6 @@ fn nested_maps_merge_field_by_field() {
 }
 
 #[test]
-fn the_first_format_is_written_until_the_second_is_allowed() {
-    let mut all = Replicas { format: Format::First, ..Replicas::new(Siblings) };
-    all.extend(0, 10_000, book(json!({"increment": 1})));
-    all.heal();
-    let nested = json!({"update": {"pen": {"update": {}}}});
-    assert_eq!(all.change(0, &nested), Err(EditRefusal::NotFinalized.into()));
-    assert!(all.change(0, &book(json!({"set": 3}))).is_err());
-    all.apply(1, book(json!({"increment": 2})));
-    all.touch(1, 20_000).unwrap();
-    assert_eq!((all.state(1).format, all.page(1).unwrap().seen), (Format::First, None));
-
-    all.format = Format::Second;
-    all.apply(0, nested);
-    all.heal();
-    all.format = Format::First;
-    all.apply(2, book(json!({"increment": 4})));
-    assert_eq!(all.read(2), Some(json!({"book": 7, "pen": {}})));
-    assert_eq!(
-        (all.state(2).format, all.state(2).expires_at()),
-        (Format::Second, all.state(1).expires_at())
-    );
-}
-
-#[test]
 fn a_counter_does_not_grow_with_epochs() {
     let mut all = Replicas { format: Format::First, ..Replicas::new(Siblings) };
     let mut sizes = Vec::new();
@@ -327,19 +285,14 @@ fn folded_increments_are_removed_exactly_or_not_at_all() {
 }
 
 #[test]
-fn a_context_of_the_first_format_removes_old_members_or_is_refused() {
-    let mut all = Replicas { format: Format::First, ..Replicas::new(Siblings) };
-    all.apply(1, json!({"add": ["a", "b"]}));
+fn text_wins_over_the_increments_of_the_number_that_it_replaces() {
+    let mut all = Replicas::new(Siblings);
+    all.apply(0, json!({"set": 5}));
     all.heal();
-    all.apply(0, json!({"add": ["c", "d"]}));
-    truncate(&mut all.records[0], &[all.actors[1].id()]);
-    let page = all.page(0);
-    all.format = Format::Second;
-    for (member, is_refused) in [("a", false), ("b", true), ("c", false)] {
-        all.context = page.clone();
-        assert_eq!(all.change(0, &json!({"remove": [member]})).is_err(), is_refused, "{member}");
-    }
-    assert_eq!(all.read(0), Some(json!(["b", "d"])));
+    all.apply(1, json!({"set": "abc"}));
+    all.count(0, 1);
+    all.heal();
+    assert_eq!(all.read(2), Some(json!("abc")));
 }
 
 #[test]
@@ -352,28 +305,6 @@ fn a_number_in_a_string_is_incremented_only_by_a_conversion() {
     (0..2).for_each(|at| all.apply(at, book(json!({"increment": 1}))));
     all.heal();
     assert_eq!(all.read(2), Some(json!({"book": 7})));
-}
-
-#[test]
-fn an_earlier_client_reads_the_latest_replica_and_removes_only_that() {
-    let mut all = Replicas::new(Siblings);
-    let fields = json!({"n": {"increment": 2}, "m": book(json!({"set": 1})), "s": {"add": ["a"]}});
-    all.apply(0, json!({"update": fields}));
-    all.heal();
-    for (at, amount) in [(0, 10), (1, 100)] {
-        all.apply(at, json!({"update": {"n": {"increment": amount}}}));
-    }
-    let [one, other] = [0, 1].map(|at| in_first_format(&all.records[at]));
-    assert!(!has_second_format(&one));
-    let shown = joined(&one.sync(&other)).unwrap().to_json();
-    assert_eq!(shown, r#"{"m":{"book":1},"n":102,"s":["a"]}"#);
-
-    let keys = ContextKeys::derive([&b"secret"[..]]).unwrap();
-    let object = ObjectKey::parse("carts", "alice").unwrap();
-    let token = |at| keys.encode_downgraded(&object, &all.page(at).unwrap()).unwrap();
-    for tokens in [[0, 1], [1, 0]] {
-        assert_eq!(keys.decode(&object, &tokens.map(token).join(".")).ok(), all.page(1));
-    }
 }
 
 #[test]
@@ -407,31 +338,4 @@ fn a_watch_wakes_at_the_expiry_of_a_join() {
     all.heal();
     assert!(all.state(2).expires_at().is_some());
     assert_eq!(next_expiry(&all.records[2], all.now), all.state(2).expires_at());
-}
-
-#[test]
-fn the_form_is_that_of_version_2() {
-    let mut all = Replicas::new(Siblings);
-    all.extend(0, 10, json!({"add": ["past"]}));
-    all.now.0 += 20;
-    all.count(0, SHARE_INCREMENTS_MAX + 2);
-    all.retire(0);
-    all.count(1, SHARE_INCREMENTS_MAX + 1);
-    let counter = all.state(1);
-
-    let mut all = Replicas::new(Siblings);
-    let fields = json!({"n": {"set": -2}, "r": {"set": [null]}, "s": {"add": ["a", "b"]}});
-    all.apply(0, book(json!({"update": fields})));
-    all.context = all.page(0);
-    all.extend(1, 60_000, book(json!({"drop": ["r"], "update": {"s": {"remove": ["a"]}}})));
-    all.heal();
-
-    let golden = include_str!("../golden/state_v2.txt").lines();
-    let values = ["36", r#"{"book":{"n":-2,"s":["b"]}}"#];
-    for ((state, golden), value) in [counter, all.state(0)].iter().zip(golden).zip(values) {
-        let bytes = form::encode(state, 7);
-        assert_eq!(hex(&bytes), golden);
-        assert_eq!(form::decode(bytes).as_ref(), Ok(state));
-        assert_eq!(state.to_json(), value);
-    }
 }

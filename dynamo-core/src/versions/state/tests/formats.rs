@@ -1,0 +1,143 @@
+//! Both formats side by side: their bytes, their contexts, and the way from the first to the second.
+
+use super::second::book;
+use super::*;
+use crate::key::ObjectKey;
+use crate::versions::clock::context::ContextKeys;
+use crate::versions::state::downgrade::in_first_format;
+use crate::versions::state::stored::has_second_format;
+
+#[test]
+fn a_register_and_a_counter_of_the_first_format_are_not_added() {
+    for (earlier, later) in [("set", "increment"), ("increment", "set")] {
+        let mut all = Replicas { format: Format::First, ..Replicas::new(Siblings) };
+        all.apply(0, json!({ earlier: 7 }));
+        all.apply(1, json!({ later: 5 }));
+        all.heal();
+        assert_eq!(all.read(2), Some(json!(5)));
+        all.format = Format::Second;
+        all.count(2, 1);
+        assert_eq!(all.read(2), Some(json!(6)));
+    }
+}
+
+#[test]
+fn the_first_format_is_written_until_the_second_is_allowed() {
+    let mut all = Replicas { format: Format::First, ..Replicas::new(Siblings) };
+    all.extend(0, 10_000, book(json!({"increment": 1})));
+    all.heal();
+    let nested = json!({"update": {"pen": {"update": {}}}});
+    assert_eq!(all.change(0, &nested), Err(EditRefusal::NotFinalized.into()));
+    assert!(all.change(0, &book(json!({"set": 3}))).is_err());
+    all.apply(1, book(json!({"increment": 2})));
+    all.touch(1, 20_000).unwrap();
+    assert_eq!((all.state(1).format, all.page(1).unwrap().seen), (Format::First, None));
+
+    all.format = Format::Second;
+    all.apply(0, nested);
+    all.heal();
+    all.format = Format::First;
+    all.apply(2, book(json!({"increment": 4})));
+    assert_eq!(all.read(2), Some(json!({"book": 7, "pen": {}})));
+    assert_eq!(
+        (all.state(2).format, all.state(2).expires_at()),
+        (Format::Second, all.state(1).expires_at())
+    );
+}
+
+#[test]
+fn a_context_of_the_first_format_removes_old_members_or_is_refused() {
+    let mut all = Replicas { format: Format::First, ..Replicas::new(Siblings) };
+    all.apply(1, json!({"add": ["a", "b"]}));
+    all.heal();
+    all.apply(0, json!({"add": ["c", "d"]}));
+    truncate(&mut all.records[0], &[all.actors[1].id()]);
+    let page = all.page(0);
+    all.format = Format::Second;
+    for (member, is_refused) in [("a", false), ("b", true), ("c", false)] {
+        all.context = page.clone();
+        assert_eq!(all.change(0, &json!({"remove": [member]})).is_err(), is_refused, "{member}");
+    }
+    assert_eq!(all.read(0), Some(json!(["b", "d"])));
+}
+
+#[test]
+fn the_token_of_a_crdt_is_hardly_longer_than_its_clock() {
+    let mut all = Replicas::new(Siblings);
+    all.count(1, 1);
+    all.retire(1);
+    for epoch in 1..100 {
+        all.actors[0] = Actor::started(NodeId(1), 0, WallMs(1_800_000_000_000 + epoch));
+        all.count(0, 1);
+    }
+    let keys = ContextKeys::derive([&b"secret"[..]]).unwrap();
+    let (object, context) = (ObjectKey::parse("carts", "alice").unwrap(), all.page(0).unwrap());
+    let token = keys.encode(&object, &context).unwrap();
+    assert_eq!(keys.decode(&object, &token).as_ref(), Ok(&context));
+    let plain = keys.encode(&object, &CausalContext { seen: None, ..context }).unwrap();
+    assert!(5 * token.len() < 6 * plain.len(), "{} beside {}", token.len(), plain.len());
+}
+
+#[test]
+fn the_token_of_a_crdt_is_the_golden_one() {
+    let mut all = Replicas::new(Siblings);
+    all.extend(0, 1, json!({"increment": 1}));
+    all.count(0, 1);
+    all.heal();
+    all.count(1, 1);
+    all.retire(1);
+    let keys = ContextKeys::derive([&b"secret"[..]]).unwrap();
+    let object = ObjectKey::parse("carts", "alice").unwrap();
+    let golden = include_str!("../golden/context_with_seen.txt").trim();
+    assert_eq!(keys.encode(&object, &all.page(0).unwrap()).unwrap(), golden);
+    assert_eq!(keys.decode(&object, golden).ok(), all.page(0));
+}
+
+#[test]
+fn an_earlier_client_reads_the_latest_replica_and_removes_only_that() {
+    let mut all = Replicas::new(Siblings);
+    let fields = json!({"n": {"increment": 2}, "m": book(json!({"set": 1})), "s": {"add": ["a"]}});
+    all.apply(0, json!({"update": fields}));
+    all.heal();
+    for (at, amount) in [(0, 10), (1, 100)] {
+        all.apply(at, json!({"update": {"n": {"increment": amount}}}));
+    }
+    let [one, other] = [0, 1].map(|at| in_first_format(&all.records[at]));
+    assert!(!has_second_format(&one));
+    let shown = joined(&one.sync(&other)).unwrap().to_json();
+    assert_eq!(shown, r#"{"m":{"book":1},"n":102,"s":["a"]}"#);
+
+    let keys = ContextKeys::derive([&b"secret"[..]]).unwrap();
+    let object = ObjectKey::parse("carts", "alice").unwrap();
+    let token = |at| keys.encode_downgraded(&object, &all.page(at).unwrap()).unwrap();
+    for tokens in [[0, 1], [1, 0]] {
+        assert_eq!(keys.decode(&object, &tokens.map(token).join(".")).ok(), all.page(1));
+    }
+}
+
+#[test]
+fn the_form_is_that_of_version_2() {
+    let mut all = Replicas::new(Siblings);
+    all.extend(0, 10, json!({"add": ["past"]}));
+    all.now.0 += 20;
+    all.count(0, SHARE_INCREMENTS_MAX + 2);
+    all.retire(0);
+    all.count(1, SHARE_INCREMENTS_MAX + 1);
+    let counter = all.state(1);
+
+    let mut all = Replicas::new(Siblings);
+    let fields = json!({"n": {"set": -2}, "r": {"set": [null]}, "s": {"add": ["a", "b"]}});
+    all.apply(0, book(json!({"update": fields})));
+    all.context = all.page(0);
+    all.extend(1, 60_000, book(json!({"drop": ["r"], "update": {"s": {"remove": ["a"]}}})));
+    all.heal();
+
+    let golden = include_str!("../golden/state_v2.txt").lines();
+    let values = ["36", r#"{"book":{"n":-2,"s":["b"]}}"#];
+    for ((state, golden), value) in [counter, all.state(0)].iter().zip(golden).zip(values) {
+        let bytes = form::encode(state, 7);
+        assert_eq!(hex(&bytes), golden);
+        assert_eq!(form::decode(bytes).as_ref(), Ok(state));
+        assert_eq!(state.to_json(), value);
+    }
+}
