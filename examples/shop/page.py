@@ -6,16 +6,18 @@ from html import escape
 from pathlib import Path
 from string import Template
 
-from store import Items
+from store import Cart, Line, quantities
 
 # Prices in whole dollars. page.html has a picture for each name.
 PRODUCTS = {"book": 24, "coffee": 9, "pen": 15, "plant": 12}
+OPTIONS = {"book": {"cover": ["paperback", "hardcover"]}, "coffee": {"grind": ["beans", "ground"]}, "pen": {"ink": ["blue", "black"]}}
+QUANTITY_MAX = 9999
 FRAME = Template(Path(__file__).with_name("page.html").read_text(encoding="utf-8"))
 
 
-def button(label: str, action: str, **fields: str) -> str:
+def button(label: str, action: str, inputs: str = "", /, **fields: str) -> str:
     hidden = "".join(f'<input type="hidden" name="{name}" value="{escape(value)}">' for name, value in fields.items())
-    return f'<form method="post" action="/{action}" class="{action}">{hidden}<button>{label}</button></form>'
+    return f'<form method="post" action="/{action}" class="{action}">{hidden}{inputs}<button>{label}</button></form>'
 
 
 def picture(product: str) -> str:
@@ -26,23 +28,43 @@ def message(text: str) -> str:
     return FRAME.substitute(account="", main=f'<section><p>{escape(text)}</p><a href="/">Back to the shop</a></section>')
 
 
-def login() -> str:
-    field = '<label>Your name <input name="user" required maxlength="32" pattern="[A-Za-z0-9]+" title="Letters and digits" autofocus></label>'
-    return FRAME.substitute(account="", main=f'<section><h2>Welcome</h2><form method="post" action="/login">{field} <button>Log in</button></form></section>')
+def shop(user: str | None, cart: Cart) -> str:
+    shelf = "".join(f"<article>{picture(name)}<h2>{name}</h2><p>${price}</p>{add_button(name)}</article>" for name, price in PRODUCTS.items())
+    main = f'<div class="shelf">{shelf}</div><section><h2>{"Your cart" if user else "Guest cart"}</h2>{contents(user, cart)}</section>'
+    name = '<input name="user" required maxlength="32" pattern="[A-Za-z0-9]+" title="Letters and digits" placeholder="Your name" aria-label="Your name">'
+    account = f"<b>{escape(user)}</b>{button('Log out', 'logout')}" if user else button("Log in", "login", name)
+    return FRAME.substitute(account=account, main=main)
 
 
-def shop(user: str, items: Items) -> str:
-    shelf = "".join(
-        f"<article>{picture(name)}<h2>{name}</h2><p>${price}</p>{button('Add to cart', 'add', product=name, request=secrets.token_hex(16))}</article>"
-        for name, price in PRODUCTS.items()
+def add_button(product: str) -> str:
+    selects = "".join(
+        f'<select name="{option}" aria-label="{option}">{"".join(f"<option>{value}</option>" for value in values)}</select>'
+        for option, values in OPTIONS.get(product, {}).items()
     )
-    main = f'<div class="shelf">{shelf}</div><section><h2>Your cart</h2>{cart(items)}</section>'
-    return FRAME.substitute(account=f"<b>{escape(user)}</b>{button('Log out', 'logout')}", main=main)
+    return button("Add to cart", "add", selects, product=product, request=secrets.token_hex(16))
 
 
-def cart(items: Items) -> str:
-    costs = {name: count * PRODUCTS[name] for name, count in items.items()}
-    if not costs:
+def contents(user: str | None, cart: Cart) -> str:
+    if not cart.lines:
         return "<p>It is empty.</p>"
-    rows = "".join(f"<li><span>{items[name]} × {name}</span>${cost}{button('Remove', 'remove', product=name)}</li>" for name, cost in costs.items())
-    return f"<ul>{rows}</ul>{button(f'Check out for ${sum(costs.values())}', 'checkout', shown=json.dumps(items))}"
+    rows = "".join(row(name, line, cart.context or "") for name, line in cart.lines.items())
+    total = sum(map(cost, cart.lines.values()))
+    checkout = button(f"Check out for ${total}", "checkout", shown=json.dumps(quantities(cart.lines)), number=str(cart.next_order))
+    return f"<ul>{rows}</ul>{checkout if user else '<p>Log in to check out.</p>'}"
+
+
+def row(name: str, line: Line, context: str) -> str:
+    count = line["quantity"]
+    box = f'<input type="number" name="quantity" value="{count}" min="0" max="{QUANTITY_MAX}" required aria-label="Quantity">'
+    controls = (
+        button("−", "minus", line=name, context=context, quantity=str(count - 1)),
+        button("Set", "quantity", box, line=name, context=context),
+        button("+", "add", product=line["product"], request=secrets.token_hex(16), **line["options"]),
+        button("Remove", "remove", line=name, context=context),
+    )
+    title = escape(", ".join([line["product"], *line["options"].values()]))
+    return f"<li><span>{count} × {title}</span>${cost(line)}{''.join(controls)}</li>"
+
+
+def cost(line: Line) -> int:
+    return line["quantity"] * PRODUCTS[line["product"]]

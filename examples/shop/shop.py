@@ -5,6 +5,7 @@ import json
 import logging
 import os
 import re
+import secrets
 from dataclasses import dataclass
 from http import HTTPStatus
 from socketserver import ThreadingMixIn
@@ -14,9 +15,9 @@ from wsgiref.types import StartResponse, WSGIEnvironment
 
 import page
 from atoll import AtollError, Client
-from store import Store
+from store import GUEST, Store
 
-FORM_BYTES_MAX = 4096
+FORM_BYTES_MAX = 16384
 
 log = logging.getLogger("shop")
 
@@ -60,10 +61,16 @@ def respond(environ: WSGIEnvironment) -> Response:
             return act(environ["PATH_INFO"], read_form(environ), session)
         except (KeyError, ValueError):
             return Response(400, page.message("This form is not valid."))
+        except AtollError as error:
+            if error.status not in (400, 409):
+                raise
+            return Response(error.status, page.message("This page is out of date. Please look at your cart again."))
     if environ["PATH_INFO"] != "/":
         return Response(404, page.message("There is no such page."))
-    user = session and store.user_of(session)
-    return Response(200, page.shop(user, store.cart(user)) if user else page.login())
+    # A cookie without a session identifies a guest.
+    new_session = "" if session else secrets.token_hex(16)
+    user = store.user_of(session) if session else None
+    return Response(200, page.shop(user, store.cart(user or GUEST + (session or new_session))), new_session)
 
 
 def read_form(environ: WSGIEnvironment) -> dict[str, str]:
@@ -77,24 +84,40 @@ def act(path: str, form: dict[str, str], session: str) -> Response:
     if path == "/login":
         if not re.fullmatch("[A-Za-z0-9]{1,32}", form["user"]):
             raise ValueError("no name")
-        # A real shop checks a password here.
+        # A real shop checks a password here. The merge comes first: if it fails, the browser still has the guest's cookie for a retry.
+        if session:
+            store.merge(GUEST + session, form["user"])
         return Response(303, new_session=store.log_in(form["user"]))
-    if not (user := session and store.user_of(session)):
+    if not session:
         return Response(303)
+    user = store.user_of(session)
+    owner = user or GUEST + session
     match path:
         case "/add" if form["product"] in page.PRODUCTS:
-            store.add(user, form["product"], form["request"])
-        case "/remove" if form["product"] in page.PRODUCTS:
-            store.remove(user, form["product"])
-        case "/checkout":
-            if store.check_out(user, json.loads(form["shown"])):
+            store.add(owner, form["product"], form["request"], options_of(form))
+        case "/quantity" | "/minus" if 0 <= int(form["quantity"]) <= page.QUANTITY_MAX:
+            store.set_quantity(owner, form["line"], int(form["quantity"]), form["context"])
+        case "/remove":
+            store.remove(owner, form["line"], form.get("context"))
+        case "/checkout" if user:
+            if store.check_out(user, json.loads(form["shown"]), int(form["number"]) if "number" in form else None):
                 return Response(200, page.message("Thank you. Your order is placed."))
-            return Response(409, page.message("Your cart has changed. Please look at it again."))
+            return Response(409, page.message("Your cart has changed, or some of it is already ordered. Please look at it again."))
+        case "/checkout":
+            return Response(403, page.message("Please log in to check out."))
         case "/logout":
             store.log_out(session)
         case _:
             raise ValueError("no such action")
     return Response(303)
+
+
+def options_of(form: dict[str, str]) -> dict[str, str]:
+    offered = page.OPTIONS.get(form["product"], {})
+    chosen = {option: form[option] for option in offered if option in form}
+    if any(value not in offered[option] for option, value in chosen.items()):
+        raise ValueError("no such option")
+    return chosen
 
 
 class DevelopmentServer(ThreadingMixIn, WSGIServer):

@@ -1,5 +1,6 @@
 """Customers use the shop as `run` opens it, on a real cluster."""
 
+import contextlib
 import html
 import json
 import os
@@ -14,7 +15,7 @@ import httpx
 import pytest
 from atoll import Client
 from cluster import PATIENCE, Cluster, until
-from store import Store
+from store import GUEST, Store, quantities
 
 RUN = Path(__file__).with_name("run")
 
@@ -69,19 +70,43 @@ def tab(url):
         yield tab
 
 
-def form(tab, action, product=None):
-    """The fields of a form that the page shows now."""
+def form(tab, action, item=None):
+    """The fields of the first form for this product or line that the page shows now."""
     bodies = re.findall(f'action="/{action}"(.*?)</form>', tab.get("/").text)
-    forms = [{name: html.unescape(value) for name, value in re.findall('name="(.*?)" value="(.*?)"', body)} for body in bodies]
-    return next(fields for fields in forms if fields.get("product") == product)
+    forms = [{name: html.unescape(value) for name, value in re.findall(r'name="(\w+)" value="(.*?)"', body)} for body in bodies]
+    return next(fields for fields in forms if fields.get("product", fields.get("line")) == item)
 
 
-def press(tab, action, product=None):
-    return tab.post(f"/{action}", data=form(tab, action, product)).raise_for_status().text
+def press(tab, action, item=None, **entered):
+    return tab.post(f"/{action}", data=form(tab, action, item) | entered).raise_for_status().text
+
+
+def at_once(*calls):
+    with ThreadPoolExecutor(len(calls)) as pool:
+        return list(pool.map(lambda call: call(), calls))
+
+
+def cart(store, owner):
+    return quantities(store.cart(owner).lines)
 
 
 def orders(store, user):
-    return [store.orders.get(key).json() for key in store.orders.list(f"{user}/")]
+    return [quantities(store.order(user, int(key.split("/")[1]))) for key in store.orders.list(f"{user}/")]
+
+
+@contextlib.contextmanager
+def failing(bucket, method, is_applied):
+    """The block must call this method, whose request or response is then lost."""
+    real = getattr(bucket, method)
+
+    def fail(*args, **options):
+        if is_applied:
+            real(*args, **options)
+        raise ConnectionError
+
+    with pytest.MonkeyPatch.context() as patch, pytest.raises(ConnectionError):
+        patch.setattr(bucket, method, fail)
+        yield
 
 
 def test_adds_at_the_same_time_all_count_and_a_repetition_does_not(tab):
@@ -93,6 +118,43 @@ def test_adds_at_the_same_time_all_count_and_a_repetition_does_not(tab):
     assert "It is empty" in press(tab, "remove", "book")
 
 
+def test_each_option_has_a_line_with_plus_minus_and_a_quantity_box(tab, store):
+    tab.post("/login", data={"user": "grace"})
+    press(tab, "add", "pen", ink="blue")
+    page = press(tab, "add", "pen", ink="black")
+    plus = dict(re.findall(r'name="(\w+)" value="(.*?)"', re.findall('action="/add"(.*?)</form>', page)[-1]))
+    assert "2 × pen, blue" in tab.post("/add", data=plus).text
+    box = form(tab, "quantity", "pen:blue") | {"quantity": "5"}
+    at_once(*[lambda: tab.post("/quantity", data=box).raise_for_status()] * 2)
+    assert "4 × pen, blue" in press(tab, "minus", "pen:blue")
+    press(tab, "minus", "pen:black")
+    assert store.cart("grace").lines == {"pen:blue": {"product": "pen", "options": {"ink": "blue"}, "quantity": 4}}
+
+
+def test_a_stale_minus_does_not_hide_a_later_add(tab):
+    tab.post("/login", data={"user": "heidi"})
+    stale = []
+    for _ in range(2):
+        press(tab, "add", "book")
+        stale.append(form(tab, "minus", "book"))
+    press(tab, "checkout")
+    assert all("It is empty" in tab.post("/minus", data=fields).text for fields in stale)
+    assert "1 × book" in press(tab, "add", "book")
+    assert "1 × book" in tab.post("/minus", data=stale[0]).text
+
+
+def test_a_guest_cart_is_merged_once(tab, store):
+    store.add("ivan", "book", "earlier")
+    press(tab, "add", "book")
+    assert "Log in to check out" in press(tab, "add", "plant")
+    guest = GUEST + tab.cookies["shop_session"]
+    assert store.carts.get(guest).version.expires_at
+    at_once(lambda: tab.post("/login", data={"user": "ivan"}).raise_for_status(), lambda: store.merge(guest, "ivan"))
+    assert "Thank you" in press(tab, "checkout")
+    store.merge(guest, "ivan")
+    assert (cart(store, "ivan"), orders(store, "ivan")) == ({}, [{"book": 2, "plant": 1}])
+
+
 def test_only_what_was_shown_is_ordered_and_only_once(tab, store):
     tab.post("/login", data={"user": "bob"})
     press(tab, "add", "book")
@@ -100,15 +162,37 @@ def test_only_what_was_shown_is_ordered_and_only_once(tab, store):
     press(tab, "add", "pen")
     assert tab.post("/checkout", data=stale).status_code == 409
     fresh = form(tab, "checkout")
-    assert [tab.post("/checkout", data=fresh).status_code for _ in range(2)] == [200, 409]
+    assert at_once(*[lambda: tab.post("/checkout", data=fresh).status_code] * 2) == [200, 200]
+    for product in ("book", "pen"):
+        press(tab, "add", product)
+    assert tab.post("/checkout", data=fresh).status_code == 200
     assert orders(store, "bob") == [{"book": 1, "pen": 1}]
+    press(tab, "checkout")
+    assert orders(store, "bob") == [{"book": 1, "pen": 1}] * 2
 
 
-def test_what_is_added_during_a_checkout_stays(store, monkeypatch):
-    store.add("carol", "book", "first")
-    monkeypatch.setattr(store.orders, "change", lambda *_: store.add("carol", "book", "second"))
-    assert store.check_out("carol", {"book": 1})
-    assert store.cart("carol") == {"book": 1}
+@pytest.mark.parametrize("is_applied", [False, True])
+@pytest.mark.parametrize(("bucket", "method"), [("orders", "put"), ("carts", "change")])
+def test_a_checkout_that_is_retried_after_a_failure_orders_once(store, bucket, method, is_applied):
+    user = f"{method}{is_applied}"
+    store.add(user, "book", "click")
+    with failing(getattr(store, bucket), method, is_applied):
+        store.check_out(user, {"book": 1}, 1)
+    assert store.check_out(user, {"book": 1}, 1)
+    assert (cart(store, user), orders(store, user)) == ({}, [{"book": 1}])
+
+
+# With 20 adds, Atoll refuses the context of the first attempt.
+@pytest.mark.parametrize("adds", [1, 20])
+def test_what_is_added_during_a_checkout_stays(store, adds):
+    user = f"carol{adds}"
+    store.add(user, "book", "first")
+    with failing(store.carts, "change", is_applied=False):
+        store.check_out(user, {"book": 1})
+    for number in range(adds):
+        store.add(user, "book", f"later{number}")
+    assert not store.check_out(user, {"book": 1 + adds})
+    assert (cart(store, user), orders(store, user)) == ({"book": adds}, [{"book": 1}])
 
 
 def test_a_session_slides_and_ends_with_the_logout(tab, store):
@@ -125,7 +209,14 @@ def test_a_session_slides_and_ends_with_the_logout(tab, store):
 def test_bad_forms_are_refused(tab):
     assert tab.post("/login", data={"user": "<b>"}).status_code == 400
     tab.post("/login", data={"user": "erin"})
-    for action, fields in [("add", {}), ("add", {"product": "yacht", "request": "1"}), ("checkout", {"shown": "{"})]:
+    for action, fields in [
+        ("add", {}),
+        ("add", {"product": "yacht", "request": "1"}),
+        ("add", {"product": "pen", "ink": "gold", "request": "1"}),
+        ("quantity", {"line": "pen", "quantity": "-1", "context": "x"}),
+        ("remove", {"line": "pen", "context": "x"}),
+        ("checkout", {"shown": "{"}),
+    ]:
         assert tab.post(f"/{action}", data=fields).status_code == 400
 
 

@@ -214,7 +214,7 @@ class Carts(Shared):
         if saw and luck < 0.03:
             self._send(client, name, Write(site, None, saw, drops=self.PRODUCTS), "/checkout", {"shown": json.dumps(collections.Counter(saw))})
         elif product in saw and luck < 0.25:
-            self._send(client, name, Write(site, None, saw, drops=[product]), "/remove", {"product": product})
+            self._send(client, name, Write(site, None, saw, drops=[product]), "/remove", {"line": product})
         else:
             self._send(client, name, Write(site, product, saw), "/add", {"product": product, "request": uuid.uuid4().hex})
 
