@@ -87,12 +87,6 @@ pub fn may_hide_state(local: &Record, context: &CausalContext, now: WallMs) -> b
     lacks(local, context) && !local.siblings().any(|s| is_state(s) || s.is_live(now))
 }
 
-/// True if a removal with this context would have to wait for versions that `local` lacks. The
-/// replicas that respond may have them, and then it is done or refused at once.
-pub fn would_wait(local: impl FnOnce() -> Record, context: &CausalContext) -> bool {
-    context.seen.is_some() && lacks(&local(), context)
-}
-
 /// The plain value that a touch is for; `None` if it is for a state.
 ///
 /// # Errors

@@ -145,7 +145,7 @@ pub enum CatchUpCause {
     Repetition,
     /// The condition fails for a sibling that may be the duplicate of a superseded version.
     Condition,
-    /// The context of a removal has seen a CRDT, or may have, that the local record lacks.
+    /// The context of a removal is that of a CRDT, or may be.
     UnseenState,
     /// The local record has refused a change, and may be outdated.
     Misfit,

@@ -22,9 +22,7 @@ use crate::versions::clock::digest::RecordDigest;
 use crate::versions::clock::record::{Content, Record, Value};
 use crate::versions::conditions::{check_condition, doubted_puts};
 use crate::versions::dedup_cache::AppliedPut;
-use crate::versions::edit::{
-    ChangeEdit, Edit, is_out_of_reach, may_hide_state, to_touch, would_wait,
-};
+use crate::versions::edit::{ChangeEdit, Edit, is_out_of_reach, may_hide_state, to_touch};
 use crate::versions::messages::coordinate::Condition;
 use crate::versions::repetition::{WriteShape, is_applied, predates_memory};
 use crate::versions::replica::{Minted, PutCommand, PutRefusal};
@@ -257,9 +255,12 @@ impl WriteOp {
             let WritePlan { r, w, bucket_w, .. } = self.plan;
             return self.read_value(replies_with_value(r, w, bucket_w));
         }
-        let is_removal = self.is_delete() || self.command.edit.is_some();
-        let asks_first = |context| {
-            (is_removal && would_wait(|| own.record(), context))
+        // A removal from a CRDT can do without the other replicas. But only they may know that it
+        // would split a sum, and it cannot be refused later.
+        let is_removal = self.is_delete()
+            || matches!(&self.command.edit, Some(Edit::Change(edit)) if edit.change.removes() && !edit.has_asked);
+        let asks_first = |context: &CausalContext| {
+            (is_removal && context.seen.is_some())
                 || (self.is_delete() && may_hide_state(&own.record(), context, now.wall))
         };
         if context.is_some_and(asks_first) {

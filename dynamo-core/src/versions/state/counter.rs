@@ -211,6 +211,12 @@ impl Counter {
         joined
     }
 
+    /// True if a share lists an increment with this dot.
+    pub(super) fn lists(&self, dot: Dot) -> bool {
+        let mut runs = self.shares.range(Dot { counter: 0, ..dot }..=dot);
+        runs.any(|(_, share)| share.recent.iter().any(|increment| increment.at == dot.counter))
+    }
+
     /// False if the increment with this dot was removed. A sum may have any within its range.
     fn may_have(&self, dot: Dot) -> bool {
         let mut runs = self.shares.range(Dot { counter: 0, ..dot }..=dot);

@@ -10,6 +10,7 @@ use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::change::Change;
+use super::field::Field;
 use super::form::{self, STATE_CONTENT_TYPE};
 use super::life::Life;
 use super::receipts::{Attempt, Receipts};
@@ -284,6 +285,10 @@ impl<'a> Draft<'a> {
             None => {
                 format.check_removal(life.root.forget(&has_seen))?;
                 life.after_removal(&has_seen);
+                // A delete without a context also erases the content that has expired.
+                if let Some(past) = self.state.past.as_mut().filter(|_| shown.is_none()) {
+                    past.root = Field::default();
+                }
             }
         }
         format.check_removal(!is_unsure.get())?;

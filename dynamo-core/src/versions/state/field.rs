@@ -48,8 +48,19 @@ impl Field {
             let [ours, theirs] = [ours, theirs].map(|map| map.fields.get(name).unwrap_or(&none));
             (name.clone(), Self::join((ours, we_saw), (theirs, they_saw)))
         });
+        let mut marks = join_entries((&ours.marks, we_saw), (&theirs.marks, they_saw), |m| m.dot);
+        // A conversion makes an increment in the first format, and a base in the second. If one
+        // version was converted in both, each side lacks the entry of the other. The base stays.
+        for (this, that) in [(ours, theirs), (theirs, ours)] {
+            let is_base = |mark: &&Mark<Shape>| {
+                matches!(mark.value, Shape::Register(_)) && that.counter.lists(mark.dot)
+            };
+            for base in this.marks.iter().filter(is_base) {
+                marks.extend([base.clone(), Mark { value: Shape::Number, ..*base }]);
+            }
+        }
         Self {
-            marks: join_entries((&ours.marks, we_saw), (&theirs.marks, they_saw), |mark| mark.dot),
+            marks,
             members: join_entries((&ours.members, we_saw), (&theirs.members, they_saw), |m| m.1),
             counter: Counter::join((&ours.counter, we_saw), (&theirs.counter, they_saw)),
             fields: fields.filter(|(_, field)| *field != none).collect(),

@@ -116,6 +116,23 @@ fn an_earlier_client_reads_the_latest_replica_and_removes_only_that() {
 }
 
 #[test]
+fn a_value_that_is_converted_in_both_formats_counts_once() {
+    for (first, second) in [(0, 1), (1, 0), (1, 2)] {
+        let mut all = Replicas { converts: true, ..Replicas::new(Siblings) };
+        all.put(0, Some("100"));
+        all.heal();
+        for (at, format) in [(first, Format::First), (second, Format::Second)] {
+            all.format = format;
+            all.count(at, 1);
+        }
+        all.heal();
+        assert_eq!(all.read(2), Some(json!(102)));
+        all.count(2, 1);
+        assert_eq!(all.read(2), Some(json!(103)));
+    }
+}
+
+#[test]
 fn the_form_is_that_of_version_2() {
     let mut all = Replicas::new(Siblings);
     all.extend(0, 10, json!({"add": ["past"]}));

@@ -313,6 +313,12 @@ fn a_register_keeps_no_earlier_value() {
     all.apply(0, json!({"set": "x".repeat(10_000)}));
     all.apply(0, json!({"set": "y"}));
     assert!(all.bytes(0) < 1_000);
+
+    all.extend(0, 10, json!({"set": "x".repeat(10_000)}));
+    all.now.0 += 20;
+    all.apply(0, json!({"set": "y"}));
+    all.write(0, None, None).unwrap();
+    assert!(all.bytes(0) < 1_000, "a delete erases expired content");
 }
 
 #[test]
