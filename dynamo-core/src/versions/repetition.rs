@@ -2,7 +2,7 @@
 //! replicas to be sure ([`crate::requests::quorum::catch_up`]).
 //!
 //! A write is known by its put id. The id counts while a replica remembers it
-//! ([`crate::versions::dedup_cache`]), and while the value of the write is alive.
+//! ([`crate::versions::dedup_cache`]), and while the plain value of the write is alive.
 
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use crate::versions::clock::record::{Content, Record, Sibling};
 use crate::versions::dedup_cache::{AppliedPut, PutsOf};
 use crate::versions::messages::coordinate::{ContentDto, PutMessage};
 use crate::versions::replica::PutCommand;
+use crate::versions::state::stored::is_state;
 
 const MEMORY: Duration = Duration::from_secs(PUT_ID_MEMORY_S);
 
@@ -67,10 +68,12 @@ pub fn predates_memory(record: &Record, memory_age: Duration, now: WallMs) -> bo
     record.siblings().any(|sibling| (memory_age..MEMORY).contains(&now.since(sibling.stamp.wall())))
 }
 
-/// True if the put id of `sibling` is free for a new write at `now`: it is old, and dead.
+/// True if the put id of `sibling` is free for a new write at `now`: it is old, and dead
+/// or a CRDT. A plain put that is made again changes nothing, but an increment must count.
 pub(crate) fn has_lapsed(sibling: &Sibling, now: WallMs) -> bool {
     let was_live = written_expiry(&sibling.content).is_some_and(|at| at > now);
-    !sibling.is_live(now) && !was_live && now.since(sibling.stamp.wall()) > MEMORY
+    (is_state(sibling) || (!sibling.is_live(now) && !was_live))
+        && now.since(sibling.stamp.wall()) > MEMORY
 }
 
 /// The sibling that an earlier attempt of `put` has left in `record`.

@@ -147,7 +147,7 @@ impl Field {
         }
         let mark = |value| Mark { stamp: event.stamp, dot: event.dot, value };
         let marks = match change {
-            Change::Counter(amount) if has_numbers && event.is_initial && present.is_none() => {
+            Change::Counter(amount) if has_numbers && event.is_initial => {
                 vec![mark(Shape::Number), mark(Shape::Register(amount.to_string().into()))]
             }
             Change::Counter(amount) => {

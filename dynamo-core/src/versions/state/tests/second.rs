@@ -204,6 +204,8 @@ fn initial_values_and_conversions_of_different_versions_count_once() {
         plain.put(at, Some(r#"{"book":2}"#));
         plain.apply(at, json!({"update": {}}));
     }
+    imports.send(0, 2);
+    imports.apply(2, book(json!({"increment": 2})));
     for mut all in [imports, plain] {
         all.heal();
         assert_eq!(all.state(2).to_change(), r#"{"update":{"book":{"increment":2}}}"#);
@@ -224,6 +226,11 @@ fn a_name_that_is_used_again_loses_no_increment() {
         all.count(1, 1);
         assert_eq!(all.read(1), Some(json!(7 + amount)));
     }
+    let mut all = Replicas::new(Siblings);
+    all.repeats = Some(all.change(0, &json!({"increment": 5})).unwrap());
+    all.now.0 += 1_000 * (long + 1);
+    all.apply(0, json!({"increment": 5}));
+    assert_eq!(all.read(0), Some(json!(10)), "also if nobody has written in between");
 }
 
 #[test]
