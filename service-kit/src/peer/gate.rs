@@ -70,7 +70,8 @@ pub struct PeerGate {
 }
 
 /// Reasons for which a gate refuses messages.
-const GATE_CODES: [ErrorCode; 6] = [
+const GATE_CODES: [ErrorCode; 7] = [
+    ErrorCode::NotReady,
     ErrorCode::BadHeader,
     ErrorCode::ProtocolVersion,
     ErrorCode::WrongCluster,
@@ -139,8 +140,10 @@ impl PeerGate {
         if let Some(supports) = supports {
             let version = self.identity.cluster_version();
             version.admit(supports).map_err(|error| {
-                Problem::new(ErrorCode::ProtocolVersion, error.to_string())
-                    .versions(version.0, PROTOCOL_MAX)
+                // An older router passes this code on as 503, so that its clients try another one.
+                let is_router = role == ProcessRole::Router;
+                let code = if is_router { ErrorCode::NotReady } else { ErrorCode::ProtocolVersion };
+                Problem::new(code, error.to_string()).versions(version.0, PROTOCOL_MAX)
             })?;
         }
         let sender = PeerSender { node: line.node, role, incarnation: line.incarnation, supports };
@@ -414,9 +417,10 @@ mod tests {
         let finalized = stamped(&gate.identity);
         assert!(finalized[X_ATOLL_SENDER].as_bytes().starts_with(b"2 ") && finalized.len() == 1);
         assert!(gate.check_headers(&unfinalized).is_ok());
+        assert_eq!(gate.check_headers(&older).unwrap_err().code(), ErrorCode::ProtocolVersion);
         reword(&mut older, 3, "router");
         reword(&mut older, 4, "0");
-        assert_eq!(gate.check_headers(&older).unwrap_err().code(), ErrorCode::ProtocolVersion);
+        assert_eq!(gate.check_headers(&older).unwrap_err().code(), ErrorCode::NotReady);
         reword(&mut older, 4, "1");
         assert!(gate.check_headers(&older).is_ok(), "a client library of any release");
     }
