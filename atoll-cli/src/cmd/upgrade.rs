@@ -11,7 +11,7 @@ use crate::output::{Done, Failure, Output, table};
 
 /// The next step while an upgrade is not finalized.
 pub(crate) const UNFINALIZED: &str = "the upgrade is not finalized, so hosts can still be \
-    downgraded; once all hosts run the new release, run `atoll upgrade finalize`";
+    downgraded; once `atoll upgrade status` shows all hosts upgraded, run `atoll upgrade finalize`";
 
 /// Time for the new version to reach every process. Gossip takes a few seconds.
 const SPREAD_TIME_MAX: Duration = Duration::from_secs(30);

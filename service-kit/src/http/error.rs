@@ -165,7 +165,7 @@ error_table! {
         "The key has as many concurrent versions as are kept; write with the context of this answer to merge them.",
         "Read the siblings, merge them, and write the result with the context of this answer.";
     WrongType "wrong_type" 409 false "Another type",
-        "The change or touch does not fit the type of the object, or of one of its fields.",
+        "The write does not fit the type of the object, or of one of its fields.",
         "Send a change of the type that the detail names, or delete the object or drop the field first.";
     WrongCluster "wrong_cluster" 409 false "Another cluster",
         "The message belongs to another cluster.",
@@ -222,8 +222,8 @@ error_table! {
         "The server failed in a way it did not foresee; its log has the request id.",
         "Look for the request id in the server's log and report it; a write may be there, so read before repeating it.";
     NotImplemented "not_implemented" 501 false "Not implemented",
-        "Some host runs a release that lacks this feature.",
-        "Finish the upgrade of all hosts.";
+        "Some host runs a release that lacks this feature, or the upgrade is not finalized.",
+        "Upgrade all hosts, then run `atoll upgrade finalize`, also in linked regions.";
     QuorumUnavailable "quorum_unavailable" 503 true "Quorum not reached",
         "Fewer replicas answered than the request asked for; required and got give the counts.",
         "Try again, or ask for fewer replicas; if the outcome is unknown, repeat with the same idempotency key.";

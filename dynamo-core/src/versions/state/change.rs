@@ -72,7 +72,7 @@ pub enum Change {
 pub struct BadChange(String);
 
 const EXPECTED: &str = "a change is a JSON object with 'increment', or 'add' and 'remove', or 'set', or 'update' and 'drop', \
-    such as {\"update\":{\"book\":{\"increment\":-1}},\"drop\":[\"pen\"]}";
+    such as {\"update\":{\"book\":{\"increment\":1}},\"drop\":[\"pen\"]}";
 
 /// Bytes of the longest number of 64 bits.
 const NUMBER_BYTES_MAX: usize = 20;

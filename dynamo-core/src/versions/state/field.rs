@@ -133,7 +133,8 @@ impl Field {
             _ => false,
         };
         if let Some(present) = present.filter(|present| *present != asked && !is_other_number) {
-            return Err(EditRefusal::OtherType { subject: subject(), present, asked });
+            let hint = self.hint(change, event.format);
+            return Err(EditRefusal::OtherType { subject: subject(), present, asked, hint });
         }
         // An assignment must replace the increments that were acknowledged before it.
         if (assigns || (present.is_none() && change.adds())) && !event.has_asked {
@@ -182,6 +183,26 @@ impl Field {
             self.marks = marks.into_iter().collect();
         }
         Ok(())
+    }
+
+    /// Advice for a change that does not fit the type of the field.
+    fn hint(&self, change: &Change, format: Format) -> &'static str {
+        let mixes_numbers = match (self.kind(), change.kind()) {
+            (Some(Kind::Map), Kind::Set) => return ". A map takes 'update' and 'drop'",
+            (Some(Kind::Counter), Kind::Register) if change.assigned().is_none() => {
+                return ". To assign it, send a whole number without quotes";
+            }
+            (Some(Kind::Counter), Kind::Register) => true,
+            (Some(Kind::Register), Kind::Counter) => self.base().is_some(),
+            _ => false,
+        };
+        match (mixes_numbers, format) {
+            (false, _) => "",
+            (true, Format::First) => ". A number takes both only after `atoll upgrade finalize`",
+            (true, Format::Second) => {
+                ". To increment a number in quotes, add the parameter convert"
+            }
+        }
     }
 
     /// Removes the content of types that other coordinators gave to the field at the same time.

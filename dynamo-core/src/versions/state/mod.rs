@@ -57,7 +57,7 @@ use crate::versions::clock::hlc::Hlc;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EditRefusal {
     /// The object or a field has another type.
-    #[error("{subject} is a {present}; this change is for a {asked}")]
+    #[error("{subject} is a {present}; this change is for a {asked}{hint}")]
     OtherType {
         /// The object, or the field by its name.
         subject: String,
@@ -65,9 +65,13 @@ pub enum EditRefusal {
         present: Kind,
         /// The type of the change.
         asked: Kind,
+        /// What the client may have meant, if that is known.
+        hint: &'static str,
     },
     /// The object was stored by a put.
-    #[error("the key has a plain value; use PUT, or take it over with the parameter convert")]
+    #[error(
+        "the key has a plain value from a PUT; delete it first, or take it over with the parameter convert"
+    )]
     Plain,
     /// The plain value cannot become a state.
     #[error("convert needs JSON: a whole number, an array of strings or an object")]
