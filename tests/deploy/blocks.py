@@ -45,10 +45,10 @@ READ = {
 }
 # Blocks that a test runs in its own words, with the sum of the text that it had in mind.
 TOLD = {
-    ("docker/README.md", "docker/supply_chain.py"): ("dockerfile", "580935d5"),
+    ("docker/README.md", "docker/supply_chain.py"): ("dockerfile", "3df564e3"),
     ("docker/README.md", "sudo docker/make-secrets"): ("compose", "4205c630"),
     ("docker/README.md", "docker compose"): ("compose", "395ecd2e"),
-    ("docker/README.md", "docker run"): ("compose", "c988fb6d"),
+    ("docker/README.md", "docker run"): ("compose", "df917dbd"),
     ("helm/atoll/README.md", "helm install"): ("kubernetes", "44c7a552"),
     ("helm/atoll/README.md", "helm upgrade"): ("kubernetes", "bdc0b2d1"),
     ("helm/atoll/UPGRADING.md", "helm upgrade"): ("kubernetes", "5c073271"),
