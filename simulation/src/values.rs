@@ -46,6 +46,7 @@ pub fn put(id: u128, context: Option<CausalContext>) -> PutCommand {
         reconciliation: Reconciliation::Siblings,
         after: None,
         edit: None,
+        format: Default::default(),
     }
 }
 

@@ -11,9 +11,9 @@ use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::record::{Content, Record, Sibling};
+use crate::versions::state::EditRefusal;
 use crate::versions::state::change::Change;
 use crate::versions::state::stored::{is_delete, is_state};
-use crate::versions::state::{EditRefusal, Format};
 
 /// The upper half of the put id of a touched value. The lower half is the time of the touch.
 const TOUCHED: u128 = u64::from_be_bytes(*b"\0touched") as u128;
@@ -43,8 +43,6 @@ pub struct ChangeEdit {
     /// True if the change states the initial value of an absent key, as an import does. Several of
     /// them at once give the value of one.
     pub is_initial: bool,
-    /// The latest format that all hosts read.
-    pub format: Format,
 }
 
 impl Edit {

@@ -15,9 +15,9 @@ use crate::versions::clock::record::{Content, Record, Sibling};
 use crate::versions::clock::twin;
 use crate::versions::dedup_cache::{AppliedPut, Fingerprint, NO_VERSION, PutsOf, fingerprint};
 use crate::versions::edit::{self, Edit};
-use crate::versions::state::EditRefusal;
 use crate::versions::state::draft::Draft;
 use crate::versions::state::stored::{self, has_receipt, is_deleted_as_state, is_state};
+use crate::versions::state::{EditRefusal, Format};
 use crate::versions::{growth, repetition};
 
 /// One client put, as its coordinator applies it.
@@ -36,6 +36,8 @@ pub struct PutCommand {
     /// For last-write-wins buckets. The put was made already and lost against a version with this
     /// stamp, which its coordinator did not know. It now gets a later version.
     pub after: Option<Hlc>,
+    /// The latest format of CRDTs that all hosts read.
+    pub format: Format,
 }
 
 /// The result of a put at its coordinator.

@@ -23,9 +23,9 @@ use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
 use dynamo_core::versions::edit::{ChangeEdit, Edit, to_touch};
 use dynamo_core::versions::replica::{Minted, PutCommand, coordinate_put};
+use dynamo_core::versions::state::STATE_CONTENT_TYPE;
 use dynamo_core::versions::state::change::Change;
 use dynamo_core::versions::state::stored::{is_state, joined};
-use dynamo_core::versions::state::{Format, STATE_CONTENT_TYPE};
 
 /// Ten days: clocks differ by two at most.
 const TTL_MS: u64 = 864_000_000;
@@ -112,7 +112,6 @@ fn change(id: PutId, json: &str) -> PutCommand {
         has_asked: false,
         converts: false,
         is_initial: false,
-        format: Format::First,
     };
     edit_command(id, json, Edit::Change(Box::new(edit)), None)
 }

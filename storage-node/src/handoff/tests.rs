@@ -47,6 +47,7 @@ fn hint() -> KeepRequest {
         reconciliation,
         after: None,
         edit: None,
+        format: Default::default(),
     };
     let mut actor = Actor::resumed(NodeId(2), 1);
     let minted = coordinate_put(&Record::default(), &command, &mut actor, WallMs(1)).unwrap();

@@ -30,7 +30,15 @@ fn put(coordinator: usize, put_id: PutId, value: &'static str, seen: &Record) ->
     });
     let context = read_context(seen, None);
     let reconciliation = Reconciliation::Siblings;
-    let command = PutCommand { put_id, context, content, reconciliation, after: None, edit: None };
+    let command = PutCommand {
+        put_id,
+        context,
+        content,
+        reconciliation,
+        after: None,
+        edit: None,
+        format: Default::default(),
+    };
     let mut actor = Actor::restarted(node(coordinator), 0);
     coordinate_put(seen, &command, &mut actor, Clock::system().wall()).unwrap()
 }

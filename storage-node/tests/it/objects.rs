@@ -104,8 +104,15 @@ fn put_of_a_stranger(put_id: PutId) -> Minted {
         expires_at: None,
     });
     let reconciliation = Reconciliation::Siblings;
-    let command =
-        PutCommand { put_id, context: None, content, reconciliation, after: None, edit: None };
+    let command = PutCommand {
+        put_id,
+        context: None,
+        content,
+        reconciliation,
+        after: None,
+        edit: None,
+        format: Default::default(),
+    };
     let mut stranger = Actor::restarted(node(9), 0);
     let now = Clock::system().wall();
     coordinate_put(&Record::default(), &command, &mut stranger, now).unwrap()

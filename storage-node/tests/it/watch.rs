@@ -172,6 +172,7 @@ fn changed(record: &Record) -> Record {
         reconciliation: Reconciliation::Siblings,
         after: None,
         edit: None,
+        format: Default::default(),
     };
     let mut actor = Actor::resumed(NodeId(0xabc), 1);
     coordinate_put(record, &command, &mut actor, Clock::system().wall()).unwrap().record

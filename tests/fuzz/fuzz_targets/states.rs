@@ -113,7 +113,6 @@ impl Replicas {
             0 => {
                 let Ok(change) = in_proportion(json.len(), || Change::parse(&json)) else { return };
                 let (bytes_max, has_asked, converts) = (usize::MAX, true, true);
-                let format = Format::allowed(choice / 24 % 2 == 1);
                 let edit = ChangeEdit {
                     change,
                     bytes_max,
@@ -121,7 +120,6 @@ impl Replicas {
                     has_asked,
                     converts,
                     is_initial: false,
-                    format,
                 };
                 (value(json), Some(Edit::Change(Box::new(edit))))
             }
@@ -136,6 +134,7 @@ impl Replicas {
             edit,
             reconciliation: Siblings,
             after: None,
+            format: Format::allowed(choice / 24 % 2 == 1),
         };
         if let Ok(put) = coordinate_put(&self.records[at], &command, &mut self.actors[at], NOW) {
             let was_state = self.records[at].siblings().all(is_state);

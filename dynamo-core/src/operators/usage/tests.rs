@@ -200,7 +200,6 @@ fn states_that_join_to_nothing_are_no_object() {
         has_asked: true,
         converts: false,
         is_initial: false,
-        format: crate::versions::state::Format::First,
     };
     let add = PutCommand {
         put_id: PutId(1),
@@ -209,6 +208,7 @@ fn states_that_join_to_nothing_are_no_object() {
         edit: Some(Edit::Change(Box::new(edit))),
         reconciliation: Reconciliation::Siblings,
         after: None,
+        format: Default::default(),
     };
     // Two hosts take one add, and the second takes a delete.
     let (first, second) = (write(1, &Record::default(), &add), write(2, &Record::default(), &add));

@@ -26,8 +26,8 @@ use crate::versions::edit::{ChangeEdit, Edit, is_out_of_reach, may_hide_state, t
 use crate::versions::messages::coordinate::Condition;
 use crate::versions::repetition::{WriteShape, is_applied, predates_memory};
 use crate::versions::replica::{Minted, PutCommand, PutRefusal};
+use crate::versions::state::STATE_CONTENT_TYPE;
 use crate::versions::state::stored::is_state;
-use crate::versions::state::{Format, STATE_CONTENT_TYPE};
 
 /// One write at its coordinator, see [the module](super).
 #[derive(Debug)]
@@ -87,11 +87,19 @@ impl WriteOp {
     ) -> (Self, WriteEffect) {
         let Write { id, action, context, condition, attempt } = write;
         let is_repeated = attempt.is_repeated || may_be_repeated(attempt, own, now);
-        let (content, edit) = content_of(action, is_repeated, condition.as_ref(), plan.format);
+        let (content, edit) = content_of(action, is_repeated, condition.as_ref());
         let reconciliation = plan.reconciliation;
         let mut op = Self {
             plan,
-            command: PutCommand { put_id: id, context, content, edit, reconciliation, after: None },
+            command: PutCommand {
+                put_id: id,
+                context,
+                content,
+                edit,
+                reconciliation,
+                after: None,
+                format: plan.format,
+            },
             condition,
             step: Step::Done,
             checked: None,
@@ -415,7 +423,6 @@ fn content_of(
     action: Action,
     is_repeated: bool,
     condition: Option<&Condition>,
-    format: Format,
 ) -> (Content, Option<Edit>) {
     let of_edit = |bytes: Bytes, expires_at: Option<WallMs>| {
         let content_type = Some(STATE_CONTENT_TYPE.to_owned());
@@ -429,15 +436,8 @@ fn content_of(
             let ChangeAction { change, json, expires_at, bytes_max, converts } = *action;
             let (has_asked, is_initial) =
                 (false, converts && condition == Some(&Condition::Absent));
-            let edit = ChangeEdit {
-                change,
-                bytes_max,
-                is_repeated,
-                has_asked,
-                converts,
-                is_initial,
-                format,
-            };
+            let edit =
+                ChangeEdit { change, bytes_max, is_repeated, has_asked, converts, is_initial };
             (of_edit(json, expires_at), Some(Edit::Change(Box::new(edit))))
         }
     }

@@ -133,6 +133,7 @@ mod tests {
                 reconciliation: Reconciliation::Siblings,
                 after: None,
                 edit: None,
+                format: Default::default(),
             };
             coordinate_put(local, &command, &mut self.actors[at], NOW).unwrap().record
         }

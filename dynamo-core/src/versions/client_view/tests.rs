@@ -22,6 +22,7 @@ fn put(local: &Record, node: u128, context: Option<&CausalContext>, content: Con
         reconciliation: Reconciliation::Siblings,
         after: None,
         edit: None,
+        format: Default::default(),
     };
     coordinate_put(local, &command, &mut Actor::resumed(NodeId(node), 1), NOW).unwrap()
 }

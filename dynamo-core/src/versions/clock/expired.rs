@@ -130,6 +130,7 @@ mod tests {
             edit: None,
             reconciliation: Reconciliation::Siblings,
             after: None,
+            format: Default::default(),
         }
     }
 

@@ -95,7 +95,7 @@ impl<'a> Draft<'a> {
         let mut draft = Self { local, command, state: joined.unwrap_or_default(), is_applied, now };
         // Only a CRDT in the second format gives such a context, and so every host reads that.
         let is_shown = command.context.as_ref().is_some_and(|context| context.seen.is_some());
-        if is_shown || draft.edit().is_some_and(|edit| edit.format == Format::Second) {
+        if is_shown || command.format == Format::Second {
             draft.state.upgrade();
         }
         if draft.edit().is_some_and(|edit| edit.change.format() > draft.state.format) {

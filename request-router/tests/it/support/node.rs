@@ -375,6 +375,7 @@ fn put(node: &Node, body: Bytes, now: WallMs) -> Result<Bytes, Problem> {
         reconciliation: Reconciliation::Siblings,
         after: None,
         edit: None,
+        format: Default::default(),
     };
     let mut actor = node.actor.lock().unwrap();
     let token = |context: &_| node.shared.keys.encode(&object, context);

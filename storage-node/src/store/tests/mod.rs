@@ -119,6 +119,7 @@ pub(super) fn command(id: u128, text: &str, context: Option<CausalContext>) -> P
         reconciliation: Reconciliation::Siblings,
         after: None,
         edit: None,
+        format: Default::default(),
     }
 }
 

@@ -54,6 +54,12 @@ fn a_context_of_the_first_format_removes_old_members_or_is_refused() {
     truncate(&mut all.records[0], &[all.actors[1].id()]);
     let page = all.page(0);
     all.format = Format::Second;
+    let before = all.records[0].clone();
+    all.touch(0, 10_000).unwrap();
+    all.context = page.clone();
+    assert_eq!(all.write(0, None, None), Err(EditRefusal::PartlySeen.into()));
+
+    all.records[0] = before;
     for (member, is_refused) in [("a", false), ("b", true), ("c", false)] {
         all.context = page.clone();
         assert_eq!(all.change(0, &json!({"remove": [member]})).is_err(), is_refused, "{member}");

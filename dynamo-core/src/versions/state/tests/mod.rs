@@ -79,6 +79,7 @@ impl Replicas {
             edit,
             reconciliation: self.rule,
             after: None,
+            format: self.format,
         };
         self.records[at] =
             coordinate_put(&self.records[at], &command, &mut self.actors[at], self.now)?.record;
@@ -95,7 +96,6 @@ impl Replicas {
             has_asked: self.has_asked,
             converts: self.converts,
             is_initial: self.is_initial,
-            format: self.format,
         };
         self.write(at, Some(bytes), Some(Edit::Change(Box::new(edit))))
     }

@@ -46,7 +46,6 @@ impl Replicas {
             has_asked,
             converts,
             is_initial: false,
-            format: self.format,
         };
         let command = PutCommand {
             put_id: PUT,
@@ -55,6 +54,7 @@ impl Replicas {
             edit: Some(Edit::Change(Box::new(edit))),
             reconciliation: self.rule,
             after: None,
+            format: self.format,
         };
         let (local, actor) = (&self.records[at], &mut self.actors[at]);
         let puts = memory.of(KEY);

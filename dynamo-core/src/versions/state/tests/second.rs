@@ -90,7 +90,15 @@ fn the_context_after_a_delete_removes_nothing() {
     all.count(0, 1);
     let (record, context) = (&all.records[0], all.page(0));
     let (put_id, content, reconciliation) = (PutId(1), Content::Tombstone, Siblings);
-    let delete = PutCommand { put_id, context, content, edit: None, reconciliation, after: None };
+    let delete = PutCommand {
+        put_id,
+        context,
+        content,
+        edit: None,
+        reconciliation,
+        after: None,
+        format: all.format,
+    };
     let minted = coordinate_put(record, &delete, &mut all.actors[0], all.now).unwrap();
     assert_eq!(write_context(None, &minted, NodeId(1)).seen, Some(Box::default()));
 }

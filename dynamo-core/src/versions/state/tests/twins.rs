@@ -16,7 +16,6 @@ impl Replicas {
             has_asked,
             converts,
             is_initial: false,
-            format: self.format,
         };
         self.repeats = Some(PutId(name));
         self.write(at, Some(bytes), Some(Edit::Change(Box::new(edit)))).unwrap();
