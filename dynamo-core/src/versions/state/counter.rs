@@ -38,14 +38,14 @@ pub(super) struct Write {
     pub(super) is_repeated: bool,
 }
 
-/// Increments by their name, amount and time.
+/// Increments by their name and amount.
 #[derive(Default)]
-struct Names(BTreeSet<(u64, i64, u64)>);
+struct Names(BTreeSet<(u64, i64)>);
 
 impl Names {
     fn add(&mut self, share: &Share) {
         let counted = share.named().filter(|increment| increment.amount != 0);
-        self.0.extend(counted.map(|own| (own.write.name, own.amount, own.write.at_s)));
+        self.0.extend(counted.map(|own| (own.write.name, own.amount)));
     }
 
     fn of<'s>(shares: impl Iterator<Item = (&'s Dot, &'s Share)>) -> Self {
@@ -54,12 +54,10 @@ impl Names {
         names
     }
 
-    /// True if one of them is another attempt of `increment`. A name that is used again after its
-    /// time, or with another amount, is a new write.
+    /// True if one of them is another attempt of `increment`. Times do not count here: the clocks of
+    /// two coordinators that know nothing of each other may differ by any amount.
     fn has_twin(&self, increment: &Increment) -> bool {
-        let Increment { amount, write: Write { name, at_s, .. }, .. } = *increment;
-        let mut named = self.0.range((name, amount, 0)..=(name, amount, u64::MAX));
-        named.any(|(.., other)| at_s.abs_diff(*other) < PUT_ID_MEMORY_S)
+        self.0.contains(&(increment.write.name, increment.amount))
     }
 }
 
@@ -209,6 +207,12 @@ impl Counter {
             }
         }
         joined
+    }
+
+    /// True if it has an increment with this name that is too far from `at_s` to be the same write.
+    pub(super) fn has_lapsed(&self, name: u64, at_s: u64) -> bool {
+        let mut writes = self.shares.values().flat_map(Share::named).map(|own| own.write);
+        writes.any(|write| write.name == name && write.at_s.abs_diff(at_s) >= PUT_ID_MEMORY_S)
     }
 
     /// True if a share lists an increment with this dot.

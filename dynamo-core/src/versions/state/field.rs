@@ -185,6 +185,17 @@ impl Field {
         Ok(())
     }
 
+    /// True if a counter that `change` increments has an old write with this name.
+    pub(super) fn has_lapsed(&self, change: &Change, name: u64, at_s: u64) -> bool {
+        match change {
+            Change::Counter(_) => self.counter.has_lapsed(name, at_s),
+            Change::Map { update, .. } => update.iter().flatten().any(|(field, change)| {
+                self.fields.get(field).is_some_and(|field| field.has_lapsed(change, name, at_s))
+            }),
+            Change::Set { .. } | Change::Register(_) => false,
+        }
+    }
+
     /// Advice for a change that does not fit the type of the field.
     fn hint(&self, change: &Change, format: Format) -> &'static str {
         let mixes_numbers = match (self.kind(), change.kind()) {

@@ -84,9 +84,14 @@ impl Life {
     pub(super) fn take(
         &mut self,
         change: &Change,
-        event: Event<'_>,
+        mut event: Event<'_>,
         attempt: Attempt,
     ) -> Result<(), EditRefusal> {
+        // A name that is used again after its time is a new write. All its attempts rename it alike.
+        let at_s = event.stamp.wall().0 / 1_000;
+        while event.format == Format::Second && self.root.has_lapsed(change, event.name, at_s) {
+            event.name = event.name.wrapping_add(1);
+        }
         let replaced = self.apply(change, event)?;
         if change.removes() {
             self.after_removal(event.has_seen);

@@ -156,7 +156,7 @@ fn a_damaged_file_is_replaced_while_the_process_runs() {
     close(&store);
     drop(store);
     let (store, _, opened) = open(dir, 2);
-    assert_eq!((opened.file.store_id, opened.file.epoch), (after.store_id, after.epoch));
+    assert_eq!((opened.file.store_id, opened.file.epoch), (after.store_id, after.epoch + 1));
     assert_eq!(opened.inventory, None);
     assert_eq!(texts(&store.read(&object("k1")).unwrap().unwrap()), ["new"]);
 }

@@ -242,6 +242,16 @@ fn a_name_that_is_used_again_loses_no_increment() {
 }
 
 #[test]
+fn two_attempts_count_once_whatever_the_clocks_of_their_coordinators() {
+    let mut all = Replicas::new(Siblings);
+    all.repeats = Some(all.change(0, &json!({"increment": 5})).unwrap());
+    all.now.0 += 2_000 * PUT_ID_MEMORY_S;
+    all.apply(1, json!({"increment": 5}));
+    all.heal();
+    assert_eq!(all.read(2), Some(json!(5)));
+}
+
+#[test]
 fn nested_maps_merge_field_by_field() {
     let line = |change: Json| book(json!({"update": change}));
     let mut all = Replicas::new(Siblings);
