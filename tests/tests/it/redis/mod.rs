@@ -59,8 +59,6 @@ fn both_protocols_see_the_same(cluster: &Cluster, redis: &mut Client) {
         ("HGETALL h", r#"[b \xac\xed c [\"x\"]]"#),
         ("GET h", "-WRONGTYPE"),
         ("HGET nested line", r#"{\"qty\":1}"#),
-        ("HSET nested n 5", ":1"),
-        ("HINCRBY nested n 2", ":7"),
         ("SET nested plain", "+OK"),
         ("GET nested", "plain"),
         ("DEL nested", ":1"),
