@@ -49,6 +49,8 @@ known_issues! {
     ReplacedValueReturns = "replaced-value-returns",
     /// An increment that two coordinators took counts twice.
     IncrementCountsTwice = "increment-counts-twice",
+    /// A new change is taken for a retry of an old change with the same idempotency key.
+    ReusedKeyLosesIncrement = "reused-key-loses-increment",
     /// The second attempt of a change outlives the removal that saw the change.
     RemovedChangeReturns = "removed-change-returns",
     /// A delete or drop leaves increments that it has seen.

@@ -68,17 +68,17 @@ pub fn predates_memory(record: &Record, memory_age: Duration, now: WallMs) -> bo
     record.siblings().any(|sibling| (memory_age..MEMORY).contains(&now.since(sibling.stamp.wall())))
 }
 
-/// True if the put id of `sibling` is free for a new write at `now`: it is old, and dead
-/// or a CRDT. A plain put that is made again changes nothing, but an increment must count.
+/// True if the put id of `sibling` is free for a new write at `now`: it is old, and dead.
 pub(crate) fn has_lapsed(sibling: &Sibling, now: WallMs) -> bool {
     let was_live = written_expiry(&sibling.content).is_some_and(|at| at > now);
-    (is_state(sibling) || (!sibling.is_live(now) && !was_live))
-        && now.since(sibling.stamp.wall()) > MEMORY
+    !sibling.is_live(now) && !was_live && now.since(sibling.stamp.wall()) > MEMORY
 }
 
-/// The sibling that an earlier attempt of `put` has left in `record`.
+/// The sibling that an earlier attempt of `put` has left in `record`. An old CRDT does not count: a
+/// plain put that is made again changes nothing, but an increment must.
 pub(crate) fn sibling_of(record: &Record, put: PutId, now: WallMs) -> Option<&Sibling> {
-    record.siblings().find(|sibling| sibling.put_id == put && !has_lapsed(sibling, now))
+    let is_old_crdt = |s: &Sibling| is_state(s) && now.since(s.stamp.wall()) > MEMORY;
+    record.siblings().find(|s| s.put_id == put && !has_lapsed(s, now) && !is_old_crdt(s))
 }
 
 /// The remembered outcome of `put`: one that `record` reflects, or else any.

@@ -10,7 +10,7 @@ use crate::versions::state::STATE_CONTENT_TYPE;
 use crate::versions::state::stored::request_of;
 
 const PUT: PutId = PutId(7);
-const KEY: KeyHash = KeyHash(1);
+pub(super) const KEY: KeyHash = KeyHash(1);
 
 /// One change. The first text is canonical.
 const TEXTS: [&str; 3] = [
@@ -31,7 +31,7 @@ fn content(json: &'static str) -> Content {
 }
 
 impl Replicas {
-    fn send_text(
+    pub(super) fn send_text(
         &mut self,
         at: usize,
         json: &'static str,
