@@ -13,4 +13,5 @@ mod params_and_names;
 mod reference_model;
 mod repetition;
 mod siblings;
+mod truncation;
 mod twins;

@@ -1,13 +1,12 @@
 //! Siblings that a put removes, and siblings that it keeps. The tests cover exact supersession,
-//! bounded siblings, idempotent replays, lost epochs, skewed clocks and safe truncation.
+//! bounded siblings, idempotent replays, lost epochs and skewed clocks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::id::{ActorId, KeyHash, PutId};
 use dynamo_core::limits::{
-    CLOCK_ACTORS_THRESHOLD, CLOCK_TRUNCATE_AGE_MS, FORGOTTEN_EPOCHS_MAX, LOST_WRITE_MEMORY_MS,
-    LOST_WRITES_MAX, SIBLINGS_MAX,
+    FORGOTTEN_EPOCHS_MAX, LOST_WRITE_MEMORY_MS, LOST_WRITES_MAX, SIBLINGS_MAX,
 };
 use dynamo_core::params::Reconciliation;
 use dynamo_core::time::{Mono, WallMs};
@@ -17,7 +16,6 @@ use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::clock::record::{Content, Record};
-use dynamo_core::versions::clock::truncate::{truncatable, truncate};
 use dynamo_core::versions::lost_writes::LostWrites;
 use dynamo_core::versions::replica::{PutCommand, PutRefusal, coordinate_put, merge};
 use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
@@ -25,13 +23,13 @@ use simulation::model::events_of;
 use simulation::strategy;
 use simulation::values::{context_of, node, put, text, text_of};
 
-const NOW: WallMs = WallMs(1_700_000_000_000);
+pub(super) const NOW: WallMs = WallMs(1_700_000_000_000);
 
-fn actor(number: u128) -> Actor {
+pub(super) fn actor(number: u128) -> Actor {
     Actor::resumed(node(number), 1)
 }
 
-fn values(record: &Record) -> BTreeSet<String> {
+pub(super) fn values(record: &Record) -> BTreeSet<String> {
     record.siblings().filter_map(|sibling| text_of(&sibling.content)).collect()
 }
 
@@ -425,99 +423,6 @@ fn the_causally_later_write_wins() {
             record = merge(&record, delta, node(5), Reconciliation::Lww).record;
         }
         assert_eq!(values(&record), BTreeSet::from(["2".to_owned()]));
-    }
-}
-
-const OLD: WallMs = WallMs(NOW.0 - CLOCK_TRUNCATE_AGE_MS - 1);
-
-/// A record with `count` actors, each entry as old as given, and a live sibling of actor 0.
-fn crowded(count: u64, at: impl Fn(u64) -> WallMs) -> Record {
-    let mut clock = Dvv::new();
-    for number in 0..count {
-        clock.insert_up_to(actor(u128::from(number)).id(), 3, at(number));
-    }
-    let mut by = actor(0);
-    let local = Record::new(clock, []);
-    let command = put(1, Some(context_of(&local)));
-    coordinate_put(&local, &command, &mut by, OLD).expect("put").record
-}
-
-#[test]
-fn truncation_drops_only_safe_entries() {
-    let id = |number: u64| actor(u128::from(number)).id();
-    let threshold = CLOCK_ACTORS_THRESHOLD as u64;
-    let age = |number: u64| WallMs(OLD.0 - 100 * (100 - number));
-    let nobody = BTreeSet::new();
-    assert!(truncatable(&crowded(threshold, age), &nobody, NOW).is_empty(), "at the threshold");
-    // Actor 0 is the oldest, but has a live sibling. Actors 1 and 2 are truncated, oldest first.
-    let record = crowded(threshold + 2, age);
-    assert_eq!(truncatable(&record, &nobody, NOW), [id(1), id(2)]);
-    let primaries = BTreeSet::from([id(1), id(3)]);
-    assert_eq!(truncatable(&record, &primaries, NOW), [id(2), id(4)], "never of a primary");
-    assert!(truncatable(&crowded(threshold + 2, |_| NOW), &nobody, NOW).is_empty(), "too young");
-    let just = WallMs(NOW.0 - CLOCK_TRUNCATE_AGE_MS);
-    assert!(truncatable(&crowded(threshold + 2, |_| just), &nobody, NOW).is_empty());
-    let tie = truncatable(&crowded(threshold + 2, |_| OLD), &nobody, NOW);
-    assert_eq!(tie, [id(1), id(2)], "equal ages go in the order of actors");
-    let mut loose = Dvv::new();
-    loose.insert(Dot { actor: id(1), counter: 9 }, OLD);
-    let gap = record.sync(&Record::new(loose, []));
-    assert_eq!(truncatable(&gap, &nobody, NOW), [id(2), id(3)], "never with a gap above it");
-}
-
-/// Regression: an old value was replaced, its entry was truncated at once, and a snapshot from an
-/// hour before brought the value back.
-#[test]
-fn the_entry_of_a_version_that_was_just_superseded_is_not_truncated() {
-    let snapshot = crowded(2 * CLOCK_ACTORS_THRESHOLD as u64, |_| OLD);
-    let command = put(2, Some(context_of(&snapshot)));
-    let minted = coordinate_put(&snapshot, &command, &mut actor(99), NOW).expect("put");
-    for mut record in [snapshot.sync(&minted.delta), minted.record] {
-        let actors = truncatable(&record, &BTreeSet::new(), NOW);
-        assert!(!actors.is_empty());
-        truncate(&mut record, &actors);
-        assert_eq!(record.sync(&snapshot).sibling_count(), 1);
-    }
-}
-
-/// Some replicas are truncated and one is not. They still hold the same siblings after any further
-/// puts. The replica that truncates late brings nothing back.
-#[test]
-fn truncation_changes_no_sibling() {
-    for seed in 0..500 {
-        let mut rng = SplitMix::new(seed);
-        let record = crowded(16, |number| WallMs(OLD.0 - number));
-        let primaries = BTreeSet::from([0, 1, 2].map(|number| actor(number).id()));
-        let drop = truncatable(&record, &primaries, NOW);
-        assert_eq!(drop.len(), 6);
-        let mut actors: BTreeMap<usize, Actor> = (0..3).map(|n| (n, actor(n as u128))).collect();
-        let mut truncated = [record.clone(), record.clone(), record.clone()];
-        let mut whole = truncated.clone();
-        truncated[..2].iter_mut().for_each(|record| truncate(record, &drop));
-        for id in 100..120 {
-            let at = usize::try_from(rng.below(3)).expect("small");
-            let to = usize::try_from(rng.below(3)).expect("small");
-            if rng.chance(1, 2) {
-                let from = usize::try_from(rng.below(3)).expect("small");
-                let context = [None, Some(context_of(&truncated[from]))]
-                    [usize::from(rng.chance(3, 4))]
-                .clone();
-                // Both records must mint the same dots, so each uses a copy of the same actor.
-                let by = actors.get_mut(&at).expect("one of three");
-                let mut twin = *by;
-                let command = put(id, context);
-                let minted = coordinate_put(&truncated[at], &command, by, NOW).expect("put");
-                truncated[at] = minted.record;
-                let minted = coordinate_put(&whole[at], &command, &mut twin, NOW).expect("put");
-                whole[at] = minted.record;
-            } else {
-                truncated[to] = truncated[to].sync(&truncated[at]);
-                whole[to] = whole[to].sync(&whole[at]);
-            }
-            for index in 0..3 {
-                assert_eq!(values(&truncated[index]), values(&whole[index]), "seed {seed}");
-            }
-        }
     }
 }
 

@@ -44,6 +44,18 @@ struct Replicas {
     format: Format,
 }
 
+/// A change that does not say that it is a repetition, and whose coordinator has asked the replicas.
+fn first_attempt(change: Change) -> ChangeEdit {
+    ChangeEdit {
+        change,
+        bytes_max: 1 << 20,
+        is_repeated: false,
+        has_asked: true,
+        converts: false,
+        is_initial: false,
+    }
+}
+
 impl Replicas {
     fn new(rule: Reconciliation) -> Self {
         let actors = [1, 2, 3].map(|node| Actor::resumed(NodeId(node), 1));

@@ -38,15 +38,7 @@ impl Replicas {
         memory: &DedupCache,
     ) -> Result<Minted, PutRefusal> {
         let change = Change::parse(json.as_bytes()).unwrap();
-        let (is_repeated, has_asked, converts) = (false, true, false);
-        let edit = ChangeEdit {
-            change,
-            bytes_max: 1 << 20,
-            is_repeated,
-            has_asked,
-            converts,
-            is_initial: false,
-        };
+        let edit = first_attempt(change);
         let command = PutCommand {
             put_id: PUT,
             context: None,

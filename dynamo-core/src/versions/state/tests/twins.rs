@@ -8,15 +8,7 @@ impl Replicas {
     fn attempt(&mut self, at: usize, name: u128, json: &Json) {
         let bytes = Bytes::from(json.to_string());
         let change = Change::parse(&bytes).unwrap();
-        let (is_repeated, has_asked, converts) = (false, true, false);
-        let edit = ChangeEdit {
-            change,
-            bytes_max: 1 << 20,
-            is_repeated,
-            has_asked,
-            converts,
-            is_initial: false,
-        };
+        let edit = first_attempt(change);
         self.repeats = Some(PutId(name));
         self.write(at, Some(bytes), Some(Edit::Change(Box::new(edit)))).unwrap();
     }
