@@ -4,6 +4,9 @@
 
 use bytes::{Buf, Bytes};
 
+/// Bytes of the longest LEB128 integer.
+const VARINT_BYTES_MAX: usize = 10;
+
 /// Input that breaks the rules of its format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
@@ -132,24 +135,20 @@ impl Reader {
     /// # Errors
     /// [`DecodeError::Truncated`] at the end; [`DecodeError::Invalid`] for overlong forms and
     /// values beyond 64 bits.
+    #[inline]
     pub fn varint(&mut self) -> Result<u64, DecodeError> {
         let mut value = 0u64;
-        for shift in (0..64).step_by(7) {
-            let byte = self.u8()?;
-            let low = u64::from(byte & 0x7f);
-            if shift == 63 && low > 1 {
+        for (index, &byte) in self.rest.iter().take(VARINT_BYTES_MAX).enumerate() {
+            if index == VARINT_BYTES_MAX - 1 && byte > 1 || index > 0 && byte == 0 {
                 return Err(DecodeError::Invalid("integer"));
             }
-            value |= low << shift;
+            value |= u64::from(byte & 0x7f) << (7 * index);
             if byte & 0x80 == 0 {
-                return if byte == 0 && shift > 0 {
-                    Err(DecodeError::Invalid("integer"))
-                } else {
-                    Ok(value)
-                };
+                self.rest.advance(index + 1);
+                return Ok(value);
             }
         }
-        Err(DecodeError::Invalid("integer"))
+        Err(DecodeError::Truncated)
     }
 
     /// A number of items that follow, each of at least one byte.

@@ -64,7 +64,8 @@ pub enum Effect {
 pub struct Edit {
     /// What it asks for.
     pub effect: Effect,
-    /// Coordinators that took this increment, and 16 more before they heard that another had too.
+    /// Coordinators that took this increment, and 16 more before they heard that another had too,
+    /// or whose clocks made its idempotency key look reused.
     pub recounts: u64,
     /// The shown writes with an attempt that this removal has not seen, and that the state cannot
     /// know as one.

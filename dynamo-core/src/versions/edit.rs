@@ -36,6 +36,8 @@ pub struct ChangeEdit {
     pub bytes_max: usize,
     /// True if another coordinator may have taken an attempt of it.
     pub is_repeated: bool,
+    /// True if the client has chosen its id, and so may use that again for another change.
+    pub is_named: bool,
     /// True if the coordinator has merged the records of the replicas that answer.
     pub has_asked: bool,
     /// True if a plain JSON value becomes a state first.

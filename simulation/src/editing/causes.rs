@@ -126,7 +126,10 @@ impl World {
         }
         for twin in versions.iter().filter(|v| v.put == increment.put && v.dot.actor != actor) {
             self.covered("increment taken by two coordinators");
-            if folding.is_some_and(|folding| !folding.has(twin)) {
+            let seems_reused = self.config.is_named(twin.put)
+                && twin.at < increment.at
+                && !twin.is_same_write(increment);
+            if seems_reused || folding.is_some_and(|folding| !folding.has(twin)) {
                 self.history.edits.entry(increment.put).and_modify(|entry| entry.recounts += 1);
                 return;
             }

@@ -112,6 +112,7 @@ fn change(id: PutId, json: &str) -> PutCommand {
         has_asked: false,
         converts: false,
         is_initial: false,
+        is_named: false,
     };
     edit_command(id, json, Edit::Change(Box::new(edit)), None)
 }

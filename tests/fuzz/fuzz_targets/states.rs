@@ -120,6 +120,7 @@ impl Replicas {
                     has_asked,
                     converts,
                     is_initial: false,
+                    is_named: false,
                 };
                 (value(json), Some(Edit::Change(Box::new(edit))))
             }

@@ -200,6 +200,7 @@ fn states_that_join_to_nothing_are_no_object() {
         has_asked: true,
         converts: false,
         is_initial: false,
+        is_named: false,
     };
     let add = PutCommand {
         put_id: PutId(1),

@@ -87,7 +87,8 @@ impl WriteOp {
     ) -> (Self, WriteEffect) {
         let Write { id, action, context, condition, attempt } = write;
         let is_repeated = attempt.is_repeated || may_be_repeated(attempt, own, now);
-        let (content, edit) = content_of(action, is_repeated, condition.as_ref());
+        let (content, edit) =
+            content_of(action, Attempt { is_repeated, ..attempt }, condition.as_ref());
         let reconciliation = plan.reconciliation;
         let mut op = Self {
             plan,
@@ -421,7 +422,7 @@ fn may_be_repeated(attempt: Attempt, own: &mut impl OwnReplica, now: Now) -> boo
 /// the write its fingerprint. With its reserved type, it differs from a put of the same bytes.
 fn content_of(
     action: Action,
-    is_repeated: bool,
+    Attempt { is_repeated, is_named, .. }: Attempt,
     condition: Option<&Condition>,
 ) -> (Content, Option<Edit>) {
     let of_edit = |bytes: Bytes, expires_at: Option<WallMs>| {
@@ -436,8 +437,15 @@ fn content_of(
             let ChangeAction { change, json, expires_at, bytes_max, converts } = *action;
             let (has_asked, is_initial) =
                 (false, converts && condition == Some(&Condition::Absent));
-            let edit =
-                ChangeEdit { change, bytes_max, is_repeated, has_asked, converts, is_initial };
+            let edit = ChangeEdit {
+                change,
+                bytes_max,
+                is_repeated,
+                is_named,
+                has_asked,
+                converts,
+                is_initial,
+            };
             (of_edit(json, expires_at), Some(Edit::Change(Box::new(edit))))
         }
     }

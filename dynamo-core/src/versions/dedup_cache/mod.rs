@@ -38,8 +38,13 @@ use crate::time::{Mono, WallMs};
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::record::{Content, Record};
+use crate::versions::state::stored::is_state;
 
 const MEMORY: Duration = Duration::from_secs(PUT_ID_MEMORY_S);
+
+/// Replaces the put id of a CRDT that was old when it arrived. A client may have used that id for a
+/// new change since, which must count.
+const LAPSED: PutId = PutId(u128::MAX);
 
 /// Stands for the dot of a write that made no version. No clock covers it, so a release that does
 /// not know it ignores the write. It sorts after every real dot.
@@ -169,15 +174,16 @@ impl DedupCache {
             self.insert(*put, key, *applied, now);
         }
         for sibling in record.siblings() {
-            let search = self.search(key, Some(sibling.put_id));
+            let is_old = wall.since(sibling.stamp.wall()) > MEMORY;
+            let put = if is_old && is_state(sibling) { LAPSED } else { sibling.put_id };
+            let search = self.search(key, Some(put));
             if self.has(search, sibling.dot) {
                 continue;
             }
-            let is_old = wall.since(sibling.stamp.wall()) > MEMORY;
             let queue = if is_old { &mut self.old } else { &mut self.recent };
             let applied = AppliedPut { dot: sibling.dot, content: fingerprint(&sibling.content) };
             queue.expire(now, MEMORY);
-            queue.push(search, sibling.put_id, applied, now);
+            queue.push(search, put, applied, now);
         }
     }
 
@@ -263,9 +269,11 @@ impl PutsOf<'_> {
     /// count, as they come from the clocks of other nodes. A version that is not remembered is old.
     pub fn is_recent(&self, record: &Record, now: Mono, age: Duration) -> bool {
         let Some(memory) = self.memory else { return false };
-        let mut arrivals = record
-            .siblings()
-            .filter_map(|version| memory.arrival(self.key, version.put_id, version.dot));
+        let mut arrivals = record.siblings().filter_map(|version| {
+            [version.put_id, LAPSED]
+                .into_iter()
+                .find_map(|put| memory.arrival(self.key, put, version.dot))
+        });
         arrivals.any(|at| now.since(at) < age)
     }
 
@@ -277,7 +285,7 @@ impl PutsOf<'_> {
         memory
             .find(memory.search(self.key, None))
             .map(|found| (found.put, found.applied))
-            .filter(|(_, applied)| record.supersedes(&applied.dot))
+            .filter(|(put, applied)| *put != LAPSED && record.supersedes(&applied.dot))
             .take(TOLD_PUTS_MAX)
             .collect()
     }

@@ -29,23 +29,27 @@ pub(super) struct Increment {
 }
 
 /// The write that has made an increment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Write {
     /// See [`Event::name`].
     pub(super) name: u64,
     /// Seconds on the clock of its coordinator; 0 in the first format.
     pub(super) at_s: u64,
     pub(super) is_repeated: bool,
+    /// See [`Event::is_named`]; false in the first format.
+    pub(super) is_named: bool,
 }
 
-/// Increments by their name and amount.
+/// Increments by their name and amount, with their time if a client has chosen the name.
 #[derive(Default)]
-struct Names(BTreeSet<(u64, i64)>);
+struct Names(BTreeSet<(u64, i64, Option<u64>)>);
 
 impl Names {
     fn add(&mut self, share: &Share) {
         let counted = share.named().filter(|increment| increment.amount != 0);
-        self.0.extend(counted.map(|own| (own.write.name, own.amount)));
+        self.0.extend(counted.map(|Increment { write, amount, .. }| {
+            (write.name, *amount, write.is_named.then_some(write.at_s))
+        }));
     }
 
     fn of<'s>(shares: impl Iterator<Item = (&'s Dot, &'s Share)>) -> Self {
@@ -54,11 +58,23 @@ impl Names {
         names
     }
 
-    /// True if one of them is another attempt of `increment`. Times do not count here: the clocks of
-    /// two coordinators that know nothing of each other may differ by any amount.
+    /// True if one of them is another attempt of `increment`. Only a client uses a name again, so
+    /// no other write depends on the clocks of its coordinators.
     fn has_twin(&self, increment: &Increment) -> bool {
-        self.0.contains(&(increment.write.name, increment.amount))
+        let Increment { amount, write: Write { name, at_s, .. }, .. } = *increment;
+        let is_near =
+            |other: u64| !increment.write.is_named || at_s.abs_diff(other) < PUT_ID_MEMORY_S;
+        let equal = (name, amount, None)..=(name, amount, Some(u64::MAX));
+        !self.0.is_empty() && self.0.range(equal).any(|(.., other)| other.is_none_or(is_near))
     }
+}
+
+/// True if two increments have the same name. That is rare, and far cheaper to find than the twins.
+fn may_have_twins<'s>(shares: impl Iterator<Item = &'s Share>) -> bool {
+    let mut names = Vec::with_capacity(4 * SHARE_INCREMENTS_MAX);
+    shares.for_each(|share| names.extend(share.named().map(|own| own.write.name)));
+    names.sort_unstable();
+    !names.is_sorted_by(|one, next| one < next)
 }
 
 /// The older increments of a share.
@@ -250,13 +266,17 @@ impl Counter {
         if i64::try_from(after).is_err() && after.unsigned_abs() > before.unsigned_abs() {
             return Err(EditRefusal::Overflow);
         }
-        let Event { dot, run, stamp, name, is_repeated, format, .. } = event;
-        let lesser = Names::of(self.shares.range(..run));
-        let greater = Names::of(self.shares.range(run..).filter(|(other, _)| **other != run));
+        let Event { dot, run, at_s, name, is_repeated, format, .. } = event;
+        let (mut lesser, mut greater) = (Names::default(), Names::default());
+        if may_have_twins(self.shares.values()) {
+            lesser = Names::of(self.shares.range(..run));
+            greater = Names::of(self.shares.range(run..).filter(|(other, _)| **other != run));
+        }
         let share = self.shares.entry(run).or_default();
         share.take_back(&lesser);
-        let at_s = if format == Format::First { 0 } else { stamp.wall().0 / 1_000 };
-        let write = Write { name, at_s, is_repeated };
+        let at_s = if format == Format::First { 0 } else { at_s };
+        let is_named = event.is_named && format == Format::Second;
+        let write = Write { name, at_s, is_repeated, is_named };
         share.recent.push(Increment { at: dot.counter, amount, write });
         share.sum_up(SHARE_INCREMENTS_MAX, &greater, format);
         Ok(())
@@ -336,10 +356,11 @@ impl Counter {
 }
 
 /// The amount of each share. Of twins the first counts.
-fn amounts<'s>(shares: impl Iterator<Item = &'s Share>) -> impl Iterator<Item = i128> {
+fn amounts<'s>(shares: impl Iterator<Item = &'s Share> + Clone) -> impl Iterator<Item = i128> {
     let (mut counted, mut before) = (Names::default(), None);
+    let has_twins = shares.clone().nth(1).is_some() && may_have_twins(shares.clone());
     shares.map(move |share| {
-        before.replace(share).inspect(|before| counted.add(before));
+        before.replace(share).filter(|_| has_twins).inspect(|before| counted.add(before));
         share.amount(&counted)
     })
 }

@@ -43,7 +43,7 @@ fn flat(field: &Field, dot: Dot, is_root: bool) -> Field {
     let value = match field.kind() {
         None => return flat,
         Some(Kind::Counter) => {
-            let write = Write { name: 0, at_s: 0, is_repeated: false };
+            let write = Write::default();
             let recent = vec![Increment { at: dot.counter, amount: field.count(), write }];
             flat.counter.shares.insert(Dot { counter: 1, ..dot }, Share { older: None, recent });
             Shape::Counter

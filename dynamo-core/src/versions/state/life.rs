@@ -88,8 +88,8 @@ impl Life {
         attempt: Attempt,
     ) -> Result<(), EditRefusal> {
         // A name that is used again after its time is a new write. All its attempts rename it alike.
-        let at_s = event.stamp.wall().0 / 1_000;
-        while event.format == Format::Second && self.root.has_lapsed(change, event.name, at_s) {
+        let may_be_reused = event.is_named && event.format == Format::Second;
+        while may_be_reused && self.root.has_lapsed(change, event.name, event.at_s) {
             event.name = event.name.wrapping_add(1);
         }
         let replaced = self.apply(change, event)?;

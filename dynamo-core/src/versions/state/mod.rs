@@ -179,11 +179,15 @@ struct Event<'a> {
     /// The first dot of its run, see [`SeenDots`].
     run: Dot,
     stamp: Hlc,
+    /// Seconds on the clock of its coordinator. The stamp may be far ahead of that.
+    at_s: u64,
     format: Format,
     /// Equal for all attempts of the write.
     name: u64,
     /// True if another coordinator may have taken the write too.
     is_repeated: bool,
+    /// True if its client has chosen the name.
+    is_named: bool,
     /// True if its coordinator has merged the records of the replicas that respond.
     has_asked: bool,
     /// True if it states the initial value of the object, so that its increments are assignments.

@@ -9,14 +9,15 @@
 //! field   = list(mark shape) list(member dot) list(share) [list(folded)]² [list(name field)]³
 //! mark    = stamp dot                                              dot = actor-index counter
 //! share   = actor-index [run]² sum-counter [[first]² amount list(increment)] list(increment)
-//! receipt = dot turn name seconds replaced is-lasting:u8           write = name seconds is-repeated:u8
+//! receipt = dot turn name seconds replaced is-lasting:u8           write = name seconds flags:u8
 //! removal = dot time dots list(list(name) part)                    folded = dot dot amount
 //! ```
 //!
 //! ² Only in the second format. ³ In the first format only the object itself has fields.
 //!
 //! A share has no sum if its counter is 0. An increment has its counter and its amount. In the first
-//! format the name of its write and `is-repeated` follow. The second format lists each write once.
+//! format the name of its write and `is-repeated` follow. The second format lists each write once,
+//! in the order of their dots. Its flags are 1 if it is repeated, and 2 if a client has named it.
 //!
 //! `request` is the exact fingerprint of the write that made the version. Its attempts make different
 //! states, and are known by it.

@@ -20,6 +20,9 @@ use crate::versions::state::{Format, Mark, SeenDots, State};
 
 type Decoded<T> = Result<T, DecodeError>;
 
+/// Items for which a list allocates room before it has read them.
+const LIST_ITEMS_USUAL: usize = 64;
+
 pub fn decode(bytes: Bytes) -> Result<State, DecodeError> {
     let (mut form, seen) = Decoder::start(bytes)?;
     let mut state = State { format: form.format, ..State::default() };
@@ -31,6 +34,9 @@ pub fn decode(bytes: Bytes) -> Result<State, DecodeError> {
     let any_dot = |actor| Dot { actor, counter: u64::MAX };
     form.actors = form.list(|form| nodes.read_actor(&mut form.input).map(any_dot))?;
     form.writes = form.list(Decoder::write)?;
+    if !form.writes.is_sorted_by(|one, next| one.0 < next.0) {
+        return Err(DecodeError::Invalid("order of writes"));
+    }
     state.life = form.life(seen)?;
     let mut past: Vec<Life> = form.list(|form| form.seen().and_then(|seen| form.life(seen)))?;
     state.past = past.pop();
@@ -48,7 +54,10 @@ struct Decoder {
     input: Reader,
     /// The last possible dot of each actor.
     actors: Vec<Dot>,
-    writes: BTreeMap<Dot, Write>,
+    /// Sorted by dot.
+    writes: Vec<(Dot, Write)>,
+    /// The index after the last write that an increment has used: usually the next one.
+    next_write: usize,
 }
 
 impl Decoder {
@@ -57,7 +66,8 @@ impl Decoder {
         let (format, mut input) = (format_of(&bytes), Reader::new(bytes));
         let format = format.ok_or(DecodeError::Version(input.u8()?))?;
         input.u128()?;
-        let mut form = Self { format, input, actors: Vec::new(), writes: BTreeMap::new() };
+        let mut form =
+            Self { format, input, actors: Vec::new(), writes: Vec::new(), next_write: 0 };
         if format == Format::Second {
             return form.seen().map(|seen| (form, seen));
         }
@@ -79,7 +89,12 @@ impl Decoder {
         &mut self,
         read: impl Fn(&mut Self) -> Decoded<T>,
     ) -> Decoded<C> {
-        (0..self.input.items("length of a list")?).map(|_| read(self)).collect()
+        let count = self.input.items("length of a list")?;
+        let mut items = Vec::with_capacity(count.min(LIST_ITEMS_USUAL));
+        for _ in 0..count {
+            items.push(read(self)?);
+        }
+        Ok(items.into_iter().collect())
     }
 
     fn name(&mut self) -> Decoded<Bytes> {
@@ -188,20 +203,29 @@ impl Decoder {
         let (at, amount) = (self.input.varint()?, self.input.varint()?);
         let amount = (amount >> 1).cast_signed() ^ -(amount & 1).cast_signed();
         let write = match self.format {
-            Format::First => {
-                Write { name: self.input.varint()?, at_s: 0, is_repeated: self.input.u8()? != 0 }
-            }
-            Format::Second => {
-                let write = self.writes.get(&Dot { counter: at, ..run });
-                *write.ok_or(DecodeError::Invalid("write of an increment"))?
-            }
+            Format::First => Write {
+                name: self.input.varint()?,
+                is_repeated: self.input.u8()? != 0,
+                ..Write::default()
+            },
+            Format::Second => self.write_of(Dot { counter: at, ..run })?,
         };
         Ok(Increment { at, amount, write })
     }
 
     fn write(&mut self) -> Decoded<(Dot, Write)> {
         let (dot, name, at_s) = (self.dot()?, self.input.varint()?, self.input.varint()?);
-        Ok((dot, Write { name, at_s, is_repeated: self.input.u8()? != 0 }))
+        let flags = self.input.u8()?;
+        Ok((dot, Write { name, at_s, is_repeated: flags & 1 != 0, is_named: flags & 2 != 0 }))
+    }
+
+    fn write_of(&mut self, dot: Dot) -> Decoded<Write> {
+        if self.writes.get(self.next_write).is_none_or(|(next, _)| *next != dot) {
+            self.next_write = self.writes.partition_point(|(other, _)| *other < dot);
+        }
+        let found = self.writes.get(self.next_write).filter(|(next, _)| *next == dot);
+        self.next_write += 1;
+        found.map(|(_, write)| *write).ok_or(DecodeError::Invalid("write of an increment"))
     }
 
     fn receipts(&mut self) -> Decoded<Receipts> {

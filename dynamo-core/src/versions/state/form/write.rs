@@ -22,7 +22,7 @@ pub fn encode(state: &State, request: u128) -> Bytes {
         format,
         out: Writer::with_capacity(256),
         actors: BTreeMap::new(),
-        writes: BTreeMap::new(),
+        writes: Vec::new(),
     };
     form.out.u8(version(format));
     form.out.u128(request);
@@ -47,7 +47,9 @@ pub fn encode(state: &State, request: u128) -> Bytes {
         });
         form.list(&state.waiting, Encoder::removal);
     });
-    let writes = std::mem::take(&mut form.writes);
+    let mut writes = std::mem::take(&mut form.writes);
+    writes.sort_by_key(|(dot, _)| *dot);
+    writes.dedup_by_key(|(dot, _)| *dot);
     let writes = form.apart(|form| form.list(writes, Encoder::write));
     form.actor_table();
     form.out.raw(writes.as_slice());
@@ -60,13 +62,13 @@ struct Encoder {
     out: Writer,
     /// The index of each actor.
     actors: BTreeMap<ActorId, usize>,
-    writes: BTreeMap<Dot, Write>,
+    writes: Vec<(Dot, Write)>,
 }
 
 impl Encoder {
     /// Returns what `write` writes, instead of adding it to the output.
     fn apart(&mut self, write: impl FnOnce(&mut Self)) -> Writer {
-        let before = std::mem::replace(&mut self.out, Writer::with_capacity(256));
+        let before = std::mem::replace(&mut self.out, Writer::with_capacity(1024));
         write(self);
         std::mem::replace(&mut self.out, before)
     }
@@ -204,7 +206,7 @@ impl Encoder {
             self.out.varint(write.name);
             self.out.u8(write.is_repeated.into());
         } else {
-            self.writes.insert(Dot { actor, counter: at }, write);
+            self.writes.push((Dot { actor, counter: at }, write));
         }
     }
 
@@ -212,7 +214,7 @@ impl Encoder {
         self.dot(dot);
         self.out.varint(write.name);
         self.out.varint(write.at_s);
-        self.out.u8(write.is_repeated.into());
+        self.out.u8(u8::from(write.is_repeated) | u8::from(write.is_named) << 1);
     }
 
     fn receipt(&mut self, (dot, name, receipt): (Dot, u64, &Receipt)) {

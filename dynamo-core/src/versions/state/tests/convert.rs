@@ -54,6 +54,7 @@ fn a_conversion_reads_first_until_there_is_a_state() {
         has_asked: false,
         converts: true,
         is_initial: false,
+        is_named: false,
     };
     let (edit, mut all) = (Edit::Change(Box::new(edit)), Replicas::new(Siblings));
     assert!(edit.reads_first(None, || all.records[0].clone()));

@@ -140,7 +140,7 @@ fn a_value_that_is_converted_in_both_formats_counts_once() {
 
 #[test]
 fn the_form_is_that_of_version_2() {
-    let mut all = Replicas::new(Siblings);
+    let mut all = Replicas { is_named: false, ..Replicas::new(Siblings) };
     all.extend(0, 10, json!({"add": ["past"]}));
     all.now.0 += 20;
     all.count(0, SHARE_INCREMENTS_MAX + 2);

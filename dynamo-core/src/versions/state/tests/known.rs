@@ -3,13 +3,10 @@
 
 use serde_json::json;
 
-use super::retries::KEY;
 use super::{Format, Replicas};
-use crate::limits::{PUT_ID_MEMORY_S, SHARE_INCREMENTS_MAX, STATE_RECEIPTS_LASTING_MAX};
+use crate::limits::{SHARE_INCREMENTS_MAX, STATE_RECEIPTS_LASTING_MAX};
 use crate::params::Reconciliation::{Lww, Siblings};
-use crate::time::Mono;
 use crate::versions::client_view::read_context;
-use crate::versions::dedup_cache::DedupCache;
 
 #[test]
 #[should_panic(expected = "increment-counts-twice")]
@@ -46,17 +43,6 @@ fn a_delete_removes_every_increment_that_it_has_seen() {
     replicas.count(0, 40);
     replicas.heal();
     assert_eq!(replicas.read(0), Some(json!(40)), "reset-of-busy-counter");
-}
-
-#[test]
-#[should_panic(expected = "reused-key-loses-increment")]
-fn an_old_idempotency_key_names_a_new_change_after_a_repair() {
-    let (mut replicas, mut memory) = (Replicas::new(Siblings), DedupCache::default());
-    replicas.send_text(0, r#"{"increment":5}"#, &memory).unwrap();
-    replicas.now.0 += 2_000 * PUT_ID_MEMORY_S;
-    memory.learn_at(KEY, &replicas.records[0], &[], Mono(0), replicas.now);
-    replicas.send_text(0, r#"{"increment":5}"#, &memory).unwrap();
-    assert_eq!(replicas.read(0), Some(json!(10)), "reused-key-loses-increment");
 }
 
 /// A cart of which replica 1 has never heard gets a pen, and is then checked out at replica 1.

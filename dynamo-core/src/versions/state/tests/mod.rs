@@ -41,6 +41,7 @@ struct Replicas {
     has_asked: bool,
     converts: bool,
     is_initial: bool,
+    is_named: bool,
     format: Format,
 }
 
@@ -53,6 +54,7 @@ fn first_attempt(change: Change) -> ChangeEdit {
         has_asked: true,
         converts: false,
         is_initial: false,
+        is_named: true,
     }
 }
 
@@ -71,6 +73,7 @@ impl Replicas {
             has_asked: true,
             converts: false,
             is_initial: false,
+            is_named: true,
             format: Format::Second,
         }
     }
@@ -108,6 +111,7 @@ impl Replicas {
             has_asked: self.has_asked,
             converts: self.converts,
             is_initial: self.is_initial,
+            is_named: self.is_named,
         };
         self.write(at, Some(bytes), Some(Edit::Change(Box::new(edit))))
     }

@@ -10,7 +10,7 @@ use crate::versions::state::STATE_CONTENT_TYPE;
 use crate::versions::state::stored::request_of;
 
 const PUT: PutId = PutId(7);
-pub(super) const KEY: KeyHash = KeyHash(1);
+const KEY: KeyHash = KeyHash(1);
 
 /// One change. The first text is canonical.
 const TEXTS: [&str; 3] = [
@@ -31,7 +31,7 @@ fn content(json: &'static str) -> Content {
 }
 
 impl Replicas {
-    pub(super) fn send_text(
+    fn send_text(
         &mut self,
         at: usize,
         json: &'static str,
@@ -136,4 +136,14 @@ fn a_retry_is_known_if_an_earlier_release_took_the_first_attempt() {
     memory.learn(KEY, &minted.delta, &[], Mono(0));
     all.add_lamps(STATE_RECEIPTS_BRIEF_MAX + 1);
     assert!(all.send_text(0, TEXTS[1], &memory).unwrap().replayed);
+}
+
+#[test]
+fn an_old_idempotency_key_names_a_new_change_after_a_repair() {
+    let (mut replicas, mut memory) = (Replicas::new(Siblings), DedupCache::default());
+    replicas.send_text(0, r#"{"increment":5}"#, &memory).unwrap();
+    replicas.now.0 += 2_000 * crate::limits::PUT_ID_MEMORY_S;
+    memory.learn_at(KEY, &replicas.records[0], &[], Mono(0), replicas.now);
+    replicas.send_text(0, r#"{"increment":5}"#, &memory).unwrap();
+    assert_eq!(replicas.read(0), Some(json!(10)));
 }

@@ -242,13 +242,15 @@ fn a_name_that_is_used_again_loses_no_increment() {
 }
 
 #[test]
-fn two_attempts_count_once_whatever_the_clocks_of_their_coordinators() {
-    let mut all = Replicas::new(Siblings);
-    all.repeats = Some(all.change(0, &json!({"increment": 5})).unwrap());
-    all.now.0 += 2_000 * PUT_ID_MEMORY_S;
-    all.apply(1, json!({"increment": 5}));
-    all.heal();
-    assert_eq!(all.read(2), Some(json!(5)));
+fn only_an_idempotency_key_lapses_between_hosts_that_never_met() {
+    for (is_named, count) in [(false, 5), (true, 10)] {
+        let mut all = Replicas { is_named, ..Replicas::new(Siblings) };
+        all.repeats = Some(all.change(0, &json!({"increment": 5})).unwrap());
+        all.now.0 += 2_000 * PUT_ID_MEMORY_S;
+        all.apply(1, json!({"increment": 5}));
+        all.heal();
+        assert_eq!(all.read(2), Some(json!(count)));
+    }
 }
 
 #[test]
