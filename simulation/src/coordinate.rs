@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use crate::audit::puts_among_siblings;
 use crate::founding::object;
-use crate::known::KnownIssue;
 use crate::mutant::Mutant;
 use crate::network::{Answer, Merge, Request};
-use crate::node::{AfterCommit, GetRun, Node, Purpose, PutRun, Requester};
+use crate::node::{AfterCommit, GetRun, Purpose, PutRun, Requester};
 use crate::serve::shown;
 use crate::sizes::weightless;
 use crate::store::{Key, Ticket};
@@ -22,9 +21,11 @@ use dynamo_core::requests::quorum::{
 };
 use dynamo_core::requests::write::{ReadNeeds, WriteEvent};
 use dynamo_core::time::Mono;
+use dynamo_core::versions::actor::Actor;
 use dynamo_core::versions::client_view::{read_context, version_set_etag};
 use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::replica::{Minted, PutCommand, PutRefusal, coordinate_put_in, settled};
+use dynamo_core::versions::minting::{Epochs, apply_put};
+use dynamo_core::versions::replica::{Minted, PutCommand, PutRefusal};
 
 /// Gets.
 impl World {
@@ -117,12 +118,18 @@ impl World {
                 GetEffect::Read { node, unless } => {
                     self.call(at, node, Request::Read { key, unless }, Purpose::Get(id));
                 }
-                GetEffect::Answer(mut outcome) => {
+                GetEffect::Answer(outcome) => {
                     let puts = self.nodes[at].memory.of(object(key).position());
-                    let rule = self.config.reconciliation;
-                    let had_value = !outcome.record.is_deleted(self.wall(at));
-                    outcome.record = settled(outcome.record, rule, puts);
-                    self.demand_present(at, &run, &outcome.record, had_value);
+                    let notfound_ok = run.write.is_some_and(|(_, needs)| needs.notfound_ok);
+                    let rules = (self.config.reconciliation, notfound_ok);
+                    let outcome = match outcome.settled(rules, puts, self.wall(at)) {
+                        Ok(outcome) => outcome,
+                        Err(failure) => {
+                            effects.push_front(GetEffect::Fail(failure));
+                            continue;
+                        }
+                    };
+                    self.demand_present(at, &run, &outcome.record);
                     self.demand(self.audit.record(key, &outcome.record));
                     if self.waits_on(at, run.asker, &outcome.record) {
                         continue;
@@ -177,9 +184,8 @@ impl World {
         }
     }
 
-    /// Checks that a get does not call a living key absent or deleted. `had_value` is true if the
-    /// replies had a value before superseded duplicates were removed.
-    fn demand_present(&mut self, at: usize, run: &GetRun, record: &Record, had_value: bool) {
+    /// Checks that a get does not call a living key absent or deleted.
+    fn demand_present(&mut self, at: usize, run: &GetRun, record: &Record) {
         // A condition is checked against the versions that the quorum knows. It needs no confirmed
         // absence.
         if run.write.is_some_and(|(_, needs)| needs.notfound_ok) {
@@ -198,11 +204,7 @@ impl World {
                 "replica completeness: node {at} answers that key {key} is deleted, and everyone \
                  had a value that the delete has not seen"
             );
-            if had_value {
-                self.findings.entry(KnownIssue::UnconfirmedNotFound).or_insert(what);
-            } else {
-                self.violate(what);
-            }
+            self.violate(what);
         }
     }
 
@@ -228,6 +230,23 @@ impl World {
             began: run.began,
         };
         self.answer(at, run.asker, answer);
+    }
+}
+
+struct EpochsOf<'w> {
+    world: &'w mut World,
+    at: usize,
+}
+
+impl Epochs for EpochsOf<'_> {
+    type Error = PutRefusal;
+
+    fn with_actor<T>(&mut self, mint: impl FnOnce(&mut Actor) -> T) -> Result<T, PutRefusal> {
+        Ok(mint(&mut self.world.nodes[self.at].actor))
+    }
+
+    fn on_loss(&mut self, seen: u64) {
+        self.world.end_epoch(self.at, seen, "epoch ended: a context shows a lost dot");
     }
 }
 
@@ -354,30 +373,25 @@ impl World {
     ) -> Result<(Minted, Ticket), LocalFailure> {
         let unreadable = |()| LocalFailure::Store { code: "corrupt".to_owned() };
         let local = self.load(at, key).map_err(unreadable)?;
-        let now = self.wall(at);
+        let now = (self.now, self.wall(at));
         let restamped = self.restamped(at, &local, command);
         let command = restamped.as_ref().unwrap_or(command);
         let light = self.config.is(Mutant::RecordBytesUnbounded).then(|| weightless(&local));
-        let apply = |node: &mut Node| {
-            let puts = node.memory.of(object(key).position());
-            let seen = light.as_ref().unwrap_or(&local);
-            let mut minted = coordinate_put_in(seen, command, &mut node.actor, puts, now)?;
-            if light.is_some() {
-                minted.record = local.sync(&minted.delta);
-            }
-            Ok(minted)
-        };
-        let mut outcome = apply(&mut self.nodes[at]);
-        if let Err(PutRefusal::LostCounter { seen }) = outcome {
-            self.end_epoch(at, seen, "epoch ended: a context shows a lost dot");
-            outcome = apply(&mut self.nodes[at]);
+        let seen = (object(key).position(), light.as_ref().unwrap_or(&local));
+        let mut cache = std::mem::take(self.cache(at));
+        let outcome = apply_put(seen, command, &mut EpochsOf { world: self, at }, &mut cache, now);
+        if !self.config.is(Mutant::PutsForgotten) {
+            self.nodes[at].memory = cache;
         }
-        let minted = outcome.map_err(|refusal| {
+        let mut minted = outcome.map_err(|refusal| {
             if let PutRefusal::TooManySiblings { .. } = refusal {
                 self.covered("too many siblings");
             }
             LocalFailure::Refused(refusal)
         })?;
+        if light.is_some() {
+            minted.record = local.sync(&minted.delta);
+        }
         if minted.replayed {
             self.covered("put replayed");
             if !minted.is_current() {
@@ -385,13 +399,12 @@ impl World {
             }
             return Ok((minted, self.nodes[at].store.last_ticket()));
         }
-        self.demand_once(key, command);
+        self.demand_once(key, command.put_id, minted.dot);
         self.demand_size(key, &local, &minted.record);
         self.note_minted(command, &minted);
         if self.config.edits() {
             self.note_version(key, command, &local, &minted);
         }
-        self.remember_own(at, key, command, &minted);
         if local.is_empty() && self.reaped.contains(&key) {
             self.covered("put made anew after the reap");
         }

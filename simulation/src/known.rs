@@ -49,8 +49,6 @@ known_issues! {
     ReplacedValueReturns = "replaced-value-returns",
     /// An increment that two coordinators took counts twice.
     IncrementCountsTwice = "increment-counts-twice",
-    /// A new change is taken for a retry of an old change with the same idempotency key.
-    ReusedKeyLosesIncrement = "reused-key-loses-increment",
     /// The second attempt of a change outlives the removal that saw the change.
     RemovedChangeReturns = "removed-change-returns",
     /// A delete or drop leaves increments that it has seen.
@@ -65,8 +63,6 @@ known_issues! {
     SaveUndoesLogout = "save-undoes-logout",
     /// A copy on a node that is no owner stays, and keeps the owners from removing a dead record.
     StrayCopyKeepsTombstone = "stray-copy-keeps-tombstone",
-    /// A read reports a key as deleted although no owner has confirmed that.
-    UnconfirmedNotFound = "unconfirmed-not-found",
 }
 
 /// The known issues that a run has shown, each with the details of its first violation.

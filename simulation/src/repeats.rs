@@ -14,7 +14,6 @@ use dynamo_core::time::Mono;
 use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::record::{Record, Sibling};
 use dynamo_core::versions::dedup_cache::{AppliedPut, DedupCache, fingerprint};
-use dynamo_core::versions::replica::{Minted, PutCommand};
 
 impl World {
     /// Asks the other replicas for their records of the key and their memory of a put.
@@ -120,27 +119,12 @@ impl World {
         incoming: &Record,
         told: &[(PutId, AppliedPut)],
     ) {
-        let (now, key) = (self.now, object(key).position());
+        let (now, wall, key) = (self.now, self.wall(at), object(key).position());
         let (mutant, memory) = (self.config.mutant, self.cache(at));
         match mutant {
             Some(Mutant::PutsForgotten) => {}
             Some(Mutant::FirstVersionRemembered) => learn_first(memory, key, incoming, told, now),
-            _ => memory.learn(key, incoming, told, now),
-        }
-    }
-
-    /// Remembers a put for which this node has minted a dot.
-    pub(super) fn remember_own(
-        &mut self,
-        at: usize,
-        key: Key,
-        command: &PutCommand,
-        minted: &Minted,
-    ) {
-        let applied = AppliedPut { dot: minted.dot, content: fingerprint(&command.content) };
-        let (key, now) = (object(key).position(), self.now);
-        if !self.config.is(Mutant::PutsForgotten) {
-            self.cache(at).insert(command.put_id, key, applied, now);
+            _ => memory.learn_at(key, incoming, told, now, wall),
         }
     }
 }

@@ -14,10 +14,10 @@ use crate::store::Key;
 use crate::world::World;
 use dynamo_core::id::PutId;
 use dynamo_core::params::{Durability, Reconciliation};
+use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::dedup_cache::AppliedPut;
 use dynamo_core::versions::repetition::is_applied;
-use dynamo_core::versions::replica::PutCommand;
 
 /// Behaviours that the runs of [`SimConfig::retrying`] must reach.
 pub const RETRYING_MUST_COVER: &[&str] = &[
@@ -114,12 +114,13 @@ impl World {
     }
 
     /// Checks that the write of a new version was not acknowledged before, if that does harm.
-    pub(super) fn demand_once(&mut self, key: Key, command: &PutCommand) {
-        let id = command.put_id;
+    pub(super) fn demand_once(&mut self, key: Key, id: PutId, new: Dot) {
         let is_done = self.history.puts.get(&id).is_some_and(|put| put.end == Some(PutEnd::Ok));
         if is_done && self.clients.iter().any(|client| client.repeats_harmfully(id)) {
             let what = format!("applied twice: put {id} of key {key} made another version");
-            let remembers = |node: &Node| node.memory.puts().any(|put| put == id);
+            let remembers = |node: &Node| {
+                node.memory.of(object(key).position()).versions(id).any(|put| put.dot != new)
+            };
             if self.config.restarts_all() && !self.nodes.iter().any(remembers) {
                 self.findings.entry(KnownIssue::RetryAppliedTwice).or_insert(what);
             } else {

@@ -9,7 +9,6 @@ use crate::store::{Key, Ticket};
 use crate::world::World;
 use dynamo_core::id::PutId;
 use dynamo_core::params::Durability;
-use dynamo_core::requests::quorum::{GetFailureKind, LocalFailure, Outcome, PutFailureKind};
 use dynamo_core::requests::write::{
     Action, Attempt, CatchUpCause, ChangeAction, Now, OwnReplica, Write, WriteEffect, WriteEvent,
     WriteFailure, WriteOp, WritePlan, Written,
@@ -169,7 +168,13 @@ impl World {
             WriteEffect::Put(command) => self.start_put(at, id, terms, command),
             WriteEffect::Respond(Ok(written)) => self.acknowledge(at, asker, &written, hint_ticket),
             WriteEffect::Respond(Err(failure)) => {
-                let answer = self.refusal_of(at, &failure);
+                let answer = if failure.is_not_owner() {
+                    Answer::NotOwner(self.nodes[at].agent.version())
+                } else if failure.may_differ_elsewhere() {
+                    Answer::Unable(failure.outcome())
+                } else {
+                    Answer::Refused(failure.outcome())
+                };
                 self.answer(at, asker, answer);
             }
         }
@@ -216,30 +221,5 @@ impl World {
             return self.answer(at, asker, answer);
         }
         self.when_durable(at, hint, AfterCommit::Answer { asker, answer });
-    }
-
-    /// A failure as a router classifies its problem document.
-    fn refusal_of(&self, at: usize, failure: &WriteFailure) -> Answer {
-        let not_owner = Answer::NotOwner(self.nodes[at].agent.version());
-        match failure {
-            WriteFailure::NotOwner => not_owner,
-            WriteFailure::Read(read) if read.kind == GetFailureKind::Deadline => {
-                Answer::Refused(Outcome::NotApplied)
-            }
-            WriteFailure::Condition { .. } | WriteFailure::Touch(_) => {
-                Answer::Refused(Outcome::NotApplied)
-            }
-            WriteFailure::Read(_) | WriteFailure::OutOfReach | WriteFailure::Store(_) => {
-                Answer::Unable(Outcome::NotApplied)
-            }
-            WriteFailure::Put(put) => match put.kind {
-                PutFailureKind::NotOwner => not_owner,
-                PutFailureKind::QuorumUnavailable
-                | PutFailureKind::Local(LocalFailure::Store { .. }) => Answer::Unable(put.outcome),
-                PutFailureKind::Deadline | PutFailureKind::Local(LocalFailure::Refused(_)) => {
-                    Answer::Refused(put.outcome)
-                }
-            },
-        }
     }
 }

@@ -6,6 +6,7 @@
 //! | [`codec`] | their binary forms |
 //! | [`actor`] | the name under which a replica mints versions |
 //! | [`replica`] | put, merge and read on one record |
+//! | [`minting`] | a put together with the node's epoch and memory |
 //! | [`dedup_cache`] | recent puts, so that a repeated one is not applied twice |
 //! | [`repetition`] | if a write is a repetition, and which writes must ask |
 //! | [`lost_writes`] | last-write-wins versions that have just lost |
@@ -33,6 +34,7 @@ pub mod expiry;
 pub mod growth;
 pub mod lost_writes;
 pub mod messages;
+pub mod minting;
 pub mod name_state;
 pub mod repetition;
 pub mod replica;

@@ -40,6 +40,17 @@ pub struct PutCommand {
     pub format: Format,
 }
 
+impl PutCommand {
+    fn fingerprint(&self) -> Fingerprint {
+        match (&self.content, &self.edit) {
+            (Content::Value(sent), Some(Edit::Change(edit))) => {
+                Fingerprint::of_change(sent, &edit.change)
+            }
+            (content, _) => fingerprint(content),
+        }
+    }
+}
+
 /// The result of a put at its coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Minted {
@@ -51,8 +62,8 @@ pub struct Minted {
     pub dot: Dot,
     /// True if this put id was applied before: nothing changed, and the first dot stands.
     pub replayed: bool,
-    /// The fingerprint of a change that was not sent in its canonical JSON.
-    pub aliased: Option<Fingerprint>,
+    /// The fingerprint of the command.
+    pub request: Fingerprint,
 }
 
 impl Minted {
@@ -63,7 +74,8 @@ impl Minted {
 
     /// The outcome that the replicas must be told, as the delta does not show it.
     pub fn told(&self, put: PutId) -> Vec<(PutId, AppliedPut)> {
-        let change = self.aliased.map(|content| AppliedPut { dot: self.dot, content });
+        let is_aliased = !self.replayed && self.request.alias().is_some();
+        let change = is_aliased.then_some(AppliedPut { dot: self.dot, content: self.request });
         let outcome = change.or_else(|| self.found_nothing().then(AppliedPut::nothing_to_delete));
         outcome.map(|applied| (put, applied)).into_iter().collect()
     }
@@ -129,18 +141,17 @@ pub fn coordinate_put_in(
     puts: PutsOf<'_>,
     now: WallMs,
 ) -> Result<Minted, PutRefusal> {
-    if let Some(minted) = replayed(local, command, puts, now)? {
+    let request = command.fingerprint();
+    if let Some(minted) = replayed(local, (command, request), puts, now)? {
         return Ok(minted);
     }
     let is_state_delete = command.content == Content::Tombstone
         && is_deleted_as_state(local, command.context.as_ref(), now);
     if command.edit.is_some() || is_state_delete {
-        let request = fingerprint(&command.content);
         let (delta, dot) = edited(local, command, request, actor, now)?;
         actor.mark_used();
         let record = reconciled(local.sync(&delta), command.reconciliation);
-        let aliased = request.alias().map(|_| request);
-        return Ok(Minted { record, delta, dot, replayed: false, aliased });
+        return Ok(Minted { record, delta, dot, replayed: false, request });
     }
     check_blind_put(local, command, now)?;
     let mut past = causal_past(local, command, now);
@@ -163,7 +174,7 @@ pub fn coordinate_put_in(
         }
     }
     actor.mark_used();
-    Ok(Minted { record, delta, dot, replayed: false, aliased: None })
+    Ok(Minted { record, delta, dot, replayed: false, request })
 }
 
 /// Refuses a put without a context on a CRDT: it would break it as a sibling, or replace it unread.
@@ -341,7 +352,7 @@ fn stamp_floor(local: &Record, command: &PutCommand) -> Hlc {
 /// The answer to a retry of a put that is known here, with the dot that it got the first time.
 fn replayed(
     local: &Record,
-    command: &PutCommand,
+    (command, request): (&PutCommand, Fingerprint),
     puts: PutsOf<'_>,
     now: WallMs,
 ) -> Result<Option<Minted>, PutRefusal> {
@@ -349,11 +360,11 @@ fn replayed(
         return Ok(None);
     }
     let (dot, is_same) = if let Some(sibling) = repetition::sibling_of(local, command.put_id, now) {
-        let is_its_state = || fingerprint(&sibling.content).matches(fingerprint(&command.content));
+        let is_its_state = || fingerprint(&sibling.content).matches(request);
         let is_same = sibling.content.is_same_object(&command.content);
         (sibling.dot, is_same || (is_state(sibling) && is_its_state()))
     } else if let Some(applied) = repetition::remembered(local, command.put_id, puts, now) {
-        (applied.dot, applied.content.matches(fingerprint(&command.content)))
+        (applied.dot, applied.content.matches(request))
     } else {
         return Ok(None);
     };
@@ -365,19 +376,13 @@ fn replayed(
         return Ok(None);
     }
     // The past of the first attempt is not stored by itself; the whole record is a safe delta.
-    Ok(Some(Minted {
-        record: local.clone(),
-        delta: local.clone(),
-        dot,
-        replayed: true,
-        aliased: None,
-    }))
+    Ok(Some(Minted { record: local.clone(), delta: local.clone(), dot, replayed: true, request }))
 }
 
 /// True if the version `dot` was made by the change of `command`, in whatever JSON. The memory knows
 /// this for ten minutes. The receipts of a state know it for its last changes, also after a restart.
 fn is_same_change(local: &Record, command: &PutCommand, dot: Dot, puts: PutsOf<'_>) -> bool {
-    let request = fingerprint(&command.content);
+    let request = command.fingerprint();
     puts.versions(command.put_id).any(|put| put.dot == dot && put.content.matches(request))
         || has_receipt(local, dot, command.put_id, request)
 }

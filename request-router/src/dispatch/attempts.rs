@@ -20,7 +20,7 @@ use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::request_id::RequestId;
 use service_kit::peer::{NotSentReason, PeerError};
 
-use super::{Answer, Forward, Reply, may_differ_elsewhere, note_failure, single};
+use super::{Answer, Forward, Reply, note_failure, single};
 use crate::answer::{Coordinated, Trip};
 use crate::limits::RING_REFRESH_WAIT;
 use crate::refused::Refused;
@@ -208,7 +208,7 @@ impl<'a> Attempts<'a> {
             let theirs = refusal.headers.get(RING_VERSION);
             let has_other_ring = theirs.is_some_and(|ring| *ring != self.forward.ring.version);
             AttemptEnd::NotOwner { has_other_ring }
-        } else if may_differ_elsewhere(&refusal.problem) {
+        } else if refusal.problem.code().may_differ_elsewhere() {
             AttemptEnd::Unable { refusal, outcome }
         } else {
             AttemptEnd::Refused { refusal, outcome }

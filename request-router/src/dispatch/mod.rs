@@ -32,7 +32,6 @@ use dynamo_core::requests::routing::{CoordinatorOrder, Purpose};
 use dynamo_core::time::Mono;
 use dynamo_core::versions::clock::context::peek_fastest;
 use dynamo_core::versions::messages::coordinate::{Evidence, ReplicaView, VersionsView};
-use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::peer::{NotSentReason, PeerError, PeerResponse};
 
 pub use self::messages::Messages;
@@ -148,22 +147,4 @@ pub(crate) fn note_failure(
         }
     };
     balance.failed(node, now, kind);
-}
-
-/// True if a refusal is about the coordinator and not about the request, so that another
-/// coordinator may do better.
-fn may_differ_elsewhere(problem: &Problem) -> bool {
-    matches!(
-        problem.code(),
-        ErrorCode::Overloaded
-            | ErrorCode::NotReady
-            | ErrorCode::StoreUnavailable
-            | ErrorCode::StoreFull
-            | ErrorCode::Internal
-            | ErrorCode::QuorumUnavailable
-            | ErrorCode::AbsenceUnconfirmed
-            | ErrorCode::WrongCluster
-            | ErrorCode::StaleIncarnation
-            | ErrorCode::ProtocolVersion
-    )
 }

@@ -23,7 +23,7 @@ use service_kit::http::request_id::X_REQUEST_ID;
 use service_kit::peer::{PeerError, PeerResponse};
 use service_kit::telemetry::trace::TRACEPARENT;
 
-use super::{Answer, Forward, may_differ_elsewhere, note_failure, single};
+use super::{Answer, Forward, note_failure, single};
 use crate::answer::{Coordinated, Trip};
 use crate::limits::{RING_REFRESH_WAIT, WATCH_CHECK};
 use crate::operations::{Get, Origin};
@@ -167,7 +167,7 @@ impl Router {
             self.newer_ring(ring, RING_REFRESH_WAIT).await;
             return AfterAttempt::Next(Some(refused));
         }
-        if may_differ_elsewhere(&refused.problem) {
+        if refused.problem.code().may_differ_elsewhere() {
             AfterAttempt::Next(Some(refused))
         } else {
             AfterAttempt::Stop(refused)

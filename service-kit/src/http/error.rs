@@ -256,6 +256,24 @@ impl ErrorCode {
         StatusCode::from_u16(self.status_number()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
     }
 
+    /// True if a refusal is about the coordinator and not about the request, so that another
+    /// coordinator may do better.
+    pub fn may_differ_elsewhere(self) -> bool {
+        matches!(
+            self,
+            Self::Overloaded
+                | Self::NotReady
+                | Self::StoreUnavailable
+                | Self::StoreFull
+                | Self::Internal
+                | Self::QuorumUnavailable
+                | Self::AbsenceUnconfirmed
+                | Self::WrongCluster
+                | Self::StaleIncarnation
+                | Self::ProtocolVersion
+        )
+    }
+
     /// The code with this name.
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|code| code.as_str() == name)

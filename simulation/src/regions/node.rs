@@ -20,9 +20,10 @@ use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::clock::truncate::{may_truncate, superseded_at, truncate};
-use dynamo_core::versions::dedup_cache::{AppliedPut, DedupCache, fingerprint};
+use dynamo_core::versions::dedup_cache::{AppliedPut, DedupCache};
+use dynamo_core::versions::minting::{Epochs, apply_put};
 use dynamo_core::versions::replica::{
-    Minted, PutCommand, PutRefusal, coordinate_put_in, joined, merge_in, reconciled,
+    Minted, PutCommand, PutRefusal, joined, merge_in, reconciled,
 };
 
 use crate::store::Hint;
@@ -115,6 +116,18 @@ impl Node {
     }
 }
 
+impl Epochs for Node {
+    type Error = PutRefusal;
+
+    fn with_actor<T>(&mut self, mint: impl FnOnce(&mut Actor) -> T) -> Result<T, PutRefusal> {
+        Ok(mint(&mut self.actor))
+    }
+
+    fn on_loss(&mut self, seen: u64) {
+        self.end_epoch(seen);
+    }
+}
+
 /// Requests.
 impl Node {
     pub(crate) fn record(&self, object: &ObjectKey) -> Record {
@@ -143,20 +156,11 @@ impl Node {
         now: WallMs,
     ) -> Result<Minted, PutRefusal> {
         let (local, key) = (self.record(object), object.position());
-        let apply = |node: &mut Self| {
-            let puts = node.cache.of(key);
-            coordinate_put_in(&local, command, &mut node.actor, puts, now)
-        };
-        let minted = match apply(self) {
-            Err(PutRefusal::LostCounter { seen }) => {
-                self.end_epoch(seen);
-                apply(self)?
-            }
-            outcome => outcome?,
-        };
+        let mut cache = std::mem::take(self.cache(now));
+        let outcome = apply_put((key, &local), command, self, &mut cache, (mono(now), now));
+        self.cache = cache;
+        let minted = outcome?;
         if !minted.replayed {
-            let applied = AppliedPut { dot: minted.dot, content: fingerprint(&command.content) };
-            self.cache(now).insert(command.put_id, key, applied, mono(now));
             self.store(object, minted.record.clone(), now);
         }
         for other in destinations(view, object.bucket()).filter(|_| !minted.record.is_empty()) {

@@ -23,7 +23,7 @@ use dynamo_core::ring::ReplicaSets;
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::dedup_cache::DedupCache;
-use dynamo_core::versions::replica::{Minted, PutCommand, settled};
+use dynamo_core::versions::replica::{Minted, PutCommand};
 use dynamo_core::versions::state::Format;
 
 use super::cluster::Region;
@@ -174,10 +174,10 @@ impl Request<'_> {
         while let Some(effect) = effects.pop_front() {
             match effect {
                 GetEffect::Read { node, .. } => effects.extend(op.on_event(self.reply(node), now)),
-                GetEffect::Answer(mut outcome) => {
+                GetEffect::Answer(outcome) => {
                     let puts = self.region.nodes[self.at].cache.of(self.object.position());
-                    outcome.record = settled(outcome.record, self.props.reconciliation, puts);
-                    result = Some(Ok(outcome));
+                    let rules = (self.props.reconciliation, notfound_ok);
+                    result = Some(outcome.settled(rules, puts, self.now));
                 }
                 GetEffect::Fail(failure) => result = Some(Err(failure)),
                 GetEffect::Repair { node, record } => drop(self.merge(node, &record)),

@@ -52,6 +52,6 @@ fn stray_copy_keeps_tombstone() {
 }
 
 #[test]
-fn unconfirmed_not_found() {
-    check_still_occurs(KnownIssue::UnconfirmedNotFound, SimConfig::deleting, 16);
+fn a_superseded_duplicate_on_a_fallback_confirms_no_absence() {
+    assert_eq!(run(&SimConfig::deleting(16)).violation, None);
 }

@@ -137,10 +137,13 @@ pub async fn gather(
         .with(|h| GetOp::start(&plan, |peer| h.state(peer), |peer| h.patience(peer), now))?;
     let replied = all.then(|| Answers::of(request.props.n));
     let get = Get { request: Arc::clone(request), op, begun: now, replied };
-    let mut outcome = drive(node, &request.group, get, effects).await?;
-    let rule = request.props.reconciliation;
-    outcome.record = node.store.settled(&request.object, outcome.record, rule);
-    Ok(outcome)
+    let outcome = drive(node, &request.group, get, effects).await?;
+    // There is nothing to settle, so do not wait for the lock.
+    if outcome.record.sibling_count() < 2 {
+        return Ok(outcome);
+    }
+    let (rules, cache) = ((plan.reconciliation, needs.notfound_ok), node.store.dedup_cache());
+    outcome.settled(rules, cache.of(request.object.position()), plan.wall)
 }
 
 /// One running get.

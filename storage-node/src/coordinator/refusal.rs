@@ -57,7 +57,7 @@ pub fn get_problem(failure: &GetFailure) -> Problem {
 
 /// The refusal of a write.
 pub fn write_problem(node: &Node, request: &Request, failure: &WriteFailure) -> Problem {
-    match failure {
+    let problem = match failure {
         WriteFailure::NotOwner => not_owner(request),
         WriteFailure::Read(failure) => get_problem(failure),
         WriteFailure::Condition { seen, failed } => {
@@ -74,7 +74,13 @@ pub fn write_problem(node: &Node, request: &Request, failure: &WriteFailure) -> 
         }
         WriteFailure::Store(code) => store_refused(code).outcome(Outcome::NotApplied),
         WriteFailure::Put(failure) => put_problem(node, request, failure),
-    }
+    };
+    // Routers decide by the code, and the simulation by the failure.
+    debug_assert!(
+        failure.outcome() == OpOutcome::Unknown
+            || problem.code().may_differ_elsewhere() == failure.may_differ_elsewhere()
+    );
+    problem
 }
 
 fn store_refused(code: &str) -> Problem {

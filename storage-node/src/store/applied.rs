@@ -5,10 +5,8 @@
 
 use dynamo_core::id::PutId;
 use dynamo_core::key::ObjectKey;
-use dynamo_core::params::Reconciliation;
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::dedup_cache::{AppliedPut, DedupCache};
-use dynamo_core::versions::replica::settled;
 use parking_lot::MutexGuard;
 
 use super::Store;
@@ -56,20 +54,5 @@ impl Store {
     /// The remembered puts that `record` has superseded.
     pub fn superseded_puts(&self, object: &ObjectKey, record: &Record) -> Vec<(PutId, AppliedPut)> {
         self.shared.dedup_cache().of(object.position()).superseded(record)
-    }
-
-    /// A record that was read from several replicas, without the siblings that this node remembers
-    /// as superseded.
-    pub fn settled(
-        &self,
-        object: &ObjectKey,
-        record: Record,
-        reconciliation: Reconciliation,
-    ) -> Record {
-        // There is nothing to settle, so do not wait for the lock.
-        if record.sibling_count() < 2 {
-            return record;
-        }
-        settled(record, reconciliation, self.shared.dedup_cache().of(object.position()))
     }
 }

@@ -7,21 +7,18 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::SIBLINGS_WARN;
 use dynamo_core::params::Durability;
 use dynamo_core::time::Mono;
+use dynamo_core::versions::actor::Actor;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::codec::record::encode_record;
-use dynamo_core::versions::dedup_cache::{AppliedPut, fingerprint};
-use dynamo_core::versions::replica::{Minted, PutCommand, PutRefusal, coordinate_put_in};
+use dynamo_core::versions::minting::{Epochs, apply_put};
+use dynamo_core::versions::replica::{Minted, PutCommand, PutRefusal};
 
 use super::shared::{Derived, StoreShared};
 use super::tables::RECORDS;
 use crate::engine::Tables;
 use crate::engine::error::{EngineError, StoreError};
 use crate::engine::writer::WriteJob;
-
-/// Attempts at one put in one transaction. The second one has a new epoch, so it cannot reveal a
-/// lost write.
-const ATTEMPTS: usize = 2;
 
 /// A put to apply.
 #[derive(Debug, Clone)]
@@ -91,35 +88,11 @@ impl PutJob {
     }
 
     fn decide(&mut self, local: &Record) -> Result<Minted, PutError> {
-        let command = &self.request.command;
-        let memory = self.shared.dedup_cache();
-        let puts = memory.of(self.request.object.position());
-        let mut last = PutError::Store(StoreError::Unavailable);
-        for _ in 0..ATTEMPTS {
-            let now = self.shared.clock.wall();
-            let minted = self
-                .shared
-                .epochs
-                .mint(|actor| coordinate_put_in(local, command, actor, puts, now))
-                .map_err(|_| StoreError::Unavailable)?;
-            match minted {
-                Err(PutRefusal::LostCounter { seen }) => {
-                    self.shared.epochs.end(seen, "a context shows a lost write of this node");
-                    last = PutRefusal::LostCounter { seen }.into();
-                }
-                Err(refusal) => return Err(refusal.into()),
-                Ok(minted) => return Ok(minted),
-            }
-        }
-        Err(last)
-    }
-
-    fn remember(&mut self, minted: &Minted) {
-        let content = fingerprint(&self.request.command.content);
-        let applied = AppliedPut { dot: minted.dot, content };
-        let (put, key) = (self.request.command.put_id, self.request.object.position());
-        self.shared.dedup_cache().insert(put, key, applied, self.shared.clock.mono());
-        self.remembered = Some(minted.dot);
+        let (mut shared, PutRequest { object, command, .. }) = (&*self.shared, &self.request);
+        let (mut cache, now) = (shared.dedup_cache(), (shared.clock.mono(), shared.clock.wall()));
+        let minted = apply_put((object.position(), local), command, &mut shared, &mut cache, now)?;
+        self.remembered = (!minted.replayed).then_some(minted.dot);
+        Ok(minted)
     }
 
     fn note_siblings(&self, before: &Record, after: &Record) {
@@ -132,6 +105,18 @@ impl PutJob {
                 "a key has many siblings; its writers should read and put with the context"
             );
         }
+    }
+}
+
+impl Epochs for &StoreShared {
+    type Error = PutError;
+
+    fn with_actor<T>(&mut self, mint: impl FnOnce(&mut Actor) -> T) -> Result<T, PutError> {
+        self.epochs.mint(mint).map_err(|_| StoreError::Unavailable.into())
+    }
+
+    fn on_loss(&mut self, seen: u64) {
+        self.epochs.end(seen, "a context shows a lost write of this node");
     }
 }
 
@@ -179,7 +164,6 @@ impl WriteJob for PutJob {
                     let (object, after) = (&self.request.object, Derived::of(&minted.record));
                     self.shared.record_changed(object, &key, before, Some(after), tables)?;
                     self.note_siblings(&local, &minted.record);
-                    self.remember(&minted);
                 }
                 // A repetition too: the coordinator of the first attempt may be gone.
                 let object = (&self.request.object, &key[..]);

@@ -27,7 +27,10 @@ use bytes::Bytes;
 
 pub use self::op::WriteOp;
 use super::quorum::catch_up::CatchUpWait;
-use super::quorum::{GetFailure, GetOutcome, PutFailure, PutOutcome};
+use super::quorum::{
+    GetFailure, GetFailureKind, GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind,
+    PutOutcome,
+};
 use crate::id::{KeyHash, PutId};
 use crate::params::Reconciliation;
 use crate::time::{Mono, WallMs};
@@ -37,7 +40,7 @@ use crate::versions::clock::record::{Record, Value};
 use crate::versions::conditions::ConditionFailed;
 use crate::versions::dedup_cache::{AppliedPut, DedupCache};
 use crate::versions::messages::coordinate::Condition;
-use crate::versions::replica::{Minted, PutCommand};
+use crate::versions::replica::{Minted, PutCommand, PutRefusal};
 use crate::versions::state::change::Change;
 use crate::versions::state::{EditRefusal, Format};
 
@@ -219,4 +222,42 @@ pub enum WriteFailure {
     /// The local store has refused the result of the read, with this code.
     Store(String),
     Put(PutFailure),
+}
+
+/// The code of a store that has dropped a write because its deadline had passed.
+const STORE_DEADLINE: &str = "deadline_exceeded";
+
+impl WriteFailure {
+    /// True if the node may not coordinate the write.
+    pub fn is_not_owner(&self) -> bool {
+        matches!(
+            self,
+            Self::NotOwner | Self::Put(PutFailure { kind: PutFailureKind::NotOwner, .. })
+        )
+    }
+
+    /// True if the cause is the coordinator's store or the replicas that it reaches, so that a
+    /// router tries another coordinator.
+    pub fn may_differ_elsewhere(&self) -> bool {
+        match self {
+            Self::NotOwner | Self::Condition { .. } | Self::Touch(_) => false,
+            Self::Read(read) => read.kind != GetFailureKind::Deadline,
+            Self::OutOfReach => true,
+            Self::Store(code) => code != STORE_DEADLINE,
+            Self::Put(put) => match &put.kind {
+                PutFailureKind::NotOwner | PutFailureKind::Deadline => false,
+                PutFailureKind::QuorumUnavailable => true,
+                PutFailureKind::Local(LocalFailure::Store { code }) => code != STORE_DEADLINE,
+                PutFailureKind::Local(LocalFailure::Refused(refusal)) => matches!(
+                    refusal,
+                    PutRefusal::LostCounter { .. } | PutRefusal::Edit(EditRefusal::Unasked)
+                ),
+            },
+        }
+    }
+
+    /// Whether this attempt may have been applied.
+    pub fn outcome(&self) -> Outcome {
+        if let Self::Put(put) = self { put.outcome } else { Outcome::NotApplied }
+    }
 }

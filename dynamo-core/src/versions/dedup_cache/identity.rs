@@ -4,7 +4,7 @@
 //! fingerprints. Hosts of earlier releases store and compare only the one of its exact bytes, which
 //! is therefore always kept. The canonical one travels beside it, in places that they skip.
 
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::versions::clock::expired::ExpiredMark;
 use crate::versions::clock::record::{Content, Value};
@@ -27,6 +27,12 @@ impl Fingerprint {
     /// A fingerprint of which only the exact hash is known.
     pub fn exact(exact: u128) -> Self {
         Self { exact, canonical: exact }
+    }
+
+    /// The fingerprint of `change`, whose JSON is in `sent`.
+    pub(crate) fn of_change(sent: &Value, change: &Change) -> Self {
+        let (exact, json) = (hash_value(sent, &sent.bytes), change.canonical_json());
+        Self { exact, canonical: if json == sent.bytes { exact } else { hash_value(sent, &json) } }
     }
 
     /// The canonical hash, if it differs from the exact one.
@@ -52,11 +58,11 @@ pub fn fingerprint(content: &Content) -> Fingerprint {
     let Content::Value(value) = content else {
         return Fingerprint::exact(hash([&b"tombstone"[..]]));
     };
-    let exact = hash_value(value, &value.bytes);
     let is_edit = value.content_type.as_deref() == Some(STATE_CONTENT_TYPE);
-    let change = is_edit.then(|| Change::parse(&value.bytes).ok()).flatten();
-    let canonical = change.map_or(exact, |change| hash_value(value, &change.canonical_json()));
-    Fingerprint { exact, canonical }
+    match is_edit.then(|| Change::parse(&value.bytes)) {
+        Some(Ok(change)) => Fingerprint::of_change(value, &change),
+        _ => Fingerprint::exact(hash_value(value, &value.bytes)),
+    }
 }
 
 /// The hash of `value` with these bytes.
@@ -67,7 +73,7 @@ fn hash_value(value: &Value, bytes: &[u8]) -> u128 {
 }
 
 fn hash<'p>(parts: impl IntoIterator<Item = &'p [u8]>) -> u128 {
-    let mut hash = Xxh3::new();
+    let mut hash = Xxh3Default::new();
     for part in parts {
         hash.update(&(part.len() as u64).to_be_bytes());
         hash.update(part);

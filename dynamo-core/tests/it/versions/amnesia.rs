@@ -19,6 +19,7 @@ use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::clock::record::{Record, Sibling};
+use dynamo_core::versions::dedup_cache::Fingerprint;
 use dynamo_core::versions::dedup_cache::PutsOf;
 use dynamo_core::versions::replica::{Minted, PutRefusal, coordinate_put, merge_in};
 use simulation::values::{node, put, text, text_of};
@@ -294,7 +295,13 @@ fn mint_unchecked(local: &Record, actor: ActorId, id: u128, seen: Option<&Seen>)
     let sibling =
         Sibling { dot, put_id: PutId(id), stamp: Hlc::at(NOW), content: text(&id.to_string()) };
     let delta = Record::new(past, [sibling]);
-    Minted { record: local.sync(&delta), delta, dot, replayed: false, aliased: None }
+    Minted {
+        record: local.sync(&delta),
+        delta,
+        dot,
+        replayed: false,
+        request: Fingerprint::exact(0),
+    }
 }
 
 /// Runs the first `count` seeds. Returns the number of seeds with a loss, the number of lost

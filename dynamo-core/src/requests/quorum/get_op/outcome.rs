@@ -1,8 +1,12 @@
 //! Results of a get.
 
 use crate::id::NodeId;
+use crate::params::Reconciliation;
 use crate::requests::quorum::report::ReplicaReport;
+use crate::time::WallMs;
 use crate::versions::clock::record::Record;
+use crate::versions::dedup_cache::PutsOf;
+use crate::versions::replica::settled;
 
 /// The record that a get found, and the replies behind it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +27,31 @@ pub struct GetOutcome {
     pub fastest: Option<NodeId>,
     /// The report of each replica, if the plan asked to explain; else empty.
     pub replicas: Vec<ReplicaReport>,
+}
+
+impl GetOutcome {
+    /// Removes the duplicates of versions that the coordinator remembers as superseded. If that
+    /// leaves no value, the replies of fallbacks no longer count: they cannot confirm an absence.
+    pub fn settled(
+        mut self,
+        (reconciliation, notfound_ok): (Reconciliation, bool),
+        puts: PutsOf<'_>,
+        now: WallMs,
+    ) -> Result<Self, GetFailure> {
+        let needs_value =
+            !notfound_ok && self.primaries < self.asked && !self.record.is_deleted(now);
+        self.record = settled(self.record, reconciliation, puts);
+        if needs_value && self.record.is_deleted(now) {
+            let Self { asked: required, primaries: got, replicas, .. } = self;
+            return Err(GetFailure {
+                kind: GetFailureKind::AbsenceUnconfirmed,
+                required,
+                got,
+                replicas,
+            });
+        }
+        Ok(self)
+    }
 }
 
 /// The reason why a get was refused.
