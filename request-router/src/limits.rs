@@ -157,6 +157,10 @@ pub const BATCH_WRITE_BYTES: usize = 64 * 1024;
 /// streamed, so that it is never in memory at once.
 pub const BATCH_WHOLE_BYTES_MAX: usize = 256 * 1024;
 
+/// Default of `limits.connections_per_address`. All clients behind a load balancer share its
+/// address, so one address may have most of the connections. A quarter is left for the others.
+pub const CONNECTIONS_PER_ADDRESS: usize = service_kit::limits::CONNECTIONS_MAX / 4 * 3;
+
 /// Strings of one Redis command; more: an error. A hash or set has no more entries.
 pub const REDIS_ARGUMENTS_MAX: usize = 10_000;
 
@@ -185,11 +189,19 @@ pub const REDIS_STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time between two checks of these times, and of the API key of an idle connection.
 pub const REDIS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Commands of one connection between arrival and reply. Beyond it nothing more is read.
+/// Commands of one connection between arrival and reply. Beyond it nothing more is parsed.
 pub const REDIS_PIPELINE_MAX: usize = 128;
 
-/// Bytes of these commands, and of their finished replies. Beyond it nothing more is read or begun.
+/// Bytes of these commands, and of their finished replies. Beyond it no more are parsed or begun.
 pub const REDIS_PIPELINE_BYTES_MAX: usize = 1024 * 1024;
+
+/// `limits.body_bytes` divided by this is the input that is buffered for one client that does not
+/// read its replies yet. That is half of the router's memory for reading ahead.
+pub const REDIS_BACKLOG_DIVISOR: usize = 2 * BATCH_READ_AHEAD_DIVISOR;
+
+/// Time for which a client with a full backlog may read no reply; longer: it counts as blocked in
+/// its write, and the rest of its pipeline is refused.
+pub const REDIS_BACKLOG_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Commands of one connection that run at once, and keys of one command that are worked on at once.
 pub const REDIS_PARALLEL_MAX: usize = 32;
@@ -203,14 +215,22 @@ pub const REDIS_SMALL_REPLY_BYTES: usize = REDIS_PIPELINE_BYTES_MAX / REDIS_PARA
 /// Bytes of the reply to `MGET` or `KEYS`; more: an error. It is in memory as a whole.
 pub const REDIS_REPLY_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Commands between `MULTI` and `EXEC`; more: `EXECABORT`. All of them must make one write.
+/// Commands between `MULTI` and `EXEC`; more: `EXECABORT`. They must make one write.
+/// Deletes have the next limit instead.
 pub const REDIS_QUEUED_MAX: usize = 16;
 
-/// Keys that `KEYS` looks at; more: an error. It holds up its connection meanwhile.
+/// Memory of the deletes between `MULTI` and `EXEC`; more: `EXECABORT`. It is about that of the
+/// largest `DEL`, and holds 10,000 deletes with keys of 128 bytes.
+pub const REDIS_QUEUED_DELETE_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// Keys that `KEYS` and `DBSIZE` look at; more: an error. They hold up their connection meanwhile.
 pub const REDIS_KEYS_MAX: usize = 100_000;
 
 /// Cursors of `SCAN` that a router remembers; the oldest is forgotten. Each takes the bytes of a key.
 pub const REDIS_CURSORS_MAX: usize = 4096;
+
+/// Time for which other routers can continue a cursor of `SCAN`. It covers the work on one page.
+pub const REDIS_CURSOR_TTL: Duration = Duration::from_secs(3600);
 
 /// Bytes of a pattern; longer: an error. Matching takes up to this many steps for each byte of a key.
 pub const REDIS_PATTERN_BYTES_MAX: usize = 512;

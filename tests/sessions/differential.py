@@ -209,7 +209,7 @@ def self_test(one: int, other: int) -> None:
 
 
 @contextlib.contextmanager
-def valkey(folder: pathlib.Path) -> Iterator[int]:
+def valkey(folder: pathlib.Path, *options: object) -> Iterator[int]:
     """A server of Valkey that keeps nothing."""
 
     def answers() -> bool:
@@ -218,7 +218,7 @@ def valkey(folder: pathlib.Path) -> Iterator[int]:
 
     programs = subprocess.run([pathlib.Path(__file__).parent / "../cost/get-valkey"], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
     port = free_ports(LOOPBACK, [0])
-    command = [f"{programs}/valkey-server", "--bind", LOOPBACK, "--port", str(port), "--dir", folder, "--save", ""]
+    command = [f"{programs}/valkey-server", "--bind", LOOPBACK, "--port", str(port), "--dir", folder, "--save", "", *map(str, options)]
     with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL) as process:
         try:
             eventually("Valkey answers", answers, pause_s=0.05)

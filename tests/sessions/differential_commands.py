@@ -18,26 +18,29 @@ TEXTS = [b"", b"v", b"other", b'{"a":1}', b'"5"', b"null", b"\r\n+OK\r\n", b"\xa
 # The unit of each way to give an expiry, in parts of a second, and whether it is a point in time.
 TIMES = {"EX": (1, False), "PX": (1000, False), "EXAT": (1, True), "PXAT": (1000, True)}
 # A test ends long before the first of them, and they are further apart than it can be late.
-LIVES_S = [100_000, 200_000, 1_209_600, 31_536_000, 400_000_000]
+LIVES_S = [100_000, 200_000, 1_209_600, 31_536_000, 400_000_000, 9_999_999_999]
 
 # Each capital word stands for itself; the others are drawn by the method of that name. A form is listed twice to be drawn more often.
 STRINGS = ["SET key value", "SET key value", "SET key value set_options", "SET key value set_options", "SETEX key ex value", "PSETEX key px value",
-           "SETNX key value", "GET key", "GET key", "GETEX key getex_options"]
+           "SETNX key value", "GET key", "GET key", "GETEX key getex_options", "SET key value XX", "STRLEN key", "GETRANGE key count count"]
 COUNTERS = ["INCR key", "DECR key", "INCRBY key count", "DECRBY key count", "SET key count", "GET key"]
 HASHES = ["HSET key pairs", "HSET key pairs", "HMSET key pairs", "HINCRBY key name count", "HDEL key names", "HDEL key names", "HGET key name",
-          "HMGET key names", "HGETALL key", "HEXISTS key name", "HLEN key", "HKEYS key", "HVALS key"]
-SETS = ["SADD key names", "SADD key names", "SREM key names", "SREM key names", "SMEMBERS key", "SISMEMBER key name", "SCARD key"]
+          "HMGET key names", "HGETALL key", "HEXISTS key name", "HLEN key", "HKEYS key", "HVALS key", "HSTRLEN key name", "HSCAN key 0 COUNT 1000 name_filter",
+          "HSCAN key 0 COUNT 1000 NOVALUES"]
+SETS = ["SADD key names", "SADD key names", "SREM key names", "SREM key names", "SMEMBERS key", "SISMEMBER key name", "SCARD key",
+        "SMISMEMBER key names", "SSCAN key 0 COUNT 1000 name_filter"]
 EXPIRIES = ["EXPIRE key ex condition", "PEXPIRE key px condition", "EXPIREAT key exat condition", "PEXPIREAT key pxat condition", "PERSIST key"]
-ANY_TYPE = [*EXPIRIES, "TTL key", "TTL key", "PTTL key", "TYPE key", "DEL key", "EXISTS key"]
-SEVERAL = ["DEL keys", "UNLINK keys", "EXISTS keys", "MGET keys", "MGET keys", "RENAME key any_key", "RENAME key any_key", "KEYS glob"]
+ANY_TYPE = [*EXPIRIES, "TTL key", "TTL key", "PTTL key", "TYPE key", "DEL key", "EXISTS key", "EXPIRETIME key", "PEXPIRETIME key"]
+SEVERAL = ["DEL keys", "UNLINK keys", "EXISTS keys", "MGET keys", "MGET keys", "RENAME key any_key", "RENAME key any_key", "KEYS glob", "TOUCH keys", "DBSIZE"]
 CONNECTION = ["PING", "PING value", "ECHO value", "SELECT database", "HELLO", "HELLO protocol", "HELLO protocol SETNAME value", "CLIENT ID",
               "HELLO protocol AUTH default value", "CLIENT SETNAME value", "CLIENT GETNAME", "CLIENT SETINFO attribute value", "AUTH value",
-              "AUTH default value", "INFO", "EXEC", "DISCARD", "NOSUCH value", "FLUSHDB flush_option"]
+              "AUTH default value", "INFO", "TIME", "EXEC", "DISCARD", "NOSUCH value", "FLUSHDB flush_option"]
 # What Atoll does not promise. The commands after them show that they have changed nothing.
 REFUSED = ["GETSET key value", "GETDEL key", "APPEND key value", "SETRANGE key 0 value", "MSET key value", "MSETNX key value", "RENAMENX key any_key",
            "HSETNX key name value", "SMOVE key any_key name", "SPOP key 100", "LPUSH key value", "ZADD key 1 name"]
 # Blocks as session stores send them.
-BLOCKS = [["SET key value", "PEXPIREAT key pxat"], ["SET key value", "EXPIRE key ex"], ["HSET key pairs", "EXPIRE key ex"], ["INCRBY key count", "EXPIRE key ex NX"]]
+BLOCKS = [["SET key value", "PEXPIREAT key pxat"], ["SET key value", "EXPIRE key ex"], ["HSET key pairs", "EXPIRE key ex"], ["INCRBY key count", "EXPIRE key ex NX"],
+          ["UNLINK any_key"] * 3, ["DEL keys", "UNLINK keys"]]
 MANY_KEYS = 1_200
 # What is read of every key at the end.
 LOOKS = [b"TYPE", b"PTTL", b"GET", b"HGETALL", b"SMEMBERS"]
@@ -94,6 +97,9 @@ class Words:
     def names(self) -> list[bytes]:
         return [word for _ in range(self.dice.randint(1, 3)) for word in self.name()]
 
+    def name_filter(self) -> list[bytes]:
+        return self.dice.choice([[], [b"MATCH", b"*"], [b"MATCH", b"[fg]"], [b"MATCH", b"session*"]])
+
     def pairs(self) -> list[bytes]:
         return [word for name in self.names() for word in (name, *self.value())]
 
@@ -109,7 +115,7 @@ class Words:
         return [way.encode(), *self.expiry(way)]
 
     def set_options(self) -> list[bytes]:
-        options = [self.expiry_option()] * self.dice.choice([0, 1, 1, 1]) + self.one((10, [[]]), (6, [[b"NX"]]), (1, [[b"XX"], [b"GET"], [b"KEEPTTL"]]))
+        options = [self.expiry_option()] * self.dice.choice([0, 1, 1, 1]) + self.one((10, [[]]), (9, [[b"NX"], [b"XX"]]), (1, [[b"GET"], [b"KEEPTTL"]]))
         options += self.one((15, [[]]), (1, [self.expiry_option(), [b"NX"], [b"EX"], [b"PERSIST"], [b"NOSUCH"]]))
         self.dice.shuffle(options)
         return [word for option in options for word in option]
@@ -150,6 +156,7 @@ class Words:
     def scan(self) -> Command:
         options = [[b"MATCH", *self.glob()], [b"COUNT", *self.one((9, [b"1", b"2", b"10", b"1000"]), (1, [b"0", b"-1", b"x"]))]]
         options = self.dice.sample(options, self.dice.choice([0, 1, 2, 2])) + self.one((20, [[]]), (1, [[b"MATCH"], [b"NOSUCH", b"1"]]))
+        options += self.one((3, [[]]), (1, [[b"TYPE", name] for name in (b"string", b"HASH", b"set", b"list")]))
         return (b"SCAN", *self.one((30, [b"0"]), (1, [b"x"])), *(word for option in options for word in option))
 
     def block(self) -> tuple[Command, ...]:

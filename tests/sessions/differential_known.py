@@ -11,6 +11,9 @@ from resp import OK, Reply
 NAME_BYTES_MAX = 1024
 PUTS, EXPIRES = {b"SET", b"SETEX", b"PSETEX"}, {b"EXPIRE", b"PEXPIRE", b"EXPIREAT", b"PEXPIREAT"}
 ADDITIONS = {b"HSET", b"HMSET", b"HINCRBY", b"SADD", b"INCR", b"INCRBY", b"DECR", b"DECRBY"}
+CENTURY_S = 100 * 365 * 86_400
+# The commands that read an expiry, and their unit in parts of a second.
+EXPIRY_UNITS = {"TTL": 1, "PTTL": 1000, "EXPIRETIME": 1, "PEXPIRETIME": 1000}
 NOT_ONE_WRITE = b"runs a transaction only"
 WRONG = re.compile(b"wrong number|syntax error|not an integer|overflow|invalid expire|WRONGTYPE|Unsupported option|not supported by|1024 bytes")
 
@@ -32,7 +35,7 @@ class Case(NamedTuple):
 def is_unpromised(case: Case) -> bool:
     return (
         case.name in {form.split()[0] for form in REFUSED}
-        or (case.name == "SET" and case.has_option(3, b"XX", b"GET", b"KEEPTTL"))
+        or (case.name == "SET" and case.has_option(3, b"GET", b"KEEPTTL"))
         or ("EXPIRE" in case.name and case.has_option(3, b"XX", b"GT", b"LT"))
     )
 
@@ -52,24 +55,21 @@ def is_future(command: Command) -> bool:
     return command[2:] != () and command[2].isdigit() and int(command[2]) > name.endswith(b"AT") * unit * time.time()
 
 
-def is_too_far(case: Case) -> bool:
-    return case.ours.body.endswith(b"100 years away") and any(word.isdigit() and int(word) > 10**15 for word in case.command[2:])
-
-
 # Atoll answers an error and changes nothing. Valkey does not get such a command, so the commands after it show whether that is true.
 REFUSALS: dict[str, Callable[[Case], bool]] = {
     "commands and options that need atomicity are refused": is_unpromised,
     "a key that is written has 1 to 1,024 bytes": has_odd_key,
     "a field's name or a member that is written is UTF-8 of up to 1,024 bytes": has_odd_name,
-    "an expiry is at most 100 years away": is_too_far,
 }
 
 
 def is_one_write(queued: tuple[Command, ...]) -> bool:
-    """One command on one key; SET followed by SET or expiries; an addition followed by expiries in the future."""
+    """One command on one key; SET followed by SET or expiries; an addition followed by expiries in the future; only deletes."""
+    if all(words[0].upper() in (b"DEL", b"UNLINK") for words in queued):
+        return True
     if len(queued) < 2:
-        return not any(words[0].upper() in (b"DEL", b"EXISTS") and len(words) > 2 for words in queued)
-    if len({words[1:2] for words in queued}) > 1 or any(word.upper() == b"NX" for words in queued for word in words[3:]):
+        return not any(words[0].upper() == b"EXISTS" and len(words) > 2 for words in queued)
+    if len({words[1:2] for words in queued}) > 1 or any(word.upper() in (b"NX", b"XX") for words in queued for word in words[3:]):
         return False
     first, *others = (words[0].upper() for words in queued)
     if first in PUTS:
@@ -96,8 +96,23 @@ def is_other_server(case: Case, theirs: Reply) -> bool:
     return shape(case.ours) == shape(theirs) if case.name == "HELLO" else (case.name, case.command[-1].upper()) == ("CLIENT", b"ID")
 
 
+def is_capped(case: Case, theirs: Reply) -> bool:
+    if case.name not in EXPIRY_UNITS or not case.ours.kind == theirs.kind == ":":
+        return False
+    left_s = int(case.ours.body) / EXPIRY_UNITS[case.name] - ("TIME" in case.name) * time.time()
+    # Valkey overflows when it rounds the very last millisecond to seconds.
+    return abs(left_s - CENTURY_S) < 600 and abs(int(theirs.body)) > int(case.ours.body)
+
+
 # Both answer, and not the same.
 REPLIES: dict[str, Callable[[Case, Reply], bool]] = {
+    "an expiry beyond 100 years becomes 100 years": is_capped,
+    "HSCAN and SSCAN check their options before their key": lambda case, theirs: (
+        case.name in ("HSCAN", "SSCAN")
+        and case.command[-1].upper() in (b"MATCH", b"COUNT", b"MORE")
+        and case.ours.is_error(b"ERR syntax error")
+        and (theirs.is_error(b"WRONGTYPE") or theirs.body == (Reply("$", b"0"), Reply("*", ())))
+    ),
     "HELLO, INFO and CLIENT ID describe another server": is_other_server,
     "the error of an unknown command ends with other words": lambda case, theirs: all(
         reply.is_error(b"ERR unknown command '%b'" % case.command[0]) for reply in (case.ours, theirs)
@@ -120,6 +135,13 @@ def in_order(name: str, reply: Reply) -> Reply:
 
 def is_same(case: Case, theirs: Reply, late_s: float) -> bool:
     """Whether the replies are equal, but for their order, and for the time by which one server was asked later than the other."""
-    if case.name in ("TTL", "PTTL") and case.ours.kind == theirs.kind == ":" and min(int(case.ours.body), int(theirs.body)) > 0:
-        return abs(int(case.ours.body) - int(theirs.body)) <= (late_s + 1) * (1000 if case.name == "PTTL" else 1)
+    if case.name in EXPIRY_UNITS and case.ours.kind == theirs.kind == ":" and min(int(case.ours.body), int(theirs.body)) > 0:
+        return abs(int(case.ours.body) - int(theirs.body)) <= (late_s + 1) * EXPIRY_UNITS[case.name]
+    if case.name == "TIME" and case.ours.kind == theirs.kind == "*":
+        one, other = (int(seconds.body) + int(micros.body) / 1e6 for seconds, micros in (case.ours.body, theirs.body))
+        return [part.kind for part in case.ours.body] == ["$", "$"] and abs(one - other) <= late_s + 1
+    if case.name in ("HSCAN", "SSCAN") and case.ours.kind == theirs.kind == "*":
+        like = "HGETALL" if case.name == "HSCAN" and not case.has_option(3, b"NOVALUES") else "KEYS"
+        one, other = ((cursor, in_order(like, items)) for cursor, items in (case.ours.body, theirs.body))
+        return one == other
     return in_order(case.name, case.ours) == in_order(case.name, theirs)

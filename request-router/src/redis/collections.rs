@@ -176,6 +176,21 @@ fn plan(
     }
 }
 
+/// The change that creates a hash from names and values in turn, as `HSET` does. `None` if a name
+/// is too long or not UTF-8.
+pub fn hash_change(pairs: Vec<Bytes>) -> Option<Bytes> {
+    first_change(&Addition::Fields { pairs, replies_number: false })
+}
+
+/// The change that creates a set, as `SADD` does. `None` if a member is too long or not UTF-8.
+pub fn set_change(members: Vec<Bytes>) -> Option<Bytes> {
+    first_change(&Addition::Members(members))
+}
+
+fn first_change(addition: &Addition) -> Option<Bytes> {
+    plan(addition, None, false).ok().map(|(change, _)| change.to_string().into())
+}
+
 impl Run<'_> {
     pub(super) async fn read_hash(&self, key: &Bytes, read: &HashRead) -> Result<Reply, Failure> {
         let all = fields(self.find(key, true).await?.as_ref())?;
@@ -195,6 +210,20 @@ impl Run<'_> {
                     .flat_map(|(name, field)| [Reply::Bulk(name.clone()), value(field)])
                     .collect(),
             ),
+            HashRead::Length(name) => {
+                Reply::count(all.get(name).map_or(0, |field| field_value(field).len()))
+            }
+            HashRead::Scan { pattern, values } => {
+                let mut items = Vec::new();
+                for (name, field) in &all {
+                    if pattern.matches(name) {
+                        items.push(Reply::Bulk(name.clone()));
+                        items.extend(values.then(|| value(field)));
+                    }
+                    tokio::task::consume_budget().await;
+                }
+                Reply::page(0, Reply::Array(items))
+            }
             HashRead::Names => Reply::Array(all.keys().cloned().map(Reply::Bulk).collect()),
             HashRead::Values => Reply::Array(all.values().map(value).collect()),
             HashRead::Count => Reply::count(all.len()),
@@ -205,6 +234,17 @@ impl Run<'_> {
         let all = members(self.find(key, true).await?.as_ref())?;
         Ok(match read {
             SetRead::Has(member) => Reply::flag(all.contains(member)),
+            SetRead::HasEach(members) => Reply::Array(
+                members.iter().map(|member| Reply::flag(all.contains(member))).collect(),
+            ),
+            SetRead::Scan(pattern) => {
+                let mut items = Vec::new();
+                for member in all {
+                    items.extend(pattern.matches(&member).then_some(Reply::Bulk(member)));
+                    tokio::task::consume_budget().await;
+                }
+                Reply::page(0, Reply::Array(items))
+            }
             SetRead::All => Reply::Set(all.into_iter().map(Reply::Bulk).collect()),
             SetRead::Count => Reply::count(all.len()),
         })

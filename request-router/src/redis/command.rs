@@ -23,6 +23,7 @@ pub(super) enum Local {
     Select,
     Ping,
     Echo,
+    Time,
     Quit,
     Info,
     Client,
@@ -39,9 +40,19 @@ pub(super) enum Command {
     MGet(Vec<Bytes>),
     Exists(Vec<Bytes>),
     Del(Vec<Bytes>),
-    Rename { from: Bytes, to: Bytes },
-    Scan { cursor: u64, pattern: Pattern },
+    /// A transaction of deletes, with the keys of each.
+    DelEach(Vec<Vec<Bytes>>),
+    Rename {
+        from: Bytes,
+        to: Bytes,
+    },
+    Scan {
+        cursor: u64,
+        pattern: Pattern,
+        of_type: Option<Bytes>,
+    },
     Keys(Pattern),
+    DbSize,
     FlushDb,
 }
 
@@ -52,6 +63,11 @@ pub(super) enum Verb {
     Type,
     /// The time to live, in units of so many milliseconds.
     Ttl(u64),
+    /// The expiry since 1970, in units of so many milliseconds.
+    ExpireTime(u64),
+    Length,
+    /// The first and the last byte. Negative offsets count from the end.
+    Range(i64, i64),
     Set {
         value: Bytes,
         expires_at: Option<WallMs>,
@@ -61,6 +77,11 @@ pub(super) enum Verb {
         value: Bytes,
         expires_at: Option<WallMs>,
         replies_number: bool,
+    },
+    /// `SET XX`.
+    SetExisting {
+        value: Bytes,
+        expires_at: Option<WallMs>,
     },
     /// With `only_first`, a key that has an expiry keeps it.
     Expire {
@@ -83,6 +104,8 @@ pub(super) enum HashRead {
     Some(Vec<Bytes>),
     Has(Bytes),
     All,
+    Length(Bytes),
+    Scan { pattern: Pattern, values: bool },
     Names,
     Values,
     Count,
@@ -91,6 +114,8 @@ pub(super) enum HashRead {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum SetRead {
     Has(Bytes),
+    HasEach(Vec<Bytes>),
+    Scan(Pattern),
     All,
     Count,
 }
@@ -115,16 +140,21 @@ impl Command {
             Self::Key(key, _) => (std::slice::from_ref(key), None),
             Self::MGet(keys) | Self::Exists(keys) | Self::Del(keys) => (keys.as_slice(), None),
             Self::Rename { from, to } => (std::slice::from_ref(from), Some(to)),
-            Self::Scan { .. } | Self::Keys(_) | Self::FlushDb => (&[][..], None),
+            Self::Scan { .. } | Self::Keys(_) | Self::DbSize | Self::FlushDb | Self::DelEach(_) => {
+                (&[][..], None)
+            }
         };
-        keys.iter().chain(further)
+        let groups = if let Self::DelEach(groups) = self { groups.as_slice() } else { &[] };
+        keys.iter().chain(further).chain(groups.iter().flatten())
     }
 
     pub(super) fn kind(&self) -> OperationKind {
         match self {
-            Self::Del(_) | Self::FlushDb => OperationKind::Delete,
+            Self::Del(_) | Self::DelEach(_) | Self::FlushDb => OperationKind::Delete,
             Self::Key(_, Verb::Get | Verb::Type | Verb::Ttl(_))
             | Self::Key(_, Verb::ReadHash(_) | Verb::ReadSet(_))
+            | Self::Key(_, Verb::ExpireTime(_) | Verb::Length | Verb::Range(..))
+            | Self::DbSize
             | Self::MGet(_)
             | Self::Exists(_)
             | Self::Scan { .. }
@@ -136,7 +166,8 @@ impl Command {
     /// The scopes that it needs. A write whose reply tells of stored values needs `read` too.
     pub(super) fn scopes(&self) -> &'static [Scope] {
         match (self, self.kind()) {
-            (Self::Scan { .. } | Self::Keys(_), _) => &[Scope::List],
+            (Self::Scan { of_type: Some(_), .. }, _) => &[Scope::List, Scope::Read],
+            (Self::Scan { .. } | Self::Keys(_) | Self::DbSize, _) => &[Scope::List],
             (Self::FlushDb, _) => &[Scope::List, Scope::Delete],
             (Self::Rename { .. }, _) => &[Scope::Read, Scope::Write, Scope::Delete],
             (Self::Key(_, Verb::Set { .. } | Verb::Expire { .. } | Verb::Persist), _) => {

@@ -1,7 +1,7 @@
 //! Reads the commands of one connection, writes their replies, and ends it.
 //!
-//! Invariants: a command that was taken runs to its end, even if its client has left. Nothing is read
-//! while the pipeline is full, so a client that takes no replies fills no memory.
+//! Invariants: a command that was taken runs to its end, even if its client has left. While the
+//! pipeline is full, input is read only if the client takes no replies, and only into the backlog.
 
 use std::io;
 use std::net::IpAddr;
@@ -16,14 +16,15 @@ use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Redis;
+use super::backlog::Backlog;
 use super::failure::Failure;
 use super::pipeline::{Arrival, Pipeline};
 use super::session::Session;
 use super::table::Name;
 use super::wire::{self, Input, Parser};
 use crate::limits::{
-    REDIS_CHECK_INTERVAL, REDIS_SMALL_COMMAND_BYTES, REDIS_SMALL_REPLY_BYTES, REDIS_STALL_TIMEOUT,
-    REDIS_STRANGER_TIMEOUT,
+    REDIS_BACKLOG_TIMEOUT, REDIS_CHECK_INTERVAL, REDIS_SMALL_COMMAND_BYTES,
+    REDIS_SMALL_REPLY_BYTES, REDIS_STALL_TIMEOUT, REDIS_STRANGER_TIMEOUT,
 };
 
 /// Bytes that are read at once.
@@ -38,17 +39,26 @@ pub(super) async fn serve(redis: &Redis, stream: Box<dyn Stream>, source: IpAddr
     let mut check = WakeOnNotify::new(sleep(REDIS_CHECK_INTERVAL));
     loop {
         connection.advance();
-        let Connection { session, pipeline, input, output, is_reading, .. } = &mut connection;
+        let Connection { session, pipeline, input, backlog, dropped, output, is_reading, .. } =
+            &mut connection;
         if session.is_over && pipeline.is_empty() && !output.is_pending {
             break;
         }
-        let wants_input = *is_reading && !session.is_over && pipeline.has_room();
+        let is_open = *is_reading && !session.is_over;
+        let wants_input = is_open && (pipeline.has_room() || dropped.is_some());
+        let reads_ahead = is_open && output.is_pending && !session.is_stranger();
         if wants_input && input.capacity() - input.len() < READ_BYTES / 2 {
             input.reserve(READ_BYTES);
         }
+        let read = async {
+            if wants_input { reader.read_buf(input).await } else { backlog.read(&mut reader).await }
+        };
         tokio::select! {
             biased;
-            () = &mut stop, if *is_reading => *is_reading = false,
+            () = &mut stop, if *is_reading => {
+                *is_reading = false;
+                backlog.clear();
+            }
             () = &mut check => {
                 connection.check();
                 check.change().reset(Instant::now() + REDIS_CHECK_INTERVAL);
@@ -62,7 +72,14 @@ pub(super) async fn serve(redis: &Redis, stream: Box<dyn Stream>, source: IpAddr
                     connection.output.give_up();
                 }
             }
-            read = reader.read_buf(input), if wants_input => *is_reading = matches!(read, Ok(1..)),
+            // After the writer, so that the backlog grows only while a write is blocked.
+            read = read, if wants_input || reads_ahead => {
+                *is_reading = matches!(read, Ok(1..));
+                if matches!(read, Ok(REDIS_SMALL_COMMAND_BYTES..)) {
+                    // The client is still sending its pipeline, and has not stalled.
+                    connection.output_since = None;
+                }
+            }
         }
     }
     // A socket that is closed with unread bytes is reset, which can take the last replies with it.
@@ -79,6 +96,10 @@ struct Connection<'r> {
     pipeline: Pipeline<'r>,
     parser: Parser,
     input: BytesMut,
+    /// The bytes that follow `input`.
+    backlog: Backlog<'r>,
+    /// Once the backlog has overflowed: the number of dropped commands that have no reply yet.
+    dropped: Option<usize>,
     /// False once no further bytes are read. The commands in `input` still run.
     is_reading: bool,
     /// The shares of the budget for the command that is arriving, and their bytes.
@@ -99,6 +120,8 @@ impl<'r> Connection<'r> {
             pipeline: Pipeline::new(redis),
             parser: Parser::default(),
             input: BytesMut::new(),
+            backlog: Backlog::new(&redis.app),
+            dropped: None,
             is_reading: true,
             memory: Vec::new(),
             reserved: 0,
@@ -112,7 +135,13 @@ impl<'r> Connection<'r> {
     /// Does all that needs no waiting.
     fn advance(&mut self) {
         loop {
-            while !self.session.is_over && self.pipeline.has_room() && self.take_command() {}
+            match self.dropped {
+                Some(dropped) => self.refuse_rest(dropped),
+                None => {
+                    while !self.session.is_over && self.pipeline.has_room() && self.take_command() {
+                    }
+                }
+            }
             self.pipeline.begin();
             if !self.output.fill(&mut self.pipeline) {
                 return;
@@ -120,10 +149,39 @@ impl<'r> Connection<'r> {
         }
     }
 
+    fn parse(&mut self) -> Result<Option<Input>, wire::Malformed> {
+        loop {
+            let parsed = self.parser.next(&mut self.input, &self.session.limits())?;
+            if parsed.is_some() || !self.backlog.refill(&mut self.input) {
+                return Ok(parsed);
+            }
+        }
+    }
+
+    /// Drops all further commands, so that the client can finish its write, and gives each an error.
+    /// Then the connection ends, because a `SELECT` or `EXEC` may have been among them.
+    fn refuse_rest(&mut self, mut dropped: usize) {
+        while !self.session.is_over {
+            match self.parse() {
+                Ok(Some(_)) => dropped += 1,
+                Ok(None) => break,
+                Err(_) => self.session.is_over = true,
+            }
+        }
+        while dropped > 0 && self.pipeline.has_room() && !self.output.is_lost {
+            let (name, version) = (Name::Unknown, self.session.version);
+            let arrival = Arrival { name, version, bytes: 0, memory: Vec::new() };
+            self.pipeline.push(arrival, Err(self.backlog.refusal()));
+            dropped -= 1;
+        }
+        self.dropped = Some(dropped);
+        self.session.is_over |= self.pipeline.is_empty() && !self.output.is_pending;
+    }
+
     /// Moves one command from the input to the pipeline; false if none is complete.
     fn take_command(&mut self) -> bool {
         let (mut name, mut bytes) = (Name::Unknown, 0);
-        let words = match self.parser.next(&mut self.input, &self.session.limits()) {
+        let words = match self.parse() {
             Ok(Some(Input::Command(words))) => {
                 (name, bytes) = (Name::of(&words[0]), wire::size(&words));
                 self.reserve(bytes).map(|()| words)
@@ -180,6 +238,14 @@ impl<'r> Connection<'r> {
         if has_stalled(&mut self.output_since, self.output.is_pending) {
             self.session.is_over = true;
             self.output.give_up();
+        }
+        let is_blocked =
+            self.output_since.is_some_and(|since| now.since(since) >= REDIS_BACKLOG_TIMEOUT);
+        if is_blocked && self.backlog.is_full && self.dropped.is_none() {
+            tracing::warn!(
+                "a Redis pipeline is too long for limits.body_bytes: its rest is refused"
+            );
+            self.dropped = Some(0);
         }
         let is_new = self.session.is_stranger() && now.since(self.opened) < REDIS_STRANGER_TIMEOUT;
         if !is_new && self.session.check_key().is_err() {

@@ -20,6 +20,11 @@ use crate::limits::{REDIS_REFUSAL_MEMORY, RING_REFRESH_WAIT};
 use crate::request::path::BUCKETS_PREFIX;
 use crate::ring_view::RingView;
 
+/// The properties that an unused bucket gets from its first Redis write, or from `atoll import`.
+pub fn database_props(defaults: BucketProps) -> BucketProps {
+    BucketProps { reconciliation: Reconciliation::Lww, ..defaults }
+}
+
 #[derive(Debug)]
 pub(super) struct Database {
     pub(super) bucket: Bucket,
@@ -73,7 +78,7 @@ impl Run<'_> {
             *in_use = Some(app.clock.mono());
             return Err(database.keeps_siblings());
         }
-        self.set_props(BucketProps { reconciliation: Reconciliation::Lww, ..ring.view.defaults() })
+        self.set_props(database_props(ring.view.defaults()))
             .await
             .map_err(|problem| problem.outcome(Outcome::NotApplied))?;
         if self.becomes_lww(self.timeout()).await { Ok(()) } else { Err(late().into()) }

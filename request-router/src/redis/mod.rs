@@ -5,18 +5,20 @@
 //! |---|---|
 //! | [`wire`], `reply`, `failure` | bytes to commands; replies and errors to bytes |
 //! | `table`, `command`, `unsupported` | the commands and their arguments; the reasons for refusals |
-//! | `connection` | reads, writes, and the limits of time |
+//! | `connection`, `backlog` | reads, writes, and the limits of time |
 //! | `session`, `transaction` | the key, database and `MULTI` of a connection |
 //! | `pipeline` | the order of commands and of their replies |
-//! | `run`, `collections`, `scan`, `glob` | a command as operations |
+//! | `run`, `strings`, `collections`, `scan`, `cursors`, `glob` | a command as operations |
 //! | `database` | the bucket behind a number |
 //!
 //! Invariants: `TRYAGAIN` is said only if nothing was applied. Nil is said only for a confirmed
 //! absence.
 
+mod backlog;
 mod collections;
 mod command;
 mod connection;
+mod cursors;
 mod database;
 mod failure;
 mod glob;
@@ -25,6 +27,7 @@ mod reply;
 mod run;
 mod scan;
 mod session;
+mod strings;
 mod table;
 mod transaction;
 mod unsupported;
@@ -41,10 +44,12 @@ use service_kit::config::Invalid;
 use service_kit::http::accept::{Protocol, Stream};
 use service_kit::http::admission::AdmissionPool;
 
+pub use self::collections::{hash_change, set_change};
+use self::cursors::Cursors;
 use self::database::Database;
+pub use self::database::database_props;
 use self::failure::{Cause, Failure};
 use self::reply::Reply;
-use self::scan::Cursors;
 use self::table::{COMMANDS, Name};
 use crate::state::App;
 
@@ -108,7 +113,8 @@ impl Redis {
 
 impl Protocol for Redis {
     fn full(&self) -> &'static [u8] {
-        b"-ERR max number of clients reached\r\n"
+        b"-ERR max number of clients reached, for this router or for this address \
+          (limits.connections_per_address)\r\n"
     }
 
     fn speak(

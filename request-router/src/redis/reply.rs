@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use bytes::Bytes;
+use dynamo_core::time::WallMs;
 
 /// The version of the protocol that a connection has chosen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +41,17 @@ impl Reply {
 
     pub(super) fn optional(bytes: Option<Bytes>) -> Self {
         bytes.map_or(Self::Nil, Self::Bulk)
+    }
+
+    /// The reply to `TIME`: seconds and microseconds.
+    pub(super) fn time(now: WallMs) -> Self {
+        let parts = [now.0 / 1000, now.0 % 1000 * 1000];
+        Self::Array(parts.map(|part| Self::Bulk(part.to_string().into())).into())
+    }
+
+    /// A page of `SCAN`, `HSCAN` or `SSCAN`. The last one has the cursor 0.
+    pub(super) fn page(cursor: u64, items: Self) -> Self {
+        Self::Array(vec![Self::Bulk(cursor.to_string().into()), items])
     }
 
     /// The memory that it takes.

@@ -1,6 +1,7 @@
 //! Runs one command: its admission, the operations that all commands are made of, and the commands
-//! for strings, expiries and whole keys.
+//! for expiries and whole keys.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ use super::command::{Command, Verb};
 use super::failure::{Cause, Failure};
 use super::reply::Reply;
 use super::session::Job;
+use super::strings::range;
 use crate::answer::{Coordinated, refusal};
 use crate::limits::{REDIS_PARALLEL_MAX, REDIS_PIPELINE_BYTES_MAX, REDIS_REPLY_BYTES_MAX};
 use crate::metrics::OperationKind;
@@ -221,33 +223,8 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    fn is_past(&self, expires_at: Option<WallMs>) -> bool {
+    pub(super) fn is_past(&self, expires_at: Option<WallMs>) -> bool {
         expires_at.is_some_and(|at| at <= self.app().clock.wall())
-    }
-
-    async fn set(&self, key: &Bytes, value: &Bytes, at: Option<WallMs>) -> Result<(), Failure> {
-        let most = self.app().config.limits.value_bytes;
-        if value.len() > most {
-            return Err(Failure::refused(format_args!("a value has at most {most} bytes")));
-        }
-        if self.is_past(at) {
-            self.permit(&[Scope::Delete])?;
-            return self.apply(key, Action::Delete).await;
-        }
-        let value = Value { bytes: value.clone(), expires_at: at, ..Value::default() };
-        self.replace(key, value).await
-    }
-
-    /// Stores a value in place of any other. Only a put with a context replaces a CRDT.
-    async fn replace(&self, key: &Bytes, value: Value) -> Result<(), Failure> {
-        match self.write(key, Action::Put(value.clone()), None, false).await? {
-            Err(problem) if problem.code() == ErrorCode::WrongType => {
-                let context = self.read(key, false).await?.and_then(|found| found.context);
-                self.write(key, Action::Put(value), context, false).await??
-            }
-            written => written?,
-        };
-        Ok(())
     }
 
     /// True if the key had a value. The delete also takes one that this read has not seen.
@@ -257,6 +234,26 @@ impl<'a> Run<'a> {
             self.apply(key, Action::Delete).await?;
         }
         Ok(had_value)
+    }
+
+    /// Deletes each key once, and returns those that had a value.
+    async fn delete_all<'k>(&self, command: &'k Command) -> Result<BTreeSet<&'k Bytes>, Failure> {
+        let mut keys: Vec<&Bytes> = command.keys().collect();
+        keys.sort_unstable();
+        keys.dedup();
+        let deleted = each(keys.len(), |index| self.delete(keys[index]));
+        let deleted: Result<Vec<bool>, _> = deleted.try_collect().await;
+        let deleted = deleted.map_err(|e| if keys.len() > 1 { e.after_write() } else { e })?;
+        Ok(keys.into_iter().zip(deleted).filter_map(|(key, had)| had.then_some(key)).collect())
+    }
+
+    pub(super) async fn type_name(&self, key: &Bytes) -> Result<&'static str, Failure> {
+        Ok(match self.find(key, false).await?.map(|found| found.view.kind) {
+            None => "none",
+            Some(Some(Kind::Map)) => "hash",
+            Some(Some(Kind::Set)) => "set",
+            Some(_) => "string",
+        })
     }
 
     /// Sets the expiry. False if the key has no value.
@@ -286,20 +283,21 @@ impl<'a> Run<'a> {
 
     async fn on_key(&self, key: &Bytes, verb: &Verb) -> Result<Reply, Failure> {
         Ok(match verb {
-            Verb::Type => Reply::Status(match self.find(key, false).await?.map(|f| f.view.kind) {
-                None => "none",
-                Some(Some(Kind::Map)) => "hash",
-                Some(Some(Kind::Set)) => "set",
-                Some(_) => "string",
-            }),
-            Verb::Ttl(unit) => Reply::Number(match self.expiry(key).await? {
-                None => -2,
-                Some(None) => -1,
-                Some(Some(at)) => {
-                    let left = at.0.saturating_sub(self.app().clock.wall().0);
-                    i64::try_from(left.saturating_add(unit / 2) / unit).unwrap_or(i64::MAX)
-                }
-            }),
+            Verb::Type => Reply::Status(self.type_name(key).await?),
+            Verb::Length => Reply::count(self.string(key).await?.len()),
+            Verb::Range(first, last) => Reply::Bulk(range(&self.string(key).await?, *first, *last)),
+            Verb::Ttl(unit) | Verb::ExpireTime(unit) => {
+                Reply::Number(match self.expiry(key).await? {
+                    None => -2,
+                    Some(None) => -1,
+                    Some(Some(at)) => {
+                        let from =
+                            if let Verb::Ttl(_) = verb { self.app().clock.wall().0 } else { 0 };
+                        let left = at.0.saturating_sub(from);
+                        i64::try_from(left.saturating_add(unit / 2) / unit).unwrap_or(i64::MAX)
+                    }
+                })
+            }
             Verb::SetNew { value, expires_at, replies_number } => {
                 let is_new = self.find(key, false).await?.is_none();
                 if is_new {
@@ -310,6 +308,9 @@ impl<'a> Run<'a> {
                     (false, true) => Reply::OK,
                     (false, false) => Reply::Nil,
                 }
+            }
+            Verb::SetExisting { value, expires_at } => {
+                self.set_existing(key, value, *expires_at).await?
             }
             Verb::Expire { at, only_first } => {
                 let is_due = !only_first || self.expiry(key).await? == Some(None);
@@ -350,17 +351,19 @@ impl<'a> Run<'a> {
                 let found: Vec<_> = found.try_collect().await?;
                 Ok(Reply::count(found.iter().flatten().count()))
             }
-            Command::Del(keys) => {
-                let mut keys = keys.clone();
-                keys.sort_unstable();
-                keys.dedup();
-                let deleted = each(keys.len(), |index| self.delete(&keys[index]));
-                let deleted: Result<Vec<bool>, _> = deleted.try_collect().await;
-                let deleted = deleted.map_err(|e| if keys.len() > 1 { e.after_write() } else { e });
-                Ok(Reply::count(deleted?.into_iter().filter(|had_value| *had_value).count()))
+            Command::Del(_) => Ok(Reply::count(self.delete_all(command).await?.len())),
+            Command::DelEach(groups) => {
+                // A key counts for the first command that names it.
+                let mut deleted = self.delete_all(command).await?;
+                let count =
+                    |keys: &Vec<Bytes>| keys.iter().filter(|key| deleted.remove(*key)).count();
+                Ok(Reply::Array(groups.iter().map(count).map(Reply::count).collect()))
             }
             Command::Rename { from, to } => self.rename(from, to).await.map(|()| Reply::OK),
-            Command::Scan { cursor, pattern } => self.scan(*cursor, pattern).await,
+            Command::Scan { cursor, pattern, of_type } => {
+                self.scan(*cursor, pattern, of_type.as_deref()).await
+            }
+            Command::DbSize => self.count_keys().await.map(Reply::count),
             Command::Keys(pattern) => self.keys(pattern).await,
             Command::FlushDb => self.flush().await.map(|()| Reply::OK),
             Command::Key(..) => unreachable!("`run` gives these to `on_key`"),

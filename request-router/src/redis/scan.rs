@@ -1,49 +1,20 @@
-//! `SCAN`, `KEYS` and `FLUSHDB`, from the pages of a [listing](crate::listing).
-
-use std::collections::VecDeque;
+//! `SCAN`, `KEYS`, `DBSIZE` and `FLUSHDB`, from the pages of a [listing](crate::listing).
 
 use bytes::Bytes;
-use dynamo_core::entropy::Entropy;
-use dynamo_core::key::Bucket;
 use dynamo_core::limits::NAMES_LIVING_MAX;
 use dynamo_core::requests::listing::page::Draft;
 use dynamo_core::requests::listing::range::NameRange;
 use futures_util::TryStreamExt;
-use parking_lot::Mutex;
-use service_kit::rng::OsEntropy;
 
 use super::failure::Failure;
 use super::glob::Pattern;
 use super::reply::Reply;
 use super::run::{Replies, Run, each};
-use crate::limits::{REDIS_CURSORS_MAX, REDIS_KEYS_MAX};
+use super::table::is;
+use crate::limits::REDIS_KEYS_MAX;
 use crate::listing;
 use crate::operations::Action;
 use crate::request::list::ListParams;
-
-/// The places at which pages of `SCAN` have ended, oldest first. Clients take a cursor for a number,
-/// and a key does not fit into one.
-#[derive(Debug, Default)]
-pub(super) struct Cursors(Mutex<VecDeque<(u64, Bucket, Bytes)>>);
-
-impl Cursors {
-    /// The number is random, so that another router does not take it for one of its own. It is
-    /// exact as a number of JavaScript.
-    fn keep(&self, bucket: &Bucket, last: &[u8]) -> u64 {
-        let (mut all, cursor) = (self.0.lock(), 1 + OsEntropy.below((1 << 53) - 1));
-        if all.len() == REDIS_CURSORS_MAX {
-            all.pop_front();
-        }
-        all.push_back((cursor, bucket.clone(), Bytes::copy_from_slice(last)));
-        cursor
-    }
-
-    fn find(&self, cursor: u64, bucket: &Bucket) -> Option<Bytes> {
-        let all = self.0.lock();
-        let found = all.iter().rev().find(|(number, of, _)| *number == cursor && of == bucket);
-        found.map(|(.., last)| last.clone())
-    }
-}
 
 impl Run<'_> {
     /// The keys with this prefix that come next behind `after`.
@@ -64,36 +35,56 @@ impl Run<'_> {
         page.map_err(|refused| self.read_failure(refused))
     }
 
-    /// Adds the keys of a page that match.
-    async fn collect(
-        page: &Draft,
-        pattern: &Pattern,
-        replies: &mut Replies<'_>,
-    ) -> Result<(), Failure> {
+    /// The keys of a page that match.
+    async fn matching(page: &Draft, pattern: &Pattern) -> Vec<Bytes> {
+        let mut keys = Vec::new();
         for candidate in &page.candidates {
             let key = candidate.object.key();
             if pattern.matches(key) {
-                replies.push(Reply::Bulk(Bytes::copy_from_slice(key)))?;
+                keys.push(Bytes::copy_from_slice(key));
             }
             tokio::task::consume_budget().await;
         }
-        Ok(())
+        keys
     }
 
-    pub(super) async fn scan(&self, cursor: u64, pattern: &Pattern) -> Result<Reply, Failure> {
-        let (cursors, bucket) = (&self.redis.cursors, &self.job.database.bucket);
-        let after = cursors.find(cursor, bucket);
-        if cursor != 0 && after.is_none() {
-            return Err(Failure::refused(
-                "invalid cursor: it is old, or from another router; begin again with 0, and keep \
-                 to one connection",
-            ));
-        }
+    pub(super) async fn scan(
+        &self,
+        cursor: u64,
+        pattern: &Pattern,
+        of_type: Option<&[u8]>,
+    ) -> Result<Reply, Failure> {
+        let after = if cursor == 0 { None } else { Some(self.load_cursor(cursor).await?) };
         let page = self.page(&pattern.prefix(), after.as_deref()).await?;
-        let mut keys = Replies::new(self.app());
-        Self::collect(&page, pattern, &mut keys).await?;
-        let next = page.end.map_or(0, |last| cursors.keep(bucket, &last));
-        Ok(Reply::Array(vec![Reply::Bulk(next.to_string().into()), keys.into_array()]))
+        let mut keys = Self::matching(&page, pattern).await;
+        if let Some(wanted) = of_type {
+            let types: Vec<_> =
+                each(keys.len(), |i| self.type_name(&keys[i])).try_collect().await?;
+            let mut types = types.into_iter();
+            keys.retain(|_| types.next().is_some_and(|name| is(wanted, name)));
+        }
+        let next = match page.end {
+            Some(last) => self.save_cursor(last).await?,
+            None => 0,
+        };
+        Ok(Reply::page(next, Reply::Array(keys.into_iter().map(Reply::Bulk).collect())))
+    }
+
+    pub(super) async fn count_keys(&self) -> Result<usize, Failure> {
+        let (mut after, mut count) = (None::<Bytes>, 0);
+        loop {
+            let page = self.page(b"", after.as_deref()).await?;
+            count += page.candidates.len();
+            if count > REDIS_KEYS_MAX {
+                return Err(Failure::refused(format_args!(
+                    "DBSIZE counts no more than {REDIS_KEYS_MAX} keys; use `atoll bucket list`"
+                )));
+            }
+            after = page.end;
+            if after.is_none() {
+                return Ok(count);
+            }
+        }
     }
 
     pub(super) async fn keys(&self, pattern: &Pattern) -> Result<Reply, Failure> {
@@ -106,7 +97,9 @@ impl Run<'_> {
                 let reason = format!("KEYS looks at no more than {REDIS_KEYS_MAX} keys; use SCAN");
                 return Err(Failure::refused(reason));
             }
-            Self::collect(&page, pattern, &mut keys).await?;
+            for key in Self::matching(&page, pattern).await {
+                keys.push(Reply::Bulk(key))?;
+            }
             after = page.end;
             if after.is_none() {
                 return Ok(keys.into_array());
@@ -133,22 +126,5 @@ impl Run<'_> {
             page = self.page(b"", Some(last)).await?;
         }
         Ok(page.candidates.is_empty())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn cursors_belong_to_a_bucket_and_the_oldest_is_forgotten() {
-        let (cursors, [one, other]) = (Cursors::default(), ["a", "b"].map(|b| b.parse().unwrap()));
-        let first = cursors.keep(&one, b"k");
-        assert_eq!(cursors.find(first, &one).unwrap(), "k");
-        assert_eq!(cursors.find(first, &other), None);
-        for _ in 0..REDIS_CURSORS_MAX {
-            assert!((1..1 << 53).contains(&cursors.keep(&one, b"l")));
-        }
-        assert_eq!(cursors.find(first, &one), None);
     }
 }

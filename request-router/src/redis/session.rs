@@ -218,6 +218,7 @@ impl<'r> Session<'r> {
                 self.transaction.take().ok_or_else(|| Failure::refused("DISCARD without MULTI"))?;
                 Reply::OK
             }
+            Local::Time => self.check_key().map(|()| Reply::time(now))?,
             Local::Unwatch => {
                 self.watch = None;
                 Reply::OK

@@ -51,6 +51,12 @@ pub(super) const COMMANDS: &[Row] = &[
     row("type", (1, 1), |a| a.on_key(Verb::Type)),
     row("ttl", (1, 1), |a| a.on_key(Verb::Ttl(1000))),
     row("pttl", (1, 1), |a| a.on_key(Verb::Ttl(1))),
+    row("expiretime", (1, 1), |a| a.on_key(Verb::ExpireTime(1000))),
+    row("pexpiretime", (1, 1), |a| a.on_key(Verb::ExpireTime(1))),
+    row("strlen", (1, 1), |a| a.on_key(Verb::Length)),
+    row("getrange", (3, 3), |a| a.on_key(Verb::Range(a.number(1)?, a.number(2)?))),
+    // Nothing is evicted, so there is no access time to update.
+    row("touch", (1, MANY), |a| Ok(Request::Data(Command::Exists(a.from(0))))),
     row("rename", (2, 2), |a| Ok(Request::Data(Command::Rename { from: a.at(0), to: a.at(1) }))),
     row("hset", (3, MANY), |a| set_fields(a, true)),
     row("hmset", (3, MANY), |a| set_fields(a, false)),
@@ -61,6 +67,11 @@ pub(super) const COMMANDS: &[Row] = &[
     row("hkeys", (1, 1), |a| a.on_key(Verb::ReadHash(HashRead::Names))),
     row("hvals", (1, 1), |a| a.on_key(Verb::ReadHash(HashRead::Values))),
     row("hlen", (1, 1), |a| a.on_key(Verb::ReadHash(HashRead::Count))),
+    row("hstrlen", (2, 2), |a| a.on_key(Verb::ReadHash(HashRead::Length(a.at(1))))),
+    row("hscan", (2, MANY), |a| {
+        let ScanOptions { pattern, values, .. } = scan_options(a, 1)?;
+        a.on_key(Verb::ReadHash(HashRead::Scan { pattern, values }))
+    }),
     row("hdel", (2, MANY), |a| a.on_key(Verb::RemoveFields(a.from(1)))),
     row("incr", (1, 1), |a| a.add(Addition::Increment(1))),
     row("decr", (1, 1), |a| a.add(Addition::Increment(-1))),
@@ -75,7 +86,16 @@ pub(super) const COMMANDS: &[Row] = &[
     row("sismember", (2, 2), |a| a.on_key(Verb::ReadSet(SetRead::Has(a.at(1))))),
     row("smembers", (1, 1), |a| a.on_key(Verb::ReadSet(SetRead::All))),
     row("scard", (1, 1), |a| a.on_key(Verb::ReadSet(SetRead::Count))),
-    row("scan", (1, MANY), scan),
+    row("smismember", (2, MANY), |a| a.on_key(Verb::ReadSet(SetRead::HasEach(a.from(1))))),
+    row("sscan", (2, MANY), |a| {
+        a.on_key(Verb::ReadSet(SetRead::Scan(scan_options(a, 1)?.pattern)))
+    }),
+    row("scan", (1, MANY), |a| {
+        let ScanOptions { cursor, pattern, of_type, .. } = scan_options(a, 0)?;
+        Ok(Request::Data(Command::Scan { cursor, pattern, of_type }))
+    }),
+    row("dbsize", (0, 0), |_| Ok(Request::Data(Command::DbSize))),
+    row("time", (0, 0), |_| Ok(Request::Local(Local::Time))),
     row("keys", (1, 1), |a| Ok(Request::Data(Command::Keys(Pattern::new(&a.all[0])?)))),
     row("flushdb", (0, MANY), |a| match a.all {
         [] => Ok(Request::Data(Command::FlushDb)),
@@ -184,11 +204,9 @@ impl Arguments<'_> {
         let from = if unit.is_absolute { 0 } else { i64::try_from(self.now.0).unwrap_or(0) };
         let at = number.checked_mul(unit.millis).and_then(|ms| ms.checked_add(from));
         let at = at.filter(|_| number >= least).ok_or_else(|| Failure::refused(invalid()))?;
-        let at = WallMs(u64::try_from(at).unwrap_or(0));
-        if at.since(self.now).as_secs() > TTL_S_MAX {
-            return Err(Failure::refused(invalid() + ": it is more than 100 years away"));
-        }
-        Ok(at)
+        // Applications say "never" with a huge number.
+        let latest = self.now.0.saturating_add(TTL_S_MAX * 1000);
+        Ok(WallMs(u64::try_from(at).unwrap_or(0).min(latest)))
     }
 }
 
@@ -216,36 +234,37 @@ impl Unit {
     }
 }
 
-/// The expiry among `options`, and whether they have the word `flag`.
+/// The expiry among `options`, and the one of `flags` that they have.
 fn expiry_and_flag(
     arguments: &Arguments<'_>,
     options: &[Bytes],
-    flag: &str,
-) -> Result<(Option<WallMs>, bool), Failure> {
-    let (mut expiry, mut has_flag, mut options) = (None, false, options.iter());
+    flags: &[&'static str],
+) -> Result<(Option<WallMs>, Option<&'static str>), Failure> {
+    let (mut expiry, mut flag, mut options) = (None, None, options.iter());
     while let Some(option) = options.next() {
+        let named = flags.iter().copied().find(|name| is(option, name));
         match Unit::of_option(option) {
             Some(unit) if expiry.is_none_or(|(before, _)| before == unit) => {
                 expiry = Some((unit, options.next().ok_or_else(Failure::syntax)?));
             }
-            None if is(option, flag) => has_flag = true,
+            None if named.is_some() && (flag.is_none() || flag == named) => flag = named,
             None if arguments.name == "set" => return Err(unsupported::option_of_set(option)),
             _ => return Err(Failure::syntax()),
         }
     }
-    if expiry.is_some() && has_flag && flag == "persist" {
+    if expiry.is_some() && flag == Some("persist") {
         return Err(Failure::syntax());
     }
-    Ok((expiry.map(|(unit, text)| arguments.time(text, unit, 1)).transpose()?, has_flag))
+    Ok((expiry.map(|(unit, text)| arguments.time(text, unit, 1)).transpose()?, flag))
 }
 
 fn set(arguments: &Arguments<'_>) -> Result<Request, Failure> {
-    let (expires_at, only_new) = expiry_and_flag(arguments, &arguments.all[2..], "nx")?;
+    let (expires_at, flag) = expiry_and_flag(arguments, &arguments.all[2..], &["nx", "xx"])?;
     let value = arguments.at(1);
-    arguments.on_key(if only_new {
-        Verb::SetNew { value, expires_at, replies_number: false }
-    } else {
-        Verb::Set { value, expires_at }
+    arguments.on_key(match flag {
+        None => Verb::Set { value, expires_at },
+        Some("nx") => Verb::SetNew { value, expires_at, replies_number: false },
+        Some(_) => Verb::SetExisting { value, expires_at },
     })
 }
 
@@ -255,8 +274,8 @@ fn set_for(arguments: &Arguments<'_>, unit: Unit) -> Result<Request, Failure> {
 }
 
 fn get_ex(arguments: &Arguments<'_>) -> Result<Request, Failure> {
-    arguments.on_key(match expiry_and_flag(arguments, &arguments.all[1..], "persist")? {
-        (None, false) => Verb::Get,
+    arguments.on_key(match expiry_and_flag(arguments, &arguments.all[1..], &["persist"])? {
+        (None, None) => Verb::Get,
         (expires_at, _) => Verb::GetEx(expires_at),
     })
 }
@@ -277,26 +296,39 @@ fn set_fields(arguments: &Arguments<'_>, replies_number: bool) -> Result<Request
     arguments.add(Addition::Fields { pairs: arguments.from(1), replies_number })
 }
 
-fn scan(arguments: &Arguments<'_>) -> Result<Request, Failure> {
-    let cursor = std::str::from_utf8(&arguments.all[0]).ok().and_then(|text| text.parse().ok());
+struct ScanOptions {
+    cursor: u64,
+    pattern: Pattern,
+    of_type: Option<Bytes>,
+    values: bool,
+}
+
+/// The arguments of `SCAN`, `HSCAN` or `SSCAN`, whose cursor is at `first`.
+fn scan_options(arguments: &Arguments<'_>, first: usize) -> Result<ScanOptions, Failure> {
+    let cursor = std::str::from_utf8(&arguments.all[first]).ok().and_then(|text| text.parse().ok());
     let cursor = cursor.ok_or_else(|| Failure::refused("invalid cursor"))?;
-    let mut pattern = &b"*"[..];
-    for option in arguments.all[1..].chunks(2) {
-        match option {
-            [name, value] if is(name, "match") => pattern = value,
+    let (mut pattern, mut of_type, mut values) = (&b"*"[..], None, true);
+    let mut words = arguments.all[first + 1..].iter();
+    while let Some(name) = words.next() {
+        if is(name, "novalues") && arguments.name == "hscan" {
+            values = false;
+            continue;
+        }
+        match words.next() {
+            Some(value) if is(name, "match") => pattern = value,
             // It is a hint. A page costs a question to every host, so it is always a full one.
-            [name, count] if is(name, "count") => {
+            Some(count) if is(name, "count") => {
                 if integer(count).ok_or_else(Failure::no_integer)? < 1 {
                     return Err(Failure::syntax());
                 }
             }
-            [name, _] if is(name, "type") => {
-                return Err(Failure::refused("SCAN TYPE is not supported: ask TYPE for each key"));
+            Some(value) if is(name, "type") && arguments.name == "scan" => {
+                of_type = Some(value.clone());
             }
             _ => return Err(Failure::syntax()),
         }
     }
-    Ok(Request::Data(Command::Scan { cursor, pattern: Pattern::new(pattern)? }))
+    Ok(ScanOptions { cursor, pattern: Pattern::new(pattern)?, of_type, values })
 }
 
 #[cfg(test)]
@@ -322,6 +354,7 @@ pub(super) mod tests {
             ("set k v px 1 PX 2", set(1_000_002)),
             ("SET k v EXAT 2", set(2_000)),
             ("PSETEX k 2 v", set(1_000_002)),
+            ("SET k v EX 9999999999", set(NOW.0 + TTL_S_MAX * 1000)),
             ("EXPIRE k -5000", expire(0)),
             ("PEXPIREAT k 7", expire(7)),
             ("GETEX k", Verb::Get),
@@ -341,9 +374,9 @@ pub(super) mod tests {
             ("SET k v EX 1 PX 1", "syntax error"),
             ("SET k v EX 0", "invalid expire time in 'set'"),
             ("SET k v EX 9223372036854775807", "invalid expire time in 'set'"),
-            ("SET k v EX 9999999999", "100 years"),
             ("SET k v EX +1", "not an integer"),
-            ("SET k v XX", "SET XX is not supported"),
+            ("SET k v XX NX", "syntax error"),
+            ("SET k v GET", "SET GET is not supported"),
             ("GETEX k EX 1 PERSIST", "syntax error"),
             ("EXPIRE k 1 GT", "EXPIRE GT is not supported"),
             ("DECRBY k -9223372036854775808", "overflow"),

@@ -1,5 +1,6 @@
 //! `MULTI` and `EXEC`. Only one write is atomic here, so the commands of a transaction must fold
-//! into one. Otherwise none of them runs.
+//! into one. Otherwise none of them runs. The exception is a transaction of deletes, which runs as
+//! one `DEL` of all their keys: it can fail in part, and is safe to repeat.
 //!
 //! Invariant: `MULTI` itself is never refused. Clients send the whole block at once, and its
 //! commands would then run one by one.
@@ -12,24 +13,39 @@ use super::command::{Command, Request, Verb};
 use super::failure::{Cause, Failure};
 use super::reply::Reply;
 use super::table::Name;
-use crate::limits::REDIS_QUEUED_MAX;
+use super::wire;
+use crate::limits::{REDIS_QUEUED_DELETE_BYTES_MAX, REDIS_QUEUED_MAX};
 
 /// The commands since `MULTI`. They are read at `EXEC`, from which their times count.
 #[derive(Debug, Default)]
 pub(super) struct Transaction {
     queued: Vec<(Name, Vec<Bytes>)>,
+    /// The memory that the queued deletes take.
+    delete_bytes: usize,
     pub(super) memory: Vec<ByteReservation>,
     /// The first reason for which `EXEC` will be refused.
     doom: Option<Failure>,
 }
 
-/// The replies to the commands that were folded into the first one.
+/// How the reply to `EXEC` follows from the result of the one command.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Folded(Vec<Reply>);
+pub(super) enum Folded {
+    /// The result is the first reply, and these follow it.
+    Before(Vec<Reply>),
+    /// The result has all replies.
+    Whole,
+}
 
 impl Transaction {
     pub(super) fn queue(&mut self, name: Name, words: Vec<Bytes>, memory: Vec<ByteReservation>) {
-        if self.queued.len() == REDIS_QUEUED_MAX {
+        if matches!(name.as_str(), "del" | "unlink") {
+            self.delete_bytes += wire::size(&words);
+            if self.delete_bytes > REDIS_QUEUED_DELETE_BYTES_MAX {
+                self.doom(&Failure::refused(format_args!(
+                    "its deletes take more than {REDIS_QUEUED_DELETE_BYTES_MAX} bytes; send fewer"
+                )));
+            }
+        } else if self.queued.len() >= REDIS_QUEUED_MAX {
             self.doom(&not_one_write());
         }
         if self.doom.is_none() {
@@ -57,11 +73,16 @@ impl Transaction {
 impl Folded {
     /// The reply to `EXEC`, from the result of the one command.
     pub(super) fn reply(&self, result: Result<Reply, Failure>) -> Result<Reply, Failure> {
-        match result {
-            Ok(first) => Ok(Reply::Array([std::slice::from_ref(&first), &self.0].concat())),
-            Err(failure) if failure.cause != Cause::Refused => Err(failure),
-            Err(failure) if self.0.is_empty() => Ok(Reply::Array(vec![Reply::Error(failure.text)])),
-            Err(failure) => Err(aborted(&failure)),
+        match (result, self) {
+            (Ok(all), Self::Whole) => Ok(all),
+            (Ok(first), Self::Before(rest)) => {
+                Ok(Reply::Array([std::slice::from_ref(&first), rest].concat()))
+            }
+            (Err(failure), _) if failure.cause != Cause::Refused => Err(failure),
+            (Err(failure), Self::Before(rest)) if rest.is_empty() => {
+                Ok(Reply::Array(vec![Reply::Error(failure.text)]))
+            }
+            (Err(failure), _) => Err(aborted(&failure)),
         }
     }
 }
@@ -73,12 +94,19 @@ pub(super) fn aborted(failure: &Failure) -> Failure {
 
 fn not_one_write() -> Failure {
     Failure::refused(
-        "Atoll runs a transaction only if it is one command on one key, or a write of one key \
-         followed by its expiry",
+        "Atoll runs a transaction only if it is one command on one key, a write of one key \
+         followed by its expiry, or nothing but deletes",
     )
 }
 
 fn fold(requests: Vec<Request>, now: WallMs) -> Result<Option<(Command, Folded)>, Failure> {
+    let deletes = requests.iter().map(|request| match request {
+        Request::Data(Command::Del(keys)) => Some(keys.clone()),
+        _ => None,
+    });
+    if let Some(groups) = deletes.collect::<Option<Vec<_>>>().filter(|all| !all.is_empty()) {
+        return Ok(Some((Command::DelEach(groups), Folded::Whole)));
+    }
     let mut requests = requests.into_iter();
     let mut command = match requests.next() {
         None => return Ok(None),
@@ -95,7 +123,7 @@ fn fold(requests: Vec<Request>, now: WallMs) -> Result<Option<(Command, Folded)>
         };
         replies.push(reply.ok_or_else(not_one_write)?);
     }
-    Ok(Some((command, Folded(replies))))
+    Ok(Some((command, Folded::Before(replies))))
 }
 
 /// Makes `next` a part of `first`, and returns its reply; `None` if they are two writes.
@@ -140,11 +168,14 @@ mod tests {
             ("SET k a EX 5; SET k b", "SET k b", vec![Reply::OK]),
             ("SET k v EX 5; PERSIST k", "SET k v", vec![Reply::flag(true)]),
             ("SET k v PXAT 1; EXPIRE k 5", "SET k v PXAT 1", vec![Reply::flag(false)]),
-            ("DEL k", "DEL k", vec![]),
+            ("GET k", "GET k", vec![]),
         ];
         for (lines, as_one, replies) in cases {
             let (command, others) = folded(lines).unwrap().unwrap();
-            assert_eq!((Ok(Request::Data(command)), others), (read(as_one), Folded(replies)));
+            assert_eq!(
+                (Ok(Request::Data(command)), others),
+                (read(as_one), Folded::Before(replies))
+            );
         }
         let (hash, _) = folded("HSET k a 1; EXPIRE k 5").unwrap().unwrap();
         assert!(matches!(hash, Command::Key(_, Verb::Add(_, Some(WallMs(1_005_000))))), "{hash:?}");
@@ -157,7 +188,8 @@ mod tests {
             "SET a v; EXPIRE b 5",
             "GET k; SET k v",
             "GET k; DEL k",
-            "DEL a b",
+            "DEL a; SET b v",
+            "SET k v XX; EXPIRE k 5",
             "FLUSHDB",
             "SELECT 1",
             "SET k v NX; EXPIRE k 5",

@@ -42,7 +42,6 @@ const REFUSED: &[(&str, &str)] = &[
     ),
     ("the bucket says how many hosts have a write before its reply", "wait waitaof"),
     ("use FLUSHDB for each database", "flushall"),
-    ("`atoll bucket list` counts keys", "dbsize"),
     (
         "the cluster is run with the command atoll, and has settings of its own",
         "config acl command debug memory object save bgsave bgrewriteaof shutdown slowlog",
@@ -69,7 +68,7 @@ pub(super) fn refusal(word: &[u8]) -> Failure {
 
 /// The refusal of a word behind the value of a `SET`.
 pub(super) fn option_of_set(word: &[u8]) -> Failure {
-    match ["XX", "GET", "KEEPTTL", "IFEQ"].into_iter().find(|name| is(word, name)) {
+    match ["GET", "KEEPTTL", "IFEQ"].into_iter().find(|name| is(word, name)) {
         Some(name) => not_supported(&format!("SET {name}"), COMPARES),
         None => Failure::syntax(),
     }

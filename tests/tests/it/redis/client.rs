@@ -40,6 +40,7 @@ fn is_passing(reply: &str) -> bool {
 fn connect(cluster: &Cluster, host: u16) -> TcpStream {
     let stream = TcpStream::connect(cluster.url(host, 2).split_once("//").unwrap().1).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_write_timeout(Some(PATIENCE)).unwrap();
     stream
 }
 

@@ -5,6 +5,7 @@
 
 mod client;
 mod guards;
+mod traffic;
 
 use tests::harness::{Cluster, Service, eventually};
 
@@ -21,8 +22,10 @@ fn commands_mean_what_the_page_says() {
     only_an_unused_bucket_becomes_a_database(cluster, redis);
     refusals_keep_the_connection_and_change_nothing(redis);
     a_pipeline_keeps_the_order_of_each_key(redis);
-    a_scan_goes_on_in_another_connection(cluster, redis);
+    a_scan_continues_at_another_router(cluster, redis);
     too_much_is_refused_at_once(cluster, redis);
+    traffic::saves_deletes_and_plain_reads(redis);
+    traffic::long_pipelines_get_all_replies(cluster);
     let metrics = cluster.http.get(&(cluster.url(1, 1) + "/metrics")).text();
     for labels in [r#"command="select",result="ok""#, r#"command="eval",result="refused""#] {
         let count = |line: &str| {
@@ -126,14 +129,15 @@ fn a_pipeline_keeps_the_order_of_each_key(redis: &mut Client) {
     assert_eq!(redis.sure_pipeline(&commands), expected);
 }
 
-fn a_scan_goes_on_in_another_connection(cluster: &Cluster, redis: &mut Client) {
+fn a_scan_continues_at_another_router(cluster: &Cluster, redis: &mut Client) {
     let keys: Vec<String> = (0..1005).map(|number| format!("scan:{number:04}")).collect();
     for keys in keys.chunks(100) {
         redis.sure_pipeline(&keys.iter().map(|key| format!("SET {key} v")).collect::<Vec<_>>());
     }
     let (mut cursor, mut found, mut pages) = ("0".to_owned(), Vec::new(), 0);
     while pages == 0 || cursor != "0" {
-        let reply = Client::new(cluster, 1).sure(&format!("SCAN {cursor} MATCH scan:*[05]"));
+        let reply =
+            Client::new(cluster, 1 + pages % 3).sure(&format!("SCAN {cursor} MATCH scan:*[05]"));
         let mut words = reply.split(['[', ']', ' ']).filter(|word| !word.is_empty());
         (cursor, pages) = (words.next().unwrap().to_owned(), pages + 1);
         found.extend(words.map(str::to_owned));

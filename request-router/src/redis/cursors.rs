@@ -1,0 +1,101 @@
+//! The cursors of `SCAN`. Clients parse a cursor as a number, and a key does not fit into one. So a
+//! cursor names a short-lived object with the last key of its page, which every router can read.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use dynamo_core::entropy::Entropy;
+use dynamo_core::key::{Bucket, ObjectKey};
+use dynamo_core::params::Quorum;
+use parking_lot::Mutex;
+use service_kit::rng::OsEntropy;
+
+use super::failure::Failure;
+use super::run::Run;
+use crate::limits::{REDIS_CURSOR_TTL, REDIS_CURSORS_MAX};
+use crate::operations::{Action, Get, Value, Write};
+
+/// Not the bucket of the database: its listings would show the cursors.
+const BUCKET: &str = "atoll.scan-cursors";
+
+/// The cursors that this router has issued, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct Cursors(Mutex<VecDeque<(u64, Bucket, Bytes)>>);
+
+impl Cursors {
+    /// The number is random, so that another router does not take it for one of its own. It is
+    /// exact as a number of JavaScript.
+    fn keep(&self, bucket: &Bucket, last: &[u8]) -> u64 {
+        let (mut all, cursor) = (self.0.lock(), 1 + OsEntropy.below((1 << 53) - 1));
+        if all.len() == REDIS_CURSORS_MAX {
+            all.pop_front();
+        }
+        all.push_back((cursor, bucket.clone(), Bytes::copy_from_slice(last)));
+        cursor
+    }
+
+    fn find(&self, cursor: u64, bucket: &Bucket) -> Option<Bytes> {
+        let all = self.0.lock();
+        let found = all.iter().rev().find(|(number, of, _)| *number == cursor && of == bucket);
+        found.map(|(.., last)| last.clone())
+    }
+}
+
+impl Run<'_> {
+    fn cursor_object(&self, cursor: u64) -> Result<ObjectKey, Failure> {
+        let key = Bytes::from(format!("{}/{cursor}", self.job.database.bucket));
+        BUCKET.parse().and_then(|bucket| ObjectKey::new(bucket, key)).map_err(Failure::refused)
+    }
+
+    /// A new cursor for the keys after `last`.
+    pub(super) async fn save_cursor(&self, last: Bytes) -> Result<u64, Failure> {
+        let (app, origin) = (self.app(), self.origin());
+        let cursor = self.redis.cursors.keep(&self.job.database.bucket, &last);
+        let write = Write {
+            w: Some(Quorum::Quorum.into()),
+            ..Write::new(self.cursor_object(cursor)?, origin.started.plus(self.timeout()))
+        };
+        let expires_at = Some(app.clock.wall().plus(REDIS_CURSOR_TTL));
+        let put = Action::Put(Value { bytes: last, expires_at, ..Value::default() });
+        // The scan can still continue at this router: with full disks it finds what to delete.
+        if let Err(refused) = app.write(&write, put, origin).await {
+            let problem = self.problem(refused);
+            tracing::warn!(error = problem.detail(), "other routers may not find a SCAN cursor");
+        }
+        Ok(cursor)
+    }
+
+    /// The last key of the page that returned `cursor`.
+    pub(super) async fn load_cursor(&self, cursor: u64) -> Result<Bytes, Failure> {
+        if let Some(last) = self.redis.cursors.find(cursor, &self.job.database.bucket) {
+            return Ok(last);
+        }
+        let origin = self.origin();
+        let get = Get {
+            r: Some(Quorum::Quorum),
+            notfound_ok: Some(false),
+            ..Get::new(self.cursor_object(cursor)?, origin.started.plus(self.timeout()))
+        };
+        let found = self.app().get(&get, origin).await.map_err(|e| self.read_failure(e))?;
+        found.values.into_iter().next().ok_or_else(|| {
+            Failure::refused("invalid cursor: it is unknown or has expired; begin again with 0")
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cursors_belong_to_a_bucket_and_the_oldest_is_forgotten() {
+        let (cursors, [one, other]) = (Cursors::default(), ["a", "b"].map(|b| b.parse().unwrap()));
+        let first = cursors.keep(&one, b"k");
+        assert_eq!(cursors.find(first, &one).unwrap(), "k");
+        assert_eq!(cursors.find(first, &other), None);
+        for _ in 0..REDIS_CURSORS_MAX {
+            assert!((1..1 << 53).contains(&cursors.keep(&one, b"l")));
+        }
+        assert_eq!(cursors.find(first, &one), None);
+    }
+}
