@@ -134,7 +134,7 @@ router:
   ## @param router.drainSeconds Time that requests in flight get
   drainSeconds: 10
   ## @param router.connectionsPerAddress Connections of one client address at a time; raise it where clients come through an ingress, a proxy or SNAT and share an address, up to 4096
-  connectionsPerAddress: 256
+  connectionsPerAddress: 3072
   ## @param router.requestRatePerAddress Requests a second of one client address at each router, and as many at once; more get 429. 0 for no limit. Clients behind an ingress share it
   requestRatePerAddress: 0
   ## @param router.auditLog Whether each router keeps a log of the changes of the cluster that it is asked for, `audit.log` in its part of the volume

@@ -10,7 +10,7 @@ use service_kit::auth::config::AuthConfig;
 use service_kit::config::{Invalid, Validate, checks};
 use service_kit::http::origins::Origins;
 use service_kit::launch::{RuntimeConfig, ServiceConfig};
-use service_kit::limits::{BODY_BUDGET_BYTES, CONNECTIONS_MAX, CONNECTIONS_PER_IP_MAX};
+use service_kit::limits::{BODY_BUDGET_BYTES, CONNECTIONS_MAX};
 use service_kit::peer::auth::PeerAuthConfig;
 use service_kit::telemetry::TelemetryConfig;
 use service_kit::tls::config::{Callers, TlsConfig};
@@ -171,7 +171,7 @@ impl Default for LimitsConfig {
             admin_requests: ADMIN_REQUESTS_IN_FLIGHT_MAX,
             long_polls: LONG_POLLS_MAX,
             body_bytes: BODY_BUDGET_BYTES,
-            connections_per_address: CONNECTIONS_PER_IP_MAX,
+            connections_per_address: crate::limits::CONNECTIONS_PER_ADDRESS,
             requests_per_s_per_address: 0,
         }
     }
