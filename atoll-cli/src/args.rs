@@ -168,7 +168,7 @@ pub enum Command {
     /// `atoll load --key key` takes the lines as well, and stores each as it is.
     #[command(alias = "dump")]
     Export(cmd::export::Export),
-    /// Store the objects of an export
+    /// Store the objects of an export, or the keys of a running Redis
     ///
     /// With their content types, metadata and expiry. An object with several concurrent versions
     /// has them again. Objects that have expired are left out. The file may be packed with gzip.
@@ -176,6 +176,10 @@ pub enum Command {
     ///
     /// With --replace, each object of the file has all its versions of the file afterwards, and no
     /// other. An expiry comes before the bucket's time to live, which is for lines without one.
+    ///
+    /// From Redis or Valkey it copies strings, hashes and sets with their expiries, and leaves alone
+    /// every key that Atoll has, has deleted, or has imported before. The password is taken from
+    /// the URL, or from the variable REDISCLI_AUTH.
     Import(load::args::Import),
 
     /// Show the members and their states

@@ -109,12 +109,37 @@ fn encoding(label: &str) -> Result<&'static Encoding, &'static str> {
 pub struct Import {
     /// Bucket to store into.
     pub bucket: String,
-    /// The file, or - for stdin.
-    #[arg(default_value = "-")]
+    /// The file, - for stdin, or the URL of a Redis or Valkey: `redis://HOST:PORT/DATABASE`, with
+    /// TLS `rediss://`.
+    #[arg(default_value = "-", value_name = "SOURCE")]
     pub file: PathBuf,
     /// Further options.
     #[command(flatten)]
     pub options: Options,
+    /// How to read a Redis.
+    #[command(flatten)]
+    pub redis: RedisOptions,
+}
+
+/// Options for an import from Redis or Valkey.
+#[derive(Debug, Default, PartialEq, Eq, Args)]
+pub struct RedisOptions {
+    /// Copy only the Redis keys that match this pattern, such as 'sess:*' [default: all].
+    #[arg(long = "match", value_name = "PATTERN")]
+    pub pattern: Option<String>,
+    /// Also delete all keys that were imported from this Redis earlier and have since been deleted
+    /// there. Do not use it after that Redis has lost its data.
+    #[arg(long)]
+    pub sync_deletes: bool,
+    /// CA certificate of the Redis, as PEM [default: the system's CAs].
+    #[arg(long, value_name = "FILE")]
+    pub source_ca: Option<PathBuf>,
+    /// Client certificate for the Redis, as PEM.
+    #[arg(long, value_name = "FILE", requires = "source_key")]
+    pub source_cert: Option<PathBuf>,
+    /// Private key of that certificate, as PEM.
+    #[arg(long, value_name = "FILE", requires = "source_cert")]
+    pub source_key: Option<PathBuf>,
 }
 
 /// Options of both commands.

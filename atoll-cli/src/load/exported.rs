@@ -125,7 +125,7 @@ pub fn read(bucket: &str, line: &[u8]) -> Result<(Object, Reconciliation), LineE
 }
 
 /// Checks that `json` is a change that makes a state of an absent key.
-fn check_new_state(json: &[u8]) -> Result<(), String> {
+pub(super) fn check_new_state(json: &[u8]) -> Result<(), String> {
     let change = check_change(json).map_err(|problem| problem.detail().to_owned())?;
     if !change.adds() {
         return Err("it makes no value".to_owned());

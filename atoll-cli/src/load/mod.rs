@@ -19,6 +19,7 @@
 //! | `repeat` | puts whose outcome is unknown |
 //! | `keys` | finding repeated keys |
 //! | `report` | counting |
+//! | `redis` | importing from a running Redis instead of a file |
 //!
 //! Nothing is skipped silently. Every line is stored, or reported as an error with its number, or
 //! counted as blank, expired, a ruler or a header. If a command stops early, it names the line to
@@ -34,6 +35,7 @@ mod keys;
 mod lane;
 pub mod line;
 pub mod object;
+mod redis;
 mod repeat;
 mod report;
 mod rows;

@@ -10,9 +10,10 @@ use indicatif::ProgressBar;
 use tokio::sync::{Mutex, mpsc};
 use tokio::task::JoinSet;
 
-use super::args::{Import, Load, Options};
+use super::args::{Import, Load, Options, RedisOptions};
 use super::lane::{Job, Lane};
 use super::line::LineError;
+use super::redis;
 use super::report::{Cause, Counts, Ending};
 use super::source::{Entry, Item, Meaning, Source};
 use crate::cmd::confirm::Interrupt;
@@ -35,6 +36,13 @@ pub(crate) async fn load(args: Load, client: &Client, output: Output) -> Done {
 
 /// Runs `atoll import`.
 pub(crate) async fn import(args: Import, client: &Client, output: Output) -> Done {
+    if let Some(url) = args.file.to_str().filter(|operand| redis::is_url(operand)) {
+        return redis::import(url, &args, client, output).await;
+    }
+    if args.redis != RedisOptions::default() || redis::is_url(&args.bucket) {
+        let message = "to import from Redis, run: atoll import BUCKET redis://HOST:PORT/DATABASE";
+        return Err(Failure::new(exit::USAGE, message));
+    }
     run(args.bucket, args.file, Meaning::Exported, args.options, client, output).await
 }
 
