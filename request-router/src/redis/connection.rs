@@ -159,7 +159,8 @@ impl<'r> Connection<'r> {
     }
 
     /// Drops all further commands, so that the client can finish its write, and gives each an error.
-    /// Then the connection ends, because a `SELECT` or `EXEC` may have been among them.
+    /// A `SELECT` or `EXEC` may have been among them, so the connection ends. That waits for the next
+    /// check, as the socket can still hold commands when the last error is written.
     fn refuse_rest(&mut self, mut dropped: usize) {
         while !self.session.is_over {
             match self.parse() {
@@ -175,7 +176,7 @@ impl<'r> Connection<'r> {
             dropped -= 1;
         }
         self.dropped = Some(dropped);
-        self.session.is_over |= self.pipeline.is_empty() && !self.output.is_pending;
+        self.session.is_over |= !self.is_reading && self.pipeline.is_empty();
     }
 
     /// Moves one command from the input to the pipeline; false if none is complete.
@@ -239,6 +240,7 @@ impl<'r> Connection<'r> {
             self.session.is_over = true;
             self.output.give_up();
         }
+        self.session.is_over |= self.dropped == Some(0) && self.pipeline.is_empty() && !is_arriving;
         let is_blocked =
             self.output_since.is_some_and(|since| now.since(since) >= REDIS_BACKLOG_TIMEOUT);
         if is_blocked && self.backlog.is_full && self.dropped.is_none() {
