@@ -5,6 +5,7 @@ use dynamo_core::time::WallMs;
 use service_kit::auth::scope::Scope;
 
 use super::glob::Pattern;
+use super::sentinel::By;
 use crate::metrics::OperationKind;
 
 /// What a client asks for.
@@ -18,6 +19,10 @@ pub(super) enum Request {
 /// A command about the connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Local {
+    Sentinel,
+    Role,
+    Subscribe(By),
+    Unsubscribe(By),
     Hello,
     Auth,
     Select,

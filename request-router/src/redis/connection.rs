@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use bytes::BytesMut;
 use dynamo_core::time::Mono;
 use service_kit::dormant::WakeOnNotify;
-use service_kit::http::accept::{OpenConnection, Stream};
+use service_kit::http::accept::{Endpoint, OpenConnection, Stream};
 use service_kit::http::body::ByteReservation;
 use service_kit::limits::LAST_REQUEST_GRACE;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -31,11 +31,16 @@ use crate::limits::{
 const READ_BYTES: usize = 8 * 1024;
 
 /// Runs one connection to its end.
-pub(super) async fn serve(redis: &Redis, stream: Box<dyn Stream>, source: IpAddr) {
+pub(super) async fn serve(
+    redis: &Redis,
+    stream: Box<dyn Stream>,
+    source: IpAddr,
+    dialed: Endpoint,
+) {
     let _open = OpenConnection::enter(&redis.app.metrics.redis.connections);
     let (mut reader, mut writer) = tokio::io::split(stream);
-    let mut connection = Connection::new(redis, source);
-    let mut stop = WakeOnNotify::new(redis.app.shutdown.requested());
+    let mut connection = Connection::new(redis, source, dialed);
+    let mut stop = WakeOnNotify::new(redis.dismissal(source));
     let mut check = WakeOnNotify::new(sleep(REDIS_CHECK_INTERVAL));
     loop {
         connection.advance();
@@ -62,6 +67,9 @@ pub(super) async fn serve(redis: &Redis, stream: Box<dyn Stream>, source: IpAddr
             () = &mut check => {
                 connection.check();
                 check.change().reset(Instant::now() + REDIS_CHECK_INTERVAL);
+            }
+            Some((arrival, task)) = session.event(), if pipeline.has_room() => {
+                pipeline.push(arrival, Ok(task));
             }
             // Before the writer, so that replies which are ready together share a write.
             Some(ended) = pipeline.next(), if pipeline.is_running() => pipeline.end(ended),
@@ -113,10 +121,10 @@ struct Connection<'r> {
 }
 
 impl<'r> Connection<'r> {
-    fn new(redis: &'r Redis, source: IpAddr) -> Self {
+    fn new(redis: &'r Redis, source: IpAddr, dialed: Endpoint) -> Self {
         Self {
             redis,
-            session: Session::new(redis, source),
+            session: Session::new(redis, source, dialed),
             pipeline: Pipeline::new(redis),
             parser: Parser::default(),
             input: BytesMut::new(),

@@ -26,6 +26,10 @@ pub(super) enum Reply {
     Set(Vec<Reply>),
     /// Names and values in turn.
     Map(Vec<Reply>),
+    /// A message of a subscription.
+    Push(Vec<Reply>),
+    /// Replies that follow each other without a header.
+    Several(Vec<Reply>),
 }
 
 impl Reply {
@@ -60,7 +64,11 @@ impl Reply {
             Self::Status(_) | Self::Number(_) | Self::Nil => 0,
             Self::Error(text) | Self::Text(text) => text.len(),
             Self::Bulk(bytes) => bytes.len(),
-            Self::Array(all) | Self::Set(all) | Self::Map(all) => all.iter().map(Self::size).sum(),
+            Self::Array(all)
+            | Self::Set(all)
+            | Self::Map(all)
+            | Self::Push(all)
+            | Self::Several(all) => all.iter().map(Self::size).sum(),
         };
         size_of::<Self>() + content
     }
@@ -78,8 +86,10 @@ impl Reply {
             Self::Nil => out.extend_from_slice(b"$-1\r\n"),
             Self::Text(text) if is_resp3 => string(b'=', format!("txt:{text}").as_bytes(), out),
             Self::Text(text) => string(b'$', text.as_bytes(), out),
-            Self::Array(all) | Self::Set(all) | Self::Map(all) => {
+            Self::Several(all) => all.iter().for_each(|reply| reply.encode(version, out)),
+            Self::Array(all) | Self::Set(all) | Self::Map(all) | Self::Push(all) => {
                 match self {
+                    Self::Push(_) if is_resp3 => head(b'>', all.len(), out),
                     Self::Set(_) if is_resp3 => head(b'~', all.len(), out),
                     Self::Map(_) if is_resp3 => head(b'%', all.len() / 2, out),
                     _ => head(b'*', all.len(), out),

@@ -7,6 +7,7 @@ use dynamo_core::time::WallMs;
 use super::command::{Addition, Command, HashRead, Local, Request, SetRead, Verb};
 use super::failure::Failure;
 use super::glob::Pattern;
+use super::sentinel::By;
 use super::unsupported;
 use super::wire::integer;
 use crate::limits::TTL_S_MAX;
@@ -114,6 +115,12 @@ pub(super) const COMMANDS: &[Row] = &[
     row("client", (1, MANY), |_| Ok(Request::Local(Local::Client))),
     row("info", (0, MANY), |_| Ok(Request::Local(Local::Info))),
     row("quit", (0, MANY), |_| Ok(Request::Local(Local::Quit))),
+    row("sentinel", (1, MANY), |_| Ok(Request::Local(Local::Sentinel))),
+    row("role", (0, 0), |_| Ok(Request::Local(Local::Role))),
+    row("subscribe", (1, MANY), |_| Ok(Request::Local(Local::Subscribe(By::Name)))),
+    row("psubscribe", (1, MANY), |_| Ok(Request::Local(Local::Subscribe(By::Pattern)))),
+    row("unsubscribe", (0, MANY), |_| Ok(Request::Local(Local::Unsubscribe(By::Name)))),
+    row("punsubscribe", (0, MANY), |_| Ok(Request::Local(Local::Unsubscribe(By::Pattern)))),
 ];
 
 /// The name of a command, as one of a closed set.

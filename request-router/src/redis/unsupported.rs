@@ -33,12 +33,11 @@ const REFUSED: &[(&str, &str)] = &[
     ),
     (
         "no messages pass between clients, and there are no events",
-        "publish spublish subscribe psubscribe ssubscribe unsubscribe punsubscribe sunsubscribe \
-         pubsub monitor",
+        "publish spublish ssubscribe sunsubscribe pubsub monitor",
     ),
     (
         "every router serves every key; connect as to a single server",
-        "cluster sentinel readonly readwrite asking replicaof slaveof role sync psync",
+        "cluster readonly readwrite asking replicaof slaveof sync psync",
     ),
     ("the bucket says how many hosts have a write before its reply", "wait waitaof"),
     ("use FLUSHDB for each database", "flushall"),
