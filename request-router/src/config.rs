@@ -1,6 +1,6 @@
 //! Settings of the router.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use dynamo_core::key::Bucket;
@@ -8,6 +8,7 @@ use dynamo_core::limits::{TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX, VALUE_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 use service_kit::auth::config::AuthConfig;
 use service_kit::config::{Invalid, Validate, checks};
+use service_kit::http::accept::Endpoint;
 use service_kit::http::origins::Origins;
 use service_kit::launch::{RuntimeConfig, ServiceConfig};
 use service_kit::limits::{BODY_BUDGET_BYTES, CONNECTIONS_MAX};
@@ -45,6 +46,9 @@ pub struct RouterConfig {
     /// Origins of web pages that may use the client API from a browser, such as
     /// `https://app.example`, or `*` for all. Pages of other origins are refused.
     pub allowed_origins: Vec<String>,
+    /// `namespace/name` of the Kubernetes Lease through which a router without quorums learns that
+    /// another one can serve. The Helm chart sets it.
+    pub kubernetes_lease: Option<String>,
     /// Limits.
     pub limits: LimitsConfig,
     /// The listener for session stores that speak the Redis protocol.
@@ -91,6 +95,11 @@ pub struct RedisConfig {
     /// `address:port` of the listener, such as `0.0.0.0:7702`; without one it is off. It has the TLS
     /// settings, API keys and limits of the client API.
     pub listen: Option<String>,
+    /// `host:port` that Sentinel clients are given for this router; without one, the address at
+    /// which their connection arrived. Set it behind NAT or a port mapping.
+    pub advertise: Option<String>,
+    /// The master name that Sentinel clients ask for.
+    pub sentinel_name: String,
     /// The bucket of each database, from number 0 on.
     pub databases: Vec<String>,
     /// Beginnings of the keys on which commands work although they are not atomic: `SET NX`,
@@ -105,6 +114,8 @@ impl Default for RedisConfig {
         let sessions = [":1:django.contrib.sessions.cache", "spring:session:", "authelia-session"];
         Self {
             listen: None,
+            advertise: None,
+            sentinel_name: "atoll".to_owned(),
             // As many as Redis has, so that every URL keeps its number.
             databases: (0..16).map(|number| format!("redis-{number}")).collect(),
             relaxed_prefixes: sessions.map(str::to_owned).into(),
@@ -126,6 +137,23 @@ impl RedisConfig {
         self.databases.iter().map(bucket).collect()
     }
 
+    /// The parts of `advertise`.
+    pub(crate) fn advertised(&self) -> Result<Option<Endpoint>, Invalid> {
+        const KEY: &str = "redis.advertise";
+        let Some(address) = self.advertise.as_deref().filter(|text| !text.is_empty()) else {
+            return Ok(None);
+        };
+        checks::host_port(KEY, address)?;
+        let (host, port) = address.rsplit_once(':').unwrap_or_default();
+        let host = host.trim_matches(['[', ']']).to_owned();
+        match port.parse() {
+            Ok(port @ 1..) if !host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) => {
+                Ok(Some(Endpoint { host, port }))
+            }
+            _ => Err(Invalid::new(KEY, "expected an address that clients can connect to")),
+        }
+    }
+
     /// True if commands on `key` need not be atomic.
     pub(crate) fn is_relaxed(&self, key: &[u8]) -> bool {
         self.relaxed_prefixes.iter().any(|p| p == "*" || key.starts_with(p.as_bytes()))
@@ -138,8 +166,17 @@ impl RedisConfig {
             return Err(Invalid::new("redis.relaxed_prefixes", reason).with_value(pattern));
         }
         checks::within("redis.timeout_ms", self.timeout_ms, 1..=TIMEOUT_MS_MAX)?;
+        if !is_name(&self.sentinel_name) {
+            let reason = "expected letters, digits, '.', '-' and '_'";
+            return Err(Invalid::new("redis.sentinel_name", reason));
+        }
+        self.advertised()?;
         self.buckets().map(drop)
     }
+}
+
+fn is_name(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || b".-_".contains(&b))
 }
 
 impl Default for RouterConfig {
@@ -152,6 +189,7 @@ impl Default for RouterConfig {
             expose_replicas: false,
             audit_file: None,
             allowed_origins: Vec::new(),
+            kubernetes_lease: None,
             limits: LimitsConfig::default(),
             redis: RedisConfig::default(),
             auth: AuthConfig::default(),
@@ -183,6 +221,15 @@ impl RouterConfig {
         Origins::parse("allowed_origins", &self.allowed_origins)
     }
 
+    /// The namespace and name of the Kubernetes Lease.
+    pub(crate) fn lease(&self) -> Result<Option<(&str, &str)>, Invalid> {
+        let Some(lease) = self.kubernetes_lease.as_deref().filter(|text| !text.is_empty()) else {
+            return Ok(None);
+        };
+        let parts = lease.split_once('/').filter(|(space, name)| is_name(space) && is_name(name));
+        parts.map(Some).ok_or_else(|| Invalid::new("kubernetes_lease", "expected namespace/name"))
+    }
+
     /// The address of the Redis listener; `None` if it is off.
     pub(crate) fn redis_address(&self) -> Result<Option<SocketAddr>, Invalid> {
         let listen = self.redis.listen.as_deref().filter(|listen| !listen.is_empty());
@@ -195,6 +242,7 @@ impl Validate for RouterConfig {
         checks::host_port("membership", &self.membership)?;
         self.auth.validate()?;
         self.origins()?;
+        self.lease()?;
         self.redis.validate()?;
         self.redis_address()?;
         let limits = &self.limits;
@@ -228,7 +276,11 @@ mod tests {
     #[test]
     fn wrong_settings_are_named() {
         type Edit = fn(&mut RouterConfig);
-        let cases: [(&str, Edit); 13] = [
+        let cases: [(&str, Edit); 17] = [
+            ("kubernetes_lease", |c| c.kubernetes_lease = Some("atoll".to_owned())),
+            ("redis.advertise", |c| c.redis.advertise = Some("host".to_owned())),
+            ("redis.advertise", |c| c.redis.advertise = Some("0.0.0.0:7702".to_owned())),
+            ("redis.sentinel_name", |c| c.redis.sentinel_name = "two words".to_owned()),
             ("redis.listen", |c| c.redis.listen = Some("0.0.0.0:7702".to_owned())),
             ("redis.databases", |c| c.redis.databases.clear()),
             ("redis.databases", |c| c.redis.databases[1] = "Sessions".to_owned()),

@@ -16,6 +16,7 @@
 //! | [`redis`] | the listener for session stores that speak the Redis protocol |
 //! | [`console`] | the web console |
 //! | [`agent`], [`fan_out`], [`node_answer`], [`merge`] | the membership agent, all nodes at once, records put back |
+//! | `serving` | whether this router reaches quorums, for load balancers and Sentinel clients |
 //! | [`stats`] | what clients experienced lately |
 //! | [`ring_view`], [`state`], [`service`], [`config`] | what requests share, and how it starts |
 //!
@@ -52,6 +53,7 @@ pub mod request;
 pub mod ring_view;
 pub mod routes;
 pub mod service;
+mod serving;
 pub mod state;
 pub mod stats;
 

@@ -89,6 +89,41 @@ pub const PROBE_TICK: Duration = Duration::from_millis(50);
 pub const PROBE_TIMEOUT: Duration =
     Duration::from_millis(dynamo_core::limits::PEER_TIMEOUT_EVIDENCE_MS);
 
+/// The unit in which heartbeats count silence, and the pause before a failed one is repeated.
+pub const HEARTBEAT_TICK: Duration = Duration::from_millis(250);
+
+/// Ticks between two heartbeats to a host that responds.
+pub const HEARTBEAT_INTERVAL_TICKS: u32 = 4;
+
+/// Ticks for which a response proves that a host is reachable.
+pub const HEARTBEAT_RECENT_TICKS: u32 = 10;
+
+/// Ticks of silence after which a host is lost. A stall of three seconds stays below it, and a
+/// load balancer still moves clients within ten.
+pub const HEARTBEAT_LOST_TICKS: u32 = 20;
+
+/// Time for a heartbeat. If its connection is dead, one on a new connection comes in time.
+pub const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Pause between two requests for the Kubernetes Lease. A failover needs two of them.
+pub const LEASE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time for such a request.
+pub const LEASE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Time for which a taken Lease proves that another router can serve. It covers one failed request,
+/// and bounds the wait of a cut-off pod for its return to the Service when all others have died.
+pub const LEASE_EVIDENCE: Duration = Duration::from_secs(7);
+
+/// Client addresses that are remembered to use Sentinel: as many as can be connected, in 200 KiB.
+pub const SENTINEL_CLIENTS_MAX: usize = 4096;
+
+/// Subscriptions of one Redis connection: more than Sentinel has events.
+pub const SENTINEL_SUBSCRIPTIONS_MAX: usize = 64;
+
+/// Bytes of a channel or pattern: more than the name of any event.
+pub const SENTINEL_CHANNEL_BYTES_MAX: usize = 64;
+
 /// Probes that run at once.
 pub const PROBES_MAX: usize = 32;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use dynamo_core::requests::routing::{AttemptCause, ChoiceReason};
 use http::StatusCode;
-use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge};
+use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 use service_kit::http::error::Problem;
 use service_kit::metrics;
 use service_kit::metrics::{COUNT_BUCKETS, SIZE_BUCKETS};
@@ -36,6 +36,10 @@ metrics! {
             "Bytes of the values that reads returned.", buckets(&SIZE_BUCKETS);
         pub bytes_in_flight: IntGauge = "atoll_router_body_bytes_in_flight",
             "Bytes of request bodies that are in memory.";
+        pub not_serving: IntGaugeVec = "atoll_router_not_serving",
+            "1 while /servingz fails for this reason, otherwise 0.", by(&["reason"]);
+        pub lease_errors: IntCounter = "atoll_router_lease_errors_total",
+            "Failed requests for the Kubernetes Lease that takes a cut-off pod out of the Service.";
         pub list: ListMetrics;
         pub batch: BatchMetrics;
         pub redis: RedisMetrics;

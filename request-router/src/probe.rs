@@ -14,7 +14,7 @@ use crate::limits::{PROBE_TICK, PROBE_TIMEOUT, PROBES_MAX};
 use crate::state::App;
 
 /// The route for pings at storage nodes.
-const PING: &str = "/v1/ping";
+pub(crate) const PING: &str = "/v1/ping";
 
 /// The reason for a ping.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -21,6 +21,9 @@ use service_kit::launch::{RunError, Service, ServiceContext};
 use service_kit::metrics::HttpMetrics;
 use service_kit::peer::{PeerIdentity, ProcessRole};
 use service_kit::ring_watch::{RingWatch, RingWatchConfig, RingWatchDeps, RingWatchMetrics};
+use tokio::sync::watch::Sender;
+use tokio::task::JoinHandle;
+use tower::util::MapResponseLayer;
 
 use crate::audit::{Changes, enter_changes};
 use crate::balance::Balance;
@@ -34,6 +37,8 @@ use crate::probe;
 use crate::redis::Redis;
 use crate::ring_view::RingView;
 use crate::routes::{self, Pool};
+use crate::serving::http::{RequireServing, release_client};
+use crate::serving::{self, lease, monitor};
 use crate::state::{App, Router, Watches};
 use crate::stats::{self, RecentRequests};
 
@@ -57,8 +62,15 @@ impl Service for RequestRouter {
         let http = HttpMetrics::register(&context.registry, "api", context.clock.clone())?;
         let app = assemble(&context, http.clone())?;
         let (api, redis) = entrances(&context, &app, &http)?;
+        listeners.set_checks(serving::http::routes(&app, &context.readiness));
+        let mut tasks = vec![
+            until_shutdown(&app, monitor::run(app.clone(), app.config.redis.buckets()?)),
+            until_shutdown(&app, lease::run(app.clone())),
+        ];
         if let Some((address, redis)) = redis {
-            listeners.add("redis", address, Arc::new(redis))?;
+            let redis = Arc::new(redis);
+            tasks.push(until_shutdown(&app, Arc::clone(&redis).announce_switches()));
+            listeners.add("redis", address, redis)?;
         }
         let follower = tokio::spawn(follow_ring(app.clone(), context.readiness.clone()));
         let prober = tokio::spawn(probe::run(app.clone()));
@@ -78,13 +90,18 @@ impl Service for RequestRouter {
             ..ServerLimits::client()
         };
         let served = context.serve_pair(listeners, api, limits).await;
-        for task in [follower, prober, counter, keys] {
+        for task in tasks.into_iter().chain([follower, prober, counter, keys]) {
             if let Err(error) = task.await {
                 tracing::error!(%error, "a background task ended unexpectedly");
             }
         }
         served
     }
+}
+
+fn until_shutdown(app: &App, work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    let shutdown = app.shutdown.clone();
+    tokio::spawn(async move { shutdown.unless_requested(work).await.unwrap_or_default() })
 }
 
 /// The shared state, with the ring watch running.
@@ -125,6 +142,7 @@ fn assemble(context: &ServiceContext<RouterConfig>, http: HttpMetrics) -> Result
         budget: ByteBudget::new(config.limits.body_bytes),
         read_ahead: ByteBudget::new(config.limits.body_bytes / BATCH_READ_AHEAD_DIVISOR),
         balance: Balance::new(clock.mono()),
+        serving: Sender::default(),
         watches: Watches::register(&config.limits, &peers, &context.registry)?,
         messages: Messages::new(peers.clone(), clock.clone(), metrics.message_operations.clone()),
         metrics,
@@ -157,7 +175,12 @@ fn entrances(
     ];
     let (per_s, clock) = (limits.requests_per_s_per_address, app.clock.clone());
     let rate = AddressRate::register(per_s, clock, &context.registry)?;
-    let entrance = Entrance::new(http.clone(), (rate.clone(), app.keys.clone().map(Guard::new)));
+    let guard = (rate.clone(), app.keys.clone().map(Guard::new));
+    let entrance = Entrance::new(http.clone(), (guard, RequireServing(app.clone())));
+    let release = MapResponseLayer::new({
+        let app = app.clone();
+        move |response| release_client(&app, response)
+    });
     let mut router = fallback_routes(entrance.clone());
     for (pool, admission) in pools {
         let routes = of_pool(routes::table(), pool);
@@ -167,9 +190,9 @@ fn entrances(
             routes
                 .route_layer(from_fn_with_state(admission, hold_slot))
                 .route_layer(from_fn_with_state(changes, enter_changes))
-                .route_layer(entrance.clone())
+                .route_layer((release.clone(), entrance.clone()))
         } else {
-            routes.route_layer(entrance.counted_in(admission))
+            routes.route_layer((release.clone(), entrance.counted_in(admission)))
         });
     }
     let redis = match app.config.redis_address()? {

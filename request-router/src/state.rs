@@ -15,6 +15,7 @@ use service_kit::peer::PeerClient;
 use service_kit::ring_watch::RingWatch;
 use service_kit::shutdown::Shutdown;
 use service_kit::time::Clock;
+use tokio::sync::watch;
 
 use crate::balance::Balance;
 use crate::config::{LimitsConfig, RouterConfig};
@@ -22,6 +23,7 @@ use crate::dispatch::Messages;
 use crate::metrics::RouterMetrics;
 use crate::node_answer::HintsRound;
 use crate::ring_view::RingView;
+use crate::serving::Status;
 use crate::stats::RecentRequests;
 
 /// The router as its handlers see it.
@@ -92,6 +94,8 @@ pub struct Router {
     pub watch: RingWatch<RingView>,
     /// State and traffic of the storage nodes.
     pub balance: Balance,
+    /// Whether this router can serve.
+    pub(crate) serving: watch::Sender<Status>,
     /// Places and connections of gets that wait for a change.
     pub watches: Watches,
     /// Bytes of request bodies that may be in memory.

@@ -19,6 +19,7 @@
 //! | [`run_error`] | the reason for a service to end |
 //! | [`disk`] | private files, files that show damage, files that are read again when they change |
 //! | [`tls`] | certificates that are replaced while the process runs, handshakes with limits |
+//! | [`kubernetes`] | requests to the Kubernetes API from inside a pod |
 //! | [`telemetry`] | logs and traces |
 //! | [`audit`] | the audit log of changes, as a chain of lines |
 //! | `pipe` | one connection that carries many calls at a time |
@@ -36,6 +37,7 @@ pub mod config;
 pub mod disk;
 pub mod dormant;
 pub mod http;
+pub mod kubernetes;
 pub mod launch;
 pub mod limits;
 pub mod metrics;

@@ -8,7 +8,9 @@
 //! | [`failure_detector`] | the failure detector: which peers are reachable and prompt |
 //! | [`listing`] | the keys of a bucket, joined from the pages of several nodes |
 //! | [`freshness`] | the probability that a read sees a recent write |
+//! | [`coverage`] | how much of a bucket the reachable nodes can serve |
 
+pub mod coverage;
 pub mod failure_detector;
 pub mod freshness;
 pub mod listing;

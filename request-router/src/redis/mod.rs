@@ -9,6 +9,7 @@
 //! | `session`, `transaction` | the key, database and `MULTI` of a connection |
 //! | `pipeline` | the order of commands and of their replies |
 //! | `run`, `strings`, `collections`, `scan`, `cursors`, `glob` | a command as operations |
+//! | `sentinel`, `failover` | discovery for Sentinel clients; when clients must change routers |
 //! | `database` | the bucket behind a number |
 //!
 //! Invariants: `TRYAGAIN` is said only if nothing was applied. Nil is said only for a confirmed
@@ -20,12 +21,14 @@ mod command;
 mod connection;
 mod cursors;
 mod database;
+mod failover;
 mod failure;
 mod glob;
 mod pipeline;
 mod reply;
 mod run;
 mod scan;
+mod sentinel;
 mod session;
 mod strings;
 mod table;
@@ -41,13 +44,14 @@ use std::sync::atomic::AtomicI64;
 use prometheus::IntCounter;
 use service_kit::auth::address_rate::AddressRate;
 use service_kit::config::Invalid;
-use service_kit::http::accept::{Protocol, Stream};
+use service_kit::http::accept::{Endpoint, Protocol, Stream};
 use service_kit::http::admission::AdmissionPool;
 
 pub use self::collections::{hash_change, set_change};
 use self::cursors::Cursors;
 use self::database::Database;
 pub use self::database::database_props;
+use self::failover::Failover;
 use self::failure::{Cause, Failure};
 use self::reply::Reply;
 use self::table::{COMMANDS, Name};
@@ -57,6 +61,9 @@ use crate::state::App;
 #[derive(Debug)]
 pub struct Redis {
     app: App,
+    /// The address for Sentinel clients, if the settings have one.
+    advertised: Option<Endpoint>,
+    failover: Failover,
     databases: Vec<Database>,
     /// The pool of requests for objects, and the rate of addresses: those of HTTP.
     requests: AdmissionPool,
@@ -83,6 +90,8 @@ impl Redis {
         }
         let successes = COMMANDS.iter().map(|row| commands.with_label_values(&[row.name, "ok"]));
         Ok(Self {
+            advertised: app.config.redis.advertised()?,
+            failover: Failover::default(),
             databases: app.config.redis.buckets()?.into_iter().map(Database::new).collect(),
             successes: successes.collect(),
             cursors: Cursors::default(),
@@ -121,7 +130,11 @@ impl Protocol for Redis {
         self: Arc<Self>,
         stream: Box<dyn Stream>,
         client: SocketAddr,
+        dialed: Endpoint,
     ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-        Box::pin(async move { connection::serve(&self, stream, client.ip()).await })
+        if let Some(failure) = self.failover.eviction(&self.app.serving.borrow(), client.ip()) {
+            return Box::pin(failover::refuse(stream, failure));
+        }
+        Box::pin(async move { connection::serve(&self, stream, client.ip(), dialed).await })
     }
 }

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use dynamo_core::time::WallMs;
+use service_kit::http::accept::Endpoint;
 use service_kit::http::body::ByteReservation;
 use service_kit::http::error::ErrorCode;
 use service_kit::text::escape_echo;
@@ -14,8 +15,10 @@ use service_kit::text::escape_echo;
 use super::Redis;
 use super::command::{Command, Local, Request};
 use super::database::Database;
-use super::failure::Failure;
+use super::failure::{Cause, Failure};
+use super::pipeline::Arrival;
 use super::reply::{Reply, Version};
+use super::sentinel::{self, Sentinel};
 use super::table::{Name, is, wrong_arity};
 use super::transaction::{Folded, Transaction, aborted};
 use super::wire::{Limits, integer};
@@ -51,6 +54,7 @@ pub(super) struct Session<'r> {
     redis: &'r Redis,
     source: IpAddr,
     id: i64,
+    sentinel: Sentinel<'r>,
     client_name: Option<Bytes>,
     database: &'r Database,
     /// The API key that was accepted last. It is checked again for every command.
@@ -66,11 +70,12 @@ pub(super) struct Session<'r> {
 }
 
 impl<'r> Session<'r> {
-    pub(super) fn new(redis: &'r Redis, source: IpAddr) -> Self {
+    pub(super) fn new(redis: &'r Redis, source: IpAddr, dialed: Endpoint) -> Self {
         Self {
             redis,
             source,
             id: redis.connections.fetch_add(1, Ordering::Relaxed) + 1,
+            sentinel: Sentinel::new(redis, dialed),
             client_name: None,
             database: &redis.databases[0],
             password: None,
@@ -130,6 +135,18 @@ impl<'r> Session<'r> {
         }
     }
 
+    /// Waits for the next message of its subscriptions; `None` at once if it has none.
+    pub(super) async fn event(&mut self) -> Option<(Arrival, Task<'r>)> {
+        let task = Task::Reply(self.sentinel.event().await?);
+        let (name, version) = (Name::Unknown, self.version);
+        Some((Arrival { name, version, bytes: 0, memory: Vec::new() }, task))
+    }
+
+    /// True if a client could not tell a reply from a message, as in RESP2 with a subscription.
+    fn only_listens(&self) -> bool {
+        self.sentinel.is_subscribed() && self.version == Version::Resp2
+    }
+
     /// Takes a command. `memory` is its share of the budget; a transaction keeps it until `EXEC`.
     pub(super) fn take(
         &mut self,
@@ -143,6 +160,15 @@ impl<'r> Session<'r> {
             if self.is_over || !matches!(name.as_str(), "auth" | "hello" | "quit") {
                 return Err(Failure::no_key());
             }
+        }
+        if self.only_listens()
+            && !(name.as_str().ends_with("subscribe") || matches!(name.as_str(), "ping" | "quit"))
+        {
+            return Err(Failure::refused(format_args!(
+                "Can't execute '{}': only (P)SUBSCRIBE / (P)UNSUBSCRIBE / PING / QUIT are allowed \
+                 in this context",
+                name.as_str()
+            )));
         }
         if let Some(transaction) = &mut self.transaction
             && !matches!(name.as_str(), "multi" | "exec" | "discard" | "quit")
@@ -191,6 +217,13 @@ impl<'r> Session<'r> {
             self.check_key()?;
         }
         let reply = match local {
+            Local::Sentinel => self.discover(arguments)?,
+            Local::Role => self.check_key().map(|()| sentinel::role())?,
+            Local::Subscribe(by) => {
+                self.check_key().and_then(|()| self.sentinel.subscribe(by, arguments))?
+            }
+            Local::Unsubscribe(by) => self.sentinel.unsubscribe(by, arguments),
+            Local::Ping if self.only_listens() => sentinel::pong(arguments.first()),
             Local::Hello => self.hello(arguments)?,
             Local::Auth if arguments.len() > 2 => return Err(Failure::syntax()),
             Local::Auth => {
@@ -235,6 +268,12 @@ impl<'r> Session<'r> {
             }
         };
         Ok(Task::Reply(reply))
+    }
+
+    fn discover(&mut self, arguments: &[Bytes]) -> Result<Reply, Failure> {
+        self.check_key()?;
+        let reply = self.sentinel.command(arguments, self.source);
+        reply.inspect_err(|failure| self.is_over = failure.cause == Cause::Unavailable)
     }
 
     /// A router without API keys takes any password, as it ignores one over HTTP.

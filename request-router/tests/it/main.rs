@@ -20,5 +20,6 @@ mod permissions;
 mod properties;
 mod refusals;
 mod routing;
+mod serving;
 mod support;
 mod watch;

@@ -79,6 +79,27 @@ pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
+/// The address at which a client has reached a listener.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Endpoint {
+    /// The server name of the TLS handshake, or else the local IP address.
+    pub host: String,
+    pub port: u16,
+}
+
+impl Endpoint {
+    fn of(opened: &Opened) -> Self {
+        let (socket, name) = match opened {
+            Opened::Tls(stream, _) => (stream.get_ref().0, stream.get_ref().1.server_name()),
+            Opened::Clear(socket) => (socket, None),
+        };
+        // This fails only for a socket that is no longer usable.
+        let Ok(local) = socket.local_addr() else { return Self::default() };
+        let host = name.map_or_else(|| local.ip().to_canonical().to_string(), str::to_owned);
+        Self { host, port: local.port() }
+    }
+}
+
 /// A protocol other than HTTP.
 pub trait Protocol: std::fmt::Debug + Send + Sync {
     /// The answer to a connection beyond the limit.
@@ -89,6 +110,7 @@ pub trait Protocol: std::fmt::Debug + Send + Sync {
         self: Arc<Self>,
         stream: Box<dyn Stream>,
         client: SocketAddr,
+        dialed: Endpoint,
     ) -> Pin<Box<dyn Future<Output = ()> + Send>>;
 }
 
@@ -112,9 +134,10 @@ impl Acceptor {
         let refusal = Refusal::Fixed(protocol.full());
         let panics = self.metrics.panics.clone();
         let speak = move |opened, client| {
+            let dialed = Endpoint::of(&opened);
             let mut speech = match opened {
-                Opened::Tls(stream, _) => protocol.speak(stream, client),
-                Opened::Clear(stream) => protocol.speak(Box::new(stream), client),
+                Opened::Tls(stream, _) => protocol.speak(stream, client, dialed),
+                Opened::Clear(stream) => protocol.speak(Box::new(stream), client, dialed),
             };
             poll_fn(move |cx| {
                 catch_unwind(AssertUnwindSafe(|| speech.as_mut().poll(cx))).unwrap_or_else(|_| {
@@ -281,6 +304,7 @@ mod tests {
             self: Arc<Self>,
             _: Box<dyn Stream>,
             _: SocketAddr,
+            _: Endpoint,
         ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
             Box::pin(async { panic!("on purpose") })
         }

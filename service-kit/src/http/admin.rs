@@ -1,4 +1,4 @@
-//! The second listener of every process: `/livez`, `/readyz` and `/metrics`, and nothing else. It
+//! The second listener of every process: `/livez`, `/readyz`, `/metrics` and its own checks. It
 //! asks neither other processes nor the store, so it answers even if everything else is stuck.
 
 use axum::Router;

@@ -168,6 +168,7 @@ pub struct Listeners {
     api: BoundListener,
     admin: BoundListener,
     other: Option<OtherListener>,
+    checks: Router,
 }
 
 /// A listener for clients that speak another protocol than HTTP.
@@ -194,6 +195,11 @@ impl Listeners {
         listener.probe_silent_clients().map_err(|e| RunError::io(format!("bind {address}"), e))?;
         self.other = Some(OtherListener { name, listener, protocol });
         Ok(())
+    }
+
+    /// Serves these routes beside `/readyz`.
+    pub fn set_checks(&mut self, checks: Router) {
+        self.checks = checks;
     }
 
     /// The address on which the API actually listens.
@@ -228,7 +234,7 @@ impl<C: ServiceConfig> ServiceContext<C> {
             let setting = base.protection.setting;
             tracing::warn!(%api, "{setting} is \"none\": everyone who can connect is trusted");
         }
-        Ok(Listeners { api: bind(api)?, admin: bind(admin)?, other: None })
+        Ok(Listeners { api: bind(api)?, admin: bind(admin)?, other: None, checks: Router::new() })
     }
 
     /// Serves `api` and the metrics and health routes until the process stops. The API is drained
@@ -251,7 +257,8 @@ impl<C: ServiceConfig> ServiceContext<C> {
         let limits = ServerLimits { keep_alive_idle, connections_max, ..limits };
         let api_server = self.server(Listener::Api, limits, &self.registry)?;
         let admin_server = self.server(Listener::Admin, ServerLimits::admin(), &self.registry)?;
-        let admin_routes = admin::router(self.registry.clone(), self.readiness.clone());
+        let admin_routes =
+            admin::router(self.registry.clone(), self.readiness.clone()).merge(listeners.checks);
         let admin_stop = Shutdown::new();
         let admin_task = tokio::spawn(admin_server.serve(
             listeners.admin,

@@ -51,6 +51,7 @@ pub(crate) enum Mode {
     /// It answers pings, but waits for its replicas for ever.
     Waits,
     Refuse(ErrorCode, Outcome),
+    RefusePings(ErrorCode),
     /// It is no replica under the ring of this version.
     NotOwner(String),
     /// It answers with something that is no frame.
@@ -176,7 +177,11 @@ impl Node {
         self.heads.lock().unwrap().push(headers.clone());
         let mode = self.mode.lock().unwrap().clone();
         match mode {
-            Mode::Work | Mode::LoseAnswer | Mode::EarlierRelease | Mode::HangUpThenRefuse => None,
+            Mode::Work
+            | Mode::RefusePings(_)
+            | Mode::LoseAnswer
+            | Mode::EarlierRelease
+            | Mode::HangUpThenRefuse => None,
             Mode::DeadBehindProxy => Some(().into_response()),
             Mode::Frozen | Mode::Waits => {
                 tokio::time::sleep(Duration::from_secs(3600)).await;
@@ -222,10 +227,14 @@ fn answer(frame: Bytes) -> Response {
     ([("connection", "keep-alive"), ("x-secret-hop", "1")], frame).into_response()
 }
 
-async fn ping(State(node): State<Arc<Node>>) -> Response {
-    node.pings.fetch_add(1, Ordering::Relaxed);
+async fn ping(State(node): State<Arc<Node>>, headers: HeaderMap) -> Response {
+    // Heartbeats name their receiver. Only the probes of the failure detector are counted.
+    node.pings.fetch_add((!headers.contains_key("x-atoll-receiver")).into(), Ordering::Relaxed);
     if matches!(*node.mode.lock().unwrap(), Mode::Frozen) {
         std::future::pending::<()>().await;
+    }
+    if let Mode::RefusePings(code) = node.mode() {
+        return Problem::new(code, "upgrade the sender").into_response();
     }
     "{}".into_response()
 }

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that fails should panic, also in its helpers")]
 
 mod client;
+mod failover;
 mod guards;
 mod traffic;
 
@@ -170,6 +171,8 @@ fn too_much_is_refused_at_once(cluster: &Cluster, redis: &mut Client) {
 #[test]
 fn bad_days_get_honest_replies() {
     let cluster = &scene(3);
+    // One database that needs no quorum keeps the connections open.
+    cluster.atoll_ok(&["bucket", "set", "redis-1", "--r", "1", "--w", "1"]);
     let redis = &mut Client::new(cluster, 1);
     redis.check(&[("SET kept v", "+OK"), ("SET gone v", "+OK")]);
     cluster.kill(3, Service::Storage);

@@ -1,0 +1,101 @@
+//! Moves Redis clients away from a router that cannot serve, and attracts those of a lost router.
+
+use std::collections::{BTreeSet, HashMap};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use dynamo_core::time::Mono;
+use parking_lot::Mutex;
+use service_kit::http::accept::Stream;
+use service_kit::limits::LAST_REQUEST_GRACE;
+use tokio::io::AsyncWriteExt;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::Redis;
+use super::failure::{Cause, Failure};
+use super::reply::{Reply, Version};
+use crate::limits::{HEARTBEAT_TICK, SENTINEL_CLIENTS_MAX};
+use crate::serving::heartbeat::{Heartbeats, Target};
+use crate::serving::{Outage, Status};
+
+#[derive(Debug, Default)]
+pub(super) struct Failover {
+    /// The addresses that have used Sentinel discovery, with the last time. Their clients know
+    /// other routers.
+    discoverers: Mutex<HashMap<IpAddr, Mono>>,
+    /// Changes when subscribers should switch to this router.
+    pub(super) switches: watch::Sender<()>,
+}
+
+impl Failover {
+    pub(super) fn note_discovery(&self, source: IpAddr, now: Mono) {
+        let mut known = self.discoverers.lock();
+        known.insert(source, now);
+        if known.len() > SENTINEL_CLIENTS_MAX
+            && let Some((&oldest, _)) = known.iter().min_by_key(|(_, at)| **at)
+        {
+            known.remove(&oldest);
+        }
+    }
+
+    /// The outage for which a client must leave. While some keys work, a client stays unless it
+    /// has somewhere else to go.
+    pub(super) fn eviction(&self, status: &Status, source: IpAddr) -> Option<Failure> {
+        let outage = status.outage.as_ref()?;
+        let has_choice = status.is_replaced || self.discoverers.lock().contains_key(&source);
+        (has_choice || !outage.allows_redis).then(|| not_serving(outage))
+    }
+}
+
+/// Clients treat `LOADING` as a temporary failure of the server, and try again or elsewhere.
+pub(super) fn not_serving(outage: &Outage) -> Failure {
+    let text = format!("LOADING this Atoll router cannot serve ({outage})");
+    Failure { cause: Cause::Unavailable, text }
+}
+
+/// Sends the error to a new connection, and closes it.
+pub(super) async fn refuse(mut stream: Box<dyn Stream>, failure: Failure) {
+    let mut bytes = Vec::new();
+    Reply::Error(failure.text).encode(Version::Resp2, &mut bytes);
+    let close = async {
+        stream.write_all(&bytes).await?;
+        stream.shutdown().await?;
+        // Unread bytes would reset the connection, which can discard the error.
+        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
+    };
+    timeout(LAST_REQUEST_GRACE, close).await.ok();
+}
+
+impl Redis {
+    /// Returns when the connections from `source` must finish their commands and close.
+    pub(super) async fn dismissal(&self, source: IpAddr) {
+        let mut statuses = self.app.serving.subscribe();
+        let evicted = statuses.wait_for(|status| self.failover.eviction(status, source).is_some());
+        self.app.shutdown.unless_requested(async { evicted.await.is_ok() }).await;
+    }
+
+    /// Offers this router to its subscribers whenever another one is lost. Jedis changes its
+    /// master only on such a message. Runs until it is dropped.
+    pub(crate) async fn announce_switches(self: Arc<Self>) {
+        let (app, switches) = (&self.app, &self.failover.switches);
+        // Without a CA, routers cannot connect to each other's TLS ports.
+        let is_closed = app.config.tls.cert_file.is_some() && app.config.tls.ca_file.is_none();
+        let target = if is_closed { Target::Storage } else { Target::Router };
+        loop {
+            while switches.is_closed() {
+                sleep(HEARTBEAT_TICK).await;
+            }
+            let mut heartbeats = Heartbeats::new(target, &app.peers);
+            let mut announced = BTreeSet::new();
+            while !switches.is_closed() {
+                heartbeats.advance(app.watch.current().as_deref()).await;
+                if app.serving.borrow().is_confirmed {
+                    let lost = heartbeats.reach().lost;
+                    switches.send_if_modified(|()| !lost.is_subset(&announced));
+                    announced = lost;
+                }
+            }
+        }
+    }
+}

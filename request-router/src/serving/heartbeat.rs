@@ -1,0 +1,179 @@
+//! Pings one process of every host at a steady rate.
+//!
+//! Heartbeats have their own connections and pass no admission pool of a storage node, so they do
+//! not queue behind requests. Silence is counted in ticks of this process, not in elapsed time, so
+//! a stall of the router itself counts as one tick.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use dynamo_core::id::NodeId;
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use serde_json::Value;
+use service_kit::http::error::ErrorCode;
+use service_kit::peer::{PeerClient, PeerRequest, PeerResponse};
+use tokio::time::{Interval, MissedTickBehavior, interval};
+
+use super::http::REQUIRE_SERVING;
+use crate::limits::{
+    HEARTBEAT_INTERVAL_TICKS, HEARTBEAT_LOST_TICKS, HEARTBEAT_RECENT_TICKS, HEARTBEAT_TICK,
+    HEARTBEAT_TIMEOUT,
+};
+use crate::probe::PING;
+use crate::ring_view::RingView;
+
+/// The process that is pinged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Target {
+    Storage,
+    Router,
+}
+
+enum Pulse {
+    Alive,
+    Missed,
+    Rejected(String),
+}
+
+#[derive(Default)]
+struct Host {
+    /// Ticks since its last good response, or since it became known.
+    silent: u32,
+    has_responded: bool,
+    is_pinged: bool,
+    rejection: Option<String>,
+}
+
+/// The result of the heartbeats so far.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Reach {
+    /// Hosts that have just responded.
+    pub(super) recent: BTreeSet<NodeId>,
+    /// Hosts that have been silent for longer than a stall explains.
+    pub(crate) lost: BTreeSet<NodeId>,
+    /// The error with which one of them rejects this router.
+    pub(super) rejection: Option<String>,
+}
+
+pub(crate) struct Heartbeats {
+    target: Target,
+    peers: PeerClient,
+    tick: Interval,
+    /// Ticks so far.
+    pub(super) ticks: u32,
+    hosts: BTreeMap<NodeId, Host>,
+    /// At most one for each host.
+    pings: FuturesUnordered<BoxFuture<'static, (NodeId, Pulse)>>,
+}
+
+impl Heartbeats {
+    pub(crate) fn new(target: Target, peers: &PeerClient) -> Self {
+        let mut tick = interval(HEARTBEAT_TICK);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (peers, pings) = (peers.for_long_polls(1), FuturesUnordered::new());
+        Self { target, peers, tick, ticks: 0, hosts: BTreeMap::new(), pings }
+    }
+
+    /// Waits for the next tick, or until a host that was silent responds. Safe to cancel.
+    pub(crate) async fn advance(&mut self, ring: Option<&RingView>) {
+        loop {
+            tokio::select! {
+                biased;
+                Some((node, pulse)) = self.pings.next() => if self.record(node, pulse) {
+                    return;
+                },
+                _ = self.tick.tick() => break,
+            }
+        }
+        self.ticks = self.ticks.saturating_add(1);
+        let Some(RingView { view, .. }) = ring else { return };
+        self.hosts.retain(|node, _| view.is_present(*node));
+        for info in view.nodes().filter(|info| view.is_present(info.id)) {
+            let host = self.hosts.entry(info.id).or_default();
+            host.silent = host.silent.saturating_add(1);
+            let is_due = host.silent >= HEARTBEAT_INTERVAL_TICKS || !host.has_responded;
+            let address = match self.target {
+                Target::Storage => &info.addresses.storage,
+                Target::Router => &info.addresses.router,
+            };
+            if let Some(address) = address.as_ref().filter(|_| is_due && !host.is_pinged) {
+                host.is_pinged = true;
+                let ping = ping(self.peers.clone(), self.target, info.id, address.clone());
+                self.pings.push(Box::pin(ping));
+            }
+        }
+    }
+
+    /// True if the host was silent until now.
+    fn record(&mut self, node: NodeId, pulse: Pulse) -> bool {
+        let Some(host) = self.hosts.get_mut(&node) else { return false };
+        let was_recent = host.is_recent();
+        (host.is_pinged, host.rejection) = (false, None);
+        match pulse {
+            Pulse::Alive => (host.silent, host.has_responded) = (0, true),
+            Pulse::Rejected(why) => host.rejection = Some(why),
+            Pulse::Missed => {}
+        }
+        host.is_recent() && !was_recent
+    }
+
+    pub(crate) fn reach(&self) -> Reach {
+        let those = |is_so: fn(&Host) -> bool| {
+            self.hosts.iter().filter(|(_, host)| is_so(host)).map(|(node, _)| *node).collect()
+        };
+        Reach {
+            recent: those(Host::is_recent),
+            lost: those(|host| host.silent >= HEARTBEAT_LOST_TICKS),
+            rejection: self.hosts.values().find_map(|host| host.rejection.clone()),
+        }
+    }
+}
+
+impl Host {
+    fn is_recent(&self) -> bool {
+        self.has_responded && self.silent < HEARTBEAT_RECENT_TICKS
+    }
+}
+
+async fn ping(peers: PeerClient, target: Target, node: NodeId, address: String) -> (NodeId, Pulse) {
+    let (method, path, headers) = match target {
+        Target::Storage => (Method::GET, PING, HeaderMap::new()),
+        // The health port of another router is unknown. This route needs no API key.
+        Target::Router => {
+            let header = (REQUIRE_SERVING, HeaderValue::from_static("true"));
+            (Method::HEAD, "/console/", HeaderMap::from_iter([header]))
+        }
+    };
+    let request = PeerRequest {
+        address: &address,
+        receiver: Some(node),
+        method,
+        path,
+        headers,
+        body: Bytes::new(),
+        timeout: HEARTBEAT_TIMEOUT,
+        idempotent: true,
+    };
+    let pulse = match (peers.call(request).await, target) {
+        (Ok(response), Target::Storage) => storage_pulse(response),
+        (Ok(response), _) if response.status != StatusCode::SERVICE_UNAVAILABLE => Pulse::Alive,
+        _ => Pulse::Missed,
+    };
+    (node, pulse)
+}
+
+fn storage_pulse(response: PeerResponse) -> Pulse {
+    match response.into_success() {
+        Ok(response) => {
+            let document: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+            let is_closed = matches!(document["store"].as_str(), Some("reopening" | "quarantined"));
+            if is_closed { Pulse::Missed } else { Pulse::Alive }
+        }
+        // Moving clients to another router would not relieve the node.
+        Err(problem) if problem.code() == ErrorCode::Overloaded => Pulse::Alive,
+        Err(problem) => Pulse::Rejected(problem.detail().to_owned()),
+    }
+}

@@ -1,0 +1,88 @@
+//! Keeps the [`Status`] in step with the ring and the heartbeats.
+
+use std::sync::Arc;
+
+use dynamo_core::key::Bucket;
+use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::requests::coverage::Coverage;
+
+use super::heartbeat::{Heartbeats, Reach, Target};
+use super::{Outage, Reason, Status};
+use crate::limits::HEARTBEAT_LOST_TICKS;
+use crate::state::App;
+
+/// Runs until it is dropped. `databases` are the buckets of the Redis listener.
+pub(crate) async fn run(app: App, databases: Vec<Bucket>) {
+    let mut heartbeats = Heartbeats::new(Target::Storage, &app.peers);
+    let mut rings = app.watch.subscribe();
+    let (mut ring, mut reach) = (None, Reach::default());
+    loop {
+        let (new_ring, new_reach) = (rings.borrow_and_update().clone(), heartbeats.reach());
+        let is_same = new_ring.as_ref().map(Arc::as_ptr) == ring.as_ref().map(Arc::as_ptr)
+            && new_reach == reach;
+        (ring, reach) = (new_ring, new_reach);
+        match ring.as_ref().map(|ring| &ring.view).filter(|view| view.members().next().is_some()) {
+            Some(_) if is_same => {}
+            Some(view) => {
+                let recent = Coverage::of(view, None, |node| reach.recent.contains(&node));
+                if recent == Coverage::Majority {
+                    publish(&app, None, true);
+                } else {
+                    // Between the two thresholds the status stays as it is, so it does not flap.
+                    let before = app.serving.borrow().outage.clone().map(|before| {
+                        if before.reason == Reason::NoRing { Outage::starting() } else { before }
+                    });
+                    publish(&app, outage(view, &reach, &databases).or(before), false);
+                }
+            }
+            None if heartbeats.ticks < HEARTBEAT_LOST_TICKS => {
+                publish(&app, Some(Outage::starting()), false);
+            }
+            None => {
+                let detail = "the cluster is not founded, or the membership agent provides no \
+                              ring that this release can use";
+                let (reason, detail) = (Reason::NoRing, detail.to_owned());
+                publish(&app, Some(Outage { reason, detail, allows_redis: false }), false);
+            }
+        }
+        tokio::select! {
+            () = heartbeats.advance(ring.as_deref()) => {}
+            Ok(()) = rings.changed() => {}
+        }
+    }
+}
+
+fn outage(view: &ClusterView, reach: &Reach, databases: &[Bucket]) -> Option<Outage> {
+    let coverage = |bucket| Coverage::of(view, bucket, |node| !reach.lost.contains(&node));
+    let reachable = view.members().filter(|info| !reach.lost.contains(&info.id)).count();
+    let nodes = format!("{reachable} of {} storage nodes are reachable", view.members().count());
+    let (reason, detail) = match (coverage(None), &reach.rejection) {
+        (Coverage::Majority, _) => return None,
+        (_, Some(why)) => (Reason::Rejected, format!("storage nodes reject this router: {why}")),
+        (Coverage::Nothing, None) => (Reason::NoQuorum, nodes),
+        (Coverage::Minority, None) => {
+            (Reason::Minority, format!("{nodes}, and most keys lack a quorum of their replicas"))
+        }
+    };
+    let allows_redis = databases.iter().any(|bucket| coverage(Some(bucket)) > Coverage::Nothing);
+    Some(Outage { reason, detail, allows_redis })
+}
+
+fn publish(app: &App, outage: Option<Outage>, is_confirmed: bool) {
+    let reason = outage.as_ref().map(|outage| outage.reason);
+    for known in Reason::ALL {
+        let gauge = app.metrics.not_serving.with_label_values(&[known.as_str()]);
+        gauge.set((reason == Some(known)).into());
+    }
+    if app.serving.borrow().outage.as_ref().map(|outage| outage.reason) != reason {
+        match &outage {
+            Some(outage) => tracing::warn!(%outage, "this router cannot serve"),
+            None => tracing::info!("this router can serve"),
+        }
+    }
+    app.serving.send_if_modified(|status| {
+        let is_replaced = status.is_replaced && outage.is_some();
+        let before = std::mem::replace(status, Status { outage, is_confirmed, is_replaced });
+        before != *status
+    });
+}

@@ -1,0 +1,60 @@
+//! `/servingz`, Sentinel discovery, and the clients of a router that cannot serve.
+
+use tests::harness::{Cluster, Service, eventually};
+
+use super::client::{Client, PATIENCE};
+use crate::scene::scene;
+
+const DISCOVER: &str = "SENTINEL get-master-addr-by-name atoll";
+
+fn reports(cluster: &Cluster, status: u16, text: &str) {
+    eventually(&format!("/servingz says {text}"), PATIENCE, || {
+        let response = cluster.http.get(&(cluster.url(1, 1) + "/servingz"));
+        response.status == status && response.text().contains(text)
+    });
+}
+
+#[test]
+fn clients_leave_a_router_without_quorums() {
+    let cluster = &scene(3);
+    let address = cluster.url(1, 2).replace("http://", "").replace(':', " ");
+    reports(cluster, 200, "ok");
+    let (mut idle, mut subscriber) = (Client::new(cluster, 1), Client::new(cluster, 1));
+    idle.check(&[
+        (DISCOVER, &format!("[{address}]")),
+        ("SENTINEL get-master-addr-by-name other", "nil"),
+        ("SENTINEL master other", "-ERR No such master"),
+        ("SENTINEL master", "-ERR wrong number"),
+        ("SENTINEL failover atoll", "-ERR unknown subcommand"),
+        ("SENTINEL replicas atoll", "[]"),
+        (&format!("SUBSCRIBE{}", " +a".repeat(65)), "-ERR a connection has at most"),
+        ("PSUBSCRIBE *", "[psubscribe * :1]"),
+        ("GET k", "-ERR Can't execute 'get'"),
+        ("PING", "[pong ]"),
+        ("PUNSUBSCRIBE", "[punsubscribe * :0]"),
+        ("ROLE", "[master :0 []]"),
+    ]);
+    subscriber.check(&[("SUBSCRIBE +switch-master", "[subscribe +switch-master :1]")]);
+
+    cluster.kill(3, Service::Storage);
+    cluster.kill(3, Service::Router);
+    let switch = format!("[message +switch-master atoll {address} {address}]");
+    assert_eq!(subscriber.reply(), Some(switch));
+
+    cluster.kill(2, Service::Storage);
+    reports(cluster, 503, "no_quorum: 1 of 3");
+    assert_eq!(idle.reply(), None);
+    let mut late = Client::new(cluster, 1);
+    assert!(late.reply().unwrap().starts_with("-LOADING"));
+    assert_eq!(late.reply(), None);
+    for path in ["/readyz", "/servingz/or-last-resort"] {
+        assert_eq!(cluster.http.get(&(cluster.url(1, 1) + path)).status, 200, "{path}");
+    }
+    let put = |headers| cluster.http.call("PUT", &cluster.object(1, "b/k?w=1"), headers, b"v");
+    assert_eq!(put(&[("x-atoll-require-serving", "true")]).status, 503);
+    eventually("a write with w=1 succeeds", PATIENCE, || put(&[]).status == 204);
+
+    cluster.revive(2, Service::Storage);
+    reports(cluster, 200, "ok");
+    Client::new(cluster, 1).check(&[(DISCOVER, &format!("[{address}]")), ("SET k v", "+OK")]);
+}
