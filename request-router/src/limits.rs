@@ -92,6 +92,10 @@ pub const PROBE_TIMEOUT: Duration =
 /// The unit in which heartbeats count silence, and the pause before a failed one is repeated.
 pub const HEARTBEAT_TICK: Duration = Duration::from_millis(250);
 
+/// Storage nodes that one router sends heartbeats to. Without a bound, their number would grow with
+/// the square of the cluster's size. It divides evenly among two, three or four zones.
+pub const HEARTBEAT_NODES_MAX: usize = 12;
+
 /// Ticks between two heartbeats to a host that responds.
 pub const HEARTBEAT_INTERVAL_TICKS: u32 = 4;
 

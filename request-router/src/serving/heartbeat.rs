@@ -1,13 +1,16 @@
-//! Pings one process of every host at a steady rate.
+//! Pings the storage nodes or the routers at a steady rate.
 //!
 //! Heartbeats have their own connections and pass no admission pool of a storage node, so they do
 //! not queue behind requests. Silence is counted in ticks of this process, not in elapsed time, so
 //! a stall of the router itself counts as one tick.
+//!
+//! In a large cluster, storage nodes are sampled: one node stands for a group of its zone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use dynamo_core::id::NodeId;
+use dynamo_core::membership::cluster_view::{MemberStatus, NodeInfo};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -19,8 +22,8 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::http::REQUIRE_SERVING;
 use crate::limits::{
-    HEARTBEAT_INTERVAL_TICKS, HEARTBEAT_LOST_TICKS, HEARTBEAT_RECENT_TICKS, HEARTBEAT_TICK,
-    HEARTBEAT_TIMEOUT,
+    HEARTBEAT_INTERVAL_TICKS, HEARTBEAT_LOST_TICKS, HEARTBEAT_NODES_MAX, HEARTBEAT_RECENT_TICKS,
+    HEARTBEAT_TICK, HEARTBEAT_TIMEOUT,
 };
 use crate::probe::PING;
 use crate::ring_view::RingView;
@@ -45,6 +48,8 @@ struct Host {
     has_responded: bool,
     is_pinged: bool,
     rejection: Option<String>,
+    /// The nodes that it stands for, itself included.
+    group: Vec<NodeId>,
 }
 
 /// The result of the heartbeats so far.
@@ -61,6 +66,8 @@ pub(crate) struct Reach {
 pub(crate) struct Heartbeats {
     target: Target,
     peers: PeerClient,
+    /// Chooses the node of each group. It differs between routers, which spreads the pings.
+    choice: usize,
     tick: Interval,
     /// Ticks so far.
     pub(super) ticks: u32,
@@ -74,7 +81,8 @@ impl Heartbeats {
         let mut tick = interval(HEARTBEAT_TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (peers, pings) = (peers.for_long_polls(1), FuturesUnordered::new());
-        Self { target, peers, tick, ticks: 0, hosts: BTreeMap::new(), pings }
+        let choice = peers.identity().node().0.to_le_bytes()[0].into();
+        Self { target, choice, peers, tick, ticks: 0, hosts: BTreeMap::new(), pings }
     }
 
     /// Waits for the next tick, or until a host that was silent responds. Safe to cancel.
@@ -90,9 +98,17 @@ impl Heartbeats {
         }
         self.ticks = self.ticks.saturating_add(1);
         let Some(RingView { view, .. }) = ring else { return };
-        self.hosts.retain(|node, _| view.is_present(*node));
-        for info in view.nodes().filter(|info| view.is_present(info.id)) {
-            let host = self.hosts.entry(info.id).or_default();
+        let has_data =
+            |info: &&NodeInfo| view.is_present(info.id) && info.status != MemberStatus::Candidate;
+        let mut nodes: Vec<_> = view.nodes().filter(has_data).collect();
+        nodes.sort_by_key(|info| &info.zone);
+        let most = if self.target == Target::Storage { HEARTBEAT_NODES_MAX } else { nodes.len() };
+        let mut before = std::mem::take(&mut self.hosts);
+        for group in groups(&nodes, most) {
+            let info = group[self.choice % group.len()];
+            let host = before.remove(&info.id).unwrap_or_default();
+            let host = self.hosts.entry(info.id).or_insert(host);
+            host.group = group.iter().map(|info| info.id).collect();
             host.silent = host.silent.saturating_add(1);
             let is_due = host.silent >= HEARTBEAT_INTERVAL_TICKS || !host.has_responded;
             let address = match self.target {
@@ -121,15 +137,26 @@ impl Heartbeats {
     }
 
     pub(crate) fn reach(&self) -> Reach {
-        let those = |is_so: fn(&Host) -> bool| {
-            self.hosts.iter().filter(|(_, host)| is_so(host)).map(|(node, _)| *node).collect()
+        let those = |is_so: fn(&Host) -> bool| -> BTreeSet<NodeId> {
+            let hosts: Vec<_> = self.hosts.iter().filter(|(_, host)| is_so(host)).collect();
+            match hosts[..] {
+                // It may be this host's own node, which says nothing about others.
+                [(only, _)] => [*only].into(),
+                _ => hosts.iter().flat_map(|(_, host)| &host.group).copied().collect(),
+            }
         };
         Reach {
             recent: those(Host::is_recent),
-            lost: those(|host| host.silent >= HEARTBEAT_LOST_TICKS),
+            lost: &those(|_| true) - &those(|host| host.silent < HEARTBEAT_LOST_TICKS),
             rejection: self.hosts.values().find_map(|host| host.rejection.clone()),
         }
     }
+}
+
+/// Splits `all` into at most `most` runs of nearly equal length.
+fn groups<T>(all: &[T], most: usize) -> impl Iterator<Item = &[T]> {
+    let count = most.min(all.len());
+    (0..count).map(move |k| &all[k * all.len() / count..(k + 1) * all.len() / count])
 }
 
 impl Host {

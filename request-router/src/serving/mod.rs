@@ -2,7 +2,7 @@
 //!
 //! | module | does |
 //! |---|---|
-//! | `heartbeat` | pings every host, also without traffic |
+//! | `heartbeat` | pings other hosts, also without traffic |
 //! | `monitor` | turns the responses into a status |
 //! | `lease` | finds out through Kubernetes whether another router can serve |
 //! | `http` | `/servingz`, and the effects on the client port |

@@ -1,7 +1,9 @@
-//! `/servingz` with storage nodes that respond, but do not serve.
+//! `/servingz` with storage nodes that respond, but do not serve, and with many nodes.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use request_router::limits::HEARTBEAT_NODES_MAX;
 use service_kit::http::error::ErrorCode;
 
 use crate::support::{Cluster, Mode, request};
@@ -24,4 +26,15 @@ fn a_rejected_router_cannot_serve_but_one_with_overloaded_nodes_can() {
     assert!(cluster.metric(r#"atoll_router_not_serving{reason="rejected"}"#) > 0.0);
     cluster.set_all(&Mode::RefusePings(ErrorCode::Overloaded));
     reports(&cluster, "ok\n");
+}
+
+#[test]
+fn a_sample_of_a_large_cluster_shows_that_a_router_is_cut_off() {
+    let cluster = Cluster::start(40);
+    reports(&cluster, "ok\n");
+    let pinged = || cluster.nodes.iter().filter(|node| node.heartbeats.load(Relaxed) > 0);
+    cluster.set_all(&Mode::Frozen);
+    pinged().next().unwrap().set(Mode::Work);
+    reports(&cluster, "no_quorum: 1 of 40");
+    assert_eq!(pinged().count(), HEARTBEAT_NODES_MAX);
 }

@@ -58,7 +58,7 @@ const KIT_FLOORS: &[&[&str]] = &[
     &["forward_locks", "run_error"],
     &["disk"],
     &["tls"],
-    &["audit", "pipe", "telemetry"],
+    &["audit", "kubernetes", "pipe", "telemetry"],
     &["http"],
     &["auth"],
     &["peer"],

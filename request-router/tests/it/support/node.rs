@@ -78,6 +78,7 @@ pub(crate) struct Node {
     /// Messages of many operations that arrived here.
     pub(crate) messages: AtomicUsize,
     pings: AtomicUsize,
+    pub(crate) heartbeats: AtomicUsize,
     heads: Mutex<Vec<HeaderMap>>,
     /// Number of operations that it reports.
     load: AtomicU64,
@@ -100,6 +101,7 @@ impl Node {
             seen: AtomicUsize::new(0),
             messages: AtomicUsize::new(0),
             pings: AtomicUsize::new(0),
+            heartbeats: AtomicUsize::new(0),
             heads: Mutex::default(),
             load: AtomicU64::new(0),
             sights: Mutex::default(),
@@ -228,8 +230,10 @@ fn answer(frame: Bytes) -> Response {
 }
 
 async fn ping(State(node): State<Arc<Node>>, headers: HeaderMap) -> Response {
-    // Heartbeats name their receiver. Only the probes of the failure detector are counted.
-    node.pings.fetch_add((!headers.contains_key("x-atoll-receiver")).into(), Ordering::Relaxed);
+    // Heartbeats name their receiver. The probes of the failure detector do not.
+    let count =
+        if headers.contains_key("x-atoll-receiver") { &node.heartbeats } else { &node.pings };
+    count.fetch_add(1, Ordering::Relaxed);
     if matches!(*node.mode.lock().unwrap(), Mode::Frozen) {
         std::future::pending::<()>().await;
     }
