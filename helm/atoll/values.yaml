@@ -313,6 +313,12 @@ service:
   ## @param service.loadBalancerSourceRanges Addresses that may use a LoadBalancer
   loadBalancerSourceRanges: []
 
+failover:
+  ## @param failover.enabled Whether a pod without quorums leaves the Service while another pod can serve; needs the right to create a Role for one Lease
+  enabled: true
+  ## @param failover.apiServerSelectors NetworkPolicy peers that cover the Kubernetes API server, such as `[{ipBlock: {cidr: …}}]`; empty for any address on ports 443 and 6443
+  apiServerSelectors: []
+
 ## @section Disruption and placement
 
 podDisruptionBudget:
@@ -357,7 +363,7 @@ containerSecurityContext:
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 serviceAccount:
-  ## @param serviceAccount.create Whether a service account is created; no token is mounted into the processes
+  ## @param serviceAccount.create Whether a service account is created; of the four processes only the router gets its token, with failover.enabled
   create: true
   ## @param serviceAccount.name Its name; empty for the release's full name
   name: ""
@@ -376,7 +382,7 @@ networkPolicy:
   monitoringSelectors: []
   ## @param networkPolicy.extraIngress Further ingress rules, for a service mesh
   extraIngress: []
-  ## @param networkPolicy.egress Whether pods may call only each other and DNS
+  ## @param networkPolicy.egress Whether pods may call only each other, DNS and the ports of the Kubernetes API
   egress: true
   ## @param networkPolicy.extraEgress Further egress rules, for a trace collector or a service mesh
   extraEgress: []

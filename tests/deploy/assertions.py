@@ -26,6 +26,11 @@ def processes(r: Rendered, sources: Sources) -> None:
         assert c["command"] == [f"/usr/local/bin/{c['name']}"]
 
 
+def lease(container: dict) -> str | None:
+    """The name of the Lease that a container uses."""
+    return next((e["value"].removeprefix("shop/") for e in container.get("env", []) if e["name"] == "ATOLL_KUBERNETES_LEASE"), None)
+
+
 def probes(r: Rendered, sources: Sources) -> None:
     """Each probe asks a real route of its own container's metrics listener."""
     names = [port["name"] for c in r.containers().values() for port in c["ports"]]
@@ -33,7 +38,8 @@ def probes(r: Rendered, sources: Sources) -> None:
     for c in r.containers().values():
         (_, metrics, *_) = c["ports"]
         assert metrics["name"].endswith("-metrics")
-        for probe, path in [("startupProbe", "/livez"), ("livenessProbe", "/livez"), ("readinessProbe", "/readyz")]:
+        ready = "/servingz/or-last-resort" if lease(c) else "/readyz"
+        for probe, path in [("startupProbe", "/livez"), ("livenessProbe", "/livez"), ("readinessProbe", ready)]:
             get = c[probe]["httpGet"]
             over_tls = {"scheme": "HTTPS"} if metrics_over_tls(r) else {}
             assert get == {"path": path, "port": metrics["name"]} | over_tls, (c["name"], probe, get)
@@ -148,7 +154,11 @@ def security(r: Rendered, sources: Sources) -> None:
         assert account["automountServiceAccountToken"] is False
     rights = [rule for o in r.objects for rule in o.get("rules", [])]
     asking = [c for c in r.preparations() if c["args"][0] == "kube-zone"]
-    assert rights == [{"apiGroups": [""], "resources": ["nodes"], "verbs": ["get"]}] * len(asking), rights
+    wanted = [{"apiGroups": [""], "resources": ["nodes"], "verbs": ["get"]}] * len(asking)
+    if name := lease(router := r.containers()["request-router"]):
+        wanted.append({"apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "resourceNames": [name], "verbs": ["get", "create", "patch"]})
+        asking.append(router)
+    assert rights == wanted, rights
     # Nobody else has a token.
     tokens = {v["name"] for v in r.pod()["spec"]["volumes"] if "projected" in v}
     having = [c for c in all_containers(r.pod()["spec"]) if tokens & {m["name"] for m in c["volumeMounts"]}]

@@ -70,6 +70,12 @@ OVERVIEW = {
               ("{{operation}} {{outcome}}", per_second("atoll_coordinator_seconds_count", "operation, outcome") + " > 0"),
               alerts=("AtollRequestsRefused",)),
     ]],
+    "Failover": [[
+        Panel("Routers that cannot serve", "none", "1 while a router fails /servingz, so that load balancers and Sentinel clients avoid it.",
+              ("{{pod}}", "sum by (pod) (atoll_router_not_serving{@})"), alerts=("AtollRouterNotServing",)),
+        Panel("Lease errors", "reqps", "Failed requests for the Kubernetes Lease that takes a cut-off pod out of the Service.",
+              ("{{pod}}", per_second("atoll_router_lease_errors_total", "pod")), alerts=("AtollLeaseUnavailable",)),
+    ]],
     "Redis": [[
         Panel("Redis commands", "reqps", "Commands on the Redis port. This row is empty while that is off.",
               ("{{command}}", per_second("atoll_redis_commands_total", "command") + " > 0")),

@@ -1,8 +1,9 @@
 """The chart in the cluster that `kubectl` points to: its operations one after the other, under load, in a namespace of their own.
-Usage: kubernetes.py ROOT [--values FILE] [--kill COMMAND --revive COMMAND] [--only OPERATION ...]
+Usage: kubernetes.py ROOT [--values FILE] [--kill COMMAND --revive COMMAND] [--on-node COMMAND] [--only OPERATION ...]
 
 The cluster has three nodes or more, a default storage class and the image; this machine reaches the nodes. `--kill` and `--revive` are how a node
-loses its power and boots, with {node} for its name (kind: `docker kill {node}`, `docker start {node}`); without them no node dies."""
+loses its power and boots, with {node} for its name (kind: `docker kill {node}`, `docker start {node}`); without them no node dies.
+`--on-node` runs its arguments as root on a node (kind: `docker exec {node}`); without it no pod is cut off."""
 
 import argparse
 import base64
@@ -20,6 +21,7 @@ from typing import Self
 from blocks import blocks
 from cluster import Door, Load, lost, until
 from devcluster import Prometheus
+from partition import all_cut_off, all_restart, pod_cut_off
 
 RELEASE, HOSTS, MORE = "atoll", 3, 5
 PAUSE_S = 0.05
@@ -110,7 +112,7 @@ def install(release: Release) -> None:
     """Three hosts found their cluster."""
     kind = "hard" if release.most == MORE else "soft"
     values = ["-f", str(release.options.values)] if release.options.values else []
-    release.upgrade("service.type=NodePort", f"podAntiAffinity.type={kind}", command=("install", "--create-namespace", *values))
+    release.upgrade("service.type=NodePort,redis.enabled=true", f"podAntiAffinity.type={kind}", command=("install", "--create-namespace", *values))
 
 
 def helm_test(release: Release) -> None:
@@ -317,12 +319,22 @@ def operations(release: Release, prometheus: Scraped) -> list[str]:
     return wrong + missing[:10]
 
 
+def outages(release: Release) -> None:
+    """The operations in which requests must fail, so they run without the load and the alerts."""
+    for step in [*[pod_cut_off, all_cut_off] * bool(release.options.on_node), all_restart]:
+        if step.__name__ in release.options.only or not release.options.only:
+            begun = time.time()
+            step(release)
+            print(f"{step.__name__:<12} {time.time() - begun:5.0f} s  ok", flush=True)
+
+
 def main() -> int:
     parser = argparse.ArgumentParser()
     parser.add_argument("root", type=pathlib.Path)
     parser.add_argument("--values", type=pathlib.Path)
     parser.add_argument("--kill")
     parser.add_argument("--revive")
+    parser.add_argument("--on-node")
     parser.add_argument("--only", nargs="+", default=[])
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder:
@@ -335,6 +347,7 @@ def main() -> int:
             print(f"install      {time.time() - begun:5.0f} s", flush=True)
             with Scraped(release, address) as prometheus:
                 wrong = operations(release, prometheus)
+            outages(release)
         finally:
             proxy.terminate()
             proxy.wait()

@@ -69,6 +69,9 @@ class Pods:
 
     def files(self, r: Rendered, source: dict) -> list[tuple[str, bytes, int]]:
         """Name, content and mode of what a ConfigMap or a Secret puts into a volume."""
+        if "projected" in source:
+            # There is no Kubernetes API here, and pods must become ready without it.
+            return []
         if "configMap" in source:
             data = r.one("ConfigMap", source["configMap"]["name"])["data"]
             return [(name, text.encode(), 0o644) for name, text in data.items()]

@@ -1154,3 +1154,45 @@ tests:
       - eval_time: 30m
         alertname: AtollReplicasCrowded
         exp_alerts: []
+  - name: AtollRouterNotServing fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_router_not_serving{namespace="shop",pod="atoll-0",reason="no_quorum"}', values: '1x40'}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: AtollRouterNotServing
+        exp_alerts:
+          - exp_labels: {namespace: shop, pod: atoll-0, reason: no_quorum, severity: critical}
+            exp_annotations:
+              summary: "A router cannot serve"
+              description: "The router of atoll-0 fails /servingz with the reason no_quorum."
+              runbook_url: docs/runbooks/AtollRouterNotServing.md
+  - name: AtollRouterNotServing rests
+    interval: 1m
+    input_series:
+      - {series: 'atoll_router_not_serving{namespace="shop",pod="atoll-0",reason="no_quorum"}', values: '0x27 1x2 0x10'}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: AtollRouterNotServing
+        exp_alerts: []
+  - name: AtollLeaseUnavailable fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_router_lease_errors_total{namespace="shop",pod="atoll-0"}', values: '0+15x40'}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: AtollLeaseUnavailable
+        exp_alerts:
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+            exp_annotations:
+              summary: "A router cannot use its Kubernetes Lease"
+              description: "A pod that is cut off may stay in the Service. The router's log on atoll-0 has the error."
+              runbook_url: docs/runbooks/AtollLeaseUnavailable.md
+  - name: AtollLeaseUnavailable rests
+    interval: 1m
+    input_series:
+      - {series: 'atoll_router_lease_errors_total{namespace="shop",pod="atoll-0"}', values: '0+1x40'}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: AtollLeaseUnavailable
+        exp_alerts: []

@@ -54,7 +54,7 @@ class Sources:
 
     def health_routes(self) -> set[str]:
         """Routes of the metrics listener."""
-        text = (self.root / "service-kit/src/http/admin.rs").read_text()
+        text = "".join((self.root / file).read_text() for file in ("service-kit/src/http/admin.rs", "request-router/src/serving/http.rs"))
         return set(re.findall(r'\.route\("([^"]+)"', text))
 
     def metrics(self) -> set[str]:

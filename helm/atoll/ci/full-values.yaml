@@ -56,3 +56,5 @@ metrics:
   prometheusRule: {enabled: true, labels: {release: prometheus}, runbookBaseUrl: "https://wiki.corp/atoll"}
   dashboards: {enabled: true, annotations: {k8s-sidecar-target-directory: Atoll}}
 global: {anything: goes}
+failover:
+  apiServerSelectors: [{ipBlock: {cidr: 10.0.0.1/32}}]

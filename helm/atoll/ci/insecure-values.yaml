@@ -1,3 +1,4 @@
 # A network that keeps strangers away itself.
 auth: {enabled: false}
 peerAuth: {enabled: false}
+failover: {enabled: false}

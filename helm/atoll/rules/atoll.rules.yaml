@@ -33,6 +33,22 @@ groups:
           summary: More than 1 % of the Redis commands fail
           description: "{{ $value | humanizePercentage }} of the Redis commands fail for a reason in the cluster. `atoll health` says which partitions lack a quorum."
           runbook_url: docs/runbooks/AtollRedisCommandsFail.md
+      - alert: AtollRouterNotServing
+        expr: atoll_router_not_serving == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: A router cannot serve
+          description: "The router of {{ $labels.pod }} fails /servingz with the reason {{ $labels.reason }}."
+          runbook_url: docs/runbooks/AtollRouterNotServing.md
+      - alert: AtollLeaseUnavailable
+        expr: rate(atoll_router_lease_errors_total[5m]) > 0.1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A router cannot use its Kubernetes Lease
+          description: "A pod that is cut off may stay in the Service. The router's log on {{ $labels.pod }} has the error."
+          runbook_url: docs/runbooks/AtollLeaseUnavailable.md
       - alert: AtollRequestsSlow
         expr: |
           histogram_quantile(0.999, sum by (namespace, le) (rate(atoll_http_request_seconds_bucket{route=~"/v1/kv/.*"}[5m]))) > 0.3

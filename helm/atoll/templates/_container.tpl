@@ -1,6 +1,6 @@
 {{/* One of the four processes as a container. Call with a dict: root, name, values (its section),
 port and metricsPort (dicts of name and number), config (its file), dataPath, sidecar (bool), redisPort,
-env (list), mounts (list), lifecycle (dict). */}}
+env (list), mounts (list), lifecycle (dict), readiness (dict of path and periodSeconds). */}}
 {{- define "atoll.container" -}}
 {{- $root := .root -}}
 - name: {{ .name }}
@@ -41,7 +41,7 @@ env (list), mounts (list), lifecycle (dict). */}}
   livenessProbe:
     {{- include "atoll.probe" (dict "root" $root "path" "/livez" "port" .metricsPort.name "values" .values.livenessProbe "defaults" (dict "periodSeconds" 10 "failureThreshold" 6 "timeoutSeconds" 5)) | nindent 4 }}
   readinessProbe:
-    {{- include "atoll.probe" (dict "root" $root "path" "/readyz" "port" .metricsPort.name "values" .values.readinessProbe "defaults" (dict "periodSeconds" 3 "failureThreshold" 2 "timeoutSeconds" 2)) | nindent 4 }}
+    {{- include "atoll.probe" (dict "root" $root "path" ((.readiness).path | default "/readyz") "port" .metricsPort.name "values" .values.readinessProbe "defaults" (dict "periodSeconds" ((.readiness).periodSeconds | default 3) "failureThreshold" 2 "timeoutSeconds" 2)) | nindent 4 }}
   {{- with .lifecycle }}
   lifecycle:
     {{- toYaml . | nindent 4 }}

@@ -284,3 +284,8 @@ left behind, then hints), then the agent. Beyond the grace they are killed in th
 {{- define "atoll.runbooks" -}}
 docs/runbooks
 {{- end }}
+
+{{/* The name of the routers' Lease; nothing without failover. Reused values of an older chart lack the section. */}}
+{{- define "atoll.lease" -}}
+{{- if dig "enabled" true (.Values.failover | default dict) -}}{{ include "atoll.fullname" . }}-serving{{- end -}}
+{{- end -}}

@@ -82,11 +82,15 @@ spec:
     - ports:
         - {port: 53, protocol: UDP}
         - {port: 53, protocol: TCP}
-    {{- if eq .Values.zone.source "node" }}
+    {{- if or (eq .Values.zone.source "node") (include "atoll.lease" .) }}
     # The API of Kubernetes, as the pod calls it and as it listens.
     - ports:
         - {port: 443, protocol: TCP}
         - {port: 6443, protocol: TCP}
+      {{- with (.Values.failover).apiServerSelectors }}
+      to:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
     {{- end }}
     {{- range $name, $region := .Values.regions }}
     # The routers of the region {{ $name }}.

@@ -7,7 +7,7 @@ metadata:
   labels:
     {{- include "atoll.labels" . | nindent 4 }}
   {{- include "atoll.annotations" (dict "root" . "indent" 2 "extra" .Values.serviceAccount.annotations) }}
-# Nothing here talks to Kubernetes, but for who asks for the zone of its node.
+# Only the containers that use the Kubernetes API mount a token.
 automountServiceAccountToken: false
 {{- end }}
 {{- if eq .Values.zone.source "node" }}

@@ -91,6 +91,7 @@ spec:
       {{- $authMounts := $v.auth.enabled | ternary (list (dict "name" "auth" "mountPath" "/etc/atoll/auth" "readOnly" true)) list }}
       {{- $directMounts := include "atoll.hostsProven" . | empty | ternary list $authMounts }}
       {{- $secretMount := dict "name" "cluster-secret" "mountPath" "/etc/atoll/cluster-secret" "readOnly" true }}
+      {{- $accountMount := dict "name" "account" "mountPath" "/var/run/secrets/kubernetes.io/serviceaccount" "readOnly" true }}
       # Started in this order, each when the one before it runs; stopped in the opposite one.
       initContainers:
         {{- if and $v.membership.autoJoin $v.persistence.enabled }}
@@ -104,9 +105,7 @@ spec:
         {{- include "atoll.preparation" (dict
               "root" . "name" "zone" "env" (list $node)
               "args" (list "kube-zone" "$(NODE)" (printf "--label=%s" $v.zone.labelKey) "--out=/tmp/zone")
-              "mounts" (list
-                (dict "name" "tmp" "mountPath" "/tmp")
-                (dict "name" "account" "mountPath" "/var/run/secrets/kubernetes.io/serviceaccount" "readOnly" true))) | nindent 8 }}
+              "mounts" (list (dict "name" "tmp" "mountPath" "/tmp") $accountMount)) | nindent 8 }}
         {{- end }}
         {{- include "atoll.container" (dict
               "root" . "name" "membership-svc" "values" $v.membershipSvc "sidecar" true
@@ -122,6 +121,15 @@ spec:
               "env" (include "atoll.storageEnv" . | fromYamlArray)
               "mounts" (prepend $directMounts $secretMount)) | nindent 8 }}
       containers:
+        {{- $routerEnv := list }}
+        {{- $routerMounts := $authMounts }}
+        {{- $readiness := dict }}
+        {{- with include "atoll.lease" . }}
+        {{- /* Not in the ConfigMap: pods of an older release read that again if they restart during an upgrade. */}}
+        {{- $routerEnv = list (dict "name" "ATOLL_KUBERNETES_LEASE" "value" (printf "%s/%s" $.Release.Namespace .)) }}
+        {{- $routerMounts = append $authMounts $accountMount }}
+        {{- $readiness = dict "path" "/servingz/or-last-resort" "periodSeconds" 1 }}
+        {{- end }}
         {{- $lifecycle := dict }}
         {{- if gt (int $v.router.preStopSleepSeconds) 0 }}
         {{- $lifecycle = dict "preStop" (dict "sleep" (dict "seconds" (int $v.router.preStopSleepSeconds))) }}
@@ -132,7 +140,7 @@ spec:
               "metricsPort" (dict "name" "http-metrics" "number" $v.ports.routerMetrics)
               "redisPort" (include "atoll.redisPort" .)
               "config" "router.toml" "dataPath" "/var/lib/atoll/router"
-              "mounts" $authMounts
+              "env" $routerEnv "mounts" $routerMounts "readiness" $readiness
               "lifecycle" $lifecycle) | nindent 8 }}
         {{- $regionMounts := list }}
         {{- range $name, $region := $v.regions }}
@@ -198,8 +206,8 @@ spec:
         - name: tmp
           emptyDir:
             sizeLimit: 16Mi
-        {{- if eq $v.zone.source "node" }}
-        # For the container that asks for the zone, and for no other.
+        {{- if or (eq $v.zone.source "node") (include "atoll.lease" .) }}
+        # Only for the router's Lease, and for the container that asks for the zone.
         - name: account
           projected:
             sources:
