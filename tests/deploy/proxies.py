@@ -69,7 +69,7 @@ def example(root: pathlib.Path, language: str, base: int, port: int) -> str:
         router = base + 100 * host
         for offset in (0, 2):
             text = text.replace(f"10.0.0.{host + 1}:{7700 + offset} check port 7701", f"127.0.0.1:{router + offset} check port {router + 1}")
-        text = text.replace(f"10.0.0.{host + 1}:7700", f"127.0.0.1:{router}")
+            text = text.replace(f"10.0.0.{host + 1}:{7700 + offset}", f"127.0.0.1:{router + offset}")
     assert "10.0.0" not in text, text
     text = text.replace("bind :7702", f"bind 127.0.0.1:{port + 2}")
     return text.replace("listen 80;", f"listen 127.0.0.1:{port};").replace("bind :80", f"bind 127.0.0.1:{port}")
