@@ -246,8 +246,26 @@ impl Cluster {
         bucket: &str,
         props: &BucketProps,
     ) -> Result<BucketDocument, Error> {
+        self.set_bucket(bucket, props, None).await
+    }
+
+    /// As [`Self::set_bucket_props`], and also chooses whether a delete wins over every write that has
+    /// not seen it, as sessions need. `None` keeps the present choice.
+    ///
+    /// # Errors
+    /// For `Some(true)` also 422 unless the bucket is `lww`, and 501 until the upgrade is finalized.
+    pub async fn set_bucket(
+        &self,
+        bucket: &str,
+        props: &BucketProps,
+        delete_wins: Option<bool>,
+    ) -> Result<BucketDocument, Error> {
+        let mut body = serde_json::json!(props);
+        if let Some(wins) = delete_wins {
+            body["delete_wins"] = wins.into();
+        }
         let mut request = Request::new(Method::PUT, bucket_path(bucket)?, Kind::NamedWrite);
-        json_body(&mut request, props)?;
+        json_body(&mut request, &body)?;
         self.send(request).await
     }
 

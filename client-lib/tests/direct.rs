@@ -172,6 +172,7 @@ impl Cluster {
             defaults: BucketProps::default(),
             buckets: BTreeMap::new(),
             buckets_changed: None,
+            delete_wins: Default::default(),
         };
         for host in &cluster.hosts {
             host.lock().unwrap().ring = Some(ring.clone());
@@ -206,6 +207,7 @@ fn record_until(expires_at: Option<WallMs>, writes: &[(u128, &'static str)]) -> 
             expires_at,
             ..Value::default()
         }),
+        generation: Default::default(),
     });
     Record::new(Dvv::new(), siblings)
 }

@@ -34,15 +34,18 @@ pub enum Format {
     VersionedGossip,
     /// The second format of CRDTs. Linked regions must allow it too.
     SecondCrdt,
+    /// The bucket property `delete_wins`, and generations in records and contexts.
+    Generations,
 }
 
 impl Format {
     /// The first cluster version that allows the format.
     pub fn since(self) -> ClusterVersion {
         match self {
-            Self::VersionedIdentity | Self::VersionedGossip | Self::SecondCrdt => {
-                ClusterVersion::V0_4
-            }
+            Self::VersionedIdentity
+            | Self::VersionedGossip
+            | Self::SecondCrdt
+            | Self::Generations => ClusterVersion::V0_4,
         }
     }
 }

@@ -279,3 +279,11 @@ pub const REDIS_DATABASES_MAX: usize = 1024;
 
 /// Time for which a bucket that cannot become a database is not looked at again.
 pub const REDIS_REFUSAL_MEMORY: Duration = Duration::from_secs(2);
+
+/// Time for which a Redis read counts as the basis of a later write. A web request saves its
+/// session sooner.
+pub const REDIS_READ_MEMORY: Duration = Duration::from_secs(30);
+
+/// Entries of each of the two tables of such reads, which take 6 MiB together. A read has two
+/// entries, so at 10,000 reads a second it is remembered for at least five seconds.
+pub const REDIS_READS_MAX: usize = 100_000;

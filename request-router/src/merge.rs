@@ -318,7 +318,13 @@ mod tests {
         };
         let dot = Dot { actor: ActorId { node: NodeId(1), epoch: 1 }, counter: 1 };
         let content = Content::Value(value);
-        let sibling = Sibling { dot, put_id: PutId(1), stamp: Hlc::default(), content };
+        let sibling = Sibling {
+            dot,
+            put_id: PutId(1),
+            stamp: Hlc::default(),
+            content,
+            generation: Default::default(),
+        };
         let record = Record::new(Dvv::new(), [sibling]);
         let object = |index| ObjectKey::parse("b", &format!("{index}")).unwrap();
         (0..count).map(|index| (object(index), record.clone())).collect()

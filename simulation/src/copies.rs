@@ -39,7 +39,12 @@ fn props(n: u8) -> BucketProps {
 /// The properties that the founders know.
 pub(super) fn first_entries(config: &SimConfig) -> BTreeMap<String, BucketEntry> {
     let stamp = WriteStamp { at: Hlc::after(Hlc::default(), WallMs(WALL_START_MS)), by: id_of(0) };
-    let entry = |n| BucketEntry { stamp, props: Some(props(n)), regions: Regions::default() };
+    let entry = |n| BucketEntry {
+        stamp,
+        props: Some(props(n)),
+        regions: Regions::default(),
+        delete_wins: false,
+    };
     let all = buckets().zip(COPIES).skip(1).filter(|_| config.copies);
     all.map(|(bucket, n)| (bucket.to_string(), entry(n))).collect()
 }

@@ -11,6 +11,8 @@ use crate::known::{Findings, KnownIssue};
 use crate::store::Key;
 use dynamo_core::id::PutId;
 use dynamo_core::params::Reconciliation;
+use dynamo_core::versions::clock::hlc::Hlc;
+use dynamo_core::versions::generation::Generation;
 
 /// All keys from this one on are sessions.
 pub(super) const FIRST_SESSION: Key = 3;
@@ -74,6 +76,8 @@ pub struct Edit {
     pub found: BTreeSet<PutId>,
     /// True for a delete whose coordinator found no state.
     pub is_tombstone: bool,
+    /// The place of its last version in the order of last-write-wins; `None` if it has made none.
+    pub rank: Option<(Generation, Hlc)>,
 }
 
 impl Edit {
@@ -81,7 +85,7 @@ impl Edit {
     #[must_use]
     pub fn new(effect: Effect) -> Self {
         let (half_seen, found) = (BTreeSet::new(), BTreeSet::new());
-        Self { effect, recounts: 0, half_seen, found, is_tombstone: false }
+        Self { effect, recounts: 0, half_seen, found, is_tombstone: false, rank: None }
     }
 }
 
@@ -158,7 +162,7 @@ fn check_kept(
     if kept.iter().filter(|other| **other == name).count() > 1 {
         return vec![(None, format!("counted twice: {}", name.0))];
     }
-    let Some((_, made, _)) = writes.iter().find(|(id, ..)| *id == name) else {
+    let Some((_, made, login)) = writes.iter().find(|(id, ..)| *id == name) else {
         return vec![(None, format!("invented value: {} was never written, or refused", name.0))];
     };
     let is_plain = made.body.is_some();
@@ -176,7 +180,10 @@ fn check_kept(
         let issue = match (has_seen, edit.half_seen.contains(&name), is_plain) {
             // Without a context, a removal from a CRDT takes what its read finds.
             (false, _, false) => return None,
-            (false, _, true) => Some(KnownIssue::LogoutMissesSession),
+            (false, _, true) if edit.rank.is_none() || edit.rank > login.rank => None,
+            (false, _, true) if made.minted > 1 => Some(KnownIssue::RetryAppliedTwice),
+            // Clocks order a login and a logout that know nothing of each other.
+            (false, _, true) => return None,
             (true, true, true) => Some(KnownIssue::RetryAppliedTwice),
             (true, true, false) => Some(KnownIssue::RemovedChangeReturns),
             (true, false, false) if edit.is_tombstone => Some(KnownIssue::CheckoutLeavesCart),

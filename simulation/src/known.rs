@@ -57,10 +57,6 @@ known_issues! {
     CheckoutLeavesCart = "checkout-leaves-cart",
     /// In a last-write-wins bucket, such a delete removes changes that it has not seen.
     LwwCheckoutTakesUnseen = "lww-checkout-takes-unseen",
-    /// A last-write-wins delete without a context leaves a value that its read has missed.
-    LogoutMissesSession = "logout-misses-session",
-    /// A last-write-wins put that has not seen a delete restores the value.
-    SaveUndoesLogout = "save-undoes-logout",
     /// A copy on a node that is no owner stays, and keeps the owners from removing a dead record.
     StrayCopyKeepsTombstone = "stray-copy-keeps-tombstone",
 }

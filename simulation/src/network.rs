@@ -53,7 +53,7 @@ pub(super) enum Body {
     /// Client to coordinator, and the answer.
     ClientOp {
         request: u64,
-        ask: ClientOp,
+        ask: Box<ClientOp>,
     },
     Answer {
         request: u64,

@@ -292,7 +292,7 @@ impl World {
         let (request, to, ask) = (self.number(), index_of(running.node), running.ask.clone());
         forward.running.insert(request, running);
         self.note(|| format!("client {client} to node {to}: {ask:?}"));
-        self.send(self.nodes.len() + client, to, Body::ClientOp { request, ask });
+        self.send(self.nodes.len() + client, to, Body::ClientOp { request, ask: Box::new(ask) });
         let lasts = self.connection_breaks().unwrap_or(ATTEMPT);
         self.after(lasts, Event::AttemptLost { client, request });
     }

@@ -59,7 +59,7 @@ impl World {
         }
         match body {
             Body::ClientOp { request, ask } => {
-                self.serve_ask(at, Requester { client: from, request }, ask)
+                self.serve_ask(at, Requester { client: from, request }, *ask)
             }
             Body::Request { call, request } => self.serve_peer(at, from, call, request),
             Body::Reply { call, reply } => self.peer_replied(at, call, reply),

@@ -102,6 +102,7 @@ pub fn records() -> impl Strategy<Value = Record> {
             put_id: PutId(put),
             stamp: Hlc(stamp),
             content,
+            generation: Default::default(),
         });
         Record::new(clock, siblings)
     })
@@ -110,7 +111,13 @@ pub fn records() -> impl Strategy<Value = Record> {
 /// A causal context.
 pub fn contexts() -> impl Strategy<Value = CausalContext> {
     (clocks(), any::<u64>(), option::of(nodes())).prop_map(|(clock, stamp, fastest)| {
-        CausalContext { clock, stamp: Hlc(stamp), fastest, seen: None }
+        CausalContext {
+            clock,
+            stamp: Hlc(stamp),
+            fastest,
+            seen: None,
+            generation: Default::default(),
+        }
     })
 }
 

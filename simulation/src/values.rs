@@ -47,6 +47,7 @@ pub fn put(id: u128, context: Option<CausalContext>) -> PutCommand {
         after: None,
         edit: None,
         format: Default::default(),
+        deletes: Default::default(),
     }
 }
 
@@ -67,6 +68,7 @@ pub fn context_of(record: &Record) -> CausalContext {
     CausalContext {
         clock: record.clock().clone(),
         stamp: record.latest_stamp(),
+        generation: record.generation(),
         fastest: None,
         seen: None,
     }

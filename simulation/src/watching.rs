@@ -86,7 +86,11 @@ impl World {
         let to = owners.get(chosen).map_or(host, |id| index_of(*id));
         let node = (to, self.nodes[to].generation);
         self.watchers[watcher].poll = Poll { request, node, until: self.now.plus(POLL) };
-        self.send(self.watcher_endpoint(watcher), to, Body::ClientOp { request, ask });
+        self.send(
+            self.watcher_endpoint(watcher),
+            to,
+            Body::ClientOp { request, ask: Box::new(ask) },
+        );
         self.after(NOTICE, Event::WatchLook { watcher, request });
     }
 

@@ -8,10 +8,10 @@ use crate::node::{AfterCommit, Requester};
 use crate::store::{Key, Ticket};
 use crate::world::World;
 use dynamo_core::id::PutId;
-use dynamo_core::params::Durability;
+use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::requests::write::{
     Action, Attempt, CatchUpCause, ChangeAction, Now, OwnReplica, Write, WriteEffect, WriteEvent,
-    WriteFailure, WriteOp, WritePlan, Written,
+    WriteFailure, WriteOp, WritePlan, Written, quorums_overlap,
 };
 use dynamo_core::time::Mono;
 use dynamo_core::versions::client_view::{version_set_etag, write_context};
@@ -67,7 +67,14 @@ pub(super) fn write_of(
             }))
         }
     };
-    Write { id: command.put_id, action, context: command.context, condition, attempt }
+    Write {
+        id: command.put_id,
+        action,
+        context: command.context,
+        condition,
+        attempt,
+        session: Default::default(),
+    }
 }
 
 struct Own<'w> {
@@ -97,6 +104,7 @@ impl World {
     pub(super) fn start_write(&mut self, at: usize, terms: Terms, write: Write) {
         let Terms { key, deadline, .. } = terms;
         let (_, r, w) = self.quorums(self.nodes[at].agent.view.as_deref(), key);
+        let node = &self.nodes[at];
         let plan = WritePlan {
             key: object(key).position(),
             reconciliation: self.config.reconciliation,
@@ -105,6 +113,12 @@ impl World {
             w: w.max(1),
             bucket_w: w.max(1),
             format: self.format(),
+            delete_wins: self.config.delete_wins(key) && self.format() == Format::Second,
+            quorums_overlap: quorums_overlap(
+                (node.id, self.sets(at, key)),
+                (w.max(1), w.max(1)),
+                |peer| node.view.state(peer),
+            ),
             deadline,
         };
         let (put, has_condition) = (write.id, write.condition.is_some());
@@ -198,7 +212,9 @@ impl World {
                     self.covered("edit read first");
                 }
                 if run.is_blind_delete {
-                    self.note_delete(at, run.terms.key, run.put, &seen, command.context.is_some());
+                    let has_tombstone =
+                        command.context.is_some() || command.reconciliation == Reconciliation::Lww;
+                    self.note_delete(at, run.terms.key, run.put, &seen, has_tombstone);
                 }
             }
             WriteEffect::Respond(Err(WriteFailure::Condition { .. })) => {

@@ -12,7 +12,6 @@ use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::messages::replica::{ReplicaOp, ReplicaResult};
 use dynamo_core::versions::state::downgrade::in_first_format;
-use dynamo_core::versions::state::stored::has_second_format;
 use service_kit::http::error::ErrorCode;
 
 use crate::engine::writer::StoreState;
@@ -274,7 +273,7 @@ impl Node {
             return ReplicaResult::Record { record, token: None, applied };
         }
         let context = read_context(&record, Some(self.me)).unwrap_or_default();
-        let (token, record) = if !terms.reads_second_crdt && has_second_format(&record) {
+        let (token, record) = if !terms.reads_second_crdt && record.needs_finalized_upgrade() {
             (self.contexts.encode_downgraded(object, &context), in_first_format(&record))
         } else {
             (self.token(object, &context), record)

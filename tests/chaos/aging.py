@@ -112,7 +112,7 @@ class Regions:
             Hosts(binary, 3, settings=settings, environment=environment, partitions=PARTITIONS, beside=eu) as us,
         ):
             for here, name, there in ((eu, "us", us), (us, "eu", eu)):
-                here.atoll("bucket", "set", SESSIONS, "--reconciliation", "lww")
+                here.atoll("bucket", "set", SESSIONS, "--delete-wins")
                 here.settings = settings | {WORKER: DEFAULTS[WORKER] | {f"regions.{name}.routers": [there.url(k) for k in there.numbers()]}}
                 for k in here.numbers():
                     here.kill(k, WORKER)

@@ -69,7 +69,7 @@ class Customer:
         if page is None:
             return
         if luck < 0.15 and self.keys[SESSIONS]:
-            self.write(SESSIONS, "DELETE", None, self.op("logout" if page.tokens else "logout of nothing", removes=[SESSION]))
+            self.write(SESSIONS, "DELETE", None, self.op("logout", removes=[SESSION]))
         elif not page.tokens:
             self.keys[SESSIONS] = self.new(self.name)
             self.write(SESSIONS, "PUT", SESSION, self.op("login", adds=[SESSION], extends=True))

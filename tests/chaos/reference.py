@@ -97,7 +97,7 @@ class History:
             removals = [op for op in later if token in op.removes]
             if token in found:
                 if acknowledged := [op for op in removals if op.outcome == OK]:
-                    issues = [self._why_back(add, removal, later) for removal in acknowledged]
+                    issues = [self._why_back(add, removal) for removal in acknowledged]
                     yield Violation(BACK, token, issues[0] if all(issues) else None)
                 elif add.extends and not is_alive(add.day, (op for op in later if op.extends), day):
                     yield Violation(BACK, token)
@@ -141,13 +141,9 @@ class History:
                 return "minority-empties-cart"
         return None
 
-    def _why_back(self, add: Op, removal: Op, later: Sequence[Op]) -> str | None:
+    def _why_back(self, add: Op, removal: Op) -> str | None:
         has_not_arrived = removal.place.is_cut_from(add.place) or (removal.day == add.day and removal.place.region != add.place.region)
-        if self.bucket == SESSIONS:
-            if any(op.verb == "save" for op in later[later.index(removal) :]):
-                return "save-undoes-logout"
-            return "logout-misses-session" if removal.verb == "logout of nothing" else None
-        if self.bucket == NOTES:
+        if self.bucket in (SESSIONS, NOTES):
             return None
         if has_not_arrived:
             return "remove-after-failover"
@@ -188,8 +184,7 @@ def self_test() -> None:
         (History(CARTS, [item, touch, but(pen, place=here)]), "b", 4, (LOST, None)),
         (History(SESSIONS, [item, logout]), "a", 2, (BACK, None)),
         (History(SESSIONS, [item, save, logout]), "a", 2, (BACK, None)),
-        (History(SESSIONS, [item, logout, save]), "a", 2, (BACK, "save-undoes-logout")),
-        (History(SESSIONS, [item, but(logout, verb="logout of nothing")]), "a", 2, (BACK, "logout-misses-session")),
+        (History(SESSIONS, [item, logout, save]), "a", 2, (BACK, None)),
         (History(SESSIONS, [item, save, touch]), "", 4, None),
         (History(SESSIONS, [item, but(save, place=here), touch]), "", 4, (LOST, None)),
     ]

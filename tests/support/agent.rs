@@ -87,6 +87,7 @@ impl Agents {
             defaults: BucketProps::default(),
             buckets: BTreeMap::new(),
             buckets_changed: None,
+            delete_wins: Default::default(),
         };
         assign(&mut ring, nodes);
         Self { real_stores: true, ..Self::of(ring) }

@@ -74,6 +74,7 @@ pub(crate) fn written(writer: usize, content: Content) -> Record {
         after: None,
         edit: None,
         format: Default::default(),
+        deletes: Default::default(),
     };
     let mut actor = Actor::restarted(node(writer), 0);
     coordinate_put(&Record::default(), &command, &mut actor, WallMs(1_000)).unwrap().record

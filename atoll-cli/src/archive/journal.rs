@@ -79,6 +79,7 @@ mod tests {
             hints: None,
             unreadable: 0,
             files: Vec::new(),
+            delete_wins: Default::default(),
         }
     }
 

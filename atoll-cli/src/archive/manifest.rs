@@ -88,6 +88,9 @@ pub struct Manifest {
     /// Those of them that stay in their region. An earlier release refuses a backup that has any.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub local_buckets: BTreeSet<String>,
+    /// Buckets in which a delete wins over every write that has not seen it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub delete_wins: BTreeSet<String>,
     /// Writes that waited on fallback nodes as hints when the backup began. The backup has them
     /// only if another replica had them too.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -174,17 +174,18 @@ async fn restore_buckets(
     manifest: &Manifest,
     output: Output,
 ) -> Result<(), Failure> {
-    let present = cluster.buckets().await?;
+    let present = cluster.ring().await?;
     for bucket in &manifest.local_buckets {
         cluster.set_bucket_regions(bucket, Regions::None).await?;
     }
     for (bucket, props) in &manifest.buckets {
+        let wins = manifest.delete_wins.contains(bucket);
         match present.buckets.get(bucket) {
-            Some(own) if own == props => {}
+            Some(own) if own == props && wins == present.delete_wins.contains(bucket) => {}
             Some(_) => output.note(format!(
                 "bucket {bucket} keeps its present properties, which differ from the backup"
             )),
-            None => drop(cluster.set_bucket_props(bucket, props).await?),
+            None => drop(cluster.set_bucket(bucket, props, wins.then_some(true)).await?),
         }
     }
     if present.defaults != manifest.defaults {

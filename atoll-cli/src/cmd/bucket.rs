@@ -139,6 +139,9 @@ pub struct Set {
     /// Reconciler of concurrent versions: siblings (the application) or lww (the store).
     #[arg(long, value_parser = reconciliation)]
     pub reconciliation: Option<Reconciliation>,
+    /// For sessions: a delete wins over every write that has not seen it. Implies lww.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    pub delete_wins: Option<bool>,
     /// Durability that an acknowledgement stands for: fsync or buffered.
     #[arg(long)]
     pub durability: Option<Durability>,
@@ -170,13 +173,14 @@ fn regions(text: &str) -> Result<Regions, String> {
 impl Set {
     /// `props` with the changes.
     fn apply(&self, props: BucketProps) -> BucketProps {
+        let implied = (self.delete_wins == Some(true)).then_some(Reconciliation::Lww);
         BucketProps {
             n: self.n.unwrap_or(props.n),
             r: self.r.unwrap_or(props.r),
             w: self.w.unwrap_or(props.w),
             pr: self.pr.unwrap_or(props.pr),
             pw: self.pw.unwrap_or(props.pw),
-            reconciliation: self.reconciliation.unwrap_or(props.reconciliation),
+            reconciliation: self.reconciliation.or(implied).unwrap_or(props.reconciliation),
             durability: self.durability.unwrap_or(props.durability),
             ttl_s: self.ttl_s.unwrap_or(props.ttl_s),
             notfound_ok: self.notfound_ok.unwrap_or(props.notfound_ok),
@@ -201,8 +205,9 @@ impl BucketCommand {
                 if let Some(regions) = set.regions {
                     cluster.set_bucket_regions(&set.bucket, regions).await?;
                 }
-                let bucket = cluster.set_bucket_props(&set.bucket, &props).await?;
-                if bucket.regions.is_all() && props != before && has_regions(client).await {
+                let bucket = cluster.set_bucket(&set.bucket, &props, set.delete_wins).await?;
+                let is_changed = props != before || set.delete_wins.is_some();
+                if bucket.regions.is_all() && is_changed && has_regions(client).await {
                     output.note("properties are not copied: set the same in every other region");
                 }
                 return set.wait.after(client, &bucket, before.n, output).await;
@@ -245,6 +250,9 @@ fn print(document: &BucketDocument, output: Output) -> Result<(), Failure> {
         for (name, value) in fields {
             rows.add_row(vec![name, cell(&value)]);
         }
+    }
+    if document.delete_wins {
+        rows.add_row(vec!["delete_wins", "true"]);
     }
     if !document.regions.is_all() {
         rows.add_row(vec!["regions", "none"]);

@@ -14,8 +14,14 @@ pub(super) async fn run(client: &Client, output: Output) -> Done {
         output.document(&buckets)?;
         return Ok(exit::OK);
     }
-    let at_home = client.cluster().ring().await?.local_buckets;
-    let row = |entry: &BucketEntry| row(entry, buckets.complete, at_home.contains(&entry.bucket));
+    let ring = client.cluster().ring().await?;
+    let row = |entry: &BucketEntry| {
+        let mut row = row(entry, buckets.complete, ring.local_buckets.contains(&entry.bucket));
+        if ring.delete_wins.contains(&entry.bucket) {
+            row[1].push_str(" delete_wins");
+        }
+        row
+    };
     let mut rows = table(vec!["BUCKET", "PROPERTIES", "OBJECTS", "SIZE"]);
     rows.add_rows(buckets.list.iter().map(row));
     if let Some((header, lines)) = trimmed(&rows).split_once('\n') {

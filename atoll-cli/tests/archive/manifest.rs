@@ -32,6 +32,7 @@ fn manifest(partitions: u32) -> Manifest {
         hints: Some(2),
         unreadable: 0,
         files: (0..partitions).map(file).collect(),
+        delete_wins: Default::default(),
     }
 }
 

@@ -103,6 +103,7 @@ pub(super) async fn put(direct: &Direct, operation: &PutOperation) -> Result<Put
         durability: operation.durability,
         return_body: false,
         condition: operation.condition.clone(),
+        session: Default::default(),
     };
     let mut request = direct.sender.request(COORDINATE_PUT_PATH, &view, Kind::NamedWrite)?;
     request.body = encode_frame(&message, &body).map_err(|error| unencodable(&error))?;

@@ -209,6 +209,7 @@ mod tests {
             defaults: BucketProps::default(),
             buckets: BTreeMap::new(),
             buckets_changed: None,
+            delete_wins: Default::default(),
         }
     }
 

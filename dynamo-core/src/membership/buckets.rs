@@ -4,9 +4,10 @@
 use super::links::is_fact;
 use super::registers::BucketEntry;
 use super::view::{Delta, Membership};
+use crate::cluster_version::Format;
 use crate::key::Bucket;
 use crate::limits::BUCKETS_MAX;
-use crate::params::{BucketProps, ParamError, Regions};
+use crate::params::{BucketProps, ParamError, Reconciliation, Regions};
 use crate::time::WallMs;
 
 /// Why properties are refused.
@@ -29,6 +30,10 @@ pub enum BucketError {
     /// There is no room for another bucket.
     #[error("at most {BUCKETS_MAX} buckets have properties of their own")]
     TooMany,
+    #[error("delete_wins needs reconciliation=lww")]
+    DeleteWinsSiblings,
+    #[error("delete_wins needs `atoll upgrade finalize`")]
+    NotFinalized,
 }
 
 /// Sets the properties of a bucket, or with `None` returns it to the defaults. Returns `None` if
@@ -43,7 +48,27 @@ pub fn set(
     props: Option<BucketProps>,
     wall: WallMs,
 ) -> Result<Option<Delta>, BucketError> {
+    set_with(view, bucket, props, None, wall)
+}
+
+/// As [`set`], and also sets `delete_wins`. With `None`, a last-write-wins bucket keeps its value:
+/// clients that do not know the property must not turn it off.
+pub fn set_with(
+    view: &Membership,
+    bucket: &Bucket,
+    props: Option<BucketProps>,
+    delete_wins: Option<bool>,
+    wall: WallMs,
+) -> Result<Option<Delta>, BucketError> {
     let fold = view.fold().ok_or(BucketError::NotFounded)?;
+    let is_lww = props.is_some_and(|props| props.reconciliation == Reconciliation::Lww);
+    match delete_wins {
+        Some(true) if !is_lww => return Err(BucketError::DeleteWinsSiblings),
+        Some(true) if !view.cluster_version().allows(Format::Generations) => {
+            return Err(BucketError::NotFinalized);
+        }
+        _ => {}
+    }
     if let Some(props) = props {
         props.validated().map_err(|(name, error)| BucketError::Props(name, error))?;
         let members = fold.members.len();
@@ -54,11 +79,13 @@ pub fn set(
     let known = view.registers().buckets.get(bucket.as_str());
     let regions = known.map(|entry| entry.regions).unwrap_or_default();
     let props = props.or((!regions.is_all()).then_some(fold.defaults));
-    if known.and_then(|entry| entry.props) == props {
+    let has_won = known.is_some_and(|entry| entry.delete_wins);
+    let delete_wins = delete_wins.unwrap_or(has_won && is_lww);
+    if known.and_then(|entry| entry.props) == props && has_won == delete_wins {
         return Ok(None);
     }
     check_room(view, bucket)?;
-    let entry = BucketEntry { stamp: view.stamp(wall), props, regions };
+    let entry = BucketEntry { stamp: view.stamp(wall), props, regions, delete_wins };
     let buckets = [(bucket.to_string(), entry)].into();
     Ok(Some(Delta { buckets, ..Delta::default() }))
 }
@@ -69,12 +96,13 @@ pub fn propose(
     view: &Membership,
     bucket: &Bucket,
     props: BucketProps,
+    delete_wins: Option<bool>,
 ) -> Result<Option<Delta>, BucketError> {
     let known = view.registers().buckets.get(bucket.as_str());
     if known.is_some_and(|entry| entry.props.is_some()) {
         return Ok(None);
     }
-    set(view, bucket, Some(props), WallMs::default())
+    set_with(view, bucket, Some(props), delete_wins, WallMs::default())
 }
 
 /// Sets the regions that get the objects of a bucket, which has its own properties from then on.
@@ -91,7 +119,8 @@ pub fn set_regions(
         return Ok(None);
     }
     check_room(view, bucket)?;
-    let entry = BucketEntry { stamp: view.stamp(wall), props, regions };
+    let delete_wins = known.is_some_and(|entry| entry.delete_wins);
+    let entry = BucketEntry { stamp: view.stamp(wall), props, regions, delete_wins };
     Ok(Some(Delta { buckets: [(bucket.to_string(), entry)].into(), ..Delta::default() }))
 }
 
@@ -102,8 +131,12 @@ fn check_room(view: &Membership, bucket: &Bucket) -> Result<(), BucketError> {
 }
 
 /// Warnings about properties that are legal but may surprise.
-pub fn warnings(view: &Membership, props: &BucketProps) -> Vec<String> {
+pub fn warnings(view: &Membership, props: &BucketProps, delete_wins: bool) -> Vec<String> {
     let mut warnings = Vec::new();
+    if delete_wins && view.cluster_view().is_some_and(|cluster| !cluster.allows_second_crdt()) {
+        warnings
+            .push("delete_wins has no effect until every linked region is finalized".to_owned());
+    }
     if !props.overlaps() {
         warnings.push("r + w <= n: a read may miss the latest acknowledged write".to_owned());
     }

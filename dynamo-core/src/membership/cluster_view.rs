@@ -76,6 +76,7 @@ pub struct ClusterView {
     buckets: BTreeMap<Bucket, BucketProps>,
     /// Buckets whose objects stay in this region.
     local: BTreeSet<Bucket>,
+    delete_wins: BTreeSet<String>,
     /// The other regions, forgotten ones included.
     links: Vec<Link>,
     /// Every N in use, ascending: that of the defaults and those of the buckets.
@@ -148,6 +149,7 @@ impl ClusterView {
             defaults,
             buckets,
             local,
+            delete_wins: snapshot.delete_wins,
             links: snapshot.links,
             copies: copies.into_iter().collect(),
             classes: classes.into_iter().collect(),
@@ -178,6 +180,7 @@ impl ClusterView {
             buckets: self.buckets.iter().map(|(b, props)| (b.to_string(), *props)).collect(),
             buckets_changed: self.buckets_changed,
             local_buckets: self.local.iter().map(Bucket::to_string).collect(),
+            delete_wins: self.delete_wins.clone(),
             links: self.links.clone(),
         }
     }
@@ -195,6 +198,12 @@ impl ClusterView {
     pub fn allows_second_crdt(&self) -> bool {
         self.cluster_version.allows(Format::SecondCrdt)
             && self.links().all(|link| link.reads_second_crdt)
+    }
+
+    /// True if a delete in this bucket begins a [generation](crate::versions::generation). Linked
+    /// regions read generations from the same cluster version on as the second format of CRDTs.
+    pub fn delete_wins(&self, bucket: &Bucket) -> bool {
+        self.delete_wins.contains(bucket.as_str()) && self.allows_second_crdt()
     }
 
     /// The other regions.

@@ -203,7 +203,12 @@ fn facts(
     names: impl IntoIterator<Item = String>,
     wall: WallMs,
 ) -> Option<Delta> {
-    let entry = BucketEntry { stamp: view.stamp(wall), props: None, regions: Regions::All };
+    let entry = BucketEntry {
+        stamp: view.stamp(wall),
+        props: None,
+        regions: Regions::All,
+        delete_wins: false,
+    };
     let buckets = names.into_iter().map(|name| (name, entry)).collect();
     Some(Delta { buckets, ..Delta::default() }).filter(|delta| !delta.is_empty())
 }

@@ -4,7 +4,7 @@
 //!
 //! Not here: validation against the wall clock and the cluster ([`super::view`]).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
@@ -37,6 +37,9 @@ pub struct BucketEntry {
     /// The regions that get its objects. A change of the properties keeps it.
     #[serde(default, skip_serializing_if = "Regions::is_all")]
     pub regions: Regions,
+    /// See [`crate::versions::generation`]. Released clients refuse new fields in the properties.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub delete_wins: bool,
 }
 
 /// A change that an administrator has staged.
@@ -166,6 +169,15 @@ impl Registers {
         let known = self.staged.as_ref().filter(|known| known.cluster == cluster);
         entry.cluster == cluster
             && known.is_none_or(|known| rank_staged(entry) > rank_staged(known))
+    }
+
+    /// The names of the buckets for which `matches` is true.
+    pub(super) fn buckets_where(&self, matches: fn(&BucketEntry) -> bool) -> BTreeSet<String> {
+        self.buckets
+            .iter()
+            .filter(|(_, entry)| matches(entry))
+            .map(|(name, _)| name.clone())
+            .collect()
     }
 
     /// The latest hybrid time in any register.

@@ -436,11 +436,9 @@ impl Membership {
                 .clone()
                 .filter_map(|(name, entry)| Some((name.clone(), entry.props?)))
                 .collect(),
-            buckets_changed: own_buckets.clone().map(|(_, entry)| entry.stamp.at.0).max(),
-            local_buckets: own_buckets
-                .filter(|(_, entry)| !entry.regions.is_all())
-                .map(|(name, _)| name.clone())
-                .collect(),
+            buckets_changed: own_buckets.map(|(_, entry)| entry.stamp.at.0).max(),
+            delete_wins: self.registers.buckets_where(|entry| entry.delete_wins),
+            local_buckets: self.registers.buckets_where(|entry| !entry.regions.is_all()),
             links: super::links::links(&self.registers),
         })
     }

@@ -179,6 +179,7 @@ mod tests {
             defaults: props(n),
             buckets,
             buckets_changed: None,
+            delete_wins: Default::default(),
         })
         .unwrap()
     }

@@ -13,6 +13,7 @@ pub fn restricted_ring(view: &ClusterView, visible: impl Fn(&str) -> bool) -> Op
         return None;
     }
     snapshot.buckets.retain(|name, _| visible(name));
+    snapshot.delete_wins.retain(|name| visible(name));
     snapshot.local_buckets.retain(|name| visible(name));
     for held in snapshot.nodes.iter_mut().filter_map(|node| node.buckets.as_mut()) {
         let names = held.names().filter(|name| visible(name.as_str()));

@@ -70,11 +70,13 @@ pub fn admit(view: &ClusterView, caller: Caller, is_removal: bool) -> Result<(),
 
 /// The answer to a greeting of the cluster `from`.
 pub fn hello(view: &ClusterView, from: ClusterId) -> Hello {
-    let rules = |(bucket, props)| (format!("{bucket}"), Rules::new(view.class(bucket), props));
+    let rules = |(bucket, props)| {
+        (format!("{bucket}"), Rules::new(view.class(bucket), props, view.delete_wins(bucket)))
+    };
     Hello {
         cluster: view.cluster(),
         partitions: view.partitions(),
-        defaults: Rules::new(Class::of(view.defaults().n), view.defaults()),
+        defaults: Rules::new(Class::of(view.defaults().n), view.defaults(), false),
         buckets: view.buckets().map(rules).collect(),
         is_linked: view.links().any(|link| link.cluster == from),
         cluster_version: view.cluster_version(),

@@ -96,11 +96,13 @@ pub struct Rules {
     pub class: Class,
     pub reconciliation: Reconciliation,
     pub ttl_s: u64,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub delete_wins: bool,
 }
 
 impl Rules {
-    pub fn new(class: Class, props: BucketProps) -> Self {
-        Self { class, reconciliation: props.reconciliation, ttl_s: props.ttl_s }
+    pub fn new(class: Class, props: BucketProps, delete_wins: bool) -> Self {
+        Self { class, reconciliation: props.reconciliation, ttl_s: props.ttl_s, delete_wins }
     }
 }
 

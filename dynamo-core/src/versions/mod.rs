@@ -11,6 +11,7 @@
 //! | [`repetition`] | if a write is a repetition, and which writes must ask |
 //! | [`lost_writes`] | last-write-wins versions that have just lost |
 //! | [`blind_delete`] | a delete without a context |
+//! | [`generation`] | deletes that win over concurrent writes |
 //! | [`state`] | counters, sets, registers and maps |
 //! | [`edit`] | changes and touches |
 //! | [`growth`] | equal siblings, and the limits of a record |
@@ -31,6 +32,7 @@ pub mod conditions;
 pub mod dedup_cache;
 pub mod edit;
 pub mod expiry;
+pub mod generation;
 pub mod growth;
 pub mod lost_writes;
 pub mod messages;

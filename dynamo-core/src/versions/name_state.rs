@@ -51,6 +51,7 @@ mod tests {
             put_id: PutId(u128::from(counter)),
             stamp: Hlc::default(),
             content: content.clone(),
+            generation: Default::default(),
         };
         Record::new(Dvv::default(), (1..).zip(contents).map(sibling))
     }

@@ -15,6 +15,7 @@ use crate::versions::clock::record::{Content, Record, Sibling};
 use crate::versions::clock::twin;
 use crate::versions::dedup_cache::{AppliedPut, Fingerprint, NO_VERSION, PutsOf, fingerprint};
 use crate::versions::edit::{self, Edit};
+use crate::versions::generation::{self, DeleteRule};
 use crate::versions::state::draft::Draft;
 use crate::versions::state::stored::{self, has_receipt, is_deleted_as_state, is_state};
 use crate::versions::state::{EditRefusal, Format};
@@ -38,6 +39,7 @@ pub struct PutCommand {
     pub after: Option<Hlc>,
     /// The latest format of CRDTs that all hosts read.
     pub format: Format,
+    pub deletes: DeleteRule,
 }
 
 impl PutCommand {
@@ -145,7 +147,9 @@ pub fn coordinate_put_in(
     if let Some(minted) = replayed(local, (command, request), puts, now)? {
         return Ok(minted);
     }
+    generation::check(local, command, now)?;
     let is_state_delete = command.content == Content::Tombstone
+        && !generation::begins(command)
         && is_deleted_as_state(local, command.context.as_ref(), now);
     if command.edit.is_some() || is_state_delete {
         let (delta, dot) = edited(local, command, request, actor, now)?;
@@ -163,8 +167,12 @@ pub fn coordinate_put_in(
     let mut content = command.content.clone();
     if command.reconciliation == Reconciliation::Siblings {
         growth::absorb_equal(local, &mut content, &mut past, now);
+    } else if generation::was_retired(local) {
+        past.merge(local.clock());
     }
-    let mut delta = Record::new(past, [Sibling { dot, put_id: command.put_id, stamp, content }]);
+    let generation = generation::of_write(local, command, stamp);
+    let mut delta =
+        Record::new(past, [Sibling { dot, put_id: command.put_id, stamp, generation, content }]);
     let mut record = reconciled(local.sync(&delta), command.reconciliation);
     if record.sibling_count() > 1 && growth::is_full(&record) {
         growth::absorb_dead(local, delta.clock_mut(), now);
@@ -214,7 +222,11 @@ fn edited(
     let is_copy =
         command.edit == Some(Edit::Touch) && command.reconciliation == Reconciliation::Lww;
     let stamp = Hlc::after(floor, if is_copy { WallMs::default() } else { now });
-    Ok((Record::new(past, [Sibling { dot, put_id: command.put_id, stamp, content }]), dot))
+    let generation = generation::of_write(local, command, stamp);
+    Ok((
+        Record::new(past, [Sibling { dot, put_id: command.put_id, stamp, generation, content }]),
+        dot,
+    ))
 }
 
 /// The dot of the next version, unless the causal past of its client shows a lost write.

@@ -33,6 +33,7 @@ struct Own {
     record: Record,
     cache: DedupCache,
     gives_up: bool,
+    delete_wins: bool,
 }
 
 impl OwnReplica for Own {
@@ -62,7 +63,14 @@ fn now() -> Now {
 }
 
 fn write(action: Action) -> Write {
-    Write { id: PutId(9), action, context: None, condition: None, attempt: Attempt::default() }
+    Write {
+        id: PutId(9),
+        action,
+        context: None,
+        condition: None,
+        attempt: Attempt::default(),
+        session: Default::default(),
+    }
 }
 
 fn value() -> Action {
@@ -133,6 +141,8 @@ impl Run {
             pr: 0,
             w,
             bucket_w: 2,
+            delete_wins: own.delete_wins,
+            quorums_overlap: w == 2,
             format: dynamo_core::versions::state::Format::Second,
             deadline,
         };
@@ -274,9 +284,8 @@ fn a_node_that_gives_up_the_partition_begins_nothing() {
     Run::start_at(write(Action::Delete), Siblings, 2, own).is("NotOwner");
 }
 
-/// An expected failure, see docs/known-issues.md. The session is on replicas that the read has missed.
+/// The session is on replicas that the read has missed.
 #[test]
-#[should_panic(expected = "logout-misses-session")]
 fn a_last_write_delete_that_finds_nothing_leaves_a_tombstone() {
     let Run { effect, own, .. } =
         Run::start(write(Action::Delete), Lww).then("read 2", read(Record::default()));
@@ -284,5 +293,24 @@ fn a_last_write_delete_that_finds_nothing_leaves_a_tombstone() {
     let (mut actor, puts) = (Actor::restarted(node(9), 0), own.cache.of(KeyHash(1)));
     let deleted = coordinate_put_in(&own.record, &command, &mut actor, puts, WALL);
     let merged = merge(&minted(1).record, &deleted.expect("a delete").delta, node(1), Lww);
-    assert!(merged.record.is_deleted(WALL), "logout-misses-session");
+    assert!(merged.record.is_deleted(WALL));
+}
+
+#[test]
+fn a_coordinator_that_missed_a_winning_delete_fetches_it_and_writes_after_it() {
+    let start = |action, w| {
+        Run::start_at(write(action), Lww, w, Own { delete_wins: true, ..Own::default() })
+    };
+    let delete = start(Action::Delete, 2).then("read 2", read(Record::default()));
+    let WriteEffect::Put(command) = delete.effect else { panic!("a put follows the read") };
+    let mut actor = Actor::restarted(node(3), 0);
+    let tombstone = coordinate_put(&Record::default(), &command, &mut actor, WALL).unwrap().record;
+    let fetch = |run: Run| {
+        run.then("check 1", read(tombstone.clone())).then("merge", WriteEvent::Merge(Ok(())))
+    };
+    fetch(start(value(), 1)).is("put");
+    let again = || fetch(start(value(), 2).then("put", stored(true)));
+    again().then("put again", stored(false)).is("ok");
+    let stale = PutFailureKind::Local(LocalFailure::Refused(EditRefusal::Deleted.into()));
+    again().then("put again", refused(stale)).is("ok");
 }

@@ -48,7 +48,7 @@ pub async fn get(
 }
 
 /// `PUT /v1/buckets/{bucket}`: replaces all properties. Absent ones get their documented default.
-/// With `?unless_set` they are only [proposed](buckets::propose).
+/// With `?unless_set` they are only [proposed](buckets::propose). `?delete_wins=` sets that too.
 ///
 /// # Errors
 /// 400 for an invalid name, 422 for properties that do not fit together or the cluster.
@@ -58,12 +58,19 @@ pub async fn put(
     RawQuery(query): RawQuery,
     StrictJson(props): StrictJson<BucketProps>,
 ) -> Result<Json<BucketDocument>, Problem> {
-    let is_proposal = query.as_deref() == Some("unless_set");
-    no_query(query.as_deref().filter(|_| !is_proposal))?;
+    let (mut is_proposal, mut delete_wins) = (false, None);
+    for parameter in query.iter().flat_map(|query| query.split('&')) {
+        match parameter {
+            "unless_set" => is_proposal = true,
+            "delete_wins=true" => delete_wins = Some(true),
+            "delete_wins=false" => delete_wins = Some(false),
+            other => no_query(Some(other))?,
+        }
+    }
     let (bucket, wall) = (parse(&name)?, state.agent.clock.wall());
     let decide = |view: &Membership| match is_proposal {
-        true => buckets::propose(view, &bucket, props),
-        false => buckets::set(view, &bucket, Some(props), wall),
+        true => buckets::propose(view, &bucket, props, delete_wins),
+        false => buckets::set_with(view, &bucket, Some(props), delete_wins, wall),
     };
     set(&state, &bucket, true, decide).await?;
     document(&state.agent.view(), &bucket).map(Json)
@@ -123,12 +130,14 @@ async fn set(
 fn document(view: &Membership, bucket: &Bucket) -> Result<BucketDocument, Problem> {
     let props = view.bucket(bucket).ok_or_else(not_founded)?;
     let entry = view.registers().buckets.get(bucket.as_str());
+    let delete_wins = entry.is_some_and(|entry| entry.delete_wins);
     Ok(BucketDocument {
         bucket: bucket.to_string(),
         own: entry.is_some_and(|entry| entry.props.is_some()),
         props,
         regions: entry.map(|entry| entry.regions).unwrap_or_default(),
-        warnings: buckets::warnings(view, &props),
+        delete_wins,
+        warnings: buckets::warnings(view, &props, delete_wins),
     })
 }
 
@@ -149,7 +158,10 @@ fn not_founded() -> Problem {
 fn refused(error: &BucketError) -> Problem {
     let code = match error {
         BucketError::NotFounded => ErrorCode::NotReady,
-        BucketError::Props(..) | BucketError::Members { .. } => ErrorCode::Unprocessable,
+        BucketError::NotFinalized => ErrorCode::NotImplemented,
+        BucketError::DeleteWinsSiblings | BucketError::Props(..) | BucketError::Members { .. } => {
+            ErrorCode::Unprocessable
+        }
         BucketError::TooMany => ErrorCode::Conflict,
     };
     Problem::new(code, error.to_string())

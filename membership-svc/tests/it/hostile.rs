@@ -62,6 +62,7 @@ async fn forged_gossip_changes_nothing() {
         stamp: WriteStamp { at: Hlc(u64::MAX), by: NodeId(5) },
         props: Some(BucketProps { n: 1, ..BucketProps::default() }),
         regions: Regions::All,
+        delete_wins: false,
     };
     let skewed = Delta { buckets: [("carts".to_owned(), entry)].into(), ..Delta::default() };
     let message = seal(Some(cluster), NodeId(5), stamp, push(skewed));

@@ -57,15 +57,17 @@ async fn ask(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
     if !call.sees(bucket.as_str()) {
         call.permit_admin()?;
     }
-    let path = format!("{}{bucket}", path::BUCKETS_PREFIX);
     let method = call.method().clone();
-    let body = if method == Method::PUT { properties(call, body).await? } else { Bytes::new() };
+    let (body, delete_wins) =
+        if method == Method::PUT { properties(call, body).await? } else { (Bytes::new(), None) };
+    let query = delete_wins.map(|wins| format!("?delete_wins={wins}")).unwrap_or_default();
+    let path = format!("{}{bucket}{query}", path::BUCKETS_PREFIX);
     let ask = AgentRequest { method, path: &path, body, if_match: None, id: call.id() };
     call.app.ask_agent(ask).await
 }
 
-/// The checked properties in a body, with `ttl_s` in seconds.
-async fn properties(call: &Call<'_>, body: Body) -> Result<Bytes, Problem> {
+/// The checked properties in a body, with `ttl_s` in seconds, and `delete_wins` apart from them.
+async fn properties(call: &Call<'_>, body: Body) -> Result<(Bytes, Option<bool>), Problem> {
     let wrong = |name: &str, error: &dyn Display| {
         Problem::new(ErrorCode::Unprocessable, format!("property '{name}': {error}"))
     };
@@ -75,7 +77,17 @@ async fn properties(call: &Call<'_>, body: Body) -> Result<Bytes, Problem> {
         given.insert("ttl_s".to_owned(), seconds.into());
         bytes = to_json(&given)?.into();
     }
+    let flag = |value: Value| {
+        value.as_bool().ok_or_else(|| wrong("delete_wins", &"expected true or false"))
+    };
+    let delete_wins = given.remove("delete_wins").map(flag).transpose()?;
+    if let Some(wins) = delete_wins {
+        if wins {
+            given.entry("reconciliation").or_insert_with(|| "lww".into());
+        }
+        bytes = to_json(&given)?.into();
+    }
     let props: BucketProps = parse_strict(&bytes)?;
     props.validated().map_err(|(name, error)| wrong(name, &error))?;
-    Ok(bytes)
+    Ok((bytes, delete_wins))
 }

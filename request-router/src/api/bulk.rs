@@ -27,7 +27,6 @@ use dynamo_core::repair::messages::tree::{
 };
 use dynamo_core::repair::survey::page::{halve, join_pages};
 use dynamo_core::repair::survey::sources::Sources;
-use dynamo_core::versions::state::stored::has_second_format;
 use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, FrameError};
 use dynamo_core::wire::headers::ACKS;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
@@ -177,7 +176,9 @@ async fn put_back(call: &Call<'_>, body: Body) -> Result<MergedDocument, Problem
         let detail = format!("the body is not a page of records: {error}");
         Problem::new(ErrorCode::BadFrame, detail)
     })?;
-    if !ring.view.allows_second_crdt() && page.records.iter().any(|(_, r)| has_second_format(r)) {
+    if !ring.view.allows_second_crdt()
+        && page.records.iter().any(|(_, r)| r.needs_finalized_upgrade())
+    {
         let detail = "these records have a newer format; run `atoll upgrade finalize` first, also \
                       in every linked region";
         return Err(Problem::new(ErrorCode::NotImplemented, detail).outcome(Outcome::NotApplied));

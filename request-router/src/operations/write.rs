@@ -8,6 +8,7 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::params::{Durability, Quorum, WriteQuorum};
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::expiry::expiry_to_ask;
+use dynamo_core::versions::generation::SessionHints;
 use dynamo_core::versions::messages::coordinate::{Condition, ContentDto, EditMessage, PutMessage};
 use dynamo_core::versions::messages::operations::OperationMessage;
 use dynamo_core::versions::repetition::WriteShape;
@@ -37,6 +38,7 @@ pub struct Write {
     pub name: Option<PutId>,
     pub context: Option<String>,
     pub condition: Option<Condition>,
+    pub session: SessionHints,
 }
 
 /// What a write does.
@@ -81,6 +83,7 @@ impl Write {
             name: None,
             context: None,
             condition: None,
+            session: SessionHints::default(),
         }
     }
 
@@ -96,6 +99,7 @@ impl Write {
             durability: self.durability,
             return_body: self.return_body,
             condition: self.condition.clone(),
+            session: self.session,
         }
     }
 

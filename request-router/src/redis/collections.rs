@@ -267,13 +267,16 @@ impl Run<'_> {
         let change = Action::Change { json: self.encoded(&change)?, expires_at, convert };
         if let Some(emptied) = emptied {
             // Its type and its expiry must not pass to the new value.
-            self.write(key, Action::Delete, emptied.context, false).await??;
+            self.write_unless_deleted(key, Action::Delete, emptied.context, false).await?;
         }
         let counts = matches!(addition, Addition::Increment(_) | Addition::FieldIncrement(..));
         // `HSET` also replaces the increments that came since the read.
         let replaces = matches!(addition, Addition::Fields { .. });
         let context = found.filter(|_| !is_plain && !replaces).and_then(|found| found.context);
-        let written = self.write(key, change, context, counts).await??;
+        let written = match self.write_unless_deleted(key, change.clone(), context, counts).await? {
+            Some(written) => written,
+            None => self.write(key, change, None, counts).await??,
+        };
         // The coordinator may know of increments that came since the read.
         let value = written.values.first().and_then(|json| serde_json::from_slice(json).ok());
         let number = value.and_then(|value: Value| match addition {
@@ -305,7 +308,7 @@ impl Run<'_> {
                 Action::Change { json, expires_at: None, convert: false }
             }
         };
-        self.write(key, action, found.context, false).await??;
+        self.write_unless_deleted(key, action, found.context, false).await?;
         Ok(Reply::count(gone.len()))
     }
 

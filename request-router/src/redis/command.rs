@@ -168,6 +168,17 @@ impl Command {
         }
     }
 
+    /// True if its client learns from it whether its keys exist.
+    pub(super) fn observes(&self) -> bool {
+        match self {
+            Self::Key(_, Verb::GetEx(_) | Verb::SetNew { .. })
+            | Self::MGet(_)
+            | Self::Exists(_) => true,
+            Self::Key(..) => self.kind() == OperationKind::Get,
+            _ => false,
+        }
+    }
+
     /// The scopes that it needs. A write whose reply tells of stored values needs `read` too.
     pub(super) fn scopes(&self) -> &'static [Scope] {
         match (self, self.kind()) {

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use dynamo_core::cluster_version::{ClusterVersion, Format};
 use dynamo_core::key::Bucket;
 use dynamo_core::params::{BucketProps, Reconciliation};
 use dynamo_core::time::Mono;
@@ -21,8 +22,26 @@ use crate::request::path::BUCKETS_PREFIX;
 use crate::ring_view::RingView;
 
 /// The properties that an unused bucket gets from its first Redis write, or from `atoll import`.
-pub fn database_props(defaults: BucketProps) -> BucketProps {
-    BucketProps { reconciliation: Reconciliation::Lww, ..defaults }
+#[derive(Debug, Clone, Copy)]
+pub struct DatabaseSetup {
+    pub props: BucketProps,
+    pub delete_wins: bool,
+}
+
+impl DatabaseSetup {
+    pub fn new(defaults: BucketProps, version: ClusterVersion) -> Self {
+        let props = BucketProps { reconciliation: Reconciliation::Lww, ..defaults };
+        Self { props, delete_wins: version.allows(Format::Generations) }
+    }
+
+    fn of(ring: &RingView) -> Self {
+        Self::new(ring.view.defaults(), ring.view.cluster_version())
+    }
+
+    /// The option of `atoll bucket set` that does the same.
+    pub fn flag(self) -> &'static str {
+        if self.delete_wins { "--delete-wins" } else { "--reconciliation lww" }
+    }
 }
 
 #[derive(Debug)]
@@ -42,11 +61,11 @@ impl Database {
     }
 
     /// The refusal for a bucket that keeps siblings.
-    pub(super) fn keeps_siblings(&self) -> Failure {
-        let bucket = &self.bucket;
+    pub(super) fn keeps_siblings(&self, ring: &RingView) -> Failure {
+        let (bucket, flag) = (&self.bucket, DatabaseSetup::of(ring).flag());
         Failure::refused(format_args!(
             "this database is the bucket '{bucket}', which keeps siblings; if the last write \
-             shall win there, run: atoll bucket set {bucket} --reconciliation lww"
+             shall win there, run: atoll bucket set {bucket} {flag}"
         ))
     }
 }
@@ -68,7 +87,7 @@ impl Run<'_> {
         if ring.view.buckets().any(|(bucket, _)| *bucket == database.bucket)
             || in_use.is_some_and(|at| app.clock.mono().since(at) < REDIS_REFUSAL_MEMORY)
         {
-            return Err(database.keeps_siblings());
+            return Err(database.keeps_siblings(&ring));
         }
         if !self.is_empty().await? {
             // Another router may just have set it up, and written to it.
@@ -76,18 +95,19 @@ impl Run<'_> {
                 return Ok(());
             }
             *in_use = Some(app.clock.mono());
-            return Err(database.keeps_siblings());
+            return Err(database.keeps_siblings(&ring));
         }
-        self.set_props(database_props(ring.view.defaults()))
+        self.set_props(DatabaseSetup::of(&ring))
             .await
             .map_err(|problem| problem.outcome(Outcome::NotApplied))?;
         if self.becomes_lww(self.timeout()).await { Ok(()) } else { Err(late().into()) }
     }
 
-    async fn set_props(&self, props: BucketProps) -> Result<(), Problem> {
+    async fn set_props(&self, setup: DatabaseSetup) -> Result<(), Problem> {
         let (app, bucket) = (self.app(), &self.job.database.bucket);
+        let delete_wins = if setup.delete_wins { "&delete_wins=true" } else { "" };
         // This host may not have heard yet of properties that an administrator has set.
-        let path = format!("{BUCKETS_PREFIX}{bucket}?unless_set");
+        let path = format!("{BUCKETS_PREFIX}{bucket}?unless_set{delete_wins}");
         let event = Event {
             source: self.job.source.to_string(),
             action: format!("PUT {path}"),
@@ -98,7 +118,7 @@ impl Run<'_> {
             tracing::error!(%error, "the audit log cannot be written: a bucket is not set up");
             Problem::new(ErrorCode::StoreUnavailable, "the audit log cannot be written")
         })?;
-        let body = to_json(&props)?.into();
+        let body = to_json(&setup.props)?.into();
         let ask = AgentRequest { method: Method::PUT, path: &path, body, if_match: None, id: None };
         app.call_agent(ask).await.map_err(|refused| self.problem(refused))?;
         tracing::info!(%bucket, "the bucket of a Redis database is set up");

@@ -10,6 +10,7 @@
 //! | `pipeline` | the order of commands and of their replies |
 //! | `run`, `strings`, `collections`, `scan`, `cursors`, `glob` | a command as operations |
 //! | `sentinel`, `failover` | discovery for Sentinel clients; when clients must change routers |
+//! | `reads` | the last reads of each key, in place of contexts |
 //! | `database` | the bucket behind a number |
 //!
 //! Invariants: `TRYAGAIN` is said only if nothing was applied. Nil is said only for a confirmed
@@ -25,6 +26,7 @@ mod failover;
 mod failure;
 mod glob;
 mod pipeline;
+mod reads;
 mod reply;
 mod run;
 mod scan;
@@ -50,9 +52,10 @@ use service_kit::http::admission::AdmissionPool;
 pub use self::collections::{hash_change, set_change};
 use self::cursors::Cursors;
 use self::database::Database;
-pub use self::database::database_props;
+pub use self::database::DatabaseSetup;
 use self::failover::Failover;
 use self::failure::{Cause, Failure};
+use self::reads::RecentReads;
 use self::reply::Reply;
 use self::table::{COMMANDS, Name};
 use crate::state::App;
@@ -69,6 +72,7 @@ pub struct Redis {
     requests: AdmissionPool,
     rate: AddressRate,
     cursors: Cursors,
+    reads: RecentReads,
     /// Number of connections so far.
     connections: AtomicI64,
     /// The counter of successes for each row of [`COMMANDS`].
@@ -95,6 +99,7 @@ impl Redis {
             databases: app.config.redis.buckets()?.into_iter().map(Database::new).collect(),
             successes: successes.collect(),
             cursors: Cursors::default(),
+            reads: RecentReads::default(),
             connections: AtomicI64::new(0),
             requests,
             rate,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::time::WallMs;
+use dynamo_core::versions::generation::SessionHints;
 use dynamo_core::versions::messages::coordinate::SiblingView;
 use dynamo_core::versions::state::change::Kind;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
@@ -178,7 +179,7 @@ impl<'a> Run<'a> {
     pub(super) async fn read(&self, key: &Bytes, values: bool) -> Result<Option<Found>, Failure> {
         // A name that cannot be written has no value.
         let Ok(object) = self.object(key) else { return Ok(None) };
-        let origin = self.origin();
+        let (origin, began) = (self.origin(), self.app().clock.wall());
         let get = Get {
             values,
             as_change: values,
@@ -186,11 +187,15 @@ impl<'a> Run<'a> {
             ..Get::new(object, origin.started.plus(self.timeout()))
         };
         let mut found = self.app().get(&get, origin).await.map_err(|e| self.read_failure(e))?;
+        if self.job.command.observes() {
+            let has_value = !found.versions.siblings.is_empty();
+            self.redis.reads.note(get.object.position(), self.job.connection, began, has_value);
+        }
         let index = match found.versions.siblings.len() {
             0 => return Ok(None),
             1 => 0,
             _ if self.job.database.is_lww(&*self.app().ring()?) => found.latest().unwrap_or(0),
-            _ => return Err(self.job.database.keeps_siblings()),
+            _ => return Err(self.job.database.keeps_siblings(&*self.app().ring()?)),
         };
         Ok(Some(Found {
             view: found.versions.siblings.swap_remove(index),
@@ -214,8 +219,36 @@ impl<'a> Run<'a> {
     ) -> Result<Result<Coordinated, Problem>, Failure> {
         let origin = self.origin();
         let deadline = origin.started.plus(self.timeout());
-        let write = Write { context, return_body, ..Write::new(self.object(key)?, deadline) };
-        Ok(self.app().write(&write, action, origin).await.map_err(|e| self.problem(e)))
+        let (object, now) = (self.object(key)?, self.app().clock.wall());
+        let (reads, key, connection) = (&self.redis.reads, object.position(), self.job.connection);
+        let is_delete = matches!(action, Action::Delete);
+        let is_partial = is_delete && context.is_some();
+        let session = SessionHints { alive_at: reads.alive_at(key, connection, now), is_partial };
+        let write = Write { context, return_body, session, ..Write::new(object, deadline) };
+        let written = self.app().write(&write, action, origin).await.map_err(|e| self.problem(e));
+        match &written {
+            Ok(_) if is_delete => reads.note(key, connection, now, false),
+            Err(problem) if problem.code() == ErrorCode::KeyDeleted => {
+                reads.forget(key, connection)
+            }
+            _ => {}
+        }
+        Ok(written)
+    }
+
+    /// As [`Self::write`]; `None` if the key was deleted since the read that gave `context`.
+    pub(super) async fn write_unless_deleted(
+        &self,
+        key: &Bytes,
+        action: Action,
+        context: Option<String>,
+        return_body: bool,
+    ) -> Result<Option<Coordinated>, Failure> {
+        let has_context = context.is_some();
+        match self.write(key, action, context, return_body).await? {
+            Err(problem) if has_context && problem.code() == ErrorCode::KeyDeleted => Ok(None),
+            written => Ok(Some(written?)),
+        }
     }
 
     pub(super) async fn apply(&self, key: &Bytes, action: Action) -> Result<(), Failure> {
@@ -267,7 +300,11 @@ impl<'a> Run<'a> {
         }
         match self.write(key, Action::Touch { expires_at }, None, false).await? {
             Ok(_) => Ok(true),
-            Err(problem) if problem.code() == ErrorCode::NotFound => Ok(false),
+            Err(problem)
+                if matches!(problem.code(), ErrorCode::NotFound | ErrorCode::KeyDeleted) =>
+            {
+                Ok(false)
+            }
             Err(problem) if problem.code() == ErrorCode::WrongType => {
                 let detail = "a host has not heard yet that the bucket is lww";
                 Err(Problem::new(ErrorCode::NotReady, detail).into())

@@ -36,6 +36,8 @@ pub(super) struct Job<'r> {
     pub(super) command: Command,
     pub(super) database: &'r Database,
     pub(super) source: IpAddr,
+    /// The number of its connection.
+    pub(super) connection: i64,
     /// `None` if this router asks for no API keys.
     pub(super) password: Option<Arc<str>>,
     /// Set if it stands for a transaction.
@@ -201,7 +203,7 @@ impl<'r> Session<'r> {
             )));
         }
         let (database, source, password) = (self.database, self.source, self.password.clone());
-        Ok(Task::Run(Job { command, database, source, password, folded }))
+        Ok(Task::Run(Job { command, database, source, connection: self.id, password, folded }))
     }
 
     fn answer(

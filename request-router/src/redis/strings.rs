@@ -50,10 +50,16 @@ impl Run<'_> {
         at: Option<WallMs>,
     ) -> Result<Reply, Failure> {
         let action = self.action_of_set(value, at)?;
+        let bucket = &self.job.database.bucket;
+        if !self.app().ring()?.view.delete_wins(bucket) {
+            return Err(Failure::refused(format_args!(
+                "SET XX could undo a DEL in this bucket; run: atoll bucket set {bucket} --delete-wins"
+            )));
+        }
         let Some(found) = self.find(key, false).await? else { return Ok(Reply::Nil) };
         let context = found.context.filter(|_| matches!(action, Action::Put(_)));
-        self.write(key, action, context, false).await??;
-        Ok(Reply::OK)
+        let written = self.write_unless_deleted(key, action, context, false).await?;
+        Ok(written.map_or(Reply::Nil, |_| Reply::OK))
     }
 
     /// Stores a value in place of any other. Only a put with a context replaces a CRDT.
@@ -61,9 +67,9 @@ impl Run<'_> {
         match self.write(key, Action::Put(value.clone()), None, false).await? {
             Err(problem) if problem.code() == ErrorCode::WrongType => {
                 let context = self.read(key, false).await?.and_then(|found| found.context);
-                self.write(key, Action::Put(value), context, false).await??
+                self.write_unless_deleted(key, Action::Put(value), context, false).await?
             }
-            written => written?,
+            written => Some(written?),
         };
         Ok(())
     }

@@ -42,6 +42,7 @@ fn record(node: u128, counter: u64) -> Record {
             put_id: PutId(u128::from(counter)),
             stamp: Hlc::default(),
             content: Content::Value(value),
+            generation: Default::default(),
         }],
     )
 }

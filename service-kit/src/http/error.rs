@@ -164,6 +164,9 @@ error_table! {
     TooManySiblings "too_many_siblings" 409 false "Too many siblings",
         "The key has as many concurrent versions as are kept; write with the context of this answer to merge them.",
         "Read the siblings, merge them, and write the result with the context of this answer.";
+    KeyDeleted "key_deleted" 409 false "Key deleted",
+        "The bucket has delete_wins, and the key was deleted after the read that this write is based on.",
+        "Treat the session as ended. To create the key again, read it and use the new context, or send none.";
     WrongType "wrong_type" 409 false "Another type",
         "The write does not fit the type of the object, or of one of its fields.",
         "Send a change of the type that the detail names, or delete the object or drop the field first.";

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::state::stored::is_state;
 
-use super::reference::{Operation, Reference, Removal, Response, Violation};
+use super::reference::{Operation, Removal, Response, Violation};
 use super::shop::Kind;
 use crate::known::KnownIssue;
 
@@ -29,11 +29,11 @@ pub(super) struct Circumstances<'a> {
 }
 
 impl Causes {
-    /// Looks at a write before the reference records it.
+    /// Looks at a write.
     pub(super) fn observe(
         &mut self,
         kind: Kind,
-        (operation, reference): (&Operation, &Reference),
+        operation: &Operation,
         Circumstances { before, is_truncated, is_first }: Circumstances<'_>,
     ) {
         if operation.response == Response::NotApplied {
@@ -47,21 +47,17 @@ impl Causes {
             let items = kind.shown(&alone, expired.stamp.wall()).items.into_iter();
             self.lost.extend(items.map(|item| (item, KnownIssue::MinorityEmptiesCart)));
         }
-        match &operation.removes {
-            Removal::Seen(seen) if is_first && kind != Kind::Note => {
-                for item in seen {
-                    if !had.contains(item) {
-                        self.back.insert(item.clone(), KnownIssue::RemoveAfterFailover);
-                    } else if is_truncated {
-                        self.back.insert(item.clone(), KnownIssue::RemoveFromOldList);
-                    }
+        if let Removal::Seen(seen) = &operation.removes
+            && is_first
+            && kind != Kind::Note
+        {
+            for item in seen {
+                if !had.contains(item) {
+                    self.back.insert(item.clone(), KnownIssue::RemoveAfterFailover);
+                } else if is_truncated {
+                    self.back.insert(item.clone(), KnownIssue::RemoveFromOldList);
                 }
             }
-            Removal::Earlier if operation.adds.is_none() && had.is_empty() => {
-                let promised = reference.promised(operation.at).cloned();
-                self.back.extend(promised.map(|item| (item, KnownIssue::LogoutMissesSession)));
-            }
-            _ => {}
         }
     }
 

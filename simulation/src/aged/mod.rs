@@ -38,7 +38,7 @@ const PERIOD: Duration = Duration::from_secs(DAY.as_secs() / PERIODS_OF_A_DAY as
 const GRACE: Duration = Duration::from_millis(TOMBSTONE_GRACE_MS_DEFAULT);
 
 /// Visits of customers in one period.
-const VISITS: usize = 16;
+const VISITS: usize = 18;
 
 /// Passes of the background work after which all replicas must be equal.
 const PASSES_MAX: usize = 8;
@@ -64,6 +64,7 @@ pub const MUST_COVER: &[&str] = &[
     "old snapshot set aside",
     "region restored",
     "rolling upgrade",
+    "session saved after its logout",
     "snapshot restored",
     "write acknowledged",
     "write of unknown outcome",
@@ -212,6 +213,7 @@ impl Run {
         for index in 0..self.objects.len() {
             let (object, now) = (&mut self.objects[index], self.world.now);
             let record = self.world.regions[0].replicas(&object.key).swap_remove(0);
+            object.is_settled = true;
             let shown = object.kind.shown(&record, now);
             for violation in object.reference.compare(&shown, now) {
                 let details = format!("{:?}: {violation:?}", object.key);

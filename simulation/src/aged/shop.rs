@@ -12,18 +12,22 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::client_view::news::context_at;
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::record::{Record, Value};
+use dynamo_core::versions::generation::SessionHints;
 use dynamo_core::versions::state::stored::{is_state, joined};
 use serde_json::{Value as Json, json};
 
 use super::DAY;
 use super::causes::{Causes, Circumstances};
 use super::reference::{Items, Operation, Reference, Removal, Response, Shown};
-use crate::regions::cluster::LWW_BUCKET;
+use crate::regions::cluster::{LOGIN_BUCKET, LWW_BUCKET};
 use crate::regions::world::World;
 use crate::values::{change_action, text_of};
 
 /// The pages of one object that its customer keeps open.
 const PAGES: usize = 3;
+
+/// The requests of one visit with a [`Kind::Login`].
+const REQUESTS: u128 = 3;
 
 /// The pieces of one line in a cart. Piece `i` adds `2^i`, so a quantity tells its pieces.
 const PIECES: u32 = 40;
@@ -43,18 +47,27 @@ pub(super) enum Kind {
     Session,
     /// A plain value with siblings.
     Note,
+    /// A session that every request saves, in a bucket with `delete_wins`.
+    Login,
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 6] =
-        [Self::Cart, Self::List, Self::Views, Self::Address, Self::Session, Self::Note];
+    pub(super) const ALL: [Self; 7] = [
+        Self::Cart,
+        Self::List,
+        Self::Views,
+        Self::Address,
+        Self::Session,
+        Self::Note,
+        Self::Login,
+    ];
 
     /// The number of objects.
     pub(super) fn count(self) -> usize {
         match self {
             Self::Cart => 12,
             Self::Session | Self::Note => 6,
-            Self::List => 3,
+            Self::List | Self::Login => 3,
             Self::Views | Self::Address => 1,
         }
     }
@@ -63,6 +76,7 @@ impl Kind {
         match self {
             Self::Cart => Some(2 * DAY),
             Self::Session => Some(DAY),
+            Self::Login => Some(5 * DAY),
             Self::List | Self::Views | Self::Address | Self::Note => None,
         }
     }
@@ -110,6 +124,8 @@ pub(super) struct Object {
     pages: VecDeque<Page>,
     /// The pieces that were ever added to a cart.
     pieces: Items,
+    /// True if all replicas have been equal since the last write.
+    pub(super) is_settled: bool,
 }
 
 /// A write that a customer is about to send.
@@ -117,11 +133,15 @@ struct Intent {
     action: Action,
     context: Option<CausalContext>,
     operation: Operation,
+    /// The region and host to which it is sent; any if `None`.
+    host: Option<(usize, usize)>,
+    session: SessionHints,
 }
 
 impl Intent {
     fn new(action: Action, adds: Option<String>) -> Self {
-        Self { action, context: None, operation: Operation { adds, ..Operation::default() } }
+        let operation = Operation { adds, ..Operation::default() };
+        Self { action, context: None, operation, host: None, session: SessionHints::default() }
     }
 
     /// The same write, which also removes the `items` of a page.
@@ -138,7 +158,11 @@ impl Intent {
 
 impl Object {
     pub(super) fn new(kind: Kind, number: u128) -> Self {
-        let bucket = if kind == Kind::Session { LWW_BUCKET } else { "shop" };
+        let bucket = match kind {
+            Kind::Session => LWW_BUCKET,
+            Kind::Login => LOGIN_BUCKET,
+            _ => "shop",
+        };
         Self {
             kind,
             key: ObjectKey::parse(bucket, &format!("{kind:?}-{number}")).expect("a valid name"),
@@ -146,14 +170,19 @@ impl Object {
             causes: Causes::default(),
             pages: VecDeque::new(),
             pieces: Items::new(),
+            is_settled: true,
         }
     }
 
     /// The customer may load a page, and then sends one write from any open page. A map of views has
     /// so many `counters`.
     pub(super) fn visit(&mut self, world: &mut World, id: PutId, counters: usize) {
+        if self.kind == Kind::Login {
+            return self.use_login(world, id);
+        }
         if world.random.chance(2, 3) {
-            self.load_page(world);
+            let host = world.any_host();
+            self.load_page(world, host);
         }
         let tab = if world.random.chance(2, 3) { 0 } else { world.below(PAGES) };
         let page = self.pages.get(tab).cloned().unwrap_or_default();
@@ -193,11 +222,50 @@ impl Object {
                 Intent::new(change(json!({ "set": name })), Some(name)).replacing_all()
             }
             (Kind::Session, 0..4, _) => delete.replacing_all(),
-            (Kind::Session, ..) => Intent::new(put, Some(name)).replacing_all(),
+            (Kind::Session | Kind::Login, ..) => Intent::new(put, Some(name)).replacing_all(),
             (Kind::Note, ..) => Intent::new(put, Some(name)).removing(page.items.clone(), page),
         };
         let expires_at = expires_at.filter(|_| intent.action != Action::Delete);
         self.send(world, id, intent, expires_at);
+    }
+
+    /// Requests of one browser at any hosts: each reads the session, and then saves it or logs out.
+    /// The key is used again only when every logout has reached all replicas.
+    fn use_login(&mut self, world: &mut World, id: PutId) {
+        for request in 0..REQUESTS {
+            world.now = world.now.plus(Duration::from_millis(10));
+            let (id, host) = (PutId(id.0 | request << 64), world.any_host());
+            self.pages.clear();
+            self.load_page(world, host);
+            let is_finalized = world.regions[host.0].view.delete_wins(self.key.bucket());
+            let Some(page) = self.pages.pop_front().filter(|_| is_finalized) else { continue };
+            let (alive_at, name) = (Some(world.now), id.0.to_string());
+            (0..world.below(12)).for_each(|_| world.work_anywhere());
+            let expires_at = self.kind.time_to_live().map(|time| world.now.plus(time));
+            let put = |name: &String| {
+                Action::Put(Value { bytes: name.clone().into(), expires_at, ..Value::default() })
+            };
+            let intent = match (page.items.first(), world.below(12)) {
+                (_, 0) => {
+                    self.delete(world, id);
+                    continue;
+                }
+                (None, 1) if self.is_settled => Intent::new(put(&name), Some(name)),
+                (None, _) => continue,
+                (Some(name), draw) => {
+                    if !self.reference.promised(world.now).any(|promised| promised == name) {
+                        world.covered.insert("session saved after its logout");
+                    }
+                    let session = SessionHints { alive_at, ..SessionHints::default() };
+                    Intent {
+                        context: page.context.filter(|_| draw < 6),
+                        session,
+                        ..Intent::new(put(name), None)
+                    }
+                }
+            };
+            self.send(world, id, Intent { host: Some(host), ..intent }, expires_at);
+        }
     }
 
     /// Deletes the object, whatever it holds.
@@ -214,8 +282,8 @@ impl Object {
         (line.to_owned(), piece)
     }
 
-    fn load_page(&mut self, world: &mut World) {
-        let ((region, router), now) = (world.any_host(), world.now);
+    fn load_page(&mut self, world: &mut World, (region, router): (usize, usize)) {
+        let now = world.now;
         let request = world.regions[region].request((router, &self.key), &mut world.random, now);
         if let Some(Ok(read)) = request.map(|mut request| request.get()) {
             let items = self.kind.shown(&read.record, now).items;
@@ -225,15 +293,16 @@ impl Object {
     }
 
     fn send(&mut self, world: &mut World, id: PutId, intent: Intent, expires_at: Option<WallMs>) {
-        let ((region, router), now) = (world.any_host(), world.now);
+        let ((region, router), now) = (intent.host.unwrap_or_else(|| world.any_host()), world.now);
+        self.is_settled = false;
         let is_finalized = world.regions[region].view.allows_second_crdt();
         let request = world.regions[region].request((router, &self.key), &mut world.random, now);
         let Some(mut request) = request else { return };
-        let Intent { action, context, operation } = intent;
+        let Intent { action, context, operation, session, .. } = intent;
         let attempt = Attempt::default();
         let is_first = !is_finalized || context.as_ref().is_some_and(|c| c.seen.is_none());
         let (response, returned) =
-            match request.write(Write { id, action, context, condition: None, attempt }) {
+            match request.write(Write { id, action, context, condition: None, attempt, session }) {
                 Ok(written) => {
                     (Response::Acknowledged, self.kind.shown(&written.minted.record, now).items)
                 }
@@ -245,7 +314,7 @@ impl Object {
         let operation = Operation { at: now, response, expires_at, returned, ..operation };
         let (before, is_truncated) = (request.applied_to, world.truncated.contains(&self.key));
         let circumstances = Circumstances { before: &before, is_truncated, is_first };
-        self.causes.observe(self.kind, (&operation, &self.reference), circumstances);
+        self.causes.observe(self.kind, &operation, circumstances);
         self.reference.record(operation);
         world.covered.insert(match response {
             Response::Acknowledged => "write acknowledged",

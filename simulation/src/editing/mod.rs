@@ -84,6 +84,14 @@ impl SimConfig {
         Self { keys: KEYS_OF_SESSIONS, reconciliation: Reconciliation::Lww, ..Self::editing(seed) }
     }
 
+    /// In half of the runs with plain sessions, these have the property `delete_wins`.
+    pub(super) fn delete_wins(&self, key: Key) -> bool {
+        self.edits()
+            && key >= FIRST_SESSION
+            && self.reconciliation == Reconciliation::Lww
+            && (self.seed / 8).is_multiple_of(2)
+    }
+
     pub(super) fn edits(&self) -> bool {
         self.workload == Workload::Editing
     }
@@ -232,6 +240,9 @@ impl World {
         }
         if local.siblings().filter(|sibling| is_state(sibling)).count() > 1 {
             self.covered("states joined");
+        }
+        if let Some(entry) = self.history.edits.get_mut(&command.put_id) {
+            entry.rank = entry.rank.max(Some((sibling.generation, sibling.stamp)));
         }
         // A state that only gets a later stamp has no new entry.
         if command.after.is_some() && is_state(sibling) {

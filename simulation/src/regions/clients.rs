@@ -91,7 +91,14 @@ impl Ledger {
             _ if is_delete => (Action::Delete, read_context(&seen, None)),
             _ => (Action::Put(value), read_context(&seen, None)),
         };
-        let write = Write { id, action, context, condition: None, attempt: Attempt::default() };
+        let write = Write {
+            id,
+            action,
+            context,
+            condition: None,
+            attempt: Attempt::default(),
+            session: Default::default(),
+        };
         request.write(write).expect("one silent node leaves a quorum");
 
         if bucket == COUNTER_BUCKET {

@@ -24,6 +24,9 @@ use super::node::{Disk, Node};
 /// The bucket in which the last write wins. All others keep siblings.
 pub(crate) const LWW_BUCKET: &str = "sessions";
 
+/// The bucket with `delete_wins`.
+pub(crate) const LOGIN_BUCKET: &str = "logins";
+
 /// The copies of every object.
 const CLASS: Class = Class::of(3);
 
@@ -89,7 +92,8 @@ impl Region {
             nodes: nodes.iter().map(info).collect(),
             owners: partitions.iter().map(|p| Some(p.0 % hosts as u32)).collect(),
             defaults: BucketProps::default(),
-            buckets: [(LWW_BUCKET.to_owned(), lww)].into(),
+            buckets: [LWW_BUCKET, LOGIN_BUCKET].map(|name| (name.to_owned(), lww)).into(),
+            delete_wins: [LOGIN_BUCKET.to_owned()].into(),
             local_buckets: [].into(),
             links: (0..count).filter(|other| *other != index).map(link).collect(),
             buckets_changed: None,

@@ -21,6 +21,7 @@ use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::clock::truncate::{may_truncate, superseded_at, truncate};
 use dynamo_core::versions::dedup_cache::{AppliedPut, DedupCache};
+use dynamo_core::versions::generation::retired;
 use dynamo_core::versions::minting::{Epochs, apply_put};
 use dynamo_core::versions::replica::{
     Minted, PutCommand, PutRefusal, joined, merge_in, reconciled,
@@ -292,8 +293,12 @@ impl Node {
         match &item.action {
             _ if stored.digest != item.digest => return ReapResult::Changed,
             ReapAction::Remove => {
-                self.disk.horizon = self.disk.horizon.max(dead_since(&stored.record, now));
-                self.remove(&item.object);
+                let since = dead_since(&stored.record, now);
+                self.disk.horizon = self.disk.horizon.max(since);
+                match retired(&stored.record, since.unwrap_or_default()) {
+                    Some(tombstone) => self.store(&item.object, tombstone, now),
+                    None => self.remove(&item.object),
+                }
             }
             ReapAction::Truncate(actors) => {
                 if !may_truncate(&stored.record, actors, self.actor.id()) {

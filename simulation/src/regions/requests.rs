@@ -17,7 +17,7 @@ use dynamo_core::requests::quorum::{
 };
 use dynamo_core::requests::write::{
     Now, OwnReplica, Question, ReadNeeds, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp,
-    WritePlan, Written,
+    WritePlan, Written, quorums_overlap,
 };
 use dynamo_core::ring::ReplicaSets;
 use dynamo_core::time::{Mono, WallMs};
@@ -100,7 +100,20 @@ impl Request<'_> {
         let (r, w) = (self.r(), self.w().count());
         let (key, deadline) = (self.object.position(), self.deadline());
         let format = Format::allowed(self.region.view.allows_second_crdt());
-        let plan = WritePlan { key, reconciliation, r, pr, w, bucket_w: w, format, deadline };
+        let plan = WritePlan {
+            key,
+            reconciliation,
+            r,
+            pr,
+            w,
+            bucket_w: w,
+            format,
+            delete_wins: self.region.view.delete_wins(self.object.bucket()),
+            quorums_overlap: quorums_overlap((self.me(), &self.sets), (w, w), |node| {
+                self.state(node)
+            }),
+            deadline,
+        };
         let now = Now { mono: mono(self.now), wall: self.now };
         let (mut op, mut effect) = WriteOp::start(write, plan, self, now);
         loop {

@@ -164,6 +164,7 @@ fn edit_refused(refusal: &EditRefusal) -> Problem {
         | EditRefusal::PlainSibling => ErrorCode::WrongType,
         // The coordinator asks and tries again, so this is a mistake in the program.
         EditRefusal::Unasked => ErrorCode::Internal,
+        EditRefusal::Deleted => ErrorCode::KeyDeleted,
         EditRefusal::Absent => ErrorCode::NotFound,
         EditRefusal::Overflow | EditRefusal::PartlySeen | EditRefusal::TooManyRemovals => {
             ErrorCode::Conflict

@@ -6,7 +6,7 @@ use dynamo_core::params::Durability;
 use dynamo_core::requests::quorum::{CatchUp, PutPlan, WriteGoal};
 use dynamo_core::requests::write::{
     CatchUpCause, Now, OwnReplica, Question, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp,
-    WritePlan, Written,
+    WritePlan, Written, quorums_overlap,
 };
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::dedup_cache::DedupCache;
@@ -27,13 +27,22 @@ pub(super) async fn run(
     write: Write,
 ) -> Result<Written, WriteFailure> {
     let (props, w) = (&request.props, put_plan.w.count());
+    let bucket_w = WriteGoal::resolve(props.w, props.n).map_or(w, WriteGoal::count);
+    let delete_wins = request.view.delete_wins(request.object.bucket());
+    let overlap = || {
+        node.health.with(|h| {
+            quorums_overlap((node.me, &request.replicas), (w, bucket_w), |peer| h.state(peer))
+        })
+    };
     let plan = WritePlan {
         key: request.object.position(),
         reconciliation: props.reconciliation,
         r: props.r.resolve(props.n).unwrap_or(props.n),
         pr: props.pr,
         w,
-        bucket_w: WriteGoal::resolve(props.w, props.n).map_or(w, WriteGoal::count),
+        bucket_w,
+        delete_wins,
+        quorums_overlap: delete_wins && overlap(),
         format: Format::allowed(request.view.allows_second_crdt()),
         deadline: request.deadline,
     };

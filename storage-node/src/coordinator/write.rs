@@ -63,8 +63,14 @@ async fn answer(
         .map(|header| node.contexts.decode(&request.object, header).map_err(context_problem))
         .transpose()?;
     node.store.preload(Urgency::Request, [(&request.object, Access::write_of(&action))]).await;
-    let write =
-        Write { id: message.put_id, action, context, condition: message.condition, attempt };
+    let write = Write {
+        id: message.put_id,
+        action,
+        context,
+        condition: message.condition,
+        attempt,
+        session: message.session,
+    };
     let written = steps::run(node, request, &plan, write).await;
     let Written { outcome, minted, context, checked } =
         written.map_err(|failure| write_problem(node, request, &failure))?;

@@ -48,6 +48,7 @@ fn hint() -> KeepRequest {
         after: None,
         edit: None,
         format: Default::default(),
+        deletes: Default::default(),
     };
     let mut actor = Actor::resumed(NodeId(2), 1);
     let minted = coordinate_put(&Record::default(), &command, &mut actor, WallMs(1)).unwrap();

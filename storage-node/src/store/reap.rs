@@ -12,6 +12,7 @@ use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::truncate::{may_truncate, superseded_at, truncate};
 use dynamo_core::versions::codec::record::encode_record;
+use dynamo_core::versions::generation::retired;
 use tokio::sync::oneshot;
 
 use super::Store;
@@ -79,31 +80,34 @@ impl ReapJob {
         if RecordDigest::of(&record) != item.digest {
             return Ok(ReapResult::Changed);
         }
-        match &item.action {
-            ReapAction::Remove if !record.is_deleted(shared.clock.wall()) => {
-                Ok(ReapResult::Changed)
-            }
+        let before = Some(Derived::of(&record));
+        let left = match &item.action {
             ReapAction::Remove => {
-                shared.remove(&item.object, tables)?;
-                note_removal(tables, dead_since(&record, shared.clock.wall()).unwrap_or_default())?;
-                shared.metrics.partitions.reaped.inc();
-                Ok(ReapResult::Done)
+                let Some(since) = dead_since(&record, shared.clock.wall()) else {
+                    return Ok(ReapResult::Changed);
+                };
+                note_removal(tables, since)?;
+                let Some(tombstone) = retired(&record, since) else {
+                    shared.remove(&item.object, tables)?;
+                    shared.metrics.partitions.reaped.inc();
+                    return Ok(ReapResult::Done);
+                };
+                tombstone
             }
             ReapAction::Truncate(actors) => {
                 if !may_truncate(&record, actors, shared.epochs.actor()) {
                     return Ok(ReapResult::Changed);
                 }
                 note_removal(tables, superseded_at(&record, actors).unwrap_or_default())?;
-                let before = Some(Derived::of(&record));
                 let mut shorter = record;
                 truncate(&mut shorter, actors);
-                tables.put(RECORDS, &key, &encode_record(&key, &shorter))?;
-                let after = Some(Derived::of(&shorter));
-                shared.record_changed(&item.object, &key, before, after, tables)?;
                 shared.metrics.partitions.truncated.inc();
-                Ok(ReapResult::Done)
+                shorter
             }
-        }
+        };
+        tables.put(RECORDS, &key, &encode_record(&key, &left))?;
+        shared.record_changed(&item.object, &key, before, Some(Derived::of(&left)), tables)?;
+        Ok(ReapResult::Done)
     }
 }
 

@@ -262,6 +262,7 @@ impl Client {
             durability: ask.durability,
             return_body: ask.return_body,
             condition: ask.condition.clone(),
+            session: Default::default(),
         };
         let body = encode_frame(&message, &values).unwrap();
         let answer = self.frame(to, COORDINATE_PUT_PATH, body, &ask).await?;

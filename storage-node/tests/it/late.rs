@@ -38,6 +38,7 @@ fn put(coordinator: usize, put_id: PutId, value: &'static str, seen: &Record) ->
         after: None,
         edit: None,
         format: Default::default(),
+        deletes: Default::default(),
     };
     let mut actor = Actor::restarted(node(coordinator), 0);
     coordinate_put(seen, &command, &mut actor, Clock::system().wall()).unwrap()

@@ -112,6 +112,7 @@ fn put_of_a_stranger(put_id: PutId) -> Minted {
         after: None,
         edit: None,
         format: Default::default(),
+        deletes: Default::default(),
     };
     let mut stranger = Actor::restarted(node(9), 0);
     let now = Clock::system().wall();

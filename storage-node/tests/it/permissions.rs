@@ -250,6 +250,7 @@ fn change(value: Option<&str>) -> PutMessage {
         durability: None,
         return_body: false,
         condition: None,
+        session: Default::default(),
     }
 }
 

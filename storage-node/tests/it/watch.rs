@@ -173,6 +173,7 @@ fn changed(record: &Record) -> Record {
         after: None,
         edit: None,
         format: Default::default(),
+        deletes: Default::default(),
     };
     let mut actor = Actor::resumed(NodeId(0xabc), 1);
     coordinate_put(record, &command, &mut actor, Clock::system().wall()).unwrap().record

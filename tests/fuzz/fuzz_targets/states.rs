@@ -99,6 +99,7 @@ impl Replicas {
                 content_type,
                 ..Value::default()
             }),
+            generation: Default::default(),
         };
         let record = Record::new(Dvv::new(), [sibling]);
         Self { actors, records: [record.clone(), record.clone(), record] }
@@ -136,6 +137,7 @@ impl Replicas {
             reconciliation: Siblings,
             after: None,
             format: Format::allowed(choice / 24 % 2 == 1),
+            deletes: Default::default(),
         };
         if let Ok(put) = coordinate_put(&self.records[at], &command, &mut self.actors[at], NOW) {
             let was_state = self.records[at].siblings().all(is_state);

@@ -42,6 +42,7 @@ fn oversized(siblings: usize) -> Page {
             bytes: vec![number as u8; VALUE_BYTES_MAX].into(),
             ..Value::default()
         }),
+        generation: Default::default(),
     };
     let record = Record::new(Dvv::new(), (1..=siblings).map(sibling));
     let records = vec![(ObjectKey::parse("files", "report").expect("a legal name"), record)];

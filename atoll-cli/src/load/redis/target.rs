@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use atoll_client::{Bucket, Client, Error, GetResult, Put, PutResult, Reconciliation};
 use bytes::Bytes;
 use request_router::limits::TTL_S_MAX;
-use request_router::redis::database_props;
+use request_router::redis::DatabaseSetup;
 use serde::{Deserialize, Serialize};
 
 use super::report::{Fate, Report};
@@ -69,17 +69,24 @@ impl<'a> Target<'a> {
         if own.unwrap_or(ring.defaults).reconciliation == Reconciliation::Lww {
             return Ok(());
         }
+        let setup = DatabaseSetup::new(ring.defaults, ring.cluster_version);
         let first_key = || async { self.bucket.keys().page_size(1).next().await };
         if own.is_some() || patiently(first_key).await?.is_some() {
             let message = format!(
                 "the bucket '{name}' is in use and keeps siblings; choose another, or run: atoll \
-                 bucket set {name} --reconciliation lww"
+                 bucket set {name} {}",
+                setup.flag()
             );
             return Err(Failure::new(exit::FAILURE, message));
         }
-        cluster.set_bucket_props(name, &database_props(ring.defaults)).await.map_err(|error| {
-            Failure::new(exit::of(&error), format!("cannot set up the bucket '{name}': {error}"))
-        })?;
+        cluster.set_bucket(name, &setup.props, setup.delete_wins.then_some(true)).await.map_err(
+            |error| {
+                Failure::new(
+                    exit::of(&error),
+                    format!("cannot set up the bucket '{name}': {error}"),
+                )
+            },
+        )?;
         Ok(())
     }
 

@@ -329,6 +329,9 @@ pub struct BucketDocument {
     /// `none` if its objects stay in this region.
     #[serde(default, skip_serializing_if = "Regions::is_all")]
     pub regions: Regions,
+    /// True if a delete wins over every write that has not seen it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub delete_wins: bool,
     /// Warnings about properties that are legal but may surprise.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,

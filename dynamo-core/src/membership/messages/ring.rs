@@ -124,6 +124,9 @@ pub struct RingSnapshot {
     /// Buckets whose objects stay in this region.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub local_buckets: BTreeSet<String>,
+    /// Buckets in which a delete wins over every write that has not seen it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub delete_wins: BTreeSet<String>,
     /// The other regions, forgotten ones included.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub links: Vec<Link>,

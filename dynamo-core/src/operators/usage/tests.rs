@@ -42,6 +42,7 @@ fn footprint(expiries: &[Option<u64>]) -> Option<Footprint> {
             expires_at: at.map(WallMs),
             ..Value::default()
         }),
+        generation: Default::default(),
     };
     Footprint::of(&Record::new(Dvv::default(), (1..).zip(expiries).map(sibling)))
 }
@@ -74,6 +75,7 @@ fn view(partitions: u32, before: u32, owners: u32) -> ClusterView {
             local_buckets: BTreeSet::new(),
             links: Vec::new(),
             buckets_changed: None,
+            delete_wins: Default::default(),
         })
         .unwrap()
     };
@@ -210,6 +212,7 @@ fn states_that_join_to_nothing_are_no_object() {
         reconciliation: Reconciliation::Siblings,
         after: None,
         format: Default::default(),
+        deletes: Default::default(),
     };
     // Two hosts take one add, and the second takes a delete.
     let (first, second) = (write(1, &Record::default(), &add), write(2, &Record::default(), &add));

@@ -102,6 +102,7 @@ mod tests {
             defaults: BucketProps::default(),
             buckets: BTreeMap::from([("two".to_owned(), two)]),
             buckets_changed: None,
+            delete_wins: Default::default(),
         };
         ClusterView::from_snapshot(snapshot).unwrap()
     }

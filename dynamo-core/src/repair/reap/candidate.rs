@@ -96,7 +96,7 @@ impl Candidate {
 }
 
 /// The latest time at which a version in `record` was written or expired. `None` if a version is
-/// live at `now`, or there is none.
+/// live at `now`, or the record is empty.
 pub fn dead_since(record: &Record, now: WallMs) -> Option<WallMs> {
     if !record.is_deleted(now) {
         return None;
@@ -104,7 +104,8 @@ pub fn dead_since(record: &Record, now: WallMs) -> Option<WallMs> {
     let ends = record.siblings().map(|sibling| {
         written_expiry(&sibling.content).unwrap_or_default().max(sibling.stamp.wall())
     });
-    ends.max()
+    // A write that meets a half-retired generation can leave no version at all.
+    ends.max().or_else(|| record.clock().vector().map(|(_, entry)| entry.at).max())
 }
 
 /// True if the node of the actor `present` must end its epoch before it deletes `record`. The node

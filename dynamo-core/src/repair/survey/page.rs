@@ -98,6 +98,7 @@ mod tests {
             put_id: PutId(1),
             stamp: Hlc::default(),
             content: Content::Value(value),
+            generation: Default::default(),
         };
         Record::new(clock, [sibling])
     }

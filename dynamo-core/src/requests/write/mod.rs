@@ -10,6 +10,7 @@
 //! | ask for an earlier attempt | another attempt may have been applied ([`super::quorum::catch_up`]) |
 //! | check the condition | the write has one ([`crate::versions::conditions`]) |
 //! | read first | the effect depends on the stored value ([`crate::versions::blind_delete`], [`crate::versions::edit`]) |
+//! | look for a delete | with `delete_wins`: the put might miss it, or has lost ([`crate::versions::generation`]) |
 //! | put | always ([`super::quorum::PutOp`]) |
 //! | put again | replicas have a later last write, or an outdated local record has refused a change |
 //!
@@ -19,6 +20,7 @@
 //! Not here: the messages to the replicas ([`super::quorum`]), and the new version
 //! ([`crate::versions::replica`]).
 
+mod command;
 mod op;
 
 use std::sync::Arc;
@@ -26,19 +28,22 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 pub use self::op::WriteOp;
+use super::failure_detector::PeerState;
 use super::quorum::catch_up::CatchUpWait;
 use super::quorum::{
     GetFailure, GetFailureKind, GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind,
     PutOutcome,
 };
-use crate::id::{KeyHash, PutId};
+use crate::id::{KeyHash, NodeId, PutId};
 use crate::params::Reconciliation;
+use crate::ring::ReplicaSets;
 use crate::time::{Mono, WallMs};
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::digest::RecordDigest;
 use crate::versions::clock::record::{Record, Value};
 use crate::versions::conditions::ConditionFailed;
 use crate::versions::dedup_cache::{AppliedPut, DedupCache};
+use crate::versions::generation::SessionHints;
 use crate::versions::messages::coordinate::Condition;
 use crate::versions::replica::{Minted, PutCommand, PutRefusal};
 use crate::versions::state::change::Change;
@@ -53,6 +58,7 @@ pub struct Write {
     pub context: Option<CausalContext>,
     pub condition: Option<Condition>,
     pub attempt: Attempt,
+    pub session: SessionHints,
 }
 
 /// What a write does.
@@ -106,7 +112,26 @@ pub struct WritePlan {
     pub bucket_w: u8,
     /// The latest format of CRDTs that all hosts read.
     pub format: Format,
+    /// The bucket's `delete_wins`.
+    pub delete_wins: bool,
+    /// See [`quorums_overlap`]. It counts only with `delete_wins`.
+    pub quorums_overlap: bool,
     pub deadline: Mono,
+}
+
+/// True if the `w` replicas that acknowledge a put of the node `me` can be expected to include one
+/// of the `bucket_w` that have acknowledged an earlier delete.
+pub fn quorums_overlap(
+    (me, replicas): (NodeId, &ReplicaSets),
+    (w, bucket_w): (u8, u8),
+    state: impl Fn(NodeId) -> PeerState,
+) -> bool {
+    let ReplicaSets { owners, fallbacks, .. } = replicas;
+    let is_up = |node: &NodeId| *node == me || state(*node) == PeerState::Up;
+    replicas.is_at_rest()
+        && owners.contains(&me)
+        && usize::from(w + bucket_w) > owners.len()
+        && (fallbacks.is_empty() || owners.iter().all(is_up))
 }
 
 /// The time of an event on both clocks of the coordinator.

@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-
 use super::{
-    Action, Attempt, CatchUpCause, ChangeAction, Now, OwnReplica, Question, ReadNeeds, Write,
-    WriteEffect, WriteEvent, WriteFailure, WritePlan, Written,
+    Attempt, CatchUpCause, Now, OwnReplica, Question, ReadNeeds, Write, WriteEffect, WriteEvent,
+    WriteFailure, WritePlan, Written, command,
 };
 use crate::id::PutId;
 use crate::limits::LAST_WRITE_TRIES;
@@ -15,18 +13,18 @@ use crate::requests::quorum::catch_up::{CatchUpWait, is_late};
 use crate::requests::quorum::{
     GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind, PutOutcome,
 };
-use crate::time::WallMs;
 use crate::versions::blind_delete::{context_to_delete, replies_needed, replies_with_value};
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::digest::RecordDigest;
-use crate::versions::clock::record::{Content, Record, Value};
+use crate::versions::clock::record::{Content, Record};
 use crate::versions::conditions::{check_condition, doubted_puts};
 use crate::versions::dedup_cache::AppliedPut;
-use crate::versions::edit::{ChangeEdit, Edit, is_out_of_reach, may_hide_state, to_touch};
+use crate::versions::edit::{Edit, is_out_of_reach, may_hide_state, to_touch};
+use crate::versions::generation;
 use crate::versions::messages::coordinate::Condition;
 use crate::versions::repetition::{WriteShape, is_applied, predates_memory};
 use crate::versions::replica::{Minted, PutCommand, PutRefusal};
-use crate::versions::state::STATE_CONTENT_TYPE;
+use crate::versions::state::EditRefusal;
 use crate::versions::state::stored::is_state;
 
 /// One write at its coordinator, see [the module](super).
@@ -47,6 +45,8 @@ pub struct WriteOp {
     is_record_current: bool,
     /// Number of acknowledged puts that lost against a later version.
     lost: usize,
+    /// The last of them.
+    last_lost: Option<Box<(PutOutcome, Arc<Minted>)>>,
 }
 
 #[derive(Debug)]
@@ -62,6 +62,8 @@ enum Step {
     ReadValue {
         r: u8,
     },
+    /// Looks for a winning delete. The put follows even if this fails.
+    ReadGeneration,
     Put,
     Done,
 }
@@ -80,27 +82,18 @@ enum Next {
 impl WriteOp {
     /// Begins a write, and returns its first effect.
     pub fn start(
-        write: Write,
+        mut write: Write,
         plan: WritePlan,
         own: &mut impl OwnReplica,
         now: Now,
     ) -> (Self, WriteEffect) {
-        let Write { id, action, context, condition, attempt } = write;
-        let is_repeated = attempt.is_repeated || may_be_repeated(attempt, own, now);
-        let (content, edit) =
-            content_of(action, Attempt { is_repeated, ..attempt }, condition.as_ref());
-        let reconciliation = plan.reconciliation;
+        write.attempt.is_repeated =
+            write.attempt.is_repeated || may_be_repeated(write.attempt, own, now);
+        let Write { id, attempt, .. } = write;
+        let (command, condition) = command::of(write, &plan);
         let mut op = Self {
             plan,
-            command: PutCommand {
-                put_id: id,
-                context,
-                content,
-                edit,
-                reconciliation,
-                after: None,
-                format: plan.format,
-            },
+            command,
             condition,
             step: Step::Done,
             checked: None,
@@ -108,10 +101,11 @@ impl WriteOp {
             has_found_nothing: false,
             is_record_current: false,
             lost: 0,
+            last_lost: None,
         };
         let effect = if own.gives_up() {
             op.fail(WriteFailure::NotOwner)
-        } else if is_repeated || (attempt.is_named && op.is_harmful_twice()) {
+        } else if attempt.is_repeated || (attempt.is_named && op.is_harmful_twice()) {
             op.catch_up(id, CatchUpCause::Repetition, Next::Condition, own, now)
         } else {
             op.proceed(Next::Condition, own, now)
@@ -156,6 +150,13 @@ impl WriteOp {
                 self.check(seen.record, is_last, own, now)
             }
             (Step::ReadValue { r }, WriteEvent::Read(Ok(seen))) => self.on_value(r, seen, own, now),
+            (Step::ReadGeneration, WriteEvent::Read(Ok(seen)))
+                if seen.record.generation() > own.record().generation() =>
+            {
+                self.step = Step::MergeFound(Next::Put);
+                WriteEffect::Merge { record: seen.record, precedes_delete: false }
+            }
+            (Step::ReadGeneration, WriteEvent::Read(_)) => self.put(own, now),
             (Step::Put, WriteEvent::Put(Ok((outcome, minted)))) => {
                 self.on_stored(outcome, minted, own, now)
             }
@@ -276,7 +277,20 @@ impl WriteOp {
             let id = self.command.put_id;
             return self.catch_up(id, CatchUpCause::UnseenState, Next::Put, own, now);
         }
+        if !self.plan.quorums_overlap && self.follows_deletes() {
+            return self.read_generation();
+        }
         self.put(own, now)
+    }
+
+    /// True if the write must know the latest winning delete, or else would lose against it.
+    fn follows_deletes(&self) -> bool {
+        self.plan.delete_wins && !generation::begins(&self.command)
+    }
+
+    fn read_generation(&mut self) -> WriteEffect {
+        self.step = Step::ReadGeneration;
+        WriteEffect::Read(ReadNeeds { r: 1, pr: 0, notfound_ok: true, explain: true })
     }
 
     fn read_value(&mut self, r: u8) -> WriteEffect {
@@ -319,12 +333,12 @@ impl WriteOp {
         WriteEffect::Merge { record: seen, precedes_delete: self.is_delete() }
     }
 
-    /// Deletes the versions `seen`. If there are none, the cache records that. The put then finds
-    /// this outcome, stores nothing, and tells the other replicas.
+    /// Deletes the versions `seen`. If a bucket of siblings has none, the cache records that. The
+    /// put then finds this outcome, stores nothing, and tells the other replicas.
     fn delete(&mut self, seen: &Record, own: &mut impl OwnReplica, now: Now) -> WriteEffect {
         let (key, id, local) = (self.plan.key, self.command.put_id, own.record());
         let found = context_to_delete(seen, &local, now.wall);
-        let is_nothing = found.is_none();
+        let is_nothing = found.is_none() && self.plan.reconciliation == Reconciliation::Siblings;
         // Such a CRDT is deleted whole. Its context would spare what has arrived since the read.
         self.found = found.filter(|context| context.seen.is_none()).map(Box::new);
         self.has_found_nothing = is_nothing
@@ -368,8 +382,18 @@ impl WriteOp {
         if must_win && outcome.later.is_some() && minted.is_current() {
             self.lost += 1;
             self.command.after = outcome.later;
-            return self.put(own, now);
+            self.command.deletes.lost_in = minted.record.generation();
+            self.last_lost = Some(Box::new((outcome, minted)));
+            return if self.follows_deletes() {
+                self.read_generation()
+            } else {
+                self.put(own, now)
+            };
         }
+        self.acknowledge(outcome, minted)
+    }
+
+    fn acknowledge(&mut self, outcome: PutOutcome, minted: Arc<Minted>) -> WriteEffect {
         let (context, checked) = (self.command.context.take(), self.checked.take());
         WriteEffect::Respond(Ok(Written { outcome, minted, context, checked }))
     }
@@ -381,7 +405,13 @@ impl WriteOp {
         now: Now,
     ) -> WriteEffect {
         let id = self.command.put_id;
-        if self.lost > 0 {
+        if let Some((outcome, minted)) = self.last_lost.take().map(|lost| *lost) {
+            // The version that lost is stored, and counts as written just before the delete.
+            if failure.kind
+                == PutFailureKind::Local(LocalFailure::Refused(EditRefusal::Deleted.into()))
+            {
+                return self.acknowledge(outcome, minted);
+            }
             // A reader may have seen the first version, and no other node may start anew.
             failure.outcome = Outcome::Unknown;
             if failure.kind == PutFailureKind::NotOwner {
@@ -416,37 +446,4 @@ fn may_be_repeated(attempt: Attempt, own: &mut impl OwnReplica, now: Now) -> boo
     }
     let age = own.with_cache(|cache| cache.age_if_young(now.mono));
     age.is_some_and(|age| predates_memory(&own.record(), age, now.wall))
-}
-
-/// An action as replicas apply it. The content of a change or touch has the expiry to set, and gives
-/// the write its fingerprint. With its reserved type, it differs from a put of the same bytes.
-fn content_of(
-    action: Action,
-    Attempt { is_repeated, is_named, .. }: Attempt,
-    condition: Option<&Condition>,
-) -> (Content, Option<Edit>) {
-    let of_edit = |bytes: Bytes, expires_at: Option<WallMs>| {
-        let content_type = Some(STATE_CONTENT_TYPE.to_owned());
-        Content::Value(Value { bytes, content_type, meta: Vec::new(), expires_at })
-    };
-    match action {
-        Action::Put(value) => (Content::Value(value), None),
-        Action::Delete => (Content::Tombstone, None),
-        Action::Touch { expires_at } => (of_edit(Bytes::new(), expires_at), Some(Edit::Touch)),
-        Action::Change(action) => {
-            let ChangeAction { change, json, expires_at, bytes_max, converts } = *action;
-            let (has_asked, is_initial) =
-                (false, converts && condition == Some(&Condition::Absent));
-            let edit = ChangeEdit {
-                change,
-                bytes_max,
-                is_repeated,
-                is_named,
-                has_asked,
-                converts,
-                is_initial,
-            };
-            (of_edit(json, expires_at), Some(Edit::Change(Box::new(edit))))
-        }
-    }
 }

@@ -78,6 +78,7 @@ pub fn read_context(record: &Record, fastest: Option<NodeId>) -> Option<CausalCo
     (!record.is_empty()).then(|| CausalContext {
         clock: record.clock().clone(),
         stamp: record.latest_stamp(),
+        generation: record.generation(),
         fastest,
         seen: shown_dots(record).map(Box::new),
     })
@@ -110,7 +111,17 @@ pub fn write_context(
     }
     // The delete of a CRDT has shown nothing, but its clock covers content that may return.
     let is_of_crdt = own.is_none_or(is_state) && has_second_format(&minted.record);
-    CausalContext { clock, stamp, fastest: Some(coordinator), seen: is_of_crdt.then(Box::default) }
+    let generation = own
+        .map(|own| own.generation)
+        .or(before.map(|context| context.generation))
+        .unwrap_or_default();
+    CausalContext {
+        clock,
+        stamp,
+        generation,
+        fastest: Some(coordinator),
+        seen: is_of_crdt.then(Box::default),
+    }
 }
 
 /// The versions that a reader of `record` is shown at `now`, and the values for the frame's body,

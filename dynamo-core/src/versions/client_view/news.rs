@@ -134,6 +134,7 @@ mod tests {
                 after: None,
                 edit: None,
                 format: Default::default(),
+                deletes: Default::default(),
             };
             coordinate_put(local, &command, &mut self.actors[at], NOW).unwrap().record
         }

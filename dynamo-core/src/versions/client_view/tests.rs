@@ -23,6 +23,7 @@ fn put(local: &Record, node: u128, context: Option<&CausalContext>, content: Con
         after: None,
         edit: None,
         format: Default::default(),
+        deletes: Default::default(),
     };
     coordinate_put(local, &command, &mut Actor::resumed(NodeId(node), 1), NOW).unwrap()
 }

@@ -6,7 +6,7 @@
 //! a dot: a client that reads from several replicas itself (paper section 6.4) presents them all.
 //!
 //! ```text
-//! token = base64url( version u8 = 1 │ flags u8 │ fastest node u128? │ stamp │ node table │ clock │ MAC 16 bytes )
+//! token = base64url( version u8 = 1 │ flags u8 │ fastest node u128? │ stamp │ generation? │ node table │ clock │ MAC 16 bytes )
 //! MAC   = first 16 bytes of HMAC-SHA256( key, length ‖ bucket ‖ length ‖ object key ‖ form )
 //! ```
 
@@ -25,6 +25,7 @@ use crate::limits::{CONTEXT_BYTES_MAX, CONTEXT_TOKENS_MAX};
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::codec::clock::{NodeTable, actors, read_clock, write_clock};
+use crate::versions::generation::Generation;
 use crate::versions::state::SeenDots;
 
 /// The version of the form that this build writes.
@@ -36,6 +37,8 @@ const FLAG_FASTEST: u8 = 1;
 const FLAG_SEEN: u8 = 2;
 /// Of several such tokens, the reader was shown only the one with the latest stamp.
 const FLAG_LATEST: u8 = 4;
+/// The generation is not the first.
+const FLAG_GENERATION: u8 = 8;
 
 /// The versions of one key that a client has seen.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -44,6 +47,8 @@ pub struct CausalContext {
     pub clock: Dvv,
     /// The latest stamp among them, so that a later write never gets an earlier one.
     pub stamp: Hlc,
+    /// The latest generation among them.
+    pub generation: Generation,
     /// The node that answered the read fastest: the preferred coordinator of the put that follows
     /// (paper section 5).
     pub fastest: Option<NodeId>,
@@ -108,7 +113,8 @@ impl ContextKeys {
         self.encode_with(object, context, 0)
     }
 
-    /// As [`Self::encode`], for a record that is sent in the first format
+    /// As [`Self::encode`], for a client before 0.4.0, which knows neither generations nor the second
+    /// format of CRDTs
     /// ([`crate::versions::state::downgrade`]).
     pub fn encode_downgraded(
         &self,
@@ -127,11 +133,15 @@ impl ContextKeys {
         let mut form = Writer::with_capacity(128);
         form.u8(CONTEXT_FORMAT);
         let fastest = context.fastest.map_or(0, |_| FLAG_FASTEST);
-        form.u8(flags | fastest | context.seen.as_ref().map_or(0, |_| FLAG_SEEN));
+        let generation = if context.generation.is_first() { 0 } else { FLAG_GENERATION };
+        form.u8(flags | fastest | generation | context.seen.as_ref().map_or(0, |_| FLAG_SEEN));
         if let Some(node) = context.fastest {
             form.u128(node.0);
         }
         form.varint(context.stamp.0);
+        if generation != 0 {
+            form.varint(context.generation.0.0);
+        }
         let seen = context.seen.iter().flat_map(|seen| seen.actors());
         let table = NodeTable::of(actors(&context.clock).chain(seen));
         table.write(&mut form);
@@ -151,18 +161,22 @@ impl ContextKeys {
     /// [`ContextError`]; the put must then be refused, with nothing stored.
     pub fn decode(&self, object: &ObjectKey, header: &str) -> Result<CausalContext, ContextError> {
         let mut merged: Option<CausalContext> = None;
+        let mut ignores_generations = false;
         for (index, token) in header.split('.').enumerate() {
             if index >= CONTEXT_TOKENS_MAX {
                 return Err(ContextError::TooLong);
             }
             let (context, flags) = self.decode_one(object, token)?;
+            ignores_generations |= flags & FLAG_LATEST != 0 && flags & FLAG_GENERATION != 0;
+            let is_by_stamp = ignores_generations || flags & FLAG_LATEST != 0;
             merged = Some(match merged {
                 None => context,
-                Some(all) if flags & FLAG_LATEST != 0 && all.stamp >= context.stamp => all,
-                Some(_) if flags & FLAG_LATEST != 0 => context,
+                Some(all) if is_by_stamp && all.stamp >= context.stamp => all,
+                Some(_) if is_by_stamp => context,
                 Some(mut all) => {
                     all.clock.merge(&context.clock);
                     all.stamp = all.stamp.max(context.stamp);
+                    all.generation = all.generation.max(context.generation);
                     // Without the dots of each token, only the clock tells what was shown.
                     all.seen = all.seen.zip(context.seen).map(|(mut all, seen)| {
                         all.merge(&seen);
@@ -229,18 +243,20 @@ fn parse(form: Bytes) -> Result<(CausalContext, u8), DecodeError> {
     let mut input = Reader::new(form);
     input.u8()?;
     let flags = input.u8()?;
-    if flags & !(FLAG_FASTEST | FLAG_SEEN | FLAG_LATEST) != 0 {
+    if flags & !(FLAG_FASTEST | FLAG_SEEN | FLAG_LATEST | FLAG_GENERATION) != 0 {
         return Err(DecodeError::Invalid("flags"));
     }
     let fastest = (flags & FLAG_FASTEST != 0).then(|| input.u128()).transpose()?.map(NodeId);
     let stamp = Hlc(input.varint()?);
+    let generation =
+        Generation(Hlc(if flags & FLAG_GENERATION == 0 { 0 } else { input.varint()? }));
     let table = NodeTable::read(&mut input)?;
     let clock = read_clock(&table, false, &mut input)?;
     let seen = (flags & FLAG_SEEN != 0)
         .then(|| SeenDots::read_beside(&clock, &table, &mut input))
         .transpose()?;
     input.finish()?;
-    Ok((CausalContext { clock, stamp, fastest, seen: seen.map(Box::new) }, flags))
+    Ok((CausalContext { clock, stamp, generation, fastest, seen: seen.map(Box::new) }, flags))
 }
 
 fn mac(key: &Hmac<Sha256>, object: &ObjectKey, form: &[u8]) -> [u8; MAC_BYTES] {

@@ -131,6 +131,7 @@ mod tests {
             reconciliation: Reconciliation::Siblings,
             after: None,
             format: Default::default(),
+            deletes: Default::default(),
         }
     }
 

@@ -19,7 +19,8 @@ use crate::versions::clock::expired::ExpiredMark;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::dedup_cache::fingerprint;
 use crate::versions::edit::touched_at;
-use crate::versions::state::stored::{has_several, is_state, joined};
+use crate::versions::generation::Generation;
+use crate::versions::state::stored::{has_second_format, has_several, is_state, joined};
 
 /// An object as the client stored it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -94,6 +95,8 @@ pub struct Sibling {
     pub put_id: PutId,
     /// Time at which the coordinator accepted it.
     pub stamp: Hlc,
+    /// Outranks the stamp in a last-write-wins bucket.
+    pub generation: Generation,
     /// The value, or the delete.
     pub content: Content,
 }
@@ -229,18 +232,30 @@ impl Record {
         self.siblings.iter().map(|sibling| sibling.stamp).max().unwrap_or_default()
     }
 
-    /// Keeps only the sibling with the greatest (stamp, dot): last-write-wins between concurrent
+    /// The latest generation of any sibling.
+    pub fn generation(&self) -> Generation {
+        self.siblings.iter().map(|sibling| sibling.generation).max().unwrap_or_default()
+    }
+
+    /// Keeps only the sibling with the greatest (generation, stamp, dot) among concurrent
     /// versions. The clock still covers the dropped ones. Stamps follow causality (see [`Hlc`]), so
     /// the outcome does not depend on the order of merges.
     ///
     /// A touch comes after the value whose stamp it has. If the winner is a state, the other states
-    /// stay: they merge.
+    /// of its generation stay: they merge.
     pub fn last_write(mut self) -> Self {
+        let generation = self.generation();
+        self.siblings.retain(|sibling| sibling.generation == generation);
         let winner = self.siblings.iter().max_by_key(|s| (s.stamp, touched_at(s), s.dot));
         if let Some((dot, merges)) = winner.map(|winner| (winner.dot, is_state(winner))) {
             self.siblings.retain(|sibling| sibling.dot == dot || (merges && is_state(sibling)));
         }
         self
+    }
+
+    /// True if releases before 0.4.0 would misread it.
+    pub fn needs_finalized_upgrade(&self) -> bool {
+        !self.generation().is_first() || has_second_format(self)
     }
 
     /// Bytes of all values and metadata, for budgets.

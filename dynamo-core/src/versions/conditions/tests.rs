@@ -14,7 +14,13 @@ const NOW: WallMs = WallMs(1000);
 
 fn sibling(node: u128, content: Content) -> Sibling {
     let dot = Dot { actor: ActorId { node: NodeId(node), epoch: 1 }, counter: 1 };
-    Sibling { dot, put_id: PutId(node), stamp: Hlc::at(NOW), content }
+    Sibling {
+        dot,
+        put_id: PutId(node),
+        stamp: Hlc::at(NOW),
+        content,
+        generation: Default::default(),
+    }
 }
 
 fn value(node: u128) -> Sibling {

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::{NodeId, PutId};
 use crate::params::{Durability, Quorum, WriteQuorum};
 use crate::time::WallMs;
+use crate::versions::generation::SessionHints;
 use crate::versions::state::change::Kind;
 use crate::wire::key_text;
 
@@ -114,6 +115,9 @@ pub struct PutMessage {
     /// Condition on the present version set, as far as the coordinator's read quorum knows it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub condition: Option<Condition>,
+    /// Counts only in a bucket with `delete_wins`.
+    #[serde(default, skip_serializing_if = "SessionHints::is_empty")]
+    pub session: SessionHints,
 }
 
 /// A change or a touch.

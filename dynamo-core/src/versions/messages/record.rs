@@ -11,6 +11,7 @@ use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::{Dvv, Run};
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::record::{Content, Record, Sibling, Value};
+use crate::versions::generation::Generation;
 use crate::wire::frame::{FrameError, Parts};
 
 /// A clock: nodes, then `[node index, epoch, counter, updated_at]` for the version vector (`v`)
@@ -35,6 +36,8 @@ pub struct SiblingDto {
     pub put: PutId,
     /// Time at which it was accepted.
     pub stamp: Hlc,
+    #[serde(default, skip_serializing_if = "Generation::is_first")]
+    pub generation: Generation,
     /// Bytes of the value in the frame's body; absent for a tombstone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub len: Option<usize>,
@@ -71,6 +74,7 @@ pub fn record_to_wire(record: &Record) -> (RecordDto, Vec<Bytes>) {
                 dot: (nodes.index(actor.node), actor.epoch, sibling.dot.counter),
                 put: sibling.put_id,
                 stamp: sibling.stamp,
+                generation: sibling.generation,
                 len: None,
                 content_type: None,
                 meta: Vec::new(),
@@ -119,7 +123,8 @@ pub fn record_from_wire(dto: RecordDto, parts: &mut Parts) -> Result<Record, Fra
                 Content::Value(value)
             }
         };
-        siblings.push(Sibling { dot, put_id: sibling.put, stamp: sibling.stamp, content });
+        let SiblingDto { put: put_id, stamp, generation, .. } = sibling;
+        siblings.push(Sibling { dot, put_id, stamp, generation, content });
     }
     let count = siblings.len();
     let record = Record::new(clock, siblings);

@@ -93,7 +93,9 @@ impl<'a> Draft<'a> {
         let is_plain = |sibling: &Sibling| joined.is_none() || !is_state(sibling);
         let plain: Vec<&Sibling> =
             local.siblings().filter(|s| is_plain(s) && s.is_live(now)).collect();
-        let is_applied = command.after.is_some() && joined.is_some();
+        let is_applied = command.after.is_some()
+            && joined.is_some()
+            && local.generation() == command.deletes.lost_in;
         let mut draft = Self { local, command, state: joined.unwrap_or_default(), is_applied, now };
         // Only a CRDT in the second format gives such a context, and so every host reads that.
         let is_shown = command.context.as_ref().is_some_and(|context| context.seen.is_some());
@@ -169,7 +171,7 @@ impl<'a> Draft<'a> {
     /// Fills an empty life from a plain version. The entries get the dot of that version, so all
     /// coordinators that convert it make the same.
     fn convert(&mut self, plain: &Sibling) -> Result<(), EditRefusal> {
-        let Sibling { dot, stamp, put_id, content: Content::Value(value) } = plain else {
+        let Sibling { dot, stamp, put_id, content: Content::Value(value), .. } = plain else {
             return Err(EditRefusal::Inconvertible);
         };
         let change = Change::of_plain(&value.bytes).ok_or(EditRefusal::Inconvertible)?;

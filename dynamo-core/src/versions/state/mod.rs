@@ -92,6 +92,9 @@ pub enum EditRefusal {
     /// type, or with a later expiry. The caller asks them, and tries again.
     #[error("the other replicas must be asked first")]
     Unasked,
+    /// The write has not seen a delete that wins over it.
+    #[error("the key was deleted, and this write is based on an earlier state; read it again")]
+    Deleted,
     /// A touch found no value.
     #[error("the key has no value")]
     Absent,

@@ -245,6 +245,7 @@ fn record(after: bool) -> Record {
         put_id: PutId(u128::from(counter)),
         stamp: stamp(counter),
         content,
+        generation: Default::default(),
     };
     Record::new(clock, [sibling])
 }

@@ -83,6 +83,7 @@ fn view(held: &[u8], members: usize) -> ClusterView {
         defaults: BucketProps::default(),
         buckets: BTreeMap::new(),
         buckets_changed: None,
+        delete_wins: Default::default(),
     };
     ClusterView::from_snapshot(snapshot).expect("a legal snapshot")
 }

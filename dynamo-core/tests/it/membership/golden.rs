@@ -100,9 +100,22 @@ fn delta() -> Delta {
         buckets: [
             (
                 "carts".to_owned(),
-                BucketEntry { stamp: STAMP, props: Some(props()), regions: Regions::All },
+                BucketEntry {
+                    stamp: STAMP,
+                    props: Some(props()),
+                    regions: Regions::All,
+                    delete_wins: false,
+                },
             ),
-            ("gone".to_owned(), BucketEntry { stamp: STAMP, props: None, regions: Regions::All }),
+            (
+                "gone".to_owned(),
+                BucketEntry {
+                    stamp: STAMP,
+                    props: None,
+                    regions: Regions::All,
+                    delete_wins: false,
+                },
+            ),
         ]
         .into(),
         states: vec![full_state(), bare],
@@ -139,7 +152,12 @@ fn messages(protocol: u32) -> Vec<GossipMessage> {
         },
         GossipBody::Give(Delta::default()),
     ];
-    let local = BucketEntry { stamp: STAMP, props: Some(props()), regions: Regions::None };
+    let local = BucketEntry {
+        stamp: STAMP,
+        props: Some(props()),
+        regions: Regions::None,
+        delete_wins: false,
+    };
     let delta = Delta { buckets: [("drafts".to_owned(), local)].into(), ..Delta::default() };
     let bodies = match protocol {
         GOSSIP_PROTOCOL_REGIONS => {

@@ -222,7 +222,16 @@ impl World {
         let past = record.map_or_else(Dvv::new, |record| record.clock().clone());
         self.puts += 1;
         let stamp = Hlc::at(WallMs(u64::try_from(self.puts).unwrap()));
-        Record::new(past, [Sibling { dot, put_id: PutId(self.puts), stamp, content }])
+        Record::new(
+            past,
+            [Sibling {
+                dot,
+                put_id: PutId(self.puts),
+                stamp,
+                content,
+                generation: Default::default(),
+            }],
+        )
     }
 
     /// Everything that the two sides have in common: all replication factors of all partitions.

@@ -35,6 +35,7 @@ pub(crate) fn parse(text: &str) -> Record {
         } else {
             Content::Value(Value { bytes: Bytes::from(letter.to_string()), ..Value::default() })
         },
+        generation: Default::default(),
     });
     Record::new(clock, siblings)
 }

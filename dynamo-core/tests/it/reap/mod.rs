@@ -75,6 +75,7 @@ pub(crate) fn view(holders: &[u128]) -> Arc<ClusterView> {
         defaults: BucketProps::default(),
         buckets: BTreeMap::new(),
         buckets_changed: None,
+        delete_wins: Default::default(),
     };
     Arc::new(ClusterView::from_snapshot(snapshot).unwrap())
 }

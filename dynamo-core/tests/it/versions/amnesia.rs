@@ -175,6 +175,7 @@ impl Cluster {
                 stamp: seen.stamp,
                 fastest: None,
                 seen: None,
+                generation: Default::default(),
             });
             let command = put(id, context);
             let first = coordinate_put(&local, &command, &mut replica.actor, NOW);
@@ -292,8 +293,13 @@ fn values_of(record: &Record) -> BTreeSet<u128> {
 fn mint_unchecked(local: &Record, actor: ActorId, id: u128, seen: Option<&Seen>) -> Minted {
     let past = seen.map(|seen| seen.clock.clone()).unwrap_or_default();
     let dot = Dot { actor, counter: local.clock().highest(actor) + 1 };
-    let sibling =
-        Sibling { dot, put_id: PutId(id), stamp: Hlc::at(NOW), content: text(&id.to_string()) };
+    let sibling = Sibling {
+        dot,
+        put_id: PutId(id),
+        stamp: Hlc::at(NOW),
+        content: text(&id.to_string()),
+        generation: Default::default(),
+    };
     let delta = Record::new(past, [sibling]);
     Minted {
         record: local.sync(&delta),

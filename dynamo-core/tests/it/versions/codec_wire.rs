@@ -305,6 +305,7 @@ fn sample() -> Record {
         put_id: dynamo_core::id::PutId(9),
         stamp: dynamo_core::versions::clock::hlc::Hlc(77),
         content,
+        generation: Default::default(),
     };
     Record::new(clock, [sibling(299, value), sibling(300, Content::Tombstone)])
 }
@@ -393,6 +394,7 @@ fn stored_records_are_read_back_at_any_size() {
         put_id: dynamo_core::id::PutId(1),
         stamp: dynamo_core::versions::clock::hlc::Hlc(0),
         content: Content::Value(value),
+        generation: Default::default(),
     };
     let record = Record::new(clock, [sibling]);
     let read = decode_record(b"k", encode_record(b"k", &record)).expect("read back");

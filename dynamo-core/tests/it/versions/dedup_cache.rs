@@ -32,7 +32,13 @@ fn applied(counter: u64) -> AppliedPut {
 
 /// A record with one tombstone.
 fn deleted(put_id: PutId, dot: Dot, at: WallMs) -> Record {
-    let sibling = Sibling { dot, put_id, stamp: Hlc::at(at), content: Content::Tombstone };
+    let sibling = Sibling {
+        dot,
+        put_id,
+        stamp: Hlc::at(at),
+        content: Content::Tombstone,
+        generation: Default::default(),
+    };
     Record::new(Dvv::new(), [sibling])
 }
 

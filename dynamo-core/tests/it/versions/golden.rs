@@ -59,6 +59,7 @@ fn record() -> Record {
         put_id: PutId(0xfeed_0000 + u128::from(counter)),
         stamp: Hlc::after(Hlc::at(WallMs(NOW.0 - counter)), WallMs(0)),
         content,
+        generation: Default::default(),
     };
     Record::new(
         clock,
@@ -77,6 +78,7 @@ fn context() -> CausalContext {
         stamp: record.latest_stamp(),
         fastest: Some(B),
         seen: None,
+        generation: Default::default(),
     }
 }
 
@@ -255,6 +257,7 @@ fn put_messages_v1() {
         durability: Some(Durability::Buffered),
         return_body: true,
         condition: Some(Condition::Matches(vec!["0123456789abcdef".into()])),
+        session: Default::default(),
     };
     check_message("put_message_v1", &put, std::slice::from_ref(&body));
     let mut update = put;

@@ -151,6 +151,7 @@ impl Run {
             stamp: sibling.stamp,
             fastest: None,
             seen: None,
+            generation: Default::default(),
         };
         self.contexts.push(Seen { context, events: delta.clone() });
         self.parcels.push(Parcel { record: minted.delta, known: delta });
@@ -172,6 +173,7 @@ impl Run {
             stamp: replica.record.latest_stamp(),
             fastest: None,
             seen: None,
+            generation: Default::default(),
         };
         self.contexts.push(Seen { context, events: replica.known.clone() });
     }

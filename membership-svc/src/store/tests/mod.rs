@@ -68,8 +68,11 @@ fn delta() -> Delta {
     Delta {
         events: vec![event],
         staged: Some(StagedEntry { stamp, cluster: None, changes: Vec::new() }),
-        buckets: [("b".to_owned(), BucketEntry { stamp, props: None, regions: Regions::All })]
-            .into(),
+        buckets: [(
+            "b".to_owned(),
+            BucketEntry { stamp, props: None, regions: Regions::All, delete_wins: false },
+        )]
+        .into(),
         states: vec![state(8), state(9)],
         cluster_version: None,
     }

@@ -79,6 +79,7 @@ pub(crate) fn snapshot(number: u64, nodes: &[(NodeId, SocketAddr)]) -> RingSnaps
         defaults: BucketProps::default(),
         buckets: [("pairs".to_owned(), BucketProps { n: 2, ..BucketProps::default() })].into(),
         buckets_changed: None,
+        delete_wins: Default::default(),
     }
 }
 

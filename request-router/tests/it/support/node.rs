@@ -389,6 +389,7 @@ fn put(node: &Node, body: Bytes, now: WallMs) -> Result<Bytes, Problem> {
         after: None,
         edit: None,
         format: Default::default(),
+        deletes: Default::default(),
     };
     let mut actor = node.actor.lock().unwrap();
     let token = |context: &_| node.shared.keys.encode(&object, context);

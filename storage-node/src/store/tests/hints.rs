@@ -152,7 +152,13 @@ fn pages_go_through_all_hints_of_a_target() {
 fn the_forms_are_the_golden_ones() {
     let dot = Dot { actor: ActorId { node: NodeId(2), epoch: 1 }, counter: 1 };
     let content = Content::Value(Value { bytes: Bytes::from_static(b"v"), ..Value::default() });
-    let sibling = Sibling { dot, put_id: PutId(7), stamp: Hlc::at(WallMs(1)), content };
+    let sibling = Sibling {
+        dot,
+        put_id: PutId(7),
+        stamp: Hlc::at(WallMs(1)),
+        content,
+        generation: Default::default(),
+    };
     let hint = Hint {
         record: Some(Record::new(Dvv::new(), [sibling])),
         reference: true,

@@ -54,6 +54,7 @@ pub(super) fn context(record: &Record) -> CausalContext {
         stamp: record.latest_stamp(),
         fastest: None,
         seen: None,
+        generation: Default::default(),
     }
 }
 
@@ -120,6 +121,7 @@ pub(super) fn command(id: u128, text: &str, context: Option<CausalContext>) -> P
         after: None,
         edit: None,
         format: Default::default(),
+        deletes: Default::default(),
     }
 }
 

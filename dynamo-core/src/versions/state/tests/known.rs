@@ -71,15 +71,3 @@ fn a_checkout_at_a_host_without_the_cart_keeps_what_it_has_not_seen() {
     check_out_elsewhere(&mut replicas);
     assert_eq!(replicas.read(2), Some(json!(["pen"])), "lww-checkout-takes-unseen");
 }
-
-#[test]
-#[should_panic(expected = "save-undoes-logout")]
-fn a_delete_wins_over_a_put_that_has_not_seen_it() {
-    let mut replicas = Replicas::new(Lww);
-    replicas.put(0, Some("1"));
-    replicas.heal();
-    replicas.put(0, None);
-    replicas.put(1, Some("2"));
-    replicas.heal();
-    assert!(replicas.records[2].is_deleted(replicas.now), "save-undoes-logout");
-}

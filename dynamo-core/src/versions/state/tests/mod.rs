@@ -3,6 +3,7 @@
 
 mod convert;
 mod formats;
+mod generations;
 mod known;
 mod retries;
 mod second;
@@ -27,6 +28,7 @@ use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::record::{Content, Record, Value};
 use crate::versions::clock::truncate::truncate;
 use crate::versions::edit::{ChangeEdit, Edit};
+use crate::versions::generation::DeleteRule;
 use crate::versions::replica::{PutCommand, PutRefusal, coordinate_put, merge};
 
 struct Replicas {
@@ -43,6 +45,7 @@ struct Replicas {
     is_initial: bool,
     is_named: bool,
     format: Format,
+    deletes: DeleteRule,
 }
 
 /// A change that does not say that it is a repetition, and whose coordinator has asked the replicas.
@@ -75,6 +78,7 @@ impl Replicas {
             is_initial: false,
             is_named: true,
             format: Format::Second,
+            deletes: DeleteRule::default(),
         }
     }
 
@@ -95,6 +99,7 @@ impl Replicas {
             reconciliation: self.rule,
             after: None,
             format: self.format,
+            deletes: self.deletes,
         };
         self.records[at] =
             coordinate_put(&self.records[at], &command, &mut self.actors[at], self.now)?.record;

@@ -47,6 +47,7 @@ impl Replicas {
             reconciliation: self.rule,
             after: None,
             format: self.format,
+            deletes: Default::default(),
         };
         let (local, actor) = (&self.records[at], &mut self.actors[at]);
         let puts = memory.of(KEY);

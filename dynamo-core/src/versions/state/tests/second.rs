@@ -98,6 +98,7 @@ fn the_context_after_a_delete_removes_nothing() {
         reconciliation,
         after: None,
         format: all.format,
+        deletes: Default::default(),
     };
     let minted = coordinate_put(record, &delete, &mut all.actors[0], all.now).unwrap();
     assert_eq!(write_context(None, &minted, NodeId(1)).seen, Some(Box::default()));

@@ -63,6 +63,7 @@ pub(super) fn view_of(
         defaults: props(3),
         buckets: buckets.clone(),
         buckets_changed: None,
+        delete_wins: Default::default(),
     })
     .unwrap()
 }

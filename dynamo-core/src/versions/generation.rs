@@ -1,0 +1,135 @@
+//! Deletes that win over every write that has not seen them: the bucket property `delete_wins`.
+//!
+//! Every version has a [`Generation`], and last-write-wins orders versions by generation before
+//! their stamps. Such a delete begins a new generation. Any other write stays in the latest generation
+//! that it has seen. So a merge needs no bucket property, and the property can change at any time.
+//!
+//! | write | has seen |
+//! |---|---|
+//! | with a context | the generation of that context |
+//! | without one | the latest generation at the replicas that respond ([`crate::requests::write`]) |
+//!
+//! A write that finds no record is in the first generation, and would lose against a dead record
+//! that some replica has not removed yet. So such a record is first [`retired`] at all replicas.
+//!
+//! Invariant: the generation of a version is not later than its stamp.
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::{ActorId, NodeId, PutId};
+use crate::limits::CLOCK_TOLERANCE_MS;
+use crate::time::WallMs;
+use crate::versions::clock::dot::Dot;
+use crate::versions::clock::hlc::Hlc;
+use crate::versions::clock::record::{Content, Record, Sibling};
+use crate::versions::replica::PutCommand;
+use crate::versions::state::EditRefusal;
+
+/// The author of retired tombstones. No host has this id.
+const REAPER: NodeId = NodeId(0);
+
+/// The stamp of the latest winning delete that a version has seen. Unlike a count, it lets a delete
+/// win at a coordinator that knows nothing of the key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Generation(pub Hlc);
+
+impl Generation {
+    /// True before any winning delete. No format states this generation.
+    pub fn is_first(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// What the Redis listener knows about a write, beyond its context.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SessionHints {
+    /// The start of the client's last read of the key, if that returned a value. The client has
+    /// not seen a delete from before this time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alive_at: Option<WallMs>,
+    /// True for a delete that only removes the last entries of a CRDT. Concurrent changes stay.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_partial: bool,
+}
+
+impl SessionHints {
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// The facts that decide the generation of a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct DeleteRule {
+    /// The bucket's `delete_wins`.
+    pub wins: bool,
+    pub hints: SessionHints,
+    /// The time at which the first attempt began.
+    pub sent: Option<WallMs>,
+    /// For a put that is made again: the generation of the version that lost.
+    pub lost_in: Generation,
+}
+
+/// True if `command` is a delete that begins a generation.
+pub(crate) fn begins(command: &PutCommand) -> bool {
+    let DeleteRule { wins, hints, .. } = command.deletes;
+    wins && !hints.is_partial && command.content == Content::Tombstone
+}
+
+/// The generation of the version that `command` makes with this stamp.
+pub(crate) fn of_write(local: &Record, command: &PutCommand, stamp: Hlc) -> Generation {
+    if begins(command) {
+        return Generation(stamp);
+    }
+    let shown = command.context.as_ref().map(|context| context.generation).unwrap_or_default();
+    local.generation().max(shown).min(Generation(stamp))
+}
+
+/// Refuses a write that is known not to have seen the latest delete. It could only lose.
+pub(crate) fn check(local: &Record, command: &PutCommand, now: WallMs) -> Result<(), EditRefusal> {
+    let (rule, stored) = (command.deletes, local.generation());
+    if !rule.wins || begins(command) {
+        return Ok(());
+    }
+    let deleted_at = stored.0.wall();
+    let is_stale = match &command.context {
+        // A version that is made from the stored one must not carry deleted content forward.
+        Some(context) if context.generation > stored => {
+            let is_derived = command.edit.is_some() || rule.hints.is_partial;
+            is_derived && !local.visible(now).is_empty()
+        }
+        Some(context) => context.generation < stored,
+        None => {
+            let is_still_deleted = !stored.is_first() && local.latest_stamp() == stored.0;
+            is_still_deleted && rule.hints.alive_at.is_some_and(|at| at > deleted_at)
+        }
+    };
+    // An attempt may wait at a frozen host, while another is acknowledged and then deleted.
+    let is_before = |sent: WallMs| sent.0.saturating_add(2 * CLOCK_TOLERANCE_MS) < deleted_at.0;
+    let is_delayed = deleted_at <= now && rule.sent.is_some_and(is_before);
+    let is_overtaken =
+        stored > rule.lost_in && command.after.is_some_and(|winner| winner < stored.0);
+    if is_stale || is_delayed || is_overtaken { Err(EditRefusal::Deleted) } else { Ok(()) }
+}
+
+/// The tombstone of the first generation that replaces a dead record of a later one, before a second
+/// round removes it. All replicas compute the same. `None` if `record` can be removed at once.
+pub fn retired(record: &Record, dead_since: WallMs) -> Option<Record> {
+    let stamp = Hlc::after(record.latest_stamp(), dead_since);
+    let tombstone = Sibling {
+        dot: Dot { actor: ActorId { node: REAPER, epoch: stamp.0 }, counter: 1 },
+        put_id: PutId(0),
+        stamp,
+        generation: Generation::default(),
+        content: Content::Tombstone,
+    };
+    (!record.generation().is_first()).then(|| Record::new(record.clock().clone(), [tombstone]))
+}
+
+/// True if `record` has gone back to the first generation. A replica may still have the later one,
+/// so a new version must supersede that by its clock.
+pub(crate) fn was_retired(record: &Record) -> bool {
+    record.clock().vector().next().is_some_and(|(actor, _)| actor.node == REAPER)
+}

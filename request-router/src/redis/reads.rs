@@ -1,0 +1,80 @@
+//! The last read of each key. Redis commands have no context, so this tells whether a write saves
+//! a session that its client has read although it was already deleted elsewhere
+//! ([`dynamo_core::versions::generation::SessionHints::alive_at`]).
+//!
+//! The last read on the writer's own connection counts. A pool may read on one connection and write
+//! on another, so otherwise the last read on any connection counts.
+
+use std::collections::HashMap;
+
+use dynamo_core::id::KeyHash;
+use dynamo_core::time::WallMs;
+use parking_lot::Mutex;
+
+use crate::limits::{REDIS_READ_MEMORY, REDIS_READS_MAX};
+
+/// Stands for any connection. Real ones are numbered from 1.
+const ANY: i64 = 0;
+
+/// The start of each read, and whether it returned a value.
+type Table = HashMap<u64, (WallMs, bool)>;
+
+/// The present table, and the one that was full before it.
+#[derive(Debug, Default)]
+pub(super) struct RecentReads(Mutex<[Table; 2]>);
+
+fn entry(key: KeyHash, connection: i64) -> u64 {
+    (key.0 as u64).wrapping_add_signed(connection)
+}
+
+impl RecentReads {
+    /// Notes a read that began at `at`. A delete counts as a read without a value.
+    pub(super) fn note(&self, key: KeyHash, connection: i64, at: WallMs, has_value: bool) {
+        let [present, former] = &mut *self.0.lock();
+        if present.len() >= REDIS_READS_MAX {
+            std::mem::swap(present, former);
+            present.clear();
+        }
+        present.extend([connection, ANY].map(|reader| (entry(key, reader), (at, has_value))));
+    }
+
+    /// Forgets the read of a connection whose write was refused. A pool may read again on another.
+    pub(super) fn forget(&self, key: KeyHash, connection: i64) {
+        for table in &mut *self.0.lock() {
+            table.remove(&entry(key, connection));
+        }
+    }
+
+    /// The start of the read that a write is based on, if that returned a value.
+    pub(super) fn alive_at(&self, key: KeyHash, connection: i64, now: WallMs) -> Option<WallMs> {
+        let tables = self.0.lock();
+        let last = |reader| {
+            let read = tables.iter().find_map(|table| table.get(&entry(key, reader)));
+            read.filter(|(at, _)| now.since(*at) < REDIS_READ_MEMORY)
+        };
+        last(connection).or_else(|| last(ANY)).and_then(|(at, has_value)| has_value.then_some(*at))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_own_read_counts_before_the_last_one_within_limits() {
+        let (reads, key, at) = (RecentReads::default(), KeyHash(0), WallMs(5));
+        let based_on = |now| [1, 2, 3].map(|writer| reads.alive_at(key, writer, now).is_some());
+        reads.note(key, 1, at, true);
+        assert_eq!(based_on(at), [true; 3]);
+        assert_eq!(based_on(at.plus(REDIS_READ_MEMORY)), [false; 3]);
+        reads.note(key, 2, at, false);
+        assert_eq!(based_on(at), [true, false, false]);
+        reads.forget(key, 1);
+        assert_eq!(based_on(at), [false; 3]);
+        reads.note(key, 1, at, true);
+        for other in 1..=REDIS_READS_MAX as u128 {
+            reads.note(KeyHash(other << 8), 1, at, true);
+        }
+        assert_eq!(based_on(at), [false; 3]);
+    }
+}
