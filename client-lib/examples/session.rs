@@ -18,7 +18,7 @@ async fn main() -> Result<(), Error> {
     let client = Client::builder().endpoints([endpoint]).build()?;
     let defaults = client.cluster().buckets().await?.defaults;
     let props = BucketProps { reconciliation: Reconciliation::Lww, ..defaults };
-    client.cluster().set_bucket_props("sessions", &props).await?;
+    client.cluster().set_bucket("sessions", &props, Some(true)).await?;
 
     // The properties reach every host by gossip. A put before that would leave two versions.
     let sessions = client.bucket("sessions");

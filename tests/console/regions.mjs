@@ -80,7 +80,7 @@ const steps = [
     assert.deepEqual(browser.complaints, []);
   }],
   ['a bucket with other properties there is a cause of trouble', async () => {
-    await browser.sees('#alarms li', /region-2 has another reconciliation or ttl_s for drafts/);
+    await browser.sees('#alarms li', /region-2 has another reconciliation, delete_wins or ttl_s for drafts/);
   }],
   ['a region that refuses records is a cause of trouble', async () => {
     await cluster.second().atoll('bucket', 'set', 'notes', '--regions', 'none');

@@ -22,24 +22,23 @@ START_S = 300
 
 
 class Kind(NamedTuple):
-    """The command of an application, and what it stores at a request that only reads: the `whole` session, its `expiry`, or a `field`."""
+    """The command of an application."""
 
     command: str
-    slides_by: str
     # It answers 200 although its write or delete has failed.
     hides_errors: bool = False
 
 
 KINDS = {
-    "django": Kind("{cache}/python/bin/python {sources}/python/django_app.py", "whole"),
-    "flask": Kind("{cache}/python/bin/python {sources}/python/flask_app.py", "whole"),
-    "express": Kind("node {cache}/node/node-redis.mjs", "expiry"),
-    "ioredis": Kind("node {cache}/node/ioredis.mjs", "expiry"),
-    "spring": Kind("java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -jar {cache}/spring/target/app.jar", "field"),
-    "scs": Kind("{cache}/go/app", "whole"),
-    "php": Kind("php -c {sources}/php/php.ini -S 127.0.0.1:{port} {sources}/php/plain.php", "expiry"),
-    "laravel": Kind("php -d display_errors=0 -S 127.0.0.1:{port} {sources}/php/laravel.php", "whole"),
-    "rails": Kind("ruby {sources}/ruby/rails_app.rb", "whole", hides_errors=True),
+    "django": Kind("{cache}/python/bin/python {sources}/python/django_app.py"),
+    "flask": Kind("{cache}/python/bin/python {sources}/python/flask_app.py"),
+    "express": Kind("node {cache}/node/node-redis.mjs"),
+    "ioredis": Kind("node {cache}/node/ioredis.mjs"),
+    "spring": Kind("java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -jar {cache}/spring/target/app.jar"),
+    "scs": Kind("{cache}/go/app"),
+    "php": Kind("php -c {sources}/php/php.ini -S 127.0.0.1:{port} {sources}/php/plain.php"),
+    "laravel": Kind("php -d display_errors=0 -S 127.0.0.1:{port} {sources}/php/laravel.php"),
+    "rails": Kind("ruby {sources}/ruby/rails_app.rb", hides_errors=True),
 }
 
 

@@ -1,7 +1,8 @@
 """Real applications keep their sessions in Atoll while hosts die and the network is cut.
-Usage: stories.py ATOLL CACHE STORY APPLICATION...   (STORY is three, five, balancer or secure)"""
+Usage: stories.py ATOLL CACHE STORY APPLICATION...   (STORY is three, five, regions, balancer or secure)"""
 
 import contextlib
+import itertools
 import re
 import signal
 import ssl
@@ -16,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from apps import KINDS, App, Browser, each, running
-from harness import Dev, eventually, free_base, free_ports
+from harness import PORTS_PER_REGION, Dev, eventually, free_base, free_ports
 from hosts import SUBNET, Hosts, get_json
 from resp import Connection, Reply
 
@@ -218,7 +219,7 @@ def divided(hosts: Hosts, app: App, ask: Ask, each_way: int) -> dict[int, list[U
 
 
 def with_fallbacks(hosts: Hosts, apps: list[App], asks: list[Ask]) -> None:
-    """With the default quorums both sides serve a session. Only a later write of it undoes a logout."""
+    """With the default quorums both sides serve a session. No later write of it undoes a logout."""
     found = each(apps, lambda app: divided(hosts, app, asks[0], 2))
     # Spring reads a session again after it has deleted it. One replica cannot confirm that it is gone, so there its logout fails.
     pairs = [users for sides in found for side, users in sides.items() if side == NEAR or users[0].app.name != "spring"]
@@ -231,25 +232,13 @@ def with_fallbacks(hosts: Hosts, apps: list[App], asks: list[Ask]) -> None:
     passed("default quorums: the other side of a cut does not see a logout", apps)
     hosts.heal()
     settled(hosts)
-
-    def outcome(user: User) -> None:
-        slides_by = KINDS[user.app.name].slides_by
-        if slides_by == "field":
-            # The fields that were written late, which are no session.
-            user.is_refused(NEAR, "/me")
-            user.is_refused(FAR, "/me")
-        elif slides_by == "whole" or user in writers:
-            user.is_kept(asks)
-        else:
-            user.is_gone(asks)
-
-    each(readers + writers, outcome)
-    passed("after the cut it holds against a new expiry or field, but not against a write of the whole session", apps)
+    each(readers + writers, lambda user: user.is_gone(asks))
+    passed("after the cut every logout holds, whatever the other side has saved", apps)
 
 
 def without_fallbacks(hosts: Hosts, apps: list[App], asks: list[Ask]) -> None:
     """With the command of docs/redis.md, a session lives only on the side that has two of its replicas."""
-    command = re.search(r"`atoll (bucket set redis-0 [^`]+)`", (DOCS / "redis.md").read_text())[1]
+    command = re.search(r"`atoll (bucket set redis-0 --pr [^`]+)`", (DOCS / "redis.md").read_text())[1]
     for app in apps:
         hosts.atoll(*command.replace("redis-0", f"redis-{app.database}").split(), "--timeout-ms", "60000")
     found = each(apps, lambda app: divided(hosts, app, asks[0], 2))
@@ -277,6 +266,49 @@ def five(atoll: Path, cache: Path, names: list[str]) -> None:
     with cluster(atoll, cache, names, 5, far=5) as parts:
         with_fallbacks(*parts)
         without_fallbacks(*parts)
+
+
+def regions(atoll: Path, cache: Path, names: list[str]) -> None:
+    """Users log out in one region while their cookies are used in the other."""
+    with tempfile.TemporaryDirectory(prefix="atoll-sessions-") as name:
+        base, folder = free_base(3, 2), Path(name)
+        ports = [base, base + PORTS_PER_REGION]
+        asks = [server("127.0.0.1", port + 2) for port in ports]
+
+        def run(*words: object) -> None:
+            subprocess.run([atoll, *map(str, words)], check=True, capture_output=True)
+
+        def traveller(app: App, user: str) -> User:
+            known = User(app, user, asks[NEAR])
+            eventually(f"{known} reaches the other region", lambda: known.is_stored(asks[FAR]))
+            return known
+
+        def ends(user: User) -> None:
+            """Requests follow each other without a pause, so that the logout arrives during one."""
+            eventually(f"the logout of {user} arrives", lambda: user.ask(FAR, "/note?text=late")[0] == 401, 120, 0)
+            user.is_gone(asks)
+
+        def log_out_often(app: App) -> None:
+            for number in range(10):
+                user = traveller(app, f"user{number}")
+                user.log_out(NEAR, asks[NEAR])
+                ends(user)
+
+        with (
+            Dev(atoll, folder / "data", "--base-port", base, "--regions", 2, "--round-trip-ms", 200),
+            running(names, [f"redis://127.0.0.1:{port + 2}" for port in ports], cache, folder) as apps,
+        ):
+            for port, app in itertools.product(ports, apps):
+                run("bucket", "set", f"redis-{app.database}", "--delete-wins", "--endpoint", f"127.0.0.1:{port}", "--timeout-ms", 60_000)
+            each(apps, log_out_often)
+            passed("a logout holds against requests that save the session in the other region", apps)
+            users = each(apps, lambda app: traveller(app, "ann"))
+            run("dev", "cut", "--data", folder / "data")
+            each(users, lambda user: user.log_out(NEAR, asks[NEAR]))
+            each(users, lambda user: user.write(FAR, "late"))
+            run("dev", "heal", "--data", folder / "data")
+            each(users, ends)
+            passed("also if the link was cut", apps)
 
 
 @contextlib.contextmanager
@@ -331,5 +363,5 @@ def secure(atoll: Path, cache: Path, names: list[str]) -> None:
 
 
 if __name__ == "__main__":
-    story = {story.__name__: story for story in (three, five, balancer, secure)}[sys.argv[3]]
+    story = {story.__name__: story for story in (three, five, regions, balancer, secure)}[sys.argv[3]]
     story(Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[4:])

@@ -88,7 +88,7 @@ async fn list(client: &Client, output: Output) -> Done {
         if !unlike.is_empty() {
             let names = unlike.join(", ");
             output.note(format!(
-                "{region}: these buckets have another reconciliation or ttl_s there: {names}; \
+                "{region}: these buckets have another reconciliation, delete_wins or ttl_s there: {names}; \
                  give them the same with `atoll bucket set` in both regions"
             ));
         }

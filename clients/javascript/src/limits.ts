@@ -19,7 +19,7 @@ export const ATTEMPTS = 3;
 export const HEDGE_MS_MIN = 1_000;
 
 /**
- * Requests in flight from this process to one router, which accepts 256 connections per address by default. There are
+ * Requests in flight from this process to one router, which before 0.4.0 accepts 256 connections per address. There are
  * `initial` slots, and one more every `growthMs`, up to `max`. A refused connection leaves at least `min`.
  *
  * Without watches that makes at most 128, and eight processes that start calls together all get connections. Hedges

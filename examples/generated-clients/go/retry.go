@@ -18,7 +18,7 @@ import (
 
 const (
 	attempts = 3
-	// A router accepts 256 connections per address.
+	// Before 0.4.0, a router accepts 256 connections per address.
 	connectionsPerRouter = 128
 	// The router's own error arrives a moment after its deadline.
 	grace = 250 * time.Millisecond

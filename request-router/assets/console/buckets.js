@@ -25,6 +25,7 @@ const view = { order: new Order(COLUMNS), all: false };
 const quorums = ({ r, w, pr, pw, notfound_ok: unconfirmed }) =>
   [r, w, pr && `pr ${pr}`, pw && `pw ${pw}`, unconfirmed && 'notfound_ok'].filter(Boolean).join(', ');
 const reconciliation = (props) => (props.reconciliation === 'lww' ? 'last write wins' : 'siblings');
+const deleteWins = (bucket) => sources.ring.data?.delete_wins?.includes(bucket) ?? false;
 const life = (props) => (props.ttl_s > 0 ? duration(props.ttl_s * 1000) : 'unlimited');
 
 // Without regions, the last column is left out.
@@ -96,7 +97,8 @@ export function bucketWords(bucket) {
   const { props } = entry;
   return [
     `${bucket}: about ${plural(entry.objects, 'object')}`, bytes(entry.bytes), plural(props.n, 'copy', 'copies'),
-    props.reconciliation === 'lww' ? 'the last write wins' : 'keeps siblings', props.ttl_s > 0 && `values expire after ${life(props)}`,
+    props.reconciliation === 'lww' ? 'the last write wins' : 'keeps siblings', deleteWins(bucket) && 'deletes win',
+    props.ttl_s > 0 && `values expire after ${life(props)}`,
     hasRegions() && (atHome(bucket) ? 'stays at home' : 'goes to all regions'),
   ].filter(Boolean).join(' · ');
 }

@@ -46,7 +46,7 @@ function regionWords(status) {
   if (isForgotten(status)) return [name, ' is forgotten, but the settings of workers still name it.'];
   if (!reachable) return ['The link to ', name, ' is down', wait, '.'];
   if (refusing) return [name, ' refuses some records', wait, '.'];
-  return unlike.length > 0 ? [name, ` has another reconciliation or ttl_s for ${listed(unlike)}.`] : null;
+  return unlike.length > 0 ? [name, ` has another reconciliation, delete_wins or ttl_s for ${listed(unlike)}.`] : null;
 }
 
 // `{key, kind, words}`, the worst first.

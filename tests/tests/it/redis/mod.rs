@@ -21,6 +21,7 @@ fn commands_mean_what_the_page_says() {
     let redis = &mut Client::new(cluster, 1);
     both_protocols_see_the_same(cluster, redis);
     only_an_unused_bucket_becomes_a_database(cluster, redis);
+    a_new_database_is_a_session_bucket(cluster, redis);
     refusals_keep_the_connection_and_change_nothing(redis);
     a_pipeline_keeps_the_order_of_each_key(redis);
     a_scan_continues_at_another_router(cluster, redis);
@@ -89,7 +90,23 @@ fn only_an_unused_bucket_becomes_a_database(cluster: &Cluster, redis: &mut Clien
     redis.check(&[("FLUSHDB", &refusal(1)), ("GET k", "a")]);
     cluster.atoll_ok(&["bucket", "set", "redis-1", "--reconciliation", "lww"]);
     knows("redis-1");
-    redis.check(&[("SET k b", "+OK"), ("GET k", "b"), ("SELECT 0", "+OK"), ("GET k", "nil")]);
+    redis.check(&[("SET k b", "+OK"), ("GET k", "b"), ("SET k c XX", "-ERR SET XX could undo")]);
+    redis.check(&[("SELECT 0", "+OK"), ("GET k", "nil")]);
+}
+
+fn a_new_database_is_a_session_bucket(cluster: &Cluster, redis: &mut Client) {
+    let wins_after = |options: &[&str]| {
+        cluster.atoll_ok(&[&["bucket", "set", "redis-0"], options].concat()).contains("delete_wins")
+    };
+    assert!(wins_after(&["--ttl-s", "0"]), "other properties leave it alone");
+    redis.check(&[("SET login ann", "+OK"), ("GET login", "ann")]);
+    let url = cluster.object(2, "redis-0/login?timeout_ms=30000");
+    let before = cluster.http.get(&url).context();
+    over_http(cluster, "DELETE", "redis-0/login?w=all", "");
+    assert_eq!(cluster.http.put(&url, &before, b"late").json()["code"], "key_deleted");
+    redis.check(&[("SET login bob", "+OK"), ("GET login", "bob"), ("DEL login", ":1")]);
+    let contradiction = ["bucket", "set", "other", "--delete-wins", "--reconciliation", "siblings"];
+    assert!(!cluster.atoll(&contradiction).status.success());
 }
 
 fn refusals_keep_the_connection_and_change_nothing(redis: &mut Client) {
