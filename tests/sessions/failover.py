@@ -114,6 +114,27 @@ def proxies(atoll: Path, cache: Path) -> None:
         passed("a second host returns, and so do the sessions", apps)
 
 
+def retries(atoll: Path, cache: Path) -> None:
+    """With the retry options of docs/redis.md, Django keeps its users during the failover too."""
+    options = re.search(r"## When a host fails.*?```python\n(.*?)```", (DOCS / "redis.md").read_text(), re.DOTALL)[1]
+    with (
+        Hosts(atoll, 3, settings=SETTINGS) as hosts,
+        haproxy(hosts) as port,
+        running(["django"], [f"redis://127.0.0.1:{port}"], cache, Path(hosts.folder.name), MORE_SETTINGS=options) as apps,
+    ):
+        users = [User(apps[0], f"user{number}", server(hosts.ip(1))) for number in range(6)]
+        cut_off(hosts, 3)
+        end = time.monotonic() + FAILOVER_S
+
+        def browse(user: User) -> None:
+            while time.monotonic() < end:
+                status, _, cookie = user.ask(NEAR, "/me")
+                assert status != 401 and cookie == user.cookie, (status, cookie)
+
+        each(users, browse)
+        passed("nobody is logged out while clients leave a host", apps)
+
+
 def steady(atoll: Path, _: Path) -> None:
     """Neither overload nor a short stall of the peers nor a long one of a router fails the check."""
     with Hosts(atoll, 3, settings=SETTINGS) as hosts:
@@ -223,7 +244,7 @@ def secure(atoll: Path, cache: Path) -> None:
 
 
 if __name__ == "__main__":
-    stories = {story.__name__: story for story in (proxies, steady, sentinel, minority, secure)}
+    stories = {story.__name__: story for story in (proxies, retries, steady, sentinel, minority, secure)}
     for chosen in sys.argv[3:] or stories:
         print(f"\n-- failover: {chosen}", flush=True)
         stories[chosen](Path(sys.argv[1]), Path(sys.argv[2]))

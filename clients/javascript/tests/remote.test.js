@@ -1,4 +1,4 @@
-// Many calls from an address that is not loopback, of which a real router accepts 256 connections.
+// Many calls from an address that is not loopback, which has 256 connections left at a real router.
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -31,19 +31,23 @@ async function refused() {
 }
 
 /** Takes all connections that the address has left, as other processes of the machine may. */
-async function takeAllConnections(t) {
+async function takeConnections(t, count = Infinity) {
   const sockets = [];
   t.after(() => {
     for (const socket of sockets) socket.destroy();
   });
-  for (;;) {
+  while (sockets.length < count) {
     const socket = connect(port, '127.0.0.1').on('error', () => {});
     socket.write('GET /v1/kv/remote/missing HTTP/1.1\r\nhost: 127.0.0.1\r\n\r\n');
     const response = await once(socket, 'data').catch(() => '');
     if (!String(response).startsWith('HTTP/1.1 404')) return sockets;
     sockets.push(socket);
   }
+  return sockets;
 }
+
+// Routers before 0.4.0 accept only 256, so the client must get by with these.
+for (const socket of await takeConnections({ after }, 3072 - 256)) socket.unref();
 
 async function incrementTogether(key, count) {
   const buckets = times(5, () => cluster.client().bucket('remote'));
@@ -52,7 +56,7 @@ async function incrementTogether(key, count) {
 }
 
 test('calls wait until other processes leave a few connections', async (t) => {
-  const sockets = await takeAllConnections(t);
+  const sockets = await takeConnections(t);
   assert.equal(sockets.length, 256);
   const calls = incrementTogether('crowded', 100);
   await eventually(async () => assert.ok((await refused()) > 100));

@@ -11,6 +11,8 @@ url = os.environ["REDIS_URL"]
 
 CACHES = {"default": {"BACKEND": "django.core.cache.backends.locmem.LocMemCache"}}
 CACHES["sessions"] = {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": url}
+# The failover test passes the retry options of docs/redis.md.
+exec(os.environ.get("MORE_SETTINGS", ""))  # noqa: S102
 SESSION_ENGINE = "django.contrib.sessions.backends.cache"
 SESSION_CACHE_ALIAS = "sessions"
 # Without it, sessions of Django do not slide.
