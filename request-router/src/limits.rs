@@ -287,3 +287,6 @@ pub const REDIS_READ_MEMORY: Duration = Duration::from_secs(30);
 /// Entries of each of the two tables of such reads, which take 6 MiB together. A read has two
 /// entries, so at 10,000 reads a second it is remembered for at least five seconds.
 pub const REDIS_READS_MAX: usize = 100_000;
+
+/// Reads that one page of a restore makes at once. Few, as they compete with clients.
+pub const RESTORE_READS_MAX: usize = 16;

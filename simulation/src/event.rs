@@ -9,7 +9,6 @@ use dynamo_core::membership::gossip::RoundId;
 use dynamo_core::time::Mono;
 
 #[derive(Debug, Clone)]
-#[expect(clippy::large_enum_variant, reason = "the large variant is the common one")]
 pub(super) enum Event {
     Deliver { to: Endpoint, message: Message },
     Flushed { node: usize, generation: u64, ticket: Ticket },

@@ -57,6 +57,8 @@ known_issues! {
     CheckoutLeavesCart = "checkout-leaves-cart",
     /// In a last-write-wins bucket, such a delete removes changes that it has not seen.
     LwwCheckoutTakesUnseen = "lww-checkout-takes-unseen",
+    /// A put without a context saves a session that was read just before its logout arrived.
+    SaveInFlightUndoesLogout = "save-in-flight-undoes-logout",
     /// A copy on a node that is no owner stays, and keeps the owners from removing a dead record.
     StrayCopyKeepsTombstone = "stray-copy-keeps-tombstone",
 }

@@ -26,7 +26,10 @@ use crate::versions::replica::PutCommand;
 use crate::versions::state::EditRefusal;
 
 /// The author of retired tombstones. No host has this id.
-const REAPER: NodeId = NodeId(0);
+const REAPER: NodeId = NodeId(u128::MAX - 1);
+
+/// The time of a retirement is rounded up to this, so that replicas nearly always make the same version.
+const RETIREMENT_MS: u64 = 60_000;
 
 /// The stamp of the latest winning delete that a version has seen. Unlike a count, it lets a delete
 /// win at a coordinator that knows nothing of the key.
@@ -114,10 +117,11 @@ pub(crate) fn check(local: &Record, command: &PutCommand, now: WallMs) -> Result
     if is_stale || is_delayed || is_overtaken { Err(EditRefusal::Deleted) } else { Ok(()) }
 }
 
-/// The tombstone of the first generation that replaces a dead record of a later one, before a second
-/// round removes it. All replicas compute the same. `None` if `record` can be removed at once.
-pub fn retired(record: &Record, dead_since: WallMs) -> Option<Record> {
-    let stamp = Hlc::after(record.latest_stamp(), dead_since);
+/// The tombstone of the first generation that replaces a dead record of a later one. It has a grace
+/// period of its own: a snapshot may still have the later generation.
+/// `None` if `record` can be removed at once.
+pub fn retired(record: &Record, now: WallMs) -> Option<Record> {
+    let stamp = Hlc::after(record.latest_stamp(), WallMs(now.0.next_multiple_of(RETIREMENT_MS)));
     let tombstone = Sibling {
         dot: Dot { actor: ActorId { node: REAPER, epoch: stamp.0 }, counter: 1 },
         put_id: PutId(0),
@@ -131,5 +135,11 @@ pub fn retired(record: &Record, dead_since: WallMs) -> Option<Record> {
 /// True if `record` has gone back to the first generation. A replica may still have the later one,
 /// so a new version must supersede that by its clock.
 pub(crate) fn was_retired(record: &Record) -> bool {
-    record.clock().vector().next().is_some_and(|(actor, _)| actor.node == REAPER)
+    record.clock().vector().last().is_some_and(|(actor, _)| actor.node == REAPER)
+}
+
+/// True if a record from a backup could beat a value that was written later, at `written`. The key
+/// has then returned to the first generation since, or the backup is from another cluster.
+pub fn would_undo(restored: &Record, written: WallMs) -> bool {
+    !restored.generation().is_first() && restored.latest_stamp().wall() < written
 }

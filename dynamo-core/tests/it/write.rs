@@ -206,10 +206,10 @@ fn a_write_asks_first_only_if_another_attempt_may_have_been_applied() {
 fn a_last_write_is_made_again_and_is_then_never_called_not_applied() {
     let lost_once = || Run::start(write(value()), Lww).then("put", stored(true));
     let mut run = lost_once();
-    for _ in 1..LAST_WRITE_TRIES {
-        run = run.then("put again", stored(true));
+    for _ in 2..LAST_WRITE_TRIES {
+        run = run.then("put again", stored(true)).then("check 1", read(minted(2).record));
     }
-    run.is("ok");
+    run.then("put again", stored(true)).is("ok");
     lost_once().then("put again", refused(PutFailureKind::Deadline)).is("Unknown");
     let mut run = Run::start(write(value()), Lww);
     run.own.gives_up = true;
@@ -309,6 +309,9 @@ fn a_coordinator_that_missed_a_winning_delete_fetches_it_and_writes_after_it() {
         run.then("check 1", read(tombstone.clone())).then("merge", WriteEvent::Merge(Ok(())))
     };
     fetch(start(value(), 1)).is("put");
+    let WriteEvent::Read(Ok(nothing)) = read(Record::default()) else { unreachable!() };
+    let of_fallbacks = WriteEvent::Read(Ok(GetOutcome { primaries: 0, ..nothing }));
+    assert!(start(value(), 1).then("check 1", of_fallbacks).shown().contains("AbsenceUnconfirmed"));
     let again = || fetch(start(value(), 2).then("put", stored(true)));
     again().then("put again", stored(false)).is("ok");
     let stale = PutFailureKind::Local(LocalFailure::Refused(EditRefusal::Deleted.into()));

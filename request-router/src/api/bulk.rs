@@ -27,8 +27,11 @@ use dynamo_core::repair::messages::tree::{
 };
 use dynamo_core::repair::survey::page::{halve, join_pages};
 use dynamo_core::repair::survey::sources::Sources;
+use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::generation::would_undo;
 use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, FrameError};
 use dynamo_core::wire::headers::ACKS;
+use futures_util::{StreamExt, stream};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue, StatusCode};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
@@ -38,7 +41,9 @@ use tokio::task::JoinSet;
 use super::call::Call;
 use super::{fresh_json, no_partition, resolve};
 use crate::limits::MERGE_BODY_BYTES_MAX;
+use crate::limits::{BULK_TIMEOUT, RESTORE_READS_MAX};
 use crate::merge::merge_everywhere;
+use crate::operations::{Get, Origin};
 use crate::ring_view::RingView;
 use crate::state::App;
 
@@ -183,8 +188,36 @@ async fn put_back(call: &Call<'_>, body: Body) -> Result<MergedDocument, Problem
                       in every linked region";
         return Err(Problem::new(ErrorCode::NotImplemented, detail).outcome(Outcome::NotApplied));
     }
-    let merged = merge_everywhere(call.app, &ring, page.records).await;
-    Ok(merged)
+    let (count, mut records) = (page.records.len() as u64, Vec::new());
+    let mut checked = stream::iter(page.records)
+        .map(|entry| unless_outdated(call.app, entry))
+        .buffered(RESTORE_READS_MAX);
+    while let Some(entry) = checked.next().await {
+        records.extend(entry?);
+    }
+    let merged = merge_everywhere(call.app, &ring, records).await;
+    // An outdated record needs no merge anywhere.
+    Ok(MergedDocument {
+        records: count,
+        everywhere: merged.everywhere + count - merged.records,
+        ..merged
+    })
+}
+
+/// `None` if the record would undo a newer write.
+async fn unless_outdated(
+    app: &App,
+    (object, record): (ObjectKey, Record),
+) -> Result<Option<(ObjectKey, Record)>, Problem> {
+    if record.generation().is_first() {
+        return Ok(Some((object, record)));
+    }
+    let origin = Origin { started: app.clock.mono(), id: None, trace: None, is_repeated: false };
+    let get = Get { values: false, ..Get::new(object, origin.started.plus(BULK_TIMEOUT)) };
+    let found = app.get(&get, origin).await.map_err(|refused| refused.problem)?;
+    let is_outdated =
+        found.versions.siblings.iter().any(|stored| would_undo(&record, stored.last_modified));
+    Ok((!is_outdated).then_some((get.object, record)))
 }
 
 /// Keys of a partition at one node

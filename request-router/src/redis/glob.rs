@@ -18,6 +18,11 @@ enum Part {
     Star,
 }
 
+/// True if `key` matches a pattern of `SCAN`; `None` if the pattern is too long.
+pub fn key_matches(pattern: &[u8], key: &[u8]) -> Option<bool> {
+    Some(Pattern::new(pattern).ok()?.matches(key))
+}
+
 impl Pattern {
     pub(super) fn new(mut text: &[u8]) -> Result<Self, Failure> {
         if text.len() > REDIS_PATTERN_BYTES_MAX {

@@ -55,6 +55,7 @@ use self::database::Database;
 pub use self::database::DatabaseSetup;
 use self::failover::Failover;
 use self::failure::{Cause, Failure};
+pub use self::glob::key_matches;
 use self::reads::RecentReads;
 use self::reply::Reply;
 use self::table::{COMMANDS, Name};

@@ -38,10 +38,11 @@ impl RecentReads {
         present.extend([connection, ANY].map(|reader| (entry(key, reader), (at, has_value))));
     }
 
-    /// Forgets the read of a connection whose write was refused. A pool may read again on another.
+    /// Forgets the read for which a write was refused, so that it refuses no further one.
     pub(super) fn forget(&self, key: KeyHash, connection: i64) {
         for table in &mut *self.0.lock() {
             table.remove(&entry(key, connection));
+            table.remove(&entry(key, ANY));
         }
     }
 

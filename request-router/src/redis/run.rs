@@ -223,7 +223,12 @@ impl<'a> Run<'a> {
         let (reads, key, connection) = (&self.redis.reads, object.position(), self.job.connection);
         let is_delete = matches!(action, Action::Delete);
         let is_partial = is_delete && context.is_some();
-        let session = SessionHints { alive_at: reads.alive_at(key, connection, now), is_partial };
+        // A read that overlaps a delete is not stale. Another region lags by less than a delete may take.
+        let has_regions = self.app().ring()?.view.links().next().is_some();
+        let overlap = if has_regions { 0 } else { self.app().config.redis.timeout_ms };
+        let alive_at =
+            reads.alive_at(key, connection, now).map(|at| WallMs(at.0.saturating_sub(overlap)));
+        let session = SessionHints { alive_at, is_partial };
         let write = Write { context, return_body, session, ..Write::new(object, deadline) };
         let written = self.app().write(&write, action, origin).await.map_err(|e| self.problem(e));
         match &written {

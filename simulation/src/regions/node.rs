@@ -295,7 +295,7 @@ impl Node {
             ReapAction::Remove => {
                 let since = dead_since(&stored.record, now);
                 self.disk.horizon = self.disk.horizon.max(since);
-                match retired(&stored.record, since.unwrap_or_default()) {
+                match retired(&stored.record, now) {
                     Some(tombstone) => self.store(&item.object, tombstone, now),
                     None => self.remove(&item.object),
                 }

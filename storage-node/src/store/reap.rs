@@ -87,7 +87,7 @@ impl ReapJob {
                     return Ok(ReapResult::Changed);
                 };
                 note_removal(tables, since)?;
-                let Some(tombstone) = retired(&record, since) else {
+                let Some(tombstone) = retired(&record, shared.clock.wall()) else {
                     shared.remove(&item.object, tables)?;
                     shared.metrics.partitions.reaped.inc();
                     return Ok(ReapResult::Done);

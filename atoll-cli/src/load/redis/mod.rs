@@ -48,7 +48,14 @@ pub(super) async fn import(url: &str, args: &Import, client: &Client, output: Ou
     let interrupt = Interrupt::listen();
     let mut result = copy(&source, &target, args, &mut report, &interrupt, output).await;
     if result.is_ok() && args.redis.sync_deletes {
-        result = target.sync_deletes(&source, &mut report, &interrupt).await;
+        result = target
+            .sync_deletes(
+                &source,
+                args.redis.pattern.as_deref().unwrap_or("*"),
+                &mut report,
+                &interrupt,
+            )
+            .await;
     }
     if interrupt.came() {
         result = result.and(Err(Failure::new(exit::FAILURE, "interrupted")));

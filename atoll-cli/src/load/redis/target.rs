@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use atoll_client::{Bucket, Client, Error, GetResult, Put, PutResult, Reconciliation};
 use bytes::Bytes;
 use request_router::limits::TTL_S_MAX;
-use request_router::redis::DatabaseSetup;
+use request_router::redis::{DatabaseSetup, key_matches};
 use serde::{Deserialize, Serialize};
 
 use super::report::{Fate, Report};
@@ -26,7 +26,7 @@ use crate::reading::BatchReader;
 /// Says that an import has handled a key.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Receipt {
-    /// The server that had the key; `None` once its delete there has been applied.
+    /// The server that had the key; `None` for a set, and once its delete there has been applied.
     source: Option<String>,
     /// Its expiry there, in seconds since 1970.
     expires_at_s: Option<u64>,
@@ -186,8 +186,10 @@ impl<'a> Target<'a> {
             }
         }
         let receipt = |object: &Object| {
+            // A set may index sessions. It can be empty in the source, and have new members here.
+            let is_set = object.is_change && object.value.starts_with(br#"{"add""#);
             let (source, expires_at_s) =
-                (Some(self.source.to_owned()), object.expires_at.map(seconds));
+                ((!is_set).then(|| self.source.to_owned()), object.expires_at.map(seconds));
             self.put_receipt(&object.key, &Receipt { source, expires_at_s })
         };
         self.write(&handled, receipt).await?;
@@ -198,6 +200,7 @@ impl<'a> Target<'a> {
     pub(super) async fn sync_deletes(
         &self,
         source: &Source,
+        pattern: &str,
         report: &mut Report,
         interrupt: &Interrupt,
     ) -> Result<(), Failure> {
@@ -205,7 +208,9 @@ impl<'a> Target<'a> {
         while !interrupt.came()
             && let Some(key) = listing.next().await?
         {
-            keys.push(key);
+            let matches = key_matches(pattern.as_bytes(), &key)
+                .ok_or_else(|| Failure::new(exit::USAGE, "the pattern of --match is too long"))?;
+            keys.extend(matches.then_some(key));
             if keys.len() == BATCH_KEYS_MAX {
                 self.delete_missing(std::mem::take(&mut keys), source, report).await?;
             }

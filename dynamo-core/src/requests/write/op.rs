@@ -11,7 +11,8 @@ use crate::limits::LAST_WRITE_TRIES;
 use crate::params::Reconciliation;
 use crate::requests::quorum::catch_up::{CatchUpWait, is_late};
 use crate::requests::quorum::{
-    GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind, PutOutcome,
+    GetFailure, GetFailureKind, GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind,
+    PutOutcome,
 };
 use crate::versions::blind_delete::{context_to_delete, replies_needed, replies_with_value};
 use crate::versions::clock::context::CausalContext;
@@ -62,7 +63,7 @@ enum Step {
     ReadValue {
         r: u8,
     },
-    /// Looks for a winning delete. The put follows even if this fails.
+    /// Looks for a winning delete.
     ReadGeneration,
     Put,
     Done,
@@ -150,13 +151,7 @@ impl WriteOp {
                 self.check(seen.record, is_last, own, now)
             }
             (Step::ReadValue { r }, WriteEvent::Read(Ok(seen))) => self.on_value(r, seen, own, now),
-            (Step::ReadGeneration, WriteEvent::Read(Ok(seen)))
-                if seen.record.generation() > own.record().generation() =>
-            {
-                self.step = Step::MergeFound(Next::Put);
-                WriteEffect::Merge { record: seen.record, precedes_delete: false }
-            }
-            (Step::ReadGeneration, WriteEvent::Read(_)) => self.put(own, now),
+            (Step::ReadGeneration, WriteEvent::Read(read)) => self.on_generation(read, own, now),
             (Step::Put, WriteEvent::Put(Ok((outcome, minted)))) => {
                 self.on_stored(outcome, minted, own, now)
             }
@@ -293,6 +288,28 @@ impl WriteOp {
         WriteEffect::Read(ReadNeeds { r: 1, pr: 0, notfound_ok: true, explain: true })
     }
 
+    /// Fallbacks without a copy cannot tell the generation, and a put in an earlier one would be lost.
+    fn on_generation(
+        &mut self,
+        read: Result<GetOutcome, GetFailure>,
+        own: &mut impl OwnReplica,
+        now: Now,
+    ) -> WriteEffect {
+        let must_know = self.lost == 0 && self.command.context.is_none();
+        match read {
+            Ok(seen) if seen.record.generation() > own.record().generation() => {
+                self.step = Step::MergeFound(Next::Put);
+                WriteEffect::Merge { record: seen.record, precedes_delete: false }
+            }
+            Ok(seen) if must_know && seen.primaries == 0 && seen.record.is_empty() => {
+                let (kind, replicas) = (GetFailureKind::AbsenceUnconfirmed, seen.replicas);
+                self.fail(WriteFailure::Read(GetFailure { kind, required: 1, got: 0, replicas }))
+            }
+            Err(failure) if must_know => self.fail(WriteFailure::Read(failure)),
+            Ok(_) | Err(_) => self.put(own, now),
+        }
+    }
+
     fn read_value(&mut self, r: u8) -> WriteEffect {
         self.step = Step::ReadValue { r };
         WriteEffect::Read(ReadNeeds { r, pr: self.plan.pr, notfound_ok: false, explain: true })
@@ -384,7 +401,8 @@ impl WriteOp {
             self.command.after = outcome.later;
             self.command.deletes.lost_in = minted.record.generation();
             self.last_lost = Some(Box::new((outcome, minted)));
-            return if self.follows_deletes() {
+            // If a later stamp has not helped, the bucket may have had `delete_wins` before.
+            return if self.follows_deletes() || self.lost > 1 {
                 self.read_generation()
             } else {
                 self.put(own, now)

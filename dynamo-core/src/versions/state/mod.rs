@@ -85,7 +85,7 @@ pub enum EditRefusal {
     /// A touch of a plain value in a bucket of siblings.
     #[error(
         "a plain value can be touched only in a bucket with reconciliation=lww; with siblings a \
-         touch could bring a deleted value back"
+         touch could bring a deleted value back. For sessions, run: atoll bucket set BUCKET --delete-wins"
     )]
     PlainSibling,
     /// The change would create the object or a field. The other replicas may have it with another
@@ -93,7 +93,9 @@ pub enum EditRefusal {
     #[error("the other replicas must be asked first")]
     Unasked,
     /// The write has not seen a delete that wins over it.
-    #[error("the key was deleted, and this write is based on an earlier state; read it again")]
+    #[error(
+        "the key was deleted, and this write has not seen that; if it is a session, it has ended"
+    )]
     Deleted,
     /// A touch found no value.
     #[error("the key has no value")]

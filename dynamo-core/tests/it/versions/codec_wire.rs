@@ -283,7 +283,7 @@ fn every_flipped_bit_and_every_cut_of_a_record_is_refused() {
     let mut trailing = stored[5..].to_vec();
     trailing.push(0);
     assert_eq!(decode_record(key, sealed(key, &trailing)), Err(DecodeError::Trailing));
-    let newer = [&[2], &stored[1..]].concat();
+    let newer = [&[3], &stored[1..]].concat();
     assert_eq!(decode_record(key, Bytes::from(newer)), Err(DecodeError::Version(3)));
 }
 

@@ -95,6 +95,8 @@ fn a_tombstone_that_is_half_reaped_removes_no_new_value() {
         let mut all = Replicas::logged_out();
         all.heal();
         for at in (0..3).cycle().take(steps) {
+            // Each round follows a grace period.
+            all.now.0 += if at == 0 { crate::limits::TOMBSTONE_GRACE_MS_DEFAULT } else { 0 };
             all.records[at] = retired(&all.records[at], all.now).unwrap_or_default();
         }
         assert_eq!(all.records[2].is_empty(), steps == 6);
@@ -122,6 +124,17 @@ fn generations_have_fixed_forms_on_disk_on_the_wire_and_in_contexts() {
     assert_eq!(decode_record(b"k", disk).unwrap(), record);
     assert_eq!(record_from_wire(wire, &mut parts).unwrap(), record);
     assert_eq!(keys.decode(&object, &token), Ok(context));
+}
+
+/// An expected failure, see docs/known-issues.md.
+#[test]
+#[should_panic(expected = "save-in-flight-undoes-logout")]
+fn a_repeated_logout_still_refuses_a_stale_save() {
+    let mut all = Replicas::logged_out();
+    all.now.0 += 10;
+    all.deletes.hints.alive_at = Some(all.now);
+    all.put(0, None);
+    assert_eq!(all.save(0, "2"), DELETED, "save-in-flight-undoes-logout");
 }
 
 proptest! {
