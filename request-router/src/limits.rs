@@ -198,7 +198,7 @@ pub const BATCH_WHOLE_BYTES_MAX: usize = 256 * 1024;
 
 /// Default of `limits.connections_per_address`. All clients behind a load balancer share its
 /// address, so one address may have most of the connections. A quarter is left for the others.
-pub const CONNECTIONS_PER_ADDRESS: usize = service_kit::limits::CONNECTIONS_MAX / 4 * 3;
+pub const CONNECTIONS_PER_ADDRESS: usize = 3_072;
 
 /// Strings of one Redis command; more: an error. A hash or set has no more entries.
 pub const REDIS_ARGUMENTS_MAX: usize = 10_000;
