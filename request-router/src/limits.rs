@@ -284,7 +284,10 @@ pub const REDIS_REFUSAL_MEMORY: Duration = Duration::from_secs(2);
 /// session sooner.
 pub const REDIS_READ_MEMORY: Duration = Duration::from_secs(30);
 
-/// Entries of each of the two tables of such reads, which take 6 MiB together. A read has two
+/// The same once it has caused a refusal. Flask saves again while it handles that error.
+pub const REDIS_REFUSED_READ_MEMORY: Duration = Duration::from_secs(2);
+
+/// Entries of each of the two tables of such reads, which take 8 MiB together. A read has two
 /// entries, so at 10,000 reads a second it is remembered for at least five seconds.
 pub const REDIS_READS_MAX: usize = 100_000;
 

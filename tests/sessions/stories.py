@@ -286,6 +286,8 @@ def regions(atoll: Path, cache: Path, names: list[str]) -> None:
         def ends(user: User) -> None:
             """Requests follow each other without a pause, so that the logout arrives during one."""
             eventually(f"the logout of {user} arrives", lambda: user.ask(FAR, "/note?text=late")[0] == 401, 120, 0)
+            # That read may have met the first replica with the tombstone. A revived session would stay.
+            eventually(f"a quorum has the logout of {user}", lambda: not user.is_stored(asks[FAR]))
             user.is_gone(asks)
 
         def log_out_often(app: App) -> None:

@@ -11,13 +11,20 @@ use dynamo_core::id::KeyHash;
 use dynamo_core::time::WallMs;
 use parking_lot::Mutex;
 
-use crate::limits::{REDIS_READ_MEMORY, REDIS_READS_MAX};
+use crate::limits::{REDIS_READ_MEMORY, REDIS_READS_MAX, REDIS_REFUSED_READ_MEMORY};
 
 /// Stands for any connection. Real ones are numbered from 1.
 const ANY: i64 = 0;
 
-/// The start of each read, and whether it returned a value.
-type Table = HashMap<u64, (WallMs, bool)>;
+#[derive(Debug, Clone, Copy)]
+struct Read {
+    /// Its start, if it returned a value.
+    alive_at: Option<WallMs>,
+    /// The time at which it is forgotten.
+    until: WallMs,
+}
+
+type Table = HashMap<u64, Read>;
 
 /// The present table, and the one that was full before it.
 #[derive(Debug, Default)]
@@ -35,14 +42,19 @@ impl RecentReads {
             std::mem::swap(present, former);
             present.clear();
         }
-        present.extend([connection, ANY].map(|reader| (entry(key, reader), (at, has_value))));
+        let read = Read { alive_at: has_value.then_some(at), until: at.plus(REDIS_READ_MEMORY) };
+        present.extend([connection, ANY].map(|reader| (entry(key, reader), read)));
     }
 
-    /// Forgets the read for which a write was refused, so that it refuses no further one.
-    pub(super) fn forget(&self, key: KeyHash, connection: i64) {
+    /// Forgets soon the read for which a write was refused.
+    pub(super) fn refused(&self, key: KeyHash, connection: i64, now: WallMs) {
+        let soon = now.plus(REDIS_REFUSED_READ_MEMORY);
         for table in &mut *self.0.lock() {
-            table.remove(&entry(key, connection));
-            table.remove(&entry(key, ANY));
+            for reader in [connection, ANY] {
+                if let Some(read) = table.get_mut(&entry(key, reader)) {
+                    read.until = read.until.min(soon);
+                }
+            }
         }
     }
 
@@ -51,9 +63,9 @@ impl RecentReads {
         let tables = self.0.lock();
         let last = |reader| {
             let read = tables.iter().find_map(|table| table.get(&entry(key, reader)));
-            read.filter(|(at, _)| now.since(*at) < REDIS_READ_MEMORY)
+            read.filter(|read| now < read.until)
         };
-        last(connection).or_else(|| last(ANY)).and_then(|(at, has_value)| has_value.then_some(*at))
+        last(connection).or_else(|| last(ANY)).and_then(|read| read.alive_at)
     }
 }
 
@@ -70,8 +82,9 @@ mod tests {
         assert_eq!(based_on(at.plus(REDIS_READ_MEMORY)), [false; 3]);
         reads.note(key, 2, at, false);
         assert_eq!(based_on(at), [true, false, false]);
-        reads.forget(key, 1);
-        assert_eq!(based_on(at), [false; 3]);
+        reads.refused(key, 1, at);
+        assert_eq!(based_on(at), [true, false, false]);
+        assert_eq!(based_on(at.plus(REDIS_REFUSED_READ_MEMORY)), [false; 3]);
         reads.note(key, 1, at, true);
         for other in 1..=REDIS_READS_MAX as u128 {
             reads.note(KeyHash(other << 8), 1, at, true);

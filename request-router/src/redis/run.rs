@@ -234,7 +234,7 @@ impl<'a> Run<'a> {
         match &written {
             Ok(_) if is_delete => reads.note(key, connection, now, false),
             Err(problem) if problem.code() == ErrorCode::KeyDeleted => {
-                reads.forget(key, connection)
+                reads.refused(key, connection, self.app().clock.wall())
             }
             _ => {}
         }
