@@ -108,6 +108,16 @@ def what_happened_in_atoll_stays(servers, _):
     assert "keeps siblings" in servers.cli("import", "carts", servers.urls[OLD], status=1)
 
 
+def deletes_spare_sets_and_other_patterns(servers, _):
+    old, new = servers.clients(3)
+    old.mset({"sess:ann": "v", "other": "v"})
+    old.sadd("sess:index", "ann")
+    assert servers.copy(3) == {"stored": 3}
+    old.delete("sess:ann", "other", "sess:index")
+    servers.copy(3, "--sync-deletes", "--match", "sess:*")
+    assert [new.exists(key) for key in ("sess:ann", "other", "sess:index")] == [0, 1, 1]
+
+
 def passwords_and_tls_work(servers, folder):
     certificate, key, port = folder / "tls.crt", folder / "tls.key", free_ports(LOOPBACK, [50]) + 50
     request = f"openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=valkey -addext subjectAltName=IP:{LOOPBACK} -addext basicConstraints=CA:FALSE"
@@ -128,7 +138,13 @@ def passwords_and_tls_work(servers, folder):
 
 def main():
     with tempfile.TemporaryDirectory(prefix="atoll-migration-") as name, valkey(folder := Path(name)) as old, atoll(BINARY, folder) as new:
-        for check in (django_users_stay_logged_in, values_arrive_or_are_reported, what_happened_in_atoll_stays, passwords_and_tls_work):
+        for check in (
+            django_users_stay_logged_in,
+            values_arrive_or_are_reported,
+            what_happened_in_atoll_stays,
+            deletes_spare_sets_and_other_patterns,
+            passwords_and_tls_work,
+        ):
             check(Servers(old, new), folder)
             print("ok  ", check.__name__.replace("_", " "), flush=True)
 

@@ -37,6 +37,18 @@ fn commands_mean_what_the_page_says() {
     }
 }
 
+#[test]
+fn a_restored_logout_spares_a_newer_session() {
+    let (old, new) = (scene(1), scene(1));
+    Client::new(&old, 1).check(&[("DEL ann bob", ":0"), ("SET bob old", "+OK")]);
+    let backup = old.data().join("backup").display().to_string();
+    old.atoll_ok(&["backup", "--out", &backup]);
+    let redis = &mut Client::new(&new, 1);
+    redis.check(&[("SET ann new", "+OK")]);
+    new.atoll_ok(&["restore", &backup]);
+    redis.check(&[("MGET ann bob", "[new old]")]);
+}
+
 fn over_http(cluster: &Cluster, method: &str, name: &str, body: &str) -> String {
     let mut text = String::new();
     eventually(&format!("{method} {name} succeeds"), PATIENCE, || {
