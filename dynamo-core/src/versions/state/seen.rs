@@ -126,6 +126,34 @@ impl SeenDots {
         self.retired_actors().for_each(|actor| nodes.write_actor(actor, out));
     }
 
+    /// Splits off what `base` has too. Returns a bit for each run and retired epoch of `base`, which
+    /// is set if it is here as well, and the rest.
+    pub(super) fn split_by(&self, base: &Self) -> (Vec<u8>, Self) {
+        fn take<K: Ord>(own: &mut BTreeMap<K, u64>, (key, value): (&K, &u64)) -> bool {
+            own.get(key) == Some(value) && own.remove(key).is_some()
+        }
+        let mut rest = self.clone();
+        let runs = base.runs.iter().map(|run| take(&mut rest.runs, run));
+        let retired = base.retired.iter().map(|epoch| take(&mut rest.retired, epoch));
+        let bits: Vec<bool> = runs.chain(retired).collect();
+        let byte = |bits: &[bool]| bits.iter().rfold(0, |byte, bit| byte << 1 | u8::from(*bit));
+        (bits.chunks(8).map(byte).collect(), rest)
+    }
+
+    /// Reads the bits of [`Self::split_by`], and adds these parts of `base`.
+    pub(super) fn read_shared(
+        &mut self,
+        base: &Self,
+        input: &mut Reader,
+    ) -> Result<(), DecodeError> {
+        let length = (base.runs.len() + base.retired.len()).div_ceil(8);
+        let bytes: Vec<u8> = (0..length).map(|_| input.u8()).collect::<Result<_, _>>()?;
+        let mut bits = bytes.iter().flat_map(|byte| (0..8).map(move |bit| byte >> bit & 1 == 1));
+        self.runs.extend(base.runs.iter().filter(|_| bits.next() == Some(true)));
+        self.retired.extend(base.retired.iter().filter(|_| bits.next() == Some(true)));
+        Ok(())
+    }
+
     /// As [`Self::write`], for a reader that has `clock`. Most runs equal an entry of the clock, so
     /// one byte for each entry comes first, and says if it is a run.
     pub(crate) fn write_beside(&self, clock: &Dvv, nodes: &NodeTable, out: &mut Writer) {

@@ -10,7 +10,7 @@
 //! mark    = stamp dot                                              dot = actor-index counter
 //! share   = actor-index [run]² sum-counter [[first]² amount list(increment)] list(increment)
 //! receipt = dot turn name seconds replaced is-lasting:u8           write = name seconds flags:u8
-//! removal = dot time dots list(list(name) part)                    folded = dot dot amount
+//! removal = dot time dots shared list(list(name) part)             folded = dot dot amount
 //! ```
 //!
 //! ² Only in the second format. ³ In the first format only the object itself has fields.
@@ -18,6 +18,10 @@
 //! A share has no sum if its counter is 0. An increment has its counter and its amount. In the first
 //! format the name of its write and `is-repeated` follow. The second format lists each write once,
 //! in the order of their dots. Its flags are 1 if it is repeated, and 2 if a client has named it.
+//!
+//! A removal has seen nearly the same dots as its state, including an entry for each former host. So
+//! `shared` has a bit for each run and retired actor of the state, lowest bit first, and its `dots`
+//! has only the others.
 //!
 //! `request` is the exact fingerprint of the write that made the version. Its attempts make different
 //! states, and are known by it.

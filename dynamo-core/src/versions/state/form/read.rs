@@ -40,7 +40,7 @@ pub fn decode(bytes: Bytes) -> Result<State, DecodeError> {
     state.life = form.life(seen)?;
     let mut past: Vec<Life> = form.list(|form| form.seen().and_then(|seen| form.life(seen)))?;
     state.past = past.pop();
-    state.waiting = form.list(Decoder::removal)?;
+    state.waiting = form.list(|form| form.removal(&state.life.seen))?;
     form.input.finish().map(|()| state)
 }
 
@@ -246,8 +246,9 @@ impl Decoder {
         Ok((dot, Receipt { turn, attempt, replaced, is_lasting }))
     }
 
-    fn removal(&mut self) -> Decoded<(Dot, Removal)> {
-        let (dot, at, seen) = (self.dot()?, WallMs(self.input.varint()?), self.seen()?);
+    fn removal(&mut self, base: &SeenDots) -> Decoded<(Dot, Removal)> {
+        let (dot, at, mut seen) = (self.dot()?, WallMs(self.input.varint()?), self.seen()?);
+        seen.read_shared(base, &mut self.input)?;
         let targets = self.list(|form| {
             let path = form.list(Self::name)?;
             let part = match form.input.u8()? {

@@ -45,7 +45,7 @@ pub fn encode(state: &State, request: u128) -> Bytes {
             form.seen(&past.seen);
             form.life(past);
         });
-        form.list(&state.waiting, Encoder::removal);
+        form.list(&state.waiting, |form, removal| form.removal(removal, seen));
     });
     let mut writes = std::mem::take(&mut form.writes);
     writes.sort_by_key(|(dot, _)| *dot);
@@ -226,10 +226,12 @@ impl Encoder {
         self.out.u8(is_lasting.into());
     }
 
-    fn removal(&mut self, (dot, removal): (&Dot, &Removal)) {
+    fn removal(&mut self, (dot, removal): (&Dot, &Removal), base: &SeenDots) {
         self.dot(*dot);
         self.out.varint(removal.at.0);
-        self.seen(&removal.seen);
+        let (shared, rest) = removal.seen.split_by(base);
+        self.seen(&rest);
+        self.out.raw(&shared);
         self.list(&removal.targets, |form, target| {
             form.list(&target.path, |form, name| form.out.bytes(name));
             match &target.part {

@@ -2,9 +2,12 @@
 
 use super::second::book;
 use super::*;
+use crate::id::ActorId;
 use crate::key::ObjectKey;
 use crate::versions::clock::context::ContextKeys;
+use crate::versions::clock::dot::Dot;
 use crate::versions::state::downgrade::in_first_format;
+use crate::versions::state::removal::{Removal, Target};
 use crate::versions::state::stored::has_second_format;
 
 #[test]
@@ -163,4 +166,21 @@ fn the_form_is_that_of_version_2() {
         assert_eq!(form::decode(bytes).as_ref(), Ok(state));
         assert_eq!(state.to_json(), value);
     }
+}
+
+#[test]
+fn a_waiting_removal_does_not_repeat_the_hosts_that_its_state_has_seen() {
+    let dot = |node| Dot { actor: ActorId { node: NodeId(node), epoch: 1 }, counter: 1 };
+    let mut state = State { format: Format::Second, ..State::default() };
+    for node in 0..100 {
+        state.life.seen.insert(dot(node));
+    }
+    let mut seen = state.life.seen.clone();
+    seen.insert(dot(100));
+    state.life.seen.insert(Dot { counter: 2, ..dot(9) });
+    let before = form::encode(&state, 7).len();
+    state.waiting.insert(dot(0), Removal { at: WallMs(1), seen, targets: Target::all_of(None) });
+    let bytes = form::encode(&state, 7);
+    assert!(bytes.len() < before + 100, "{} after {before}", bytes.len());
+    assert_eq!(form::decode(bytes), Ok(state));
 }
