@@ -223,7 +223,10 @@ impl Parts {
         let comparing = rounds.run(config.exchange_interval(), stop.clone());
         let moving =
             Arc::clone(&worker.movement).run(Arc::clone(&worker.rounds.wake), stop.clone());
-        spawn_forever(&mut tasks, Arc::clone(&worker.regions).run(stop.clone()));
+        spawn_forever(
+            &mut tasks,
+            Arc::clone(&worker.regions).run(config.tombstone_grace(), stop.clone()),
+        );
         let showing = show(worker, stop.clone());
         spawn_forever(&mut tasks, caller.probe(stop.clone()));
         spawn_forever(&mut tasks, repairing);

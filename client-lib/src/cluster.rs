@@ -17,6 +17,7 @@ use dynamo_core::operators::messages::usage::{BucketList, ClusterHosts, HOSTS_PA
 use dynamo_core::operators::usage::estimate::Estimate;
 use dynamo_core::params::{BucketProps, Regions};
 use dynamo_core::regions::messages::{BucketRegions, REGIONS_PATH, RegionStatus};
+use dynamo_core::regions::sync::SyncProgress;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use reqwest::Method;
 use serde::de::DeserializeOwned;
@@ -27,6 +28,7 @@ use tokio::task::JoinSet;
 use crate::client::Client;
 use crate::error::{Error, Outcome};
 use crate::kv::routed::object_path;
+use crate::limits::REGION_SYNC_TIMEOUT;
 use crate::transport::exchange::{Answer, DeadlineHeader, Kind, Request};
 
 /// Health of the cluster.
@@ -299,6 +301,17 @@ impl Cluster {
     /// Those of any call.
     pub async fn regions(&self) -> Result<Vec<RegionStatus>, Error> {
         self.read(REGIONS_PATH).await
+    }
+
+    /// Tells whether this region and the region `name` have each other's writes. With `start`, both
+    /// first begin a comparison.
+    pub async fn sync_region(&self, name: &str, start: bool) -> Result<SyncProgress, Error> {
+        let path =
+            format!("{REGIONS_PATH}/{}/sync", percent_encode(name.as_bytes(), NON_ALPHANUMERIC));
+        let (method, kind) =
+            if start { (Method::POST, Kind::NamedWrite) } else { (Method::GET, Kind::Read) };
+        let timeout = self.client.timeout_or(None)?.max(REGION_SYNC_TIMEOUT);
+        parse(&self.client.routed_to_first(&Request::new(method, path, kind), timeout).await?, kind)
     }
 
     /// Gives up a region for good. Its cluster is refused from then on.

@@ -71,6 +71,7 @@ pub use dynamo_core::operators::messages::usage::{
 pub use dynamo_core::params::Regions;
 pub use dynamo_core::params::{BucketProps, Durability, Quorum, Reconciliation, WriteQuorum};
 pub use dynamo_core::regions::messages::RegionStatus;
+pub use dynamo_core::regions::sync::SyncProgress;
 pub use dynamo_core::repair::messages::worker::{
     RepairRequest, RepairState, TransferState, TransferView,
 };

@@ -145,3 +145,6 @@ pub const BUDGET_PERCENT: u64 = 20;
 #[doc(hidden)]
 #[deprecated = "retries have no budget"]
 pub const BUDGET_FLOOR_PER_S: u64 = 10;
+
+/// Least timeout of a call that asks all hosts of two regions. A router tries three workers for 6 s each.
+pub(crate) const REGION_SYNC_TIMEOUT: Duration = Duration::from_secs(20);

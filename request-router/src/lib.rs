@@ -49,6 +49,7 @@ pub mod operations;
 pub mod probe;
 pub mod redis;
 pub mod refused;
+mod regions;
 pub mod request;
 pub mod ring_view;
 pub mod routes;

@@ -61,6 +61,19 @@ pub const FAN_OUT_TIMEOUT: Duration = Duration::from_millis(500);
 /// processor; it stays well below the default deadline of clients, who wait for the slowest.
 pub const WORKER_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Time for a worker to ask other regions whether this one has caught up. Each of them asks its hosts
+/// up to twice.
+pub const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// Workers that are tried for that question. If all of them fail, the link is taken to be down.
+pub const CATCH_UP_WORKERS_MAX: usize = 3;
+
+/// Time between two such questions, however many clients wait to return.
+pub const CATCH_UP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time for which the result holds. Clients that wait to return ask more often.
+pub const CATCH_UP_VALIDITY: Duration = Duration::from_secs(3);
+
 /// Time for one node's part of a bulk request: reading a page, merging one, listing keys. Most of
 /// it may be spent waiting for a background permit.
 pub const BULK_TIMEOUT: Duration = Duration::from_secs(20);

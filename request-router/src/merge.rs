@@ -51,6 +51,8 @@ pub async fn merge_everywhere(
     let count = records.len();
     let (sets, calls) = begin(app, ring, records, Some(Kind::Backup), |_| true);
     let mut taken = calls.join_all().await;
+    // No outbox has these records.
+    app.compare_regions(ring, None).await;
     taken.sort_by_key(|taken| taken.node);
     let mut document = MergedDocument { records: count as u64, ..MergedDocument::default() };
     for spread in spreads(&sets, &taken) {

@@ -10,6 +10,7 @@ use dynamo_core::regions::messages::{
     LINK_CHECK_PATH, LINK_DIGESTS_PATH, LINK_HELLO_PATH, LINK_KEYS_PATH, LINK_REAP_PATH,
     LINK_RECORDS_PATH, REGIONS_PATH,
 };
+use dynamo_core::regions::sync::{LINK_RESTORED_PATH, LINK_SYNC_PATH};
 use service_kit::auth::scope::Scope;
 use service_kit::http::routes;
 
@@ -72,6 +73,11 @@ fn of_regions() -> Vec<Route> {
         route(LINK_RECORDS_PATH, Objects).post(Replicate, link::records),
         route(LINK_CHECK_PATH, Objects).post(Replicate, link::check),
         route(LINK_REAP_PATH, Objects).post(Replicate, link::reap),
+        route(LINK_RESTORED_PATH, Objects).post(Replicate, link::restored),
+        route(LINK_SYNC_PATH, Objects).post(Replicate, link::sync),
+        route("/v1/regions/{name}/sync", Admin)
+            .get(Known, regions::sync::progress)
+            .post(Operator, regions::sync::start),
     ]
 }
 

@@ -66,6 +66,7 @@ impl Service for RequestRouter {
         let mut tasks = vec![
             until_shutdown(&app, monitor::run(app.clone(), app.config.redis.buckets()?)),
             until_shutdown(&app, lease::run(app.clone())),
+            until_shutdown(&app, serving::region::run(app.clone())),
         ];
         if let Some((address, redis)) = redis {
             let redis = Arc::new(redis);
@@ -143,6 +144,7 @@ fn assemble(context: &ServiceContext<RouterConfig>, http: HttpMetrics) -> Result
         read_ahead: ByteBudget::new(config.limits.body_bytes / BATCH_READ_AHEAD_DIVISOR),
         balance: Balance::new(clock.mono()),
         serving: Sender::default(),
+        region: Default::default(),
         watches: Watches::register(&config.limits, &peers, &context.registry)?,
         messages: Messages::new(peers.clone(), clock.clone(), metrics.message_operations.clone()),
         metrics,

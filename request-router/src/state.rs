@@ -24,6 +24,7 @@ use crate::metrics::RouterMetrics;
 use crate::node_answer::HintsRound;
 use crate::ring_view::RingView;
 use crate::serving::Status;
+use crate::serving::region::RegionState;
 use crate::stats::RecentRequests;
 
 /// The router as its handlers see it.
@@ -96,6 +97,8 @@ pub struct Router {
     pub balance: Balance,
     /// Whether this router can serve.
     pub(crate) serving: watch::Sender<Status>,
+    /// Whether its region has caught up with the others.
+    pub(crate) region: RegionState,
     /// Places and connections of gets that wait for a change.
     pub watches: Watches,
     /// Bytes of request bodies that may be in memory.

@@ -39,8 +39,6 @@ known_issues! {
     RemoveAfterFailover = "remove-after-failover",
     /// A removal with a truncated context leaves old items.
     RemoveFromOldList = "remove-from-old-list",
-    /// A region that is restored from snapshots undoes deletes, or loses new writes.
-    SiteFromSnapshot = "site-from-snapshot",
     /// A last-write-wins write is acknowledged, and an earlier write stays.
     RetriedWriteLoses = "retried-write-loses",
     /// A second attempt of a write replaces or deletes a later write.

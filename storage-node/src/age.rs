@@ -7,11 +7,14 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use dynamo_core::id::NodeId;
+use dynamo_core::key::Bucket;
 use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::regions::recovery::Gap;
 use dynamo_core::repair::messages::reap::{HorizonAnswer, REAP_HORIZON_PATH};
 use dynamo_core::repair::reap::age::{AgeCheck, is_note_due};
 use dynamo_core::time::WallMs;
 use http::{HeaderMap, Method, StatusCode};
+use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::peer::{PeerClient, PeerRequest};
 use tokio::task::JoinSet;
 
@@ -19,7 +22,18 @@ use crate::limits::{AGE_INTERVAL, AGENT_RETRY, PROBE_TIMEOUT};
 use crate::node::Node;
 use crate::store::StoreError;
 
+const FENCED: &str = "the data of this host is older than the tombstone grace period, so it serves no \
+    replicated bucket until it has synced with the other regions; see `atoll region list`";
+
 impl Node {
+    /// Refuses a bucket in which the store may have values that other regions have deleted.
+    pub(crate) fn check_fence(&self, view: &ClusterView, bucket: &Bucket) -> Result<(), Problem> {
+        if self.store.gap().is_some_and(|gap| gap.fences(view, bucket)) {
+            return Err(Problem::new(ErrorCode::NotReady, FENCED).outcome(Outcome::NotApplied));
+        }
+        Ok(())
+    }
+
     /// Notes that the store is in use at `now`, if that is due.
     ///
     /// # Errors
@@ -47,6 +61,12 @@ impl AgeKeeper {
     pub(crate) async fn start(node: Arc<Node>, client: PeerClient, view: &ClusterView) -> Self {
         let has_data = node.possession.inventory().is_some_and(|all| !all.is_empty());
         let in_use = node.store.in_use().ok().flatten().filter(|_| has_data);
+        let stored = node.store.stored_recovery().unwrap_or_default();
+        let gap = stored.gap_at_start(view, in_use, node.clock.wall());
+        node.store.change_gap(|_| gap);
+        if gap.is_some_and(|gap| gap.is_fenced) {
+            tracing::warn!("{FENCED}");
+        }
         let check = in_use.and_then(|in_use| AgeCheck::start(node.me, in_use, node.clock.wall()));
         let mut keeper = Self { node, client, check };
         keeper.ask(view).await;
@@ -58,6 +78,10 @@ impl AgeKeeper {
         loop {
             if let Some(view) = self.node.view.load_full() {
                 self.ask(&view).await;
+                if view.links().next().is_none() {
+                    // A region that is linked later must not bring the fence back.
+                    self.node.store.change_gap(|gap| Some(Gap { is_fenced: false, ..gap? }));
+                }
             }
             if let Err(error) = self.node.note_in_use(self.node.clock.wall()).await {
                 tracing::debug!(%error, "the time in use was not noted");
@@ -78,6 +102,7 @@ impl AgeKeeper {
             if check.on_horizon(peer, horizon, node.clock.wall()) {
                 self.check = None;
                 discard(&node, peer).await;
+                node.store.change_gap(|_| None);
             }
         }
         self.check.take_if(|check| check.open(view).is_empty());

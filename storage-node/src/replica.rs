@@ -5,6 +5,7 @@ use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::{ClusterView, MemberStatus};
 use dynamo_core::params::Durability;
+use dynamo_core::regions::recovery::must_wait;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::client_view::read_context;
@@ -90,8 +91,9 @@ impl Node {
                     if hint_for.is_some() || !puts.is_empty() {
                         self.store.learn_puts(&object, &record, &puts);
                     }
-                    let refusal =
-                        view.as_deref().and_then(|v| self.refusal(v, &object, hint_for, terms));
+                    let refusal = view
+                        .as_deref()
+                        .and_then(|v| self.refusal(v, (&object, &record), hint_for, terms));
                     // A delete that found nothing brings only its outcome.
                     let merged = ReplicaResult::Merged { later: None };
                     let result = refusal.or(record.is_empty().then_some(merged));
@@ -145,13 +147,19 @@ impl Node {
     fn refusal(
         &self,
         view: &ClusterView,
-        object: &ObjectKey,
+        (object, record): (&ObjectKey, &Record),
         hint_for: Option<NodeId>,
         terms: Terms,
     ) -> Option<ReplicaResult> {
         if let Some(target) = hint_for.filter(|target| *target != self.me) {
             let gone = view.node(target).is_none_or(|n| n.status == MemberStatus::Removed);
             return gone.then(|| refused(ErrorCode::Gone));
+        }
+        if self.check_fence(view, object.bucket()).is_err()
+            && let Ok(Some(local)) = self.store.read_inline(object)
+            && must_wait(&local, record)
+        {
+            return Some(refused(ErrorCode::NotReady));
         }
         let newer = view.is_behind(terms.senders_ring, terms.senders_buckets);
         (!newer && !self.takes(view, object)).then(|| refused(ErrorCode::NotOwner))
@@ -243,6 +251,9 @@ impl Node {
     ) -> ReplicaResult {
         // Until the first ring, the store may yet turn out to be too old.
         let Some(view) = view else { return refused(ErrorCode::NotReady) };
+        if !terms.stored_only && self.check_fence(view, object.bucket()).is_err() {
+            return refused(ErrorCode::NotReady);
+        }
         let found = if terms.stored_only {
             self.store.read_inline(object)
         } else {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
 use dynamo_core::operators::messages::upgrade::VERSION_PATH;
 use dynamo_core::regions::messages::REGIONS_PATH;
+use dynamo_core::regions::sync::{CATCH_UP_PATH, COMPARE_PATH};
 use dynamo_core::repair::messages::worker::{
     ACCEPT_LOSS_PATH, ANTI_ENTROPY_PATH, PAUSE_PATH, REPAIR_PATH, RESUME_PATH, TRANSFERS_PATH,
 };
@@ -42,6 +43,8 @@ pub fn table() -> Vec<Route> {
         route(TRANSFERS_PATH, Admin).get(Host, transfers::all),
         route(ACCEPT_LOSS_PATH, Admin).post(Host, transfers::accept_loss),
         route(REGIONS_PATH, Admin).get(Host, status::regions),
+        route(COMPARE_PATH, Admin).post(Host, status::compare),
+        route(CATCH_UP_PATH, Admin).post(Host, status::catch_up),
         route(VERSION_PATH, Admin).get(Host, status::version),
         route("/v1/ping", Never).get(Host, status::ping),
     ]

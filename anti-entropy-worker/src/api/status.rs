@@ -6,12 +6,14 @@ use axum::extract::State;
 use dynamo_core::id::{ClusterId, Incarnation, NodeId, PartitionId};
 use dynamo_core::operators::messages::upgrade::ProcessVersion;
 use dynamo_core::regions::messages::RegionStatus;
+use dynamo_core::regions::sync::SyncRequest;
 use dynamo_core::repair::messages::worker::{
     AntiEntropyDocument, PartitionAgreement, PeerExchange,
 };
 use dynamo_core::ring::RingVersion;
 use serde::{Deserialize, Serialize};
-use service_kit::http::json::JsonAnswer;
+use service_kit::http::error::{ErrorCode, Problem};
+use service_kit::http::json::{JsonAnswer, StrictJson};
 
 use crate::exchange::agreement::Apart;
 use crate::worker::Worker;
@@ -31,6 +33,26 @@ pub struct PingDocument {
 /// `GET /v1/regions`.
 pub async fn regions(State(worker): State<Arc<Worker>>) -> JsonAnswer<Vec<RegionStatus>> {
     JsonAnswer(worker.regions.statuses())
+}
+
+/// `POST /v1/regions/compare`.
+pub async fn compare(
+    State(worker): State<Arc<Worker>>,
+    StrictJson(request): StrictJson<SyncRequest>,
+) -> JsonAnswer<Vec<RegionStatus>> {
+    if request.start {
+        worker.regions.request_comparison(request.region);
+    }
+    JsonAnswer(worker.regions.statuses())
+}
+
+/// `POST /v1/regions/catch-up`.
+pub async fn catch_up(
+    State(worker): State<Arc<Worker>>,
+    StrictJson(request): StrictJson<SyncRequest>,
+) -> Result<JsonAnswer<bool>, Problem> {
+    let result = worker.regions.catch_up(request).await;
+    result.map(JsonAnswer).map_err(|error| Problem::new(ErrorCode::NotReady, error.to_string()))
 }
 
 /// `GET /v1/version`.

@@ -17,8 +17,10 @@ use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::far::mesh;
 use dynamo_core::regions::messages::{self, link_path};
+use dynamo_core::regions::sync::LINK_RESTORED_PATH;
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::requests::failure_detector::FailureKind;
+use dynamo_core::time::WallMs;
 use dynamo_core::wire::frame::FrameError;
 use dynamo_core::wire::headers::{BACKGROUND, RING_VERSION};
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
@@ -129,6 +131,8 @@ pub struct Caller {
     reach: Arc<Reach>,
     regions: Arc<BTreeMap<String, Arc<Routers>>>,
     metrics: CallMetrics,
+    /// Set if the records that are sent have missed removals up to this time.
+    pub(super) missed: Option<WallMs>,
 }
 
 impl fmt::Debug for Caller {
@@ -157,6 +161,7 @@ impl Caller {
             reach,
             regions: Arc::default(),
             metrics,
+            missed: None,
         }
     }
 
@@ -210,7 +215,10 @@ impl Caller {
             let (routers, path) = routers.ok_or(CallError::NoAddress)?;
             let ends =
                 messages::Caller { from: view.cluster(), to: link.cluster, mesh: mesh(&view) };
-            return routers.call(path, Some(ends), ask).await;
+            let restored = self.missed.filter(|_| path == messages::LINK_RECORDS_PATH);
+            let restored =
+                restored.map(|horizon| format!("{LINK_RESTORED_PATH}?horizon={}", horizon.0));
+            return routers.call(restored.as_deref().unwrap_or(path), Some(ends), ask).await;
         }
         let address = self.address(&view, node).ok_or(CallError::NoAddress)?;
         let mut headers = HeaderMap::with_capacity(16);

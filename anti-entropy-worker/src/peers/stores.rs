@@ -3,10 +3,14 @@
 
 use bytes::Bytes;
 use dynamo_core::class::Class;
-use dynamo_core::id::{NodeId, PartitionId};
+use dynamo_core::id::{ClusterId, NodeId, PartitionId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::Durability;
 use dynamo_core::regions::messages::{OUTBOX_PATH, OutboxPage, OutboxRequest};
+use dynamo_core::regions::recovery::RecoveryUpdate;
+use dynamo_core::regions::sync::{
+    LINK_SYNC_PATH, RECOVERY_PATH, StoreReport, SyncRequest, SyncState,
+};
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::merkle::exchange::{MergeAnswer, ReadAnswer, RecordRead};
 use dynamo_core::repair::merkle::{KeyEntry, Leaf, Prefix};
@@ -54,6 +58,31 @@ impl Stores {
     /// Calls that wait for no permit.
     pub fn in_foreground(&self) -> Self {
         Self { caller: self.caller.clone(), work: None }
+    }
+
+    /// Calls to a region that has removed tombstones up to `horizon` which this region has missed.
+    pub fn having_missed(&self, horizon: Option<WallMs>) -> Self {
+        let mut stores = self.clone();
+        stores.caller.missed = horizon;
+        stores
+    }
+
+    /// Updates and reads what a store knows of other regions.
+    pub async fn recovery(
+        &self,
+        node: NodeId,
+        update: RecoveryUpdate,
+    ) -> Result<StoreReport, CallError> {
+        match self.in_foreground().post(node, RECOVERY_PATH, &update).await {
+            Err(error) if is_of_earlier_release(&error) => Ok(StoreReport::default()),
+            other => other,
+        }
+    }
+
+    /// Asks a region if it has sent everything. With `start` it first begins a comparison.
+    pub async fn sync(&self, region: ClusterId, start: bool) -> Result<SyncState, CallError> {
+        let request = SyncRequest { region: None, start };
+        self.in_foreground().post(NodeId(region.0), LINK_SYNC_PATH, &request).await
     }
 
     /// A page of the outbox of this host.
@@ -260,6 +289,11 @@ impl Stores {
         };
         self.caller.call(node, &ask).await
     }
+}
+
+/// True if the receiver does not have the route.
+pub fn is_of_earlier_release(error: &CallError) -> bool {
+    matches!(error, CallError::Refused(problem) if problem.status() == http::StatusCode::NOT_FOUND)
 }
 
 fn json(request: &impl Serialize) -> Result<Bytes, CallError> {

@@ -1,60 +1,115 @@
 //! Compares this host's replicas with a region, and sends what that lacks: regularly, and soon after
 //! anything that may have kept a write out of the outboxes.
 
+use dynamo_core::id::ClusterId;
 use dynamo_core::limits::REGION_RETRY;
 use dynamo_core::membership::cluster_view::ClusterView;
-use dynamo_core::regions::compare::{occasion, plans};
-use dynamo_core::repair::merkle::exchange::ExchangeEnd;
+use dynamo_core::regions::compare::{
+    BacklogWait, disruption, is_complete, occasion, plans, refused,
+};
+use dynamo_core::repair::merkle::exchange::ExchangeCounts;
 use tokio::time::sleep;
 
 use super::{Far, Region, Regions};
+use crate::exchange::run::Runner;
 use crate::limits::REGION_COMPARE_RETRY_MAX;
 
+/// Changes whenever the result of a comparison no longer holds.
+type Premise = (Far, u64, u64);
+
+/// The comparisons with one region.
+#[derive(Debug, Default, Clone)]
+pub(super) struct Comparisons {
+    /// The number of requests for a comparison so far.
+    pub(super) requested: u64,
+    /// The premise of the last complete comparison.
+    complete: Option<Premise>,
+    /// True if the region has refused records in it.
+    pub(super) has_refusals: bool,
+}
+
 impl Regions {
+    /// Starts a comparison with one region, or with all.
+    pub fn request_comparison(&self, only: Option<ClusterId>) {
+        for (region, _) in
+            self.reachable().filter(|(_, far)| only.is_none_or(|id| id == far.cluster))
+        {
+            region.progress.lock().comparisons.requested += 1;
+        }
+    }
+
+    /// True while the region may lack records that no outbox has.
+    pub(super) fn is_syncing(&self, region: &Region) -> bool {
+        let premise = self.view.load().as_deref().and_then(|view| self.premise(view, region));
+        premise.is_none() || premise != region.progress.lock().comparisons.complete
+    }
+
+    fn premise(&self, view: &ClusterView, region: &Region) -> Option<Premise> {
+        let reach = self.runner.stores.caller().reach();
+        let requested = region.progress.lock().comparisons.requested;
+        Some((region.far()?, disruption(view, |node| reach.reachable(node)), requested))
+    }
+
     pub(super) async fn compare(&self, region: &Region) {
-        let (clock, reach) = (&self.runner.clock, self.runner.stores.caller().reach());
+        let clock = &self.runner.clock;
         let (mut last, mut due, mut retry) = (None, clock.mono(), REGION_RETRY);
+        let (mut backlog, mut refusals) = (BacklogWait::default(), None);
         loop {
             sleep(REGION_RETRY).await;
-            let (Some(view), Some(far)) = (self.view.load_full(), region.far()) else {
+            let Some(view) = self.view.load_full() else { continue };
+            let Some(premise @ (far, ..)) = self.premise(&view, region) else {
                 // The region may come back without its data.
-                last = None;
+                region.progress.lock().comparisons.requested += 1;
+                backlog = BacklogWait::default();
                 continue;
             };
-            let present = Some((far, occasion(&view, |node| reach.reachable(node))));
+            let present = Some((premise, occasion(&view, |_| true)));
             if present == last && clock.mono() < due {
                 continue;
             }
-            let began = clock.wall();
-            let is_equal = self.compare_once(&view, region, far).await;
-            if is_equal {
-                region.progress.lock().last_equal = Some((far.cluster, began));
+            let Ok(stores) = self.ask_stores().await else { continue };
+            let outboxes = stores.iter().filter_map(|store| store.outboxes.get(&far.cluster));
+            if !backlog.is_over(outboxes.copied(), clock.mono()) {
+                continue;
+            }
+            backlog = BacklogWait::default();
+            let (began, before) = (clock.wall(), refusals);
+            refusals = self.compare_once(&view, region, far).await;
+            if is_complete(before, refusals) && self.note_compared(far, &stores).await.is_ok() {
+                let mut progress = region.progress.lock();
+                progress.comparisons.complete = Some(premise);
+                progress.comparisons.has_refusals = refusals != Some(0);
+                if refusals == Some(0) {
+                    progress.last_equal = Some((far.cluster, began));
+                }
             }
             retry = if present == last { 2 * retry } else { REGION_RETRY };
             retry = retry.min(REGION_COMPARE_RETRY_MAX);
+            let is_equal = refusals == Some(0) && !self.is_syncing(region);
             let pause = if is_equal { self.interval } else { self.interval.min(retry) };
             (last, due) = (present, clock.deadline(pause));
         }
     }
 
-    /// True if the region has all that this node holds.
-    async fn compare_once(&self, view: &ClusterView, region: &Region, far: Far) -> bool {
-        let (mut is_equal, metrics) = (true, self.metrics.of(&region.name));
-        for plan in plans(view, self.runner.stores.caller().me(), far.partitions) {
+    /// Offers the region all that this node holds. Returns the number of records that it has refused,
+    /// or `None` after a failure.
+    async fn compare_once(&self, view: &ClusterView, region: &Region, far: Far) -> Option<u64> {
+        let stores = self.runner.stores.having_missed(self.missed(far).await.ok()?);
+        let runner = Runner { stores, ..self.runner.clone() };
+        let (mut results, metrics) = (Vec::new(), self.metrics.of(&region.name));
+        for plan in plans(view, runner.stores.caller().me(), far.partitions) {
             // Without a limit of bytes: a new region gets everything this way.
             let plan = plan.with_bytes_max(u64::MAX);
             let mut counted = 0;
-            let count = |counts: dynamo_core::repair::merkle::exchange::ExchangeCounts| {
+            let count = |counts: ExchangeCounts| {
                 metrics
                     .repaired
                     .inc_by(counts.pushed - std::mem::replace(&mut counted, counts.pushed));
             };
-            let result = self.runner.run(far.as_node(), plan, count).await;
-            if result.end != ExchangeEnd::Agreed {
-                tracing::debug!(region.name, end = ?result.end, "the region may lack records");
-                is_equal = false;
-            }
+            let result = runner.run(far.as_node(), plan, count).await;
+            tracing::debug!(region.name, end = ?result.end, "compared with a region");
+            results.push(result);
         }
-        is_equal
+        refused(&results)
     }
 }

@@ -6,23 +6,27 @@
 //! | `greet` | finds out who answers there, links that cluster, and says if the link is up |
 //! | `send` | sends the outbox: one task for fresh rows, one for refused ones |
 //! | `compare` | sends what the trees show to be missing |
+//! | `recovery` | one task for all regions: checks a store that may be from an old snapshot |
 
 mod compare;
 mod greet;
+mod recovery;
 mod send;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::{ClusterId, NodeId, PartitionId};
+use dynamo_core::limits::REGION_TROUBLE_MAX;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::messages::RegionStatus;
 use dynamo_core::regions::outbox::Lane;
 use dynamo_core::ring::Partitions;
-use dynamo_core::time::WallMs;
+use dynamo_core::time::{Mono, WallMs};
 use parking_lot::Mutex;
 use service_kit::peer::PeerClient;
 use service_kit::shutdown::Shutdown;
@@ -67,6 +71,7 @@ struct Progress {
     oldest: Option<WallMs>,
     waiting: u64,
     is_refusing: bool,
+    comparisons: compare::Comparisons,
     /// Why some records of the last page of fresh rows got no answer.
     failure: Option<String>,
     unlike: Vec<String>,
@@ -89,6 +94,10 @@ pub struct Regions {
     interval: Duration,
     /// Dead records that the reaper has left in each partition, as a region could not be asked.
     dead_kept: Mutex<BTreeMap<PartitionId, u64>>,
+    /// True while this host's store serves no replicated bucket.
+    is_fenced: AtomicBool,
+    /// Since when each link has had warnings, by name.
+    troubled: Mutex<BTreeMap<String, Mono>>,
     metrics: RegionMetrics,
 }
 
@@ -116,11 +125,21 @@ impl Regions {
             local_buckets: Mutex::default(),
         };
         let regions = runner.stores.caller().regions().iter().map(region).collect();
-        Self { regions, runner, view, agent, interval, dead_kept: Mutex::default(), metrics }
+        Self {
+            regions,
+            runner,
+            view,
+            agent,
+            interval,
+            dead_kept: Mutex::default(),
+            is_fenced: false.into(),
+            troubled: Mutex::default(),
+            metrics,
+        }
     }
 
-    /// Runs until shutdown.
-    pub async fn run(self: Arc<Self>, shutdown: Shutdown) {
+    /// Runs until shutdown. `grace` is the grace period of tombstones.
+    pub async fn run(self: Arc<Self>, grace: Duration, shutdown: Shutdown) {
         let mut tasks = JoinSet::new();
         for index in 0..self.regions.len() {
             let all = Arc::clone(&self);
@@ -138,9 +157,15 @@ impl Regions {
             tokio::select! {
                 Some(Err(error)) = tasks.join_next() => std::panic::resume_unwind(error.into_panic()),
                 () = self.drop_forgotten() => {}
+                () = self.recover(grace) => {}
             }
         };
         shutdown.unless_requested(ended).await;
+    }
+
+    /// The regions whose link is up.
+    fn reachable(&self) -> impl Iterator<Item = (&Region, Far)> {
+        self.regions.iter().filter_map(|region| Some((region, region.far()?)))
     }
 
     /// True if every region that `view` is linked with takes calls.
@@ -175,30 +200,44 @@ impl Regions {
                 problem,
                 lag_ms: lag.unwrap_or(0),
                 waiting: progress.waiting,
-                refusing: progress.is_refusing,
+                refusing: progress.is_refusing || progress.comparisons.has_refusals,
+                syncing: self.is_syncing(region),
                 last_equal_ms: progress.last_equal.filter(|e| Some(e.0) == cluster).map(|e| e.1),
                 dead_kept: dead_kept.values().sum(),
                 unlike: progress.unlike,
-                silent: Vec::new(),
+                ..RegionStatus::default()
             }
         };
-        self.regions.iter().map(status).collect()
+        let mut statuses: Vec<RegionStatus> = self.regions.iter().map(status).collect();
+        for link in view.iter().flat_map(|view| view.links()) {
+            if statuses.iter().all(|status| status.region != link.name) {
+                statuses.push(RegionStatus {
+                    region: link.name.clone(),
+                    cluster: Some(link.cluster),
+                    problem: Some("its settings lack the region".to_owned()),
+                    dead_kept: dead_kept.values().sum(),
+                    ..RegionStatus::default()
+                });
+            }
+        }
+        statuses.iter_mut().for_each(|status| self.note_trouble(status));
+        statuses
+    }
+
+    fn note_trouble(&self, status: &mut RegionStatus) {
+        let (mut troubled, now) = (self.troubled.lock(), self.runner.clock.mono());
+        status.recovering = status.cluster.is_some() && self.is_fenced.load(Ordering::Relaxed);
+        if status.warnings().is_empty() {
+            troubled.remove(&status.region);
+        } else {
+            let since = *troubled.entry(status.region.clone()).or_insert(now);
+            status.transient = now.since(since) < REGION_TROUBLE_MAX;
+        }
     }
 
     /// Updates the metrics.
     pub fn show(&self) {
-        let statuses = self.statuses();
-        let view = self.view.load_full();
-        let links = view.iter().flat_map(|view| view.links());
-        // A link that the settings lack is down, and keeps the dead.
-        let unset = links.filter(|link| statuses.iter().all(|status| status.region != link.name));
-        let dead_kept = self.dead_kept.lock().values().sum();
-        let unset = unset.map(|link| RegionStatus {
-            region: link.name.clone(),
-            dead_kept,
-            ..RegionStatus::default()
-        });
-        self.metrics.show(&unset.chain(statuses.iter().cloned()).collect::<Vec<_>>());
+        self.metrics.show(&self.statuses());
     }
 
     /// The cluster that is linked under the name of `region`.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use dynamo_core::id::{ClusterId, NodeId};
 use dynamo_core::key::ObjectKey;
-use dynamo_core::limits::REGION_RETRY;
+use dynamo_core::limits::{OUTBOX_PAGE_ROWS_MAX, OUTBOX_ROWS_MAX, REGION_RETRY};
 use dynamo_core::regions::messages::{OutboxPage, OutboxRequest, Waiting};
 use dynamo_core::regions::outbox::{Lane, Row, messages};
 use dynamo_core::regions::sending::{Page, Sorted};
@@ -56,12 +56,15 @@ impl Regions {
         region: &Region,
         request: &OutboxRequest,
     ) -> Result<(OutboxRequest, Duration), CallError> {
-        let OutboxPage { rows, next, read_at, waiting } = stores.outbox(request).await?;
+        let OutboxPage { rows, next, read_at, waiting, has_gap } = stores.outbox(request).await?;
         {
             let mut progress = region.progress.lock();
             match request.lane {
                 Lane::Fresh => {
                     progress.waiting = waiting;
+                    // A full outbox has dropped rows. It may have shrunk by a page since.
+                    let was_full = waiting + OUTBOX_PAGE_ROWS_MAX as u64 >= OUTBOX_ROWS_MAX;
+                    progress.comparisons.requested += u64::from(was_full);
                     progress.oldest = rows.iter().map(|Waiting(_, row)| row.since).min();
                 }
                 Lane::Refused => progress.is_refusing = !rows.is_empty() || request.after.is_some(),
@@ -77,6 +80,8 @@ impl Regions {
         let Sorted { wanted, dropped, hopeless } =
             Sorted::of(rows, &view, &region.local_buckets.lock());
         report.sent = dropped;
+        let missed = if has_gap && !is_empty { self.missed(far).await? } else { None };
+        let stores = &stores.having_missed(missed);
         let began = self.runner.clock.mono();
         let failure = self.deliver_all(stores, (region, far), wanted, &mut report).await?;
         let took = failure.is_none().then(|| self.runner.clock.mono().since(began));

@@ -77,6 +77,7 @@ impl Health {
                     "{name} runs a release that cannot read counters, sets and maps: upgrade it"
                 ));
             }
+            note_regions(&health, output);
             if health.more.get("upgrade_unfinalized").is_some_and(|flag| *flag == true) {
                 output.note(super::upgrade::UNFINALIZED);
             }
@@ -84,6 +85,16 @@ impl Health {
         let well = health.status == "healthy" || (health.status == "degraded" && !self.strict);
         Ok(if well { exit::OK } else { exit::UNAVAILABLE })
     }
+}
+
+/// Prints the problems with other regions.
+pub(super) fn note_regions(health: &atoll_client::Health, output: Output) {
+    let warnings = health.more.get("region_warnings").and_then(serde_json::Value::as_array);
+    warnings
+        .into_iter()
+        .flatten()
+        .filter_map(serde_json::Value::as_str)
+        .for_each(|text| output.note(text));
 }
 
 /// The nodes answer within a second, so a smaller difference means nothing.

@@ -10,12 +10,24 @@ use super::confirm::{can_ask, is_agreed};
 use crate::exit;
 use crate::human::{rfc3339, time};
 use crate::output::{Done, Failure, Output, table};
+use crate::patience::patiently;
+
+/// Time between two looks at a running comparison.
+const SYNC_POLL: Duration = Duration::from_millis(500);
 
 /// The other regions of this cluster. The settings of the workers name them.
 #[derive(Debug, Subcommand)]
 pub enum RegionCommand {
     /// List the other regions, and how far each is behind
     List,
+    /// Compare this region with others, and send in both directions what is missing
+    Sync {
+        /// Name of the region. Default: all.
+        name: Option<String>,
+        /// Wait until the regions are equal. Exit code 75 if a link is down, or records are held back.
+        #[arg(long)]
+        wait: bool,
+    },
     /// Give up a region for good
     ///
     /// Nothing is kept for it any more, and its cluster is refused until it is wiped and founded
@@ -34,7 +46,11 @@ pub enum RegionCommand {
 
 impl RegionCommand {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
-        let Self::Forget { name, yes, force } = self else { return list(client, output).await };
+        let (name, yes, force) = match self {
+            Self::List => return list(client, output).await,
+            Self::Sync { name, wait } => return sync(client, name, wait, output).await,
+            Self::Forget { name, yes, force } => (name, yes, force),
+        };
         let is_up = |region: &RegionStatus| region.region == name && region.reachable;
         if !force && client.cluster().regions().await?.iter().any(is_up) {
             let message = format!("the link to {name} is up; to give it up for good, add --force");
@@ -58,6 +74,51 @@ impl RegionCommand {
     }
 }
 
+async fn sync(client: &Client, name: Option<String>, wait: bool, output: Output) -> Done {
+    let links = client.cluster().ring().await?.links.into_iter().filter(|link| !link.forgotten);
+    let names = name.map_or_else(|| links.map(|link| link.name).collect(), |name| vec![name]);
+    if names.is_empty() {
+        return Err(Failure::new(exit::CONFLICT, "this cluster has no other region"));
+    }
+    for name in &names {
+        patiently(|| async { client.cluster().sync_region(name, true).await }).await?;
+    }
+    for name in names.iter().filter(|_| wait) {
+        wait_for_sync(client, name, output).await?;
+    }
+    if output.is_json() {
+        output.document(&json!({ "regions": names, "in_sync": wait }))?;
+    } else {
+        let state = if wait { "in sync" } else { "syncing" };
+        output.line(format!("{state} with {}", names.join(", ")))?;
+    }
+    Ok(exit::OK)
+}
+
+/// Waits until this region and the region `name` have each other's writes.
+pub(super) async fn wait_for_sync(
+    client: &Client,
+    name: &str,
+    output: Output,
+) -> Result<(), Failure> {
+    let (cluster, bar) = (client.cluster(), output.progress(None, "{spinner} {msg} {elapsed}"));
+    let (mut sent, mut received) = (false, false);
+    while !(sent && received) {
+        let state = |is_done| if is_done { "done" } else { "running" };
+        bar.set_message(format!("to {name}: {}, from {name}: {}", state(sent), state(received)));
+        tokio::time::sleep(SYNC_POLL).await;
+        let progress = patiently(|| cluster.sync_region(name, false)).await?;
+        (sent, received) = (sent || progress.sent, received || progress.received);
+    }
+    bar.finish_and_clear();
+    let is_held_back =
+        |of: &RegionStatus| of.region == name && (of.refusing || !of.unlike.is_empty());
+    match cluster.regions().await?.into_iter().find(is_held_back) {
+        Some(status) => Err(Failure::new(exit::UNAVAILABLE, status.warnings().join("; "))),
+        None => Ok(()),
+    }
+}
+
 async fn list(client: &Client, output: Output) -> Done {
     let regions = client.cluster().regions().await?;
     if output.is_json() {
@@ -75,23 +136,8 @@ async fn list(client: &Client, output: Output) -> Done {
     };
     rows.add_rows(regions.iter().map(|region| row(region, is_forgotten(region))));
     output.table(&rows)?;
-    for RegionStatus { region, problem, refusing, unlike, silent, .. } in &regions {
-        if let Some(problem) = problem {
-            output.note(format!("{region}: {problem}"));
-        }
-        if *refusing {
-            output.note(format!(
-                "{region}: it refuses some records, which keep waiting; look for a bucket that stays \
-                 at home only there, for values beyond its limits, and at its health"
-            ));
-        }
-        if !unlike.is_empty() {
-            let names = unlike.join(", ");
-            output.note(format!(
-                "{region}: these buckets have another reconciliation, delete_wins or ttl_s there: {names}; \
-                 give them the same with `atoll bucket set` in both regions"
-            ));
-        }
+    for status @ RegionStatus { region, silent, .. } in &regions {
+        status.warnings().into_iter().for_each(|warning| output.note(warning));
         if !silent.is_empty() {
             output.note(format!("{region}: the figures of {} are missing", silent.join(", ")));
         }
@@ -100,7 +146,12 @@ async fn list(client: &Client, output: Output) -> Done {
 }
 
 fn row(region: &RegionStatus, is_forgotten: bool) -> Vec<String> {
-    let link = if region.reachable { "up" } else { "down" };
+    let link = match (region.reachable, region.syncing) {
+        (false, _) => "down",
+        (true, true) => "syncing",
+        (true, false) if region.refusing || !region.unlike.is_empty() => "partial",
+        (true, false) => "up",
+    };
     let equal = region.last_equal_ms.map(|at| rfc3339(UNIX_EPOCH + Duration::from_millis(at.0)));
     vec![
         region.region.clone(),

@@ -43,6 +43,9 @@ pub(crate) async fn run(client: &Client, output: Output) -> Done {
              set-aside` there"
         ));
     }
+    if let Ok(health) = client.cluster().health().await {
+        super::health::note_regions(&health, output);
+    }
     if cluster.upgrade_unfinalized {
         output.note(super::upgrade::UNFINALIZED);
     }

@@ -42,3 +42,13 @@ pub const OUTBOX_REFUSED_RETRY: Duration = Duration::from_secs(5);
 
 /// Bytes a second that a node spends on records which a region keeps refusing.
 pub const OUTBOX_REFUSED_BYTES_PER_S: u64 = 16 * 1024;
+
+/// Lag in milliseconds up to which a region counts as caught up. A busy link always has some.
+pub const REGION_LAG_MS_MAX: u64 = 2_000;
+
+/// Time for which a link may be in trouble before the cluster is `degraded`. The restart of a worker
+/// or of a router takes less.
+pub const REGION_TROUBLE_MAX: Duration = Duration::from_secs(10);
+
+/// A comparison waits for a backlog, unless that has not shrunk for this long.
+pub const BACKLOG_STALL_MAX: Duration = OUTBOX_PAGE_TIME.saturating_mul(3);

@@ -4,12 +4,18 @@
 //! Every node compares all that it holds, as a write may be on any replica. It begins with the
 //! partitions that it owns first. So a new region gets each record about once.
 
+use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::sync::Backlog;
 use crate::id::{NodeId, PartitionId};
+use crate::limits::{BACKLOG_STALL_MAX, EXCHANGE_REQUESTS_MAX, REGION_LAG_MS_MAX};
 use crate::membership::cluster_view::ClusterView;
-use crate::repair::merkle::exchange::{ClassPart, ExchangeMode, ExchangePlan};
+use crate::repair::merkle::exchange::{
+    ClassPart, ExchangeEnd, ExchangeMode, ExchangePlan, ExchangeResult,
+};
 use crate::ring::Partitions;
+use crate::time::Mono;
 
 /// The exchanges of `me` with a region of `far` partitions, in their order.
 pub fn plans(view: &ClusterView, me: NodeId, far: Partitions) -> [ExchangePlan; 2] {
@@ -29,11 +35,57 @@ pub fn plans(view: &ClusterView, me: NodeId, far: Partitions) -> [ExchangePlan; 
 }
 
 /// A number that changes whenever an outbox of the cluster may have lost rows or stopped: a host has
-/// crashed, has lost its disk or is away, keys have moved, or a bucket has changed. A comparison is due then.
-pub fn occasion(view: &ClusterView, is_reachable: impl Fn(NodeId) -> bool) -> u64 {
+/// restarted, has lost its disk or is down, keys have moved, or a bucket has changed. The regions are
+/// not known to be equal until the next comparison.
+pub fn disruption(view: &ClusterView, is_reachable: impl Fn(NodeId) -> bool) -> u64 {
     let nodes = view.nodes().filter(|node| node.status.may_hold());
-    let nodes: Vec<_> =
-        nodes.map(|node| (node.store_id, node.epoch, &node.holds, is_reachable(node.id))).collect();
-    let all = (view.version(), view.classes_hash(), view.buckets_changed(), nodes);
-    xxh3_64(&serde_json::to_vec(&all).expect("ids and numbers are always JSON"))
+    let nodes: Vec<_> = nodes
+        .map(|node| (node.store_id, node.incarnation, &node.holds, is_reachable(node.id)))
+        .collect();
+    hash(&(view.version(), view.classes_hash(), view.buckets_changed(), nodes))
+}
+
+/// A number that changes whenever a comparison is due: after a [`disruption`], and when an epoch
+/// ends. That may mean a lost record, but also happens whenever tombstones are removed.
+pub fn occasion(view: &ClusterView, is_reachable: impl Fn(NodeId) -> bool) -> u64 {
+    let epochs: Vec<u64> = view.nodes().map(|node| node.epoch).collect();
+    hash(&(disruption(view, is_reachable), epochs))
+}
+
+fn hash(value: &impl Serialize) -> u64 {
+    xxh3_64(&serde_json::to_vec(value).expect("ids and numbers are always JSON"))
+}
+
+/// The number of refused records, if the exchanges have offered every record to the region.
+pub fn refused(results: &[ExchangeResult]) -> Option<u64> {
+    let of = |result: &ExchangeResult| {
+        let has_failed = matches!(result.end, ExchangeEnd::Failed { .. });
+        let refused = if result.end == ExchangeEnd::Agreed { 0 } else { result.counts.refused };
+        (!has_failed && result.counts.requests < EXCHANGE_REQUESTS_MAX).then_some(refused)
+    };
+    results.iter().map(of).sum()
+}
+
+/// True if another comparison would send nothing more. The arguments are the results of [`refused`]
+/// for the last two. One refusal may be temporary.
+pub fn is_complete(before: Option<u64>, last: Option<u64>) -> bool {
+    last == Some(0) || before.is_some_and(|before| before > 0 && last >= Some(before))
+}
+
+/// Holds a comparison back while outboxes send a backlog, as it would send the same records.
+#[derive(Debug, Default)]
+pub struct BacklogWait {
+    /// The smallest backlog so far, and when it was seen.
+    least: Option<(u64, Mono)>,
+}
+
+impl BacklogWait {
+    /// True if the comparison may start.
+    pub fn is_over(&mut self, outboxes: impl Iterator<Item = Backlog>, now: Mono) -> bool {
+        let late = outboxes.filter(|outbox| outbox.lag_ms > REGION_LAG_MS_MAX);
+        let waiting: u64 = late.map(|outbox| outbox.waiting).sum();
+        let least = self.least.filter(|(least, _)| *least <= waiting).unwrap_or((waiting, now));
+        self.least = Some(least);
+        waiting == 0 || now.since(least.1) > BACKLOG_STALL_MAX
+    }
 }

@@ -8,10 +8,11 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::outbox::{Lane, Row};
+use super::sync::{Backlog, LINK_SYNC_PATH};
 use crate::class::Class;
 use crate::cluster_version::ClusterVersion;
 use crate::id::ClusterId;
-use crate::limits::OUTBOX_PAGE_BYTES_MIN;
+use crate::limits::{OUTBOX_PAGE_BYTES_MIN, REGION_LAG_MS_MAX, REGION_TROUBLE_MAX};
 use crate::params::{BucketProps, Reconciliation, Regions};
 use crate::repair::messages::reap::{REAP_CHECK_PATH, REAP_PATH};
 use crate::repair::messages::tree::{ObjectDto, TREE_DIGESTS_PATH, TREE_KEYS_PATH};
@@ -50,6 +51,7 @@ pub fn link_path(of_node: &str) -> Option<&'static str> {
         REPLICA_BATCH_PATH => Some(LINK_RECORDS_PATH),
         REAP_CHECK_PATH => Some(LINK_CHECK_PATH),
         REAP_PATH => Some(LINK_REAP_PATH),
+        LINK_SYNC_PATH => Some(LINK_SYNC_PATH),
         _ => None,
     }
 }
@@ -189,6 +191,9 @@ pub struct OutboxPage {
     pub read_at: WallMs,
     /// Rows of the region in both lanes.
     pub waiting: u64,
+    /// True if the store has a [gap](super::recovery::Gap).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_gap: bool,
 }
 
 /// One link as a host sees it, or all hosts together.
@@ -202,6 +207,15 @@ pub struct RegionStatus {
     /// Why it does not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+    /// True while it may lack writes that no outbox has, until a comparison has ended.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub syncing: bool,
+    /// True while a host serves no replicated bucket, as its data may be from an old snapshot.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub recovering: bool,
+    /// True if all its [warnings](Self::warnings) are only seconds old.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub transient: bool,
     /// Age of the oldest write that is being sent.
     pub lag_ms: u64,
     /// Keys in the outboxes, and whether the region has refused some of them lately.
@@ -220,6 +234,51 @@ pub struct RegionStatus {
 }
 
 impl RegionStatus {
+    /// What needs the attention of an operator, in sentences.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut all = Vec::new();
+        if let Some(problem) = &self.problem {
+            all.push(format!("the link is down, with {} keys waiting: {problem}", self.waiting));
+        }
+        if self.recovering {
+            all.push(format!(
+                "hosts here have data older than the tombstone grace period, and serve no replicated \
+                 bucket until they have synced; if the region is gone for good, run `atoll region forget {}`",
+                self.region
+            ));
+        }
+        if self.refusing {
+            all.push(
+                "it refuses some records; check its health, and its limit for values".to_owned(),
+            );
+        }
+        if !self.unlike.is_empty() {
+            let names = self.unlike.join(", ");
+            all.push(format!("these buckets have other properties there: {names}"));
+        }
+        all.iter().map(|warning| format!("region {}: {warning}", self.region)).collect()
+    }
+
+    /// True if the link makes the cluster `degraded`.
+    pub fn is_degraded(&self) -> bool {
+        !self.transient && !self.warnings().is_empty()
+    }
+
+    /// True if the region has all writes that it accepts, apart from the last moments.
+    pub fn is_sent(&self) -> bool {
+        self.reachable && !self.syncing && self.lag_ms <= REGION_LAG_MS_MAX
+    }
+
+    /// Adds the outbox of a host whose worker does not respond.
+    pub fn add_unsent(&mut self, host: &str, outbox: Backlog) {
+        self.waiting = self.waiting.saturating_add(outbox.waiting);
+        self.lag_ms = self.lag_ms.max(outbox.lag_ms);
+        if u128::from(outbox.lag_ms) > REGION_TROUBLE_MAX.as_millis() {
+            self.problem.get_or_insert_with(|| format!("{host}: its worker does not respond"));
+            (self.reachable, self.transient) = (false, false);
+        }
+    }
+
     /// The links of a cluster, from the reports of its hosts by name; `None` for one that is silent.
     /// `linked` are the names and clusters in the ring.
     pub fn of_cluster(
@@ -245,6 +304,7 @@ impl RegionStatus {
         let mut all = Self { region, cluster, last_equal_ms, ..Self::default() };
         let unset =
             Self { problem: Some("its settings lack the region".to_owned()), ..Self::default() };
+        let mut is_degraded = false;
         for (host, reports) in hosts {
             let Some(reports) = reports else {
                 all.silent.push(host.clone());
@@ -257,6 +317,9 @@ impl RegionStatus {
             }
             all.lag_ms = all.lag_ms.max(report.lag_ms);
             all.waiting = all.waiting.saturating_add(report.waiting);
+            is_degraded |= report.is_degraded();
+            all.syncing |= report.syncing;
+            all.recovering |= report.recovering;
             all.refusing |= report.refusing;
             if all.unlike.is_empty() {
                 all.unlike.clone_from(&report.unlike);
@@ -264,6 +327,7 @@ impl RegionStatus {
             all.last_equal_ms = all.last_equal_ms.min(report.last_equal_ms);
             all.dead_kept = all.dead_kept.saturating_add(report.dead_kept);
         }
+        all.transient = !is_degraded && !all.warnings().is_empty();
         Self { reachable: all.problem.is_none() && all.silent.len() < hosts.len(), ..all }
     }
 }

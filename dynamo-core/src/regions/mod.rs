@@ -14,7 +14,8 @@
 //! | [`sending`] | which of them travel, and at what pace |
 //! | [`compare`] | what a node compares with another region, and when |
 //! | [`far`] | a whole cluster that answers as one node |
-//! | [`messages`] | between regions, and for operators |
+//! | [`recovery`] | the return of a region from snapshots |
+//! | [`messages`], [`sync`] | between regions, and for operators |
 //!
 //! Not here: which regions are linked ([`crate::membership::links`]).
 
@@ -22,4 +23,6 @@ pub mod compare;
 pub mod far;
 pub mod messages;
 pub mod outbox;
+pub mod recovery;
 pub mod sending;
+pub mod sync;

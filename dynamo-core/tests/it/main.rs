@@ -8,6 +8,7 @@ mod membership;
 mod merkle;
 mod quorum;
 mod reap;
+mod region_recovery;
 mod regions;
 mod ring;
 mod transfer;

@@ -31,7 +31,7 @@ use serde::de::DeserializeOwned;
 
 use crate::merkle::golden::check;
 
-const LINKED: ClusterId = ClusterId(2);
+pub(crate) const LINKED: ClusterId = ClusterId(2);
 const FORGOTTEN: ClusterId = ClusterId(3);
 const DIGEST: RecordDigest = RecordDigest(0xd1);
 
@@ -46,7 +46,7 @@ fn links() -> Vec<Link> {
 }
 
 /// A cluster whose bucket `drafts` stays at home.
-fn view() -> ClusterView {
+pub(crate) fn view() -> ClusterView {
     let mut ring = crate::reap::view(&[0, 1, 2, 3]).to_snapshot();
     ring.links = links();
     ring.buckets.insert("pairs".to_owned(), BucketProps { n: 2, ..BucketProps::default() });
@@ -72,7 +72,10 @@ fn presence(view: &ClusterView, object: ObjectKey) -> ReapCheckAnswer {
     far::presence(view, &[object], &answers).unwrap()
 }
 
-fn line<T: Serialize + DeserializeOwned + PartialEq + Debug>(name: &str, message: &T) -> String {
+pub(crate) fn line<T: Serialize + DeserializeOwned + PartialEq + Debug>(
+    name: &str,
+    message: &T,
+) -> String {
     let json = serde_json::to_string(message).unwrap();
     assert_eq!(&serde_json::from_str::<T>(&json).unwrap(), message);
     format!("{name} {json}\n")
@@ -112,7 +115,10 @@ fn region_messages_v1() {
         line("links of a ring", &links()),
         line("regions of a bucket", &BucketRegions { regions: Regions::None }),
         line("outbox request", &report),
-        line("outbox page", &OutboxPage { rows, next: Some(name), read_at: at, waiting: 1 }),
+        line(
+            "outbox page",
+            &OutboxPage { rows, next: Some(name), read_at: at, waiting: 1, has_gap: false },
+        ),
         line("status", &status),
     ];
     check("region_messages_v1.txt", &text.concat());

@@ -40,13 +40,16 @@ function removedWords(node, byId) {
 
 // What is wrong with another region, or null. The overview has the reason.
 function regionWords(status) {
-  const { region, reachable, refusing, waiting, unlike = [] } = status;
+  const { region, reachable, refusing, waiting } = status;
   const name = h('b', {}, region);
   const wait = waiting > 0 && `: ${plural(waiting, 'key waits', 'keys wait')}`;
   if (isForgotten(status)) return [name, ' is forgotten, but the settings of workers still name it.'];
+  if (status.recovering) return ['Hosts with old data serve no replicated bucket until they have synced with ', name, '.'];
   if (!reachable) return ['The link to ', name, ' is down', wait, '.'];
   if (refusing) return [name, ' refuses some records', wait, '.'];
-  return unlike.length > 0 ? [name, ` has another reconciliation, delete_wins or ttl_s for ${listed(unlike)}.`] : null;
+  const prefix = `region ${region}: `;
+  const warnings = (sources.health.data?.region_warnings ?? []).filter((text) => text.startsWith(prefix));
+  return warnings.length > 0 ? [name, `: ${warnings.map((text) => text.slice(prefix.length)).join('. ')}.`] : null;
 }
 
 // `{key, kind, words}`, the worst first.

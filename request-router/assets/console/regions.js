@@ -33,7 +33,7 @@ async function act(path, options, done) {
 
 function link(status) {
   const { reachable, refusing, problem, silent = [] } = status;
-  const word = isForgotten(status) ? state('warn', 'forgotten') : reachable ? state('ok', 'up') : state('warn', 'down');
+  const word = isForgotten(status) ? state('warn', 'forgotten') : reachable ? state('ok', status.syncing ? 'syncing' : 'up') : state('warn', 'down');
   return [
     word, refusing && [' · ', state('warn', 'refusing')],
     problem && h('p.small', {}, problem),

@@ -12,6 +12,9 @@ const STATES = {
   unavailable: ['bad', 'Unavailable', 'a quorum is lost', 'Some partition has lost its quorum of primaries; fallbacks may still take writes.'],
 };
 
+const REGIONS = ['warn', 'Degraded', 'a region needs attention', 'Every replica here is in place, but a link to another region has a problem.'];
+const onlyRegions = (now) => now?.status === 'degraded' && now.region_warnings && now.partitions_all_ok === now.partitions;
+
 const tile = (label, value, below, kind = '') =>
   h('div.tile', { class: kind }, h('dt', {}, label), h('dd', {}, h('span.value', {}, value), h('span.below', {}, below ?? '\u00a0')));
 
@@ -20,7 +23,7 @@ const of = (part, whole) => [number(part), h('span.of', {}, ` of ${number(whole)
 function tiles() {
   const { health, hints, equal, cluster } = sources;
   const now = health.data;
-  const [kind, word, brief, why] = STATES[now?.status] ?? ['none', '–', 'not known yet', null];
+  const [kind, word, brief, why] = (onlyRegions(now) ? REGIONS : STATES[now?.status]) ?? ['none', '–', 'not known yet', null];
   const lag = equal.data?.lag_ms;
   const behind = equal.data?.partitions_behind ?? 0;
   const staged = cluster.data?.staged ?? 0;

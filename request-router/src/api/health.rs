@@ -7,17 +7,21 @@ use std::collections::BTreeSet;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use dynamo_core::id::NodeId;
-use dynamo_core::operators::health::PartitionHealth;
+use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::operators::health::{HealthStatus, PartitionHealth};
 use dynamo_core::operators::messages::operations::{SafeToStop, StopReasonView};
 use dynamo_core::operators::stopping::{StopRisk, stopping};
+use dynamo_core::regions::messages::RegionStatus;
 use serde::Serialize;
 use service_kit::http::error::Problem;
 
 use super::call::Call;
 use super::{fresh_json, resolve};
+use crate::limits::FAN_OUT_TIMEOUT;
 use crate::node_answer::Answers;
 use crate::request::bad_parameter;
 use crate::request::query::Query;
+use crate::serving::http::require_caught_up;
 use crate::state::App;
 
 /// The health of the cluster.
@@ -50,6 +54,12 @@ pub struct Health {
     /// `degraded`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     outdated: Vec<String>,
+    /// Names of the linked regions.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    regions: Vec<String>,
+    /// Problems with other regions. After ten seconds they make the cluster `degraded`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    region_warnings: Vec<String>,
 }
 
 /// The health of the cluster
@@ -64,13 +74,16 @@ pub async fn health(State(app): State<App>, request: Request) -> Response {
 async fn check(call: &Call<'_>) -> Result<Health, Problem> {
     call.no_parameters()?;
     let ring = call.app.ring()?;
-    let answers = call.app.ask_for_hints(&ring).await;
+    require_caught_up(call.app, call.headers()).await?;
+    let (answers, links) = tokio::join!(call.app.ask_for_hints(&ring), links(call, &ring.view));
     let reachable = reachable(&answers);
     let members: BTreeSet<NodeId> = ring.view.members().map(|info| info.id).collect();
     let health = PartitionHealth::of_cluster(&ring.view, |node| reachable.contains(&node));
     let clocks = || answers.iter().filter_map(|answer| answer.number("clock_ms"));
+    let is_degraded = links.iter().any(RegionStatus::is_degraded);
+    let of_links = if is_degraded { HealthStatus::Degraded } else { HealthStatus::Healthy };
     Ok(Health {
-        status: health.status().as_str(),
+        status: health.status().max(of_links).as_str(),
         nodes: members.len(),
         nodes_reachable: members.intersection(&reachable).count(),
         partitions: health.partitions,
@@ -82,7 +95,19 @@ async fn check(call: &Call<'_>) -> Result<Health, Problem> {
         cluster_version: ring.view.cluster_version().0,
         upgrade_unfinalized: !ring.view.cluster_version().is_finalized(),
         outdated: ring.view.outdated_nodes().map(|node| node.name.clone()).collect(),
+        regions: ring.view.links().map(|link| link.name.clone()).collect(),
+        region_warnings: links.iter().flat_map(RegionStatus::warnings).collect(),
     })
+}
+
+/// The regions that are linked. A cluster without links asks nobody.
+async fn links(call: &Call<'_>, view: &ClusterView) -> Vec<RegionStatus> {
+    if view.links().next().is_none() {
+        return Vec::new();
+    }
+    let mut all = super::regions::statuses(call, FAN_OUT_TIMEOUT).await.unwrap_or_default();
+    all.retain(|status| status.cluster.is_some());
+    all
 }
 
 /// Check whether a node can be stopped
@@ -104,7 +129,7 @@ async fn judge(call: &Call<'_>) -> Result<SafeToStop, Problem> {
     let name = query.text("node")?.ok_or_else(|| bad_parameter("node", "is required"))?;
     let ring = call.app.ring()?;
     let node = resolve(&ring.view, name)?;
-    let answers = call.app.ask_for_hints(&ring).await;
+    let (answers, links) = tokio::join!(call.app.ask_for_hints(&ring), links(call, &ring.view));
     let reachable = reachable(&answers);
     let verdict = stopping(&ring.view, node, |node| reachable.contains(&node));
     let silent = answers.iter().filter(|answer| !answer.is_reachable()).map(|answer| answer.node);
@@ -121,7 +146,12 @@ async fn judge(call: &Call<'_>) -> Result<SafeToStop, Problem> {
         moves_delayed: verdict.moves_delayed,
         hints_kept: own.and_then(|answer| answer.number("hints")),
         unreachable: silent.collect(),
-        warnings: verdict.always_short.iter().map(warn).collect(),
+        warnings: verdict
+            .always_short
+            .iter()
+            .map(warn)
+            .chain(links.iter().flat_map(RegionStatus::warnings))
+            .collect(),
     })
 }
 

@@ -46,6 +46,7 @@ use crate::api::{
         bulk::records, bulk::keys, bulk::digest, bulk::merge,
         regions::list, regions::forget, regions::of_bucket, regions::link::hello, regions::link::digests,
         regions::link::keys, regions::link::records, regions::link::check, regions::link::reap,
+        regions::link::restored, regions::link::sync, regions::sync::start, regions::sync::progress,
         compaction::status, compaction::start, log_level::read, log_level::change,
         upgrade::status, upgrade::finalize, document,
     ),

@@ -166,30 +166,43 @@ impl Host {
 }
 
 async fn ping(peers: PeerClient, target: Target, node: NodeId, address: String) -> (NodeId, Pulse) {
-    let (method, path, headers) = match target {
-        Target::Storage => (Method::GET, PING, HeaderMap::new()),
-        // The health port of another router is unknown. This route needs no API key.
-        Target::Router => {
-            let header = (REQUIRE_SERVING, HeaderValue::from_static("true"));
-            (Method::HEAD, "/console/", HeaderMap::from_iter([header]))
+    let pulse = match target {
+        Target::Storage => {
+            peers.call(request(node, &address)).await.map_or(Pulse::Missed, storage_pulse)
         }
+        Target::Router if serves(&peers, node, &address, "true").await => Pulse::Alive,
+        Target::Router => Pulse::Missed,
     };
-    let request = PeerRequest {
-        address: &address,
+    (node, pulse)
+}
+
+/// True if the router of `node` can serve, and does not take its region to be behind.
+pub(super) async fn serves_region(peers: PeerClient, node: NodeId, address: String) -> bool {
+    serves(&peers, node, &address, "region").await
+}
+
+async fn serves(peers: &PeerClient, node: NodeId, address: &str, level: &'static str) -> bool {
+    let headers = HeaderMap::from_iter([(REQUIRE_SERVING, HeaderValue::from_static(level))]);
+    // The health port of another router is unknown. This route needs no API key.
+    let request =
+        PeerRequest { method: Method::HEAD, path: "/console/", headers, ..request(node, address) };
+    peers
+        .call(request)
+        .await
+        .is_ok_and(|response| response.status != StatusCode::SERVICE_UNAVAILABLE)
+}
+
+fn request(node: NodeId, address: &str) -> PeerRequest<'_> {
+    PeerRequest {
+        address,
         receiver: Some(node),
-        method,
-        path,
-        headers,
+        method: Method::GET,
+        path: PING,
+        headers: HeaderMap::new(),
         body: Bytes::new(),
         timeout: HEARTBEAT_TIMEOUT,
         idempotent: true,
-    };
-    let pulse = match (peers.call(request).await, target) {
-        (Ok(response), Target::Storage) => storage_pulse(response),
-        (Ok(response), _) if response.status != StatusCode::SERVICE_UNAVAILABLE => Pulse::Alive,
-        _ => Pulse::Missed,
-    };
-    (node, pulse)
+    }
 }
 
 fn storage_pulse(response: PeerResponse) -> Pulse {

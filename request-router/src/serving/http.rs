@@ -5,16 +5,20 @@ use axum::extract::Request;
 use axum::response::Response;
 use axum::routing::get;
 use http::header::CONNECTION;
-use http::{HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue};
 use service_kit::http::entrance::Check;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::readiness::Readiness;
 
-use super::Reason;
+use super::{Reason, region};
 use crate::state::App;
 
-/// With the value `true`, a router that cannot serve refuses the request at once.
+/// With the value `true`, a router that cannot serve refuses the request at once. With `region` it
+/// also does so while its region is behind. For `caught-up`, see [`require_caught_up`].
 pub(super) const REQUIRE_SERVING: HeaderName = HeaderName::from_static("x-atoll-require-serving");
+
+/// The reason of such a refusal.
+const NOT_SERVING: HeaderName = HeaderName::from_static("x-atoll-not-serving");
 
 /// The routes for the health port.
 pub(crate) fn routes(app: &App, readiness: &Readiness) -> Router {
@@ -22,7 +26,12 @@ pub(crate) fn routes(app: &App, readiness: &Readiness) -> Router {
         let (app, readiness) = (app.clone(), readiness.clone());
         get(move || std::future::ready(check(&app, &readiness, allows_last_resort)))
     };
-    Router::new().route("/servingz", route(false)).route("/servingz/or-last-resort", route(true))
+    let (own, ready) = (app.clone(), readiness.clone());
+    let of_region = move || std::future::ready(require(&own, true).and(check(&own, &ready, false)));
+    Router::new()
+        .route("/servingz", route(false))
+        .route("/servingz/region", get(of_region))
+        .route("/servingz/or-last-resort", route(true))
 }
 
 fn check(
@@ -46,6 +55,26 @@ fn unavailable(detail: String) -> Problem {
     Problem::new(ErrorCode::NotReady, detail).outcome(Outcome::NotApplied)
 }
 
+fn require(app: &App, of_region: bool) -> Result<(), Problem> {
+    if let Some(outage) = &app.serving.borrow().outage {
+        let reason = HeaderValue::from_static(outage.reason.as_str());
+        return Err(unavailable(outage.to_string()).header(NOT_SERVING, reason));
+    }
+    if of_region && region::is_behind(app) { Err(behind()) } else { Ok(()) }
+}
+
+fn behind() -> Problem {
+    let detail = "catching_up: this region may lack writes of other regions".to_owned();
+    unavailable(detail).header(NOT_SERVING, HeaderValue::from_static("catching_up"))
+}
+
+/// Refuses the health check of a client that wants to return from another region, while its writes
+/// there may not have arrived.
+pub(crate) async fn require_caught_up(app: &App, headers: &HeaderMap) -> Result<(), Problem> {
+    let is_required = headers.get(REQUIRE_SERVING).is_some_and(|value| value == "caught-up");
+    if is_required && !region::has_all_writes(app).await { Err(behind()) } else { Ok(()) }
+}
+
 /// Enforces [`REQUIRE_SERVING`].
 #[derive(Debug, Clone)]
 pub(crate) struct RequireServing(pub(crate) App);
@@ -54,10 +83,10 @@ impl Check for RequireServing {
     type Pass = ();
 
     fn check(&self, request: Request) -> Result<(Request, ()), Problem> {
-        if let Some(outage) = &self.0.serving.borrow().outage
-            && request.headers().get(REQUIRE_SERVING).is_some_and(|value| value == "true")
-        {
-            return Err(unavailable(outage.to_string()));
+        match request.headers().get(REQUIRE_SERVING).map(HeaderValue::as_bytes) {
+            Some(b"true") => require(&self.0, false)?,
+            Some(b"region" | b"caught-up") => require(&self.0, true)?,
+            _ => {}
         }
         Ok((request, ()))
     }

@@ -5,6 +5,7 @@
 //! | `heartbeat` | pings other hosts, also without traffic |
 //! | `monitor` | turns the responses into a status |
 //! | `lease` | finds out through Kubernetes whether another router can serve |
+//! | `region` | finds out whether this region has caught up with the others |
 //! | `http` | `/servingz`, and the effects on the client port |
 //!
 //! Invariant: the status only steers clients. It never fails an HTTP request that has not asked
@@ -14,6 +15,7 @@ pub(crate) mod heartbeat;
 pub(crate) mod http;
 pub(crate) mod lease;
 pub(crate) mod monitor;
+pub(crate) mod region;
 
 use std::fmt;
 

@@ -28,7 +28,7 @@ const REPLICATE: Needed = &[Scope::Replicate];
 
 /// The scopes that each route needs. They are written by hand, so that a change of the router's
 /// table is noticed.
-const ROUTES: [(&str, &str, Needed); 54] = [
+const ROUTES: [(&str, &str, Needed); 58] = [
     ("GET", "/v1/kv/{bucket}/{*key}", READ),
     ("HEAD", "/v1/kv/{bucket}/{*key}", READ),
     ("PUT", "/v1/kv/{bucket}/{*key}", WRITE),
@@ -81,6 +81,10 @@ const ROUTES: [(&str, &str, Needed); 54] = [
     ("POST", "/v1/link/records", REPLICATE),
     ("POST", "/v1/link/check", REPLICATE),
     ("POST", "/v1/link/reap", REPLICATE),
+    ("POST", "/v1/link/restored", REPLICATE),
+    ("POST", "/v1/link/sync", REPLICATE),
+    ("GET", "/v1/regions/{name}/sync", &[]),
+    ("POST", "/v1/regions/{name}/sync", ADMIN),
     ("GET", "/v1/stats", &[]),
     ("GET", "/openapi.json", &[]),
 ];

@@ -22,6 +22,8 @@ pub(super) struct Faults {
     ends: Vec<(usize, End)>,
     /// The disks by region and host, the newest first.
     snapshots: VecDeque<Vec<Vec<Disk>>>,
+    /// The first snapshot of the present hosts.
+    oldest: Option<Vec<Vec<Disk>>>,
     /// The hosts that an upgrade has yet to restart.
     upgrading: Vec<(usize, usize)>,
 }
@@ -89,13 +91,17 @@ impl Faults {
         let regions = world.regions.iter();
         let disks = regions.map(|all| all.nodes.iter().map(|n| n.snapshot(world.now)).collect());
         self.snapshots.push_front(disks.collect());
+        self.oldest.get_or_insert_with(|| self.snapshots[0].clone());
         self.snapshots.truncate(SNAPSHOTS);
     }
 
-    /// Now and then takes the data of one host. Call it only when all replicas are equal: no write
-    /// survives the loss of all its copies.
+    /// Now and then takes the data of one host or region. Call it only when all replicas are equal:
+    /// no write survives the loss of all its copies.
     pub(super) fn lose_data(&mut self, world: &mut World) {
         let ((region, node), now) = (world.any_host(), world.now);
+        if world.regions.len() > 1 && world.random.chance(1, 50) {
+            return self.restore_region(world, region);
+        }
         let snapshot = &self.snapshots[world.below(self.snapshots.len())][region][node];
         let covered = match (world.below(150), &mut world.regions[region]) {
             (0, region) => {
@@ -105,6 +111,7 @@ impl Faults {
             (1, region) => {
                 region.replace(node, now);
                 self.snapshots.clear();
+                self.oldest = None;
                 "host replaced"
             }
             (2..6, region) => {
@@ -122,17 +129,22 @@ impl Faults {
         world.restart_workers(region, node);
     }
 
-    /// Restores all hosts of the first region from their oldest snapshots.
-    pub(super) fn restore_region(&self, world: &mut World) {
-        let Some(disks) = self.snapshots.back() else { return };
+    /// Restores all hosts of a region from snapshots of any age. It may start before the link is back.
+    fn restore_region(&self, world: &mut World, index: usize) {
+        let recent = &self.snapshots[world.below(self.snapshots.len())];
+        let disks = self.oldest.as_ref().filter(|_| world.random.chance(1, 3)).unwrap_or(recent);
         world.covered.insert("region restored");
-        let (now, region) = (world.now, &mut world.regions[0]);
-        for (node, disk) in region.nodes.iter_mut().zip(&disks[0]) {
+        let (now, region) = (world.now, &mut world.regions[index]);
+        for (node, disk) in region.nodes.iter_mut().zip(&disks[index]) {
             node.stop(now);
             node.disk = disk.clone();
         }
         let hosts: Vec<usize> = (0..region.nodes.len()).collect();
         region.start(&hosts, now);
-        hosts.into_iter().for_each(|node| world.restart_workers(0, node));
+        hosts.into_iter().for_each(|node| world.restart_workers(index, node));
+        world.forget_comparisons();
+        if world.random.chance(1, 2) {
+            world.cut(0, 1, PERIOD * 3 / 2);
+        }
     }
 }

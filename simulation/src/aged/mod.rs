@@ -30,6 +30,7 @@ use self::faults::Faults;
 use self::reference::{Shown, Violation};
 use self::shop::{Kind, Object};
 use crate::known::{Findings, KnownIssue};
+use crate::regions::cluster::Region;
 use crate::regions::world::World;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -60,8 +61,10 @@ pub const MUST_COVER: &[&str] = &[
     "disk lost",
     "host replaced",
     "link between regions cut",
+    "missed delete applied",
     "network partition",
     "old snapshot set aside",
+    "region back from old snapshots",
     "region restored",
     "rolling upgrade",
     "session saved after its logout",
@@ -108,7 +111,6 @@ pub fn run(config: AgedConfig) -> Result<AgedReport, String> {
         objects: Vec::new(),
         counters,
         numbers: 0,
-        is_restored: false,
         report: AgedReport::default(),
     };
     for kind in Kind::ALL.into_iter().flat_map(|kind| vec![kind; kind.count()]) {
@@ -128,9 +130,6 @@ pub fn run(config: AgedConfig) -> Result<AgedReport, String> {
             run.measure_counters();
         }
     }
-    if run.world.regions.len() > 1 {
-        run.restore_region().map_err(|broken| format!("after a restore: {broken}"))?;
-    }
     Ok(AgedReport { covered: run.world.covered, ..run.report })
 }
 
@@ -140,8 +139,6 @@ struct Run {
     objects: Vec<Object>,
     counters: usize,
     numbers: u128,
-    /// True once a whole region is back from snapshots.
-    is_restored: bool,
     report: AgedReport,
 }
 
@@ -163,6 +160,16 @@ impl Run {
         self.settle()?;
         self.audit()?;
         self.faults.lose_data(&mut self.world);
+        // A restored region lacks the latest logins and logouts, as if they were still on their way.
+        for object in &mut self.objects {
+            let latest = |region: &Region| {
+                let all =
+                    region.replicas(&object.key).into_iter().reduce(|all, one| all.sync(&one));
+                all.unwrap_or_default().latest_stamp()
+            };
+            let regions = &self.world.regions;
+            object.is_settled = regions.iter().all(|region| latest(region) == latest(&regions[0]));
+        }
         Ok(())
     }
 
@@ -213,12 +220,10 @@ impl Run {
         for index in 0..self.objects.len() {
             let (object, now) = (&mut self.objects[index], self.world.now);
             let record = self.world.regions[0].replicas(&object.key).swap_remove(0);
-            object.is_settled = true;
             let shown = object.kind.shown(&record, now);
             for violation in object.reference.compare(&shown, now) {
                 let details = format!("{:?}: {violation:?}", object.key);
-                let restored = self.is_restored.then_some(KnownIssue::SiteFromSnapshot);
-                match (object.causes.of(&violation).or(restored), &violation) {
+                match (object.causes.of(&violation), &violation) {
                     (Some(issue), _) => drop(self.report.findings.entry(issue).or_insert(details)),
                     (None, Violation::Lost(item) | Violation::Back(item)) => {
                         return Err(details + &object.reference.history_of(item));
@@ -264,20 +269,5 @@ impl Run {
         std::mem::replace(&mut self.objects[index], Object::new(kind, id.0))
             .delete(&mut self.world, id);
         self.settle()
-    }
-
-    /// The last event of a run: one region is lost, and comes back from snapshots.
-    fn restore_region(&mut self) -> Result<(), String> {
-        self.settle()?;
-        self.faults.restore_region(&mut self.world);
-        self.is_restored = true;
-        self.serve_customers();
-        match self.settle() {
-            Ok(()) => self.audit(),
-            Err(details) => {
-                self.report.findings.entry(KnownIssue::SiteFromSnapshot).or_insert(details);
-                Ok(())
-            }
-        }
     }
 }

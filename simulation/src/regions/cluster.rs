@@ -74,7 +74,12 @@ impl Region {
         let node = |node| {
             Node::new(NodeId((index as u128) << REGION_SHIFT | (node as u128) << INDEX_SHIFT), now)
         };
-        let nodes: Vec<Node> = (0..hosts).map(node).collect();
+        let mut nodes: Vec<Node> = (0..hosts).map(node).collect();
+        // Empty regions are equal.
+        for node in &mut nodes {
+            node.disk.recovery.horizons =
+                (0..count).map(|other| (cluster_id(other), WallMs(0))).collect();
+        }
         let link = |other| Link {
             name: format!("r{other}"),
             cluster: cluster_id(other),
@@ -136,7 +141,7 @@ impl Region {
     }
 
     /// True if the router that serves other regions reaches the node.
-    fn is_behind_link(&self, node: usize) -> bool {
+    pub(super) fn is_behind_link(&self, node: usize) -> bool {
         let router = self.nodes.iter().position(|node| node.is_up);
         router.is_some_and(|router| self.reaches(router, node))
     }
@@ -172,7 +177,9 @@ impl Region {
         now: WallMs,
     ) -> bool {
         let (mut owners, rule) = (self.owners(record.0), self.rule(record.0));
-        owners.retain(|node| *node != skipped && self.is_behind_link(*node));
+        owners.retain(|node| {
+            *node != skipped && self.is_behind_link(*node) && !self.nodes[*node].refuses(record)
+        });
         for node in &owners {
             self.nodes[*node].merge(record, rule, now);
         }
@@ -192,7 +199,9 @@ impl Region {
                 let digest = |at: usize| self.nodes[at].disk.records.get(&object).map(|s| s.digest);
                 if self.reaches(from, to) && digest(from).is_some() && digest(from) != digest(to) {
                     let record = self.nodes[from].record(&object);
-                    self.nodes[to].merge((&object, &record), rule, now);
+                    if !self.nodes[to].refuses((&object, &record)) {
+                        self.nodes[to].merge((&object, &record), rule, now);
+                    }
                 }
             }
         }
@@ -218,6 +227,8 @@ impl Region {
     /// aside. Returns true if one did.
     pub(crate) fn start(&mut self, started: &[usize], now: WallMs) -> bool {
         for index in started {
+            let Disk { recovery, in_use, .. } = &mut self.nodes[*index].disk;
+            recovery.gap = recovery.gap_at_start(&self.view, Some(*in_use), now);
             self.nodes[*index].start(now);
             self.publish(*index, None);
         }

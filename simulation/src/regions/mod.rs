@@ -10,6 +10,7 @@
 mod clients;
 pub(crate) mod cluster;
 pub(crate) mod node;
+mod recovery;
 mod requests;
 mod workers;
 pub(crate) mod world;

@@ -8,6 +8,7 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::Reconciliation;
 use dynamo_core::regions::outbox::{Row, destinations};
+use dynamo_core::regions::recovery::{Recovery, must_wait};
 use dynamo_core::repair::merkle::{KeyEntry, Leaf, Prefix, TreeDigest, entry_digest, scan_order};
 use dynamo_core::repair::messages::reap::{
     ReapAction, ReapCheckAnswer, ReapItem, ReapPresence, ReapResult,
@@ -56,6 +57,7 @@ pub(crate) struct Disk {
     /// The two times of [`dynamo_core::repair::reap::age`].
     pub(crate) in_use: WallMs,
     pub(crate) horizon: Option<WallMs>,
+    pub(crate) recovery: Recovery,
     /// The epoch of the last process.
     epoch: u64,
 }
@@ -81,6 +83,15 @@ impl Node {
 
     pub(crate) fn id(&self) -> NodeId {
         self.actor.id().node
+    }
+
+    /// True while it serves no client. All buckets of these runs are replicated.
+    pub(crate) fn is_fenced(&self) -> bool {
+        self.disk.recovery.gap.is_some_and(|gap| gap.is_fenced)
+    }
+
+    pub(super) fn refuses(&self, (object, record): (&ObjectKey, &Record)) -> bool {
+        self.is_fenced() && must_wait(&self.record(object), record)
     }
 
     /// The disk as a crash at `now` would leave it.
@@ -264,7 +275,7 @@ impl Node {
         view: &ClusterView,
         objects: &[ObjectKey],
         now: WallMs,
-    ) -> ReapCheckAnswer {
+    ) -> Option<ReapCheckAnswer> {
         let of = |object| {
             let stored = self.disk.records.get(object);
             ReapPresence {
@@ -273,20 +284,26 @@ impl Node {
                 recent: stored.is_some_and(|stored| now.since(stored.changed) < RECENT),
             }
         };
-        ReapCheckAnswer {
+        let allows = |object: &ObjectKey| self.disk.recovery.allows_removal(view, object.bucket());
+        objects.iter().all(allows).then(|| ReapCheckAnswer {
             ring: view.version(),
             store: StoreId(0),
             epoch: self.actor.id().epoch,
             presence: objects.iter().map(of).collect(),
             actors: Vec::new(),
-        }
+        })
     }
 
-    pub(super) fn reap(&mut self, items: &[ReapItem], now: WallMs) -> Vec<ReapResult> {
-        items.iter().map(|item| self.reap_one(item, now)).collect()
+    pub(super) fn reap(
+        &mut self,
+        view: &ClusterView,
+        items: &[ReapItem],
+        now: WallMs,
+    ) -> Vec<ReapResult> {
+        items.iter().map(|item| self.reap_one(view, item, now)).collect()
     }
 
-    fn reap_one(&mut self, item: &ReapItem, now: WallMs) -> ReapResult {
+    fn reap_one(&mut self, view: &ClusterView, item: &ReapItem, now: WallMs) -> ReapResult {
         let Some(stored) = self.disk.records.get_mut(&item.object) else {
             return ReapResult::Absent;
         };
@@ -295,6 +312,11 @@ impl Node {
             ReapAction::Remove => {
                 let since = dead_since(&stored.record, now);
                 self.disk.horizon = self.disk.horizon.max(since);
+                self.disk.recovery.note_removal(
+                    view,
+                    item.object.bucket(),
+                    since.unwrap_or_default(),
+                );
                 match retired(&stored.record, now) {
                     Some(tombstone) => self.store(&item.object, tombstone, now),
                     None => self.remove(&item.object),
@@ -304,7 +326,13 @@ impl Node {
                 if !may_truncate(&stored.record, actors, self.actor.id()) {
                     return ReapResult::Changed;
                 }
-                self.disk.horizon = self.disk.horizon.max(superseded_at(&stored.record, actors));
+                let since = superseded_at(&stored.record, actors);
+                self.disk.horizon = self.disk.horizon.max(since);
+                self.disk.recovery.note_removal(
+                    view,
+                    item.object.bucket(),
+                    since.unwrap_or_default(),
+                );
                 truncate(&mut stored.record, actors);
                 stored.digest = RecordDigest::of(&stored.record);
             }

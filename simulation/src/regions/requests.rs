@@ -60,7 +60,8 @@ impl Region {
         let mut order = sets.owners.clone();
         order.rotate_left(random.below(sets.owners.len() as u64) as usize);
         let mut order = order.iter().chain(&sets.fallbacks).map(|node| Self::index(*node));
-        let at = order.find(|node| self.reaches(router, *node))?;
+        let at =
+            order.find(|node| self.reaches(router, *node) && !self.nodes[*node].is_fenced())?;
         Some(Request {
             silent: random.below(2 * self.nodes.len() as u64) as usize,
             is_informed: random.chance(3, 4),
@@ -149,7 +150,8 @@ impl Request<'_> {
 
     fn responds(&self, node: NodeId) -> bool {
         let index = Region::index(node);
-        index == self.at || (index != self.silent && self.region.reaches(self.at, index))
+        let is_silent = index == self.silent || self.region.nodes[index].is_fenced();
+        index == self.at || (!is_silent && self.region.reaches(self.at, index))
     }
 
     fn state(&self, node: NodeId) -> PeerState {

@@ -164,11 +164,14 @@ impl World {
                 Task::Compare { with, done, running }
             }
             Task::Reap(Some(round)) => Task::Reap(self.reap(at, round)),
-            Task::Reap(None) => Task::Reap(self.begin_any_round(at)),
+            Task::Reap(None) => {
+                self.close_gap(at);
+                Task::Reap(self.begin_any_round(at))
+            }
         };
     }
 
-    fn node(&self, (region, node): (usize, usize)) -> &Node {
+    pub(super) fn node(&self, (region, node): (usize, usize)) -> &Node {
         &self.regions[region].nodes[node]
     }
 
@@ -187,7 +190,10 @@ impl World {
             Page::Records(..) if self.is_cut(at.0, to) => Page::None,
             Page::Records(rows, records) => {
                 let objects = rows.iter().map(|(object, _)| object);
-                if self.merge_far(to, objects.zip(&records)) {
+                if self
+                    .merge_far(at, to, objects.zip(&records))
+                    .is_some_and(|all| !all.contains(&MergeAnswer::Refused))
+                {
                     Page::Sent(rows)
                 } else {
                     Page::None
@@ -211,19 +217,14 @@ impl World {
         }
     }
 
-    /// Returns true if a quorum has each record.
-    fn merge_far<'a>(
-        &mut self,
-        to: usize,
-        records: impl Iterator<Item = (&'a ObjectKey, &'a Record)>,
-    ) -> bool {
-        let mut are_all_merged = true;
-        for record in records.filter(|(_, record)| !record.is_empty()) {
-            let skipped = self.below(2 * self.regions[to].nodes.len());
-            are_all_merged &= self.regions[to].merge_at_quorum(record, skipped, self.now);
-            self.moved += 1;
+    /// Runs a whole comparison. True if it ends in agreement.
+    pub(super) fn compare_now(&mut self, at: (usize, usize), with: usize) -> bool {
+        let mut done = None;
+        let mut running = self.compare(at, with, &mut done, None);
+        while running.is_some() {
+            running = self.compare(at, with, &mut done, running);
         }
-        are_all_merged
+        done.is_some()
     }
 
     fn compare(
@@ -253,6 +254,7 @@ impl World {
                 ExchangeEffect::Done(_) if running.plan == 0 => return begin(running.occasion, 1),
                 ExchangeEffect::Done(_) => {
                     *done = Some(running.occasion);
+                    self.note_compared(at, with);
                     return None;
                 }
                 ExchangeEffect::Wait { until } => (ExchangeEvent::Timer, until),
@@ -312,8 +314,7 @@ impl World {
                 assert_eq!(side, Side::Far, "a comparison with a region only pushes");
                 self.covered.insert("comparison sent a record");
                 let all = records.iter().map(|(object, record)| (object, record));
-                self.merge_far(with, all).then_some(())?;
-                ExchangeEvent::Merged { side, answers: vec![MergeAnswer::Merged; records.len()] }
+                ExchangeEvent::Merged { side, answers: self.merge_far(at, with, all)? }
             }
             ExchangeEffect::Wait { .. } | ExchangeEffect::Done(_) => return None,
         })
@@ -361,15 +362,12 @@ impl World {
         objects: &[ObjectKey],
     ) -> Option<ReapCheckAnswer> {
         if let Some(peer) = self.peer_as(at, node) {
-            return Some(self.node((at.0, peer)).check(
-                &self.regions[at.0].view,
-                objects,
-                self.now,
-            ));
+            return self.node((at.0, peer)).check(&self.regions[at.0].view, objects, self.now);
         }
         let Region { view, nodes } = &self.regions[self.region_as(at, node)?];
-        let answers = nodes.iter().map(|node| (node.id(), node.check(view, objects, self.now)));
-        far::presence(view, objects, &answers.collect())
+        let answers =
+            nodes.iter().map(|node| Some((node.id(), node.check(view, objects, self.now)?)));
+        far::presence(view, objects, &answers.collect::<Option<_>>()?)
     }
 
     fn order(
@@ -379,13 +377,16 @@ impl World {
         items: &[ReapItem],
     ) -> Option<Vec<ReapResult>> {
         let results = match self.peer_as(at, node) {
-            Some(peer) => self.regions[at.0].nodes[peer].reap(items, self.now),
+            Some(peer) => {
+                let Region { view, nodes } = &mut self.regions[at.0];
+                nodes[peer].reap(view, items, self.now)
+            }
             None => {
                 let other = self.region_as(at, node)?;
-                let nodes = self.regions[other].nodes.iter_mut();
+                let Region { view, nodes } = &mut self.regions[other];
                 far::reaped(
                     items.len(),
-                    &nodes.map(|n| n.reap(items, self.now)).collect::<Vec<_>>(),
+                    &nodes.iter_mut().map(|n| n.reap(view, items, self.now)).collect::<Vec<_>>(),
                 )
             }
         };

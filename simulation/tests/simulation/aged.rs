@@ -63,9 +63,9 @@ fn batch(test: &str, finalized_on: impl Fn(u64) -> u64) -> Option<Vec<KnownIssue
 }
 
 #[test]
-fn aged_runs_show_the_known_issues_and_no_other_fault() {
+fn aged_runs_show_no_fault() {
     let Some(found) = batch("aged_runs_show", |_| 0) else { return };
-    assert_eq!(found, [KnownIssue::SiteFromSnapshot]);
+    assert_eq!(found, []);
 }
 
 /// After the upgrade, no write may show these faults, and old CRDTs must shrink.

@@ -41,6 +41,7 @@ pub async fn page(
     }
     let node = Arc::clone(&api.node);
     let view = node.ring()?;
+    node.check_fence(&view, &request.bucket)?;
     let read = blocking(move || read(&node, &view, &request, peer.deadline)).await?;
     let frame = read.map_err(store_problem)?.encode().map_err(|error| {
         tracing::error!(%error, "a page of names could not be encoded");

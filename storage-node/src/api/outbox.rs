@@ -1,6 +1,7 @@
 //! The outbox, for the worker that sends it to other regions. It needs no permit: it is the last
 //! step of clients' writes.
 
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -11,6 +12,7 @@ use dynamo_core::key::{NameError, ObjectKey};
 use dynamo_core::limits::OUTBOX_PAGE_ROWS_MAX;
 use dynamo_core::regions::messages::{OutboxPage, OutboxRequest, Waiting};
 use dynamo_core::regions::outbox::Lane;
+use dynamo_core::regions::sync::{Backlog, StoreReport};
 use http::HeaderMap;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::{JsonAnswer, parse_strict, require_json};
@@ -60,4 +62,26 @@ pub async fn page(
         return read().await.map(JsonAnswer);
     }
     Ok(JsonAnswer(page))
+}
+
+/// `POST /v1/recovery`.
+pub async fn recovery(
+    State(api): State<Api>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<JsonAnswer<StoreReport>, Problem> {
+    require_json(&headers)?;
+    let update = parse_strict(api.bodies.read(&headers, body).await?.bytes())?;
+    // The gap is known only once there is a ring.
+    let (node, view) = (Arc::clone(&api.node), api.node.ring()?);
+    let recovery = node.store.update_recovery(update).await.map_err(store_problem)?;
+    let outboxes = blocking(move || {
+        let backlog = |region| {
+            let page = node.store.outbox_page(region, Lane::Fresh, None, usize::MAX)?;
+            let ages = page.rows.iter().map(|row| page.read_at.0.saturating_sub(row.1.since.0));
+            Ok((region, Backlog { waiting: page.waiting, lag_ms: ages.max().unwrap_or(0) }))
+        };
+        view.links().map(|link| backlog(link.cluster)).collect::<Result<BTreeMap<_, _>, _>>()
+    });
+    Ok(JsonAnswer(StoreReport { recovery, outboxes: outboxes.await?.map_err(store_problem)? }))
 }

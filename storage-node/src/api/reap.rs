@@ -31,7 +31,12 @@ pub async fn check(
     let request: ReapCheckRequest = parse_strict(held.bytes())?;
     let objects = request.objects().map_err(bad_message)?;
     let node = Arc::clone(&api.node);
-    let ring = node.ring()?.version();
+    let (view, recovery) = (node.ring()?, node.store.recovery().map_err(store_problem)?);
+    if !objects.iter().all(|object| recovery.allows_removal(&view, object.bucket())) {
+        let detail = "this node has not been compared with the other regions yet";
+        return Err(Problem::new(ErrorCode::NotReady, detail));
+    }
+    let ring = view.version();
     let now = node.clock.wall().max(request.now.unwrap_or_default());
     node.note_in_use(now).await.map_err(store_problem)?;
     let slice = node.slices.admit(&headers, peer.deadline).await?;

@@ -8,6 +8,7 @@ use dynamo_core::operators::messages::peers::PEERS_PATH;
 use dynamo_core::operators::messages::upgrade::VERSION_PATH;
 use dynamo_core::operators::messages::usage::{HOST_PATH, USAGE_PATH};
 use dynamo_core::regions::messages::OUTBOX_PATH;
+use dynamo_core::regions::sync::RECOVERY_PATH;
 use dynamo_core::repair::messages::partition::{
     PARTITION_PAGE_PATH, PARTITIONS_DROP_PATH, PARTITIONS_HOLD_PATH, PARTITIONS_PATH,
     PARTITIONS_RELEASE_PATH,
@@ -99,6 +100,7 @@ pub fn table() -> Vec<Route> {
         route(REAP_PATH, Background).post(Host, reap::reap),
         route(REAP_HORIZON_PATH, Admin).get(Host, reap::horizon),
         route(OUTBOX_PATH, Replica).post(Host, outbox::page),
+        route(RECOVERY_PATH, Replica).post(Host, outbox::recovery),
         route(PING_PATH, Never).get(Known, status::ping),
     ]
 }

@@ -51,6 +51,7 @@ impl Request {
         let view = node.ring()?;
         let bucket = bucket.parse().map_err(name_problem)?;
         let object = ObjectKey::new(bucket, key).map_err(name_problem)?;
+        node.check_fence(&view, object.bucket())?;
         let props = view.bucket(object.bucket());
         let replicas = view.replica_sets(&object);
         let started = node.clock.mono();

@@ -5,6 +5,7 @@
 //! An earlier release does not keep the time in use up to date. So that row counts only if it names
 //! the life of the seal, and each start of this release carries it over.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use dynamo_core::time::WallMs;
@@ -12,6 +13,7 @@ use tokio::sync::oneshot;
 
 use super::Store;
 use super::seal_row::life_of;
+use super::shared::StoreShared;
 use super::tables::META;
 use crate::engine::error::{EngineError, StoreError};
 use crate::engine::writer::WriteJob;
@@ -65,6 +67,7 @@ pub(super) fn note_removal(tables: &mut dyn Tables, died: WallMs) -> Result<(), 
 
 /// Writes the time in use, unless a later one is there.
 struct InUseJob {
+    shared: Arc<StoreShared>,
     now: WallMs,
     reply: oneshot::Sender<Result<(), StoreError>>,
 }
@@ -79,6 +82,7 @@ impl WriteJob for InUseJob {
     }
 
     fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
+        self.shared.write_recovery(tables, |_| {})?;
         let latest = in_use(tables)?.unwrap_or_default().max(self.now);
         write(tables, IN_USE_KEY, latest)
     }
@@ -99,7 +103,7 @@ impl Store {
     /// Notes durably that the store is in use at `now`.
     pub(crate) async fn note_in_use(&self, now: WallMs) -> Result<(), StoreError> {
         let (reply, result) = oneshot::channel();
-        self.writer.submit(Box::new(InUseJob { now, reply }));
+        self.writer.submit(Box::new(InUseJob { shared: Arc::clone(&self.shared), now, reply }));
         result.await.unwrap_or(Err(StoreError::Closed))
     }
 

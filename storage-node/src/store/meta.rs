@@ -14,6 +14,7 @@
 //! | `inventory_crc` | CRC32C of `inventory`, four bytes |
 //! | `inventory_buckets` | its second form, with a checksum of its own |
 //! | `in_use`, `horizon` | see [`super::age`] |
+//! | `recovery` | see [`super::recovery`] |
 //! | `names` | life of the node in which the index of names was complete, see [`super::names`] |
 //! | `held` | text form of a set of partitions held, in files of earlier builds |
 //!

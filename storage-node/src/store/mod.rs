@@ -40,6 +40,7 @@ pub mod partitions;
 pub mod preload;
 pub mod put;
 pub mod reap;
+mod recovery;
 pub mod scrub;
 pub mod tree;
 pub mod watchers;
@@ -155,6 +156,7 @@ impl Store {
             names,
             watchers: Arc::default(),
             outbox: outbox::Outbox::default(),
+            gap: Default::default(),
             metrics,
             life: Arc::default(),
             tree_preloaded: AtomicU64::new(0),

@@ -29,7 +29,7 @@ use crate::limits::OUTBOX_COUNTED_MAX;
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     /// The ring, if it has links.
-    linked: ArcSwapOption<ClusterView>,
+    pub(super) linked: ArcSwapOption<ClusterView>,
     /// Notified after a commit that has written a row.
     pub(super) written: Notify,
 }
@@ -170,7 +170,8 @@ impl Store {
         let has_more = length < rows.len() || found.len() == OUTBOX_PAGE_ROWS_MAX;
         rows.truncate(length);
         let next = rows.last().filter(|_| has_more).map(|Waiting(object, _)| object.clone());
-        Ok(OutboxPage { rows, next, read_at, waiting: self.outbox_count(region)? })
+        let (waiting, has_gap) = (self.outbox_count(region)?, self.gap().is_some());
+        Ok(OutboxPage { rows, next, read_at, waiting, has_gap })
     }
 
     /// The rows of one region. If it is one of several and has very many, those of all.

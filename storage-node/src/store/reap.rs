@@ -16,7 +16,6 @@ use dynamo_core::versions::generation::retired;
 use tokio::sync::oneshot;
 
 use super::Store;
-use super::age::note_removal;
 use super::preload::{Access, Urgency};
 use super::shared::{Derived, StoreShared};
 use super::tables::RECORDS;
@@ -86,7 +85,7 @@ impl ReapJob {
                 let Some(since) = dead_since(&record, shared.clock.wall()) else {
                     return Ok(ReapResult::Changed);
                 };
-                note_removal(tables, since)?;
+                shared.note_removal(tables, item.object.bucket(), since)?;
                 let Some(tombstone) = retired(&record, shared.clock.wall()) else {
                     shared.remove(&item.object, tables)?;
                     shared.metrics.partitions.reaped.inc();
@@ -98,7 +97,8 @@ impl ReapJob {
                 if !may_truncate(&record, actors, shared.epochs.actor()) {
                     return Ok(ReapResult::Changed);
                 }
-                note_removal(tables, superseded_at(&record, actors).unwrap_or_default())?;
+                let superseded = superseded_at(&record, actors).unwrap_or_default();
+                shared.note_removal(tables, item.object.bucket(), superseded)?;
                 let mut shorter = record;
                 truncate(&mut shorter, actors);
                 shared.metrics.partitions.truncated.inc();

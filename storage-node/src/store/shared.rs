@@ -7,6 +7,7 @@ use bytes::Bytes;
 use dynamo_core::id::KeyHash;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::operators::usage::tally::Footprint;
+use dynamo_core::regions::recovery::Gap;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::expired::next_shed;
@@ -41,6 +42,8 @@ pub(crate) struct StoreShared {
     pub(crate) names: NamesKeeper,
     pub(crate) watchers: Arc<Watchers>,
     pub(crate) outbox: Outbox,
+    /// See [`super::recovery`].
+    pub(super) gap: Mutex<Option<Gap>>,
     pub(crate) metrics: StoreMetrics,
     /// Number of times that the file was replaced, see [`Store::life`](super::Store::life).
     pub(crate) life: Arc<AtomicU64>,

@@ -52,7 +52,7 @@ use crate::agent::CLUSTER;
 use crate::cluster::{Cluster, node};
 
 /// The need of each route. Written by hand, so that a change of the node's table is noticed.
-const ROUTES: [(&str, &str, Need); 33] = [
+const ROUTES: [(&str, &str, Need); 34] = [
     ("POST", "/v1/coordinate/get", Need::Permitted),
     ("POST", "/v1/coordinate/put", Need::Permitted),
     ("POST", "/v1/coordinate/operations", Need::Host),
@@ -85,6 +85,7 @@ const ROUTES: [(&str, &str, Need); 33] = [
     ("POST", "/v1/reap", Need::Host),
     ("GET", "/v1/reap/horizon", Need::Host),
     ("POST", "/v1/outbox", Need::Host),
+    ("POST", "/v1/recovery", Need::Host),
     ("GET", "/v1/ping", Need::Known),
 ];
 

@@ -23,7 +23,7 @@ use crate::principal::{Principal, Shown, Signed, Who};
 /// The routes of the membership agent and of the worker; all are for hosts. The list is written by
 /// hand, so that a change of their tables is noticed. Storage nodes have such a list in their own
 /// tests.
-const ROUTES: [(Process, &str, &str); 33] = [
+const ROUTES: [(Process, &str, &str); 35] = [
     (Process::Membership, "POST", "/v1/gossip"),
     (Process::Membership, "GET", "/v1/ring"),
     (Process::Membership, "GET", "/v1/cluster"),
@@ -56,6 +56,8 @@ const ROUTES: [(Process, &str, &str); 33] = [
     (Process::Worker, "GET", "/v1/transfers"),
     (Process::Worker, "POST", "/v1/transfers/accept-loss"),
     (Process::Worker, "GET", "/v1/regions"),
+    (Process::Worker, "POST", "/v1/regions/compare"),
+    (Process::Worker, "POST", "/v1/regions/catch-up"),
     (Process::Worker, "GET", "/v1/ping"),
 ];
 

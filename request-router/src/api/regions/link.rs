@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use dynamo_core::regions::far::{self, Unwelcome};
 use dynamo_core::regions::messages::{CALLER_HEADER, Caller, Greeting};
 use dynamo_core::repair::admission::Kind;
+use dynamo_core::time::WallMs;
 use dynamo_core::versions::messages::replica::{decode_request, encode_response};
 use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, FrameError};
 use dynamo_core::wire::headers::BACKGROUND;
@@ -24,7 +25,8 @@ use super::nodes::Nodes;
 use crate::api::call::Call;
 use crate::api::fresh_json;
 use crate::limits::{LINK_JSON_BYTES_MAX, MERGE_BODY_BYTES_MAX};
-use crate::request::bad_header;
+use crate::request::query::Query;
+use crate::request::{bad_header, bad_parameter};
 use crate::state::App;
 
 /// Greet this region
@@ -76,18 +78,53 @@ pub async fn keys(State(app): State<App>, request: Request) -> Response {
         (status = 409, description = "The caller's cluster is not linked")))]
 pub async fn records(State(app): State<App>, request: Request) -> Response {
     let (call, body) = Call::begin(&app, request);
-    let result = read_or_merge(&call, body).await;
+    let result = read_or_merge(&call, body, None).await;
     call.conclude(result)
 }
 
-async fn read_or_merge(call: &Call<'_>, body: Body) -> Result<Response, Problem> {
+/// Read or merge the records of a region that is back from old snapshots
+#[utoipa::path(post, operation_id = "link_restored", path = "/v1/link/restored", tag = "regions",
+    params(("horizon" = u64, Query, description = "Versions up to this time count as deleted if this region lacks them.")),
+    request_body(content = Vec<u8>, content_type = "application/vnd.atoll.frame"), responses(
+        (status = 200, description = "A result for each", content_type = "application/vnd.atoll.frame"),
+        (status = 409, description = "The caller's cluster is not linked"),
+        (status = 503, description = "Some record has no quorum")))]
+pub async fn restored(State(app): State<App>, request: Request) -> Response {
+    let (call, body) = Call::begin(&app, request);
+    let result = async {
+        let query = Query::parse(call.query(), &["horizon"])?;
+        let horizon = query.text("horizon")?.and_then(|text| text.parse().ok());
+        let horizon = horizon.ok_or_else(|| bad_parameter("horizon", "must be a number"))?;
+        read_or_merge(&call, body, Some(WallMs(horizon))).await
+    };
+    let result = result.await;
+    call.conclude(result)
+}
+
+/// Ask whether this region has sent everything
+#[utoipa::path(post, operation_id = "link_sync", path = "/v1/link/sync", tag = "regions",
+    request_body(content = Object), responses(
+        (status = 200, description = "The result, and the horizon of removed tombstones", body = Object),
+        (status = 409, description = "The caller's cluster is not linked"),
+        (status = 503, description = "Some partition has no quorum")))]
+pub async fn sync(State(app): State<App>, request: Request) -> Response {
+    let (call, body) = Call::begin(&app, request);
+    let result = async { admitted(&call, false)?.sync(json(&call, body).await?).await }.await;
+    call.conclude(result.map(fresh_json))
+}
+
+async fn read_or_merge(
+    call: &Call<'_>,
+    body: Body,
+    missed: Option<WallMs>,
+) -> Result<Response, Problem> {
     let nodes = admitted(call, false)?;
     let held = call.body(body, MERGE_BODY_BYTES_MAX).await?;
     let bad = |error: FrameError| Problem::new(ErrorCode::BadFrame, error.to_string());
     let operations = decode_request(held.bytes().clone()).map_err(bad)?;
     // Writes of clients need no permit; a comparison does.
     let work = call.headers().contains_key(BACKGROUND).then_some(Kind::Exchange);
-    let frame = encode_response(&nodes.records(operations, work).await?)
+    let frame = encode_response(&nodes.records(operations, work, missed).await?)
         .map_err(|_| Problem::new(ErrorCode::PayloadTooLarge, "ask for fewer records at once"))?;
     Ok(([(CONTENT_TYPE, FRAME_CONTENT_TYPE)], frame).into_response())
 }
@@ -123,7 +160,7 @@ fn admitted<'a>(call: &Call<'a>, is_removal: bool) -> Result<Nodes<'a>, Problem>
         text.unwrap_or_default().parse().map_err(|why| bad_header(CALLER_HEADER, why))?;
     let ring = call.app.ring()?;
     far::admit(&ring.view, caller, is_removal).map_err(unwelcome)?;
-    Ok(Nodes { app: call.app, ring: Arc::clone(&ring) })
+    Ok(Nodes { app: call.app, ring: Arc::clone(&ring), caller: caller.from })
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "used as the function of map_err")]

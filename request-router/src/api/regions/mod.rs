@@ -2,6 +2,9 @@
 
 pub mod link;
 mod nodes;
+pub mod sync;
+
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
@@ -16,7 +19,7 @@ use service_kit::http::error::{ErrorCode, Problem};
 use super::call::Call;
 use super::fresh_json;
 use crate::agent::AgentRequest;
-use crate::fan_out::{Question, reports};
+use crate::limits::WORKER_TIMEOUT;
 use crate::refused::Refused;
 use crate::request::path;
 use crate::state::App;
@@ -29,17 +32,20 @@ use crate::state::App;
     responses((status = 200, description = "One entry for each region", body = Vec<Object>)))]
 pub async fn list(State(app): State<App>, request: Request) -> Response {
     let (call, _) = Call::begin(&app, request);
-    let result = statuses(&call).await.map(fresh_json);
+    let result = async {
+        call.no_parameters()?;
+        statuses(&call, WORKER_TIMEOUT).await.map(fresh_json)
+    };
+    let result = result.await;
     call.conclude(result)
 }
 
-async fn statuses(call: &Call<'_>) -> Result<Vec<RegionStatus>, Problem> {
-    call.no_parameters()?;
-    let ring = call.app.ring()?;
-    let answers = call.app.ask_all(&ring, Question::workers(Method::GET, REGIONS_PATH)).await;
-    let hosts: Vec<_> = reports(answers).into_iter().map(|host| (host.name, host.report)).collect();
-    let linked = ring.view.links().map(|link| (link.name.clone(), link.cluster));
-    let mut statuses = RegionStatus::of_cluster(linked, &hosts);
+/// The links, without the names of buckets that the caller may not see.
+pub(super) async fn statuses(
+    call: &Call<'_>,
+    timeout: Duration,
+) -> Result<Vec<RegionStatus>, Problem> {
+    let mut statuses = call.app.survey_regions(&call.app.ring()?, timeout).await.statuses;
     for status in &mut statuses {
         status.unlike.retain(|bucket| bucket == OTHER_BUCKETS || call.sees(bucket));
     }

@@ -3,8 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use dynamo_core::id::{NodeId, StoreId};
+use dynamo_core::id::{ClusterId, NodeId, StoreId};
+use dynamo_core::key::ObjectKey;
+use dynamo_core::operators::health::{HealthStatus, PartitionHealth};
 use dynamo_core::regions::far::{self, NoAnswer, Unwanted};
+use dynamo_core::regions::recovery::{horizon, without_removed};
+use dynamo_core::regions::sync::{SyncRequest, SyncState};
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::merkle::{Prefix, TreeDigest};
 use dynamo_core::repair::messages::reap::{
@@ -16,6 +20,8 @@ use dynamo_core::repair::messages::tree::{
 };
 use dynamo_core::repair::survey::spread::Spread;
 use dynamo_core::requests::failure_detector::PeerState;
+use dynamo_core::time::WallMs;
+use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::messages::replica::{
     REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response, encode_request,
 };
@@ -25,7 +31,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use service_kit::http::error::{ErrorCode, Problem};
 
-use crate::limits::FAN_OUT_PARALLEL_MAX;
+use crate::limits::{FAN_OUT_PARALLEL_MAX, WORKER_TIMEOUT};
 use crate::merge::merge_at_quorum;
 use crate::ring_view::RingView;
 use crate::state::App;
@@ -34,6 +40,8 @@ use crate::state::App;
 pub(super) struct Nodes<'a> {
     pub(super) app: &'a App,
     pub(super) ring: Arc<RingView>,
+    /// The region that asks.
+    pub(super) caller: ClusterId,
 }
 
 fn bad(error: impl ToString) -> Problem {
@@ -50,6 +58,10 @@ fn no_answer(why: NoAnswer) -> Problem {
         NoAnswer::NoHolder => Problem::new(ErrorCode::NotReady, why.to_string()),
         NoAnswer::LocalBucket | NoAnswer::WideSubtree => bad(why),
     }
+}
+
+fn no_quorum() -> Problem {
+    Problem::new(ErrorCode::NotReady, "too few storage nodes respond")
 }
 
 fn refused(code: ErrorCode) -> ReplicaResult {
@@ -128,11 +140,13 @@ impl Nodes<'_> {
         Ok(KeysAnswer::new(&keys, None))
     }
 
-    /// Reads each record at one holder, and merges each at a quorum.
+    /// Reads each record at one holder, and merges each at a quorum. `missed` is the horizon of
+    /// the removals that the caller has missed.
     pub(super) async fn records(
         &self,
         operations: Vec<ReplicaOp>,
         work: Option<Kind>,
+        missed: Option<WallMs>,
     ) -> Result<Vec<ReplicaResult>, Problem> {
         let (view, value_bytes) = (&self.ring.view, self.app.config.limits.value_bytes);
         let mut results = vec![refused(ErrorCode::Forbidden); operations.len()];
@@ -163,7 +177,16 @@ impl Nodes<'_> {
                 }
             }
         }
+        if let Some(horizon) = missed {
+            let here = self.read_at_quorum(&records).await?;
+            for ((_, record), here) in records.iter_mut().zip(&here) {
+                *record = without_removed(std::mem::take(record), here, horizon);
+            }
+        }
         let spreads = merge_at_quorum(self.app, &self.ring, records, work).await;
+        if missed.is_some() && spreads.contains(&Spread::Short) {
+            return Err(no_quorum());
+        }
         for (place, spread) in places.into_iter().zip(spreads) {
             results[place] = match spread {
                 Spread::Short => refused(ErrorCode::QuorumUnavailable),
@@ -171,14 +194,87 @@ impl Nodes<'_> {
             };
         }
         for (node, (places, reads)) in reads {
-            let body = (FRAME_CONTENT_TYPE, encode_request(&reads).map_err(bad)?);
-            let work = Some(Kind::Exchange);
-            let answer =
-                self.app.ask_bulk(&self.ring, node, work, REPLICA_BATCH_PATH, body).await?;
-            let found = decode_response(answer, reads.len()).map_err(|e| unreadable(node, e))?;
+            let found = self.read(node, &reads).await?;
             places.into_iter().zip(found).for_each(|(place, result)| results[place] = result);
         }
         Ok(results)
+    }
+
+    async fn read(&self, node: NodeId, reads: &[ReplicaOp]) -> Result<Vec<ReplicaResult>, Problem> {
+        let (body, work) =
+            ((FRAME_CONTENT_TYPE, encode_request(reads).map_err(bad)?), Some(Kind::Exchange));
+        let answer = self.app.ask_bulk(&self.ring, node, work, REPLICA_BATCH_PATH, body).await?;
+        decode_response(answer, reads.len()).map_err(|error| unreadable(node, error))
+    }
+
+    /// For the key of each record, the join of all replicas that are up. These must be a quorum.
+    async fn read_at_quorum(
+        &self,
+        records: &[(ObjectKey, Record)],
+    ) -> Result<Vec<Record>, Problem> {
+        let view = &self.ring.view;
+        let sets: Vec<_> = records.iter().map(|(object, _)| view.replica_sets(object)).collect();
+        let mut of_node: BTreeMap<NodeId, (Vec<usize>, Vec<ReplicaOp>)> = BTreeMap::new();
+        for (place, ((object, _), sets)) in records.iter().zip(&sets).enumerate() {
+            for node in sets.write_targets().into_iter().filter(|node| self.is_up()(*node)) {
+                let (places, reads) = of_node.entry(node).or_default();
+                places.push(place);
+                reads.push(ReplicaOp::Read {
+                    object: object.clone(),
+                    unless: None,
+                    token: false,
+                    put: None,
+                });
+            }
+        }
+        let (mut joined, mut heard) =
+            (vec![Record::default(); sets.len()], vec![Vec::new(); sets.len()]);
+        for (node, (places, reads)) in of_node {
+            for (place, result) in places.into_iter().zip(self.read(node, &reads).await?) {
+                match result {
+                    ReplicaResult::Record { record, .. } => {
+                        joined[place] = joined[place].sync(&record)
+                    }
+                    ReplicaResult::Absent { holds: true } => {}
+                    _ if result == refused(ErrorCode::PayloadTooLarge) => {
+                        return Err(Problem::new(
+                            ErrorCode::PayloadTooLarge,
+                            "send fewer records at once",
+                        ));
+                    }
+                    _ => continue,
+                }
+                heard[place].push(node);
+            }
+        }
+        let has_quorums = sets.iter().zip(&heard).all(|(sets, heard)| {
+            let majority = u8::try_from(sets.owners.len() / 2 + 1).unwrap_or(u8::MAX);
+            sets.is_read_quorum(majority, |node| heard.contains(&node))
+        });
+        if has_quorums { Ok(joined) } else { Err(no_quorum()) }
+    }
+
+    pub(super) async fn sync(&self, request: SyncRequest) -> Result<SyncState, Problem> {
+        if request.start {
+            self.app.compare_regions(&self.ring, Some(self.caller)).await;
+        }
+        let survey = self.app.survey_regions(&self.ring, WORKER_TIMEOUT).await;
+        // A node of an earlier release refuses the question, and has no horizon.
+        let may_refuse = self.ring.view.cluster_version().is_first();
+        let has_responded = |node| {
+            let store = survey.stores.iter().find(|store| store.node == node);
+            store.is_some_and(|store| store.report.is_some() || (may_refuse && store.reachable))
+        };
+        let health = PartitionHealth::of_cluster(&self.ring.view, has_responded);
+        if health.status() == HealthStatus::Unavailable {
+            return Err(no_quorum());
+        }
+        let stores =
+            survey.stores.iter().filter_map(|store| Some(&store.report.as_ref()?.recovery));
+        Ok(SyncState {
+            horizon: horizon(stores, self.caller),
+            is_sent: survey.is_sent(self.caller),
+        })
     }
 
     pub(super) async fn check(

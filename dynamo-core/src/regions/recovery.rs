@@ -1,0 +1,141 @@
+//! The return of a region from snapshots.
+//!
+//! All hosts of such a region agree with each other, so [`crate::repair::reap::age`] notices nothing.
+//! Only the other regions know of the tombstones that were removed since.
+//!
+//! 1. A store that starts after a pause has a [`Gap`]. Until that is closed, the store refuses to
+//!    take part in removals, so the horizons of the other regions stand still.
+//! 2. If no region has a horizon after the start of the gap, the store was merely down.
+//! 3. Otherwise its region sends that horizon with its records. The receiver supersedes each version
+//!    from before the horizon that it no longer has ([`without_removed`]).
+//! 4. The gap is closed when the store has been compared in both directions.
+//!
+//! Nothing is wiped: region-local buckets stay, and only differences are transferred.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::ClusterId;
+use crate::key::Bucket;
+use crate::limits::{TOMBSTONE_GRACE_MS_DEFAULT, TOMBSTONE_GRACE_MS_MIN};
+use crate::membership::cluster_view::ClusterView;
+use crate::regions::outbox::destinations;
+use crate::time::WallMs;
+use crate::versions::clock::record::Record;
+
+/// A time in which a store was down, or which it has lost by a restore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gap {
+    /// The last time in use before it.
+    pub since: WallMs,
+    /// True if the store serves no replicated bucket until the gap is closed. A client could
+    /// otherwise read a deleted value and write it again, or change a deleted CRDT.
+    pub is_fenced: bool,
+}
+
+impl Gap {
+    /// True if a region with this horizon has removed tombstones that the store has never seen.
+    pub fn has_missed(self, horizon: Option<WallMs>) -> bool {
+        horizon > Some(self.since)
+    }
+
+    /// True if the store must not serve `bucket`.
+    pub fn fences(self, view: &ClusterView, bucket: &Bucket) -> bool {
+        self.is_fenced && destinations(view, bucket).next().is_some()
+    }
+}
+
+/// What a store keeps on disk for the recovery of regions.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recovery {
+    pub gap: Option<Gap>,
+    /// The grace period of tombstones, once the worker has stated it.
+    pub grace_ms: Option<u64>,
+    /// For each region: the latest time at which a record died that was removed together with it.
+    /// A region has an entry once this store has sent it everything.
+    pub horizons: BTreeMap<ClusterId, WallMs>,
+}
+
+impl Recovery {
+    /// The gap of a store that starts at `now`. It has no time `in_use` if it is empty, or if an
+    /// earlier release has used it last.
+    pub fn gap_at_start(
+        &self,
+        view: &ClusterView,
+        in_use: Option<WallMs>,
+        now: WallMs,
+    ) -> Option<Gap> {
+        let since = in_use?;
+        let length = since.0.abs_diff(now.0);
+        if length < TOMBSTONE_GRACE_MS_MIN {
+            return self.gap;
+        }
+        let is_long = length >= self.grace_ms.unwrap_or(TOMBSTONE_GRACE_MS_DEFAULT);
+        let mut gap = self.gap.unwrap_or(Gap { since, is_fenced: false });
+        gap.is_fenced |= is_long && view.links().next().is_some();
+        Some(gap)
+    }
+
+    /// True if the store may take part in a removal in `bucket`. A region that is still being
+    /// filled must get no horizon: it lacks old versions that nobody has deleted.
+    pub fn allows_removal(&self, view: &ClusterView, bucket: &Bucket) -> bool {
+        destinations(view, bucket)
+            .all(|region| self.gap.is_none() && self.horizons.contains_key(&region))
+    }
+
+    /// Notes the removal of a record of `bucket` that died at `died`.
+    pub fn note_removal(&mut self, view: &ClusterView, bucket: &Bucket, died: WallMs) {
+        for region in destinations(view, bucket) {
+            self.horizons.entry(region).and_modify(|horizon| *horizon = died.max(*horizon));
+        }
+    }
+
+    /// Applies an update from the worker.
+    pub fn update(&mut self, update: RecoveryUpdate) {
+        self.grace_ms = update.grace_ms.or(self.grace_ms);
+        self.gap.take_if(|gap| Some(gap.since) == update.closes_gap);
+        if let Some((region, horizon)) = update.compared {
+            let known = self.horizons.entry(region).or_default();
+            *known = horizon.max(*known);
+        }
+    }
+}
+
+/// What a worker tells its store. The default changes nothing.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecoveryUpdate {
+    pub grace_ms: Option<u64>,
+    /// The start of the gap to close.
+    pub closes_gap: Option<WallMs>,
+    /// A region that has received everything, with the [`horizon`] of this cluster for it. So a
+    /// horizon outlives the hosts that have noted it.
+    pub compared: Option<(ClusterId, WallMs)>,
+}
+
+/// The horizon of a cluster with these stores for `region`.
+pub fn horizon<'a>(
+    stores: impl IntoIterator<Item = &'a Recovery>,
+    region: ClusterId,
+) -> Option<WallMs> {
+    stores.into_iter().filter_map(|store| store.horizons.get(&region).copied()).max()
+}
+
+/// The record to store for `restored`, which comes from a region that has missed removals up to
+/// `horizon`. `here` is the join of a quorum of this region's replicas.
+///
+/// Versions are matched by their stamps, as a touch has the stamp of its value and a new dot.
+pub fn without_removed(restored: Record, here: &Record, horizon: WallMs) -> Record {
+    let kept = restored.without(|version| {
+        version.stamp.wall() <= horizon && here.siblings().all(|own| own.stamp != version.stamp)
+    });
+    kept.sync(here)
+}
+
+/// True if a fenced store must refuse `incoming` for now. Generations start over when a tombstone
+/// is removed, so the deleted value in `local` would win over a key that was created again.
+pub fn must_wait(local: &Record, incoming: &Record) -> bool {
+    local.generation() > incoming.generation()
+        && local.latest_stamp() < incoming.latest_stamp()
+        && !incoming.clock().descends(local.clock())
+}

@@ -1,0 +1,125 @@
+//! The rules for a region that returns from snapshots, and for calling two regions equal.
+
+use dynamo_core::id::{ActorId, NodeId, PutId};
+use dynamo_core::limits::{BACKLOG_STALL_MAX, TOMBSTONE_GRACE_MS_DEFAULT as GRACE};
+use dynamo_core::regions::compare::{BacklogWait, is_complete};
+use dynamo_core::regions::recovery::{Gap, Recovery, RecoveryUpdate, must_wait, without_removed};
+use dynamo_core::regions::sync::{Backlog, StoreReport, SyncProgress, SyncRequest, SyncState};
+use dynamo_core::time::{Mono, WallMs};
+use dynamo_core::versions::clock::dot::Dot;
+use dynamo_core::versions::clock::hlc::Hlc;
+use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
+use dynamo_core::versions::generation::Generation;
+
+use crate::merkle::golden::check;
+use crate::regions::{LINKED, line, view};
+
+const HORIZON: WallMs = WallMs(100);
+
+fn version(node: u128, at: u64) -> Sibling {
+    Sibling {
+        dot: Dot { actor: ActorId { node: NodeId(node), epoch: 1 }, counter: 1 },
+        put_id: PutId(node),
+        stamp: Hlc::after(Hlc::default(), WallMs(at)),
+        generation: Generation::default(),
+        content: Content::Value(Value::default()),
+    }
+}
+
+fn record(versions: &[&Sibling]) -> Record {
+    Record::new(Default::default(), versions.iter().copied().cloned())
+}
+
+#[test]
+fn only_old_versions_that_the_other_region_lacks_are_superseded() {
+    let [deleted, kept, touch, new] =
+        [version(1, 100), version(2, 50), version(3, 50), version(4, 101)];
+    let restored = record(&[&deleted, &kept, &touch, &new]);
+    let stored = without_removed(restored.clone(), &record(&[&kept]), HORIZON);
+    assert_eq!(restored.sync(&stored).siblings().collect::<Vec<_>>(), [&kept, &touch, &new]);
+}
+
+#[test]
+fn a_deleted_session_does_not_beat_a_later_one_under_its_key() {
+    let old = record(&[&Sibling { generation: Generation(Hlc(9)), ..version(1, 50) }]);
+    let new = version(2, 200);
+    assert!(must_wait(&old, &record(&[&new])));
+    let stored = without_removed(old.clone(), &record(&[&new]), HORIZON);
+    assert!(!must_wait(&old, &stored));
+    assert_eq!(old.sync(&stored).last_write().siblings().collect::<Vec<_>>(), [&new]);
+}
+
+#[test]
+fn a_gap_outlasts_restarts_and_fences_only_replicated_buckets() {
+    let (view, mut store) = (view(), Recovery::default());
+    let start = |store: &Recovery, in_use, now| {
+        store.gap_at_start(&view, Some(WallMs(in_use)), WallMs(now))
+    };
+    assert_eq!(start(&store, 5, 60_000), None);
+    assert!(!start(&store, 5, GRACE).unwrap().is_fenced);
+    store.gap = start(&store, 5, 2 * GRACE);
+    for pause in [1, GRACE / 2] {
+        assert_eq!(start(&store, 3 * GRACE, 3 * GRACE + pause), store.gap);
+    }
+    let fenced =
+        ["carts", "drafts"].map(|name| store.gap.unwrap().fences(&view, &name.parse().unwrap()));
+    assert_eq!(fenced, [true, false]);
+}
+
+#[test]
+fn a_horizon_stands_still_while_it_could_mislead() {
+    let (view, mut store) = (view(), Recovery::default());
+    let (shared, local) = ("carts".parse().unwrap(), "drafts".parse().unwrap());
+    assert!(!store.allows_removal(&view, &shared), "the region is not filled yet");
+    store.update(RecoveryUpdate { compared: Some((LINKED, WallMs(0))), ..Default::default() });
+    assert!(store.allows_removal(&view, &shared));
+    store.note_removal(&view, &shared, HORIZON);
+    store.note_removal(&view, &local, WallMs(200));
+    assert_eq!(store.horizons[&LINKED], HORIZON);
+    store.gap = Some(Gap { since: HORIZON, is_fenced: false });
+    assert!(!store.allows_removal(&view, &shared) && store.allows_removal(&view, &local));
+}
+
+#[test]
+fn a_comparison_waits_for_a_backlog_as_long_as_that_shrinks() {
+    let mut wait = BacklogWait::default();
+    let mut is_over = |waiting, lag_ms, turn: u32| {
+        wait.is_over(
+            [Backlog { waiting, lag_ms }].into_iter(),
+            Mono(0).plus(2 * turn * BACKLOG_STALL_MAX),
+        )
+    };
+    assert!(!is_over(900, 60_000, 0) && !is_over(800, 60_000, 1));
+    assert!(is_over(800, 60_000, 2), "it has stalled");
+    assert!(is_over(100, 50, 3), "these are new writes");
+}
+
+#[test]
+fn refused_records_are_offered_again_before_a_comparison_counts() {
+    assert!(is_complete(None, Some(0)) && is_complete(Some(3), Some(3)));
+    for (before, last) in [(None, Some(3)), (Some(0), Some(3)), (Some(4), Some(3)), (Some(3), None)]
+    {
+        assert!(!is_complete(before, last), "{before:?} {last:?}");
+    }
+}
+
+#[test]
+fn region_sync_v1() {
+    let update = RecoveryUpdate {
+        grace_ms: Some(GRACE),
+        closes_gap: Some(WallMs(1)),
+        compared: Some((LINKED, HORIZON)),
+    };
+    let mut recovery =
+        Recovery { gap: Some(Gap { since: WallMs(2), is_fenced: true }), ..Default::default() };
+    recovery.update(update);
+    let outboxes = [(LINKED, Backlog { waiting: 3, lag_ms: 4 })].into();
+    let text = [
+        line("request", &SyncRequest { region: Some(LINKED), start: true }),
+        line("state", &SyncState { horizon: Some(HORIZON), is_sent: true }),
+        line("progress", &SyncProgress { sent: true, received: false }),
+        line("update", &update),
+        line("report", &StoreReport { recovery, outboxes }),
+    ];
+    check("region_sync_v1.txt", &text.concat());
+}

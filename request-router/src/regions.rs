@@ -1,0 +1,90 @@
+//! Questions about other regions, to the workers and storage nodes of this cluster.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use dynamo_core::id::ClusterId;
+use dynamo_core::operators::messages::operations::NodeReport;
+use dynamo_core::regions::messages::{REGIONS_PATH, RegionStatus};
+use dynamo_core::regions::recovery::RecoveryUpdate;
+use dynamo_core::regions::sync::{
+    CATCH_UP_PATH, COMPARE_PATH, RECOVERY_PATH, StoreReport, SyncRequest,
+};
+use dynamo_core::requests::failure_detector::PeerState;
+use http::Method;
+use serde::Serialize;
+
+use crate::fan_out::{Question, reports};
+use crate::limits::{CATCH_UP_TIMEOUT, CATCH_UP_WORKERS_MAX};
+use crate::ring_view::RingView;
+use crate::state::App;
+
+/// What the hosts know of other regions.
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    pub(crate) statuses: Vec<RegionStatus>,
+    pub(crate) stores: Vec<NodeReport<StoreReport>>,
+}
+
+impl Survey {
+    /// True if the region has the writes of this cluster.
+    pub(crate) fn is_sent(&self, region: ClusterId) -> bool {
+        self.statuses.iter().any(|status| status.cluster == Some(region) && status.is_sent())
+    }
+}
+
+fn with_json(question: Question, body: &impl Serialize, timeout: Duration) -> Question {
+    let body = serde_json::to_vec(body).expect("ids and numbers are always JSON");
+    Question { timeout, ..question.with_body(body.into()) }
+}
+
+impl App {
+    pub(crate) async fn survey_regions(&self, ring: &Arc<RingView>, timeout: Duration) -> Survey {
+        let workers = Question { timeout, ..Question::workers(Method::GET, REGIONS_PATH) };
+        let stores = Question::storage(Method::POST, RECOVERY_PATH);
+        let stores = with_json(stores, &RecoveryUpdate::default(), timeout);
+        let (workers, stores) =
+            tokio::join!(self.ask_all(ring, workers), self.ask_all(ring, stores));
+        let hosts: Vec<_> =
+            reports(workers).into_iter().map(|host| (host.name, host.report)).collect();
+        let linked = ring.view.links().map(|link| (link.name.clone(), link.cluster));
+        let (mut statuses, stores) =
+            (RegionStatus::of_cluster(linked, &hosts), reports::<StoreReport>(stores));
+        for status in &mut statuses {
+            for NodeReport { name, report, .. } in &stores {
+                let outbox = report.as_ref().and_then(|store| store.outboxes.get(&status.cluster?));
+                if let Some(outbox) = outbox.filter(|_| status.silent.contains(name)) {
+                    status.add_unsent(name, *outbox);
+                }
+            }
+        }
+        Survey { statuses, stores }
+    }
+
+    /// Makes all workers compare their nodes with one region, or with all. A worker that is down
+    /// does so when it starts.
+    pub(crate) async fn compare_regions(&self, ring: &Arc<RingView>, region: Option<ClusterId>) {
+        if ring.view.links().next().is_some() {
+            let question = Question::workers(Method::POST, COMPARE_PATH);
+            let timeout = question.timeout;
+            self.ask_all(ring, with_json(question, &SyncRequest { region, start: true }, timeout))
+                .await;
+        }
+    }
+
+    /// True if this cluster has the writes of other regions; `None` if one cannot be asked.
+    pub(crate) async fn catch_up(&self, ring: &RingView, request: SyncRequest) -> Option<bool> {
+        let question = Question::workers(Method::POST, CATCH_UP_PATH);
+        let question = with_json(question, &request, CATCH_UP_TIMEOUT);
+        let mut hosts: Vec<_> = ring.view.members().collect();
+        hosts.sort_by_key(|host| self.balance.state(host.id) == PeerState::Down);
+        hosts.truncate(CATCH_UP_WORKERS_MAX);
+        for host in hosts {
+            let response = self.ask_each([(host, question.clone())].into_iter()).await;
+            if let Some(has_all) = reports(response).pop().and_then(|worker| worker.report) {
+                return Some(has_all);
+            }
+        }
+        None
+    }
+}

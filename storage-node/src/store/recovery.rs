@@ -1,0 +1,150 @@
+//! The store's part in the recovery of regions ([`dynamo_core::regions::recovery`]): one row of
+//! `meta`, with the format, a checksum and JSON. It has an entry for each link that was ever made.
+//!
+//! Invariant: a gap reaches the disk no later than a new time in use, which would hide it.
+
+use std::sync::Arc;
+
+use dynamo_core::key::Bucket;
+use dynamo_core::regions::recovery::{Gap, Recovery, RecoveryUpdate};
+use dynamo_core::time::WallMs;
+use tokio::sync::oneshot;
+
+use super::Store;
+use super::shared::StoreShared;
+use super::tables::META;
+use crate::engine::error::{EngineError, StoreError};
+use crate::engine::writer::WriteJob;
+use crate::engine::{Newest, Snapshot, Tables};
+
+const KEY: &[u8] = b"recovery";
+const FORMAT: u8 = 1;
+
+fn encode(recovery: &Recovery) -> String {
+    let json = serde_json::to_string(recovery).expect("ids and numbers are always JSON");
+    format!("{FORMAT} {:08x} {json}", crc32c::crc32c(json.as_bytes()))
+}
+
+fn decode(stored: &[u8]) -> Option<Recovery> {
+    let recovery = serde_json::from_slice(stored.splitn(3, |byte| *byte == b' ').nth(2)?).ok()?;
+    (encode(&recovery).as_bytes() == stored).then_some(recovery)
+}
+
+fn read(tables: &dyn Snapshot) -> Result<Recovery, EngineError> {
+    Ok(tables.get(META, KEY)?.and_then(|stored| decode(&stored)).unwrap_or_default())
+}
+
+impl StoreShared {
+    /// Writes the row with the gap in memory, after a `change`.
+    pub(super) fn write_recovery(
+        &self,
+        tables: &mut dyn Tables,
+        change: impl FnOnce(&mut Recovery),
+    ) -> Result<(), EngineError> {
+        let before = read(tables)?;
+        let mut gap = self.gap.lock();
+        let mut after = Recovery { gap: *gap, ..before.clone() };
+        change(&mut after);
+        *gap = after.gap;
+        drop(gap);
+        if after == before { Ok(()) } else { tables.put(META, KEY, encode(&after).as_bytes()) }
+    }
+
+    /// Notes that a record of `bucket` is removed that died at `died`.
+    pub(super) fn note_removal(
+        &self,
+        tables: &mut dyn Tables,
+        bucket: &Bucket,
+        died: WallMs,
+    ) -> Result<(), EngineError> {
+        super::age::note_removal(tables, died)?;
+        let Some(view) = self.outbox.linked.load_full() else { return Ok(()) };
+        self.write_recovery(tables, |recovery| recovery.note_removal(&view, bucket, died))
+    }
+}
+
+struct UpdateJob {
+    shared: Arc<StoreShared>,
+    update: RecoveryUpdate,
+    /// The gap to put back if the commit fails.
+    gap: Option<Gap>,
+    reply: oneshot::Sender<Result<(), StoreError>>,
+}
+
+impl WriteJob for UpdateJob {
+    fn bytes(&self) -> usize {
+        0
+    }
+
+    fn is_durable(&self) -> bool {
+        true
+    }
+
+    fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
+        self.shared.write_recovery(tables, |recovery| recovery.update(self.update))
+    }
+
+    fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
+        if committed.is_err() && self.update.closes_gap.is_some() {
+            *self.shared.gap.lock() = self.gap;
+        }
+        self.reply.send(committed).ok();
+    }
+}
+
+impl Store {
+    pub(crate) fn gap(&self) -> Option<Gap> {
+        *self.shared.gap.lock()
+    }
+
+    /// Changes the gap in memory. It is written with the next time in use.
+    pub(crate) fn change_gap(&self, change: impl FnOnce(Option<Gap>) -> Option<Gap>) {
+        let mut gap = self.shared.gap.lock();
+        *gap = change(*gap);
+    }
+
+    /// The row as it is on disk.
+    pub(crate) fn stored_recovery(&self) -> Result<Recovery, StoreError> {
+        read(&Newest(self.engine.as_ref())).map_err(|_| StoreError::Unavailable)
+    }
+
+    pub(crate) fn recovery(&self) -> Result<Recovery, StoreError> {
+        Ok(Recovery { gap: self.gap(), ..self.stored_recovery()? })
+    }
+
+    /// Applies an update durably.
+    pub(crate) async fn update_recovery(
+        &self,
+        update: RecoveryUpdate,
+    ) -> Result<Recovery, StoreError> {
+        let before = self.recovery()?;
+        let mut after = before.clone();
+        after.update(update);
+        if after != before {
+            let ((reply, result), shared) = (oneshot::channel(), Arc::clone(&self.shared));
+            self.writer.submit(Box::new(UpdateJob { shared, update, gap: before.gap, reply }));
+            result.await.unwrap_or(Err(StoreError::Closed))?;
+        }
+        Ok(after)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dynamo_core::id::ClusterId;
+
+    use super::*;
+
+    #[test]
+    fn the_row_has_a_fixed_form() {
+        let recovery = Recovery {
+            gap: Some(Gap { since: WallMs(5), is_fenced: true }),
+            grace_ms: Some(90_000),
+            horizons: [(ClusterId(7), WallMs(3))].into(),
+        };
+        let golden = include_str!("recovery_v1.txt").trim_end();
+        assert_eq!(encode(&recovery), golden);
+        assert_eq!(decode(golden.as_bytes()), Some(recovery));
+        assert_eq!(decode(golden.replace(":5", ":4").as_bytes()), None);
+    }
+}
