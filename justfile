@@ -24,7 +24,7 @@ nightly: (sim "20000")
     tests/console/run
     tests/sessions/run all
     tests/chaos/run
-    tests/chaos/run "hostile.py copies" regions.py recovery.py recipes.py
+    tests/chaos/run "hostile.py copies" regions.py linking.py recovery.py recipes.py
     tests/chaos/run --release aged.py
     tests/chaos/run --release many.py "space.py 400 1000"
     tests/deploy/run reliability

@@ -8,12 +8,14 @@ use std::time::Duration;
 use dynamo_core::limits::{LINKS_MAX, TOMBSTONE_GRACE_MS_DEFAULT, TOMBSTONE_GRACE_MS_MIN};
 use dynamo_core::membership::links::check_name;
 use dynamo_core::membership::member::check_address;
+use dynamo_core::regions::linking::Access;
 use serde::{Deserialize, Serialize};
-use service_kit::config::{Invalid, Validate};
+use service_kit::config::{Invalid, Secret, Validate};
 use service_kit::launch::RuntimeConfig;
 use service_kit::peer::auth::PeerAuthConfig;
 use service_kit::telemetry::TelemetryConfig;
 use service_kit::tls::config::TlsConfig;
+use service_kit::tls::read_certificates;
 
 use crate::limits::{
     EXCHANGE_INTERVAL_S_DEFAULT, EXCHANGE_INTERVAL_S_MAX, EXCHANGE_INTERVAL_S_MIN,
@@ -41,8 +43,8 @@ pub struct WorkerConfig {
     pub tombstone_grace_s: u64,
     /// Seconds between two comparisons with another region. The loss of a host starts one at once.
     pub region_interval_s: u64,
-    /// The other regions by their names: a table `[regions.NAME]` for each, with `routers`, `ca_file`
-    /// and `key_file`.
+    /// The other regions by their names: a table `[regions.NAME]` for each, with `routers`, `ca_file`,
+    /// `key_file` and `merge_data`.
     pub regions: BTreeMap<String, RegionSettings>,
     /// The `[limits]` table.
     pub limits: LimitSettings,
@@ -66,25 +68,46 @@ pub struct RegionSettings {
     pub ca_file: Option<PathBuf>,
     /// File with an API key of that cluster that has the scope `replicate`.
     pub key_file: Option<PathBuf>,
+    /// Confirms a new link although both clusters hold data. Counters that exist in both add up.
+    #[serde(default)]
+    pub merge_data: bool,
+}
+
+/// Checks the URLs of the routers of a region.
+pub(crate) fn check_urls(urls: &[String]) -> Result<(), String> {
+    let is_base = |text: &String| {
+        reqwest::Url::parse(text).is_ok_and(|url| {
+            matches!(url.scheme(), "http" | "https")
+                && url.path() == "/"
+                && url.query().is_none()
+                && url.password().is_none()
+        })
+    };
+    if urls.is_empty() || !urls.iter().all(is_base) {
+        return Err("expected URLs such as https://atoll.us.example:7700".to_owned());
+    }
+    Ok(())
 }
 
 impl RegionSettings {
+    /// Reads the files. An error names the file.
+    pub(crate) fn access(&self) -> Result<Access, String> {
+        let key = Secret::resolve(&Secret::default(), self.key_file.as_deref(), "key")
+            .map_err(|invalid| invalid.to_string())?;
+        let key = String::from_utf8_lossy(key.expose()).trim().to_owned();
+        let ca = self.ca_file.as_deref().map(read_certificates).transpose()?;
+        Ok(Access {
+            routers: self.routers.clone(),
+            ca,
+            key: Some(key).filter(|key| !key.is_empty()),
+        })
+    }
+
     fn validate(&self, name: &str) -> Result<(), Invalid> {
         let invalid =
             |field: &str, why: String| Invalid::new(format!("regions.{name}{field}"), why);
         check_name(name).map_err(|error| invalid("", error.to_string()))?;
-        let is_base = |text: &String| {
-            reqwest::Url::parse(text).is_ok_and(|url| {
-                matches!(url.scheme(), "http" | "https")
-                    && url.path() == "/"
-                    && url.query().is_none()
-                    && url.password().is_none()
-            })
-        };
-        if self.routers.is_empty() || !self.routers.iter().all(is_base) {
-            let why = "expected URLs such as https://atoll.us.example:7700";
-            return Err(invalid(".routers", why.to_owned()));
-        }
+        check_urls(&self.routers).map_err(|why| invalid(".routers", why))?;
         if self.ca_file.is_none() && self.routers.iter().any(|url| url.starts_with("https")) {
             return Err(invalid(".ca_file", "https needs the CA of the routers".to_owned()));
         }

@@ -121,6 +121,9 @@ pub const REGION_COMPARE_RETRY_MAX: Duration = Duration::from_secs(30);
 /// Time between two greetings of a region whose link is up. A changed bucket is noticed by then.
 pub const REGION_GREET_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Time between two looks at the ring for new links and for changed bucket properties.
+pub const REGION_RING_POLL: Duration = Duration::from_millis(250);
+
 /// Time to connect to a router of another region, TLS included; then the next one is tried.
 pub const REGION_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 

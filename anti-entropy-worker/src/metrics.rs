@@ -40,6 +40,17 @@ metrics! {
         dead_kept: IntGaugeVec = "atoll_region_dead_kept",
             "Dead records beyond their grace that stay, as some region cannot be asked.",
             by(&["region"]);
+        clock_skew: GaugeVec = "atoll_region_clock_offset_seconds",
+            "How far the clock of the region is at least ahead; negative if it is behind.",
+            by(&["region"]);
+        secrets_differ: IntGaugeVec = "atoll_region_secrets_differ",
+            "1 if contexts from the region are refused, because it has another cluster secret.",
+            by(&["region"]);
+        mismatched: IntGaugeVec = "atoll_region_mismatched_buckets",
+            "Buckets that have other properties in the region.", by(&["region"]);
+        revoked: IntGaugeVec = "atoll_region_mismatched_api_keys",
+            "API keys that are revoked in one of the two regions and valid in the other.",
+            by(&["region"]);
         sent: IntCounterVec = "atoll_region_sent_total",
             "Records for the region: ok or refused from the outbox, repaired by a comparison. Also \
              messages that failed.", by(&["region", "result"]);
@@ -161,8 +172,17 @@ impl RegionMetrics {
         if self.up.collect().iter().map(|family| family.get_metric().len()).sum::<usize>()
             > regions.len()
         {
-            [&self.up, &self.waiting, &self.dead_kept].into_iter().for_each(IntGaugeVec::reset);
-            [&self.lag, &self.last_equal].into_iter().for_each(GaugeVec::reset);
+            [
+                &self.up,
+                &self.waiting,
+                &self.dead_kept,
+                &self.secrets_differ,
+                &self.mismatched,
+                &self.revoked,
+            ]
+            .into_iter()
+            .for_each(IntGaugeVec::reset);
+            [&self.lag, &self.last_equal, &self.clock_skew].into_iter().for_each(GaugeVec::reset);
         }
         let count = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
         for status in regions {
@@ -173,6 +193,13 @@ impl RegionMetrics {
             let equal_ms = status.last_equal_ms.unwrap_or_default().0;
             self.last_equal.with_label_values(&region).set(equal_ms as f64 / 1000.0);
             self.dead_kept.with_label_values(&region).set(count(status.dead_kept));
+            let skew_ms = status.clock_skew_ms.unwrap_or(0);
+            self.clock_skew.with_label_values(&region).set(skew_ms as f64 / 1000.0);
+            self.secrets_differ.with_label_values(&region).set(status.secrets_differ.into());
+            let buckets: BTreeSet<_> = status.unlike.iter().chain(&status.held_back).collect();
+            self.mismatched.with_label_values(&region).set(count(buckets.len() as u64));
+            let keys = status.revoked_only_here.union(&status.revoked_only_there).count();
+            self.revoked.with_label_values(&region).set(count(keys as u64));
             self.of(&status.region);
         }
     }

@@ -5,7 +5,6 @@
 //! from their last saved progress. So a shutdown waits only for the API.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use dynamo_core::id::{Incarnation, NodeId};
@@ -31,7 +30,7 @@ use crate::movement::Movement;
 use crate::pause::PauseSwitch;
 use crate::peers::call::Caller;
 use crate::peers::reach::Reach;
-use crate::peers::region;
+use crate::peers::region::Routers;
 use crate::peers::stores::Stores;
 use crate::progress::ProgressFile;
 use crate::reaper::Reaper;
@@ -66,7 +65,8 @@ pub async fn run(
 ) -> Result<(), RunError> {
     context.readiness.require(RING_READY);
     for (name, settings) in &context.config.regions {
-        region::client(settings).map_err(|why| Invalid::new(format!("regions.{name}"), why))?;
+        let usable = settings.access().and_then(|access| Routers::new(0).set(access));
+        usable.map_err(|why| Invalid::new(format!("regions.{name}"), why))?;
     }
     let listeners = context.bind()?;
     on_bound(&listeners);
@@ -102,8 +102,7 @@ impl Parts {
             Arc::clone(&view),
             Arc::clone(&reach),
             metrics.calls.clone(),
-        )
-        .with_regions(&config.regions);
+        );
         let pause = PauseSwitch::default();
         let runner = |kind| Runner {
             stores: Stores::new(caller.clone(), kind),
@@ -125,14 +124,8 @@ impl Parts {
             metrics.exchanges.clone(),
         )?;
         let agent = (config.membership.clone(), client.clone());
-        let interval = Duration::from_secs(config.region_interval_s);
-        let regions = Regions::new(
-            runner(Kind::Exchange),
-            Arc::clone(&view),
-            agent,
-            interval,
-            metrics.regions,
-        );
+        let regions =
+            Regions::new(runner(Kind::Exchange), Arc::clone(&view), agent, config, metrics.regions);
         let regions = Arc::new(regions);
         let reaper = Reaper::new(
             runner(Kind::Reap),

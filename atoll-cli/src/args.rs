@@ -209,7 +209,7 @@ pub enum Command {
     /// Show and finalize an upgrade
     #[command(subcommand)]
     Upgrade(cmd::upgrade::UpgradeCommand),
-    /// List and forget other regions
+    /// Link, list and forget other regions
     #[command(subcommand)]
     Region(cmd::region::RegionCommand),
     /// Compare all replicas now, and make them equal

@@ -24,13 +24,17 @@ const KEY_FILE_BYTES_MAX: u64 = 4096;
 /// If the file cannot be read, or has no key.
 pub(crate) fn with_key(global: Global) -> Result<Global, Failure> {
     let Some(file) = &global.api_key_file else { return Ok(global) };
-    let refused = |reason: &str| {
-        Failure::new(exit::USAGE, format!("--api-key-file: {}: {reason}", file.display()))
-    };
+    Ok(Global { api_key: Some(key_of("--api-key-file", file)?), ..global })
+}
+
+/// The API key in the `file` that `option` names.
+pub(crate) fn key_of(option: &str, file: &Path) -> Result<String, Failure> {
+    let refused =
+        |reason: &str| Failure::new(exit::USAGE, format!("{option}: {}: {reason}", file.display()));
     let text = read_key(file).map_err(|error| refused(&error.to_string()))?;
     match text.trim() {
         "" => Err(refused("is empty")),
-        key => Ok(Global { api_key: Some(key.to_owned()), ..global }),
+        key => Ok(key.to_owned()),
     }
 }
 

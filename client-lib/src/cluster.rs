@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynamo_core::id::ClusterId;
 use dynamo_core::key::{Bucket as BucketName, ObjectKey};
 use dynamo_core::membership::messages::membership::{
     BUCKETS_PATH, BucketDocument, BucketsDocument, CLUSTER_PATH, COMMIT_PATH, ClusterDocument,
@@ -16,6 +17,9 @@ use dynamo_core::operators::messages::upgrade::{UPGRADE_PATH, UpgradeStatus};
 use dynamo_core::operators::messages::usage::{BucketList, ClusterHosts, HOSTS_PATH};
 use dynamo_core::operators::usage::estimate::Estimate;
 use dynamo_core::params::{BucketProps, Regions};
+use dynamo_core::regions::linking::{
+    DEFAULT_REGIONS_PATH, PROFILE_PATH, Profile, Step, StepRequest,
+};
 use dynamo_core::regions::messages::{BucketRegions, REGIONS_PATH, RegionStatus};
 use dynamo_core::regions::sync::SyncProgress;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
@@ -292,6 +296,36 @@ impl Cluster {
         let path = bucket_path(bucket)? + "/regions";
         let mut request = Request::new(Method::PUT, path, Kind::NamedWrite);
         json_body(&mut request, &BucketRegions { regions })?;
+        self.send(request).await
+    }
+
+    /// Chooses if the objects of buckets without properties go to other regions.
+    ///
+    /// # Errors
+    /// Those of any call; 501 if the upgrade is not finalized.
+    pub async fn set_default_regions(&self, regions: Regions) -> Result<(), Error> {
+        let mut request = Request::new(Method::PUT, DEFAULT_REGIONS_PATH, Kind::NamedWrite);
+        json_body(&mut request, &BucketRegions { regions })?;
+        self.send(request).await
+    }
+
+    /// For `atoll region link`: what it checks of this cluster.
+    #[doc(hidden)]
+    pub async fn region_profile(&self) -> Result<Profile, Error> {
+        self.read(PROFILE_PATH).await
+    }
+
+    /// For `atoll region link`: one of its steps.
+    #[doc(hidden)]
+    pub async fn link_region(
+        &self,
+        name: &str,
+        cluster: ClusterId,
+        step: Step,
+    ) -> Result<(), Error> {
+        let path = format!("{REGIONS_PATH}/{}", percent_encode(name.as_bytes(), NON_ALPHANUMERIC));
+        let mut request = Request::new(Method::POST, path, Kind::NamedWrite);
+        json_body(&mut request, &StepRequest { cluster, step })?;
         self.send(request).await
     }
 

@@ -162,6 +162,8 @@ impl Cluster {
             format: RING_FORMAT,
             cluster_version: Default::default(),
             local_buckets: BTreeSet::new(),
+            local_by_default: false,
+            links_revision: None,
             links: Vec::new(),
             cluster: ClusterId(9),
             version: RingVersion { number: 1, hash: 1 },

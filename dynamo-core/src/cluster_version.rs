@@ -36,6 +36,9 @@ pub enum Format {
     SecondCrdt,
     /// The bucket property `delete_wins`, and generations in records and contexts.
     Generations,
+    /// Registers with the credentials of links, versions of bucket properties, and the default for
+    /// region-local buckets.
+    ManagedLinks,
 }
 
 impl Format {
@@ -45,6 +48,7 @@ impl Format {
             Self::VersionedIdentity
             | Self::VersionedGossip
             | Self::SecondCrdt
+            | Self::ManagedLinks
             | Self::Generations => ClusterVersion::V0_4,
         }
     }

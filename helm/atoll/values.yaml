@@ -116,8 +116,22 @@ redis:
 
 ## @section Regions
 
-## @param regions [object] Other regions by their names. Each has `routers`, a list of URLs, and `existingSecret`: a Secret with the `api-key` of that cluster and, for https, its `ca.crt`
+## @param regions [object] Other regions by their names. Each has `routers`, a list of URLs, and `existingSecret`: a Secret with the `api-key` of that cluster and, for https, its `ca.crt`. `mergeData: true` confirms a new link between clusters that both hold data. Not needed with `atoll region link`
 regions: {}
+
+regionLink:
+  ## @param regionLink.enabled Whether the Service `<fullname>-regions` exposes the routers to other regions, without the Redis port, and the network policy admits links
+  enabled: false
+  ## @param regionLink.type Type of that Service
+  type: LoadBalancer
+  ## @param regionLink.port Its port
+  port: 7700
+  ## @param regionLink.annotations Its annotations
+  annotations: {}
+  ## @param regionLink.sourceRanges CIDRs from which other regions connect; empty for any
+  sourceRanges: []
+  ## @param regionLink.remotePorts Ports in the URLs of other regions, which the network policy opens; empty for regionLink.port
+  remotePorts: []
 
 ## @section Processes
 ## Each probe may set single fields; the others keep the chart's defaults.
@@ -275,6 +289,8 @@ tls:
   optional: false
   ## @param tls.existingSecret Secret with `tls.crt`, `tls.key` and `ca.crt`, as cert-manager makes it; empty: a CA and a certificate are generated, kept, and renewed by upgrades
   existingSecret: ""
+  ## @param tls.extraNames Further DNS names and IP addresses in the generated certificate, such as those that other regions use
+  extraNames: []
   ## @param tls.metrics Whether metrics and health are served over TLS as well, to probes and scrapers without certificates; needs tls.enabled
   metrics: false
 

@@ -306,3 +306,11 @@ pub const REDIS_READS_MAX: usize = 100_000;
 
 /// Reads that one page of a restore makes at once. Few, as they compete with clients.
 pub const RESTORE_READS_MAX: usize = 16;
+
+/// Time for a worker or a storage node in a step of `atoll region link`. A probe takes up to 6 s.
+pub const LINK_STEP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Time for a storage node to return its context keys, and the nodes that are asked in turn. Together
+/// they stay within the time of a handshake between regions.
+pub const LINK_CONFIG_TIMEOUT: Duration = Duration::from_secs(2);
+pub const VAULTS_ASKED_MAX: usize = 2;

@@ -6,6 +6,9 @@ use dynamo_core::membership::messages::membership::FINALIZE_PATH;
 use dynamo_core::operators::messages::compaction::COMPACTION_PATH;
 use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
 use dynamo_core::operators::messages::upgrade::UPGRADE_PATH;
+use dynamo_core::regions::linking::{
+    DEFAULT_REGIONS_PATH, LINK_BUCKETS_PATH, LINK_CONFIG_PATH, LINK_PROFILE_PATH, PROFILE_PATH,
+};
 use dynamo_core::regions::messages::{
     LINK_CHECK_PATH, LINK_DIGESTS_PATH, LINK_HELLO_PATH, LINK_KEYS_PATH, LINK_REAP_PATH,
     LINK_RECORDS_PATH, REGIONS_PATH,
@@ -14,7 +17,7 @@ use dynamo_core::regions::sync::{LINK_RESTORED_PATH, LINK_SYNC_PATH};
 use service_kit::auth::scope::Scope;
 use service_kit::http::routes;
 
-use crate::api::regions::link;
+use crate::api::regions::{link, setup};
 use crate::api::{
     anti_entropy, batch, buckets, bulk, cluster, compaction, health, hints, kv, load, log_level,
     regions, ring, transfers, upgrade, usage,
@@ -65,7 +68,14 @@ fn of_regions() -> Vec<Route> {
     let route = Route::new;
     vec![
         route(REGIONS_PATH, Admin).get(Known, regions::list),
-        route("/v1/regions/{name}", Admin).delete(Operator, regions::forget),
+        route("/v1/regions/{name}", Admin)
+            .post(Operator, setup::step)
+            .delete(Operator, regions::forget),
+        route(PROFILE_PATH, Admin).get(Operator, setup::profile),
+        route(DEFAULT_REGIONS_PATH, Admin).put(Operator, setup::bucket_defaults),
+        route(LINK_PROFILE_PATH, Admin).post(Replicate, setup::link_profile),
+        route(LINK_CONFIG_PATH, Admin).post(Replicate, setup::config),
+        route(LINK_BUCKETS_PATH, Admin).post(Replicate, setup::buckets),
         route("/v1/buckets/{bucket}/regions", Admin).put(Operator, regions::of_bucket),
         route(LINK_HELLO_PATH, Admin).post(Replicate, link::hello),
         route(LINK_DIGESTS_PATH, Objects).post(Replicate, link::digests),

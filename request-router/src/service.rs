@@ -64,6 +64,7 @@ impl Service for RequestRouter {
         let (api, redis) = entrances(&context, &app, &http)?;
         listeners.set_checks(serving::http::routes(&app, &context.readiness));
         let mut tasks = vec![
+            until_shutdown(&app, crate::api::regions::setup::follow_keys(app.clone())),
             until_shutdown(&app, monitor::run(app.clone(), app.config.redis.buckets()?)),
             until_shutdown(&app, lease::run(app.clone())),
             until_shutdown(&app, serving::region::run(app.clone())),

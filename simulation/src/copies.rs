@@ -44,6 +44,8 @@ pub(super) fn first_entries(config: &SimConfig) -> BTreeMap<String, BucketEntry>
         props: Some(props(n)),
         regions: Regions::default(),
         delete_wins: false,
+        version: [].into(),
+        credential: None,
     };
     let all = buckets().zip(COPIES).skip(1).filter(|_| config.copies);
     all.map(|(bucket, n)| (bucket.to_string(), entry(n))).collect()

@@ -47,5 +47,6 @@ mod readiness;
 pub mod replica;
 pub mod service;
 pub mod store;
+pub mod vault;
 
 pub use args::{Args, main};

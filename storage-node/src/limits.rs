@@ -423,3 +423,6 @@ pub const OUTBOX_WAIT: Duration = Duration::from_secs(1);
 /// Rows of the outbox that are counted for one of several regions, for each page. If it has more,
 /// the number of all rows stands for them.
 pub const OUTBOX_COUNTED_MAX: usize = 10_000;
+
+/// Time for the agent to store the credentials of a link, and to announce them to the other hosts.
+pub const VAULT_TIMEOUT: Duration = Duration::from_secs(5);

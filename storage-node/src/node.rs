@@ -11,7 +11,7 @@ use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::Reconciliation;
 use dynamo_core::versions::actor::Completeness;
-use dynamo_core::versions::clock::context::{CausalContext, ContextError, ContextKeys};
+use dynamo_core::versions::clock::context::{CausalContext, ContextError};
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::replica::{joined, reconciled};
 use service_kit::http::error::{ErrorCode, Problem};
@@ -33,6 +33,7 @@ use crate::store::hints::HintStore;
 use crate::store::merge::MergeRequest;
 use crate::store::preload::{Access, Urgency};
 use crate::store::{Store, StoreError};
+use crate::vault::Vault;
 
 /// One storage node.
 #[derive(Debug)]
@@ -53,8 +54,8 @@ pub struct Node {
     pub compactor: Arc<Compactor>,
     /// The actor.
     pub epochs: Arc<EpochKeeper>,
-    /// The keys that sign contexts.
-    pub contexts: ContextKeys,
+    /// The keys that sign contexts, and the credentials of links.
+    pub vault: Vault,
     /// Sends operations to the other nodes.
     pub peers: Peers,
     /// The failure detector.
@@ -146,7 +147,7 @@ impl Node {
         object: &ObjectKey,
         context: &CausalContext,
     ) -> Result<String, ContextError> {
-        self.contexts.encode(object, context)
+        self.vault.contexts().encode(object, context)
     }
 }
 

@@ -285,7 +285,7 @@ impl Node {
         }
         let context = read_context(&record, Some(self.me)).unwrap_or_default();
         let (token, record) = if !terms.reads_second_crdt && record.needs_finalized_upgrade() {
-            (self.contexts.encode_downgraded(object, &context), in_first_format(&record))
+            (self.vault.contexts().encode_downgraded(object, &context), in_first_format(&record))
         } else {
             (self.token(object, &context), record)
         };

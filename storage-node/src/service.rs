@@ -8,7 +8,6 @@ use arc_swap::ArcSwapOption;
 use dynamo_core::id::{Incarnation, NodeId};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::messages::ring::RING_PATH;
-use dynamo_core::versions::clock::context::ContextKeys;
 use service_kit::audit::AuditLog;
 use service_kit::auth::api_keys::ApiKeys;
 use service_kit::config::{Invalid, Secret};
@@ -46,6 +45,7 @@ use crate::possession::Possession;
 use crate::readiness::{await_opening, watch_store};
 use crate::store::hints::{HINTS_FILE, HintCaps, HintFile, HintStore};
 use crate::store::{RECORDS_FILE, Store};
+use crate::vault::Vault;
 
 /// Readiness condition: the store answers reads. A store that takes no writes, or on a full disk
 /// only deletes, is still ready. It can be read, and coordinators and routers send writes to other
@@ -81,8 +81,6 @@ pub async fn run(
     context.readiness.require(RING_READY);
     context.readiness.require(STORE_READY);
     let secrets = context.config.secrets()?;
-    let contexts = ContextKeys::derive(secrets.iter().map(Secret::expose))
-        .ok_or_else(|| Invalid::new("cluster_secret", "not set"))?;
     let data_dir = context.config.data_dir.clone();
     create_private_dir(&data_dir)
         .map_err(|error| RunError::io(data_dir.display().to_string(), error))?;
@@ -105,7 +103,7 @@ pub async fn run(
     let opened = opened
         .map_err(|error| RunError::Failed(format!("opening the data: {error}")))?
         .map_err(|error| open_failure(&error))?;
-    let parts = Parts::build(&context, opened, metrics, &space, contexts)?;
+    let parts = Parts::build(&context, opened, metrics, &space, &secrets)?;
     parts.serve(&context, on_bound).await
 }
 
@@ -147,7 +145,7 @@ impl Parts {
         opened: OpenedDir,
         metrics: Metrics,
         space: &Arc<Space>,
-        contexts: ContextKeys,
+        secrets: &[Secret],
     ) -> Result<Self, RunError> {
         let config = &context.config;
         let OpenedDir { file, beginning, actor, records, hints, inventory } = opened;
@@ -204,7 +202,8 @@ impl Parts {
             hints,
             compactor,
             epochs,
-            contexts,
+            vault: Vault::new(secrets, (config.membership.clone(), client.clone()))
+                .ok_or_else(|| Invalid::new("cluster_secret", "not set"))?,
             peers,
             health,
             handoff: Handoff::default(),
@@ -344,6 +343,7 @@ fn spawn_tasks(
         stop.clone(),
     );
     tasks.spawn(async move { following.await.map_err(cluster_failure) });
+    tasks.spawn(follow_links(Arc::clone(node), rings.clone(), stop.clone()));
     let shedding = background::shed::run(Arc::clone(node), client.clone(), stop.clone());
     tasks.spawn(async move {
         shedding.await;
@@ -407,6 +407,15 @@ fn spawn_background(
         scrubbing.await;
         Ok(())
     });
+}
+
+async fn follow_links(
+    node: Arc<Node>,
+    rings: RingWatch<ClusterView>,
+    stop: Shutdown,
+) -> Result<(), RunError> {
+    stop.unless_requested(node.vault.follow(rings.subscribe())).await;
+    Ok(())
 }
 
 fn cluster_failure(error: ClusterError) -> RunError {

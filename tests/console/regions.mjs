@@ -80,10 +80,14 @@ const steps = [
     assert.deepEqual(browser.complaints, []);
   }],
   ['a bucket with other properties there is a cause of trouble', async () => {
-    await browser.sees('#alarms li', /region-2 has another reconciliation, delete_wins or ttl_s for drafts/);
+    // Changes in both regions during a cut conflict, so each region keeps its own.
+    await cluster.dev('cut');
+    await cluster.atoll('bucket', 'set', 'notes', '--ttl-s', '1h');
+    await cluster.second().atoll('bucket', 'set', 'notes', '--regions', 'none');
+    await cluster.dev('heal');
+    await browser.sees('#alarms li', /region-2: these buckets have other properties there: notes/);
   }],
   ['a region that refuses records is a cause of trouble', async () => {
-    await cluster.second().atoll('bucket', 'set', 'notes', '--regions', 'none');
     await put('notes', 'monday');
     await browser.goTo('overview');
     await browser.sees('#alarms li', /region-2 refuses some records/);

@@ -172,6 +172,14 @@ def regions(chart: Chart) -> str:
     assert mounts == [("anti-entropy-worker", folder)], mounts
     (policy,) = r.of("NetworkPolicy")
     assert policy["spec"]["egress"][-2:] == [{"ports": [{"port": port, "protocol": "TCP"}]} for port in (80, 7700)], policy["spec"]["egress"]
+    link = {"enabled": True, "sourceRanges": ["192.0.2.0/24"], "remotePorts": [8443]}
+    r = chart.render("--set-json", f"regionLink={json.dumps(link)}", "--set", "redis.enabled=true,tls.enabled=true,tls.extraNames={eu.example,192.0.2.1}")
+    assert [port["targetPort"] for port in r.one("Service", "-regions")["spec"]["ports"]] == ["http"]
+    (policy,) = r.of("NetworkPolicy")
+    assert {"ports": [{"port": 7700, "protocol": "TCP"}], "from": [{"ipBlock": {"cidr": "192.0.2.0/24"}}]} in policy["spec"]["ingress"]
+    assert {"ports": [{"port": 8443, "protocol": "TCP"}]} in policy["spec"]["egress"]
+    certificate = base64.b64decode(r.one("Secret", "-tls")["data"]["tls.crt"])
+    assert b"DNS:eu.example, IP Address:192.0.2.1" in subprocess.check_output(["openssl", "x509", "-noout", "-text"], input=certificate)
     return f"{len(given)} regions"
 
 

@@ -220,6 +220,14 @@ REPLICATION = {
               ("{{region}} dead", "sum by (region) (atoll_region_dead_kept{@})"), alerts=("AtollRegionDown",)),
         Panel("Sent to regions", "cps", "Records from the outbox that were taken or refused, records that comparisons sent, and messages that failed.",
               ("{{region}} {{result}}", per_second("atoll_region_sent_total", "region, result")), alerts=("AtollRegionBehind",)),
+    ], [
+        Panel("Clock skew of regions", "s", "How far the clock of each region is at least from the clock of this one.",
+              ("{{region}}", "max by (region) (abs(atoll_region_clock_offset_seconds{@}))"), alerts=("AtollRegionClockSkew",)),
+        Panel("Mismatches between regions", "none", "Buckets with other properties, API keys revoked in only one region, and 1 if contexts are refused.",
+              ("{{region}} buckets", "max by (region) (atoll_region_mismatched_buckets{@})"),
+              ("{{region}} API keys", "max by (region) (atoll_region_mismatched_api_keys{@})"),
+              ("{{region}} secret", "max by (region) (atoll_region_secrets_differ{@})"),
+              alerts=("AtollRegionBucketsDiffer", "AtollRegionKeyNotRevoked", "AtollRegionSecretsDiffer")),
     ]],
     "Tombstones and scrub": [[
         Panel("Reaped", "cps", "Dead keys: examined, removed everywhere, shortened, and postponed for want of evidence.",

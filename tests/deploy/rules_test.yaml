@@ -249,6 +249,90 @@ tests:
       - eval_time: 40m
         alertname: AtollReplicationSlow
         exp_alerts: []
+  - name: AtollRegionClockSkew fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_region_clock_offset_seconds{namespace="shop",pod="a",region="us"}', values: '-600x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollRegionClockSkew
+        exp_alerts:
+          - exp_labels: {namespace: shop, region: us, severity: warning}
+            exp_annotations:
+              summary: "The clocks of two regions differ"
+              description: "The clock of us differs from this one by more than 2 seconds. `atoll region list` has details."
+              runbook_url: docs/runbooks/AtollRegionClockSkew.md
+  - name: AtollRegionClockSkew rests
+    interval: 1m
+    input_series:
+      - {series: 'atoll_region_clock_offset_seconds{namespace="shop",pod="a",region="us"}', values: '0x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollRegionClockSkew
+        exp_alerts: []
+  - name: AtollRegionSecretsDiffer fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_region_secrets_differ{namespace="shop",pod="a",region="us"}', values: '1x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollRegionSecretsDiffer
+        exp_alerts:
+          - exp_labels: {namespace: shop, region: us, severity: warning}
+            exp_annotations:
+              summary: "Contexts from another region are refused"
+              description: "us has another cluster secret, and this cluster has not accepted its context key. `atoll region list` has details."
+              runbook_url: docs/runbooks/AtollRegionSecretsDiffer.md
+  - name: AtollRegionSecretsDiffer rests
+    interval: 1m
+    input_series:
+      - {series: 'atoll_region_secrets_differ{namespace="shop",pod="a",region="us"}', values: '0x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollRegionSecretsDiffer
+        exp_alerts: []
+  - name: AtollRegionBucketsDiffer fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_region_mismatched_buckets{namespace="shop",pod="a",region="us"}', values: '1x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollRegionBucketsDiffer
+        exp_alerts:
+          - exp_labels: {namespace: shop, region: us, severity: warning}
+            exp_annotations:
+              summary: "Bucket properties differ between regions"
+              description: "Some buckets have other properties in us, and may be held back. `atoll region list` has details."
+              runbook_url: docs/runbooks/AtollRegionBucketsDiffer.md
+  - name: AtollRegionBucketsDiffer rests
+    interval: 1m
+    input_series:
+      - {series: 'atoll_region_mismatched_buckets{namespace="shop",pod="a",region="us"}', values: '0x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollRegionBucketsDiffer
+        exp_alerts: []
+  - name: AtollRegionKeyNotRevoked fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_region_mismatched_api_keys{namespace="shop",pod="a",region="us"}', values: '1x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollRegionKeyNotRevoked
+        exp_alerts:
+          - exp_labels: {namespace: shop, region: us, severity: warning}
+            exp_annotations:
+              summary: "An API key is revoked in only one region"
+              description: "An API key is revoked either here or in us, and still valid in the other. `atoll region list` has details."
+              runbook_url: docs/runbooks/AtollRegionKeyNotRevoked.md
+  - name: AtollRegionKeyNotRevoked rests
+    interval: 1m
+    input_series:
+      - {series: 'atoll_region_mismatched_api_keys{namespace="shop",pod="a",region="us"}', values: '0x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollRegionKeyNotRevoked
+        exp_alerts: []
   - name: AtollRegionDown fires
     interval: 1m
     input_series:

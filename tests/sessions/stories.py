@@ -2,7 +2,6 @@
 Usage: stories.py ATOLL CACHE STORY APPLICATION...   (STORY is three, five, regions, balancer or secure)"""
 
 import contextlib
-import itertools
 import re
 import signal
 import ssl
@@ -268,8 +267,49 @@ def five(atoll: Path, cache: Path, names: list[str]) -> None:
         without_fallbacks(*parts)
 
 
+def trusting(cas: list[Path], folder: Path, names: list[str]) -> dict[str, str]:
+    """The environment in which these applications trust these CAs."""
+    bundle = folder / "trust.crt"
+    bundle.write_text("".join(ca.read_text() for ca in cas))
+    trust = {"SSL_CERT_FILE": str(bundle), "NODE_EXTRA_CA_CERTS": str(bundle)}
+    if "spring" in names:
+        store = ["-keystore", folder / "trust.p12", "-storepass", "for-tests"]
+        for ca in cas:
+            subprocess.run(["keytool", "-importcert", "-noprompt", "-alias", ca, "-file", ca, *store], check=True, capture_output=True)
+        trust["JAVA_TOOL_OPTIONS"] = f"-Djavax.net.ssl.trustStore={folder}/trust.p12 -Djavax.net.ssl.trustStorePassword=for-tests"
+    return trust
+
+
+def linked_by_command(atoll: Path, cache: Path, names: list[str]) -> None:
+    """Two clusters with their own CAs, keys and secrets. No bucket is set up."""
+    with tempfile.TemporaryDirectory(prefix="atoll-sessions-") as name, contextlib.ExitStack() as stack:
+        base, folder = free_base(3, 2), Path(name)
+        eu, us, asks, urls = folder / "eu", folder / "us", [], []
+        for data, port in ((eu, base), (us, base + PORTS_PER_REGION)):
+            stack.enter_context(Dev(atoll, data, "--base-port", port, "--secure"))
+            key = (data / "admin-key").read_text().strip()
+            asks.append(server("127.0.0.1", port + 2, ssl.create_default_context(cafile=data / "ca.crt"), key))
+            urls.append(f"rediss://:{key}@localhost:{port + 2}")
+        here = ["--endpoint", f"https://127.0.0.1:{base}", "--ca", eu / "ca.crt", "--api-key-file", eu / "admin-key"]
+        there = [f"https://127.0.0.1:{base + PORTS_PER_REGION}", "--remote-ca", us / "ca.crt", "--remote-api-key-file", us / "admin-key"]
+        subprocess.run([atoll, "region", "link", "us", *there, *here], check=True, timeout=300)
+
+        def travel(app: App) -> None:
+            user = User(app, "ann", asks[NEAR])
+            eventually(f"{user} is known in the other region", lambda: user.is_stored(asks[FAR]))
+            user.slides(FAR, asks[FAR])
+            user.log_out(FAR, asks[FAR])
+            eventually(f"the logout of {user} arrives", lambda: not user.is_stored(asks[NEAR]))
+            user.is_gone(asks)
+
+        with running(names, urls, cache, folder, **trusting([eu / "ca.crt", us / "ca.crt"], folder, names)) as apps:
+            each(apps, travel)
+            passed("after one command, a session from one secured region is renewed and ended in the other", apps)
+
+
 def regions(atoll: Path, cache: Path, names: list[str]) -> None:
     """Users log out in one region while their cookies are used in the other."""
+    linked_by_command(atoll, cache, names)
     with tempfile.TemporaryDirectory(prefix="atoll-sessions-") as name:
         base, folder = free_base(3, 2), Path(name)
         ports = [base, base + PORTS_PER_REGION]
@@ -300,8 +340,6 @@ def regions(atoll: Path, cache: Path, names: list[str]) -> None:
             Dev(atoll, folder / "data", "--base-port", base, "--regions", 2, "--round-trip-ms", 200),
             running(names, [f"redis://127.0.0.1:{port + 2}" for port in ports], cache, folder) as apps,
         ):
-            for port, app in itertools.product(ports, apps):
-                run("bucket", "set", f"redis-{app.database}", "--delete-wins", "--endpoint", f"127.0.0.1:{port}", "--timeout-ms", 60_000)
             each(apps, log_out_often)
             passed("a logout holds against requests that save the session in the other region", apps)
             users = each(apps, lambda app: traveller(app, "ann"))
@@ -353,11 +391,7 @@ def secure(atoll: Path, cache: Path, names: list[str]) -> None:
         base, folder = free_base(3), Path(name)
         with Dev(atoll, folder / "data", "--base-port", base, "--secure"):
             key, ca = (folder / "data/admin-key").read_text().strip(), str(folder / "data/ca.crt")
-            trust = {"SSL_CERT_FILE": ca, "NODE_EXTRA_CA_CERTS": ca}
-            if "spring" in names:
-                store = ["-keystore", folder / "trust.p12", "-storepass", "for-tests"]
-                subprocess.run(["keytool", "-importcert", "-noprompt", "-file", ca, *store], check=True, capture_output=True)
-                trust["JAVA_TOOL_OPTIONS"] = f"-Djavax.net.ssl.trustStore={folder}/trust.p12 -Djavax.net.ssl.trustStorePassword=for-tests"
+            trust = trusting([Path(ca)], folder, names)
             ask = server("127.0.0.1", base + 2, ssl.create_default_context(cafile=ca), key)
             with running(names, [f"rediss://:{key}@localhost:{base + 2}"], cache, folder, **trust) as apps:
                 each(apps, lambda app: whole_life(app, ask).is_gone([ask]))

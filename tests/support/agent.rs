@@ -77,6 +77,8 @@ impl Agents {
             format: RING_FORMAT,
             cluster_version: Default::default(),
             local_buckets: BTreeSet::new(),
+            local_by_default: false,
+            links_revision: None,
             links: Vec::new(),
             cluster: CLUSTER,
             version: RingVersion { number: 1, hash: 7 },

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
 use dynamo_core::operators::messages::upgrade::VERSION_PATH;
+use dynamo_core::regions::linking::LINKS_PATH;
 use dynamo_core::regions::messages::REGIONS_PATH;
 use dynamo_core::regions::sync::{CATCH_UP_PATH, COMPARE_PATH};
 use dynamo_core::repair::messages::worker::{
@@ -46,6 +47,7 @@ pub fn table() -> Vec<Route> {
         route(COMPARE_PATH, Admin).post(Host, status::compare),
         route(CATCH_UP_PATH, Admin).post(Host, status::catch_up),
         route(VERSION_PATH, Admin).get(Host, status::version),
+        route(LINKS_PATH, Admin).post(Host, status::probe),
         route("/v1/ping", Never).get(Host, status::ping),
     ]
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use dynamo_core::id::{ClusterId, Incarnation, NodeId, PartitionId};
 use dynamo_core::operators::messages::upgrade::ProcessVersion;
+use dynamo_core::regions::linking::{Probe, ProbeResult};
 use dynamo_core::regions::messages::RegionStatus;
 use dynamo_core::regions::sync::SyncRequest;
 use dynamo_core::repair::messages::worker::{
@@ -141,4 +142,12 @@ fn document(worker: &Worker) -> AntiEntropyDocument {
         lag_ms: lag.map(|lag| u64::try_from(lag.as_millis()).unwrap_or(u64::MAX)),
         keys_behind: agreement.partners().map(|(_, standing)| standing.keys_behind).sum(),
     }
+}
+
+/// `POST /v1/links`.
+pub async fn probe(
+    State(worker): State<Arc<Worker>>,
+    StrictJson(probe): StrictJson<Probe>,
+) -> JsonAnswer<ProbeResult> {
+    JsonAnswer(ProbeResult { problem: worker.regions.probe(probe).await.err() })
 }

@@ -25,6 +25,7 @@ use dynamo_core::wire::frame::FrameError;
 use dynamo_core::wire::headers::{BACKGROUND, RING_VERSION};
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use parking_lot::Mutex;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::peer::{NotSentReason, PeerClient, PeerError, PeerRequest, PeerResponse};
 use service_kit::rng::{OsEntropy, jittered};
@@ -34,7 +35,6 @@ use tokio::task::JoinSet;
 
 use super::reach::Reach;
 use super::region::Routers;
-use crate::config::RegionSettings;
 use crate::limits::{
     CALL_TIMEOUT, OVERLOADED_PAUSE_MAX, OVERLOADED_PAUSE_MIN, OVERLOADED_TRIES_MAX, PROBE_TICK,
     PROBE_TIMEOUT,
@@ -129,7 +129,7 @@ pub struct Caller {
     clock: Clock,
     view: Arc<ArcSwapOption<ClusterView>>,
     reach: Arc<Reach>,
-    regions: Arc<BTreeMap<String, Arc<Routers>>>,
+    regions: Arc<Mutex<BTreeMap<String, Arc<Routers>>>>,
     metrics: CallMetrics,
     /// Set if the records that are sent have missed removals up to this time.
     pub(super) missed: Option<WallMs>,
@@ -165,17 +165,15 @@ impl Caller {
         }
     }
 
-    /// The same, with the routers of these regions by their names.
-    pub fn with_regions(self, regions: &BTreeMap<String, RegionSettings>) -> Self {
-        let routers = |(name, settings): (&String, &RegionSettings)| {
-            (name.clone(), Arc::new(Routers::new(settings.clone(), self.me.0 as usize)))
-        };
-        Self { regions: Arc::new(regions.iter().map(routers).collect()), ..self }
+    /// The routers of the region `name`.
+    pub fn routers(&self, name: &str) -> Arc<Routers> {
+        let new = || Arc::new(Routers::new(self.me.0 as usize));
+        Arc::clone(self.regions.lock().entry(name.to_owned()).or_insert_with(new))
     }
 
-    /// The routers of other regions, by name.
-    pub fn regions(&self) -> &BTreeMap<String, Arc<Routers>> {
-        &self.regions
+    /// Drops the credentials of the region `name`.
+    pub fn forget_routers(&self, name: &str) {
+        self.regions.lock().remove(name);
     }
 
     /// The node of this worker.
@@ -211,7 +209,7 @@ impl Caller {
     async fn once(&self, node: NodeId, ask: &Ask) -> Result<Bytes, CallError> {
         let view = self.view.load_full().ok_or(CallError::NoAddress)?;
         if let Some(link) = view.links().find(|link| link.as_node() == node) {
-            let routers = self.regions.get(&link.name).zip(link_path(&ask.path));
+            let routers = self.regions.lock().get(&link.name).cloned().zip(link_path(&ask.path));
             let (routers, path) = routers.ok_or(CallError::NoAddress)?;
             let ends =
                 messages::Caller { from: view.cluster(), to: link.cluster, mesh: mesh(&view) };

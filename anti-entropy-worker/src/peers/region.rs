@@ -3,54 +3,112 @@
 use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use bytes::{Bytes, BytesMut};
 use dynamo_core::limits::RECORD_MESSAGE_BYTES_MAX;
+use dynamo_core::regions::linking::Access;
 use dynamo_core::regions::messages::{CALLER_HEADER, Caller};
 use dynamo_core::wire::headers::BACKGROUND;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
-use http::{HeaderMap, HeaderValue};
-use service_kit::config::Secret;
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use reqwest::RequestBuilder;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use service_kit::http::error::Problem;
-use service_kit::tls::plain_client;
+use service_kit::tls::client_of_pem;
 
 use super::call::{Ask, CallError};
-use crate::config::RegionSettings;
+use crate::config::check_urls;
 use crate::limits::{REGION_CONNECT_TIMEOUT, REGION_GREET_TIMEOUT, REGION_SILENCE_MAX};
 
 /// The routers of one region. Calls stay with a router until it fails.
 #[derive(Debug)]
 pub struct Routers {
-    settings: RegionSettings,
-    client: ArcSwapOption<reqwest::Client>,
+    target: ArcSwapOption<(Access, reqwest::Client)>,
     current: AtomicUsize,
 }
 
 impl Routers {
     /// `first` spreads the hosts of this cluster over the routers.
-    pub fn new(settings: RegionSettings, first: usize) -> Self {
-        Self { settings, client: ArcSwapOption::empty(), current: AtomicUsize::new(first) }
+    pub fn new(first: usize) -> Self {
+        Self { target: ArcSwapOption::empty(), current: AtomicUsize::new(first) }
     }
 
-    /// Sends `ask` to `path`. If a router does not answer, the others are tried once each. Only a
-    /// greeting has no `caller`.
+    /// The credentials in use.
+    pub fn access(&self) -> Option<Access> {
+        self.target.load().as_deref().map(|(access, _)| access.clone())
+    }
+
+    /// Uses these credentials from the next call on.
+    ///
+    /// # Errors
+    /// If a URL, the CA or the key is malformed.
+    pub fn set(&self, access: Access) -> Result<(), String> {
+        if self.access().as_ref() != Some(&access) {
+            let client = client(&access)?;
+            self.target.store(Some(Arc::new((access, client))));
+        }
+        Ok(())
+    }
+
+    /// Makes the next call open a new connection.
+    pub fn reconnect(&self) {
+        if let Some(access) = self.access()
+            && let Ok(client) = client(&access)
+        {
+            self.target.store(Some(Arc::new((access, client))));
+        }
+    }
+
+    /// A call of the handshake. Each router has [`REGION_GREET_TIMEOUT`] for it.
+    pub async fn json<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        caller: Option<Caller>,
+        body: &impl Serialize,
+    ) -> Result<T, CallError> {
+        let body = serde_json::to_vec(body).map_err(CallError::bad)?.into();
+        let (method, content_type) = (Method::POST, "application/json");
+        let ask = Ask { work: None, method, path: path.to_owned(), content_type, body };
+        let response = self.call_within(Some(REGION_GREET_TIMEOUT), path, caller, &ask).await?;
+        serde_json::from_slice(&response).map_err(|_| CallError::bad("it is not that of a router"))
+    }
+
+    /// Sends `ask` to `path`. If a router does not answer, the others are tried once each.
     pub async fn call(
         &self,
         path: &str,
         caller: Option<Caller>,
         ask: &Ask,
     ) -> Result<Bytes, CallError> {
-        let (routers, mut tries) = (&self.settings.routers, 1);
+        self.call_within(None, path, caller, ask).await
+    }
+
+    async fn call_within(
+        &self,
+        limit: Option<Duration>,
+        path: &str,
+        caller: Option<Caller>,
+        ask: &Ask,
+    ) -> Result<Bytes, CallError> {
+        let target = self.target.load_full().ok_or(CallError::NoAddress)?;
+        let ((Access { routers, .. }, client), mut tries) = (&*target, 1);
         loop {
             let turn = self.current.load(Ordering::Relaxed);
             let url = format!("{}{path}", routers[turn % routers.len()].trim_end_matches('/'));
-            let error = match self.once(&url, caller, ask).await {
+            let request = limit.into_iter().fold(client.post(url), RequestBuilder::timeout);
+            let error = match Self::once(request, caller, ask).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
             let is_routers = match &error {
-                CallError::Refused(problem) => problem.status().is_server_error(),
+                // A router may not have received a new key yet.
+                CallError::Refused(problem) => {
+                    problem.status().is_server_error()
+                        || problem.status() == StatusCode::UNAUTHORIZED
+                }
                 _ => true,
             };
             if is_routers {
@@ -66,22 +124,15 @@ impl Routers {
         }
     }
 
-    /// Makes the next call read the key and the CA again, as they may have been replaced.
-    pub fn reload(&self) {
-        self.client.store(None);
-    }
-
-    async fn once(&self, url: &str, caller: Option<Caller>, ask: &Ask) -> Result<Bytes, CallError> {
-        let client = match self.client.load_full() {
-            Some(client) => client,
-            None => Arc::new(client(&self.settings).map_err(CallError::Region)?),
-        };
-        self.client.store(Some(Arc::clone(&client)));
-        let mut request = client.post(url).header(CONTENT_TYPE, ask.content_type);
-        request = match caller {
-            Some(caller) => request.header(CALLER_HEADER, caller.to_string()),
-            None => request.timeout(REGION_GREET_TIMEOUT),
-        };
+    async fn once(
+        request: RequestBuilder,
+        caller: Option<Caller>,
+        ask: &Ask,
+    ) -> Result<Bytes, CallError> {
+        let mut request = request.header(CONTENT_TYPE, ask.content_type);
+        if let Some(caller) = caller {
+            request = request.header(CALLER_HEADER, caller.to_string());
+        }
         if let Some(work) = ask.work {
             request = request.header(BACKGROUND, work.as_str());
         }
@@ -104,23 +155,18 @@ impl Routers {
     }
 }
 
-/// A client with the key and the CA of these settings.
-///
-/// # Errors
-/// One line that names the file.
-pub fn client(settings: &RegionSettings) -> Result<reqwest::Client, String> {
-    let key = Secret::resolve(&Secret::default(), settings.key_file.as_deref(), "key")
-        .map_err(|invalid| invalid.to_string())?;
+fn client(access: &Access) -> Result<reqwest::Client, String> {
+    check_urls(&access.routers)?;
     let mut headers = HeaderMap::new();
-    if !key.is_empty() {
-        let mut value = HeaderValue::from_bytes(&[b"Bearer ", key.expose().trim_ascii()].concat())
-            .map_err(|_| "key_file has no API key".to_owned())?;
+    if let Some(key) = &access.key {
+        let mut value = HeaderValue::try_from(format!("Bearer {key}"))
+            .map_err(|_| "the key is not an API key".to_owned())?;
         value.set_sensitive(true);
         headers.insert(AUTHORIZATION, value);
     }
     reqwest::Client::builder()
         .default_headers(headers)
-        .tls_backend_preconfigured(plain_client(settings.ca_file.as_deref())?)
+        .tls_backend_preconfigured(client_of_pem(access.ca.as_deref().unwrap_or_default())?)
         .no_proxy()
         .redirect(reqwest::redirect::Policy::none())
         .connect_timeout(REGION_CONNECT_TIMEOUT)
@@ -141,7 +187,6 @@ fn failed(error: reqwest::Error) -> CallError {
 #[cfg(test)]
 mod tests {
     use axum::routing::post;
-    use http::Method;
     use tokio::net::TcpListener;
 
     use super::*;
@@ -151,14 +196,14 @@ mod tests {
         let hanging = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let good = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let routers = [&hanging, &good].map(|at| format!("http://{}", at.local_addr().unwrap()));
-        let app = axum::Router::new().route("/hello", post(async || "hello"));
+        let app = axum::Router::new().route("/hello", post(async || "\"hello\""));
         tokio::spawn(async move { axum::serve(good, app).await });
 
-        let settings = RegionSettings { routers: routers.into(), ca_file: None, key_file: None };
-        let (path, body) = (String::new(), Bytes::new());
-        let ask = Ask { work: None, method: Method::POST, path, content_type: "text/plain", body };
-        let routers = Routers::new(settings, 0);
-        let greeting = tokio::time::timeout(REGION_SILENCE_MAX, routers.call("/hello", None, &ask));
+        let (access, routers) =
+            (Access { routers: routers.into(), ca: None, key: None }, Routers::new(0));
+        routers.set(access).unwrap();
+        let greeting =
+            tokio::time::timeout(REGION_SILENCE_MAX, routers.json::<String>("/hello", None, &()));
         assert_eq!(greeting.await.unwrap().unwrap(), "hello");
     }
 }

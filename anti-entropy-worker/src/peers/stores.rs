@@ -259,7 +259,7 @@ impl Stores {
         Ok(answer.results)
     }
 
-    async fn post<T: DeserializeOwned>(
+    pub(crate) async fn post<T: DeserializeOwned>(
         &self,
         node: NodeId,
         path: &str,

@@ -99,7 +99,7 @@ impl Regions {
         let (mut results, metrics) = (Vec::new(), self.metrics.of(&region.name));
         for plan in plans(view, runner.stores.caller().me(), far.partitions) {
             // Without a limit of bytes: a new region gets everything this way.
-            let plan = plan.with_bytes_max(u64::MAX);
+            let plan = plan.with_bytes_max(u64::MAX).skipping(region.held_back(view));
             let mut counted = 0;
             let count = |counts: ExchangeCounts| {
                 metrics

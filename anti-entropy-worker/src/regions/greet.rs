@@ -1,29 +1,36 @@
-//! Greets a region now and then. The link is up if both clusters have linked each other, and their
-//! buckets fit together.
+//! The handshake with a region, every few seconds and after each change of a bucket. The link is up if
+//! both clusters have linked each other.
 
-use bytes::Bytes;
+use std::sync::Arc;
+
 use dynamo_core::limits::REGION_RETRY;
+use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::links::notes_second_crdt;
-use dynamo_core::regions::far::{Unwelcome, compare_buckets};
+use dynamo_core::operators::messages::usage::{USAGE_PATH, UsageRequest};
+use dynamo_core::operators::usage::estimate::buckets_in_use;
+use dynamo_core::regions::far::Unwelcome;
+use dynamo_core::regions::linking::{LINK_PROFILE_PATH, Probe, Profile, clock_skew_ms};
 use dynamo_core::regions::messages::{Greeting, Hello, LINK_HELLO_PATH, LinkRequest, REGIONS_PATH};
-use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderValue, Method};
-use service_kit::peer::PeerRequest;
+use dynamo_core::regions::mismatch;
+use http::{Method, StatusCode};
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::{Far, Region, Regions};
-use crate::limits::{CALL_TIMEOUT, REGION_GREET_INTERVAL};
-use crate::peers::call::{Ask, CallError};
-
-const JSON: &str = "application/json";
+use crate::limits::{REGION_GREET_INTERVAL, REGION_GREET_TIMEOUT, REGION_RING_POLL};
+use crate::peers::call::CallError;
+use crate::peers::region::Routers;
+use crate::peers::stores::is_of_earlier_release;
 
 impl Regions {
     pub(super) async fn greet(&self, region: &Region) {
         loop {
+            let was_unlike = !region.progress.lock().unlike.is_empty();
             let link = self.look_at(region).await;
-            let is_up = link.is_ok();
-            if *region.link.borrow() != link {
+            let (is_up, before) = (link.is_ok(), region.link.borrow().clone());
+            if before != link {
                 match &link {
+                    Ok(far) if before.is_ok_and(|of| Far { rules: far.rules, ..of } == *far) => {}
                     Ok(far) => {
                         tracing::info!(region.name, %far.cluster, %far.cluster_version, "the link is up");
                     }
@@ -32,9 +39,12 @@ impl Regions {
                 region.link.send_modify(|known| *known = link);
             }
             if is_up {
-                timeout(REGION_GREET_INTERVAL, region.doubted.notified()).await.ok();
+                // A new mismatch usually ends as soon as the region has applied the properties.
+                let is_new = !was_unlike && !region.progress.lock().unlike.is_empty();
+                let pause = if is_new { REGION_RING_POLL } else { REGION_GREET_INTERVAL };
+                timeout(pause, region.doubted.notified()).await.ok();
             } else {
-                region.routers.reload();
+                region.routers.reconnect();
                 sleep(REGION_RETRY).await;
             }
         }
@@ -42,26 +52,23 @@ impl Regions {
 
     async fn look_at(&self, region: &Region) -> Result<Far, String> {
         let view = self.view.load_full().ok_or("this host has no ring yet")?;
-        let greeting = serde_json::to_vec(&Greeting { from: view.cluster() });
-        let body = greeting.map_err(|error| error.to_string())?.into();
-        let (path, method) = (LINK_HELLO_PATH.to_owned(), Method::POST);
-        let ask = Ask { work: None, method, path, content_type: JSON, body };
-        let greeted = region.routers.call(LINK_HELLO_PATH, None, &ask).await;
-        let answer = greeted.map_err(|error| match error {
-            CallError::Refused(problem) => format!("it refuses: {problem}"),
-            other => other.to_string(),
-        })?;
-        let hello: Hello =
-            serde_json::from_slice(&answer).map_err(|_| "the answer is not that of a router")?;
-        let unlike = compare_buckets(&view, &hello).map_err(|why| why.to_string())?;
-        *region.local_buckets.lock() = hello.local_buckets().cloned().collect();
-        let before = std::mem::replace(&mut region.progress.lock().unlike, unlike.clone());
-        if before != unlike && !unlike.is_empty() {
-            tracing::warn!(region.name, ?unlike, "buckets have other properties there");
-        }
+        self.load_access(&view, region).await?;
+        let sent = self.runner.clock.wall();
+        let hello = handshake(&region.routers, &view).await?;
+        let call = (sent, self.runner.clock.wall());
+        region.progress.lock().clock_skew_ms = hello.time_ms.map(|time| clock_skew_ms(call, time));
         let cluster_version = hello.cluster_version.min(view.cluster_version());
         let request = LinkRequest { cluster: hello.cluster, cluster_version };
-        if self.linked(&view, region) != Some(hello.cluster) {
+        let linked = self.linked(&view, region);
+        if linked != Some(hello.cluster) {
+            let mut known = view.links().chain(view.forgotten_links()).map(|link| link.cluster);
+            // In all other cases the agent refuses the link, and says why.
+            if linked.is_none()
+                && hello.cluster != view.cluster()
+                && !known.any(|id| id == hello.cluster)
+            {
+                self.check_merge(&view, region).await?;
+            }
             self.link(region, request).await?;
             return Err("it is being linked".to_owned());
         }
@@ -74,25 +81,80 @@ impl Regions {
             return Err(format!("it refuses: {}", Unwelcome::Unlinked(view.cluster())));
         }
         let Hello { cluster, partitions, cluster_version, .. } = hello;
-        Ok(Far { cluster, partitions, cluster_version })
+        let hello = Arc::new(hello);
+        region.hello.store(Some(Arc::clone(&hello)));
+        self.configure(&view, region, &hello).await;
+        Ok(Far {
+            cluster,
+            partitions,
+            cluster_version,
+            rules: mismatch::rules_digest(&view, &hello),
+        })
+    }
+
+    /// Refuses a new link from the settings between two clusters with data, unless it is confirmed.
+    async fn check_merge(&self, view: &ClusterView, region: &Region) -> Result<(), String> {
+        if region.settings.as_ref().is_some_and(|settings| settings.merge_data) {
+            return Ok(());
+        }
+        let there: Option<Profile> = match region.routers.json(LINK_PROFILE_PATH, None, &()).await {
+            Err(error) if is_of_earlier_release(&error) => None,
+            other => other.map_err(|error| error.to_string())?,
+        };
+        let mut calls = JoinSet::new();
+        for node in view.nodes().filter(|node| node.status.may_hold()) {
+            let (stores, node) = (self.runner.stores.in_foreground(), node.id);
+            let call = async move { stores.post(node, USAGE_PATH, &UsageRequest::default()).await };
+            calls.spawn(timeout(REGION_GREET_TIMEOUT, call));
+        }
+        let reports: Vec<_> = calls.join_all().await.into_iter().flatten().flatten().collect();
+        let in_use = buckets_in_use(view, &reports);
+        let here = Profile::new(view, in_use.as_ref(), self.runner.clock.wall());
+        if !here.needs_confirmation(there.as_ref()) {
+            return Ok(());
+        }
+        Err(format!(
+            "both clusters may hold data, and counters that exist in both would add up; confirm with \
+             `atoll region link {0} URL --merge-data`, or set regions.{0}.merge_data = true",
+            region.name
+        ))
     }
 
     /// Asks the agent to link a cluster. The next ring has the link.
     async fn link(&self, region: &Region, link: LinkRequest) -> Result<(), String> {
-        let (address, client) = &self.agent;
-        let body = serde_json::to_vec(&link).map_err(|error| error.to_string())?;
-        let request = PeerRequest {
-            address,
-            receiver: None,
-            method: Method::PUT,
-            path: &format!("{REGIONS_PATH}/{}", region.name),
-            headers: HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(JSON))]),
-            body: Bytes::from(body),
-            timeout: CALL_TIMEOUT,
-            idempotent: true,
-        };
-        let answer = client.call(request).await;
-        let answer = answer.map_err(|error| format!("the agent of this host: {error}"))?;
-        answer.into_success().map(drop).map_err(|problem| problem.detail().to_owned())
+        self.ask_agent((Method::PUT, &format!("{REGIONS_PATH}/{}", region.name)), &link).await
     }
+
+    /// Checks that this host reaches a region at each of its URLs.
+    ///
+    /// # Errors
+    /// The first failure.
+    pub async fn probe(&self, probe: Probe) -> Result<(), String> {
+        let view = self.view.load_full().ok_or("this host has no ring yet")?;
+        let mut calls = JoinSet::new();
+        for url in probe.access.routers.clone() {
+            let (routers, view, mut access) =
+                (Routers::new(0), Arc::clone(&view), probe.access.clone());
+            access.routers = vec![url.clone()];
+            routers.set(access)?;
+            calls.spawn(async move {
+                let is_right = handshake(&routers, &view).await?.cluster == probe.cluster;
+                is_right.then_some(()).ok_or(format!("{url} leads to another cluster"))
+            });
+        }
+        calls.join_all().await.into_iter().collect()
+    }
+}
+
+async fn handshake(routers: &Routers, view: &ClusterView) -> Result<Hello, String> {
+    let hello = routers.json(LINK_HELLO_PATH, None, &Greeting { from: view.cluster() }).await;
+    hello.map_err(|error| match error {
+        CallError::Refused(problem) if problem.status() == StatusCode::UNAUTHORIZED => {
+            "it refuses the key (unauthorized): the URL leads to another cluster, this region was \
+             forgotten there, or the key was replaced; `atoll region link` issues a new one"
+                .to_owned()
+        }
+        CallError::Refused(problem) => format!("it refuses: {problem}"),
+        other => other.to_string(),
+    })
 }

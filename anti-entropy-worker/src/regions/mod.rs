@@ -1,14 +1,15 @@
-//! The work of this host for other regions ([`dynamo_core::regions`]). Each region in the settings
-//! has four tasks, which end only with the process.
+//! The work of this host for other regions ([`dynamo_core::regions`]). Each region that is linked or
+//! in the settings has four tasks.
 //!
 //! | module | task |
 //! |---|---|
-//! | `greet` | finds out who answers there, links that cluster, and says if the link is up |
+//! | `greet`, `configure` | finds out who answers there, links that cluster, and says if the link is up |
 //! | `send` | sends the outbox: one task for fresh rows, one for refused ones |
 //! | `compare` | sends what the trees show to be missing |
 //! | `recovery` | one task for all regions: checks a store that may be from an old snapshot |
 
 mod compare;
+mod configure;
 mod greet;
 mod recovery;
 mod send;
@@ -19,11 +20,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use dynamo_core::by_bucket::ByBucket;
 use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::{ClusterId, NodeId, PartitionId};
 use dynamo_core::limits::REGION_TROUBLE_MAX;
 use dynamo_core::membership::cluster_view::ClusterView;
-use dynamo_core::regions::messages::RegionStatus;
+use dynamo_core::regions::linking::Access;
+use dynamo_core::regions::messages::{Hello, RegionStatus};
+use dynamo_core::regions::mismatch;
 use dynamo_core::regions::outbox::Lane;
 use dynamo_core::ring::Partitions;
 use dynamo_core::time::{Mono, WallMs};
@@ -31,9 +35,11 @@ use parking_lot::Mutex;
 use service_kit::peer::PeerClient;
 use service_kit::shutdown::Shutdown;
 use tokio::sync::{Notify, watch};
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 
+use crate::config::{RegionSettings, WorkerConfig};
 use crate::exchange::run::Runner;
+use crate::limits::REGION_RING_POLL;
 use crate::metrics::RegionMetrics;
 use crate::peers::region::Routers;
 
@@ -43,6 +49,8 @@ struct Far {
     cluster: ClusterId,
     partitions: Partitions,
     cluster_version: ClusterVersion,
+    /// [`mismatch::rules_digest`].
+    rules: u64,
 }
 
 impl Far {
@@ -51,18 +59,19 @@ impl Far {
     }
 }
 
-/// One region of the settings.
+/// One other region.
 #[derive(Debug)]
 struct Region {
     name: String,
+    settings: Option<RegionSettings>,
     routers: Arc<Routers>,
     /// The other end, or the reason why the link is down.
     link: watch::Sender<Result<Far, String>>,
     /// Notified after a call has failed, so that the region is greeted at once.
     doubted: Notify,
     progress: Mutex<Progress>,
-    /// The buckets that stay at home there.
-    local_buckets: Mutex<BTreeSet<String>>,
+    /// Its last response to a handshake.
+    hello: ArcSwapOption<Hello>,
 }
 
 #[derive(Debug, Default, Clone)]
@@ -75,10 +84,28 @@ struct Progress {
     /// Why some records of the last page of fresh rows got no answer.
     failure: Option<String>,
     unlike: Vec<String>,
+    /// Buckets whose properties the region has not adopted.
+    conflicts: BTreeSet<String>,
+    held_back: BTreeSet<String>,
+    /// True if a bucket that both regions replicate is held back.
+    skips_shared_bucket: bool,
+    clock_skew_ms: Option<i64>,
+    secrets_differ: bool,
+    revoked_only_here: BTreeSet<String>,
+    revoked_only_there: BTreeSet<String>,
+    config_failure: Option<String>,
+    /// The settings that this process has stored for other hosts.
+    shared: Option<Access>,
     last_equal: Option<(ClusterId, WallMs)>,
 }
 
 impl Region {
+    /// The buckets that are not sent. A change in `view` counts before the next handshake.
+    fn held_back(&self, view: &ClusterView) -> ByBucket<bool> {
+        let hello = self.hello.load();
+        hello.as_deref().map_or(ByBucket::all(true), |hello| mismatch::held_back(view, hello))
+    }
+
     fn far(&self) -> Option<Far> {
         self.link.borrow().as_ref().ok().copied()
     }
@@ -86,7 +113,8 @@ impl Region {
 
 /// All regions, and what their tasks share.
 pub struct Regions {
-    regions: Vec<Region>,
+    regions: Mutex<BTreeMap<String, Arc<Region>>>,
+    settings: BTreeMap<String, RegionSettings>,
     runner: Runner,
     view: Arc<ArcSwapOption<ClusterView>>,
     /// The membership agent of this host, and a client for it.
@@ -103,34 +131,26 @@ pub struct Regions {
 
 impl std::fmt::Debug for Regions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_list().entries(&self.regions).finish()
+        f.debug_list().entries(self.regions.lock().keys()).finish()
     }
 }
 
 impl Regions {
-    /// The regions that the caller of `runner` has routers of. They are compared every `interval`.
+    /// The regions of `config`, and those that `view` links.
     pub fn new(
         runner: Runner,
         view: Arc<ArcSwapOption<ClusterView>>,
         agent: (String, PeerClient),
-        interval: Duration,
+        config: &WorkerConfig,
         metrics: RegionMetrics,
     ) -> Self {
-        let region = |(name, routers): (&String, &Arc<Routers>)| Region {
-            name: name.clone(),
-            routers: Arc::clone(routers),
-            link: watch::Sender::new(Err("it has not been greeted yet".to_owned())),
-            doubted: Notify::new(),
-            progress: Mutex::default(),
-            local_buckets: Mutex::default(),
-        };
-        let regions = runner.stores.caller().regions().iter().map(region).collect();
         Self {
-            regions,
+            regions: Mutex::default(),
+            settings: config.regions.clone(),
             runner,
             view,
             agent,
-            interval,
+            interval: Duration::from_secs(config.region_interval_s),
             dead_kept: Mutex::default(),
             is_fenced: false.into(),
             troubled: Mutex::default(),
@@ -140,22 +160,9 @@ impl Regions {
 
     /// Runs until shutdown. `grace` is the grace period of tombstones.
     pub async fn run(self: Arc<Self>, grace: Duration, shutdown: Shutdown) {
-        let mut tasks = JoinSet::new();
-        for index in 0..self.regions.len() {
-            let all = Arc::clone(&self);
-            tasks.spawn(async move {
-                let region = &all.regions[index];
-                tokio::join!(
-                    all.greet(region),
-                    all.send(region, Lane::Fresh),
-                    all.send(region, Lane::Refused),
-                    all.compare(region),
-                );
-            });
-        }
         let ended = async {
             tokio::select! {
-                Some(Err(error)) = tasks.join_next() => std::panic::resume_unwind(error.into_panic()),
+                () = self.supervise() => {}
                 () = self.drop_forgotten() => {}
                 () = self.recover(grace) => {}
             }
@@ -163,15 +170,78 @@ impl Regions {
         shutdown.unless_requested(ended).await;
     }
 
+    /// Starts and ends the tasks of regions as links come and go.
+    async fn supervise(self: &Arc<Self>) {
+        let (mut tasks, mut known) = (JoinSet::new(), None);
+        let mut running: Vec<(Arc<Region>, AbortHandle)> = Vec::new();
+        loop {
+            let all = self.all();
+            let is_gone = |(region, _): &mut (_, _)| !all.iter().any(|of| Arc::ptr_eq(of, region));
+            running.extract_if(.., is_gone).for_each(|(_, task)| task.abort());
+            let revision =
+                self.view.load().as_ref().map(|v| (v.buckets_changed(), v.links_revision()));
+            for region in all {
+                if !running.iter().any(|(of, _)| Arc::ptr_eq(of, &region)) {
+                    running
+                        .push((Arc::clone(&region), tasks.spawn(Arc::clone(self).serve(region))));
+                } else if revision != known {
+                    region.doubted.notify_one();
+                }
+            }
+            known = revision;
+            if let Some(Err(error)) = tasks.try_join_next()
+                && error.is_panic()
+            {
+                std::panic::resume_unwind(error.into_panic());
+            }
+            tokio::time::sleep(REGION_RING_POLL).await;
+        }
+    }
+
+    async fn serve(self: Arc<Self>, region: Arc<Region>) {
+        tokio::join!(
+            self.greet(&region),
+            self.send(&region, Lane::Fresh),
+            self.send(&region, Lane::Refused),
+            self.compare(&region),
+        );
+    }
+
+    /// The regions that are linked now, and those of the settings.
+    fn all(&self) -> Vec<Arc<Region>> {
+        let (mut regions, caller) = (self.regions.lock(), self.runner.stores.caller());
+        let view = self.view.load_full();
+        let linked = view.iter().flat_map(|view| view.links()).map(|link| &link.name);
+        let names: BTreeSet<&String> = linked.chain(self.settings.keys()).collect();
+        regions
+            .keys()
+            .filter(|name| !names.contains(name))
+            .for_each(|name| caller.forget_routers(name));
+        regions.retain(|name, _| names.contains(name));
+        for name in names {
+            regions.entry(name.clone()).or_insert_with(|| {
+                Arc::new(Region {
+                    name: name.clone(),
+                    settings: self.settings.get(name).cloned(),
+                    routers: caller.routers(name),
+                    link: watch::Sender::new(Err("it has not been greeted yet".to_owned())),
+                    doubted: Notify::new(),
+                    progress: Mutex::default(),
+                    hello: ArcSwapOption::empty(),
+                })
+            });
+        }
+        regions.values().cloned().collect()
+    }
+
     /// The regions whose link is up.
-    fn reachable(&self) -> impl Iterator<Item = (&Region, Far)> {
-        self.regions.iter().filter_map(|region| Some((region, region.far()?)))
+    fn reachable(&self) -> impl Iterator<Item = (Arc<Region>, Far)> {
+        self.all().into_iter().filter_map(|region| region.far().map(|far| (region, far)))
     }
 
     /// True if every region that `view` is linked with takes calls.
     pub fn are_up(&self, view: &ClusterView) -> bool {
-        let is_up =
-            |cluster| self.regions.iter().any(|r| r.far().is_some_and(|f| f.cluster == cluster));
+        let is_up = |cluster| self.reachable().any(|(_, far)| far.cluster == cluster);
         view.links().all(|link| is_up(link.cluster))
     }
 
@@ -188,10 +258,11 @@ impl Regions {
         let is_led =
             |p: PartitionId| view.as_ref().is_some_and(|v| v.wanting(p).first() == Some(&me));
         dead_kept.retain(|partition, count| *count > 0 && is_led(*partition));
-        let status = |region: &Region| {
+        let status = |region: &Arc<Region>| {
             let (progress, link) = (region.progress.lock().clone(), region.link.borrow().clone());
             let cluster = view.as_deref().and_then(|view| self.linked(view, region));
             let lag = progress.oldest.map(|at| now.0.saturating_sub(at.0));
+            let config_problem = progress.config_failure.filter(|_| link.is_ok());
             let problem = link.err().or(progress.failure);
             RegionStatus {
                 region: region.name.clone(),
@@ -205,21 +276,16 @@ impl Regions {
                 last_equal_ms: progress.last_equal.filter(|e| Some(e.0) == cluster).map(|e| e.1),
                 dead_kept: dead_kept.values().sum(),
                 unlike: progress.unlike,
+                held_back: progress.held_back,
+                clock_skew_ms: progress.clock_skew_ms,
+                secrets_differ: progress.secrets_differ,
+                revoked_only_here: progress.revoked_only_here,
+                revoked_only_there: progress.revoked_only_there,
+                config_problem,
                 ..RegionStatus::default()
             }
         };
-        let mut statuses: Vec<RegionStatus> = self.regions.iter().map(status).collect();
-        for link in view.iter().flat_map(|view| view.links()) {
-            if statuses.iter().all(|status| status.region != link.name) {
-                statuses.push(RegionStatus {
-                    region: link.name.clone(),
-                    cluster: Some(link.cluster),
-                    problem: Some("its settings lack the region".to_owned()),
-                    dead_kept: dead_kept.values().sum(),
-                    ..RegionStatus::default()
-                });
-            }
-        }
+        let mut statuses: Vec<RegionStatus> = self.all().iter().map(status).collect();
         statuses.iter_mut().for_each(|status| self.note_trouble(status));
         statuses
     }

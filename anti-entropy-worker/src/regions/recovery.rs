@@ -63,7 +63,7 @@ impl Regions {
                     region.name,
                     "this store is from an old snapshot; applying the deletes that it has missed"
                 );
-                self.sync_both_ways(region, far).await?;
+                self.sync_both_ways(&region, far).await?;
             }
         }
         self.update_store(RecoveryUpdate { closes_gap: Some(gap.since), ..Default::default() })
@@ -77,7 +77,7 @@ impl Regions {
         let mut is_started = false;
         while region.far() == Some(far) {
             // A bucket with other properties may have been left out.
-            if self.is_syncing(region) || !region.progress.lock().unlike.is_empty() {
+            if self.is_syncing(region) || region.progress.lock().skips_shared_bucket {
                 is_started = false;
             } else if self.sync(far, !std::mem::replace(&mut is_started, true)).await?.is_sent {
                 return Ok(());

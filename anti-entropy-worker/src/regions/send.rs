@@ -78,7 +78,7 @@ impl Regions {
         let is_empty = rows.is_empty();
         let view = self.view.load_full().ok_or(CallError::NoAddress)?;
         let Sorted { wanted, dropped, hopeless } =
-            Sorted::of(rows, &view, &region.local_buckets.lock());
+            Sorted::of(rows, &view, &region.held_back(&view));
         report.sent = dropped;
         let missed = if has_gap && !is_empty { self.missed(far).await? } else { None };
         let stores = &stores.having_missed(missed);

@@ -89,6 +89,7 @@ impl Backup {
             defaults: buckets.defaults,
             buckets: buckets.buckets,
             local_buckets: ring.local_buckets,
+            local_by_default: ring.local_by_default,
             delete_wins: ring.delete_wins,
             hints,
             unreadable: job.unreadable.load(Ordering::Relaxed),

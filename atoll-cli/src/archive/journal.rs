@@ -75,6 +75,7 @@ mod tests {
             partitions: 8,
             defaults: dynamo_core::params::BucketProps::default(),
             buckets: std::collections::BTreeMap::new(),
+            local_by_default: false,
             local_buckets: std::collections::BTreeSet::new(),
             hints: None,
             unreadable: 0,

@@ -88,6 +88,9 @@ pub struct Manifest {
     /// Those of them that stay in their region. An earlier release refuses a backup that has any.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub local_buckets: BTreeSet<String>,
+    /// True if buckets without properties stay in their region too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub local_by_default: bool,
     /// Buckets in which a delete wins over every write that has not seen it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub delete_wins: BTreeSet<String>,

@@ -175,6 +175,16 @@ async fn restore_buckets(
     output: Output,
 ) -> Result<(), Failure> {
     let present = cluster.ring().await?;
+    if manifest.local_by_default {
+        cluster.set_default_regions(Regions::None).await?;
+        output.note("buckets without properties are region-local, as in the backup");
+        for bucket in manifest.buckets.keys().filter(|name| !manifest.local_buckets.contains(*name))
+        {
+            if !present.buckets.contains_key(bucket) && !present.local_by_default {
+                cluster.set_bucket_regions(bucket, Regions::All).await?;
+            }
+        }
+    }
     for bucket in &manifest.local_buckets {
         cluster.set_bucket_regions(bucket, Regions::None).await?;
     }

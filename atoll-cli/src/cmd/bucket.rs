@@ -8,11 +8,13 @@ use atoll_client::{
 use clap::{Args, Subcommand};
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::membership::links::Link;
 use dynamo_core::membership::moves::Moves;
 use dynamo_core::operators::duration::parse_seconds;
 use serde_json::json;
 
 use super::bucket_list;
+use super::confirm::{can_ask, is_agreed};
 use super::delete_many::DeleteMany;
 use super::put::WriteArgs;
 use crate::exit;
@@ -33,6 +35,15 @@ pub enum BucketCommand {
     },
     /// Change some of a bucket's properties
     Set(Set),
+    /// Show the default properties, or make buckets region-local by default
+    Defaults {
+        /// Regions that get the objects of buckets without properties: all, or none but this one.
+        #[arg(long, value_parser = regions)]
+        regions: Option<Regions>,
+        /// Do not ask for confirmation if such buckets have objects.
+        #[arg(long, short)]
+        yes: bool,
+    },
     /// Reset a bucket to the default properties
     Reset {
         /// Bucket
@@ -193,6 +204,7 @@ impl BucketCommand {
         let cluster = client.cluster();
         match self {
             Self::List => return bucket_list::run(client, output).await,
+            Self::Defaults { regions, yes } => return defaults(client, regions, yes, output).await,
             Self::Get { bucket } => {
                 print(&cluster.bucket_props(&bucket).await?, output)?;
             }
@@ -201,14 +213,13 @@ impl BucketCommand {
                 let props = set.apply(before).validated().map_err(|(name, error)| {
                     Failure::new(exit::USAGE, format!("{name} {error}"))
                 })?;
-                // First, so that a bucket which stays here may get an n that the others do not have.
                 if let Some(regions) = set.regions {
                     cluster.set_bucket_regions(&set.bucket, regions).await?;
                 }
                 let bucket = cluster.set_bucket(&set.bucket, &props, set.delete_wins).await?;
                 let is_changed = props != before || set.delete_wins.is_some();
-                if bucket.regions.is_all() && is_changed && has_regions(client).await {
-                    output.note("properties are not copied: set the same in every other region");
+                if is_changed || set.regions.is_some() {
+                    note_regions(client, output).await;
                 }
                 return set.wait.after(client, &bucket, before.n, output).await;
             }
@@ -228,8 +239,50 @@ impl BucketCommand {
     }
 }
 
-async fn has_regions(client: &Client) -> bool {
-    client.cluster().ring().await.is_ok_and(|ring| ring.links.iter().any(|link| !link.forgotten))
+/// Says which other regions get a change of properties.
+async fn note_regions(client: &Client, output: Output) {
+    let links = client.cluster().ring().await.map(|ring| ring.links).unwrap_or_default();
+    for Link { name, reads_second_crdt, .. } in links.iter().filter(|link| !link.forgotten) {
+        output.note(match reads_second_crdt {
+            true => {
+                format!("the change is being sent to {name}; `atoll region list` shows conflicts")
+            }
+            false => {
+                format!("set the same in {name}: properties replicate once both are finalized")
+            }
+        });
+    }
+}
+
+async fn defaults(client: &Client, regions: Option<Regions>, yes: bool, output: Output) -> Done {
+    let cluster = client.cluster();
+    let ring = cluster.ring().await?;
+    let before = if ring.local_by_default { Regions::None } else { Regions::All };
+    if let Some(regions) = regions {
+        let buckets = cluster.bucket_list().await?;
+        let affected = buckets.list.iter().filter(|of| !of.own).map(|of| of.bucket.as_str());
+        let affected: Vec<_> =
+            affected.chain((!buckets.complete).then_some("uncounted ones")).collect();
+        if regions != before && !yes && !affected.is_empty() {
+            let effect = if regions.is_all() { "starts" } else { "stops" };
+            let what =
+                format!("this {effect} the replication of these buckets: {}", affected.join(", "));
+            if !can_ask() || !is_agreed(&format!("{what}. Continue?"))? {
+                return Err(Failure::new(exit::CONFLICT, what + "; confirm it with --yes"));
+            }
+        }
+        cluster.set_default_regions(regions).await?;
+        note_regions(client, output).await;
+    }
+    let document = BucketDocument {
+        bucket: "*".to_owned(),
+        own: false,
+        props: ring.defaults,
+        regions: regions.unwrap_or(before),
+        delete_wins: false,
+        warnings: Vec::new(),
+    };
+    print(&document, output).map(|()| exit::OK)
 }
 
 /// The failure for a bucket without objects and without properties.

@@ -16,7 +16,9 @@ pub(super) async fn run(client: &Client, output: Output) -> Done {
     }
     let ring = client.cluster().ring().await?;
     let row = |entry: &BucketEntry| {
-        let mut row = row(entry, buckets.complete, ring.local_buckets.contains(&entry.bucket));
+        let is_local =
+            ring.local_buckets.contains(&entry.bucket) || ring.local_by_default && !entry.own;
+        let mut row = row(entry, buckets.complete, is_local);
         if ring.delete_wins.contains(&entry.bucket) {
             row[1].push_str(" delete_wins");
         }

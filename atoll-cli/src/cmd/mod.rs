@@ -30,6 +30,7 @@ pub(crate) mod plan;
 pub(crate) mod put;
 pub(crate) mod ready;
 pub(crate) mod region;
+pub(crate) mod region_link;
 pub(crate) mod repair;
 pub(crate) mod ring;
 pub(crate) mod safe_to_stop;
@@ -123,7 +124,7 @@ async fn run_with_client(command: Command, global: &Global, output: Output) -> D
         Command::AntiEntropy => anti_entropy::run(&client, output).await,
         Command::Peers => peers::run(&client, output).await,
         Command::Upgrade(command) => command.run(&client, output).await,
-        Command::Region(command) => command.run(&client, output).await,
+        Command::Region(command) => command.run(&client, global, output).await,
         Command::Compact(args) => args.run(&client, output).await,
         Command::Repair(args) => args.run(&client, output).await,
         Command::Verify(args) => verify::run(args, &client, output).await,

@@ -7,6 +7,7 @@ use clap::Subcommand;
 use serde_json::json;
 
 use super::confirm::{can_ask, is_agreed};
+use crate::args::Global;
 use crate::exit;
 use crate::human::{rfc3339, time};
 use crate::output::{Done, Failure, Output, table};
@@ -15,9 +16,18 @@ use crate::patience::patiently;
 /// Time between two looks at a running comparison.
 const SYNC_POLL: Duration = Duration::from_millis(500);
 
-/// The other regions of this cluster. The settings of the workers name them.
+/// The other regions of this cluster.
 #[derive(Debug, Subcommand)]
 pub enum RegionCommand {
+    /// Link this cluster with another, so that each replicates its writes to the other
+    ///
+    /// Needs an admin key of each cluster, and no restart. It checks versions, clocks and the network,
+    /// exchanges credentials and CAs, and waits for the first sync. Run it again to renew the
+    /// credentials, or to change URLs or CAs. With three or more regions, link every pair.
+    #[command(
+        after_help = "Example:\n  atoll region link us https://atoll.us.example:7700 --local-name eu \\\n    --remote-api-key-file us-admin.key --remote-ca us-ca.crt"
+    )]
+    Link(super::region_link::Link),
     /// List the other regions, and how far each is behind
     List,
     /// Compare this region with others, and send in both directions what is missing
@@ -45,8 +55,9 @@ pub enum RegionCommand {
 }
 
 impl RegionCommand {
-    pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
+    pub(crate) async fn run(self, client: &Client, global: &Global, output: Output) -> Done {
         let (name, yes, force) = match self {
+            Self::Link(link) => return link.run(global, output).await,
             Self::List => return list(client, output).await,
             Self::Sync { name, wait } => return sync(client, name, wait, output).await,
             Self::Forget { name, yes, force } => (name, yes, force),
@@ -68,7 +79,7 @@ impl RegionCommand {
         if output.is_json() {
             output.document(&json!({ "forgotten": name }))?;
         } else {
-            output.line(format!("{name} is forgotten; take it out of the settings, or wipe it"))?;
+            output.line(format!("{name} is forgotten; if settings name it, remove it there"))?;
         }
         Ok(exit::OK)
     }
@@ -111,8 +122,9 @@ pub(super) async fn wait_for_sync(
         (sent, received) = (sent || progress.sent, received || progress.received);
     }
     bar.finish_and_clear();
-    let is_held_back =
-        |of: &RegionStatus| of.region == name && (of.refusing || !of.unlike.is_empty());
+    let is_held_back = |of: &RegionStatus| {
+        of.region == name && (of.refusing || !of.held_back.is_empty() || !of.unlike.is_empty())
+    };
     match cluster.regions().await?.into_iter().find(is_held_back) {
         Some(status) => Err(Failure::new(exit::UNAVAILABLE, status.warnings().join("; "))),
         None => Ok(()),
@@ -149,7 +161,7 @@ fn row(region: &RegionStatus, is_forgotten: bool) -> Vec<String> {
     let link = match (region.reachable, region.syncing) {
         (false, _) => "down",
         (true, true) => "syncing",
-        (true, false) if region.refusing || !region.unlike.is_empty() => "partial",
+        (true, false) if region.refusing || !region.held_back.is_empty() => "partial",
         (true, false) => "up",
     };
     let equal = region.last_equal_ms.map(|at| rfc3339(UNIX_EPOCH + Duration::from_millis(at.0)));

@@ -52,3 +52,31 @@ pub const REGION_TROUBLE_MAX: Duration = Duration::from_secs(10);
 
 /// A comparison waits for a backlog, unless that has not shrunk for this long.
 pub const BACKLOG_STALL_MAX: Duration = OUTBOX_PAGE_TIME.saturating_mul(3);
+
+/// Bytes of the URLs, the CA and the key of one link; more: 422. They are gossiped as one register.
+pub const LINK_ACCESS_BYTES_MAX: usize = 32 * 1024;
+
+/// Bytes of such a register: the credentials in base64, under each of two cluster secrets.
+pub const LINK_SEALED_BYTES_MAX: usize = 3 * LINK_ACCESS_BYTES_MAX;
+
+/// URLs of the routers of a region in `atoll region link`; more: 422. All are probed at once.
+pub const LINK_ROUTERS_MAX: usize = 32;
+
+/// Valid keys of one link. There are several only until a run of `atoll region link` completes.
+pub const LINK_KEYS_MAX: usize = 8;
+
+/// Registers about links. Each link has six, and the rest is room for links that were never completed.
+pub const LINK_REGISTERS_MAX: usize = 8 * LINKS_KNOWN_MAX;
+
+/// Buckets in one message of properties. With the longest versions it stays below 1 MiB.
+pub const BUCKET_OFFER_MAX: usize = 100;
+
+/// Pause between two reads of the link registers by a router or a storage node, unless the ring changes.
+pub const LINK_REFRESH: Duration = Duration::from_secs(2);
+
+/// Clock skew between regions that is reported, and that stops `atoll region link`. Each cluster
+/// tolerates one second among its own hosts.
+pub const REGION_CLOCK_SKEW_MS_MAX: u64 = 2_000;
+
+/// API keys that a status names as revoked in only one region. The next ones show when these are fixed.
+pub const REVOKED_KEYS_SHOWN_MAX: usize = 20;

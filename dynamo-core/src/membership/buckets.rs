@@ -1,14 +1,18 @@
 //! Properties of buckets, as an administrator sets them. They are checked against the cluster,
 //! stamped, and then gossiped with the membership.
 
-use super::links::is_fact;
+use super::links::{LinkError, is_fact};
 use super::registers::BucketEntry;
+use super::shared_buckets::next_version;
 use super::view::{Delta, Membership};
 use crate::cluster_version::Format;
 use crate::key::Bucket;
 use crate::limits::BUCKETS_MAX;
 use crate::params::{BucketProps, ParamError, Reconciliation, Regions};
 use crate::time::WallMs;
+
+/// The register with the regions of buckets without properties. No bucket can have this name.
+pub const DEFAULTS: &str = "*";
 
 /// Why properties are refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -62,12 +66,33 @@ pub fn set_with(
 ) -> Result<Option<Delta>, BucketError> {
     let fold = view.fold().ok_or(BucketError::NotFounded)?;
     let is_lww = props.is_some_and(|props| props.reconciliation == Reconciliation::Lww);
-    match delete_wins {
-        Some(true) if !is_lww => return Err(BucketError::DeleteWinsSiblings),
-        Some(true) if !view.cluster_version().allows(Format::Generations) => {
-            return Err(BucketError::NotFinalized);
-        }
-        _ => {}
+    check_props(view, props, delete_wins == Some(true))?;
+    let known = view.registers().buckets.get(bucket.as_str());
+    let regions = view.registers().regions(bucket.as_str());
+    let has_own = known.is_some_and(|entry| entry.props.is_some());
+    let keeps_regions = !regions.is_all() || !view.registers().default_regions().is_all();
+    let props = props.or((has_own && keeps_regions).then_some(fold.defaults));
+    let has_won = known.is_some_and(|entry| entry.delete_wins);
+    let delete_wins = delete_wins.unwrap_or(has_won && is_lww);
+    if known.and_then(|entry| entry.props) == props && has_won == delete_wins {
+        return Ok(None);
+    }
+    check_room(view, bucket)?;
+    Ok(Some(write(view, bucket.as_str(), (props, regions, delete_wins), wall)))
+}
+
+/// Checks that properties fit together and fit this cluster.
+pub(super) fn check_props(
+    view: &Membership,
+    props: Option<BucketProps>,
+    delete_wins: bool,
+) -> Result<(), BucketError> {
+    let fold = view.fold().ok_or(BucketError::NotFounded)?;
+    if delete_wins && props.is_none_or(|props| props.reconciliation != Reconciliation::Lww) {
+        return Err(BucketError::DeleteWinsSiblings);
+    }
+    if delete_wins && !view.cluster_version().allows(Format::Generations) {
+        return Err(BucketError::NotFinalized);
     }
     if let Some(props) = props {
         props.validated().map_err(|(name, error)| BucketError::Props(name, error))?;
@@ -76,18 +101,19 @@ pub fn set_with(
             return Err(BucketError::Members { n: props.n, members });
         }
     }
-    let known = view.registers().buckets.get(bucket.as_str());
-    let regions = known.map(|entry| entry.regions).unwrap_or_default();
-    let props = props.or((!regions.is_all()).then_some(fold.defaults));
-    let has_won = known.is_some_and(|entry| entry.delete_wins);
-    let delete_wins = delete_wins.unwrap_or(has_won && is_lww);
-    if known.and_then(|entry| entry.props) == props && has_won == delete_wins {
-        return Ok(None);
-    }
-    check_room(view, bucket)?;
-    let entry = BucketEntry { stamp: view.stamp(wall), props, regions, delete_wins };
-    let buckets = [(bucket.to_string(), entry)].into();
-    Ok(Some(Delta { buckets, ..Delta::default() }))
+    Ok(())
+}
+
+fn write(
+    view: &Membership,
+    name: &str,
+    (props, regions, delete_wins): (Option<BucketProps>, Regions, bool),
+    wall: WallMs,
+) -> Delta {
+    let stamp = view.stamp(wall);
+    let version = next_version(view, name, stamp.at);
+    let entry = BucketEntry { stamp, props, regions, delete_wins, version, credential: None };
+    Delta { buckets: [(name.to_owned(), entry)].into(), ..Delta::default() }
 }
 
 /// Gives a bucket these properties, unless it has some of its own. They get the least stamp that
@@ -115,13 +141,28 @@ pub fn set_regions(
 ) -> Result<Option<Delta>, BucketError> {
     let props = Some(view.bucket(bucket).ok_or(BucketError::NotFounded)?);
     let known = view.registers().buckets.get(bucket.as_str());
-    if known.map_or(Regions::All, |entry| entry.regions) == regions {
+    // A bucket that is region-local only by default must remain so if the default changes.
+    let is_set = regions.is_all() || known.is_some_and(|entry| entry.props.is_some());
+    if is_set && view.registers().regions(bucket.as_str()) == regions {
         return Ok(None);
     }
     check_room(view, bucket)?;
     let delete_wins = known.is_some_and(|entry| entry.delete_wins);
-    let entry = BucketEntry { stamp: view.stamp(wall), props, regions, delete_wins };
-    Ok(Some(Delta { buckets: [(bucket.to_string(), entry)].into(), ..Delta::default() }))
+    Ok(Some(write(view, bucket.as_str(), (props, regions, delete_wins), wall)))
+}
+
+/// Sets the regions of all buckets without properties. Returns `None` if nothing changes.
+pub fn set_default_regions(
+    view: &Membership,
+    regions: Regions,
+    wall: WallMs,
+) -> Result<Option<Delta>, LinkError> {
+    view.fold().ok_or(LinkError::NotFounded)?;
+    if !view.cluster_version().allows(Format::ManagedLinks) {
+        return Err(LinkError::NotFinalized);
+    }
+    let is_change = view.registers().default_regions() != regions;
+    Ok(is_change.then(|| write(view, DEFAULTS, (None, regions, false), wall)))
 }
 
 fn check_room(view: &Membership, bucket: &Bucket) -> Result<(), BucketError> {

@@ -76,6 +76,8 @@ pub struct ClusterView {
     buckets: BTreeMap<Bucket, BucketProps>,
     /// Buckets whose objects stay in this region.
     local: BTreeSet<Bucket>,
+    default_class: Class,
+    links_revision: Option<u64>,
     delete_wins: BTreeSet<String>,
     /// The other regions, forgotten ones included.
     links: Vec<Link>,
@@ -128,9 +130,14 @@ impl ClusterView {
         let defaults = props(snapshot.defaults)?;
         let local = snapshot.local_buckets.iter().map(|name| name.parse());
         let local = local.collect::<Result<BTreeSet<Bucket>, _>>()?;
+        let default_class = if snapshot.local_by_default {
+            Class::local(defaults.n)
+        } else {
+            Class::of(defaults.n)
+        };
         let of = |name: Option<&Bucket>| {
             let own = name.and_then(|name| Some(class(&local, name, buckets.get(name)?)));
-            own.unwrap_or(Class::of(defaults.n))
+            own.unwrap_or(default_class)
         };
         let by_bucket = ByBucket::from_fn(buckets.keys(), of);
         let classes: BTreeSet<Class> = by_bucket.values().copied().collect();
@@ -149,6 +156,8 @@ impl ClusterView {
             defaults,
             buckets,
             local,
+            default_class,
+            links_revision: snapshot.links_revision,
             delete_wins: snapshot.delete_wins,
             links: snapshot.links,
             copies: copies.into_iter().collect(),
@@ -182,6 +191,8 @@ impl ClusterView {
             local_buckets: self.local.iter().map(Bucket::to_string).collect(),
             delete_wins: self.delete_wins.clone(),
             links: self.links.clone(),
+            local_by_default: self.default_class.is_local(),
+            links_revision: self.links_revision,
         }
     }
 
@@ -209,6 +220,11 @@ impl ClusterView {
     /// The other regions.
     pub fn links(&self) -> impl Iterator<Item = &Link> {
         self.links.iter().filter(|link| !link.forgotten)
+    }
+
+    /// See [`RingSnapshot::links_revision`].
+    pub fn links_revision(&self) -> Option<u64> {
+        self.links_revision
     }
 
     /// The regions that were given up.
@@ -349,7 +365,15 @@ impl ClusterView {
 
     /// The class of a bucket.
     pub fn class(&self, bucket: &Bucket) -> Class {
-        class(&self.local, bucket, &self.bucket(bucket))
+        match self.buckets.get(bucket) {
+            None if self.default_class.is_local() => self.default_class,
+            own => class(&self.local, bucket, own.unwrap_or(&self.defaults)),
+        }
+    }
+
+    /// The class of buckets without properties.
+    pub fn default_class(&self) -> Class {
+        self.default_class
     }
 
     /// The largest N of any bucket, and at least the spacing. This many nodes, from the start of

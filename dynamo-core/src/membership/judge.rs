@@ -3,14 +3,17 @@
 
 use std::collections::BTreeMap;
 
+use super::buckets::DEFAULTS;
+use super::credentials::Slot;
 use super::history::{Event, HistoryError};
 use super::links::is_fact;
 use super::registers::{BucketEntry, StagedEntry};
+use super::shared_buckets;
 use super::state::{NodeState, Stamp, StateError};
 use super::view::{Delta, Membership};
 use crate::id::{ClusterId, NodeId};
 use crate::key::Bucket;
-use crate::limits::{BUCKETS_MAX, LINKS_KNOWN_MAX};
+use crate::limits::{BUCKETS_MAX, LINK_REGISTERS_MAX};
 
 /// Why a part of a delta was not accepted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -113,19 +116,24 @@ impl Membership {
     }
 
     fn judge_buckets(&self, buckets: BTreeMap<String, BucketEntry>, judged: &mut Judged) {
-        // Each link has three facts. They have room of their own, so that one can always be forgotten.
+        // Links have room of their own, so that one can always be forgotten.
         let facts = self.registers.buckets.keys().filter(|name| is_fact(name)).count();
-        let mut for_facts = (4 * LINKS_KNOWN_MAX).saturating_sub(facts);
+        let mut for_facts = LINK_REGISTERS_MAX.saturating_sub(facts);
         let mut for_buckets = BUCKETS_MAX.saturating_sub(self.registers.buckets.len() - facts);
         for (name, entry) in buckets {
             let (valid, room) = if is_fact(&name) {
-                (entry.props.is_none() && entry.regions.is_all(), &mut for_facts)
+                (
+                    entry.props.is_none() && (entry.regions.is_all() || name == DEFAULTS),
+                    &mut for_facts,
+                )
             } else {
                 let fits = entry.props.is_none_or(|props| props.validated().is_ok());
                 (fits && name.parse::<Bucket>().is_ok(), &mut for_buckets)
             };
             let new = !self.registers.buckets.contains_key(&name);
-            if !valid {
+            let credential = entry.credential.as_ref();
+            let fits = credential.is_none_or(|of| of.is_valid() && Slot::parse(&name).is_some());
+            if !valid || !fits || !shared_buckets::is_valid(&entry.version) {
                 judged.refused.push(Refusal::Bucket);
             } else if !entry.stamp.at.is_valid() {
                 judged.refused.push(Refusal::Stamp);

@@ -11,12 +11,13 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::buckets::DEFAULTS;
+use super::credentials::{self, Slot};
 use super::registers::{BucketEntry, Registers};
 use super::view::{Delta, Membership};
 use crate::cluster_version::{ClusterVersion, Format};
 use crate::id::{ClusterId, NodeId};
-use crate::limits::{LINKS_KNOWN_MAX, LINKS_MAX, REGION_NAME_BYTES_MAX};
-use crate::params::Regions;
+use crate::limits::{LINK_ACCESS_BYTES_MAX, LINKS_KNOWN_MAX, LINKS_MAX, REGION_NAME_BYTES_MAX};
 use crate::time::WallMs;
 
 /// The fact `_linked.CLUSTER.NAME`.
@@ -40,6 +41,9 @@ pub struct Link {
     /// True if it is known to allow [`Format::SecondCrdt`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reads_second_crdt: bool,
+    /// True if both clusters were finalized when it was made, so it has always replicated properties.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub made_finalized: bool,
 }
 
 impl Link {
@@ -61,6 +65,10 @@ pub enum LinkError {
          run `atoll upgrade finalize` there"
     )]
     RegionNotFinalized,
+    #[error("this needs `atoll upgrade finalize`")]
+    NotFinalized,
+    #[error("the URLs, the CA and the key of a link have at most {LINK_ACCESS_BYTES_MAX} bytes")]
+    TooLarge,
     #[error("the name of a region is 1 to {REGION_NAME_BYTES_MAX} of a-z 0-9 - _")]
     Name,
     #[error("the routers of the region are those of this cluster")]
@@ -75,9 +83,7 @@ pub enum LinkError {
          gone for good, run: atoll region forget {name}"
     )]
     NameTaken { name: String, cluster: ClusterId },
-    #[error(
-        "this cluster is linked as the region '{0}', and keeps that name; use it in the settings"
-    )]
+    #[error("this cluster is linked as the region '{0}', and keeps that name")]
     OtherName(String),
     #[error("a cluster has at most {LINKS_MAX} links, and remembers {LINKS_KNOWN_MAX}")]
     TooMany,
@@ -109,19 +115,30 @@ fn second_crdt(register: &str) -> Option<ClusterId> {
     register.strip_prefix(SECOND_CRDT)?.parse().ok()
 }
 
-/// True if the register with this name is a fact about a link.
+/// True if the register with this name is about regions, and not that of a bucket.
 pub(super) fn is_fact(register: &str) -> bool {
-    linked(register).is_some() || forgotten(register).or(second_crdt(register)).is_some()
+    linked(register).is_some()
+        || forgotten(register).or(second_crdt(register)).is_some()
+        || Slot::parse(register).is_some()
+        || register == DEFAULTS
+}
+
+pub(super) fn is_forgotten(registers: &Registers, cluster: ClusterId) -> bool {
+    registers.buckets.contains_key(&format!("{FORGOTTEN}{cluster}"))
 }
 
 /// All links, by cluster. If two agents have linked one cluster under two names, the first counts.
 pub(super) fn links(registers: &Registers) -> Vec<Link> {
     let names = || registers.buckets.keys();
     let gone: BTreeSet<ClusterId> = names().filter_map(|name| forgotten(name)).collect();
+    let stamp = |name: String| registers.buckets.get(&name).map(|entry| entry.stamp);
     let link = |(cluster, name): (ClusterId, &str)| Link {
         name: name.to_owned(),
         cluster,
         forgotten: gone.contains(&cluster),
+        // Only then are both facts written at once.
+        made_finalized: stamp(format!("{SECOND_CRDT}{cluster}"))
+            == stamp(format!("{LINKED}{cluster}.{name}")),
         reads_second_crdt: registers.buckets.contains_key(&format!("{SECOND_CRDT}{cluster}")),
     };
     let mut links: Vec<Link> = names().filter_map(|name| linked(name)).map(link).collect();
@@ -184,7 +201,7 @@ pub fn link(
     Ok(facts(view, format.into_iter().chain([format!("{LINKED}{cluster}.{name}")]), wall))
 }
 
-/// Forgets the region `name`. `None` if it is forgotten already.
+/// Forgets the region `name`, and erases its credentials. `None` if it is forgotten already.
 ///
 /// # Errors
 /// [`LinkError::Unknown`].
@@ -195,7 +212,8 @@ pub fn forget(view: &Membership, name: &str, wall: WallMs) -> Result<Option<Delt
         return Err(LinkError::Unknown);
     }
     let active = known.iter().filter(|link| !link.forgotten);
-    Ok(facts(view, active.map(|link| format!("{FORGOTTEN}{}", link.cluster)), wall))
+    let erased = active.clone().flat_map(|link| credentials::names(view.registers(), link.cluster));
+    Ok(facts(view, active.map(|link| format!("{FORGOTTEN}{}", link.cluster)).chain(erased), wall))
 }
 
 fn facts(
@@ -203,12 +221,7 @@ fn facts(
     names: impl IntoIterator<Item = String>,
     wall: WallMs,
 ) -> Option<Delta> {
-    let entry = BucketEntry {
-        stamp: view.stamp(wall),
-        props: None,
-        regions: Regions::All,
-        delete_wins: false,
-    };
-    let buckets = names.into_iter().map(|name| (name, entry)).collect();
+    let entry = BucketEntry::empty(view.stamp(wall));
+    let buckets = names.into_iter().map(|name| (name, entry.clone())).collect();
     Some(Delta { buckets, ..Delta::default() }).filter(|delta| !delta.is_empty())
 }

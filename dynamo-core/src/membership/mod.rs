@@ -10,6 +10,7 @@
 //! | [`registers`] | bucket properties and staged changes: last writer wins |
 //! | [`buckets`] | bucket properties as an administrator sets them |
 //! | [`links`] | the other regions of this cluster |
+//! | [`credentials`], [`shared_buckets`] | the credentials of links; bucket properties between regions |
 //! | [`view`], [`judge`] | all of it together, as one agent knows it; checks of incoming data |
 //! | [`stage`](mod@stage), [`plan`](mod@plan) | stage, plan, commit |
 //! | [`auto_join`](mod@auto_join) | joining without an administrator, once |
@@ -32,6 +33,7 @@
 pub mod auto_join;
 pub mod buckets;
 pub mod cluster_view;
+pub mod credentials;
 mod documents;
 pub mod finalize;
 pub mod fold;
@@ -46,6 +48,7 @@ pub mod moves;
 pub mod plan;
 mod reconcile;
 pub mod registers;
+pub mod shared_buckets;
 pub mod stage;
 pub mod state;
 pub mod view;

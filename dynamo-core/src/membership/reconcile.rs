@@ -174,7 +174,7 @@ impl Parcel {
         let Some(entry) = view.registers().buckets.get(name) else { return };
         let bytes = serde_json::to_vec(entry).map_or(usize::MAX, |encoded| encoded.len());
         if self.fits(bytes + name.len()) {
-            self.delta.buckets.insert(name.to_owned(), *entry);
+            self.delta.buckets.insert(name.to_owned(), entry.clone());
         }
     }
 

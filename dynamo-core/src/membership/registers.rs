@@ -9,7 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::buckets::DEFAULTS;
+use super::credentials::Credential;
 use super::member::{Addresses, MemberError, check_weight, check_zone};
+use super::shared_buckets::Version;
 use crate::id::{ClusterId, NodeId};
 use crate::limits::CHANGES_MAX;
 use crate::params::{BucketProps, Regions};
@@ -26,7 +29,7 @@ pub struct WriteStamp {
 }
 
 /// The properties of one bucket, or the fact that they were deleted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BucketEntry {
     /// Time and author of the last write.
@@ -40,6 +43,20 @@ pub struct BucketEntry {
     /// See [`crate::versions::generation`]. Released clients refuse new fields in the properties.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub delete_wins: bool,
+    /// Orders the properties among regions. If it is empty, only this region has written them.
+    #[serde(default, skip_serializing_if = "Version::is_empty")]
+    pub version: Version,
+    /// Only in the registers of [`super::credentials`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credential: Option<Credential>,
+}
+
+impl BucketEntry {
+    /// An entry without properties.
+    pub fn empty(stamp: WriteStamp) -> Self {
+        let (regions, version) = (Regions::All, Version::new());
+        Self { stamp, props: None, regions, delete_wins: false, version, credential: None }
+    }
 }
 
 /// A change that an administrator has staged.
@@ -175,9 +192,20 @@ impl Registers {
     pub(super) fn buckets_where(&self, matches: fn(&BucketEntry) -> bool) -> BTreeSet<String> {
         self.buckets
             .iter()
-            .filter(|(_, entry)| matches(entry))
+            .filter(|(_, entry)| entry.props.is_some() && matches(entry))
             .map(|(name, _)| name.clone())
             .collect()
+    }
+
+    /// The regions that get the objects of buckets without properties.
+    pub fn default_regions(&self) -> Regions {
+        self.buckets.get(DEFAULTS).map(|entry| entry.regions).unwrap_or_default()
+    }
+
+    /// The regions that get the objects of a bucket.
+    pub fn regions(&self, bucket: &str) -> Regions {
+        let own = self.buckets.get(bucket).filter(|entry| entry.props.is_some());
+        own.map_or_else(|| self.default_regions(), |entry| entry.regions)
     }
 
     /// The latest hybrid time in any register.

@@ -16,6 +16,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::cluster_view::ClusterView;
+use super::credentials::{self, Slot};
 use super::fold::{Fold, FoldCache};
 use super::history::{Event, History, HistoryError, Outline};
 use super::member::MemberStatus;
@@ -436,9 +437,14 @@ impl Membership {
                 .clone()
                 .filter_map(|(name, entry)| Some((name.clone(), entry.props?)))
                 .collect(),
-            buckets_changed: own_buckets.map(|(_, entry)| entry.stamp.at.0).max(),
+            buckets_changed: own_buckets
+                .filter(|(name, _)| Slot::parse(name).is_none())
+                .map(|(_, entry)| entry.stamp.at.0)
+                .max(),
             delete_wins: self.registers.buckets_where(|entry| entry.delete_wins),
             local_buckets: self.registers.buckets_where(|entry| !entry.regions.is_all()),
+            local_by_default: !self.registers.default_regions().is_all(),
+            links_revision: credentials::revision(&self.registers),
             links: super::links::links(&self.registers),
         })
     }

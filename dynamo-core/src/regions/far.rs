@@ -1,14 +1,14 @@
 //! A whole cluster that answers another region as if it were one node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::messages::{Caller, Hello, Rules};
 use crate::class::Class;
 use crate::id::{ClusterId, KeyHash, NodeId, StoreId};
-use crate::key::ObjectKey;
-use crate::limits::{TREE_KEYS_MAX, UNLIKE_BUCKETS_MAX};
+use crate::key::{Bucket, ObjectKey};
+use crate::limits::TREE_KEYS_MAX;
 use crate::membership::cluster_view::ClusterView;
 use crate::repair::merkle::{KeyEntry, Leaf, Prefix};
 use crate::repair::messages::reap::{ReapCheckAnswer, ReapItem, ReapPresence, ReapResult};
@@ -26,12 +26,12 @@ pub enum Unwelcome {
          since; wipe it and found it anew"
     )]
     Forgotten(ClusterId),
-    #[error("this cluster has no link with the cluster {0}; name it in the regions of its workers")]
+    #[error(
+        "this cluster has no link with the cluster {0}; `atoll region list` there shows why, and `atoll region link` makes one"
+    )]
     Unlinked(ClusterId),
     #[error("the two clusters are not linked with the same regions")]
     OtherLinks,
-    #[error("{what} has n={here} here and n={there} there; both regions need the same")]
-    OtherN { what: String, here: u8, there: u8 },
 }
 
 /// A hash of this cluster and all that it is linked with. It is the same in each of them if all are
@@ -70,13 +70,12 @@ pub fn admit(view: &ClusterView, caller: Caller, is_removal: bool) -> Result<(),
 
 /// The answer to a greeting of the cluster `from`.
 pub fn hello(view: &ClusterView, from: ClusterId) -> Hello {
-    let rules = |(bucket, props)| {
-        (format!("{bucket}"), Rules::new(view.class(bucket), props, view.delete_wins(bucket)))
-    };
+    let rules = |(bucket, _)| (format!("{bucket}"), bucket_rules(view, Some(bucket)));
     Hello {
         cluster: view.cluster(),
         partitions: view.partitions(),
-        defaults: Rules::new(Class::of(view.defaults().n), view.defaults(), false),
+        defaults: bucket_rules(view, None),
+        time_ms: None,
         buckets: view.buckets().map(rules).collect(),
         is_linked: view.links().any(|link| link.cluster == from),
         cluster_version: view.cluster_version(),
@@ -84,34 +83,14 @@ pub fn hello(view: &ClusterView, from: ClusterId) -> Hello {
 }
 
 /// The name of the buckets without properties.
-pub const OTHER_BUCKETS: &str = "*";
+pub const OTHER_BUCKETS: &str = crate::membership::buckets::DEFAULTS;
 
-/// Compares the buckets that take part here and in the region that said `there`. They need the same
-/// N, which decides which tree has a key. Returns those that differ in other rules.
-///
-/// # Errors
-/// [`Unwelcome::OtherN`].
-pub fn compare_buckets(view: &ClusterView, there: &Hello) -> Result<Vec<String>, Unwelcome> {
-    let here = hello(view, there.cluster);
-    let named = here.buckets.keys().chain(there.buckets.keys()).map(String::as_str);
-    let mut unlike = Vec::new();
-    for name in named.chain([OTHER_BUCKETS]).collect::<BTreeSet<_>>() {
-        let of = |side: &Hello| side.buckets.get(name).copied().unwrap_or(side.defaults);
-        let (here, there) = (of(&here), of(there));
-        if here == there || here.class.is_local() || there.class.is_local() {
-            continue;
-        }
-        if here.class != there.class {
-            let what = match name {
-                OTHER_BUCKETS => "a bucket without properties".to_owned(),
-                name => format!("the bucket '{name}'"),
-            };
-            return Err(Unwelcome::OtherN { what, here: here.class.n(), there: there.class.n() });
-        }
-        unlike.push(name.to_owned());
+/// The rules of a bucket; with `None`, of those without properties.
+pub(super) fn bucket_rules(view: &ClusterView, bucket: Option<&Bucket>) -> Rules {
+    match bucket {
+        Some(name) => Rules::new(view.class(name), view.bucket(name), view.delete_wins(name)),
+        None => Rules::new(view.default_class(), view.defaults(), false),
     }
-    unlike.truncate(UNLIKE_BUCKETS_MAX);
-    Ok(unlike)
 }
 
 /// Why a record of another region is not merged.

@@ -1,7 +1,7 @@
 //! The messages of regions. A worker greets a router of the other region, and then sends it the
 //! messages that it would send to a storage node, under [`link_path`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
@@ -12,7 +12,9 @@ use super::sync::{Backlog, LINK_SYNC_PATH};
 use crate::class::Class;
 use crate::cluster_version::ClusterVersion;
 use crate::id::ClusterId;
-use crate::limits::{OUTBOX_PAGE_BYTES_MIN, REGION_LAG_MS_MAX, REGION_TROUBLE_MAX};
+use crate::limits::{
+    OUTBOX_PAGE_BYTES_MIN, REGION_CLOCK_SKEW_MS_MAX, REGION_LAG_MS_MAX, REGION_TROUBLE_MAX,
+};
 use crate::params::{BucketProps, Reconciliation, Regions};
 use crate::repair::messages::reap::{REAP_CHECK_PATH, REAP_PATH};
 use crate::repair::messages::tree::{ObjectDto, TREE_DIGESTS_PATH, TREE_KEYS_PATH};
@@ -113,6 +115,9 @@ impl Rules {
 pub struct Hello {
     pub cluster: ClusterId,
     pub partitions: Partitions,
+    /// Its clock. Releases before 0.4.0 do not state it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_ms: Option<WallMs>,
     /// Of the buckets without properties, and of the others.
     pub defaults: Rules,
     pub buckets: BTreeMap<String, Rules>,
@@ -121,13 +126,6 @@ pub struct Hello {
     /// Decides which formats the region reads.
     #[serde(default, skip_serializing_if = "ClusterVersion::is_first")]
     pub cluster_version: ClusterVersion,
-}
-
-impl Hello {
-    /// The buckets whose records the region refuses, as they stay at home there.
-    pub fn local_buckets(&self) -> impl Iterator<Item = &String> {
-        self.buckets.iter().filter(|(_, rules)| rules.class.is_local()).map(|(name, _)| name)
-    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -225,9 +223,27 @@ pub struct RegionStatus {
     pub last_equal_ms: Option<WallMs>,
     /// Dead records beyond their grace that stay, as some region cannot be asked.
     pub dead_kept: u64,
-    /// Buckets with another `reconciliation` or `ttl_s` there; `*` for those without properties.
+    /// Buckets with other properties there; `*` for those without properties.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unlike: Vec<String>,
+    /// Buckets that are not sent to the region until their properties are equal.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub held_back: BTreeSet<String>,
+    /// How far the region's clock is at least ahead; negative if it is behind, `None` if unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock_skew_ms: Option<i64>,
+    /// True if contexts from the region are refused here, because it has another cluster secret.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub secrets_differ: bool,
+    /// Why bucket properties and keys were not exchanged after the last handshake.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub config_problem: Option<String>,
+    /// Ids of API keys that are revoked here and valid there.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub revoked_only_here: BTreeSet<String>,
+    /// Ids of API keys that are revoked there and valid here.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub revoked_only_there: BTreeSet<String>,
     /// The hosts whose workers did not answer. Their figures are missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent: Vec<String>,
@@ -247,16 +263,48 @@ impl RegionStatus {
                 self.region
             ));
         }
-        if self.refusing {
+        if self.refusing && self.held_back.is_empty() {
             all.push(
                 "it refuses some records; check its health, and its limit for values".to_owned(),
             );
         }
         if !self.unlike.is_empty() {
             let names = self.unlike.join(", ");
-            all.push(format!("these buckets have other properties there: {names}"));
+            all.push(format!("these buckets have other properties there: {names}; make them equal with `atoll bucket set`"));
         }
+        all.extend(self.config_warnings());
         all.iter().map(|warning| format!("region {}: {warning}", self.region)).collect()
+    }
+
+    fn config_warnings(&self) -> Vec<String> {
+        let lists = [
+            (&self.held_back, "buckets are held back until their properties are equal"),
+            (&self.revoked_only_here, "API keys are revoked here but valid there"),
+            (&self.revoked_only_there, "API keys are revoked there but valid here"),
+        ];
+        let mut all = Vec::new();
+        for (names, what) in lists.into_iter().filter(|(names, _)| !names.is_empty()) {
+            all.push(format!("these {what}: {}", Vec::from_iter(names.clone()).join(", ")));
+        }
+        if let Some(ms) =
+            self.clock_skew_ms.filter(|ms| ms.unsigned_abs() > REGION_CLOCK_SKEW_MS_MAX)
+        {
+            let (seconds, way) =
+                (ms.unsigned_abs().div_ceil(1000), if ms > 0 { "ahead" } else { "behind" });
+            all.push(format!("its clock is {seconds} s {way}; run NTP in both regions"));
+        }
+        if self.secrets_differ {
+            all.push(
+                "it has another cluster secret, so its contexts are refused here; run `atoll upgrade \
+                 finalize`, or use one secret in both regions".to_owned(),
+            );
+        }
+        all.extend(
+            self.config_problem
+                .iter()
+                .map(|why| format!("properties and keys are not exchanged: {why}")),
+        );
+        all
     }
 
     /// True if the link makes the cluster `degraded`.
@@ -321,6 +369,15 @@ impl RegionStatus {
             all.syncing |= report.syncing;
             all.recovering |= report.recovering;
             all.refusing |= report.refusing;
+            all.held_back.extend(report.held_back.iter().cloned());
+            let skews = all.clock_skew_ms.into_iter().chain(report.clock_skew_ms);
+            all.clock_skew_ms = skews.max_by_key(|skew| skew.unsigned_abs());
+            if let (None, Some(problem)) = (&all.config_problem, &report.config_problem) {
+                all.config_problem = Some(format!("{host}: {problem}"));
+            }
+            all.secrets_differ |= report.secrets_differ;
+            all.revoked_only_here.extend(report.revoked_only_here.iter().cloned());
+            all.revoked_only_there.extend(report.revoked_only_there.iter().cloned());
             if all.unlike.is_empty() {
                 all.unlike.clone_from(&report.unlike);
             }

@@ -16,12 +16,16 @@
 //! | [`far`] | a whole cluster that answers as one node |
 //! | [`recovery`] | the return of a region from snapshots |
 //! | [`messages`], [`sync`] | between regions, and for operators |
+//! | [`linking`] | making a link, and keeping it configured |
+//! | [`mismatch`] | buckets whose properties differ |
 //!
 //! Not here: which regions are linked ([`crate::membership::links`]).
 
 pub mod compare;
 pub mod far;
+pub mod linking;
 pub mod messages;
+pub mod mismatch;
 pub mod outbox;
 pub mod recovery;
 pub mod sending;

@@ -1,11 +1,11 @@
 //! The decisions of a worker that sends an outbox: which rows of a page travel, and when the next
 //! page is asked for, and how large.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::messages::{OutboxRequest, Waiting};
 use super::outbox::{Lane, destinations};
+use crate::by_bucket::ByBucket;
 use crate::limits::{
     OUTBOX_GATHER, OUTBOX_PAGE_BYTES_MAX, OUTBOX_PAGE_BYTES_MIN, OUTBOX_PAGE_TIME,
     OUTBOX_REFUSED_BYTES_PER_S, OUTBOX_REFUSED_RETRY, REGION_RETRY,
@@ -20,19 +20,19 @@ pub struct Sorted {
     pub wanted: Vec<Waiting>,
     /// Their bucket has been told to stay here since. They count as sent.
     pub dropped: Vec<Waiting>,
-    /// Their bucket stays at home in the other region. They count as refused.
+    /// Their bucket is held back. They count as refused.
     pub hopeless: Vec<Waiting>,
 }
 
 impl Sorted {
-    /// Sorts `rows` for a region whose buckets `local_there` stay at home.
-    pub fn of(rows: Vec<Waiting>, view: &ClusterView, local_there: &BTreeSet<String>) -> Self {
+    /// Sorts `rows` for a region from which some buckets are [held back](super::mismatch).
+    pub fn of(rows: Vec<Waiting>, view: &ClusterView, held_back: &ByBucket<bool>) -> Self {
         let mut sorted = Self::default();
         for row in rows {
             let bucket = &row.0.bucket;
             if !bucket.parse().is_ok_and(|bucket| destinations(view, &bucket).next().is_some()) {
                 sorted.dropped.push(row);
-            } else if local_there.contains(bucket) {
+            } else if *held_back.get(bucket.parse().ok().as_ref()) {
                 sorted.hopeless.push(row);
             } else {
                 sorted.wanted.push(row);

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
+use dynamo_core::by_bucket::ByBucket;
 use dynamo_core::class::Class;
 use dynamo_core::id::{ClusterId, NodeId, PartitionId, StoreId};
 use dynamo_core::key::ObjectKey;
@@ -16,6 +17,7 @@ use dynamo_core::regions::messages::{
     BucketRegions, CALLER_HEADER, Caller, Greeting, LINK_HELLO_PATH, LinkRequest, OutboxPage,
     OutboxRequest, RegionStatus, Rules, Waiting, link_path,
 };
+use dynamo_core::regions::mismatch;
 use dynamo_core::regions::outbox::{Lane, Row};
 use dynamo_core::regions::sending::Sorted;
 use dynamo_core::repair::merkle::Prefix;
@@ -40,6 +42,7 @@ fn links() -> Vec<Link> {
         name: name.to_owned(),
         cluster,
         forgotten,
+        made_finalized: false,
         reads_second_crdt: false,
     };
     vec![link("us", LINKED, false), link("asia", FORGOTTEN, true)]
@@ -143,7 +146,9 @@ fn another_region_can_neither_read_nor_remove_what_stays_at_home() {
 #[test]
 fn no_record_travels_whose_bucket_stays_at_home_in_either_region() {
     let row = |bucket| Waiting(ObjectDto::from(&object(bucket)), Row::decode(&[]));
-    let there = ["notes", "drafts"].map(str::to_owned).into();
+    let there = ByBucket::from_fn(&["notes", "drafts"].map(|name| name.parse().unwrap()), |of| {
+        of.is_some()
+    });
     let sorted = Sorted::of(["carts", "drafts", "notes"].map(row).into(), &view(), &there);
     assert_eq!(sorted.wanted, [row("carts")]);
     assert_eq!(sorted.dropped, [row("drafts")]);
@@ -160,20 +165,26 @@ fn a_subtree_needs_one_holder_that_is_up() {
 }
 
 #[test]
-fn buckets_that_take_part_are_compared() {
-    let view = view();
-    let with = |name: &str, rules: Rules| {
-        let mut there = far::hello(&view, LINKED);
-        there.buckets.insert(name.to_owned(), rules);
-        far::compare_buckets(&view, &there)
-    };
-    let usual = far::hello(&view, LINKED).defaults;
+fn a_mismatch_holds_back_only_its_bucket() {
+    let usual = far::hello(&view(), LINKED).defaults;
     let lww = Rules { reconciliation: Reconciliation::Lww, ..usual };
-    assert_eq!((with("carts", usual), with("drafts", lww)), (Ok(Vec::new()), Ok(Vec::new())));
-    for unlike in [lww, Rules { ttl_s: 60, ..usual }] {
-        assert_eq!(with("carts", unlike), Ok(vec!["carts".to_owned()]));
+    let changed =
+        [("pairs", usual), ("drafts", lww), ("lww", lww), ("ttl", Rules { ttl_s: 60, ..usual })];
+    let mut there = far::hello(&view(), LINKED);
+    there.cluster = LINKED;
+    there.buckets.extend(changed.map(|(name, rules)| (name.to_owned(), rules)));
+    let names = |selected| Vec::from_iter(mismatch::names(&selected)).join(" ");
+    assert_eq!(names(mismatch::unlike(&view(), &there)), "lww pairs ttl");
+    for (finalized, held) in
+        [((false, false), "pairs"), ((true, false), "lww pairs"), ((true, true), "lww pairs ttl")]
+    {
+        let mut ring = view().to_snapshot();
+        (ring.links[0].reads_second_crdt, ring.links[0].made_finalized) = finalized;
+        assert_eq!(
+            names(mismatch::held_back(&ClusterView::from_snapshot(ring).unwrap(), &there)),
+            held
+        );
     }
-    assert!(matches!(with("pairs", usual), Err(Unwelcome::OtherN { here: 2, there: 3, .. })));
 }
 
 #[test]

@@ -235,6 +235,38 @@ groups:
           summary: Another region lacks writes
           description: "{{ $labels.region }} answers, but is more than a minute behind, or refuses records. `atoll region list` shows what waits."
           runbook_url: docs/runbooks/AtollRegionBehind.md
+      - alert: AtollRegionClockSkew
+        expr: max by (namespace, region) (abs(atoll_region_clock_offset_seconds)) > 2
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The clocks of two regions differ
+          description: "The clock of {{ $labels.region }} differs from this one by more than 2 seconds. `atoll region list` has details."
+          runbook_url: docs/runbooks/AtollRegionClockSkew.md
+      - alert: AtollRegionSecretsDiffer
+        expr: max by (namespace, region) (atoll_region_secrets_differ) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Contexts from another region are refused
+          description: "{{ $labels.region }} has another cluster secret, and this cluster has not accepted its context key. `atoll region list` has details."
+          runbook_url: docs/runbooks/AtollRegionSecretsDiffer.md
+      - alert: AtollRegionBucketsDiffer
+        expr: max by (namespace, region) (atoll_region_mismatched_buckets) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Bucket properties differ between regions
+          description: "Some buckets have other properties in {{ $labels.region }}, and may be held back. `atoll region list` has details."
+          runbook_url: docs/runbooks/AtollRegionBucketsDiffer.md
+      - alert: AtollRegionKeyNotRevoked
+        expr: max by (namespace, region) (atoll_region_mismatched_api_keys) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: An API key is revoked in only one region
+          description: "An API key is revoked either here or in {{ $labels.region }}, and still valid in the other. `atoll region list` has details."
+          runbook_url: docs/runbooks/AtollRegionKeyNotRevoked.md
   - name: atoll.storage
     rules:
       - alert: AtollStoreUnhealthy

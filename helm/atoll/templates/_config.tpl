@@ -153,6 +153,9 @@ anti-entropy.toml:
       {{- if $region.existingSecret }}
       key_file: /etc/atoll/regions/{{ $name }}/api-key
       {{- end }}
+      {{- if $region.mergeData }}
+      merge_data: true
+      {{- end }}
       {{- if $encrypted }}
       ca_file: /etc/atoll/regions/{{ $name }}/ca.crt
       {{- end }}

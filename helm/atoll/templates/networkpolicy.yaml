@@ -1,5 +1,6 @@
 {{- if .Values.networkPolicy.enabled }}
 {{- $policy := .Values.networkPolicy }}
+{{- $link := .Values.regionLink | default dict }}
 {{- $ports := .Values.ports }}
 {{- $release := include "atoll.selectorLabels" . | fromYaml }}
 apiVersion: networking.k8s.io/v1
@@ -49,6 +50,17 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       {{- end }}
+    {{- if $link.enabled }}
+    # Other regions.
+    - ports:
+        - {port: {{ int $ports.router }}, protocol: TCP}
+      {{- with $link.sourceRanges }}
+      from:
+        {{- range . }}
+        - ipBlock: {cidr: {{ quote . }}}
+        {{- end }}
+      {{- end }}
+    {{- end }}
     {{- with $policy.directSelectors }}
     # Clients that know the ring and talk to storage nodes themselves.
     - ports:
@@ -91,6 +103,13 @@ spec:
       to:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- end }}
+    {{- if $link.enabled }}
+    # The routers of the regions that `atoll region link` has linked.
+    - ports:
+        {{- range $link.remotePorts | default (list ($link.port | default 7700)) }}
+        - {port: {{ int . }}, protocol: TCP}
+        {{- end }}
     {{- end }}
     {{- range $name, $region := .Values.regions }}
     # The routers of the region {{ $name }}.

@@ -58,14 +58,16 @@ data:
 {{- if and .Values.tls.enabled (not .Values.tls.existingSecret) }}
 ---
 {{- /* One certificate for all hosts, with the names that README.md explains, of a CA that stays for good. Any upgrade
-in the second of its two years renews it; running hosts read it again. */}}
+in the second of its two years renews it, as does a change of tls.extraNames; running hosts read it again. */}}
 {{- $name := include "atoll.tlsName" . }}
 {{- $found := lookup "v1" "Secret" .Release.Namespace $name | default dict }}
 {{- $data := $found.data | default dict }}
 {{- $year := mul 365 86400 }}
 {{- $now := now | unixEpoch | int64 }}
 {{- $renew := dig "metadata" "annotations" "atoll/renew-after" "0" $found | int64 }}
-{{- if or (not (hasKey $data "tls.crt")) (and (hasKey $data "ca.key") (gt $now $renew)) }}
+{{- $extra := .Values.tls.extraNames | default list }}
+{{- $renamed := ne (join "," $extra) (dig "metadata" "annotations" "atoll/extra-names" "" $found) }}
+{{- if or (not (hasKey $data "tls.crt")) (and (hasKey $data "ca.key") (or $renamed (gt $now $renew))) }}
 {{- $ca := dict }}
 {{- if hasKey $data "ca.key" }}
 {{- $ca = buildCustomCert (get $data "ca.crt") (get $data "ca.key") }}
@@ -75,7 +77,15 @@ in the second of its two years renews it; running hosts read it again. */}}
 {{- $domain := include "atoll.peersDomain" . }}
 {{- $service := printf "%s.%s.svc" (include "atoll.fullname" .) .Release.Namespace }}
 {{- $names := list $domain (printf "*.%s" $domain) (printf "%s.%s" $service .Values.clusterDomain) $service }}
-{{- $host := genSignedCert $domain list $names 730 $ca }}
+{{- $addresses := list }}
+{{- range $extra }}
+{{- if regexMatch "^[0-9.]+$|:" . }}
+{{- $addresses = append $addresses . }}
+{{- else }}
+{{- $names = append $names . }}
+{{- end }}
+{{- end }}
+{{- $host := genSignedCert $domain $addresses $names 730 $ca }}
 {{- $data = dict "ca.crt" (b64enc $ca.Cert) "ca.key" (b64enc $ca.Key) "tls.crt" (b64enc $host.Cert) "tls.key" (b64enc $host.Key) }}
 {{- $renew = add $now $year }}
 {{- end }}
@@ -86,7 +96,7 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "atoll.labels" . | nindent 4 }}
-  {{- include "atoll.annotations" (dict "root" . "indent" 2 "extra" (dict "helm.sh/resource-policy" "keep" "atoll/renew-after" (toString $renew))) }}
+  {{- include "atoll.annotations" (dict "root" . "indent" 2 "extra" (dict "helm.sh/resource-policy" "keep" "atoll/renew-after" (toString $renew) "atoll/extra-names" (join "," $extra))) }}
 type: Opaque
 data:
   {{- range $key, $value := $data }}

@@ -135,7 +135,7 @@ fn document(view: &Membership, bucket: &Bucket) -> Result<BucketDocument, Proble
         bucket: bucket.to_string(),
         own: entry.is_some_and(|entry| entry.props.is_some()),
         props,
-        regions: entry.map(|entry| entry.regions).unwrap_or_default(),
+        regions: view.registers().regions(bucket.as_str()),
         delete_wins,
         warnings: buckets::warnings(view, &props, delete_wins),
     })

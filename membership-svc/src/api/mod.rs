@@ -27,6 +27,8 @@ use std::sync::Arc;
 
 use axum::Router;
 use dynamo_core::limits::PEER_MESSAGE_BYTES_MAX;
+use dynamo_core::regions::linking::KeyStates;
+use parking_lot::Mutex;
 use service_kit::http::admission::AdmissionPool;
 use service_kit::http::body::{BodyLimits, BodyReader, ByteBudget};
 use service_kit::http::entrance::Entrance;
@@ -60,6 +62,8 @@ pub struct ApiState {
     /// The address that the agent listens on.
     own_ip: Option<IpAddr>,
     older_routers: upgrade::OlderRouters,
+    /// The API keys of this host's router, as it last reported them.
+    api_keys: Arc<Mutex<KeyStates>>,
 }
 
 /// All routes.
@@ -78,7 +82,15 @@ pub fn router(
     );
     let own_ip = context.config.listen.parse().ok().map(|at: SocketAddr| at.ip().to_canonical());
     let (stopping, older_routers) = (context.shutdown.clone(), upgrade::OlderRouters::default());
-    let state = ApiState { agent, client, bodies, stopping, own_ip, older_routers };
+    let state = ApiState {
+        agent,
+        client,
+        bodies,
+        stopping,
+        own_ip,
+        older_routers,
+        api_keys: Arc::default(),
+    };
     let admission = |name, limit| AdmissionPool::register(name, limit, &context.registry);
     let http = HttpMetrics::register(&context.registry, "api", context.clock.clone())?;
     // Gossip messages carry their own identity, under a checksum. The core checks it.

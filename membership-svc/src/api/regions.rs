@@ -1,12 +1,18 @@
-//! `/v1/regions/{name}`: the links with other regions. Workers make them, and operators end them.
+//! The links with other regions, their credentials, and the bucket properties that they exchange.
 
+use axum::Json;
+use axum::body::Body;
 use axum::extract::{Path, State};
+use dynamo_core::membership::buckets;
+use dynamo_core::membership::credentials::{self, Update};
 use dynamo_core::membership::links::{self, LinkError};
+use dynamo_core::membership::shared_buckets::{self, Adoption, Offer};
 use dynamo_core::membership::view::{Delta, Membership};
-use dynamo_core::regions::messages::LinkRequest;
-use http::StatusCode;
+use dynamo_core::regions::linking::{AdoptRequest, AgentLinks, AgentRequest};
+use dynamo_core::regions::messages::{BucketRegions, LinkRequest};
+use http::{HeaderMap, StatusCode};
 use service_kit::http::error::{ErrorCode, Problem};
-use service_kit::http::json::StrictJson;
+use service_kit::http::json::{StrictJson, parse_strict};
 
 use super::{ApiState, problem};
 
@@ -41,6 +47,79 @@ pub async fn forget(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// `POST /v1/links`.
+///
+/// # Errors
+/// As [`link`].
+pub async fn registers(
+    State(state): State<ApiState>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<AgentLinks>, Problem> {
+    let request = parse_strict(state.bodies.read(&headers, body).await?.bytes())?;
+    match request {
+        AgentRequest::Read => {}
+        AgentRequest::ApiKeys(keys) => *state.api_keys.lock() = keys,
+        AgentRequest::Update(cluster, update) => {
+            let (is_link, wall) = (matches!(update, Update::Link { .. }), state.agent.clock.wall());
+            change(&state, |view| credentials::update(view, cluster, update, wall)).await?;
+            if is_link {
+                tracing::info!(target: "audit", %cluster, "a region is linked with new credentials");
+            }
+        }
+    }
+    let (api_keys, view) = (state.api_keys.lock().clone(), state.agent.view());
+    let buckets = shared_buckets::offer(&view).map(|offer| offer.digest());
+    let stored = credentials::stored(view.registers());
+    Ok(Json(AgentLinks { node: view.me(), stored, api_keys, buckets }))
+}
+
+/// `GET /v1/links/buckets`.
+///
+/// # Errors
+/// 503 before the founding.
+pub async fn offer(State(state): State<ApiState>) -> Result<Json<Offer>, Problem> {
+    shared_buckets::offer(&state.agent.view())
+        .map(Json)
+        .ok_or_else(|| refused(&LinkError::NotFounded))
+}
+
+/// `POST /v1/links/buckets`.
+///
+/// # Errors
+/// 404 if the region is not linked, 501 if the upgrade is not finalized.
+pub async fn adopt(
+    State(state): State<ApiState>,
+    StrictJson(AdoptRequest { offer, in_use }): StrictJson<AdoptRequest>,
+) -> Result<Json<Adoption>, Problem> {
+    let mut adoption = Adoption::default();
+    let decide = |view: &Membership| {
+        let delta;
+        (delta, adoption) = shared_buckets::adopt(view, &offer, in_use.as_ref())?;
+        Ok(Some(delta).filter(|delta| !delta.is_empty()))
+    };
+    change(&state, decide).await?;
+    for bucket in &adoption.adopted {
+        tracing::info!(target: "audit", bucket, from = %offer.from, "bucket properties replicated");
+    }
+    Ok(Json(adoption))
+}
+
+/// `PUT /v1/region/bucket-defaults`.
+///
+/// # Errors
+/// 501 if the upgrade is not finalized.
+pub async fn set_default(
+    State(state): State<ApiState>,
+    StrictJson(BucketRegions { regions }): StrictJson<BucketRegions>,
+) -> Result<StatusCode, Problem> {
+    let wall = state.agent.clock.wall();
+    if change(&state, |view| buckets::set_default_regions(view, regions, wall)).await? {
+        tracing::info!(target: "audit", ?regions, "the default regions of buckets are set");
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
 /// Makes a change, and tells all hosts. False if it changes nothing.
 async fn change(
     state: &ApiState,
@@ -57,8 +136,10 @@ async fn change(
 pub(super) fn refused(error: &LinkError) -> Problem {
     let code = match error {
         LinkError::NotFounded => ErrorCode::NotReady,
-        LinkError::NotUpgraded(_) | LinkError::RegionNotFinalized => ErrorCode::NotImplemented,
-        LinkError::Name | LinkError::Itself => ErrorCode::Unprocessable,
+        LinkError::NotUpgraded(_) | LinkError::RegionNotFinalized | LinkError::NotFinalized => {
+            ErrorCode::NotImplemented
+        }
+        LinkError::Name | LinkError::Itself | LinkError::TooLarge => ErrorCode::Unprocessable,
         LinkError::Unknown => ErrorCode::NotFound,
         LinkError::Forgotten(_)
         | LinkError::NameTaken { .. }

@@ -9,6 +9,7 @@ use dynamo_core::membership::messages::membership::{
 use dynamo_core::membership::messages::ring::RING_PATH;
 use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
 use dynamo_core::operators::messages::upgrade::VERSION_PATH;
+use dynamo_core::regions::linking::{DEFAULT_REGIONS_PATH, LINKS_BUCKETS_PATH, LINKS_PATH};
 use service_kit::http::routes::Host;
 use service_kit::http::{log_level, routes};
 
@@ -50,6 +51,9 @@ pub fn table() -> Vec<Route> {
             .delete(Host, buckets::delete),
         route("/v1/buckets/{bucket}/regions", Admin).put(Host, buckets::put_regions),
         route("/v1/regions/{name}", Admin).put(Host, regions::link).delete(Host, regions::forget),
+        route(DEFAULT_REGIONS_PATH, Admin).put(Host, regions::set_default),
+        route(LINKS_PATH, Local).post(Host, regions::registers),
+        route(LINKS_BUCKETS_PATH, Admin).get(Host, regions::offer).post(Host, regions::adopt),
         route(NODE_PATH, Local).get(Host, node::view),
         route(LOCAL_STORAGE_PATH, Local).post(Host, node::storage),
     ]

@@ -63,6 +63,8 @@ async fn forged_gossip_changes_nothing() {
         props: Some(BucketProps { n: 1, ..BucketProps::default() }),
         regions: Regions::All,
         delete_wins: false,
+        version: [].into(),
+        credential: None,
     };
     let skewed = Delta { buckets: [("carts".to_owned(), entry)].into(), ..Delta::default() };
     let message = seal(Some(cluster), NodeId(5), stamp, push(skewed));

@@ -161,6 +161,7 @@ export const isForgotten = ({ region, cluster }) => !cluster && links().some((li
 // The buckets whose objects stay in this region.
 export const homeBuckets = () => sources.ring.data?.local_buckets ?? [];
 
-export const atHome = (bucket) => homeBuckets().includes(bucket);
+export const atHome = (bucket) => homeBuckets().includes(bucket)
+  || (sources.ring.data?.local_by_default === true && !Object.hasOwn(sources.ring.data.buckets, bucket));
 
 export const defaults = () => sources.ring.data?.defaults ?? sources.cluster.data?.defaults ?? null;

@@ -85,7 +85,7 @@ const choose = (bucket, choice, done) => act(`v1/buckets/${encodeURIComponent(bu
 async function keep(bucket) {
   const content = [
     h('p', {}, 'Its objects stay in this region, and those of other regions are refused. What was sent before stays there.'),
-    h('p', {}, 'Choose this before the first write, and in every region: one that takes part keeps trying to send its objects.'),
+    h('p', {}, 'Choose this before the first write. Linked regions adopt the choice once all are finalized.'),
     note('warn', 'Deletes will not wait for other regions. So sharing the bucket again can bring deleted objects back.'),
   ];
   if (await confirm(`Keep ${bucket} at home?`, content, 'Keep at home')) await choose(bucket, 'none', `${bucket} stays at home.`);

@@ -91,7 +91,11 @@ async fn count(app: &App, ring: &RingView) -> Result<(Estimate, Reports), Proble
 }
 
 /// Asks all nodes that may hold data, except the `absent` ones.
-async fn ask(app: &App, ring: &RingView, absent: Vec<NodeId>) -> Result<Reports, Problem> {
+pub(super) async fn ask(
+    app: &App,
+    ring: &RingView,
+    absent: Vec<NodeId>,
+) -> Result<Reports, Problem> {
     let takes_part = |node: &&NodeInfo| node.status.may_hold() && !absent.contains(&node.id);
     let nodes: Vec<&NodeInfo> = ring.view.nodes().filter(takes_part).collect();
     let body = to_json(&UsageRequest { absent })?;

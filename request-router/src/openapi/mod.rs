@@ -44,6 +44,8 @@ use crate::api::{
         transfers::transfers, transfers::accept_loss,
         anti_entropy::anti_entropy, anti_entropy::repair, anti_entropy::repair_status,
         bulk::records, bulk::keys, bulk::digest, bulk::merge,
+        regions::setup::profile, regions::setup::step, regions::setup::bucket_defaults,
+        regions::setup::link_profile, regions::setup::config, regions::setup::buckets,
         regions::list, regions::forget, regions::of_bucket, regions::link::hello, regions::link::digests,
         regions::link::keys, regions::link::records, regions::link::check, regions::link::reap,
         regions::link::restored, regions::link::sync, regions::sync::start, regions::sync::progress,

@@ -28,7 +28,7 @@ const REPLICATE: Needed = &[Scope::Replicate];
 
 /// The scopes that each route needs. They are written by hand, so that a change of the router's
 /// table is noticed.
-const ROUTES: [(&str, &str, Needed); 58] = [
+const ROUTES: [(&str, &str, Needed); 64] = [
     ("GET", "/v1/kv/{bucket}/{*key}", READ),
     ("HEAD", "/v1/kv/{bucket}/{*key}", READ),
     ("PUT", "/v1/kv/{bucket}/{*key}", WRITE),
@@ -75,6 +75,12 @@ const ROUTES: [(&str, &str, Needed); 58] = [
     ("GET", "/v1/regions", &[]),
     ("DELETE", "/v1/regions/{name}", ADMIN),
     ("PUT", "/v1/buckets/{bucket}/regions", ADMIN),
+    ("POST", "/v1/regions/{name}", ADMIN),
+    ("GET", "/v1/region", ADMIN),
+    ("PUT", "/v1/region/bucket-defaults", ADMIN),
+    ("POST", "/v1/link/profile", REPLICATE),
+    ("POST", "/v1/link/config", REPLICATE),
+    ("POST", "/v1/link/buckets", REPLICATE),
     ("POST", "/v1/link/hello", REPLICATE),
     ("POST", "/v1/link/digests", REPLICATE),
     ("POST", "/v1/link/keys", REPLICATE),

@@ -25,6 +25,11 @@ const SECRET_BYTES: usize = 32;
 pub struct KeyId(String);
 
 impl KeyId {
+    /// The id of the keys that `atoll region link` issues.
+    pub fn of_links() -> Self {
+        Self("region-link".to_owned())
+    }
+
     /// The name as text.
     pub fn as_str(&self) -> &str {
         &self.0
@@ -74,6 +79,19 @@ pub struct KeyDigest([u8; 32]);
 impl KeyDigest {
     pub fn of(text: &str) -> Self {
         Self(Sha256::digest(text.as_bytes()).into())
+    }
+
+    pub fn from_hex(text: &str) -> Option<Self> {
+        unhex(text).map(Self)
+    }
+
+    pub fn to_hex(self) -> String {
+        hex(&self.0)
+    }
+
+    /// Identifies the key to another region, which cannot make an entry of a key file from it.
+    pub(super) fn fingerprint(&self) -> String {
+        hex(&self.0[..8])
     }
 
     /// True if both are equal. The time does not depend on the position of the first difference.

@@ -15,6 +15,7 @@ mod config;
 mod connection;
 mod connector;
 mod identity;
+mod json;
 mod metrics;
 mod names;
 mod piped;

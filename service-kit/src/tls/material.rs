@@ -130,7 +130,7 @@ pub(super) fn finished(mut client: ClientConfig) -> ClientConfig {
 }
 
 /// The certificates of a PEM file, at least one.
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let shown = path.display();
     let found = std::fs::metadata(path).map_err(|error| format!("{shown}: {error}"))?;
     if !found.is_file() || found.len() > TLS_FILE_BYTES_MAX {

@@ -36,8 +36,11 @@ pub(crate) use handshake::{Handshakes, Listener, Opened};
 use std::path::Path;
 use std::sync::Arc;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use dynamo_core::id::NodeId;
 use prometheus::{IntGauge, Registry};
+use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
@@ -191,4 +194,26 @@ pub fn plain_client(ca_file: Option<&Path>) -> Result<ClientConfig, String> {
         None => Arc::new(RootCertStore::empty()),
     };
     Ok(material::finished(material::client_config(roots).with_no_client_auth()))
+}
+
+/// As [`plain_client`], with the CAs in PEM.
+///
+/// # Errors
+/// If a certificate is invalid.
+pub fn client_of_pem(pem: &str) -> Result<ClientConfig, String> {
+    let mut roots = RootCertStore::empty();
+    for ca in CertificateDer::pem_slice_iter(pem.as_bytes()) {
+        let ca = ca.map_err(|error| format!("the CA is not PEM: {error}"))?;
+        roots.add(ca).map_err(|error| format!("the CA is invalid: {error}"))?;
+    }
+    Ok(material::finished(material::client_config(Arc::new(roots)).with_no_client_auth()))
+}
+
+/// The certificates of a PEM file, without any private key that it also has.
+///
+/// # Errors
+/// One line that names the file.
+pub fn read_certificates(path: &Path) -> Result<String, String> {
+    let pem = |text| format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n");
+    Ok(material::certificates(path)?.iter().map(|der| pem(STANDARD.encode(der))).collect())
 }

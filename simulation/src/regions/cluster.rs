@@ -84,6 +84,7 @@ impl Region {
             name: format!("r{other}"),
             cluster: cluster_id(other),
             forgotten: false,
+            made_finalized: false,
             reads_second_crdt: true,
         };
         let lww = BucketProps { reconciliation: Reconciliation::Lww, ..BucketProps::default() };
@@ -100,6 +101,8 @@ impl Region {
             buckets: [LWW_BUCKET, LOGIN_BUCKET].map(|name| (name.to_owned(), lww)).into(),
             delete_wins: [LOGIN_BUCKET.to_owned()].into(),
             local_buckets: [].into(),
+            local_by_default: false,
+            links_revision: None,
             links: (0..count).filter(|other| *other != index).map(link).collect(),
             buckets_changed: None,
         };

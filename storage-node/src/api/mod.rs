@@ -14,6 +14,7 @@
 //! | [`tree`] | `POST /v1/tree/digests`, `POST /v1/tree/keys` |
 //! | [`partitions`] | `GET /v1/partitions`, pages, hold, release and drop below it |
 //! | [`reap`] | `POST /v1/reap/check`, `POST /v1/reap` |
+//! | [`links`] | `POST /v1/links` |
 //! | [`compaction`] | `GET`, `POST /v1/admin/compaction` |
 //! | [`status`] | `GET /v1/ping`, `GET /v1/store`, `GET /v1/load`, `GET /v1/peers` |
 
@@ -21,6 +22,7 @@ pub mod caller;
 pub mod compaction;
 pub mod coordinate;
 pub mod hints;
+pub mod links;
 pub mod names;
 pub mod operations;
 pub mod outbox;

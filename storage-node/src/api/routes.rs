@@ -7,6 +7,7 @@ use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
 use dynamo_core::operators::messages::peers::PEERS_PATH;
 use dynamo_core::operators::messages::upgrade::VERSION_PATH;
 use dynamo_core::operators::messages::usage::{HOST_PATH, USAGE_PATH};
+use dynamo_core::regions::linking::LINKS_PATH;
 use dynamo_core::regions::messages::OUTBOX_PATH;
 use dynamo_core::regions::sync::RECOVERY_PATH;
 use dynamo_core::repair::messages::partition::{
@@ -24,8 +25,8 @@ use dynamo_core::versions::messages::watch::COORDINATE_WATCH_PATH;
 use service_kit::http::{log_level, routes};
 
 use super::{
-    Api, compaction, coordinate, hints, names, operations, outbox, partitions, reap, replica,
-    replica_json, status, tree, usage, watch,
+    Api, compaction, coordinate, hints, links, names, operations, outbox, partitions, reap,
+    replica, replica_json, status, tree, usage, watch,
 };
 use crate::peers::probe::PING_PATH;
 
@@ -101,6 +102,7 @@ pub fn table() -> Vec<Route> {
         route(REAP_HORIZON_PATH, Admin).get(Host, reap::horizon),
         route(OUTBOX_PATH, Replica).post(Host, outbox::page),
         route(RECOVERY_PATH, Replica).post(Host, outbox::recovery),
+        route(LINKS_PATH, Admin).post(Host, links::vault),
         route(PING_PATH, Never).get(Known, status::ping),
     ]
 }

@@ -57,7 +57,9 @@ pub async fn watch(
     let WatchMessage { get, context, etags } = message;
     let request = fresh_request(node, &get, deadline)?;
     let context = context
-        .map(|header| node.contexts.decode(&request.object, &header).map_err(context_problem))
+        .map(|header| {
+            node.vault.contexts().decode(&request.object, &header).map_err(context_problem)
+        })
         .transpose()?;
     let seen = KnownVersions { context, etags };
     let deadline = deadline.unwrap_or(request.deadline);

@@ -60,7 +60,9 @@ async fn answer(
     let context = message
         .context
         .as_deref()
-        .map(|header| node.contexts.decode(&request.object, header).map_err(context_problem))
+        .map(|header| {
+            node.vault.contexts().decode(&request.object, header).map_err(context_problem)
+        })
         .transpose()?;
     node.store.preload(Urgency::Request, [(&request.object, Access::write_of(&action))]).await;
     let write = Write {

@@ -134,8 +134,7 @@ fn both_sites_take_writes_and_end_equal() {
 
 fn a_cut_link_loses_nothing(cluster: &Cluster, [one, two]: &[Site; 2]) {
     one.write("PUT", "buckets/sessions", r#"{"reconciliation":"lww"}"#);
-    two.until("sessions is unlike", |region| region["unlike"] == json!(["sessions"]));
-    two.write("PUT", "buckets/sessions", r#"{"reconciliation":"lww"}"#);
+    two.until("sessions is lww", |_| two.call("GET", "ring", None, "").text().contains("lww"));
     one.add("bob", "book");
     two.write("PUT", "kv/sessions/s", "bob");
     two.comes_to("carts/bob", Some(r#"{"book":1}"#));
@@ -166,7 +165,11 @@ fn a_cut_link_loses_nothing(cluster: &Cluster, [one, two]: &[Site; 2]) {
 }
 
 fn a_refused_record_holds_up_no_other(cluster: &Cluster, [one, two]: &[Site; 2]) {
+    // Concurrent properties conflict, so each region keeps its own.
+    link(cluster, "cut");
+    one.write("PUT", "buckets/drafts", "{}");
     two.write("PUT", "buckets/drafts/regions", r#"{"regions":"none"}"#);
+    link(cluster, "heal");
     two.until("knows of drafts", |_| two.call("GET", "ring", None, "").text().contains("local_"));
     one.write("PUT", "kv/drafts/refused", "v");
     two.write("PUT", "kv/drafts/at-home", "v");
@@ -226,8 +229,11 @@ fn a_lost_site_is_forgotten_and_fills_again(cluster: &mut Cluster, [one, two]: &
     one.until_refused("atoll region forget region-2");
     assert!(!cluster.atoll(&["region", "forget", "region-2"]).status.success());
     cluster.atoll_ok(&["region", "forget", "region-2", "--yes"]);
-    two.write("PUT", "buckets/sessions", r#"{"reconciliation":"lww"}"#);
-    one.until("equal", |region| region["last_equal_ms"].is_u64());
+    one.until("equal", |region| {
+        region["last_equal_ms"].is_u64()
+            && region["held_back"].is_null()
+            && region["syncing"].is_null()
+    });
     assert_eq!(two.get("carts/eve").text(), r#"{"book":10}"#);
     assert_eq!((two.get("notes/lost-29").status, two.get("sessions/s").status), (200, 404));
 }
@@ -250,10 +256,13 @@ fn a_link_is_refused_with_its_cause() {
     write_atomic(&file, &right).unwrap();
     one.until_idle();
 
+    link(&cluster, "cut");
     one.write("PUT", "buckets/pairs", r#"{"n":1}"#);
-    two.until_refused("the bucket 'pairs' has n=2 here and n=1 there");
-    one.write("DELETE", "buckets/pairs", "");
-    two.until_idle();
+    two.write("PUT", "buckets/pairs", r#"{"n":2}"#);
+    link(&cluster, "heal");
+    two.until("pairs is held back", |region| region["held_back"] == json!(["pairs"]));
+    one.write("PUT", "buckets/pairs", r#"{"n":2}"#);
+    two.until("nothing is held back", |region| region["held_back"].is_null());
 
     one.write("DELETE", "regions/region-2", "");
     eventually("the list says so", PATIENCE, || {
@@ -264,6 +273,19 @@ fn a_link_is_refused_with_its_cause() {
     two.write("PUT", "kv/notes/late", "v");
     two.until("a write waits", |region| region["waiting"] == 1);
     assert_eq!(one.get("notes/late").status, 404);
+}
+
+/// `tests/chaos/linking.py` has the rest of the life of such a link.
+#[test]
+fn one_command_links_two_clusters() {
+    let [eu, us] = [(); 2].map(|()| Cluster::start(ATOLL, 1));
+    eu.atoll_ok(&["put", "notes", "eu", "v", "--timeout-ms=30000"]);
+    us.atoll_ok(&["put", "notes", "us", "v", "--timeout-ms=30000"]);
+    let command = ["region", "link", "us", &us.router(1), "--merge-data"];
+    assert_eq!(eu.atoll(&command[..4]).status.code(), Some(4));
+    assert!(eu.atoll_ok(&command).contains("linked and in sync"));
+    eu.atoll_ok(&["get", "notes", "us", "--timeout-ms=30000"]);
+    us.atoll_ok(&["get", "notes", "eu", "--timeout-ms=30000"]);
 }
 
 /// The URL of a proxy before `url`. While `is_broken`, it closes connections that carry records.

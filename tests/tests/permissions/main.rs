@@ -23,7 +23,7 @@ use crate::principal::{Principal, Shown, Signed, Who};
 /// The routes of the membership agent and of the worker; all are for hosts. The list is written by
 /// hand, so that a change of their tables is noticed. Storage nodes have such a list in their own
 /// tests.
-const ROUTES: [(Process, &str, &str); 35] = [
+const ROUTES: [(Process, &str, &str); 40] = [
     (Process::Membership, "POST", "/v1/gossip"),
     (Process::Membership, "GET", "/v1/ring"),
     (Process::Membership, "GET", "/v1/cluster"),
@@ -40,6 +40,10 @@ const ROUTES: [(Process, &str, &str); 35] = [
     (Process::Membership, "PUT", "/v1/buckets/{bucket}"),
     (Process::Membership, "DELETE", "/v1/buckets/{bucket}"),
     (Process::Membership, "PUT", "/v1/buckets/{bucket}/regions"),
+    (Process::Membership, "PUT", "/v1/region/bucket-defaults"),
+    (Process::Membership, "POST", "/v1/links"),
+    (Process::Membership, "GET", "/v1/links/buckets"),
+    (Process::Membership, "POST", "/v1/links/buckets"),
     (Process::Membership, "PUT", "/v1/regions/{name}"),
     (Process::Membership, "DELETE", "/v1/regions/{name}"),
     (Process::Membership, "GET", "/v1/node"),
@@ -55,6 +59,7 @@ const ROUTES: [(Process, &str, &str); 35] = [
     (Process::Worker, "PUT", "/v1/anti-entropy/repair/{id}"),
     (Process::Worker, "GET", "/v1/transfers"),
     (Process::Worker, "POST", "/v1/transfers/accept-loss"),
+    (Process::Worker, "POST", "/v1/links"),
     (Process::Worker, "GET", "/v1/regions"),
     (Process::Worker, "POST", "/v1/regions/compare"),
     (Process::Worker, "POST", "/v1/regions/catch-up"),

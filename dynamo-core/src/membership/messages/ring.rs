@@ -124,6 +124,12 @@ pub struct RingSnapshot {
     /// Buckets whose objects stay in this region.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub local_buckets: BTreeSet<String>,
+    /// True if the objects of buckets without properties stay in this region too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub local_by_default: bool,
+    /// Changes whenever the credentials of a link do. Processes then read them from their agent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub links_revision: Option<u64>,
     /// Buckets in which a delete wins over every write that has not seen it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub delete_wins: BTreeSet<String>,

@@ -1,11 +1,12 @@
 //! The counts of the cluster, from the reports of its nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::tally::Amount;
 use crate::by_bucket::ByBucket;
 use crate::id::NodeId;
 use crate::key::Bucket;
+use crate::membership::cluster_view::ClusterView;
 use crate::operators::messages::operations::NodeReport;
 use crate::operators::messages::usage::UsageDocument;
 use crate::ring::{PartitionSet, Partitions};
@@ -65,4 +66,14 @@ fn is_covered(partitions: Partitions, nodes: &[NodeReport<UsageDocument>]) -> bo
         });
     }
     covered.values().all(|covered| covered.len() == partitions.len())
+}
+
+/// The buckets that have objects, from the `reports` of the storage nodes that responded. `None` if
+/// all replicas of some object may be missing.
+pub fn buckets_in_use(view: &ClusterView, reports: &[UsageDocument]) -> Option<BTreeSet<String>> {
+    let nodes = view.nodes().filter(|node| node.status.may_hold()).count();
+    let complete = reports.iter().filter(|report| !report.counting && !report.truncated).count();
+    let copies = usize::from(*view.copies().first()?).min(nodes);
+    let names = reports.iter().flat_map(|report| &report.buckets).map(|of| of.bucket.to_string());
+    (nodes.saturating_sub(complete) < copies).then(|| names.collect())
 }

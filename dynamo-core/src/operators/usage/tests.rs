@@ -73,6 +73,8 @@ fn view(partitions: u32, before: u32, owners: u32) -> ClusterView {
             defaults: props(3),
             buckets: BUCKETS[1..].iter().map(|(name, n)| ((*name).into(), props(*n))).collect(),
             local_buckets: BTreeSet::new(),
+            local_by_default: false,
+            links_revision: None,
             links: Vec::new(),
             buckets_changed: None,
             delete_wins: Default::default(),

@@ -92,6 +92,8 @@ mod tests {
             format: RING_FORMAT,
             cluster_version: Default::default(),
             local_buckets: BTreeSet::new(),
+            local_by_default: false,
+            links_revision: None,
             links: Vec::new(),
             cluster: ClusterId(1),
             version: RingVersion { number: 1, hash: 1 },

@@ -15,6 +15,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use hkdf::Hkdf;
 use hmac::{Hmac, KeyInit, Mac};
+use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use subtle::ConstantTimeEq;
 
@@ -71,6 +72,27 @@ pub enum ContextError {
     TooLong,
 }
 
+/// The key for contexts that follows from one cluster secret. Linked regions exchange it. It does not
+/// reveal the secret.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ContextKey([u8; 32]);
+
+impl ContextKey {
+    pub fn derive(secret: &[u8]) -> Self {
+        let mut key = [0u8; 32];
+        Hkdf::<Sha256>::new(None, secret)
+            .expand(b"atoll causal context v1", &mut key)
+            .expect("32 bytes are a valid HKDF-SHA256 output length");
+        Self(key)
+    }
+}
+
+impl std::fmt::Debug for ContextKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("ContextKey(…)")
+    }
+}
+
 /// The keys that sign and verify contexts, derived from the cluster secrets.
 #[derive(Clone)]
 pub struct ContextKeys {
@@ -88,16 +110,13 @@ impl ContextKeys {
     /// Keys from the cluster secrets, the signing one first; the others verify during a rotation.
     /// `None` if no secret is given.
     pub fn derive<'a>(secrets: impl IntoIterator<Item = &'a [u8]>) -> Option<Self> {
-        let keys: Vec<_> = secrets
-            .into_iter()
-            .map(|secret| {
-                let mut key = [0u8; 32];
-                Hkdf::<Sha256>::new(None, secret)
-                    .expand(b"atoll causal context v1", &mut key)
-                    .expect("32 bytes are a valid HKDF-SHA256 output length");
-                Hmac::new_from_slice(&key).expect("HMAC takes keys of any length")
-            })
-            .collect();
+        Self::new(secrets.into_iter().map(ContextKey::derive))
+    }
+
+    /// The first key signs, and all verify. `None` if no key is given.
+    pub fn new(keys: impl IntoIterator<Item = ContextKey>) -> Option<Self> {
+        let mac = |key: ContextKey| Hmac::new_from_slice(&key.0).expect("HMAC takes any length");
+        let keys: Vec<_> = keys.into_iter().map(mac).collect();
         (!keys.is_empty()).then_some(Self { keys })
     }
 

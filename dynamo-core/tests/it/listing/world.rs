@@ -73,6 +73,8 @@ fn view(held: &[u8], members: usize) -> ClusterView {
         format: RING_FORMAT,
         cluster_version: Default::default(),
         local_buckets: BTreeSet::new(),
+        local_by_default: false,
+        links_revision: None,
         links: Vec::new(),
         cluster: ClusterId(7),
         version: RingVersion { number: 1, hash: 1 },

@@ -105,6 +105,8 @@ fn delta() -> Delta {
                     props: Some(props()),
                     regions: Regions::All,
                     delete_wins: false,
+                    version: [].into(),
+                    credential: None,
                 },
             ),
             (
@@ -114,6 +116,8 @@ fn delta() -> Delta {
                     props: None,
                     regions: Regions::All,
                     delete_wins: false,
+                    version: [].into(),
+                    credential: None,
                 },
             ),
         ]
@@ -157,6 +161,8 @@ fn messages(protocol: u32) -> Vec<GossipMessage> {
         props: Some(props()),
         regions: Regions::None,
         delete_wins: false,
+        version: [].into(),
+        credential: None,
     };
     let delta = Delta { buckets: [("drafts".to_owned(), local)].into(), ..Delta::default() };
     let bodies = match protocol {

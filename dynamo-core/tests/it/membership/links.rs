@@ -4,6 +4,7 @@ use dynamo_core::by_bucket::ByBucket;
 use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::ClusterId;
 use dynamo_core::limits::LINKS_MAX;
+use dynamo_core::membership::history::Event;
 use dynamo_core::membership::links::{self, LinkError, forget};
 use dynamo_core::membership::messages::gossip::{
     GOSSIP_PROTOCOL_BUCKETS, GossipBody, GossipMessage,
@@ -19,8 +20,11 @@ const US: ClusterId = ClusterId(77);
 
 /// A cluster of one host, whose storage node is of this release or of an earlier one.
 fn agent(is_upgraded: bool) -> Membership {
+    agent_of(founded(1).events().map(|event| (**event).clone()).collect(), is_upgraded)
+}
+
+pub(super) fn agent_of(events: Vec<Event>, is_upgraded: bool) -> Membership {
     let mut view = Membership::new(state(0), NOW);
-    let events = founded(1).events().map(|event| (**event).clone()).collect();
     view.apply(Delta { events, ..Delta::default() }, NOW).unwrap();
     let mut store = store(0, Some(PartitionSet::full(partitions())));
     store.buckets = is_upgraded.then(|| ByBucket::all(PartitionSet::full(partitions())));

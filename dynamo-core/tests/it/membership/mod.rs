@@ -10,6 +10,7 @@ mod history;
 mod host_addresses;
 mod links;
 mod plan;
+mod shared;
 mod support;
 mod upgrade;
 mod view;

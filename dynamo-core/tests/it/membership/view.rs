@@ -38,6 +38,8 @@ fn entry(at: Hlc, by: usize, n: Option<u8>) -> BucketEntry {
         props,
         regions: Regions::All,
         delete_wins: false,
+        version: [].into(),
+        credential: None,
     }
 }
 

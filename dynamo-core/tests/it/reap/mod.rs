@@ -65,6 +65,8 @@ pub(crate) fn view(holders: &[u128]) -> Arc<ClusterView> {
         format: RING_FORMAT,
         cluster_version: Default::default(),
         local_buckets: BTreeSet::new(),
+        local_by_default: false,
+        links_revision: None,
         links: Vec::new(),
         cluster: ClusterId(1),
         version: RING,

@@ -70,7 +70,14 @@ fn delta() -> Delta {
         staged: Some(StagedEntry { stamp, cluster: None, changes: Vec::new() }),
         buckets: [(
             "b".to_owned(),
-            BucketEntry { stamp, props: None, regions: Regions::All, delete_wins: false },
+            BucketEntry {
+                stamp,
+                props: None,
+                regions: Regions::All,
+                delete_wins: false,
+                version: [].into(),
+                credential: None,
+            },
         )]
         .into(),
         states: vec![state(8), state(9)],

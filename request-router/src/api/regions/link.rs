@@ -10,7 +10,7 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use dynamo_core::regions::far::{self, Unwelcome};
-use dynamo_core::regions::messages::{CALLER_HEADER, Caller, Greeting};
+use dynamo_core::regions::messages::{CALLER_HEADER, Caller, Greeting, Hello};
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::messages::replica::{decode_request, encode_response};
@@ -41,7 +41,10 @@ pub async fn hello(State(app): State<App>, request: Request) -> Response {
     let result = async {
         let (Greeting { from }, ring) = (json(&call, body).await?, app.ring()?);
         far::check_remembered(&ring.view, from).map_err(unwelcome)?;
-        Ok::<_, Problem>(fresh_json(far::hello(&ring.view, from)))
+        Ok::<_, Problem>(fresh_json(Hello {
+            time_ms: Some(app.clock.wall()),
+            ..far::hello(&ring.view, from)
+        }))
     };
     let result = result.await;
     call.conclude(result)
@@ -154,7 +157,7 @@ pub async fn reap(State(app): State<App>, request: Request) -> Response {
 }
 
 /// The nodes of this cluster, if the caller is a region that may use them.
-fn admitted<'a>(call: &Call<'a>, is_removal: bool) -> Result<Nodes<'a>, Problem> {
+pub(super) fn admitted<'a>(call: &Call<'a>, is_removal: bool) -> Result<Nodes<'a>, Problem> {
     let text = call.headers().get(CALLER_HEADER).and_then(|value| value.to_str().ok());
     let caller: Caller =
         text.unwrap_or_default().parse().map_err(|why| bad_header(CALLER_HEADER, why))?;
@@ -168,7 +171,7 @@ fn unwelcome(why: Unwelcome) -> Problem {
     Problem::new(ErrorCode::Conflict, why.to_string())
 }
 
-async fn json<T: DeserializeOwned>(call: &Call<'_>, body: Body) -> Result<T, Problem> {
+pub(super) async fn json<T: DeserializeOwned>(call: &Call<'_>, body: Body) -> Result<T, Problem> {
     call.no_parameters()?;
     parse_strict(call.body(body, LINK_JSON_BYTES_MAX).await?.bytes())
 }

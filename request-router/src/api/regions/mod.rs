@@ -2,6 +2,7 @@
 
 pub mod link;
 mod nodes;
+pub mod setup;
 pub mod sync;
 
 use std::time::Duration;
@@ -47,6 +48,7 @@ pub(super) async fn statuses(
 ) -> Result<Vec<RegionStatus>, Problem> {
     let mut statuses = call.app.survey_regions(&call.app.ring()?, timeout).await.statuses;
     for status in &mut statuses {
+        status.held_back.retain(|bucket| bucket == OTHER_BUCKETS || call.sees(bucket));
         status.unlike.retain(|bucket| bucket == OTHER_BUCKETS || call.sees(bucket));
     }
     Ok(statuses)
@@ -56,7 +58,7 @@ pub(super) async fn statuses(
 ///
 /// Nothing is kept for it any more, and its cluster is refused from now on. This cannot be undone.
 #[utoipa::path(delete, operation_id = "forget_region", path = "/v1/regions/{name}", tag = "regions",
-    params(("name" = String, Path, description = "Its name in the settings")),
+    params(("name" = String, Path, description = "Its name")),
     responses((status = 204, description = "The region is forgotten"),
               (status = 404, description = "No region has this name")))]
 pub async fn forget(

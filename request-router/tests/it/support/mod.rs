@@ -69,6 +69,8 @@ pub(crate) fn snapshot(number: u64, nodes: &[(NodeId, SocketAddr)]) -> RingSnaps
         format: RING_FORMAT,
         cluster_version: Default::default(),
         local_buckets: std::collections::BTreeSet::new(),
+        local_by_default: false,
+        links_revision: None,
         links: Vec::new(),
         cluster: ClusterId(7),
         version: RingVersion { number, hash: number },

@@ -3,6 +3,8 @@
 //! Invariants: neither the answer nor its time shows whether an id is known. Every refusal has the
 //! same text, whatever was wrong. Valid keys are never refused because other requests failed.
 
+mod regions;
+
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -187,6 +189,7 @@ pub struct ApiKeys(Arc<KeyState>);
 
 struct KeyState {
     file: Arc<Reloaded<KeySet>>,
+    link_keys: Mutex<Vec<KeyDigest>>,
     clock: Clock,
     failures: Mutex<Failures>,
     /// The current budgets of keys with a rate limit. They outlive a reload of the file.
@@ -228,6 +231,7 @@ impl ApiKeys {
         }
         Ok(Self(Arc::new(KeyState {
             file: Arc::new(file),
+            link_keys: Mutex::default(),
             clock,
             failures: Mutex::default(),
             rates: Mutex::default(),
@@ -312,7 +316,8 @@ impl ApiKeys {
     }
 
     fn verify(&self, key: Result<&str, Denial>) -> Result<Arc<Principal>, Denial> {
-        self.0.file.current().verify(key?, self.0.clock.wall()).map(Arc::clone)
+        let of_file = self.0.file.current().verify(key?, self.0.clock.wall()).map(Arc::clone);
+        of_file.or_else(|denial| self.verify_link_key(key?).ok_or(denial))
     }
 
     fn verify_again(&self, key: Result<&str, Denial>) -> Result<Arc<Principal>, Problem> {

@@ -29,7 +29,7 @@ impl Default for Classes {
 impl Classes {
     /// The classes under `view`.
     pub(crate) fn of_view(view: &ClusterView) -> Self {
-        let default = Class::of(view.defaults().n);
+        let default = view.default_class();
         let own = view.buckets().map(|(bucket, _)| (bucket.clone(), view.class(bucket)));
         Self { default, own: own.filter(|(_, class)| *class != default).collect() }
     }

@@ -29,6 +29,7 @@ mod repair;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::by_bucket::ByBucket;
 use crate::id::{PartitionId, StoreId};
 use crate::key::ObjectKey;
 use crate::limits::{
@@ -78,6 +79,7 @@ pub struct Exchange {
     partitions: Partitions,
     mode: ExchangeMode,
     bytes_max: u64,
+    skipped: ByBucket<bool>,
     /// Partitions that were not found equal in this pass.
     open: BTreeSet<ClassPart>,
     descent: Descent,
@@ -100,11 +102,12 @@ pub struct Exchange {
 impl Exchange {
     /// Begins a comparison. If the nodes have nothing in common, it is over at once.
     pub fn start(plan: ExchangePlan, now: Mono) -> (Self, Vec<ExchangeEffect>) {
-        let ExchangePlan { partitions, scope, mode, bytes_max } = plan;
+        let ExchangePlan { partitions, scope, mode, bytes_max, skipped } = plan;
         let mut exchange = Self {
             partitions,
             mode,
             bytes_max,
+            skipped,
             descent: Descent::new(partitions, &scope),
             open: scope,
             listing: None,
@@ -348,7 +351,8 @@ impl Exchange {
                     self.ledger.counts.keys += 1;
                     if let Some(suspect) = suspect(self.mode, near, far, |object| {
                         (class, self.partitions.of(object.position()))
-                    }) {
+                    }) && !self.skipped.get(Some(suspect.object.bucket()))
+                    {
                         self.ledger.counts.differing += 1;
                         self.repairs.add(suspect);
                     }

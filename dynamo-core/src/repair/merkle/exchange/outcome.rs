@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::by_bucket::ByBucket;
 use crate::class::Class;
 use crate::id::{PartitionId, StoreId};
 use crate::limits::EXCHANGE_BYTES_MAX;
@@ -41,6 +42,7 @@ pub struct ExchangePlan {
     pub(super) scope: BTreeSet<ClassPart>,
     pub(super) mode: ExchangeMode,
     pub(super) bytes_max: u64,
+    pub(super) skipped: ByBucket<bool>,
 }
 
 impl ExchangePlan {
@@ -55,7 +57,18 @@ impl ExchangePlan {
             (class, PartitionId(Prefix::of_partition(partitions, partition).index()))
         };
         let scope = common.into_iter().map(part).collect();
-        Self { partitions, scope, mode, bytes_max: EXCHANGE_BYTES_MAX }
+        Self {
+            partitions,
+            scope,
+            mode,
+            bytes_max: EXCHANGE_BYTES_MAX,
+            skipped: ByBucket::all(false),
+        }
+    }
+
+    /// The same without these buckets: their keys count as equal.
+    pub fn skipping(self, skipped: ByBucket<bool>) -> Self {
+        Self { skipped, ..self }
     }
 
     /// True if the part is compared.

@@ -53,6 +53,8 @@ pub(super) fn view_of(
         format: RING_FORMAT,
         cluster_version: Default::default(),
         local_buckets: std::collections::BTreeSet::new(),
+        local_by_default: false,
+        links_revision: None,
         links: Vec::new(),
         cluster: ClusterId(1),
         version: RingVersion { number, hash: number },

@@ -43,8 +43,8 @@ fn rows_have_their_golden_form() {
     let staged = delta.staged.as_mut().unwrap();
     staged.cluster = Some(ClusterId(3));
     staged.changes.push(StagedChange::Leave { node: NodeId(9) });
-    let bare = delta.buckets["b"];
-    let full = BucketEntry { props: Some(BucketProps::default()), ..bare };
+    let bare = delta.buckets["b"].clone();
+    let full = BucketEntry { props: Some(BucketProps::default()), ..bare.clone() };
     let silent = delta.states[0].clone();
     let store = StoreState {
         store_id: StoreId(1),

@@ -1,0 +1,200 @@
+//! Bucket properties between two regions, and the credentials of their link.
+
+use dynamo_core::cluster_version::ClusterVersion;
+use dynamo_core::id::ClusterId;
+use dynamo_core::limits::LINK_KEYS_MAX;
+use dynamo_core::membership::buckets;
+use dynamo_core::membership::credentials::{self, Credential, Slot, Update};
+use dynamo_core::membership::history::{Change, History};
+use dynamo_core::membership::links::{self, LinkError};
+use dynamo_core::membership::shared_buckets::{adopt, offer};
+use dynamo_core::membership::view::{Delta, Membership};
+use dynamo_core::params::{BucketProps, Regions};
+use dynamo_core::regions::linking::{
+    Access, KeyStates, Profile, RegionConfig, Step, StepRequest, clock_skew_ms,
+};
+use dynamo_core::time::{Mono, WallMs};
+use dynamo_core::versions::clock::context::ContextKey;
+
+use super::links::agent_of;
+use super::support::{WALL, event, init, joiner, node};
+use crate::regions::line;
+
+const IDS: [ClusterId; 2] = [ClusterId(1), ClusterId(2)];
+
+fn region(id: ClusterId) -> Membership {
+    let mut first = init();
+    if let Change::Init { cluster, .. } = &mut first {
+        *cluster = id;
+    }
+    agent_of(
+        vec![event(&History::new(), node(0), vec![first, Change::Join { joiner: joiner(0) }])],
+        true,
+    )
+}
+
+/// Applies a change as a peer would get it.
+fn change(view: &mut Membership, decide: impl FnOnce(&Membership) -> Option<Delta>) {
+    let judged = view.judge(decide(view).unwrap_or_default(), false);
+    assert_eq!(judged.refused, []);
+    view.apply(judged.accept, Mono(1)).unwrap();
+}
+
+fn finalize(view: &mut Membership) {
+    let cluster_version = Some(ClusterVersion::V0_4);
+    view.apply(Delta { cluster_version, ..Delta::default() }, Mono(1)).unwrap();
+}
+
+/// Runs the steps on the bucket `b`. Returns its TTL in both regions, with `L` if it is region-local.
+fn outcome(steps: &str) -> String {
+    let (mut sites, bucket) = (IDS.map(region), "b".parse().unwrap());
+    let (mut saved, mut has_conflict) = (sites.clone(), false);
+    let in_use = steps.contains("used").then(|| "b".to_owned()).into_iter().collect();
+    for step in steps.split(' ').chain(["sync"]) {
+        let (who, what) = step.split_once(':').unwrap_or(("0101", step));
+        for at in who.bytes().map(|digit| usize::from(digit - b'0')) {
+            // The clock of the first region is an hour ahead.
+            let (wall, theirs) =
+                (WallMs(WALL.0 + [3_600_000, 0][at]), offer(&sites[1 - at]).unwrap());
+            let regions = if what.ends_with("none") { Regions::None } else { Regions::All };
+            let site = &mut sites[at];
+            match what {
+                "used" => {}
+                "finalize" => finalize(site),
+                "save" => saved[at] = site.clone(),
+                "restore" => *site = saved[at].clone(),
+                "link" => change(site, |v| {
+                    links::link(v, "x", (theirs.from, v.cluster_version()), wall).unwrap()
+                }),
+                "sync" => change(site, |v| {
+                    let (delta, adoption) = adopt(v, &theirs, Some(&in_use)).unwrap();
+                    has_conflict = !adoption.conflicts.is_empty() || at == 1 && has_conflict;
+                    Some(delta)
+                }),
+                "none" | "all" => {
+                    change(site, |v| buckets::set_regions(v, &bucket, regions, wall).unwrap())
+                }
+                "*none" | "*all" => {
+                    change(site, |v| buckets::set_default_regions(v, regions, wall).unwrap())
+                }
+                ttl => {
+                    let props =
+                        ttl.parse().ok().map(|ttl_s| BucketProps { ttl_s, ..Default::default() });
+                    change(site, |v| buckets::set(v, &bucket, props, wall).unwrap());
+                }
+            }
+        }
+    }
+    let [one, two] = sites.each_ref().map(|site| offer(site).unwrap().digest());
+    assert_eq!(one != two, has_conflict, "{steps}");
+    let views = sites.map(|site| site.cluster_view().unwrap());
+    views
+        .map(|v| {
+            format!(
+                "{}{}",
+                v.bucket(&bucket).ttl_s,
+                if v.class(&bucket).is_local() { "L" } else { "" }
+            )
+        })
+        .join(" ")
+}
+
+#[test]
+fn regions_adopt_only_properties_that_descend_from_their_own() {
+    let cases = [
+        ("finalize link used 0:5", "5 5"),
+        ("finalize link used 0:5 sync 1:7", "7 7"),
+        ("finalize link used 0:5 sync 1:reset", "0 0"),
+        ("finalize link 0:5 1:7", "5 7"),
+        ("finalize link 0:5 1:7 sync 0:7 sync 1:9", "9 9"),
+        ("finalize link 0:5 sync 0:save 1:7 sync 0:restore", "7 7"),
+        ("finalize link 0:5 sync 0:save 0:7 sync 0:restore", "7 7"),
+        ("finalize 0:5 link", "5 5"),
+        ("finalize 0:5 used link", "5 0"),
+        ("link 0:5 finalize link", "5 0"),
+        ("link 0:5 1:5 finalize link sync 1:7", "7 7"),
+        ("link 0:none finalize link 1:7", "0L 7"),
+        ("finalize link used 0:none", "0L 0L"),
+        ("finalize link used 0:none sync 1:all", "0 0"),
+        ("finalize link used 0:*none sync 1:5", "5L 5L"),
+        ("finalize link 0:*none sync 1:all 1:reset", "0 0"),
+        ("finalize link used 0:*none sync 1:*all", "0L 0"),
+        ("finalize 0:*none used link 1:5", "0L 5"),
+    ];
+    assert_eq!(
+        cases.map(|(steps, _)| (steps, outcome(steps))),
+        cases.map(|(steps, end)| (steps, end.to_owned()))
+    );
+}
+
+fn update(view: &mut Membership, update: Update) {
+    change(view, |view| credentials::update(view, IDS[1], update, WALL).unwrap());
+}
+
+fn grant(digest: impl ToString, exclusive: bool) -> Update {
+    Update::Grant { name: "us".to_owned(), digest: digest.to_string(), exclusive }
+}
+
+fn linked() -> Membership {
+    let mut view = region(IDS[0]);
+    assert_eq!(
+        credentials::update(&view, IDS[1], grant(0, true), WALL),
+        Err(LinkError::NotFinalized)
+    );
+    finalize(&mut view);
+    update(&mut view, grant("digest", true));
+    update(&mut view, Update::Link { name: "us".to_owned(), access: vec!["sealed".to_owned()] });
+    view
+}
+
+#[test]
+fn credentials_of_a_region_are_renewed_and_erased() {
+    let mut view = linked();
+    let values = |view: &Membership| -> Vec<String> {
+        credentials::stored(view.registers())
+            .into_iter()
+            .flat_map(|of| of.credential.values)
+            .collect()
+    };
+    let ring = serde_json::to_string(&view.snapshot()).unwrap();
+    assert!(!ring.contains("sealed") && !ring.contains("digest"));
+    (0..2 * LINK_KEYS_MAX).for_each(|failed_run| update(&mut view, grant(failed_run, false)));
+    assert_eq!(values(&view)[..2], ["sealed", "digest"]);
+    update(&mut view, grant("new", true));
+    update(
+        &mut view,
+        Update::Replace { slot: Slot::Access, seen: None, credential: Credential::default() },
+    );
+    assert_eq!(values(&view), ["sealed", "new"]);
+    change(&mut view, |view| links::forget(view, "us", WALL).unwrap());
+    assert!(view.registers().buckets.values().all(|entry| entry.credential.is_none()));
+}
+
+#[test]
+fn a_slow_call_to_a_region_is_no_clock_skew() {
+    let skews = [5, 10, 500, 907].map(|ms| clock_skew_ms((WallMs(10), WallMs(900)), WallMs(ms)));
+    assert_eq!(skews, [-5, 0, 0, 7]);
+}
+
+#[test]
+fn region_linking_v1() {
+    let mut view = linked();
+    change(&mut view, |view| buckets::set_default_regions(view, Regions::None, WALL).unwrap());
+    let access = Access {
+        routers: vec!["https://us".into()],
+        ca: Some("PEM".into()),
+        key: Some("k3y".into()),
+    };
+    assert!(!format!("{access:?}").contains("k3y"));
+    let api_keys =
+        KeyStates { revoked: [("0f".into(), "shop".into())].into(), ..Default::default() };
+    let context_keys = vec![ContextKey::derive(b"secret")];
+    let text = [
+        line("registers", &view.registers().buckets),
+        line("offer", &offer(&view)),
+        line("profile", &Profile::new(&view.cluster_view().unwrap(), None, WALL)),
+        line("step", &StepRequest { cluster: IDS[1], step: Step::Link(access) }),
+        line("config", &RegionConfig { context_keys, api_keys, buckets: Some(1) }),
+    ];
+    crate::merkle::golden::check("region_linking_v1.txt", &text.concat());
+}

@@ -1,0 +1,31 @@
+{{- $link := .Values.regionLink | default dict }}
+{{- if $link.enabled }}
+{{- $type := $link.type | default "LoadBalancer" }}
+# For other regions: the HTTP port of the routers, and never the Redis port.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "atoll.fullname" . }}-regions
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "atoll.labels" . | nindent 4 }}
+  {{- include "atoll.annotations" (dict "root" . "indent" 2 "extra" ($link.annotations | default dict)) }}
+spec:
+  type: {{ $type }}
+  {{- if ne $type "ClusterIP" }}
+  # Keeps the address of the caller, which the network policy checks.
+  externalTrafficPolicy: Local
+  {{- end }}
+  {{- if and $link.sourceRanges (eq $type "LoadBalancer") }}
+  loadBalancerSourceRanges:
+    {{- toYaml $link.sourceRanges | nindent 4 }}
+  {{- end }}
+  selector:
+    {{- include "atoll.nodeLabels" . | nindent 4 }}
+  ports:
+    - name: http
+      port: {{ int ($link.port | default 7700) }}
+      targetPort: http
+      protocol: TCP
+      appProtocol: {{ include "atoll.scheme" . }}
+{{- end }}
