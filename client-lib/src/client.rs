@@ -8,7 +8,7 @@ use tokio::task::AbortHandle;
 
 use crate::cluster::Cluster;
 use crate::direct::Direct;
-use crate::error::Error;
+use crate::error::{Error, Outcome};
 use crate::kv::batch::Batch;
 use crate::kv::bucket::Bucket;
 use crate::kv::get::GetResult;
@@ -16,9 +16,9 @@ use crate::kv::operation::{GetOperation, PutOperation};
 use crate::kv::put::PutResult;
 use crate::kv::routed;
 use crate::limits::{ENDPOINTS_MAX, TIMEOUT_DEFAULT, TIMEOUT_MAX};
-use crate::regions::Regions;
+use crate::regions::{Regions, Target};
 use crate::transport::call::{Caller, Route};
-use crate::transport::endpoints::Endpoints;
+use crate::transport::endpoints::{Endpoints, Role};
 use crate::transport::exchange::{Answer, Http, Request};
 use crate::transport::probe::probe_suspects;
 
@@ -88,8 +88,8 @@ impl ClientBuilder {
     }
 
     /// The routers of a second region, written like the [`endpoints`](Self::endpoints). Calls on
-    /// objects go there while all endpoints are silent, after half a second of that. They return when
-    /// all partitions have a quorum again. Both regions must know the API key and share the cluster
+    /// objects go there when no endpoint has been able to serve for half a second. They return when
+    /// the first region has caught up. Both regions must know the API key and share the cluster
     /// secret, and [`ca_pem`](Self::ca_pem) must have the CAs of both.
     pub fn fallback_endpoints<S: Into<String>>(
         mut self,
@@ -150,24 +150,26 @@ impl ClientBuilder {
         }
         let http = Http::new(self.api_key.as_deref(), self.ca.as_deref(), secured)?;
         let mut tasks = Vec::new();
-        let mut routers = |bases| {
-            let caller = Arc::new(Caller::new(http.clone(), Arc::new(Endpoints::new(bases))));
+        let mut routers = |bases, role| {
+            let endpoints = Endpoints::new(bases).with_role(role);
+            let caller = Arc::new(Caller::new(http.clone(), Arc::new(endpoints)));
             tasks.push(runtime.spawn(probe_suspects(Arc::clone(&caller))).abort_handle());
             caller
         };
-        let first = routers(bases);
-        let fallback = (!fallback.is_empty()).then(|| routers(fallback));
+        let first = routers(bases, (!fallback.is_empty()).then_some(Role::First));
+        let fallback = (!fallback.is_empty()).then(|| routers(fallback, Some(Role::Fallback)));
         let direct = match self.mode {
             Mode::Routed => None,
             Mode::PartitionAware | Mode::ClientDriven => {
-                let (direct, more) =
-                    Direct::start(Arc::clone(&first), self.mode, fallback.is_some(), &runtime);
+                let (direct, more) = Direct::start(Arc::clone(&first), self.mode, &runtime);
                 tasks.extend(more);
                 Some(direct)
             }
         };
         let (regions, timeout) = (Arc::new(Regions::new(first, fallback)), self.timeout);
         tasks.push(runtime.spawn(Arc::clone(&regions).keep_returning()).abort_handle());
+        let pings = Arc::clone(&regions).keep_pinging(direct.is_some());
+        tasks.push(runtime.spawn(pings).abort_handle());
         Ok(Client(Arc::new(ClientState { regions, direct, timeout, _tasks: Tasks(tasks) })))
     }
 }
@@ -260,7 +262,12 @@ impl Client {
     /// True while calls on objects go to the [fallback](ClientBuilder::fallback_endpoints).
     #[must_use]
     pub fn is_on_fallback(&self) -> bool {
-        self.0.regions.away().is_some()
+        self.0.regions.target().region() == Some(Role::Fallback)
+    }
+
+    /// True if calls on objects would fail over when the routers refuse to serve.
+    pub(crate) fn requires_serving(&self) -> bool {
+        matches!(self.0.regions.target(), Target::Serving(_))
     }
 
     /// The timeout of a call after a check, or the client's timeout if the call has none.
@@ -278,9 +285,10 @@ impl Client {
 
     pub(crate) async fn get(&self, operation: GetOperation) -> Result<GetResult, Error> {
         let (direct, operation) = (self.0.direct.as_ref(), &operation);
-        let call = self.0.regions.call(operation.timeout, |round| async move {
-            match direct.filter(|_| round.is_first && !operation.as_change) {
-                Some(direct) => direct.get(operation).await,
+        let is_direct = direct.is_some() && !operation.as_change;
+        let call = self.0.regions.call(operation.timeout, is_direct, |round| async move {
+            match direct.filter(|_| round.is_direct) {
+                Some(direct) => round.direct(direct.get(operation), Outcome::NotApplied).await,
                 None => routed::get_result(&round.routed(routed::get_request(operation)?).await?),
             }
         });
@@ -289,9 +297,10 @@ impl Client {
 
     pub(crate) async fn put(&self, operation: PutOperation) -> Result<PutResult, Error> {
         let (direct, operation) = (self.0.direct.as_ref(), &operation);
-        let call = self.0.regions.call(operation.timeout, |round| async move {
-            match direct.filter(|_| round.is_first && !operation.content.is_edit()) {
-                Some(direct) => direct.put(operation).await,
+        let is_direct = direct.is_some() && !operation.content.is_edit();
+        let call = self.0.regions.call(operation.timeout, is_direct, |round| async move {
+            match direct.filter(|_| round.is_direct) {
+                Some(direct) => round.direct(direct.put(operation), Outcome::Unknown).await,
                 None => routed::put_result(&round.routed(routed::put_request(operation)?).await?),
             }
         });
@@ -305,10 +314,9 @@ impl Client {
         timeout: Duration,
         parse: fn(&Answer) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let call = self
-            .0
-            .regions
-            .call(timeout, |round| async move { parse(&round.routed(request.clone()).await?) });
+        let call = self.0.regions.call(timeout, false, |round| async move {
+            parse(&round.routed(request.clone()).await?)
+        });
         call.await
     }
 

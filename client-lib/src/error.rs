@@ -289,6 +289,14 @@ impl Error {
         self.problem().and_then(|problem| problem.retry_after).unwrap_or_default()
     }
 
+    /// True for the errors of a router that has not yet noticed an outage of its region.
+    pub(crate) fn may_be_outage(&self) -> bool {
+        matches!(
+            self.code(),
+            Some("quorum_unavailable" | "absence_unconfirmed" | "store_unavailable" | "not_ready")
+        )
+    }
+
     /// The refusal of `answer` to a request of `kind`.
     pub(crate) fn refused(answer: &Answer, kind: Kind) -> Self {
         let problem = Problem::of(answer);

@@ -54,12 +54,24 @@ pub const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// so a call with the default timeout still has time for the fallback.
 pub const PROBE_SILENCE: Duration = Duration::from_millis(600);
 
-/// Time for which all endpoints of the first region must fail before calls go to the fallback. Behind
+/// Time for which all endpoints of a region must fail before calls go to the other one. Behind
 /// one URL, the restart of one host breaks connections too, but the next attempts are answered.
 pub const FALLBACK_AFTER: Duration = Duration::from_millis(500);
 
-/// Pause of a call between its rounds at a first region that is silent, and not yet gone.
+/// Pause of a call between its rounds at a region that fails, and not yet gone.
 pub const FALLBACK_PAUSE: Duration = Duration::from_millis(100);
+
+/// With a fallback, a call that lacks a quorum is retried for this long. A router notices an outage
+/// of its region within about 2 s.
+pub const OUTAGE_NOTICE_TIME: Duration = Duration::from_secs(3);
+
+/// Pause between these retries, and between pings that look for an outage. A shorter one adds load to
+/// a cluster in trouble.
+pub const OUTAGE_PAUSE: Duration = Duration::from_millis(500);
+
+/// With a fallback, calls bypass the routers only for this long after a router has last served.
+/// Storage nodes do not know if their region is behind.
+pub const DIRECT_LEASE: Duration = Duration::from_secs(2);
 
 /// Time between two looks at the health of a first region that was left. Each asks all its nodes.
 pub const FALLBACK_RETURN_POLL: Duration = Duration::from_secs(2);

@@ -37,6 +37,7 @@ struct NodeState {
     ring: Option<RingSnapshot>,
     record: Record,
     refuses: bool,
+    is_behind: bool,
     asked: Vec<(String, HeaderMap)>,
     put: Option<PutMessage>,
     told: Option<GetMessage>,
@@ -66,6 +67,13 @@ async fn answer(
     body: Bytes,
 ) -> Response {
     let mut state = state.lock().unwrap();
+    if state.is_behind && headers.contains_key("x-atoll-require-serving") {
+        let problem =
+            r#"{"status":503,"code":"not_ready","outcome":"not_applied","retryable":true}"#;
+        let headers =
+            [("content-type", "application/problem+json"), ("x-atoll-not-serving", "behind")];
+        return (StatusCode::SERVICE_UNAVAILABLE, headers, problem).into_response();
+    }
     state.asked.push((uri.path().to_owned(), headers));
     let answer = match uri.path() {
         "/v1/ring" => (StatusCode::OK, Bytes::from(serde_json::to_vec(&state.ring).unwrap())),
@@ -119,6 +127,7 @@ async fn answer(
             };
             (StatusCode::OK, encode_response([&result]).unwrap())
         }
+        "/v1/kv/b/routed" => (StatusCode::NO_CONTENT, Bytes::new()),
         _ => (StatusCode::OK, Bytes::new()),
     };
     answer.into_response()
@@ -378,4 +387,32 @@ async fn a_client_driven_get_confirms_absence_and_refuses_without_a_quorum() {
     assert_eq!(error.problem().unwrap().status, 503);
     let one = client.bucket("b").get("k").r(1u8).notfound_ok(true).await.unwrap();
     assert!(one.versions.is_empty());
+}
+
+#[tokio::test]
+async fn a_region_that_is_behind_is_left_although_its_nodes_respond() {
+    for mode in [Mode::PartitionAware, Mode::ClientDriven] {
+        let (first, fallback) = (Cluster::start().await, Cluster::start().await);
+        let builder =
+            Client::builder().endpoints(&first.addresses).fallback_endpoints(&fallback.addresses);
+        let builder = builder.mode(mode).timeout(Duration::from_secs(60));
+        let client = builder.clone().build().unwrap();
+        let put_until = async |is_done: &dyn Fn() -> bool| {
+            for _ in 0..1000 {
+                client.bucket("b").put("routed", "v").await.unwrap();
+                if is_done() {
+                    return;
+                }
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+            panic!("{mode:?} waits in vain");
+        };
+        put_until(&|| first.hosts.iter().any(|host| host.lock().unwrap().put.is_some())).await;
+        first.hosts.iter().for_each(|host| host.lock().unwrap().is_behind = true);
+        put_until(&|| client.is_on_fallback()).await;
+
+        let fresh = builder.build().unwrap();
+        fresh.bucket("b").put("routed", "v").await.unwrap();
+        assert!(fresh.is_on_fallback());
+    }
 }

@@ -24,7 +24,7 @@ const CONFLICT: Reaction = Reaction::Answer(
     r#"{"status":412,"code":"precondition_failed","outcome":"not_applied"}"#,
 );
 const DOWN: &str = r#"{"status":"unavailable","nodes":1,"nodes_reachable":0,"partitions":8,"partitions_all_ok":0,"partitions_quorum_ok":0,"pending_moves":0,"hints":0}"#;
-const UP: &str = r#"{"status":"healthy","nodes":1,"nodes_reachable":1,"partitions":8,"partitions_all_ok":8,"partitions_quorum_ok":8,"pending_moves":0,"hints":0}"#;
+const UP: &str = r#"{"status":"healthy","regions":[{}],"nodes":1,"nodes_reachable":1,"partitions":8,"partitions_all_ok":8,"partitions_quorum_ok":8,"pending_moves":0,"hints":0}"#;
 
 fn client(first: &[String], fallback: &Server, mode: Mode) -> Client {
     let builder = Client::builder().endpoints(first).fallback_endpoints([fallback.url()]);

@@ -28,7 +28,6 @@ use crate::kv::operation::{GetOperation, PutOperation};
 use crate::kv::put::PutResult;
 use crate::limits::RING_POLL;
 use crate::transport::call::Caller;
-use crate::transport::endpoints::Endpoints;
 use crate::transport::probe::probe_suspects;
 use client_driven::ReadDriver;
 use peer::Sender;
@@ -40,8 +39,6 @@ pub(crate) struct Direct {
     mode: Mode,
     /// Calls to storage nodes. Their addresses and failures are kept apart from the routers'.
     nodes: Arc<Caller>,
-    /// The routers of the region, if it has a fallback.
-    leavable: Option<Arc<Endpoints>>,
     view: Arc<RingView>,
     sender: Sender,
     reads: ReadDriver,
@@ -53,19 +50,17 @@ impl Direct {
     pub(crate) fn start(
         routers: Arc<Caller>,
         mode: Mode,
-        has_fallback: bool,
         runtime: &Handle,
     ) -> (Self, Vec<AbortHandle>) {
         let nodes = Arc::new(Caller::new(routers.http.clone(), Arc::default()));
         let probes = probe_suspects(Arc::clone(&nodes));
-        let leavable = has_fallback.then(|| Arc::clone(&routers.endpoints));
         let view = Arc::new(RingView::new(routers, Arc::clone(&nodes.endpoints)));
         let polling = view::poll(Arc::downgrade(&view), Arc::clone(view.wake()), RING_POLL);
         let tasks =
             vec![runtime.spawn(probes).abort_handle(), runtime.spawn(polling).abort_handle()];
         let sender = Sender::new();
         let reads = ReadDriver::new(sender.node());
-        (Self { mode, nodes, leavable, view, sender, reads }, tasks)
+        (Self { mode, nodes, view, sender, reads }, tasks)
     }
 
     pub(crate) fn mode(&self) -> Mode {

@@ -132,7 +132,7 @@ impl Replicas {
                 return Err(ReplicaFailure::Unreachable);
             }
         };
-        in_flight.answered();
+        in_flight.answered(false);
         if !answer.status.is_success() {
             return Err(refused(Problem::of(&answer).code));
         }

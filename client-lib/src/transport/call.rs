@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
 use crate::error::{Error, Outcome};
-use crate::limits::ATTEMPTS_MAX;
+use crate::limits::{ATTEMPTS_MAX, OUTAGE_NOTICE_TIME, OUTAGE_PAUSE};
 use crate::transport::backoff::Dice;
 use crate::transport::endpoints::Endpoints;
 use crate::transport::exchange::{Answer, ExchangeError, Http, Kind, Pace, Request};
@@ -29,8 +29,8 @@ pub(crate) struct Route<'a> {
     pub(crate) order: VecDeque<Arc<str>>,
     /// True if a single endpoint may have two open attempts, because it may be a load balancer.
     pub(crate) may_hedge_alone: bool,
-    /// The routers of a first region that has a fallback. The call ends when they are gone.
-    pub(crate) region: Option<&'a Endpoints>,
+    /// True if the endpoints are one of two regions. Silence or a refusal then has them all pinged.
+    pub(crate) may_fail_over: bool,
     /// Notified at each retry, which is a sign that the caller's ring is stale.
     pub(crate) on_retry: Option<&'a Notify>,
 }
@@ -72,6 +72,17 @@ impl Caller {
         route: Route<'_>,
         timeout: Duration,
     ) -> Result<Answer, Error> {
+        self.call_until(request, route, timeout, pending()).await
+    }
+
+    /// The same as [`Self::call`], but it fails as soon as `abandon` ends.
+    pub(crate) async fn call_until(
+        &self,
+        request: &Request,
+        route: Route<'_>,
+        timeout: Duration,
+        abandon: impl Future<Output = ()>,
+    ) -> Result<Answer, Error> {
         let call = Call {
             caller: self,
             request,
@@ -82,12 +93,13 @@ impl Caller {
             flights: Flights(Vec::new()),
             hedge_at: None,
             retry_at: None,
+            noticed_by: None,
             queued: None,
             maybe_applied: false,
             failure: None,
             is_final: false,
         };
-        call.run().await
+        call.run(abandon).await
     }
 }
 
@@ -136,6 +148,8 @@ struct Call<'a> {
     hedge_at: Option<Instant>,
     /// The end of the pause after a failed attempt.
     retry_at: Option<Instant>,
+    /// Until then the routers may still notice an outage, so the attempts are not limited.
+    noticed_by: Option<Instant>,
     queued: Option<Queued>,
     maybe_applied: bool,
     /// The failure to report.
@@ -145,8 +159,8 @@ struct Call<'a> {
 }
 
 impl Call<'_> {
-    async fn run(mut self) -> Result<Answer, Error> {
-        let mut gone = std::pin::pin!(when(self.route.region.map(Endpoints::gone)));
+    async fn run(mut self, abandon: impl Future<Output = ()>) -> Result<Answer, Error> {
+        let mut abandon = std::pin::pin!(abandon);
         self.queue();
         while !self.flights.0.is_empty() || self.queued.is_some() || self.retry_at.is_some() {
             let has_flights = !self.flights.0.is_empty();
@@ -166,7 +180,7 @@ impl Call<'_> {
                     self.queue();
                 }
                 () = when(self.hedge_at.map(sleep_until)) => self.hedge(),
-                () = &mut gone => break,
+                () = &mut abandon => break,
                 () = sleep_until(self.deadline + grace) => {
                     self.note_silence();
                     break;
@@ -177,7 +191,12 @@ impl Call<'_> {
     }
 
     fn may_attempt(&self) -> bool {
-        !self.is_final && self.attempts < ATTEMPTS_MAX.max(self.route.order.len())
+        let awaits_notice = self.noticed_by.is_some_and(|at| Instant::now() < at);
+        !self.is_final && (self.has_attempts() || awaits_notice)
+    }
+
+    fn has_attempts(&self) -> bool {
+        self.attempts < ATTEMPTS_MAX.max(self.route.order.len())
     }
 
     /// Chooses the endpoint of the next attempt, if there may be one.
@@ -220,7 +239,13 @@ impl Call<'_> {
             let repeated = is_retry && request.kind == Kind::NamedWrite;
             let result = caller.http.exchange(Arc::clone(&to), request, repeated, remaining).await;
             match &result {
-                Ok(answer) if !answer.is_from_proxy() => in_flight.answered(),
+                Ok(answer) if answer.is_not_serving() => {
+                    caller.endpoints.probe_all(Instant::now());
+                    caller.endpoints.refused(&to, Instant::now());
+                }
+                Ok(answer) if !answer.is_from_proxy() => {
+                    in_flight.answered(request.requires_serving())
+                }
                 Err(ExchangeError::TooLarge(_) | ExchangeError::Url(_)) => {}
                 _ => caller.endpoints.failed(&to, Instant::now()),
             }
@@ -230,7 +255,8 @@ impl Call<'_> {
     }
 
     fn hedge(&mut self) {
-        self.hedge_at = None;
+        // A router may notice an outage only after the first pings.
+        self.hedge_at = self.route.may_fail_over.then(|| Instant::now() + OUTAGE_PAUSE);
         self.note_silence();
         self.queue();
     }
@@ -239,8 +265,8 @@ impl Call<'_> {
         for (base, _) in &self.flights.0 {
             self.caller.endpoints.silent(base, Instant::now());
         }
-        if let Some(region) = self.route.region.filter(|_| !self.flights.0.is_empty()) {
-            region.probe_all(Instant::now());
+        if self.route.may_fail_over && !self.flights.0.is_empty() {
+            self.caller.endpoints.probe_all(Instant::now());
         }
     }
 
@@ -261,10 +287,18 @@ impl Call<'_> {
         }
         (self.hedge_at, self.retry_at, self.queued) = (None, None, None);
         if policy::is_retried(&error, answer.as_ref(), kind) {
-            let has_tried_all = self.attempts >= self.route.order.len();
-            let pause = policy::asked_pause(&error, has_tried_all)
-                .saturating_add(self.caller.dice.pause(self.attempts - 1));
             let now = Instant::now();
+            if self.request.requires_serving() && error.may_be_outage() {
+                self.noticed_by.get_or_insert(now + OUTAGE_NOTICE_TIME);
+            }
+            let has_tried_all = self.attempts >= self.route.order.len();
+            let is_refusal = answer.as_ref().is_some_and(Answer::is_not_serving);
+            let asked = policy::asked_pause(&error, has_tried_all && !is_refusal);
+            let pause = if self.has_attempts() {
+                asked.saturating_add(self.caller.dice.pause(self.attempts - 1))
+            } else {
+                asked.max(OUTAGE_PAUSE).saturating_add(self.caller.dice.pause(0))
+            };
             if self.may_attempt() && pause < self.deadline.saturating_duration_since(now) {
                 self.retry_at = Some(now + pause);
             }

@@ -13,7 +13,10 @@ use dynamo_core::requests::routing::{NodeLoad, aged_latency};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
-use crate::limits::{CONNECTIONS_MAX, FALLBACK_AFTER, PROBE_PAUSE_MAX, PROBE_PAUSE_MIN};
+use crate::limits::{
+    CONNECTIONS_MAX, FALLBACK_AFTER, FALLBACK_RETURN_POLL, PROBE_PAUSE_MAX, PROBE_PAUSE_MIN,
+};
+use crate::transport::outage::Outage;
 
 /// Number of answers that the average latency covers.
 const LATENCY_MEMORY: u32 = 8;
@@ -38,6 +41,8 @@ enum Health {
     Trusted,
     /// A request is overdue. The endpoint may just be slow.
     Silent,
+    /// A router that responds, and is not known to serve.
+    NotServing,
     Failed,
 }
 
@@ -75,17 +80,21 @@ pub(crate) struct Endpoints {
     list: Mutex<Vec<Endpoint>>,
     /// The number of calls that have asked for their order.
     turn: AtomicUsize,
-    outage: Mutex<Outage>,
+    /// Set for the routers of a client with a fallback.
+    pub(crate) role: Option<Role>,
+    /// A refusal to serve counts as a failure here, and as a success for `not_responding`.
+    not_serving: Mutex<Outage>,
+    not_responding: Mutex<Outage>,
     probe_scheduled: Notify,
-    went: Notify,
+    /// Notified when [`Self::serve`] or [`Self::respond`] changes.
+    pub(crate) changed: Notify,
 }
 
-/// The failures since the last answer of any endpoint.
-#[derive(Debug, Default)]
-struct Outage {
-    answered_at: Option<Instant>,
-    /// The times of the first and the last failure.
-    span: Option<(Instant, Instant)>,
+/// One of the two regions of a client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    First,
+    Fallback,
 }
 
 impl Endpoints {
@@ -94,6 +103,10 @@ impl Endpoints {
         let endpoints = Self::default();
         endpoints.replace(bases);
         endpoints
+    }
+
+    pub(crate) fn with_role(self, role: Option<Role>) -> Self {
+        Self { role, ..self }
     }
 
     /// The base URLs of all endpoints.
@@ -115,7 +128,7 @@ impl Endpoints {
     fn order(&self, turn: usize) -> Vec<Arc<str>> {
         let list = self.list.lock();
         let mut order = Vec::with_capacity(list.len());
-        for health in [Health::Trusted, Health::Silent, Health::Failed] {
+        for health in [Health::Trusted, Health::Silent, Health::NotServing, Health::Failed] {
             let start = order.len();
             let alike = list.iter().filter(|endpoint| endpoint.health == health);
             order.extend(alike.map(|endpoint| Arc::clone(&endpoint.base)));
@@ -155,27 +168,60 @@ impl Endpoints {
         InFlight { endpoints: Arc::clone(self), base: Arc::clone(base), sent_at: Instant::now() }
     }
 
-    /// Notes an answer of any kind: the endpoint is trusted again.
-    pub(crate) fn answered(&self, base: &str) {
-        self.with(base, Endpoint::trust);
-        *self.outage.lock() = Outage { answered_at: Some(Instant::now()), span: None };
+    /// Notes a response. With a fallback, only a request that required serving restores trust.
+    pub(crate) fn answered(&self, base: &str, sent_at: Instant, required_serving: bool) {
+        // A router still finishes the requests that it accepted before it noticed an outage.
+        let is_recent = self.not_serving.lock().first_refusal_at.is_none_or(|at| sent_at >= at);
+        let mut has_changed = self.not_responding.lock().end();
+        if self.role.is_none() || (required_serving && is_recent) {
+            self.with(base, Endpoint::trust);
+            has_changed |= self.not_serving.lock().end();
+        } else {
+            self.with(base, |endpoint| endpoint.health = endpoint.health.min(Health::NotServing));
+        }
+        self.notify_if(has_changed);
     }
 
-    /// True if all have failed, over [`FALLBACK_AFTER`] without any answer.
-    pub(crate) fn are_gone(&self) -> bool {
-        let span = self.outage.lock().span;
-        span.is_some_and(|(first, last)| last >= first + FALLBACK_AFTER)
-            && self.list.lock().iter().all(|endpoint| endpoint.health == Health::Failed)
-    }
-
-    /// Ends as soon as [`Self::are_gone`] is true.
-    pub(crate) async fn gone(&self) {
-        loop {
-            let went = self.went.notified();
-            if self.are_gone() {
-                return;
+    /// Notes that `base` refuses to serve.
+    pub(crate) fn refused(&self, base: &str, now: Instant) {
+        let at = now + if self.serve() { FALLBACK_AFTER } else { FALLBACK_RETURN_POLL };
+        self.with(base, |endpoint| {
+            if endpoint.health != Health::NotServing {
+                tracing::warn!(endpoint = %base, "endpoint cannot serve; it is avoided until it can");
             }
-            went.await;
+            endpoint.health = Health::NotServing;
+            endpoint.probe = Some(Probe { at, pause: PROBE_PAUSE_MIN });
+        });
+        self.probe_scheduled.notify_one();
+        self.not_serving.lock().first_refusal_at.get_or_insert(now);
+        let are_failing = self.are_failing();
+        let has_ended = self.not_responding.lock().end();
+        let is_confirmed = self.not_serving.lock().extend(now, now, are_failing);
+        self.notify_if(has_ended || is_confirmed);
+    }
+
+    /// False if all have failed or refused to serve, over [`FALLBACK_AFTER`].
+    pub(crate) fn serve(&self) -> bool {
+        !self.not_serving.lock().is_confirmed
+    }
+
+    /// False if all have failed, over [`FALLBACK_AFTER`] without any response.
+    pub(crate) fn respond(&self) -> bool {
+        !self.not_responding.lock().is_confirmed
+    }
+
+    pub(crate) fn have_served_within(&self, time: Duration) -> bool {
+        self.not_serving.lock().last_success_at.is_some_and(|at| at.elapsed() < time)
+    }
+
+    /// True if each has last failed or refused to serve.
+    pub(crate) fn are_failing(&self) -> bool {
+        self.list.lock().iter().all(|endpoint| endpoint.health >= Health::NotServing)
+    }
+
+    fn notify_if(&self, has_changed: bool) {
+        if has_changed {
+            self.changed.notify_waiters();
         }
     }
 
@@ -191,15 +237,12 @@ impl Endpoints {
 
     /// Notes that `base` has been unreachable from `since` until `now`.
     pub(crate) fn failed_during(&self, base: &str, since: Instant, now: Instant) {
-        {
-            let mut outage = self.outage.lock();
-            let since = outage.answered_at.map_or(since, |at| at.max(since));
-            outage.span = Some((outage.span.map_or(since, |(first, _)| first.min(since)), now));
-        }
         self.suspect(base, Health::Failed, now);
-        if self.are_gone() {
-            self.went.notify_waiters();
-        }
+        let are_down = self.list.lock().iter().all(|endpoint| endpoint.health == Health::Failed);
+        let are_failing = self.are_failing();
+        let mut has_changed = self.not_responding.lock().extend(since, now, are_down);
+        has_changed |= self.not_serving.lock().extend(since, now, are_failing);
+        self.notify_if(has_changed);
     }
 
     fn suspect(&self, base: &str, health: Health, now: Instant) {
@@ -283,10 +326,10 @@ pub(crate) struct InFlight {
 }
 
 impl InFlight {
-    /// Notes the answer to the request. The endpoint is trusted again.
-    pub(crate) fn answered(&self) {
+    /// Notes the answer to the request.
+    pub(crate) fn answered(&self, required_serving: bool) {
         let took = self.sent_at.elapsed();
-        self.endpoints.answered(&self.base);
+        self.endpoints.answered(&self.base, self.sent_at, required_serving);
         self.endpoints.with(&self.base, |endpoint| {
             endpoint.answered_at = Instant::now();
             endpoint.latency = match endpoint.latency {
@@ -325,7 +368,7 @@ mod tests {
         assert_eq!([order(), order()], ["bca", "cba"]);
         endpoints.silent("b", Instant::now());
         assert_eq!(order(), "cba");
-        endpoints.answered("a");
+        endpoints.answered("a", Instant::now(), false);
         assert_eq!(endpoints.load("a").state, PeerState::Up);
         assert_eq!([order(), order()], ["cab", "acb"]);
     }
@@ -347,7 +390,7 @@ mod tests {
         assert_eq!(pauses[0], PROBE_PAUSE_MIN);
         assert!(pauses.windows(2).all(|pair| pair[0] <= pair[1]));
         assert_eq!(pauses[7], PROBE_PAUSE_MAX);
-        endpoints.answered("a");
+        endpoints.answered("a", Instant::now(), false);
         assert_eq!(endpoints.next_probe(), None);
     }
 
@@ -360,14 +403,14 @@ mod tests {
         };
         let is_gone_after = |base, spans| {
             endpoints.failed(base, at(spans));
-            endpoints.are_gone()
+            !endpoints.respond()
         };
         assert!(!is_gone_after("a", 0) && !is_gone_after("a", 1), "one is left");
-        endpoints.answered("b");
+        endpoints.answered("b", Instant::now(), false);
         assert!(!is_gone_after("b", 2) && !is_gone_after("a", 2), "one has just answered");
         assert!(is_gone_after("b", 3));
-        endpoints.answered("a");
-        assert!(!endpoints.are_gone());
+        endpoints.answered("a", Instant::now(), false);
+        assert!(endpoints.respond());
         endpoints.silent("a", at(4));
         assert!(!is_gone_after("b", 4) && !is_gone_after("b", 5), "one may just be slow");
     }
@@ -379,7 +422,7 @@ mod tests {
         let first = endpoints.send(&base);
         let second = endpoints.send(&base);
         assert_eq!(endpoints.load("a").in_flight, 2);
-        first.answered();
+        first.answered(false);
         drop(first);
         drop(second);
         assert_eq!(endpoints.load("a").in_flight, 0);

@@ -17,6 +17,8 @@ use crate::limits::{
 };
 use crate::transport::tls;
 
+const REQUIRE_SERVING: &str = "x-atoll-require-serving";
+
 /// The effect of a request, which decides if it may be repeated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -80,6 +82,15 @@ impl Request {
         }
     }
 
+    /// Asks the router to refuse the request unless it meets `level`: `region` or `caught-up`.
+    pub(crate) fn require_serving(&mut self, level: &'static str) {
+        self.headers.insert(REQUIRE_SERVING, HeaderValue::from_static(level));
+    }
+
+    pub(crate) fn requires_serving(&self) -> bool {
+        self.headers.contains_key(REQUIRE_SERVING)
+    }
+
     /// Adds the header `name`.
     ///
     /// # Errors
@@ -114,6 +125,12 @@ impl Answer {
     /// True if a proxy says that it cannot reach the endpoint. That is no sign of life.
     pub(crate) fn is_from_proxy(&self) -> bool {
         matches!(self.status.as_u16(), 502..=504) && Problem::document(self).is_none()
+    }
+
+    /// True if the router refused because of [`Request::require_serving`].
+    pub(crate) fn is_not_serving(&self) -> bool {
+        self.status == StatusCode::SERVICE_UNAVAILABLE
+            && self.headers.contains_key("x-atoll-not-serving")
     }
 
     /// The text of a header. `None` if it is missing or not text.

@@ -6,6 +6,7 @@
 //! | [`exchange`] | one HTTP exchange with one address |
 //! | [`tls`] | trust in `https://` endpoints |
 //! | [`endpoints`] | the addresses, and the suspect ones among them |
+//! | [`outage`] | the failures of a region since its last success |
 //! | [`policy`], [`backoff`] | what is retried, and when |
 //! | [`call`] | one call: attempts over several addresses until one answers |
 //!
@@ -15,6 +16,7 @@ pub(crate) mod backoff;
 pub(crate) mod call;
 pub(crate) mod endpoints;
 pub(crate) mod exchange;
+mod outage;
 mod policy;
 pub(crate) mod probe;
 pub(crate) mod tls;

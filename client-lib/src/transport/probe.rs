@@ -1,5 +1,5 @@
 //! The background task that pings suspect endpoints. After a response of its own, even an error, an
-//! endpoint is trusted again. The client ends the task.
+//! endpoint is trusted again, unless it refuses to serve. The client ends the task.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,6 +9,7 @@ use tokio::task::JoinSet;
 
 use crate::limits::{PROBE_SILENCE, PROBE_TIMEOUT};
 use crate::transport::call::Caller;
+use crate::transport::endpoints::Role;
 use crate::transport::exchange::{Kind, Request};
 
 /// The path of a probe. Every listener either knows it or answers 404, and both are enough.
@@ -32,11 +33,19 @@ pub(crate) async fn probe_suspects(caller: Arc<Caller>) {
     }
 }
 
-async fn probe(caller: Arc<Caller>, base: Arc<str>) {
-    let (request, sent) = (Request::new(Method::GET, PROBE_PATH, Kind::Read), Instant::now());
-    let exchange = caller.http.exchange(Arc::clone(&base), &request, false, PROBE_TIMEOUT);
-    let mut exchange = std::pin::pin!(tokio::time::timeout(PROBE_TIMEOUT, exchange));
-    let result = match tokio::time::timeout(PROBE_SILENCE, &mut exchange).await {
+/// Pings `base`, and records the result.
+pub(crate) async fn probe(caller: Arc<Caller>, base: Arc<str>) {
+    let (mut request, sent) = (Request::new(Method::GET, PROBE_PATH, Kind::Read), Instant::now());
+    let role = caller.endpoints.role;
+    if role.is_some() {
+        request.require_serving("region");
+    }
+    // The fallback may be far away.
+    let factor = if role == Some(Role::Fallback) { 2 } else { 1 };
+    let (silence, timeout) = (PROBE_SILENCE * factor, PROBE_TIMEOUT * factor);
+    let exchange = caller.http.exchange(Arc::clone(&base), &request, false, timeout);
+    let mut exchange = std::pin::pin!(tokio::time::timeout(timeout, exchange));
+    let result = match tokio::time::timeout(silence, &mut exchange).await {
         Ok(result) => result,
         Err(_) => {
             caller.endpoints.failed_during(&base, sent, Instant::now());
@@ -44,7 +53,12 @@ async fn probe(caller: Arc<Caller>, base: Arc<str>) {
         }
     };
     match result {
-        Ok(Ok(answer)) if !answer.is_from_proxy() => caller.endpoints.answered(&base),
+        Ok(Ok(answer)) if answer.is_not_serving() => {
+            caller.endpoints.refused(&base, Instant::now())
+        }
+        Ok(Ok(answer)) if !answer.is_from_proxy() => {
+            caller.endpoints.answered(&base, sent, role.is_some())
+        }
         _ => caller.endpoints.failed(&base, Instant::now()),
     }
 }

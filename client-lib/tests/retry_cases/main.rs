@@ -83,7 +83,7 @@ async fn run(case: &Case, steps: &BTreeMap<String, Step>, timeout_ms: u64) -> Re
     for (field, expected) in &case.expect {
         let found =
             match field.as_str() {
-                "result" | "error" | "lines" => continue,
+                "result" | "error" | "lines" | "later_on_fallback" => continue,
                 "requests" => (0..servers.urls.len())
                     .map(|server| {
                         if expected[server].is_null() { Value::Null } else { json!(count(server)) }
@@ -102,6 +102,17 @@ async fn run(case: &Case, steps: &BTreeMap<String, Step>, timeout_ms: u64) -> Re
         if found != *expected {
             return Err(format!("{field} is {found}, not {expected}"));
         }
+    }
+    if let Some(expected) = case.expect.get("later_on_fallback") {
+        servers.is_later.send_replace(true);
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        let settled = async {
+            while *expected != client.is_on_fallback() {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        };
+        let settled = tokio::time::timeout(Duration::from_secs(60), settled).await;
+        settled.map_err(|_| format!("later_on_fallback is not {expected}"))?;
     }
     check_headers(case, &seen)
 }

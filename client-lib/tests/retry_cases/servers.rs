@@ -21,6 +21,9 @@ pub(crate) struct Step {
     body: String,
     lines: Vec<Value>,
     problem: Option<Value>,
+    refuses: Vec<String>,
+    health: Option<Value>,
+    later: Option<String>,
     down: bool,
     early: bool,
     after_requests: usize,
@@ -65,6 +68,7 @@ pub(crate) struct Seen {
 pub(crate) struct Servers {
     pub(crate) urls: Vec<String>,
     log: watch::Sender<Vec<Seen>>,
+    pub(crate) is_later: watch::Sender<bool>,
     tasks: JoinSet<()>,
     /// Ports that refuse connections. While they are bound, no other server can get them.
     closed: Vec<TcpSocket>,
@@ -86,7 +90,13 @@ impl Servers {
         };
         let steps = script.as_array().map(|steps| steps.iter().map(step).collect());
         assert!(steps.is_some() || script == "not_tls", "{script}");
-        let player = Player { server, steps: steps.unwrap_or_default(), log: self.log.clone() };
+        let player = Player {
+            server,
+            steps: steps.unwrap_or_default(),
+            log: self.log.clone(),
+            named: named.clone(),
+            is_later: self.is_later.subscribe(),
+        };
         self.tasks.spawn(Arc::new(player).serve(socket.listen(128).unwrap()));
     }
 
@@ -99,6 +109,8 @@ struct Player {
     server: usize,
     /// Empty for a server that answers a TLS handshake in plaintext.
     steps: Vec<Step>,
+    named: BTreeMap<String, Step>,
+    is_later: watch::Receiver<bool>,
     log: watch::Sender<Vec<Seen>>,
 }
 
@@ -137,11 +149,14 @@ impl Player {
         {
             headers.insert(name.to_lowercase(), value.to_owned());
         }
+        let required = headers.get("x-atoll-require-serving").cloned().unwrap_or_default();
         if first.starts_with("GET /v1/ping") || first.starts_with("GET /v1/cluster/health") {
-            return Ok(if last.down {
-                last.clone()
+            let step = self.resolve(last, &required);
+            let body = step.health.as_ref().map(Value::to_string).unwrap_or_default();
+            return Ok(if step.down {
+                step
             } else {
-                Step { status: 200, ..Step::default() }
+                Step { status: 200, body, ..Step::default() }
             });
         }
         let length = headers.get("content-length").map_or(0, |digits| digits.parse().unwrap());
@@ -156,6 +171,16 @@ impl Player {
             stream.read_exact(&mut body).await?;
             self.log.send_modify(|log| log[index].body = body);
         }
-        Ok(step.clone())
+        Ok(self.resolve(step, &required))
+    }
+
+    /// Applies `later` and `refuses`.
+    fn resolve(&self, step: &Step, required: &str) -> Step {
+        let later = step.later.as_ref().filter(|_| *self.is_later.borrow());
+        let step = later.map_or(step, |name| &self.named[name]);
+        if step.refuses.iter().any(|level| level == required) {
+            return Step { down: true, ..self.named["not_serving"].clone() };
+        }
+        step.clone()
     }
 }

@@ -15,7 +15,8 @@ import {
   type Value,
 } from './encoding.js';
 import { AtollError, badAnswer, type Problem, refusal } from './error.js';
-import { BATCH_TIMEOUT_FACTOR, ROUNDS, TIMEOUT_MS_MAX } from './limits.js';
+import { mayBeOutage } from './exchange.js';
+import { BATCH_TIMEOUT_FACTOR, OUTAGE_NOTICE_MS, ROUNDS, TIMEOUT_MS_MAX } from './limits.js';
 import type { ChangeOptions, Quorum, TouchOptions, ValueOptions, WriteOptions } from './options.js';
 import { backoffMs, pause } from './pause.js';
 import { ReadResult, unquoted, type VersionFields, versionsOf, type WriteResult } from './results.js';
@@ -90,7 +91,11 @@ export async function runBatch(
       break;
     }
     open = open.filter((line) => errorOf(line)?.retryable);
-    const pauseMs = backoffMs(round, Math.max(0, ...open.map((line) => errorOf(line)?.retryAfterMs ?? 0)));
+    let pauseMs = backoffMs(round, Math.max(0, ...open.map((line) => errorOf(line)?.retryAfterMs ?? 0)));
+    if (transport.regions.target.requiresServing && open.some((line) => mayBeOutage(errorOf(line)?.code))) {
+      // The rounds last until the routers would have noticed an outage.
+      pauseMs = Math.max(pauseMs, Math.min(OUTAGE_NOTICE_MS / (ROUNDS - 1), (deadline - performance.now()) / 2));
+    }
     if (open.length === 0 || round === ROUNDS || performance.now() + pauseMs >= deadline) break;
     await pause(pauseMs, options.signal);
   }

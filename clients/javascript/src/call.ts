@@ -3,12 +3,18 @@
 // An attempt begins when it has a connection slot. Until then nothing is sent, and the endpoint cannot fail.
 
 import { hasFreeSlot, type RequestKind, type Ticket, takeTicket } from './connections.js';
-import type { Endpoints } from './endpoints.js';
 import { AtollError, type Failure } from './error.js';
-import { type Answer, type Attempt, type FailedAttempt, isUnanswered } from './exchange.js';
-import { ATTEMPTS, SEND_MARGIN_MS_MAX, UNANSWERED_PAUSE_MS, WAITING_MAX } from './limits.js';
+import { type Answer, type Attempt, type FailedAttempt, isNotServing, isUnanswered, mayBeOutage } from './exchange.js';
+import {
+  ATTEMPTS,
+  OUTAGE_NOTICE_MS,
+  OUTAGE_PAUSE_MS,
+  SEND_MARGIN_MS_MAX,
+  UNANSWERED_PAUSE_MS,
+  WAITING_MAX,
+} from './limits.js';
 import { backoffMs, firstWithin } from './pause.js';
-import type { Regions } from './regions.js';
+import type { Regions, Target } from './regions.js';
 
 export interface CallPlan {
   kind: RequestKind;
@@ -19,7 +25,11 @@ export interface CallPlan {
   hedgeMs: number;
   graceMs: number;
   signal: AbortSignal | undefined;
-  attempt(endpoint: string, remainingMs: number, isRepeated: boolean, signal: AbortSignal): Promise<Attempt>;
+  attempt(
+    endpoint: string,
+    options: { remainingMs: number; isRepeated: boolean; requiresServing: boolean },
+    signal: AbortSignal,
+  ): Promise<Attempt>;
 }
 
 export interface CallAnswer extends Answer {
@@ -34,6 +44,7 @@ interface Place {
 
 /** An attempt that has been sent. */
 interface Flight extends Place {
+  requiresServing: boolean;
   sentAt: number;
   silentAt: number;
   controller: AbortController;
@@ -49,14 +60,16 @@ export class Call {
   readonly #flights = new Set<Flight>();
   /** The next attempt, while it waits for a slot. */
   #waiting: Place | undefined;
-  #endpoints: Endpoints | undefined;
+  #target: Target | undefined;
   #order: string[] = [];
-  /** Attempts at `#endpoints`. */
+  /** Attempts at `#target`. */
   #attempts = 0;
   #failures = 0;
   #isRepeated = false;
-  /** True while the first region has a fallback, and gives this call no response. */
+  /** True while the target can be left, and fails this call. */
   #keepsTrying = false;
+  /** Until then the routers may still notice an outage, so the attempts are not limited. */
+  #noticedBy = 0;
   #nextAttemptAt = 0;
   #maybeApplied = false;
   /** A failure that is not retried. */
@@ -75,11 +88,11 @@ export class Call {
   async run(): Promise<CallAnswer> {
     const { signal } = this.#plan;
     signal?.throwIfAborted();
-    const onGone = () => {
+    const onFailover = () => {
       this.#nextAttemptAt = 0;
       this.#resume();
     };
-    this.#regions.onGone.add(onGone);
+    this.#regions.onFailover.add(onFailover);
     try {
       this.#prepare();
       for (;;) {
@@ -96,7 +109,7 @@ export class Call {
         if (!this.#waiting && this.#mayRepeat() && performance.now() >= this.#nextAttemptAt) this.#prepare();
       }
     } finally {
-      this.#regions.onGone.delete(onGone);
+      this.#regions.onFailover.delete(onFailover);
       this.#stopWaiting();
       for (const flight of this.#flights) this.#cancel(flight);
     }
@@ -114,10 +127,11 @@ export class Call {
 
   /** Chooses the endpoint of the next attempt, and asks for a slot there. */
   #prepare(): void {
-    this.#regions.lookForFirst();
-    if (this.#endpoints !== this.#regions.inUse) {
-      this.#endpoints = this.#regions.inUse;
-      this.#order = this.#endpoints.nextOrder();
+    this.#regions.lookForRecovery();
+    if (this.#target !== this.#regions.target) {
+      this.#target = this.#regions.target;
+      this.#order = this.#regions.nextOrder();
+      this.#noticedBy = 0;
       this.#attempts = 0;
     }
     const [endpoint] = this.#candidates();
@@ -137,9 +151,9 @@ export class Call {
 
   /** An endpoint that is a better choice than the queue of `endpoint`. */
   #otherEndpoint(endpoint: string): string | undefined {
-    const hasFailed = this.#endpoints?.isAvoided(endpoint);
+    const hasFailed = this.#regions.isAvoided(endpoint);
     return this.#candidates().find(
-      (url) => url !== endpoint && !this.#endpoints?.isAvoided(url) && (hasFailed || hasFreeSlot(url, this.#kind)),
+      (url) => url !== endpoint && !this.#regions.isAvoided(url) && (hasFailed || hasFreeSlot(url, this.#kind)),
     );
   }
 
@@ -158,8 +172,8 @@ export class Call {
     if (performance.now() >= this.#sendBy) {
       this.#stopWaiting();
       this.#nextAttemptAt = Infinity;
-    } else if (this.#endpoints !== this.#regions.inUse || ticket.state === 'revoked') this.#stopWaiting();
-    else if (ticket.state === 'waiting' || this.#endpoints.isAvoided(endpoint)) {
+    } else if (this.#target !== this.#regions.target || ticket.state === 'revoked') this.#stopWaiting();
+    else if (ticket.state === 'waiting' || this.#regions.isAvoided(endpoint)) {
       const other = this.#otherEndpoint(endpoint);
       if (other !== undefined) this.#waitAt(other);
     }
@@ -173,9 +187,11 @@ export class Call {
   #send({ endpoint, ticket }: Place): void {
     const sentAt = performance.now();
     const silentAt = sentAt + this.#plan.hedgeMs;
-    const flight: Flight = { endpoint, ticket, sentAt, silentAt, controller: new AbortController() };
+    const requiresServing = this.#target?.requiresServing === true;
+    const flight: Flight = { endpoint, ticket, requiresServing, sentAt, silentAt, controller: new AbortController() };
     const remainingMs = Math.max(1, Math.floor(Math.min(this.#deadline - sentAt, ticket.turnMs)));
-    void this.#plan.attempt(endpoint, remainingMs, this.#isRepeated, flight.controller.signal).then((result) => {
+    const options = { remainingMs, isRepeated: this.#isRepeated, requiresServing };
+    void this.#plan.attempt(endpoint, options, flight.controller.signal).then((result) => {
       flight.result = result;
       ticket.release('failure' in result && result.isConnectionLimit ? 'refused' : 'used');
       this.#resume();
@@ -185,7 +201,7 @@ export class Call {
     this.#order.push(...this.#order.splice(this.#order.indexOf(endpoint), 1));
     this.#attempts++;
     this.#isRepeated = true;
-    this.#keepsTrying = this.#regions.mayLeave(endpoint);
+    this.#keepsTrying = this.#target?.region !== undefined;
     this.#nextAttemptAt = silentAt;
   }
 
@@ -201,7 +217,7 @@ export class Call {
       const { endpoint, ticket, result } = flight;
       if (result) {
         this.#flights.delete(flight);
-        this.#noteEnd(endpoint, result);
+        this.#noteEnd(flight, result);
         if ('answer' in result) return result.answer;
         this.#noteFailure(result, ticket);
       } else if (ticket.state === 'revoked') {
@@ -209,17 +225,17 @@ export class Call {
         this.#attempts--;
         this.#nextAttemptAt = 0;
       } else if (performance.now() >= flight.silentAt) {
-        flight.silentAt = performance.now() + this.#plan.hedgeMs;
+        // A router may notice an outage only after the first pings.
+        flight.silentAt = performance.now() + (flight.requiresServing ? OUTAGE_PAUSE_MS : this.#plan.hedgeMs);
         this.#regions.noteSilence(endpoint);
       }
     }
     return undefined;
   }
 
-  #noteEnd(endpoint: string, attempt: Attempt): void {
-    this.#keepsTrying = isUnanswered(attempt) && this.#regions.mayLeave(endpoint) && !this.#regions.isOnFallback;
-    if (isUnanswered(attempt)) this.#regions.noteFailure(endpoint);
-    else this.#regions.noteAnswer(endpoint);
+  #noteEnd({ endpoint, sentAt, requiresServing }: Flight, attempt: Attempt): void {
+    this.#keepsTrying = (isUnanswered(attempt) || isNotServing(attempt)) && this.#target?.region !== undefined;
+    this.#regions.noteAttempt(endpoint, attempt, sentAt, requiresServing);
     // The next poll of a watch would show only at its end that the region is there.
     if (this.#keepsTrying && this.#plan.kind === 'watch') this.#regions.noteSilence(endpoint);
   }
@@ -242,12 +258,22 @@ export class Call {
     const hasUntried = this.#attempts < this.#order.length;
     const askedMs = !isQueuedAgain && (failure.status === 429 || !hasUntried) ? failure.retryAfterMs : 0;
     const shortMs = hasUntried ? 0 : UNANSWERED_PAUSE_MS;
-    this.#nextAttemptAt = performance.now() + (this.#keepsTrying ? shortMs : backoffMs(++this.#failures, askedMs));
+    const now = performance.now();
+    if (this.#target?.requiresServing && mayBeOutage(failure.code)) this.#noticedBy ||= now + OUTAGE_NOTICE_MS;
+    if (this.#keepsTrying) this.#nextAttemptAt = now + shortMs;
+    else if (this.#noticedBy && this.#hasUsedAttempts) {
+      this.#nextAttemptAt = now + backoffMs(1, Math.max(askedMs || 0, OUTAGE_PAUSE_MS));
+    } else this.#nextAttemptAt = now + backoffMs(++this.#failures, askedMs);
+  }
+
+  get #hasUsedAttempts(): boolean {
+    return this.#attempts >= Math.max(ATTEMPTS, this.#order.length);
   }
 
   #mayRepeat(): boolean {
-    const hasMoved = this.#endpoints !== this.#regions.inUse;
-    const hasAttempts = hasMoved || this.#keepsTrying || this.#attempts < Math.max(ATTEMPTS, this.#order.length);
+    const hasMoved = this.#target !== this.#regions.target;
+    const hasAttempts =
+      hasMoved || this.#keepsTrying || !this.#hasUsedAttempts || this.#nextAttemptAt < this.#noticedBy;
     return !this.#final && hasAttempts && Math.max(this.#nextAttemptAt, performance.now()) < this.#deadline;
   }
 
@@ -259,7 +285,7 @@ export class Call {
     const { timeoutMs, idempotencyKey } = this.#plan;
     for (const { endpoint, sentAt } of this.#flights) {
       // An attempt that was sent late had too little time to show that its endpoint is silent.
-      if (this.#deadline - sentAt >= timeoutMs / 4) this.#regions.noteSilence(endpoint, true);
+      if (this.#deadline - sentAt >= timeoutMs / 4) this.#regions.noteSilence(endpoint);
     }
     const isOpen = this.#flights.size > 0;
     const detail = isOpen

@@ -16,7 +16,7 @@ export class Client {
     this.#transport = new Transport({ ...options });
   }
 
-  /** True while the first region is gone, and calls go to `fallbackEndpoints`. */
+  /** True while calls go to `fallbackEndpoints`. */
   get isOnFallback(): boolean {
     return this.#transport.regions.isOnFallback;
   }

@@ -1,15 +1,22 @@
 import { invalid } from './error.js';
 import { AVOID_MS } from './limits.js';
+import { Outage } from './outage.js';
 
 /** The routers of a region. They take turns, and those that have failed come last. */
 export class Endpoints {
   readonly urls: readonly string[];
+  /** A refusal to serve counts as a failure here, and as a success for `notResponding`. */
+  readonly notServing: Outage;
+  readonly notResponding: Outage;
   readonly #avoidedUntil = new Map<string, number>();
   #turn = 0;
+  #probes = 0;
 
   constructor(urls: readonly string[], option: string) {
     if (!Array.isArray(urls) || urls.length === 0) throw invalid(`${option} must be an array with at least one URL`);
     this.urls = [...new Set(urls.map((url, index) => baseUrl(url, `${option}[${index}]`)))];
+    this.notServing = new Outage(this.urls.length);
+    this.notResponding = new Outage(this.urls.length);
   }
 
   /** All endpoints, in the order in which the next call asks them. */
@@ -22,6 +29,11 @@ export class Endpoints {
     return [...good.slice(first), ...good.slice(0, first), ...avoided];
   }
 
+  /** Avoided endpoints have their turn too, since any router may be the first to serve again. */
+  nextToProbe(): string {
+    return String(this.urls[this.#probes++ % this.urls.length]);
+  }
+
   isAvoided(url: string): boolean {
     return (this.#avoidedUntil.get(url) ?? 0) > performance.now();
   }
@@ -32,6 +44,27 @@ export class Endpoints {
 
   markAnswered(url: string): void {
     this.#avoidedUntil.delete(url);
+  }
+
+  noteResponse(sentAt: number, requiresServing: boolean): void {
+    this.notResponding.noteSuccess();
+    // A router still finishes the requests that it accepted before it noticed an outage.
+    if (requiresServing && sentAt >= this.notServing.firstRefusalAt) this.notServing.noteSuccess();
+  }
+
+  noteRefusal(url: string): void {
+    this.notResponding.noteSuccess();
+    this.notServing.firstRefusalAt ||= performance.now();
+    this.notServing.noteFailure(url);
+    // If no router serves, one that responds is the best there is.
+    if (this.notServing.isConfirmed) this.markAnswered(url);
+    else this.markFailed(url);
+  }
+
+  noteFailure(url: string, since?: number): void {
+    this.markFailed(url);
+    this.notResponding.noteFailure(url, since);
+    this.notServing.noteFailure(url, since);
   }
 }
 

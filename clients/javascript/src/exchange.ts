@@ -15,6 +15,7 @@ export interface FailedAttempt {
   source: 'network' | 'proxy' | 'router';
   /** True if the router had too many connections to accept this one. */
   isConnectionLimit: boolean;
+  isNotServing?: boolean;
 }
 
 export type Attempt = { answer: Answer } | FailedAttempt;
@@ -23,6 +24,16 @@ export type Attempt = { answer: Answer } | FailedAttempt;
 export function isUnanswered(attempt: Attempt): boolean {
   if ('answer' in attempt || attempt.source === 'router') return false;
   return attempt.source === 'network' || [502, 503, 504].includes(attempt.failure.status ?? 0);
+}
+
+/** True if the router refused the request because of `X-Atoll-Require-Serving`. */
+export function isNotServing(attempt: Attempt): boolean {
+  return 'failure' in attempt && attempt.isNotServing === true;
+}
+
+/** True for the error codes of a router that has not yet noticed an outage of its region. */
+export function mayBeOutage(code = ''): boolean {
+  return ['quorum_unavailable', 'absence_unconfirmed', 'store_unavailable', 'not_ready'].includes(code);
 }
 
 /** Sends a request and reads its whole response. It never throws. */
@@ -44,7 +55,8 @@ export async function exchange(send: typeof fetch, url: string, init: RequestIni
   const failure = refusal(status, { ...problem, retry_after_s: Math.max(0, Number(headers.get('retry-after'))) });
   if (problem) {
     const isConnectionLimit = failure.code === 'overloaded' && /connections/.test(failure.detail);
-    return { failure, source: 'router', isConnectionLimit };
+    const isNotServing = status === 503 && headers.has('x-atoll-not-serving');
+    return { failure, source: 'router', isConnectionLimit, isNotServing };
   }
   // Older routers refuse a connection with an empty 503.
   const isConnectionLimit = status === 503 && body.length === 0 && failure.retryAfterMs === 1000;

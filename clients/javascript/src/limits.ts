@@ -51,11 +51,17 @@ export const SEND_MARGIN_MS_MAX = 200;
 /** Time for which a failed endpoint is asked last. If it is still frozen then, calls pay the hedge delay. */
 export const AVOID_MS = 30_000;
 
-/** The first region is gone only if it fails for this long. The restart of a host behind a balancer moves nobody. */
+/** A region is left only if it fails for this long. The restart of a host behind a balancer moves nobody. */
 export const GONE_AFTER_MS = 500;
 
-/** The pause between attempts at a first region that does not answer. A call notices soon that it is back, or gone. */
+/** The pause between attempts at a region that does not answer. A call notices soon that it is back, or gone. */
 export const UNANSWERED_PAUSE_MS = 100;
+
+/** A router notices an outage within about 2 s. With a fallback, a call that lacks a quorum is retried this long. */
+export const OUTAGE_NOTICE_MS = 3_000;
+
+/** The pause between these retries, and between the pings of a silent call. Less adds load to a cluster in trouble. */
+export const OUTAGE_PAUSE_MS = 500;
 
 /** A ping is silent after this time, a little more than `GONE_AFTER_MS`. A call still has time for the fallback. */
 export const PING_PATIENCE_MS = 600;

@@ -1,18 +1,14 @@
-// Which endpoints a client asks: those of its first region, or while that is gone those of its fallback.
+// Which endpoints a client asks. Calls go to a region that serves, or else to one that responds, or else to both.
 //
-// The first region is gone if all its endpoints have failed, over `GONE_AFTER_MS` and with no answer in between. A
-// silent request may just be slow, so only the silence of a ping counts as a failure.
-//
-// Its routers may be up before its storage nodes. So on the fallback a ping asks for its health, and the client returns
-// when all partitions have a quorum. If the fallback does not answer either, any answer brings the client back.
+// A silent request may just be slow, so only the silence of a ping counts as a failure.
 
 import { parseObject, textOf } from './encoding.js';
 import { Endpoints } from './endpoints.js';
 import { invalid } from './error.js';
-import { type Attempt, isUnanswered } from './exchange.js';
+import { type Attempt, isNotServing, isUnanswered } from './exchange.js';
 import {
-  GONE_AFTER_MS,
   HEALTH_TIMEOUT_MS,
+  OUTAGE_PAUSE_MS,
   PING_INTERVAL_MS,
   PING_PATIENCE_MS,
   PING_TIMEOUT_MS,
@@ -20,20 +16,33 @@ import {
 } from './limits.js';
 import { firstWithin } from './pause.js';
 
-type Ping = (url: string, signal: AbortSignal) => Promise<Attempt>;
+type Ping = (url: string, required: 'region' | 'caught-up', signal: AbortSignal) => Promise<Attempt>;
+
+/** Where calls go. */
+export interface Target {
+  /** `undefined` stands for all regions of the client. There is then nothing to fail over to. */
+  region: Endpoints | undefined;
+  requiresServing: boolean;
+}
+
+interface Health {
+  status?: string;
+  regions?: unknown[];
+}
 
 export class Regions {
-  /** Called when the first region goes. */
-  readonly onGone = new Set<() => void>();
+  /** Called when the target changes, unless the former one still serves. */
+  readonly onFailover = new Set<() => void>();
   readonly #first: Endpoints;
   readonly #fallback: Endpoints | undefined;
+  readonly #all: Endpoints[];
   readonly #sendPing: Ping;
-  /** The first failure of each endpoint since the last answer of the first region. */
-  readonly #failedAt = new Map<string, number>();
   readonly #pinged = new Set<string>();
-  #inUse: Endpoints;
-  #fallbackAnswers = true;
-  #answeredAt = 0;
+  #target: Target = { region: undefined, requiresServing: false };
+  /** True from a call in the fallback until the first region has caught up. */
+  #isFirstBehind = false;
+  #caughtUpAt = 0;
+  #isLooking = false;
   #nextPingAt = 0;
   /** Until then only calls send pings, as a silent one may still be connecting. */
   #quietUntil = 0;
@@ -45,12 +54,14 @@ export class Regions {
     this.#fallback = fallbackEndpoints.length > 0 ? new Endpoints(fallbackEndpoints, 'fallbackEndpoints') : undefined;
     const shared = this.#fallback?.urls.find((url) => this.#first.urls.includes(url));
     if (shared) throw invalid(`${shared} is in both endpoints and fallbackEndpoints`);
-    this.#inUse = this.#first;
+    this.#all = this.#fallback ? [this.#first, this.#fallback] : [this.#first];
     this.#sendPing = sendPing;
+    this.#choose();
   }
 
-  get inUse(): Endpoints {
-    return this.#inUse;
+  /** The same object until the target changes. */
+  get target(): Target {
+    return this.#target;
   }
 
   get hasFallback(): boolean {
@@ -58,88 +69,133 @@ export class Regions {
   }
 
   get isOnFallback(): boolean {
-    return this.#inUse === this.#fallback;
+    return this.hasFallback && this.#target.region === this.#fallback;
   }
 
-  /** True for an endpoint of a first region that has a fallback. */
-  mayLeave(url: string): boolean {
-    return this.hasFallback && this.#first.urls.includes(url);
+  /** The endpoints of the target, in the order in which the next call asks them. */
+  nextOrder(): string[] {
+    return this.#target.region?.nextOrder() ?? this.#all.flatMap((region) => region.nextOrder());
   }
 
-  noteAnswer(url: string): void {
-    this.#regionOf(url).markAnswered(url);
-    if (!this.mayLeave(url)) this.#fallbackAnswers = true;
-    else if (!this.isOnFallback || !this.#fallbackAnswers) this.#noteAlive();
+  isAvoided(url: string): boolean {
+    return this.#regionOf(url).isAvoided(url);
   }
 
-  /** `since` is the beginning of a silence. */
-  noteFailure(url: string, since = performance.now()): void {
+  /** Records the result of an attempt of a call. */
+  noteAttempt(url: string, attempt: Attempt, sentAt: number, requiresServing: boolean): void {
+    if (this.#note(url, attempt, sentAt, requiresServing)) {
+      this.#regionOf(url).markAnswered(url);
+      this.#isFirstBehind ||= this.#regionOf(url) === this.#fallback && sentAt > this.#caughtUpAt;
+    }
+    this.#choose();
+    if (isNotServing(attempt)) this.#pingTarget(url);
+  }
+
+  /** Avoids the endpoint, and finds out in the background whether its region serves. */
+  noteSilence(url: string): void {
     this.#regionOf(url).markFailed(url);
-    if (!this.mayLeave(url)) this.#fallbackAnswers = false;
-    if (this.#fallback === undefined || this.isOnFallback || !this.mayLeave(url)) return;
-    if (!this.#failedAt.has(url)) this.#failedAt.set(url, Math.max(since, this.#answeredAt));
-    const spanMs = performance.now() - Math.min(...this.#failedAt.values());
-    if (this.#failedAt.size < this.#first.urls.length || spanMs < GONE_AFTER_MS) return;
-    this.#inUse = this.#fallback;
-    this.#fallbackAnswers = true;
-    this.#nextPingAt = performance.now() + PING_INTERVAL_MS;
-    this.#lookLater();
-    for (const listener of this.onGone) listener();
+    const { notServing } = this.#regionOf(url);
+    if (performance.now() >= notServing.lastSuccessAt + OUTAGE_PAUSE_MS / 2) this.#pingTarget(url);
   }
 
-  /** Avoids the endpoint, and finds out in the background whether its region is there. `isOver` if the call gives up. */
-  noteSilence(url: string, isOver = false): void {
-    this.#regionOf(url).markFailed(url);
-    if (isOver && !this.mayLeave(url)) this.#fallbackAnswers = false;
-    if (this.mayLeave(url) && !this.isOnFallback) for (const each of this.#first.urls) void this.#ping(each);
+  /** Probes the regions that do not serve or are behind, in the background, if that is due. */
+  lookForRecovery(): void {
+    if (this.#timer === undefined || this.#isLooking || performance.now() < this.#nextPingAt) return;
+    this.#nextPingAt = performance.now() + PING_INTERVAL_MS;
+    void this.#look();
   }
 
-  /** While the first region is gone, pings one of its endpoints in the background, if that is due. */
-  lookForFirst(): void {
-    if (!this.isOnFallback || performance.now() < this.#nextPingAt) return;
-    this.#nextPingAt = performance.now() + PING_INTERVAL_MS;
-    for (const url of this.#first.nextOrder().slice(0, 1)) void this.#ping(url);
+  async #look(): Promise<void> {
+    this.#isLooking = true;
+    const down = this.#all.filter((region) => region.notServing.isConfirmed);
+    await Promise.all(down.map((region) => this.#ping(region.nextToProbe())));
+    if (this.#isFirstBehind && !this.#first.notServing.isConfirmed && (await this.#hasCaughtUp())) {
+      this.#isFirstBehind = false;
+      this.#caughtUpAt = performance.now();
+      this.#choose();
+    }
+    this.#isLooking = false;
+  }
+
+  async #hasCaughtUp(): Promise<boolean> {
+    const first = await this.#health(this.#first, 'caught-up');
+    if (first === undefined || first.status === 'unavailable') return false;
+    if (first.status === undefined || first.regions?.length) return true;
+    // A rebuilt cluster has no link yet, so it does not know what it lacks.
+    const fallback = this.#fallback && (await this.#health(this.#fallback, 'region'));
+    return fallback !== undefined && !fallback.regions?.length;
+  }
+
+  /** The document is empty if a proxy hides the route, which must not keep the client away for ever. */
+  async #health(region: Endpoints, required: 'region' | 'caught-up'): Promise<Health | undefined> {
+    const [sentAt, timeout] = [performance.now(), AbortSignal.timeout(HEALTH_TIMEOUT_MS)];
+    const attempt = await this.#sendPing(`${region.nextOrder()[0]}/v1/cluster/health`, required, timeout);
+    if (timeout.aborted) this.#quietUntil = sentAt + SILENT_PING_INTERVAL_MS;
+    if ('answer' in attempt) return parseObject<Health>(textOf(attempt.answer.body));
+    return [403, 404].includes(attempt.failure.status ?? 0) ? {} : undefined;
+  }
+
+  /** Pings all endpoints of the target, if `url` is one of them. */
+  #pingTarget(url: string): void {
+    const urls = this.#target.region?.urls ?? this.#all.flatMap((region) => region.urls);
+    if (this.hasFallback && urls.includes(url)) for (const each of urls) void this.#ping(each);
   }
 
   async #ping(url: string): Promise<void> {
     if (this.#pinged.has(url)) return;
     this.#pinged.add(url);
-    const sentAt = performance.now();
-    const asksHealth = this.isOnFallback;
-    const timeout = AbortSignal.timeout(asksHealth ? HEALTH_TIMEOUT_MS : PING_TIMEOUT_MS);
-    const flight = this.#sendPing(url + (asksHealth ? '/v1/cluster/health' : '/v1/ping'), timeout);
-    if ((await firstWithin([flight], PING_PATIENCE_MS)) === undefined) {
-      this.#quietUntil = sentAt + SILENT_PING_INTERVAL_MS;
-      if (!asksHealth) this.noteFailure(url, sentAt);
+    const [region, sentAt, timeout] = [this.#regionOf(url), performance.now(), AbortSignal.timeout(PING_TIMEOUT_MS)];
+    const flight = this.#sendPing(`${url}/v1/ping`, 'region', timeout);
+    // The fallback may be far away.
+    if ((await firstWithin([flight], PING_PATIENCE_MS * (region === this.#first ? 1 : 2))) === undefined) {
+      region.noteFailure(url, sentAt);
+      this.#choose();
     }
     const attempt = await flight;
     this.#pinged.delete(url);
-    if (!timeout.aborted) this.#quietUntil = 0;
-    if (isUnanswered(attempt)) this.noteFailure(url);
-    // An endpoint that answers pings and is slow with calls stays avoided.
-    else if (!this.isOnFallback) this.#noteAlive();
-    else if (!this.#fallbackAnswers || (asksHealth && isReady(attempt))) {
-      this.#first.markAnswered(url);
-      this.#noteAlive();
+    if (timeout.aborted) this.#quietUntil = sentAt + SILENT_PING_INTERVAL_MS;
+    // In a region that serves, an endpoint that answers pings and is slow with calls stays avoided.
+    const wasDown = region.notServing.isConfirmed;
+    if (this.#note(url, attempt, sentAt, true) && wasDown) region.markAnswered(url);
+    this.#choose();
+  }
+
+  /** Returns whether a router accepted the request. */
+  #note(url: string, attempt: Attempt, sentAt: number, requiresServing: boolean): boolean {
+    const region = this.#regionOf(url);
+    if (isUnanswered(attempt)) region.noteFailure(url);
+    else if (isNotServing(attempt)) region.noteRefusal(url);
+    else {
+      region.noteResponse(sentAt, requiresServing);
+      return true;
     }
-    // Another router may reach more nodes, so the next ping asks that.
-    else this.#first.markFailed(url);
+    return false;
   }
 
-  #noteAlive(): void {
-    this.#failedAt.clear();
-    this.#answeredAt = performance.now();
-    this.#inUse = this.#first;
-    clearTimeout(this.#timer);
+  #choose(): void {
+    if (!this.hasFallback) return;
+    const serving = this.#all.filter((region) => !region.notServing.isConfirmed);
+    if (!this.#isFirstBehind && serving.length === this.#all.length) {
+      clearTimeout(this.#timer);
+      this.#timer = undefined;
+    } else if (this.#timer === undefined) {
+      this.#nextPingAt = performance.now() + PING_INTERVAL_MS;
+      this.#lookLater();
+    }
+    const region = serving.at(this.#isFirstBehind ? -1 : 0) ?? this.#all.find((one) => !one.notResponding.isConfirmed);
+    const [former, requiresServing] = [this.#target, serving.length > 0];
+    if (region === former.region && requiresServing === former.requiresServing) return;
+    this.#target = { region, requiresServing };
+    if (!serving.some((one) => one === former.region)) for (const listener of this.onFailover) listener();
   }
 
-  /** Pings for a client that makes no calls. The timer keeps neither the process alive, nor the client. */
+  /** Probes for a client that makes no calls. The timer keeps neither the process alive, nor the client. */
   #lookLater(): void {
     const reference = new WeakRef(this);
     this.#timer = setTimeout(() => {
       const regions = reference.deref();
       if (regions === undefined) return;
-      if (performance.now() >= regions.#quietUntil) regions.lookForFirst();
+      if (performance.now() >= regions.#quietUntil) regions.lookForRecovery();
       regions.#lookLater();
     }, PING_INTERVAL_MS / 4);
     Object(this.#timer).unref?.();
@@ -148,12 +204,4 @@ export class Regions {
   #regionOf(url: string): Endpoints {
     return this.#fallback?.urls.includes(url) ? this.#fallback : this.#first;
   }
-}
-
-/** True if all partitions have a quorum. A router that will not tell must not keep the client away for ever. */
-function isReady(attempt: Attempt): boolean {
-  if ('failure' in attempt) return (attempt.failure.status ?? 500) < 500;
-  const { status, body } = attempt.answer;
-  const health = parseObject<{ partitions?: number; partitions_quorum_ok?: number }>(textOf(body));
-  return status >= 300 || (health?.partitions !== undefined && health.partitions === health.partitions_quorum_ok);
 }

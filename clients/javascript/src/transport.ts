@@ -1,6 +1,6 @@
 // What all calls of a client share: endpoints, credentials and times.
 
-import { Call, type CallAnswer } from './call.js';
+import { Call, type CallAnswer, type CallPlan } from './call.js';
 import { type Bytes, encodeHeaders, type Query, withQuery } from './encoding.js';
 import { invalid } from './error.js';
 import { exchange } from './exchange.js';
@@ -8,10 +8,12 @@ import { GRACE_MS, HEDGE_MS_MIN, SLOW_GRACE_MS, TIMEOUT_MS_DEFAULT, TIMEOUT_MS_M
 import type { CallOptions } from './options.js';
 import { Regions } from './regions.js';
 
+const REQUIRE_SERVING = 'x-atoll-require-serving';
+
 export interface ClientOptions {
   /** URLs of routers. With several, calls go on while a host is away. */
   endpoints: readonly string[];
-  /** URLs of routers of a second region. Calls go there while no router of `endpoints` answers. */
+  /** URLs of routers of a second region. Calls go there when `endpoints` cannot serve, until they have caught up. */
   fallbackEndpoints?: readonly string[] | undefined;
   apiKey?: string | undefined;
   /** The CAs of `https://` endpoints, as PEM text. No other CA is trusted then. For Node.js only. */
@@ -43,9 +45,10 @@ export class Transport {
 
   constructor({ endpoints, fallbackEndpoints = [], apiKey, ca, timeoutMs = TIMEOUT_MS_DEFAULT }: ClientOptions) {
     this.timeoutMs = checkedTimeout(timeoutMs);
-    this.regions = new Regions(endpoints, fallbackEndpoints, async (url, signal) =>
-      exchange(await this.#fetch(), url, { method: 'GET', headers: this.#authorization, signal }),
-    );
+    this.regions = new Regions(endpoints, fallbackEndpoints, async (url, required, signal) => {
+      const headers = { ...this.#authorization, [REQUIRE_SERVING]: required };
+      return exchange(await this.#fetch(), url, { method: 'GET', headers, signal });
+    });
     this.#authorization = encodeHeaders({ authorization: apiKey ? `Bearer ${String(apiKey).trim()}` : undefined });
     if (ca !== undefined) {
       if (!String(ca).includes('-----BEGIN CERTIFICATE-----')) throw invalid('ca must be the text of a PEM file');
@@ -62,8 +65,9 @@ export class Transport {
     const target = withQuery(request.path, request.query);
     const common = encodeHeaders({ ...request.headers, ...this.#authorization, 'idempotency-key': idempotencyKey });
     const send = await this.#fetch();
-    const attempt = (endpoint: string, remainingMs: number, isRepeated: boolean, signal: AbortSignal) => {
+    const attempt: CallPlan['attempt'] = (endpoint, { remainingMs, isRepeated, requiresServing }, signal) => {
       const headers: Record<string, string> = { ...common, 'x-atoll-timeout-ms': String(remainingMs) };
+      if (requiresServing) headers[REQUIRE_SERVING] = 'region';
       // The coordinator then asks the other replicas if they have the write.
       if (idempotencyKey !== undefined && (isRepeated || request.isRepeated)) headers['x-atoll-repeated'] = 'true';
       return exchange(send, endpoint + target, { method, headers, body, signal });

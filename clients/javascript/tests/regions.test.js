@@ -1,4 +1,4 @@
-// The fallback to a second region. The link is cut, so what a client reads shows where it is.
+// The fallback to a second region. The bucket `where` is region-local, so what a client reads shows where it is.
 
 import assert from 'node:assert/strict';
 import { after, describe, test } from 'node:test';
@@ -7,7 +7,8 @@ import { losingProxy } from './proxy.js';
 
 const cluster = await Cluster.start({ twoRegions: true });
 after(() => cluster.stop());
-await cluster.atoll('dev', 'cut');
+for (const url of cluster.endpoints)
+  await cluster.atoll('bucket', 'set', 'where', '--regions', 'none', '--endpoint', url);
 const [here, there] = cluster.viaEachHost('where');
 await here.put('k', 'first');
 await there.put('k', 'second');
@@ -78,9 +79,8 @@ describe('while the first region is gone', { concurrency: true }, () => {
     const first = await way(t, 0, lose);
     const lost = via([first], await way(t, 1, lose));
     await assert.rejects(where(lost), { code: 'unreachable', outcome: 'not_applied' });
-    assert.ok(lost.isOnFallback);
     first.become(pass);
-    await eventually(async () => assert.equal(await where(lost), 'first'));
+    assert.equal(await where(lost), 'first');
   });
 
   for (const count of [1, 3]) {
@@ -156,45 +156,29 @@ test('a fallback is checked like the endpoints, and an empty one is none', async
   assert.equal(first.lost, 3);
 });
 
-test('routers without storage bring back only a client whose fallback is gone', async (t) => {
-  const [first, other] = [await way(t, 0, lose), await way(t, 0, lose)];
+test('a region without storage is left until it has caught up', async (t) => {
+  const first = await way(t, 0);
   const client = via([first], await way(t, 1));
-  assert.equal(await where(client), 'second');
-  const stranded = [];
-  for (const fault of [lose, silence]) {
-    const second = await way(t, 1, fault);
-    stranded.push(via([other], second));
-    await eventually(async () => {
-      await assert.rejects(where(stranded.at(-1), { timeoutMs: 1000 }));
-      assert.notEqual(second.sent, '');
-    });
-  }
-  assert.ok(stranded.every((each) => each.isOnFallback));
-
+  await cluster.atoll('dev', 'cut');
   await cluster.dev('stop', 1, '--kill', '--service', 'storage-node');
-  try {
-    for (const proxy of [first, other]) proxy.become(pass);
-    first.sent = '';
-    await eventually(() => assert.ok(!client.isOnFallback || /health.*health/s.test(first.sent)));
-    assert.equal(await where(client), 'second');
-    await eventually(() => assert.ok(stranded.every((each) => !each.isOnFallback)));
-  } finally {
-    await cluster.dev('start', 1, '--service', 'storage-node');
-  }
+  assert.equal(await unlessStalled(() => where(client)), 'second');
+  await client.bucket('outage').put('k', 'v');
+
+  await cluster.dev('start', 1, '--service', 'storage-node');
+  await eventually(() => here.get('k'));
+  first.sent = '';
+  assert.equal(await where(via([await way(t, 0)], await way(t, 1, lose))), 'first');
+  await eventually(() => assert.ok(!client.isOnFallback || /GET.*GET.*GET/s.test(first.sent)));
+  assert.equal(await where(client), 'second');
+
+  await cluster.atoll('dev', 'heal');
   await eventually(async () => assert.equal(await where(client), 'first'));
+  assert.equal((await client.bucket('outage').get('k')).text(), 'v');
 });
 
-test('a slow request moves nobody, and neither does a refusal beside a lost host', async (t) => {
-  const [first, lost, second] = [await way(t, 0), await way(t, 0, lose), await way(t, 1)];
+test('a call that waits for frozen storage fails over', async (t) => {
+  const client = via([await way(t, 0)], await way(t, 1));
   await cluster.dev('pause', 1, '--service', 'storage-node');
-  await unlessStalled(() => assert.rejects(where(via([first], second), { timeoutMs: 2000 })));
-  assert.match(first.sent, /GET \/v1\/ping/);
-
-  await cluster.dev('stop', 1, '--kill', '--service', 'storage-node');
-  await unlessStalled(async () => {
-    const client = via([lost, first], second);
-    for (const end = performance.now() + 700; performance.now() < end; ) {
-      await assert.rejects(where(client), { status: 503 });
-    }
-  });
+  t.after(() => cluster.dev('resume', 1, '--service', 'storage-node'));
+  assert.equal(await unlessStalled(() => where(client, { timeoutMs: 10_000 })), 'second');
 });

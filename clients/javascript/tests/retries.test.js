@@ -2,9 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { rootCertificates } from 'node:tls';
 import { AtollError, Client } from 'atoll-client';
-import { collect, PATIENT_MS } from './cluster.js';
+import { collect, eventually, PATIENT_MS } from './cluster.js';
 import { cases, Servers } from './scripted.js';
 
 const BATCH = ['k0', 'k1'].map((key) => ({ op: 'put', bucket: 'b', key, value: 'v' }));
@@ -56,7 +57,15 @@ async function check(t, one, timeoutMs) {
     ca: one.endpoints.includes('not_tls') ? rootCertificates[0] : undefined,
     timeoutMs,
   });
-  const { requests: counts, repeated, batch_sizes, min_gap_ms, on_fallback, ...expected } = one.expect;
+  const {
+    requests: counts,
+    repeated,
+    batch_sizes,
+    min_gap_ms,
+    on_fallback,
+    later_on_fallback,
+    ...expected
+  } = one.expect;
   const { requests } = servers;
   const keys = [];
   for (let call = 0; call < (one.calls ?? 1); call++) {
@@ -78,6 +87,11 @@ async function check(t, one, timeoutMs) {
     );
   if (min_gap_ms) assert.ok(requests[1].at - requests[0].at >= min_gap_ms);
   if (on_fallback !== undefined) assert.equal(client.isOnFallback, on_fallback);
+  if (later_on_fallback !== undefined) {
+    servers.isLater = true;
+    await sleep(3000);
+    await eventually(() => assert.equal(client.isOnFallback, later_on_fallback));
+  }
   for (const [write, key] of keys) {
     assert.ok(key);
     for (const [otherWrite, otherKey] of keys) assert.equal(key === otherKey, write === otherWrite);
@@ -85,7 +99,7 @@ async function check(t, one, timeoutMs) {
   assert.ok(requests.every(({ headers }) => Number(headers['x-atoll-timeout-ms']) >= 1));
 }
 
-describe('retry-cases.json', { concurrency: 8 }, () => {
+describe('retry-cases.json', { concurrency: 16 }, () => {
   for (const one of cases) {
     test(one.name, (t) =>
       check(t, one, one.timeout_ms ?? PATIENT_MS).catch((error) => {

@@ -13,6 +13,7 @@ export const { steps, cases } = JSON.parse(readFileSync(new URL('retry-cases.jso
 export class Servers {
   /** The requests of all servers, in the order of their arrival. */
   requests = [];
+  isLater = false;
   #waiting = [];
   #t;
 
@@ -72,12 +73,14 @@ export class Servers {
     const index = isProbe ? -1 : Math.min(requests.length, script.length - 1);
     const chosen = typeof script === 'function' ? script(request) : script.at(index);
     let step = steps[chosen] ?? chosen;
+    if (this.isLater && step.later) step = steps[step.later];
+    if (step.refuses?.includes(request.headers['x-atoll-require-serving'])) step = { ...steps.not_serving, down: true };
     if (step.status === 421) request.misdirected = step;
     if (!isProbe) {
       requests.push(request);
       this.requests.push(request);
       for (const { count, wake } of this.#waiting) if (count === this.requests.length) wake();
-    } else if (!step.down) step = { status: 200 };
+    } else if (!step.down) step = { status: 200, body: JSON.stringify(step.health) };
     const { socket } = incoming;
     if (step.early) incoming.resume();
     else request.body = String(await buffer(incoming));

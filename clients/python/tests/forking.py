@@ -13,6 +13,7 @@ import socket
 import sys
 import threading
 import traceback
+from pathlib import Path
 
 from atoll import AsyncClient, AtollError, Client, _limits
 from cluster import PATIENCE, open_sockets, until
@@ -145,32 +146,43 @@ def forks_while_threads_make_calls():
     assert reads == {(user, user) for user in USERS}
 
 
-def a_child_returns_from_the_fallback():
-    with socket.socket() as first:
+def a_child_probes_a_region_that_is_down():
+    _limits.PING_INTERVAL = 3600
+    with socket.socket() as first, Scene() as scene:
         first.bind(("127.0.0.1", 0))
-        refusing = f"http://127.0.0.1:{first.getsockname()[1]}"
-        _limits.PING_INTERVAL = 3600
-        with Scene() as scene:
-            client = Client(refusing, fallback_endpoints=scene.add("refuse"), timeout=PATIENCE)
+        client = Client(f"http://127.0.0.1:{first.getsockname()[1]}", fallback_endpoints=scene.add("refuse"), timeout=PATIENCE)
 
-            def fail():
-                with contextlib.suppress(AtollError):
-                    client.bucket("b").get("k")
+        def fail():
+            with contextlib.suppress(AtollError):
+                client.bucket("b").get("k")
 
+        def work(_):
+            _limits.PING_INTERVAL = 0.01
             fail()
-            assert client.is_on_fallback
+            first.listen()
+            first.settimeout(PATIENCE / 2)
+            with first.accept()[0] as connection:
+                assert connection.recv(65536).startswith(b"GET /v1/ping")
 
-            def work(_):
-                _limits.PING_INTERVAL = 0.01
-                first.listen()
-                first.settimeout(PATIENCE / 2)
-                fail()
-                with first.accept()[0] as connection:
-                    assert connection.recv(65536).startswith(b"GET /v1/cluster/health")
-                    connection.sendall(b"HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n")
-                    until(lambda: not client.is_on_fallback)
+        fail()
+        in_children(work, ["alice"])
 
-            in_children(work, ["alice"])
+
+def a_child_returns_from_the_fallback():
+    steps = json.loads((Path(__file__).parents[2] / "retry-cases.json").read_text())["steps"]
+    _limits.PING_INTERVAL = 3600
+    with Scene(steps) as scene:
+        client = Client(scene.add([{**steps["last_resort"], "later": "linked"}]), fallback_endpoints=scene.add(["linked"]), timeout=PATIENCE)
+        client.bucket("b").get("k")
+        assert client.is_on_fallback
+        scene.is_later = True
+
+        def work(_):
+            _limits.PING_INTERVAL = 0.01
+            client.bucket("b").get("k")
+            until(lambda: not client.is_on_fallback)
+
+        in_children(work, ["alice"])
 
 
 globals()[scenario]()

@@ -26,6 +26,7 @@ class Scene:
         self.stack = contextlib.ExitStack()
         self.changed = threading.Condition()
         self.is_over = False
+        self.is_later = False
         # The requests of all servers, and those of each.
         self.requests = []
         self.requests_by_server = []
@@ -86,14 +87,21 @@ class Handler(socketserver.StreamRequestHandler):
         scene, steps = self.server.scene, self.server.steps
         lines = iter(lambda: self.rfile.readline().decode().strip(), "")
         request = Request(time.monotonic(), {name.lower(): value.strip() for name, _, value in (line.partition(":") for line in lines)})
-        if target in (b"/v1/ping", b"/v1/cluster/health"):
-            step = steps[-1] if steps[-1].get("down") else {"status": 200}
+        is_probe = target in (b"/v1/ping", b"/v1/cluster/health")
+        if is_probe:
+            step = steps[-1]
         else:
             with scene.changed:
                 step = steps[min(len(self.server.requests), len(steps) - 1)]
                 self.server.requests.append(request)
                 scene.requests.append(request)
                 scene.changed.notify_all()
+        if scene.is_later and "later" in step:
+            step = scene.named_steps[step["later"]]
+        if request.headers.get("x-atoll-require-serving") in step.get("refuses", ()):
+            step = scene.named_steps["not_serving"]
+        elif is_probe and not step.get("down"):
+            step = {"status": 200, "body": json.dumps(step["health"]) if "health" in step else ""}
         if not step.get("early"):
             request.body = self.rfile.read(int(request.headers.get("content-length", 0)))
         scene.wait_for(lambda: len(scene.requests) >= step.get("after_requests", 0))

@@ -18,11 +18,11 @@ FOR_BOTH_KINDS = [
     "a_child_cannot_damage_the_connections_of_its_parent",
     "iterators_go_on_in_both_processes",
     "an_async_client_serves_each_child",
-    "a_child_returns_from_the_fallback",
+    "a_child_probes_a_region_that_is_down",
 ]
 
 # The interpreter itself does not survive a fork in C while other threads run.
-WITH_BUSY_THREADS = ["a_thread_of_the_parent_holds_no_slot_in_a_child", "forks_while_threads_make_calls"]
+WITH_BUSY_THREADS = ["a_thread_of_the_parent_holds_no_slot_in_a_child", "forks_while_threads_make_calls", "a_child_returns_from_the_fallback"]
 
 
 @pytest.mark.parametrize(("scenario", "fork_kind"), [*((one, "python") for one in FOR_BOTH_KINDS + WITH_BUSY_THREADS), *((one, "c") for one in FOR_BOTH_KINDS)])

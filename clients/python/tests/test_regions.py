@@ -1,4 +1,4 @@
-"""The fallback to a second region. The link is cut, so what a client reads shows where it is."""
+"""The fallback to a second region. The bucket `where` is region-local, so what a client reads shows where it is."""
 
 import asyncio
 import contextlib
@@ -21,7 +21,8 @@ BAD_GATEWAY = b"HTTP/1.1 502 Bad Gateway\r\nconnection: close\r\nretry-after: 36
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     with Cluster(tmp_path_factory.mktemp("regions"), two_regions=True) as cluster:
-        cluster.atoll("dev", "cut")
+        for endpoint in cluster.endpoints:
+            cluster.atoll("bucket", "set", "where", "--regions", "none", "--endpoint", endpoint)
         for endpoint, region in zip(cluster.endpoints, ["first", "second"], strict=True):
             with Client(endpoint, timeout=PATIENCE) as client:
                 client.bucket("where").put("k", region)
@@ -97,12 +98,11 @@ def test_without_both_regions_outcomes_are_true_and_the_first_is_found_again(con
     monkeypatch.setattr("atoll._limits.PING_INTERVAL", 0.1)
     client = connect(first.endpoint, fallback_endpoints=closed_port)
     take_away(first)
-    for outcome in ["unknown", "not_applied"]:
+    for _ in range(2):
         with pytest.raises(AtollError) as raised:
             client.bucket(name).put("k", "v")
-        assert (raised.value.code, raised.value.outcome) == ("unreachable", outcome)
+        assert (raised.value.code, raised.value.outcome) == ("unreachable", "unknown")
     first.losses = 0
-    until(lambda: not client.is_on_fallback)
     assert where(client) == "first"
 
 
@@ -139,20 +139,13 @@ def test_one_endpoint_that_answers_keeps_the_region(connect, first, second, clos
     assert where(connect([closed_port, first.endpoint], fallback_endpoints=second.endpoint)) == "first"
 
 
-def test_a_slow_request_moves_nobody(connect, cluster, first, second):
-    def check():
-        client = connect(first.endpoint, fallback_endpoints=second.endpoint)
-        with pytest.raises(AtollError):
-            where(client, timeout=1.5)
-        assert not client.is_on_fallback
-
+def test_a_call_that_waits_for_frozen_storage_fails_over(client, cluster):
     cluster.atoll("dev", "pause", 1, "--service", "storage-node")
     try:
-        unless_stalled(check)
+        assert unless_stalled(lambda: where(client, timeout=10)) == "second"
     finally:
         cluster.atoll("dev", "resume", 1, "--service", "storage-node")
-        until(lambda: serves(cluster.endpoints[0]))
-    assert b"GET /v1/ping" in first.sent
+    until(lambda: not client.is_on_fallback)
 
 
 def serves(endpoint):
@@ -160,25 +153,26 @@ def serves(endpoint):
         return where(client)
 
 
-def test_routers_without_storage_bring_back_only_a_client_whose_fallback_is_gone(client, connect, cluster, first, closed_port):
+def test_a_region_without_storage_is_left_until_it_has_caught_up(client, connect, cluster, first, closed_port, name):
     stranded = connect(first.endpoint, fallback_endpoints=closed_port)
-    take_away(first)
-    assert where(client) == "second"
-    with pytest.raises(AtollError):
-        where(stranded)
-    assert stranded.is_on_fallback
-    cluster.atoll("dev", "stop", 1, "--kill", "--service", "storage-node")
+    cluster.atoll("dev", "cut")
     try:
-        first.losses = 0
-        until(lambda: not stranded.is_on_fallback)
+        cluster.atoll("dev", "stop", 1, "--kill", "--service", "storage-node")
+        try:
+            assert unless_stalled(lambda: where(client)) == "second"
+            client.bucket(name).put("k", "written in the outage")
+        finally:
+            cluster.atoll("dev", "start", 1, "--service", "storage-node")
+            until(lambda: serves(cluster.endpoints[0]))
+        assert where(stranded) == "first"
+        stranded.close()
         first.sent = b""
-        until(lambda: first.sent.count(b"GET /v1/cluster/health") >= 2 or not client.is_on_fallback)
+        until(lambda: first.sent.count(b"GET /v1/") >= 3 or not client.is_on_fallback)
         assert where(client) == "second"
     finally:
-        cluster.atoll("dev", "start", 1, "--service", "storage-node")
-        until(lambda: serves(cluster.endpoints[0]))
+        cluster.atoll("dev", "heal")
     until(lambda: not client.is_on_fallback)
-    assert where(client) == "first"
+    assert (where(client), client.bucket(name).get("k").text) == ("first", "written in the outage")
 
 
 def test_busy_connections_move_nobody(connect, first, second, monkeypatch):
@@ -208,20 +202,20 @@ def test_a_quiet_watch_moves_nobody(connect, cluster, first, second, name, monke
 
 
 def test_a_watch_follows_the_client(client, connect, cluster, first, second, name):
-    here, there = (connect(endpoint).bucket(name) for endpoint in cluster.endpoints)
-    states = client.bucket(name).watch("k")
+    here, there = (connect(endpoint).bucket("where") for endpoint in cluster.endpoints)
+    states = client.bucket("where").watch(name)
     assert not next(states)
     with ThreadPoolExecutor() as pool:
         state = pool.submit(next, states)
         until(lambda: b"watch=" in first.sent)
         take_away(first)
-        there.put("k", "second")
+        there.put(name, "second")
         assert state.result().text == "second"
 
         second.sent = b""
         state = pool.submit(next, states)
         until(lambda: b"watch=" in second.sent)
-        here.put("k", "first")
+        here.put(name, "first")
         first.losses = 0
         assert state.result().text == "first"
 

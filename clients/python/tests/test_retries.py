@@ -2,18 +2,20 @@
 
 import json
 import pickle
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import certifi
 import pytest
 from atoll import AsyncClient, AtollError, BatchError, Client, Put
+from cluster import until
 from conftest import Awaited
 from scripted import Scene
 
 CONTRACT = json.loads((Path(__file__).parents[2] / "retry-cases.json").read_text())
 CASES = {case["name"]: case for case in CONTRACT["cases"]}
-EXPECTATIONS = {"result", "error", "lines", "requests", "repeated", "batch_sizes", "min_gap_ms", "on_fallback"}
+EXPECTATIONS = {"result", "error", "lines", "requests", "repeated", "batch_sizes", "min_gap_ms", "on_fallback", "later_on_fallback"}
 
 
 def facts(error):
@@ -73,6 +75,10 @@ def play(make_client, case, timeout_ms):
             for _ in range(case.get("calls", 1)):
                 assert operate(client, case) == {name: expected[name] for name in ("result", "error", "lines") if name in expected}
             assert client.is_on_fallback == expected.get("on_fallback", False)
+            if "later_on_fallback" in expected:
+                scene.is_later = True
+                time.sleep(3)
+                until(lambda: client.is_on_fallback == expected["later_on_fallback"])
         finally:
             client.close()
         check_requests(scene, case)

@@ -20,7 +20,7 @@ use super::{BatchAnswer, Operation, line};
 use crate::client::Client;
 use crate::error::{Error, Outcome};
 use crate::kv::query::Query;
-use crate::limits::{ALONE_MAX, BATCH_ROUNDS_MAX};
+use crate::limits::{ALONE_MAX, BATCH_ROUNDS_MAX, OUTAGE_NOTICE_TIME};
 use crate::transport::exchange::{Answer, DeadlineHeader, Kind, Pace, Request};
 
 /// Answers by the index of their call.
@@ -60,7 +60,13 @@ pub(super) async fn send(
         }
         calls.retain(|call| error_of(call, answers).is_some_and(Error::retryable));
         let errors = calls.iter().filter_map(|call| error_of(call, answers));
-        let Some(asked) = errors.map(Error::retry_after).max() else { return };
+        let may_fail_over = client.requires_serving() && errors.clone().any(Error::may_be_outage);
+        let Some(mut asked) = errors.map(Error::retry_after).max() else { return };
+        if may_fail_over {
+            // The rounds last until the routers would have noticed an outage.
+            let share = OUTAGE_NOTICE_TIME / u32::try_from(BATCH_ROUNDS_MAX - 1).unwrap_or(1);
+            asked = asked.max(share.min(deadline.saturating_duration_since(Instant::now()) / 2));
+        }
         if round == BATCH_ROUNDS_MAX || asked >= deadline.saturating_duration_since(Instant::now())
         {
             return;

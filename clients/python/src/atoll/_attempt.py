@@ -13,6 +13,7 @@ from ._steps import Done, Lane, NoResponse, Response, Send
 T = TypeVar("T")
 
 REPEATED = "x-atoll-repeated"
+REQUIRE_SERVING = "x-atoll-require-serving"
 
 
 @dataclass(repr=False)
@@ -51,6 +52,8 @@ class Failure:
     error: AtollError
     source: Source
     is_retried: bool
+    # True if the router refused the request because of `REQUIRE_SERVING`.
+    is_not_serving: bool = False
 
     @property
     def is_endpoint_down(self) -> bool:
@@ -73,6 +76,11 @@ def judge(call: Call[T], send: Send) -> Done[T] | Failure:
         # The cause is left out, as it may quote the response.
         detail = f"the response of {send.endpoint} is not from an Atoll router (status {reply.status})"
         return Failure(AtollError(detail, BAD_ANSWER, outcome=outcome), Source.PROXY, is_retried=False)
+
+
+def may_be_outage(error: AtollError) -> bool:
+    """True for the errors of a router that has not yet noticed an outage of its region."""
+    return error.code in ("quorum_unavailable", "absence_unconfirmed", "store_unavailable", "not_ready")
 
 
 def is_connection_limit(reply: Response | NoResponse) -> bool:
@@ -100,7 +108,8 @@ def _refused(call: Call[T], response: Response) -> Failure:
     error.context = response.headers.get(CONTEXT)
     if problem is None:
         return Failure(error, Source.PROXY, error.retryable)
-    return Failure(error, Source.ROUTER, error.retryable and status in (421, 429, 503) and error.outcome == "not_applied")
+    is_retried = error.retryable and status in (421, 429, 503) and error.outcome == "not_applied"
+    return Failure(error, Source.ROUTER, is_retried, is_not_serving=status == 503 and "x-atoll-not-serving" in response.headers)
 
 
 def _problem(response: Response) -> AtollError | None:

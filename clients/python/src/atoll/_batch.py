@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any, ClassVar, Generic, TypeVar
 
 from . import _limits as limits
-from ._attempt import REPEATED, Call
+from ._attempt import REPEATED, Call, may_be_outage
 from ._call import Caller, backoff, sleep
 from ._changes import AnyChange, encode_touch_ttl
 from ._client import BaseClient
@@ -229,6 +229,9 @@ def _send(caller: Caller, lines: list[_Line], query: Mapping[str, object], timeo
             line.settle(result, call.maybe_applied or (isinstance(result, AtollError) and result.outcome == "unknown"))
         lines = [line for line in lines if isinstance(line.result, AtollError) and line.result.retryable]
         pause = max((backoff(attempt, line.result.retry_after) for line in lines), default=0)
+        if caller.regions.target.requires_serving and any(may_be_outage(line.result) for line in lines):
+            # The rounds last until the routers would have noticed an outage.
+            pause = max(pause, min(limits.OUTAGE_NOTICE_TIME / (limits.ROUNDS - 1), (deadline - time.monotonic()) / 2))
         if not lines or attempt + 1 == limits.ROUNDS or time.monotonic() + pause >= deadline:
             return
         yield sleep(pause)

@@ -11,12 +11,12 @@ from collections.abc import Mapping
 from typing import Generic, TypeVar
 
 from . import _limits as limits
-from ._attempt import REPEATED, Call, Failure, judge
+from ._attempt import REPEATED, REQUIRE_SERVING, Call, Failure, judge, may_be_outage
 from ._encoding import encode_headers, encode_query
 from ._endpoints import Endpoint
 from ._errors import AtollError
-from ._probes import Pings
-from ._regions import Region, Regions
+from ._probes import Pings, note_result
+from ._regions import Regions, Target
 from ._steps import Done, Lane, Plan, Send, Wait
 
 T = TypeVar("T")
@@ -47,18 +47,21 @@ class _Attempts(Generic[T]):
         self._headers = encode_headers({**caller.headers, **call.headers})
         self._deadline = time.monotonic() + timeout
         self._hedge_delay = timeout / 2 if call.is_batch else min(max(timeout / 10, limits.HEDGE_DELAY_MIN), timeout / 2)
-        self._pings = Pings(caller.regions, caller.headers)
-        self._open: dict[Send, Region] = {}
+        self._ping_headers = caller.headers
+        self._open: list[Send] = []
         self._silent: set[Send] = set()
         self._failures: list[Failure] = []
         self._final: AtollError | None = None
         self._is_repeated = False
         self._was_crowded_out = False
-        self._enter(caller.regions.in_use)
+        self._enter(caller.regions.target)
 
-    def _enter(self, region: Region) -> None:
-        self._region = region
-        self._route = deque(region.route())
+    def _enter(self, target: Target) -> None:
+        self._target = target
+        self._route = deque(endpoint for region in self._regions.of_target(target) for endpoint in region.route())
+        self._pings = Pings(self._regions, target, self._ping_headers)
+        # Until then the routers may still notice an outage, so the attempts are not limited.
+        self._noticed_by = 0.0
         self._count = 0
         # When the next attempt is due.
         self._next_at = 0.0
@@ -84,20 +87,25 @@ class _Attempts(Generic[T]):
             return True
         if now >= self._deadline:
             return now >= self._deadline + self._call.grace or not any(send.is_sent for send in self._open)
-        if self._region is not self._regions.in_use and not (self._open and self._region is self._regions.fallback):
-            self._open = {send: region for send, region in self._open.items() if send.is_sent and self._call.lane is not Lane.WATCH}
-            self._enter(self._regions.in_use)
+        # Open attempts may finish in a region that still serves.
+        may_stay = self._open and self._target.requires_serving and not self._target.is_failing
+        if (target := self._regions.target) != self._target and not may_stay:
+            self._open = [send for send in self._open if send.is_sent and self._call.lane is not Lane.WATCH]
+            self._silent.update(self._open)
+            self._enter(target)
         if now >= self._due_at():
             self._start()
         return not self._open and self._due_at() == math.inf
 
     def _due_at(self) -> float:
         """When the next attempt starts, unless something happens before."""
-        is_region_failing = self._regions.may_leave(self._region) and self._regions.is_first_failing
-        is_exhausted = self._count >= max(limits.ATTEMPTS, len(self._route)) and not is_region_failing
+        is_exhausted = self._has_used_attempts() and not self._target.is_failing and self._next_at >= self._noticed_by
         if self._final is not None or is_exhausted or self._next_at >= self._deadline or not any(map(self._is_free, self._route)):
             return math.inf
         return self._next_at
+
+    def _has_used_attempts(self) -> bool:
+        return self._count >= max(limits.ATTEMPTS, len(self._route))
 
     def _is_free(self, endpoint: Endpoint) -> bool:
         # A single endpoint may be a load balancer, which can send a second attempt to another router.
@@ -109,8 +117,10 @@ class _Attempts(Generic[T]):
         call = self._call
         # With this header the coordinator first asks the replicas whether they have the write.
         headers = {**self._headers, REPEATED: "true"} if call.is_write and self._is_repeated else self._headers
+        if self._target.requires_serving:
+            headers = {**headers, REQUIRE_SERVING: "region"}
         self._last = Send(self._route[0], call.lane, call.method, call.path + encode_query(call.query), headers, call.body, self._deadline)
-        self._open[self._last] = self._region
+        self._open.append(self._last)
         self._route.rotate(-1)
         self._count += 1
         self._is_repeated = True
@@ -123,33 +133,39 @@ class _Attempts(Generic[T]):
         return (now if send.started_at is None else send.started_at) + self._hedge_delay
 
     def _note_silence(self, now: float) -> None:
-        for send, region in self._open.items():
+        for send in self._open:
             if send not in self._silent and send.started_at is not None and now >= self._silent_at(send, now):
                 self._silent.add(send)
-                region.avoid(send.endpoint)
+                self._regions.of(send.endpoint).avoid(send.endpoint)
                 # A slow request does not show whether the region is there. A ping does.
-                self._pings.begin(region)
+                self._pings.begin()
                 if send is self._last and not self._is_paused:
                     self._next_at = now
+        # A router may notice an outage only after the first pings.
+        if self._is_stuck() and (outage := self._target.outage) and now >= outage.last_success_at + limits.OUTAGE_PAUSE:
+            self._pings.begin()
+
+    def _is_stuck(self) -> bool:
+        return self._target.region is not None and any(send in self._silent and send.endpoint in self._route for send in self._open)
 
     def _next_event(self) -> float:
         now = time.monotonic()
         end = self._deadline if now < self._deadline else self._deadline + self._call.grace
+        if self._is_stuck():
+            end = min(end, now + limits.UNANSWERED_PAUSE)
         silences = (self._silent_at(send, now) for send in self._open if send not in self._silent and (send.started_at is not None or now < self._deadline))
         return min(end, self._due_at() if now < self._deadline else end, self._pings.next_event(now), *silences)
 
     def _read_replies(self) -> Done[T] | None:
         done = None
         for send in [send for send in self._open if send.reply is not None]:
-            region = self._open.pop(send)
+            self._open.remove(send)
             result = judge(self._call, send)
-            if isinstance(result, Failure) and result.is_endpoint_down:
-                self._regions.note_failure(region, send.endpoint)
-                # A proxy may also end a poll only because it is long.
-                if self._call.lane is Lane.WATCH:
-                    self._pings.begin(region)
-            else:
-                self._regions.note_response(region, send.endpoint)
+            if note_result(self._regions, send, result):
+                self._regions.note_call(send.endpoint, send.started_at or 0)
+            # A proxy may end a poll only because it is long, and a router may be the only one that does not serve.
+            elif self._call.lane is Lane.WATCH or (isinstance(result, Failure) and result.is_not_serving):
+                self._pings.begin()
             if isinstance(result, Failure):
                 self._note_failure(result, send.is_crowded_out)
             else:
@@ -165,12 +181,17 @@ class _Attempts(Generic[T]):
         if is_crowded_out:
             self._count = max(self._count - 1, 0)
             self._was_crowded_out = True
-        if failure.is_endpoint_down and self._regions.may_leave(self._region) and self._regions.is_first_failing:
+        if self._target.requires_serving and may_be_outage(error):
+            self._noticed_by = self._noticed_by or time.monotonic() + limits.OUTAGE_NOTICE_TIME
+        retry_after = None if failure.is_not_serving else error.retry_after
+        if (failure.is_endpoint_down or failure.is_not_serving) and self._target.is_failing:
             pause = limits.UNANSWERED_PAUSE
         elif is_crowded_out:
             pause = backoff(len(self._failures) - 1, None)
+        elif self._noticed_by and self._has_used_attempts():
+            pause = backoff(0, max(retry_after or 0, limits.OUTAGE_PAUSE))
         else:
-            pause = backoff(self._count - 1, error.retry_after if error.status == 429 or self._count >= len(self._route) else None)
+            pause = backoff(self._count - 1, retry_after if error.status == 429 or self._count >= len(self._route) else None)
         self._next_at = max(time.monotonic() + pause, self._next_at if self._is_paused else 0)
         self._is_paused = True
 

@@ -15,7 +15,7 @@ from ._call import Caller
 from ._encoding import encode_headers
 from ._endpoints import parse_endpoints
 from ._pool import Pools
-from ._probes import look_for_first
+from ._probes import look_for_recovery
 from ._process import PerProcess
 from ._regions import Regions
 from ._slots import Slots
@@ -40,7 +40,7 @@ class BaseClient:
 
         Args:
             endpoints: URLs of routers. With several, calls go on if a host fails.
-            fallback_endpoints: URLs of routers of a second region. Calls go there while no router of `endpoints` answers.
+            fallback_endpoints: URLs of routers of a second region. Calls go there when no router of `endpoints` can serve, until they have caught up.
             api_key: The API key to present.
             ca_file: A PEM file with the CAs of `https://` endpoints. No other CA is trusted.
             timeout: Seconds for a call, with all its attempts. At most 60.
@@ -59,14 +59,14 @@ class BaseClient:
 
     @property
     def is_on_fallback(self) -> bool:
-        """True while the first region is gone, and calls go to `fallback_endpoints`."""
-        return self._caller.regions.in_use is self._caller.regions.fallback
+        """True while calls go to `fallback_endpoints`."""
+        return self._caller.regions.target.region not in (None, self._caller.regions.first)
 
     def _with_way_back(self, plan: Plan[T]) -> Plan[T]:
-        """The same plan. While the client is on its fallback, it makes sure that a thread looks for the first region."""
+        """The same plan. While a region does not serve or is behind, it makes sure that a thread probes it."""
         while True:
             step = resume(plan)
-            if self.is_on_fallback:
+            if self._caller.regions.needs_probes:
                 self._start_lookout()
             if isinstance(step, Done):
                 return step.result
@@ -90,16 +90,16 @@ class BaseClient:
 
 
 def _look_while_gone(reference: weakref.ref[BaseClient], running: dict[str, threading.Thread]) -> None:
-    """Ends when the first region is back, or the client is closed or dropped."""
+    """Ends when both regions have recovered, or the client is closed or dropped."""
     try:
         # A closed client raises this.
         with contextlib.suppress(RuntimeError):
             while True:
                 time.sleep(limits.PING_INTERVAL)
                 client = reference()
-                if client is None or not client.is_on_fallback:
+                if client is None or not client._caller.regions.needs_probes:
                     return
-                _blocking.run(look_for_first(client._caller.regions, client._caller.headers), client._pools)
+                _blocking.run(look_for_recovery(client._caller.regions, client._caller.headers), client._pools)
                 del client
     finally:
         running.clear()

@@ -31,13 +31,19 @@ BACKOFF_MAX = 1.0
 # An endpoint that failed is tried last for this long. If it is frozen, calls wait for it no more often than that.
 AVOID_TIME = 30.0
 
-# The first region is gone only if its endpoints fail for this long. So the restart of one host behind a load balancer moves nobody.
+# A region is left only if its endpoints fail for this long. So the restart of one host behind a load balancer moves nobody.
 GONE_AFTER = 0.5
 
-# The pause between attempts at a first region that does not answer. A call notices soon that it is back, or gone.
+# The pause between attempts at a region that does not answer. A call notices soon that it is back, or gone.
 UNANSWERED_PAUSE = 0.1
 
-# A region that is gone is asked for its health this often. So the client is back within seconds, at almost no cost.
+# A router notices an outage of its region within about 2 s. With a fallback, a call that lacks a quorum is retried for this long.
+OUTAGE_NOTICE_TIME = 3.0
+
+# The pause between these retries, and between the pings of a silent call. A shorter one adds load to a cluster in trouble.
+OUTAGE_PAUSE = 0.5
+
+# A region that was left is probed this often. So the client is back within seconds, at almost no cost.
 PING_INTERVAL = 2.0
 
 # A router answers a ping at once. This is time for a round trip to another continent.

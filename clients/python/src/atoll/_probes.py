@@ -1,81 +1,104 @@
-"""Requests that show whether the first region is there. Only a client with a fallback sends them."""
+"""Requests that show whether a region serves. Only a client with a fallback sends them."""
 
 import math
 import time
 from collections.abc import Mapping
+from typing import Any
 
 from . import _limits as limits
-from ._attempt import Call, Failure, judge
+from ._attempt import REQUIRE_SERVING, Call, Failure, judge
 from ._endpoints import Endpoint
-from ._regions import Region, Regions
-from ._steps import Lane, Plan, Response, Send, Wait
+from ._regions import Region, Regions, Target
+from ._steps import Done, Lane, Plan, Send, Wait
 
 _PING = Call("GET", "/v1/ping", lambda _: None)
+_HEALTH: Call[dict[str, Any]] = Call("GET", "/v1/cluster/health", lambda response: {**response.json()})
 
 
-def _has_all_quorums(response: Response) -> bool:
-    health = response.json()
-    return bool(health["partitions_quorum_ok"] == health["partitions"])
-
-
-_HEALTH = Call("GET", "/v1/cluster/health", _has_all_quorums)
-
-
-def _probe(path: str, endpoint: Endpoint, headers: Mapping[str, str], timeout: float) -> Send:
+def _probe(path: str, endpoint: Endpoint, headers: Mapping[str, str], timeout: float, required: str = "region") -> Send:
     # It leaves no connection open, so each probe also shows whether the endpoint accepts new ones.
-    return Send(endpoint, Lane.PROBE, "GET", path, {**headers, "connection": "close"}, None, time.monotonic() + timeout)
+    return Send(endpoint, Lane.PROBE, "GET", path, {**headers, REQUIRE_SERVING: required, "connection": "close"}, None, time.monotonic() + timeout)
+
+
+def note_result(regions: Regions, send: Send, result: Done[Any] | Failure | None) -> bool:
+    """Records the result of an attempt or a ping; `None` is a silent ping. Returns whether a router accepted the request."""
+    region = regions.of(send.endpoint)
+    if result is None or (isinstance(result, Failure) and result.is_endpoint_down):
+        region.note_failure(send.endpoint, since=send.started_at if send.lane is Lane.PROBE else None)
+    elif isinstance(result, Failure) and result.is_not_serving:
+        region.note_refusal(send.endpoint)
+    else:
+        region.note_response(send.endpoint, send.started_at or 0, REQUIRE_SERVING in send.headers)
+        return True
+    return False
 
 
 class Pings:
-    """The pings of one call. They go to all endpoints of the first region, until one responds or the region is left."""
+    """The pings of one call. They go to all endpoints of its target, until one succeeds or the target is left."""
 
-    def __init__(self, regions: Regions, headers: Mapping[str, str]) -> None:
+    def __init__(self, regions: Regions, target: Target, headers: Mapping[str, str]) -> None:
         self._regions = regions
+        self._target = target
         self._headers = headers
+        self._outage = target.outage
         self._due_at: dict[Endpoint, float] = {}
         # Each open ping, with its timeout.
         self.sends: dict[Send, float] = {}
 
-    def begin(self, region: Region) -> None:
-        if self._regions.may_leave(region) and not (self._due_at or self.sends):
-            self._due_at = dict.fromkeys(region.endpoints, 0.0)
+    def begin(self) -> None:
+        if self._regions.fallback is not None and not (self._due_at or self.sends):
+            self._due_at = {endpoint: 0.0 for region in self._regions.of_target(self._target) for endpoint in region.endpoints}
+            self._outage = self._target.outage
 
     def next_event(self, now: float) -> float:
         """The pings of another call may decide at any time."""
         return now + limits.UNANSWERED_PAUSE if self._due_at or self.sends else math.inf
 
     def update(self, now: float, deadline: float) -> None:
-        first, has_response = self._regions.first, False
         for send, timeout in list(self.sends.items()):
             if send.started_at is None or (send.reply is None and now < send.started_at + timeout):
                 continue
             del self.sends[send]
-            if send.reply is None or (isinstance(result := judge(_PING, send), Failure) and result.is_endpoint_down):
-                self._regions.note_failure(first, send.endpoint, since=send.started_at)
-                self._due_at[send.endpoint] = send.started_at + limits.UNANSWERED_PAUSE
-            else:
-                self._regions.note_response(first, send.endpoint)
-                has_response = True
-        if has_response or self._regions.in_use is not first:
+            note_result(self._regions, send, None if send.reply is None else judge(_PING, send))
+            self._due_at[send.endpoint] = send.started_at + limits.UNANSWERED_PAUSE
+        # Any success replaces the outage.
+        if self._target.outage is not self._outage or self._regions.target != self._target:
             self._due_at, self.sends = {}, {}
         for endpoint in [endpoint for endpoint, due_at in self._due_at.items() if now >= due_at]:
             del self._due_at[endpoint]
-            # Half of the remaining time is kept for the fallback.
+            # Half of the remaining time is kept for the other region.
             timeout = min(max((deadline - now) / 2, limits.UNANSWERED_PAUSE), limits.PING_TIMEOUT)
             self.sends[_probe(_PING.path, endpoint, self._headers, timeout)] = timeout
 
 
-def look_for_first(regions: Regions, headers: Mapping[str, str]) -> Plan[None]:
-    """Asks the next endpoint of the first region whether all partitions have a quorum. If so, the client returns there."""
-    first = regions.first
-    send = _probe(_HEALTH.path, first.route()[0], headers, limits.HEALTH_TIMEOUT)
+def look_for_recovery(regions: Regions, headers: Mapping[str, str]) -> Plan[None]:
+    """Pings the next endpoint of each region that does not serve, and checks whether the first region has caught up."""
+    for region in regions.all:
+        if region.not_serving.is_confirmed:
+            # No call waits for this ping, so it has time for a slow handshake.
+            send = _probe(_PING.path, region.next_to_probe(), headers, 2 * limits.PING_TIMEOUT)
+            yield Wait(send.deadline, [send])
+            note_result(regions, send, None if send.reply is None else judge(_PING, send))
+    if regions.is_first_behind and not regions.first.not_serving.is_confirmed and (yield from _has_caught_up(regions, headers)):
+        regions.note_caught_up()
+
+
+def _has_caught_up(regions: Regions, headers: Mapping[str, str]) -> Plan[bool]:
+    first = yield from _health(regions.first, headers, "caught-up")
+    if first is None or first.get("status") == "unavailable":
+        return False
+    if not first or first.get("regions"):
+        return True
+    # A rebuilt cluster has no link yet, so it does not know what it lacks.
+    fallback = yield from _health(regions.all[-1], headers, "region")
+    return fallback is not None and not fallback.get("regions")
+
+
+def _health(region: Region, headers: Mapping[str, str], required: str) -> Plan[dict[str, Any] | None]:
+    """The health document. It is empty if a proxy hides the route, which must not keep the client away for ever."""
+    send = _probe(_HEALTH.path, region.route()[0], headers, limits.HEALTH_TIMEOUT, required)
     yield Wait(send.deadline, [send])
     result = None if send.reply is None else judge(_HEALTH, send)
-    if isinstance(result, Failure) and not result.is_endpoint_down:
-        # A router that will not tell must not keep the client away for ever.
-        regions.note_response(first, send.endpoint, is_ready=result.error.status is not None and result.error.status < 500)
-    elif result is not None and not isinstance(result, Failure):
-        regions.note_response(first, send.endpoint, is_ready=result.result)
-    if regions.in_use is not first:
-        # Another router may reach more nodes, so the next look asks that one.
-        first.avoid(send.endpoint)
+    if isinstance(result, Done):
+        return result.result
+    return {} if result is not None and result.error.status in (403, 404) else None

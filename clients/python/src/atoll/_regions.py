@@ -1,11 +1,33 @@
-"""Which endpoints a client asks: those of its first region, or while that is gone those of its fallback."""
+"""Which endpoints a client asks: those of its first region, or while that cannot serve those of its fallback."""
 
 import itertools
 import time
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from . import _limits as limits
 from ._endpoints import Endpoint
+
+
+class Outage:
+    """Failures in a row. An outage is confirmed when all endpoints have failed, over `GONE_AFTER`."""
+
+    def __init__(self, endpoints: int) -> None:
+        self._endpoints = endpoints
+        self._failed_at: dict[Endpoint, float] = {}
+        self.last_success_at = time.monotonic()
+        self.first_refusal_at = 0.0
+        self.is_confirmed = False
+
+    @property
+    def have_all_failed(self) -> bool:
+        return len(self._failed_at) == self._endpoints
+
+    def note_failure(self, endpoint: Endpoint, since: float | None = None) -> None:
+        now = time.monotonic()
+        self._failed_at.setdefault(endpoint, now if since is None else max(since, self.last_success_at))
+        if self.have_all_failed and now - min(self._failed_at.copy().values()) >= limits.GONE_AFTER:
+            self.is_confirmed = True
 
 
 class Region:
@@ -15,6 +37,10 @@ class Region:
         self.endpoints = frozenset(endpoints)
         self._avoid_until = dict.fromkeys(endpoints, 0.0)
         self._turns = itertools.count()
+        self._probed = itertools.cycle(self._avoid_until.copy())
+        # A refusal to serve counts as a failure for the first, and as a success for the second.
+        self.not_serving = Outage(len(self.endpoints))
+        self.not_responding = Outage(len(self.endpoints))
 
     def route(self) -> list[Endpoint]:
         """All endpoints, in the order in which the next call asks them."""
@@ -24,55 +50,92 @@ class Region:
         first = next(self._turns) % max(len(healthy), 1)
         return healthy[first:] + healthy[:first] + avoided
 
+    def next_to_probe(self) -> Endpoint:
+        """Avoided endpoints have their turn too, since any router may be the first to serve again."""
+        return next(self._probed)
+
     def avoid(self, endpoint: Endpoint) -> None:
         self._avoid_until[endpoint] = time.monotonic() + limits.AVOID_TIME
 
-    def trust(self, endpoint: Endpoint) -> None:
+    def note_response(self, endpoint: Endpoint, sent_at: float, requires_serving: bool) -> None:
         self._avoid_until[endpoint] = 0.0
+        self.not_responding = Outage(len(self.endpoints))
+        # A router still finishes the requests that it accepted before it noticed an outage.
+        if requires_serving and sent_at >= self.not_serving.first_refusal_at:
+            self.not_serving = Outage(len(self.endpoints))
+
+    def note_refusal(self, endpoint: Endpoint) -> None:
+        self.not_responding = Outage(len(self.endpoints))
+        outage = self.not_serving
+        outage.first_refusal_at = outage.first_refusal_at or time.monotonic()
+        outage.note_failure(endpoint)
+        # If no router serves, one that responds is the best there is.
+        self._avoid_until[endpoint] = 0.0 if outage.is_confirmed else time.monotonic() + limits.AVOID_TIME
+
+    def note_failure(self, endpoint: Endpoint, since: float | None = None) -> None:
+        """`since` is when an endpoint that stays silent was asked."""
+        self.avoid(endpoint)
+        self.not_responding.note_failure(endpoint, since)
+        self.not_serving.note_failure(endpoint, since)
+
+
+class Target(NamedTuple):
+    """Where calls go."""
+
+    # `None` stands for all regions of the client. There is then nothing to fail over to.
+    region: Region | None
+    requires_serving: bool = False
+
+    @property
+    def outage(self) -> Outage | None:
+        """Calls go elsewhere when it is confirmed."""
+        if self.region is None:
+            return None
+        return self.region.not_serving if self.requires_serving else self.region.not_responding
+
+    @property
+    def is_failing(self) -> bool:
+        return (outage := self.outage) is not None and outage.have_all_failed
 
 
 class Regions:
-    """The first region is gone if all its endpoints have failed, over `GONE_AFTER` and with no response in between.
+    """Calls go to a region that serves, or else to one that responds, or else to both.
 
-    Its routers may be up before its storage nodes. So a response alone brings it back only if the fallback does not respond either.
-
-    It has no lock, which a fork could copy while it is held. If threads race, the result is the same as in one order of their events.
+    It has no lock, which a fork could copy while it is held. If threads race, the next response or probe corrects the result.
     """
 
     def __init__(self, endpoints: Sequence[Endpoint], fallback_endpoints: Sequence[Endpoint]) -> None:
-        self.first = self.in_use = Region(endpoints)
+        self.first = Region(endpoints)
         self.fallback = Region(fallback_endpoints) if fallback_endpoints else None
-        # The first failure of each endpoint since the last response of the region.
-        self._failed_at: dict[Endpoint, float] = {}
-        self._responded_at = 0.0
-        self._fallback_responds = True
+        self.all = [self.first, self.fallback] if self.fallback else [self.first]
+        # True from a call in the fallback until the first region has caught up.
+        self.is_first_behind = False
+        self._caught_up_at = 0.0
 
     @property
-    def is_first_failing(self) -> bool:
-        """True if all endpoints of the first region have failed since its last response."""
-        return len(self._failed_at) == len(self.first.endpoints)
+    def target(self) -> Target:
+        if self.fallback is not None:
+            for region in reversed(self.all) if self.is_first_behind else self.all:
+                if not region.not_serving.is_confirmed:
+                    return Target(region, requires_serving=True)
+            for region in self.all:
+                if not region.not_responding.is_confirmed:
+                    return Target(region)
+        return Target(None)
 
-    def may_leave(self, region: Region) -> bool:
-        return region is self.first and self.fallback is not None
+    @property
+    def needs_probes(self) -> bool:
+        return self.fallback is not None and (self.is_first_behind or any(region.not_serving.is_confirmed for region in self.all))
 
-    def note_response(self, region: Region, endpoint: Endpoint, is_ready: bool = False) -> None:
-        region.trust(endpoint)
-        if region is self.fallback:
-            self._fallback_responds = True
-        elif self.in_use is self.first:
-            self._failed_at, self._responded_at = {}, time.monotonic()
-        elif is_ready or not self._fallback_responds:
-            self._failed_at, self._responded_at = {}, time.monotonic()
-            self.in_use = self.first
+    def of(self, endpoint: Endpoint) -> Region:
+        return self.first if endpoint in self.first.endpoints else self.all[-1]
 
-    def note_failure(self, region: Region, endpoint: Endpoint, since: float | None = None) -> None:
-        """`since` is when an endpoint that stays silent was asked."""
-        region.avoid(endpoint)
-        if region is self.fallback:
-            self._fallback_responds = False
-        elif self.in_use is self.first and self.fallback is not None:
-            now, failed_at = time.monotonic(), self._failed_at
-            failed_at.setdefault(endpoint, now if since is None else max(since, self._responded_at))
-            if len(failed_at) == len(region.endpoints) and now - min(failed_at.copy().values()) >= limits.GONE_AFTER:
-                self._fallback_responds = True
-                self.in_use = self.fallback
+    def of_target(self, target: Target) -> list[Region]:
+        return [target.region] if target.region else self.all
+
+    def note_call(self, endpoint: Endpoint, sent_at: float) -> None:
+        if self.of(endpoint) is self.fallback and sent_at > self._caught_up_at:
+            self.is_first_behind = True
+
+    def note_caught_up(self) -> None:
+        self._caught_up_at, self.is_first_behind = time.monotonic(), False
