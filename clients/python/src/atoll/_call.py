@@ -8,6 +8,7 @@ import random
 import time
 from collections import deque
 from collections.abc import Mapping
+from functools import partial
 from typing import Generic, TypeVar
 
 from . import _limits as limits
@@ -47,7 +48,8 @@ class _Attempts(Generic[T]):
         self._headers = encode_headers({**caller.headers, **call.headers})
         self._deadline = time.monotonic() + timeout
         self._hedge_delay = timeout / 2 if call.is_batch else min(max(timeout / 10, limits.HEDGE_DELAY_MIN), timeout / 2)
-        self._ping_headers = caller.headers
+        time_for_pings = call.grace if call.lane is Lane.WATCH else timeout - self._hedge_delay
+        self._new_pings = partial(Pings, caller.regions, headers=caller.headers, time_left=time_for_pings)
         self._open: list[Send] = []
         self._silent: set[Send] = set()
         self._failures: list[Failure] = []
@@ -59,7 +61,7 @@ class _Attempts(Generic[T]):
     def _enter(self, target: Target) -> None:
         self._target = target
         self._route = deque(endpoint for region in self._regions.of_target(target) for endpoint in region.route())
-        self._pings = Pings(self._regions, target, self._ping_headers)
+        self._pings = self._new_pings(target)
         # Until then the routers may still notice an outage, so the attempts are not limited.
         self._noticed_by = 0.0
         self._count = 0
@@ -82,7 +84,7 @@ class _Attempts(Generic[T]):
         """Acts on the time that has passed, and starts the next attempt if it is due."""
         now = time.monotonic()
         self._note_silence(now)
-        self._pings.update(now, self._deadline + (self._call.grace if self._call.lane is Lane.WATCH else 0))
+        self._pings.update(now)
         if self._final is not None and not (self._call.is_write and any(send.is_sent for send in self._open)):
             return True
         if now >= self._deadline:

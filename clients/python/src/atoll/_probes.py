@@ -36,14 +36,15 @@ def note_result(regions: Regions, send: Send, result: Done[Any] | Failure | None
 class Pings:
     """The pings of one call. They go to all endpoints of its target, until one succeeds or the target is left."""
 
-    def __init__(self, regions: Regions, target: Target, headers: Mapping[str, str]) -> None:
+    def __init__(self, regions: Regions, target: Target, headers: Mapping[str, str], time_left: float) -> None:
         self._regions = regions
         self._target = target
         self._headers = headers
         self._outage = target.outage
         self._due_at: dict[Endpoint, float] = {}
-        # Each open ping, with its timeout.
-        self.sends: dict[Send, float] = {}
+        # Half of the time is kept for the other region.
+        self._timeout = min(max(time_left / 2, limits.UNANSWERED_PAUSE), limits.PING_TIMEOUT)
+        self.sends: list[Send] = []
 
     def begin(self) -> None:
         if self._regions.fallback is not None and not (self._due_at or self.sends):
@@ -54,21 +55,19 @@ class Pings:
         """The pings of another call may decide at any time."""
         return now + limits.UNANSWERED_PAUSE if self._due_at or self.sends else math.inf
 
-    def update(self, now: float, deadline: float) -> None:
-        for send, timeout in list(self.sends.items()):
-            if send.started_at is None or (send.reply is None and now < send.started_at + timeout):
+    def update(self, now: float) -> None:
+        for send in list(self.sends):
+            if send.started_at is None or (send.reply is None and now < send.started_at + self._timeout):
                 continue
-            del self.sends[send]
+            self.sends.remove(send)
             note_result(self._regions, send, None if send.reply is None else judge(_PING, send))
             self._due_at[send.endpoint] = send.started_at + limits.UNANSWERED_PAUSE
         # Any success replaces the outage.
         if self._target.outage is not self._outage or self._regions.target != self._target:
-            self._due_at, self.sends = {}, {}
+            self._due_at, self.sends = {}, []
         for endpoint in [endpoint for endpoint, due_at in self._due_at.items() if now >= due_at]:
             del self._due_at[endpoint]
-            # Half of the remaining time is kept for the other region.
-            timeout = min(max((deadline - now) / 2, limits.UNANSWERED_PAUSE), limits.PING_TIMEOUT)
-            self.sends[_probe(_PING.path, endpoint, self._headers, timeout)] = timeout
+            self.sends.append(_probe(_PING.path, endpoint, self._headers, self._timeout))
 
 
 def look_for_recovery(regions: Regions, headers: Mapping[str, str]) -> Plan[None]:
