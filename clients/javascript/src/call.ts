@@ -219,7 +219,7 @@ export class Call {
         this.#flights.delete(flight);
         this.#noteEnd(flight, result);
         if ('answer' in result) return result.answer;
-        this.#noteFailure(result, ticket);
+        this.#noteFailure(result, flight);
       } else if (ticket.state === 'revoked') {
         this.#cancel(flight);
         this.#attempts--;
@@ -234,13 +234,14 @@ export class Call {
   }
 
   #noteEnd({ endpoint, sentAt, requiresServing }: Flight, attempt: Attempt): void {
-    this.#keepsTrying = (isUnanswered(attempt) || isNotServing(attempt)) && this.#target?.region !== undefined;
+    const hasFailed = isUnanswered(attempt) || isNotServing(attempt);
+    if (this.#order.includes(endpoint)) this.#keepsTrying = hasFailed && this.#target?.region !== undefined;
     this.#regions.noteAttempt(endpoint, attempt, sentAt, requiresServing);
     // The next poll of a watch would show only at its end that the region is there.
     if (this.#keepsTrying && this.#plan.kind === 'watch') this.#regions.noteSilence(endpoint);
   }
 
-  #noteFailure(attempt: FailedAttempt, ticket: Ticket): void {
+  #noteFailure(attempt: FailedAttempt, { endpoint, ticket }: Place): void {
     const { failure } = attempt;
     const isRead = this.#plan.idempotencyKey === undefined;
     this.#maybeApplied ||= failure.outcome === 'unknown';
@@ -252,6 +253,8 @@ export class Call {
       return;
     }
     if (!this.#retried || rank(attempt) >= rank(this.#retried)) this.#retried = attempt;
+    // A late failure in a region that was left is no reason for another attempt in the new one.
+    if (!this.#order.includes(endpoint)) return;
     // The call goes back to waiting for a connection of this process. The refused slot observes Retry-After.
     const isQueuedAgain = attempt.isConnectionLimit && ticket.isShared;
     if (isQueuedAgain) this.#attempts--;

@@ -169,18 +169,21 @@ class _Attempts(Generic[T]):
             elif self._call.lane is Lane.WATCH or (isinstance(result, Failure) and result.is_not_serving):
                 self._pings.begin()
             if isinstance(result, Failure):
-                self._note_failure(result, send.is_crowded_out)
+                self._note_failure(result, send)
             else:
                 done = done or result
         return done
 
-    def _note_failure(self, failure: Failure, is_crowded_out: bool) -> None:
+    def _note_failure(self, failure: Failure, send: Send) -> None:
         error = failure.error
         self._call.maybe_applied |= error.outcome == "unknown"
         self._failures.append(failure)
         if not failure.is_retried:
             self._final = self._final or error
-        if is_crowded_out:
+        # A late failure in a region that was left is no reason for another attempt in the new one.
+        if send.endpoint not in self._route:
+            return
+        if send.is_crowded_out:
             self._count = max(self._count - 1, 0)
             self._was_crowded_out = True
         if self._target.requires_serving and may_be_outage(error):
@@ -188,7 +191,7 @@ class _Attempts(Generic[T]):
         retry_after = None if failure.is_not_serving else error.retry_after
         if (failure.is_endpoint_down or failure.is_not_serving) and self._target.is_failing:
             pause = limits.UNANSWERED_PAUSE
-        elif is_crowded_out:
+        elif send.is_crowded_out:
             pause = backoff(len(self._failures) - 1, None)
         elif self._noticed_by and self._has_used_attempts():
             pause = backoff(0, max(retry_after or 0, limits.OUTAGE_PAUSE))
