@@ -8,6 +8,10 @@
 use std::time::Duration;
 
 use dynamo_core::id::PartitionId;
+use dynamo_core::operators::messages::backup::{
+    BACKUP_KEYS_PATH, BACKUP_RECORDS_PATH, BACKUP_REPORT_PATH, BACKUP_SUMS_PATH, BackupReport,
+    FetchRequest, LeafKeys, LeafKeysRequest, LeafSums, SumsRequest,
+};
 use dynamo_core::operators::messages::compaction::{
     COMPACTION_PATH, ClusterCompaction, CompactionRequest,
 };
@@ -149,7 +153,33 @@ impl Cluster {
         partition: PartitionId,
         page: &RecordsRequest,
     ) -> Result<Page, Error> {
-        let answer = self.bulk(records_path(partition), page).await?;
+        self.bulk_page(records_path(partition), page).await
+    }
+
+    /// The leaf sums of some partitions, for an incremental backup.
+    pub async fn leaf_sums(&self, request: &SumsRequest) -> Result<LeafSums, Error> {
+        self.bulk_json(BACKUP_SUMS_PATH.to_owned(), request).await
+    }
+
+    /// A page of the keys in some leaves, joined from all replicas.
+    pub async fn leaf_keys(&self, request: &LeafKeysRequest) -> Result<LeafKeys, Error> {
+        self.bulk_json(BACKUP_KEYS_PATH.to_owned(), request).await
+    }
+
+    /// The records of some objects. If the page has `next`, the objects after it were not read.
+    pub async fn fetch_records(&self, request: &FetchRequest) -> Result<Page, Error> {
+        self.bulk_page(BACKUP_RECORDS_PATH.to_owned(), request).await
+    }
+
+    /// Reports a backup for the metrics of the cluster.
+    pub async fn report_backup(&self, report: &BackupReport) -> Result<(), Error> {
+        let mut request = Request::new(Method::POST, BACKUP_REPORT_PATH, Kind::NamedWrite);
+        json_body(&mut request, report)?;
+        self.send::<serde::de::IgnoredAny>(request).await.map(drop)
+    }
+
+    async fn bulk_page(&self, path: String, body: &impl Serialize) -> Result<Page, Error> {
+        let answer = self.bulk(path, body).await?;
         decode_page(answer.body).map_err(|error| Error::BadAnswer {
             reason: format!("not a page of records: {error}"),
             outcome: Outcome::NotApplied,

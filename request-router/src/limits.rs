@@ -154,6 +154,9 @@ pub const REQUESTS_PER_HEDGE: u32 = 5;
 /// Hedges earned per second without any traffic, so that a quiet router can hedge too.
 pub const HEDGES_PER_S_MIN: u32 = 10;
 
+/// Bytes of a request for records by name: 128 of the longest keys, escaped. More: 413.
+pub const FETCH_BODY_BYTES_MAX: usize = 1024 * 1024;
+
 /// Bytes of the JSON body of an administrative request; more: 413.
 pub const ADMIN_BODY_BYTES_MAX: usize = 64 * 1024;
 

@@ -3,6 +3,9 @@
 //! permissions.
 
 use dynamo_core::membership::messages::membership::FINALIZE_PATH;
+use dynamo_core::operators::messages::backup::{
+    BACKUP_KEYS_PATH, BACKUP_RECORDS_PATH, BACKUP_REPORT_PATH, BACKUP_SUMS_PATH,
+};
 use dynamo_core::operators::messages::compaction::COMPACTION_PATH;
 use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
 use dynamo_core::operators::messages::upgrade::UPGRADE_PATH;
@@ -17,6 +20,7 @@ use dynamo_core::regions::sync::{LINK_RESTORED_PATH, LINK_SYNC_PATH};
 use service_kit::auth::scope::Scope;
 use service_kit::http::routes;
 
+use crate::api::backup;
 use crate::api::regions::{link, setup};
 use crate::api::{
     anti_entropy, batch, buckets, bulk, cluster, compaction, health, hints, kv, load, log_level,
@@ -59,7 +63,17 @@ pub type Route = routes::Route<App, Need, Pool>;
 
 /// All routes.
 pub fn table() -> Vec<Route> {
-    of_cluster().into_iter().chain(of_regions()).collect()
+    of_cluster().into_iter().chain(of_regions()).chain(of_backups()).collect()
+}
+
+fn of_backups() -> Vec<Route> {
+    let route = |path| Route::new(path, Pool::Admin);
+    vec![
+        route(BACKUP_SUMS_PATH).post(Need::Admin, backup::sums),
+        route(BACKUP_KEYS_PATH).post(Need::Admin, backup::keys),
+        route(BACKUP_RECORDS_PATH).post(Need::Admin, backup::records),
+        route(BACKUP_REPORT_PATH).post(Need::Admin, backup::report),
+    ]
 }
 
 fn of_regions() -> Vec<Route> {

@@ -35,6 +35,7 @@ pub mod engine;
 pub mod epoch;
 pub mod freshness;
 pub mod handoff;
+pub mod last_backup;
 pub mod limits;
 mod measure;
 pub mod metrics;

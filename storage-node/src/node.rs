@@ -25,6 +25,7 @@ use crate::engine::compaction::Compactor;
 use crate::epoch::EpochKeeper;
 use crate::freshness::ResponseTimes;
 use crate::handoff::schedule::Handoff;
+use crate::last_backup::LastBackup;
 use crate::metrics::Metrics;
 use crate::peers::health::PeerHealth;
 use crate::peers::sender::Peers;
@@ -52,6 +53,7 @@ pub struct Node {
     pub hints: HintStore,
     /// Returns free space of the files of records and hints.
     pub compactor: Arc<Compactor>,
+    pub last_backup: LastBackup,
     /// The actor.
     pub epochs: Arc<EpochKeeper>,
     /// The keys that sign contexts, and the credentials of links.

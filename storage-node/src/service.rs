@@ -34,6 +34,7 @@ use crate::epoch::EpochKeeper;
 use crate::freshness::ResponseTimes;
 use crate::handoff;
 use crate::handoff::schedule::Handoff;
+use crate::last_backup::LastBackup;
 use crate::measure;
 use crate::metrics::Metrics;
 use crate::node::Node;
@@ -201,6 +202,7 @@ impl Parts {
             store,
             hints,
             compactor,
+            last_backup: LastBackup::open(&config.data_dir, metrics.backup.clone()),
             epochs,
             vault: Vault::new(secrets, (config.membership.clone(), client.clone()))
                 .ok_or_else(|| Invalid::new("cluster_secret", "not set"))?,

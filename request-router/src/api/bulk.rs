@@ -27,6 +27,7 @@ use dynamo_core::repair::messages::tree::{
 };
 use dynamo_core::repair::survey::page::{halve, join_pages};
 use dynamo_core::repair::survey::sources::Sources;
+use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::generation::would_undo;
 use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, FrameError};
@@ -73,8 +74,8 @@ async fn page(call: &Call<'_>, partition: &str, body: Body) -> Result<Response, 
     let (ring, partition) = (call.app.ring()?, partition_of(call, partition)?);
     let (request, _) = call.json::<RecordsRequest>(body).await?;
     let sources = Sources::of(&ring.view, partition);
-    let holders = sources.nodes();
-    let asked = holders.len();
+    let holders = to_ask(call.app, &sources);
+    let asked = sources.nodes().len();
     // Held until the answer is ready, because the pages of all holders may be in memory at once.
     let _room = call.app.budget.reserve(asked.saturating_mul(TRANSFER_PAGE_BYTES_MAX))?;
     let (pages, problem) = pages(call.app, &ring, partition, holders, &request).await;
@@ -84,14 +85,23 @@ async fn page(call: &Call<'_>, partition: &str, body: Body) -> Result<Response, 
     let joined = if short.is_some() { None } else { join_pages(pages) };
     let (has, needs) = short.unwrap_or((got, 1));
     let joined = joined.ok_or_else(|| too_few(has, needs, problem))?;
-    let frame = encoded(joined)?;
+    let mut response = page_response(joined)?;
+    if let Ok(acks) = HeaderValue::try_from(format!("{got}/{asked}")) {
+        response.headers_mut().insert(HeaderName::from_static(ACKS), acks);
+    }
+    Ok(response)
+}
+
+pub(super) fn to_ask(app: &App, sources: &Sources) -> Vec<NodeId> {
+    sources.reachable(|node| app.balance.state(node) != PeerState::Down)
+}
+
+pub(super) fn page_response(page: Page) -> Result<Response, Problem> {
+    let frame = encoded(page)?;
     let mut response = Response::new(Body::from(frame));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(FRAME_CONTENT_TYPE));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    if let Ok(acks) = HeaderValue::try_from(format!("{got}/{asked}")) {
-        headers.insert(HeaderName::from_static(ACKS), acks);
-    }
     Ok(response)
 }
 
@@ -145,7 +155,7 @@ async fn pages(
 
 /// The refusal if too few holders answered. If one of them was only overloaded, its own refusal is
 /// passed on, because it says when to try again.
-fn too_few(got: usize, quorum: usize, problem: Option<Problem>) -> Problem {
+pub(super) fn too_few(got: usize, quorum: usize, problem: Option<Problem>) -> Problem {
     if let Some(problem) = problem.filter(|problem| problem.code() == ErrorCode::Overloaded) {
         return problem;
     }
@@ -314,16 +324,19 @@ fn partition_of(call: &Call<'_>, text: &str) -> Result<PartitionId, Problem> {
     partition.ok_or_else(|| no_partition(text, partitions))
 }
 
-fn object(dto: &ObjectDto) -> Result<ObjectKey, Problem> {
+pub(super) fn object(dto: &ObjectDto) -> Result<ObjectKey, Problem> {
     ObjectKey::try_from(dto)
         .map_err(|error| Problem::new(ErrorCode::Unprocessable, error.to_string()))
 }
 
-fn read_json<T: serde::de::DeserializeOwned>(node: NodeId, body: &Bytes) -> Result<T, Problem> {
+pub(super) fn read_json<T: serde::de::DeserializeOwned>(
+    node: NodeId,
+    body: &Bytes,
+) -> Result<T, Problem> {
     serde_json::from_slice(body).map_err(|error| unreadable(node, &error))
 }
 
-fn unreadable(node: NodeId, error: &dyn std::error::Error) -> Problem {
+pub(super) fn unreadable(node: NodeId, error: &dyn std::error::Error) -> Problem {
     tracing::warn!(%node, %error, "an answer is not the expected document");
     let status = StatusCode::INTERNAL_SERVER_ERROR;
     Problem::new(ErrorCode::for_status(status), "a storage node gave an unreadable answer")

@@ -16,6 +16,7 @@
 //! | [`batch`] | many requests for objects in one body |
 
 pub mod anti_entropy;
+pub mod backup;
 pub mod batch;
 pub mod buckets;
 pub mod bulk;

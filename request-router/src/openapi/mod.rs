@@ -16,8 +16,8 @@ use shared::SharedComponents;
 
 use crate::answer::siblings::with_status;
 use crate::api::{
-    anti_entropy, batch, buckets, bulk, cluster, compaction, health, hints, kv, load, log_level,
-    regions, ring, transfers, upgrade, usage,
+    anti_entropy, backup, batch, buckets, bulk, cluster, compaction, health, hints, kv, load,
+    log_level, regions, ring, transfers, upgrade, usage,
 };
 
 /// The description.
@@ -46,6 +46,7 @@ use crate::api::{
         bulk::records, bulk::keys, bulk::digest, bulk::merge,
         regions::setup::profile, regions::setup::step, regions::setup::bucket_defaults,
         regions::setup::link_profile, regions::setup::config, regions::setup::buckets,
+        backup::sums, backup::keys, backup::records, backup::report,
         regions::list, regions::forget, regions::of_bucket, regions::link::hello, regions::link::digests,
         regions::link::keys, regions::link::records, regions::link::check, regions::link::reap,
         regions::link::restored, regions::link::sync, regions::sync::start, regions::sync::progress,

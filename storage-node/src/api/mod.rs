@@ -15,9 +15,11 @@
 //! | [`partitions`] | `GET /v1/partitions`, pages, hold, release and drop below it |
 //! | [`reap`] | `POST /v1/reap/check`, `POST /v1/reap` |
 //! | [`links`] | `POST /v1/links` |
+//! | [`backup`] | `POST /v1/admin/backup/report` |
 //! | [`compaction`] | `GET`, `POST /v1/admin/compaction` |
 //! | [`status`] | `GET /v1/ping`, `GET /v1/store`, `GET /v1/load`, `GET /v1/peers` |
 
+pub mod backup;
 pub mod caller;
 pub mod compaction;
 pub mod coordinate;

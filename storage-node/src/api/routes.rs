@@ -1,6 +1,7 @@
 //! The table of all routes of the peer API and their needs. The axum router and its door are built
 //! from it, and a test compares the matrix of permissions with it.
 
+use dynamo_core::operators::messages::backup::BACKUP_REPORT_PATH;
 use dynamo_core::operators::messages::compaction::COMPACTION_PATH;
 use dynamo_core::operators::messages::load::LOAD_PATH;
 use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
@@ -25,7 +26,7 @@ use dynamo_core::versions::messages::watch::COORDINATE_WATCH_PATH;
 use service_kit::http::{log_level, routes};
 
 use super::{
-    Api, compaction, coordinate, hints, links, names, operations, outbox, partitions, reap,
+    Api, backup, compaction, coordinate, hints, links, names, operations, outbox, partitions, reap,
     replica, replica_json, status, tree, usage, watch,
 };
 use crate::peers::probe::PING_PATH;
@@ -90,6 +91,7 @@ pub fn table() -> Vec<Route> {
         route(PEERS_PATH, Admin).get(Host, status::peers),
         route(LOG_LEVEL_PATH, Admin).get(Host, log_level::read).put(Host, log_level::change),
         route(COMPACTION_PATH, Admin).get(Host, compaction::status).post(Host, compaction::start),
+        route(BACKUP_REPORT_PATH, Admin).post(Host, backup::report),
         route(TREE_DIGESTS_PATH, Background).post(Host, tree::digests),
         route(TREE_KEYS_PATH, Background).post(Host, tree::keys),
         route(PARTITIONS_PATH, Background).get(Host, partitions::list),

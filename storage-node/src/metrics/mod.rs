@@ -12,9 +12,9 @@ use prometheus::Histogram;
 
 pub use self::series::{KindMetrics, RequestEnd, RequestMetrics};
 pub use self::table::{
-    CoordinatorMetrics, EpochMetrics, FileMetrics, FreshnessMetrics, HintMetrics, LoadMetrics,
-    Metrics, NamesMetrics, PartitionMetrics, PeerMetricsSet, ReplicaMetrics, SliceMetrics,
-    SpaceMetrics, StoreMetrics, TreeMetrics, WatchMetrics,
+    BackupMetrics, CoordinatorMetrics, EpochMetrics, FileMetrics, FreshnessMetrics, HintMetrics,
+    LoadMetrics, Metrics, NamesMetrics, PartitionMetrics, PeerMetricsSet, ReplicaMetrics,
+    SliceMetrics, SpaceMetrics, StoreMetrics, TreeMetrics, WatchMetrics,
 };
 
 impl CoordinatorMetrics {

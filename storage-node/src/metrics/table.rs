@@ -25,6 +25,7 @@ metrics! {
         pub slices: SliceMetrics;
         pub load: LoadMetrics;
         pub epochs: EpochMetrics;
+        pub backup: BackupMetrics;
         pub ring_version: IntGauge = "atoll_ring_version", "Number of the ring in use.";
         pub partitions_held: IntGauge = "atoll_partitions_held",
             "Partitions that this node holds completely.";
@@ -306,6 +307,13 @@ metrics! {
         pub(super) weight: IntGauge = "atoll_load_weight",
             "Weight of this node in the ring: its fair share of the load is its part of all \
              weights; 0 where it is no member.";
+    }
+
+    pub struct BackupMetrics {
+        pub last_success: IntGauge = "atoll_backup_last_success_timestamp_seconds",
+            "Time at which the last backup of the cluster completed; 0 if none was reported.";
+        pub max_age: IntGauge = "atoll_backup_max_age_seconds",
+            "Age of the last backup that raises the alert; 0 if backups are not scheduled.";
     }
 
     pub struct EpochMetrics {

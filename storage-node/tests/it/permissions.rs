@@ -74,6 +74,7 @@ const ROUTES: [(&str, &str, Need); 35] = [
     ("PUT", "/v1/admin/log-level", Need::Host),
     ("GET", "/v1/admin/compaction", Need::Host),
     ("POST", "/v1/admin/compaction", Need::Host),
+    ("POST", "/v1/admin/backup/report", Need::Host),
     ("POST", "/v1/tree/digests", Need::Host),
     ("POST", "/v1/tree/keys", Need::Host),
     ("GET", "/v1/partitions", Need::Host),

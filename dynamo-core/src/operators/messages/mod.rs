@@ -5,11 +5,13 @@
 //! | [`load`] | operations of each node |
 //! | [`peers`] | response times and reachability, as the nodes measure them |
 //! | [`usage`] | buckets and hosts with their sizes |
+//! | [`backup`] | the reads of an incremental backup, and its report |
 //! | [`compaction`] | sizes of files, and their compaction |
 //! | [`log_level`] | log levels, read and set |
 //! | [`upgrade`] | the release of each process |
 //! | [`operations`] | the workers of all nodes, backups, verification |
 
+pub mod backup;
 pub mod compaction;
 pub mod load;
 pub mod log_level;

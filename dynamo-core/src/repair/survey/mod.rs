@@ -4,7 +4,9 @@
 //!
 //! Not here: finding differences cheaply and repairing them, which is [`crate::repair::merkle`].
 
+pub mod changes;
 pub mod compare;
 pub mod page;
+pub mod restore;
 pub mod sources;
 pub mod spread;

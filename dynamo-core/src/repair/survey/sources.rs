@@ -2,9 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use crate::class::Class;
 use crate::id::{NodeId, PartitionId};
+use crate::key::ObjectKey;
 use crate::membership::cluster_view::ClusterView;
 use crate::ring::ReplicaSets;
+use crate::versions::clock::record::Record;
+use crate::versions::messages::replica::ReplicaResult;
 
 /// The replica sets of all buckets in one partition.
 #[derive(Debug, Clone)]
@@ -14,6 +18,48 @@ impl Sources {
     /// The sources of a partition.
     pub fn of(view: &ClusterView, partition: PartitionId) -> Self {
         Self(view.replication().values().map(|bucket| bucket.replica_sets(partition)).collect())
+    }
+
+    /// The sources of the buckets of one class in a partition.
+    pub fn of_class(view: &ClusterView, partition: PartitionId, class: Class) -> Self {
+        let buckets = view.replication().values().filter(|bucket| bucket.n == class.n());
+        Self(buckets.map(|bucket| bucket.replica_sets(partition)).collect())
+    }
+
+    /// The sources of one object.
+    pub fn of_object(view: &ClusterView, object: &ObjectKey) -> Self {
+        Self(vec![view.replica_sets(object)])
+    }
+
+    /// Joins the reads of one object. Also counts the holders that could not read it.
+    ///
+    /// # Errors
+    /// The [`Self::shortfall`].
+    pub fn join_reads(
+        &self,
+        results: Vec<(NodeId, ReplicaResult)>,
+    ) -> Result<(Option<Record>, u64), (usize, usize)> {
+        let (mut answered, mut records, mut unreadable) = (Vec::new(), Vec::new(), 0);
+        for (node, result) in results {
+            match result {
+                ReplicaResult::Record { record, .. } => records.push(record),
+                ReplicaResult::Absent { holds } => {
+                    let should_hold = self.0.iter().any(|sets| sets.confirmable(node));
+                    unreadable += u64::from(should_hold && !holds);
+                }
+                _ => continue,
+            }
+            answered.push(node);
+        }
+        let record = records.into_iter().reduce(|all, record| all.sync(&record));
+        self.shortfall(&answered).map_or(Ok((record, unreadable)), Err)
+    }
+
+    /// The nodes that are up, if they are enough; otherwise all. So not every page of a backup
+    /// waits for the timeout of a dead host.
+    pub fn reachable(&self, is_up: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
+        let up: Vec<NodeId> = self.nodes().into_iter().filter(|node| is_up(*node)).collect();
+        if self.shortfall(&up).is_none() { up } else { self.nodes() }
     }
 
     /// The nodes to ask.

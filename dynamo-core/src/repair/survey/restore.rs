@@ -1,0 +1,89 @@
+//! What a record of a backup means for the cluster that it is restored into.
+
+use std::convert::Infallible;
+
+use bytes::Bytes;
+
+use crate::params::{BucketProps, Quorum, Reconciliation, WriteQuorum};
+use crate::time::WallMs;
+use crate::versions::client_view::{read_view, show_as_change};
+use crate::versions::clock::record::Record;
+use crate::versions::generation::would_undo;
+use crate::versions::messages::coordinate::SiblingView;
+use crate::versions::replica::{joined, reconciled};
+use crate::versions::state::stored::is_delete;
+
+/// What a merge changes for the readers of a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MergeEffect {
+    Changed,
+    /// Nothing: the key has the state of the backup.
+    Identical,
+    /// Nothing: a later write or delete wins.
+    Superseded,
+    /// Nothing: the value has expired.
+    Expired,
+}
+
+/// The effect of merging `saved` into the `present` record.
+pub fn merge_effect(
+    present: &Record,
+    saved: &Record,
+    reconciliation: Reconciliation,
+    now: WallMs,
+) -> MergeEffect {
+    let shown = |record: &Record| -> Vec<_> {
+        let record = reconciled(record.clone(), reconciliation);
+        record.visible(now).iter().map(|sibling| (sibling.dot, sibling.stamp)).collect()
+    };
+    let before = shown(present);
+    let is_skipped = before.iter().any(|(_, stamp)| would_undo(saved, stamp.wall()));
+    if !is_skipped && shown(&joined(present, saved, reconciliation)) != before {
+        MergeEffect::Changed
+    } else if shown(saved) != before {
+        MergeEffect::Superseded
+    } else if has_expired(saved, now) {
+        MergeEffect::Expired
+    } else {
+        MergeEffect::Identical
+    }
+}
+
+/// True if the record has no value because of an expiry, not because of a delete.
+pub fn has_expired(record: &Record, now: WallMs) -> bool {
+    record.is_deleted(now) && !record.siblings().all(is_delete)
+}
+
+/// The versions that a rollback writes for `saved`. A CRDT is given as the change that makes it.
+/// `buckets` are the reconciliations of its bucket in the backup, and of the target.
+pub fn saved_versions(
+    saved: Record,
+    buckets: [Reconciliation; 2],
+    now: WallMs,
+) -> Vec<(SiblingView, Bytes)> {
+    let [source, target] = buckets;
+    let mut record = reconciled(saved, source);
+    if source != target {
+        // A concurrent delete did not hide the value, and must not do so in the target.
+        let live: Vec<_> = record.visible(now).into_iter().cloned().collect();
+        record = reconciled(Record::new(record.clock().clone(), live), target);
+    }
+    let Ok((mut view, mut values)) =
+        read_view(&record, now, true, None, |_| Ok::<_, Infallible>(String::new()));
+    show_as_change(&record, &mut view, &mut values);
+    view.siblings.into_iter().zip(values).collect()
+}
+
+/// Lowers N and the quorums to what a cluster of `hosts` can provide.
+pub fn fitted(props: BucketProps, hosts: usize) -> BucketProps {
+    let n = props.n.min(u8::try_from(hosts.max(1)).unwrap_or(u8::MAX));
+    let fit = |quorum| match quorum {
+        Quorum::Count(count) => Quorum::Count(count.min(n)),
+        named => named,
+    };
+    let w = match props.w {
+        WriteQuorum::Of(quorum) => WriteQuorum::Of(fit(quorum)),
+        WriteQuorum::Any => WriteQuorum::Any,
+    };
+    BucketProps { n, r: fit(props.r), w, pr: props.pr.min(n), pw: props.pw.min(n), ..props }
+}

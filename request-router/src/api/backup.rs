@@ -1,0 +1,261 @@
+//! `/v1/admin/backup/…`: what an incremental backup reads, joined from the replicas, and its report
+//! for the metrics. The reads are background work, like those of [`super::bulk`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::response::Response;
+use dynamo_core::id::{NodeId, PartitionId, StoreId};
+use dynamo_core::key::ObjectKey;
+use dynamo_core::limits::{PEER_MESSAGE_BYTES_MAX, REPLICA_BATCH_MAX, TRANSFER_PAGE_BYTES_MAX};
+use dynamo_core::operators::messages::backup::{
+    BACKUP_REPORT_PATH, BackupReport, FetchRequest, LeafKeys, LeafKeysRequest, LeafSums,
+    SumsRequest,
+};
+use dynamo_core::repair::admission::Kind;
+use dynamo_core::repair::merkle::{Leaf, Prefix};
+use dynamo_core::repair::messages::partition::Page;
+use dynamo_core::repair::messages::tree::{
+    DigestsAnswer, DigestsRequest, KeysAnswer, KeysRequest, ObjectDto, TREE_DIGESTS_PATH,
+    TREE_KEYS_PATH, TreeState,
+};
+use dynamo_core::repair::survey::changes::{agreed_sum, join_keys};
+use dynamo_core::repair::survey::sources::Sources;
+use dynamo_core::versions::messages::replica::{
+    REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response, encode_request,
+};
+use dynamo_core::wire::frame::FRAME_CONTENT_TYPE;
+use futures_util::{StreamExt, stream};
+use http::Method;
+use serde_json::{Value, json};
+use service_kit::http::error::{ErrorCode, Problem};
+use service_kit::http::json::{parse_strict, require_json};
+
+use super::bulk::{object, page_response, read_json, to_ask, too_few, unreadable};
+use super::call::Call;
+use super::fresh_json;
+use crate::fan_out::{Question, reports};
+use crate::limits::{FAN_OUT_PARALLEL_MAX, FETCH_BODY_BYTES_MAX};
+use crate::state::App;
+
+/// The responses of the nodes that gave one, and the failure of another.
+struct Responses<T> {
+    of: BTreeMap<NodeId, T>,
+    problem: Option<Problem>,
+}
+
+impl<T> Responses<T> {
+    async fn gather<F>(nodes: BTreeSet<NodeId>, ask: impl Fn(NodeId) -> F) -> Self
+    where
+        F: Future<Output = Result<T, Problem>>,
+    {
+        let mut all = Self { of: BTreeMap::new(), problem: None };
+        let results = stream::iter(nodes.clone()).map(ask).buffered(FAN_OUT_PARALLEL_MAX);
+        let results: Vec<_> = results.collect().await;
+        for (node, result) in nodes.into_iter().zip(results) {
+            match result {
+                Ok(response) => drop(all.of.insert(node, response)),
+                Err(problem) => all.problem = Some(problem),
+            }
+        }
+        all
+    }
+
+    fn require(&self, sources: &Sources) -> Result<(), Problem> {
+        let short = sources.shortfall(&self.of.keys().copied().collect::<Vec<_>>());
+        short.map_or(Ok(()), |(has, needs)| Err(too_few(has, needs, self.problem.clone())))
+    }
+}
+
+fn unprocessable(why: impl ToString) -> Problem {
+    Problem::new(ErrorCode::Unprocessable, why.to_string())
+}
+
+/// Leaf sums of the Merkle trees
+///
+/// One for each leaf of a range of partitions, over all buckets; null where replicas differ.
+#[utoipa::path(post, operation_id = "backup_sums", path = "/v1/admin/backup/sums", tag = "admin",
+    request_body(content = Object, description = "{\"first\":0,\"last\":15}"),
+    responses((status = 200, description = "The sums; none while a tree is rebuilt", body = Object),
+              (status = 422, description = "No such partitions"),
+              (status = 503, description = "Too few replicas respond")))]
+pub async fn sums(State(app): State<App>, request: Request) -> Response {
+    let (call, body) = Call::begin(&app, request);
+    let result = leaf_sums(&call, body).await.map(fresh_json);
+    call.conclude(result)
+}
+
+async fn leaf_sums(call: &Call<'_>, body: Body) -> Result<LeafSums, Problem> {
+    call.no_parameters()?;
+    let (SumsRequest { first, last }, _) = call.json(body).await?;
+    let (app, ring) = (call.app, &call.app.ring()?);
+    let view = &ring.view;
+    if first > last || !view.partitions().contains(last) {
+        return Err(unprocessable("first and last must be partitions, in this order"));
+    }
+    let partitions: Vec<_> = (first.0..=last.0).map(PartitionId).collect();
+    let leaves = |at: &PartitionId| Prefix::of_partition(view.partitions(), *at).leaves();
+    let prefixes: &Vec<Prefix> =
+        &partitions.iter().flat_map(leaves).map(|leaf| Leaf(leaf).into()).collect();
+    let mut classes = Vec::new();
+    for class in view.classes() {
+        let sources: Vec<_> =
+            partitions.iter().map(|at| Sources::of_class(view, *at, *class)).collect();
+        let nodes = sources.iter().flat_map(|sources| to_ask(app, sources)).collect();
+        let question = &DigestsRequest::new(*class, prefixes);
+        let trees = Responses::gather(nodes, |node| async move {
+            let body = app.ask_bulk_json(ring, node, Kind::Backup, TREE_DIGESTS_PATH, question);
+            let tree: DigestsAnswer = read_json(node, &body.await?)?;
+            tree.check(prefixes.len()).map_err(|error| unreadable(node, &error))?;
+            Ok(tree)
+        })
+        .await;
+        sources.iter().try_for_each(|sources| trees.require(sources))?;
+        let usable = (TreeState::Built, Some(view.classes_hash()));
+        if trees.of.values().any(|tree| (tree.state, tree.classes) != usable) {
+            return Ok(LeafSums::default());
+        }
+        classes.push((sources.iter().map(Sources::nodes).collect::<Vec<_>>(), trees.of));
+    }
+    let width = prefixes.len() / partitions.len();
+    let sum = |leaf: usize| {
+        agreed_sum(classes.iter().map(|(nodes, trees)| {
+            nodes[leaf / width].iter().filter_map(move |node| Some(trees.get(node)?.digests[leaf]))
+        }))
+    };
+    Ok(LeafSums {
+        classes: Some(view.classes_hash()),
+        sums: (0..prefixes.len()).map(sum).collect(),
+    })
+}
+
+/// Keys of some leaves
+///
+/// A page of the keys that any replica has, each with its digest; null where replicas differ.
+#[utoipa::path(post, operation_id = "backup_keys", path = "/v1/admin/backup/keys", tag = "admin",
+    request_body(content = Object, description = "{\"partition\":0,\"leaves\":[3,17]}"),
+    responses((status = 200, description = "A page of keys", body = Object),
+              (status = 422, description = "The leaves do not belong to the partition"),
+              (status = 503, description = "Too few replicas respond")))]
+pub async fn keys(State(app): State<App>, request: Request) -> Response {
+    let (call, body) = Call::begin(&app, request);
+    let result = leaf_keys(&call, body).await.map(fresh_json);
+    call.conclude(result)
+}
+
+async fn leaf_keys(call: &Call<'_>, body: Body) -> Result<LeafKeys, Problem> {
+    call.no_parameters()?;
+    let (LeafKeysRequest { partition, leaves, after }, _) = call.json(body).await?;
+    let (app, ring) = (call.app, &call.app.ring()?);
+    let partitions = ring.view.partitions();
+    let own = Prefix::of_partition(partitions, partition).leaves();
+    if !partitions.contains(partition) || !leaves.iter().all(|leaf| own.contains(leaf)) {
+        return Err(unprocessable("the leaves must belong to the partition"));
+    }
+    let mut pages = Vec::new();
+    for class in ring.view.classes() {
+        let question = &KeysRequest { n: *class, leaves: leaves.clone(), after: after.clone() };
+        question.parse().map_err(unprocessable)?;
+        let sources = Sources::of_class(&ring.view, partition, *class);
+        let nodes = to_ask(app, &sources).into_iter().collect();
+        let listed = Responses::gather(nodes, |node| async move {
+            let body = app.ask_bulk_json(ring, node, Kind::Backup, TREE_KEYS_PATH, question);
+            let page: KeysAnswer = read_json(node, &body.await?)?;
+            page.parse().map_err(|error| unreadable(node, &error))
+        })
+        .await;
+        listed.require(&sources)?;
+        pages.extend(listed.of.into_values());
+    }
+    let (keys, next) = join_keys(pages);
+    let keys = keys.iter().map(|(object, digest)| (object.into(), *digest)).collect();
+    Ok(LeafKeys { keys, next: next.as_ref().map(ObjectDto::from) })
+}
+
+/// Records of some objects
+///
+/// With all versions and clocks, merged from their replicas. Absent objects are left out. If the
+/// page has `next`, the objects after that one were not read.
+#[utoipa::path(post, operation_id = "backup_records", path = "/v1/admin/backup/records", tag = "admin",
+    request_body(content = Object, description = "{\"objects\":[{\"bucket\":\"b\",\"key\":\"k\"}]}"),
+    responses((status = 200, description = "A frame", content_type = "application/vnd.atoll.frame"),
+              (status = 422, description = "More than 128 objects, or an invalid name"),
+              (status = 503, description = "Too few replicas respond")))]
+pub async fn records(State(app): State<App>, request: Request) -> Response {
+    let (call, body) = Call::begin(&app, request);
+    let result = async {
+        call.no_parameters()?;
+        require_json(call.headers())?;
+        let request: FetchRequest =
+            parse_strict(call.body(body, FETCH_BODY_BYTES_MAX).await?.bytes())?;
+        if request.objects.len() > REPLICA_BATCH_MAX {
+            return Err(unprocessable(format!("at most {REPLICA_BATCH_MAX} objects")));
+        }
+        let objects: Vec<_> = request.objects.iter().map(object).collect::<Result<_, _>>()?;
+        let _room = app.budget.reserve(PEER_MESSAGE_BYTES_MAX)?;
+        page_response(fetch(&app, &objects).await?)
+    };
+    let result = result.await;
+    call.conclude(result)
+}
+
+async fn fetch(app: &App, objects: &[ObjectKey]) -> Result<Page, Problem> {
+    let ring = &app.ring()?;
+    let sources: Vec<_> = objects.iter().map(|it| Sources::of_object(&ring.view, it)).collect();
+    let asked: &Vec<_> = &sources.iter().map(|sources| to_ask(app, sources)).collect();
+    let nodes = asked.iter().flatten().copied().collect();
+    let mut found = Responses::gather(nodes, |node| async move {
+        let places: Vec<_> = (0..objects.len()).filter(|at| asked[*at].contains(&node)).collect();
+        let read = |object| ReplicaOp::Read { object, unless: None, token: false, put: None };
+        let reads: Vec<_> = places.iter().map(|at| read(objects[*at].clone())).collect();
+        let body = (FRAME_CONTENT_TYPE, encode_request(&reads).map_err(unprocessable)?);
+        let body = app.ask_bulk(ring, node, Some(Kind::Backup), REPLICA_BATCH_PATH, body).await?;
+        let results = decode_response(body, reads.len()).map_err(|e| unreadable(node, &e))?;
+        Ok(places.into_iter().zip(results).collect::<BTreeMap<_, _>>())
+    })
+    .await;
+    let (ring, store) = (ring.view.version(), StoreId(ring.view.cluster().0));
+    let mut page = Page { ring, store, records: Vec::new(), unreadable: 0, next: None };
+    let did_not_fit = ReplicaResult::Refused { code: ErrorCode::PayloadTooLarge.as_str().into() };
+    let mut bytes = 0;
+    for (at, (object, sources)) in objects.iter().zip(&sources).enumerate() {
+        let results: Vec<_> =
+            found.of.iter_mut().filter_map(|(node, all)| Some((*node, all.remove(&at)?))).collect();
+        let is_cut = results.iter().any(|(_, result)| *result == did_not_fit);
+        if at > 0 && (is_cut || bytes >= TRANSFER_PAGE_BYTES_MAX) {
+            page.next = Some(objects[at - 1].clone());
+            break;
+        }
+        let (record, unreadable) = sources
+            .join_reads(results)
+            .map_err(|(has, needs)| too_few(has, needs, found.problem.take()))?;
+        page.unreadable += unreadable;
+        bytes += record.as_ref().map_or(0, |record| record.payload_bytes());
+        page.records.extend(record.map(|record| (object.clone(), record)));
+    }
+    Ok(page)
+}
+
+/// Report a backup
+///
+/// Every storage node stores the report, and exports it as `atoll_backup_*`.
+#[utoipa::path(post, operation_id = "report_backup", path = "/v1/admin/backup/report", tag = "admin",
+    request_body(content = Object, description = "{\"succeeded\":true,\"max_age_s\":93600}"),
+    responses((status = 200, description = "The state of each node", body = Object),
+              (status = 503, description = "No node has stored it")))]
+pub async fn report(State(app): State<App>, request: Request) -> Response {
+    let (call, body) = Call::begin(&app, request);
+    let result = async {
+        call.no_parameters()?;
+        let (_, body) = call.json::<BackupReport>(body).await?;
+        let question = Question::storage(Method::POST, BACKUP_REPORT_PATH).with_body(body);
+        let nodes = reports::<Value>(app.ask_all(&app.ring()?, question).await);
+        if nodes.iter().all(|node| node.report.is_none()) {
+            return Err(Problem::new(ErrorCode::NotReady, "no storage node stored the report"));
+        }
+        Ok(fresh_json(json!({ "nodes": nodes })))
+    };
+    let result = result.await;
+    call.conclude(result)
+}
