@@ -27,6 +27,7 @@ nightly: (sim "20000")
     tests/chaos/run "hostile.py copies" regions.py linking.py recovery.py recipes.py
     tests/chaos/run --release aged.py
     tests/chaos/run --release many.py "space.py 400 1000"
+    tests/backups/run --objects 1000000
     tests/deploy/run reliability
     tests/compat/run upgrade
     tests/compat/run names

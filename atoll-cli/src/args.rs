@@ -218,9 +218,9 @@ pub enum Command {
     Compact(cmd::compact::Compact),
     /// Read all replicas of everything, and report those that differ
     Verify(verify::Verify),
-    /// Write everything into a directory
+    /// Back up to object storage or a directory; list, verify and prune backups
     Backup(backup::Backup),
-    /// Merge a backup into the cluster
+    /// Merge a backup into the cluster, or roll a bucket back to it
     Restore(restore::Restore),
     /// Check that a node may stop without harm
     SafeToStop(cmd::safe_to_stop::SafeToStop),

@@ -1,4 +1,4 @@
-//! One archive file: the records of one partition. All numbers are big-endian.
+//! One file of a backup from before 0.4.0: the records of one partition. Numbers are big-endian.
 //!
 //! ```text
 //! header  "ATAR" │ version u16 │ 0 u16 │ cluster u128 │ partitions u32 │ partition u32 │ crc32c u32
@@ -10,16 +10,16 @@
 //! checksums of the header and of all blocks, so that no block can be missing, doubled or moved.
 //! Nothing follows the end. A reader checks every length before it uses it.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 
 use bytes::Bytes;
 use crc32c::{crc32c, crc32c_append};
 use dynamo_core::id::{ClusterId, PartitionId};
 use dynamo_core::limits::RECORD_MESSAGE_BYTES_MAX;
-use dynamo_core::repair::messages::partition::{Page, decode_page, encode_page};
+use dynamo_core::repair::messages::partition::{Page, decode_page};
 use dynamo_core::wire::frame::FrameError;
 
-/// The version that this build writes and reads.
+/// The version that this build reads.
 pub const VERSION: u16 = 1;
 
 /// Bytes of one block: the maximum of a message with records. Larger ones are refused.
@@ -29,7 +29,7 @@ const MAGIC: [u8; 4] = *b"ATAR";
 const HEADER_BYTES: usize = 36;
 const END_BYTES: usize = 16;
 
-/// An archive that cannot be read or written.
+/// An archive that cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
     /// An error of the file system. An early end is [`ArchiveError::Truncated`] instead.
@@ -79,87 +79,6 @@ pub struct Summary {
     pub bytes: u64,
     /// CRC32C of the whole file.
     pub crc32c: u32,
-}
-
-/// Writes one file.
-#[derive(Debug)]
-pub struct Writer<W> {
-    out: W,
-    records: u64,
-    blocks: u32,
-    /// Checksum over the checksums of what was written.
-    chain: u32,
-    bytes: u64,
-    whole: u32,
-}
-
-impl<W: Write> Writer<W> {
-    /// Begins a file.
-    ///
-    /// # Errors
-    /// [`ArchiveError::Io`].
-    pub fn new(out: W, header: Header) -> Result<Self, ArchiveError> {
-        let mut writer = Self { out, records: 0, blocks: 0, chain: 0, bytes: 0, whole: 0 };
-        let mut form = Vec::with_capacity(HEADER_BYTES);
-        form.extend(MAGIC);
-        form.extend(VERSION.to_be_bytes());
-        form.extend(0u16.to_be_bytes());
-        form.extend(header.cluster.0.to_be_bytes());
-        form.extend(header.partitions.to_be_bytes());
-        form.extend(header.partition.0.to_be_bytes());
-        let checksum = crc32c(&form).to_be_bytes();
-        form.extend(checksum);
-        writer.chain = crc32c(&checksum);
-        writer.put(&form)?;
-        Ok(writer)
-    }
-
-    /// Adds the records of a page.
-    ///
-    /// # Errors
-    /// [`ArchiveError`]. The file is unusable after it.
-    pub fn page(&mut self, page: &Page) -> Result<(), ArchiveError> {
-        if page.records.is_empty() {
-            return Ok(());
-        }
-        let payload = encode_page(page)?;
-        if payload.len() > BLOCK_BYTES_MAX {
-            return Err(ArchiveError::BlockTooLarge(payload.len() as u64));
-        }
-        let length = u32::try_from(payload.len())
-            .map_err(|_| ArchiveError::BlockTooLarge(payload.len() as u64))?;
-        let checksum = crc32c(&payload).to_be_bytes();
-        self.chain = crc32c_append(self.chain, &checksum);
-        self.put(&length.to_be_bytes())?;
-        self.put(&checksum)?;
-        self.put(&payload)?;
-        self.records += page.records.len() as u64;
-        self.blocks = self.blocks.checked_add(1).ok_or(ArchiveError::Count)?;
-        Ok(())
-    }
-
-    /// Ends the file.
-    ///
-    /// # Errors
-    /// [`ArchiveError::Io`].
-    pub fn finish(mut self) -> Result<(W, Summary), ArchiveError> {
-        self.put(&0u32.to_be_bytes())?;
-        let (records, blocks) = (self.records.to_be_bytes(), self.blocks.to_be_bytes());
-        let checksum = crc32c_append(crc32c_append(self.chain, &records), &blocks);
-        self.put(&records)?;
-        self.put(&blocks)?;
-        self.put(&checksum.to_be_bytes())?;
-        self.out.flush()?;
-        let summary = Summary { records: self.records, bytes: self.bytes, crc32c: self.whole };
-        Ok((self.out, summary))
-    }
-
-    fn put(&mut self, bytes: &[u8]) -> Result<(), ArchiveError> {
-        self.out.write_all(bytes)?;
-        self.bytes += bytes.len() as u64;
-        self.whole = crc32c_append(self.whole, bytes);
-        Ok(())
-    }
 }
 
 /// Reads one file and checks all of it.

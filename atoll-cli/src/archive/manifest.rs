@@ -1,8 +1,8 @@
-//! The manifest of a backup. It is written last, so a directory that has one is complete. Its form
+//! The manifest of a backup from before 0.4.0. A directory that has one is complete. Its form
 //! is a line with version and checksum, then JSON.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 
 use crc32c::crc32c;
@@ -88,9 +88,6 @@ pub struct Manifest {
     /// Those of them that stay in their region. An earlier release refuses a backup that has any.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub local_buckets: BTreeSet<String>,
-    /// True if buckets without properties stay in their region too.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub local_by_default: bool,
     /// Buckets in which a delete wins over every write that has not seen it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub delete_wins: BTreeSet<String>,
@@ -119,17 +116,6 @@ impl Manifest {
     /// The bytes of all files.
     pub fn bytes(&self) -> u64 {
         self.files.iter().map(|file| file.bytes).sum()
-    }
-
-    /// The text form of the manifest.
-    ///
-    /// # Errors
-    /// If it cannot be written as JSON, which is a bug in the program.
-    pub fn encode(&self) -> Result<Vec<u8>, ManifestError> {
-        let json = serde_json::to_vec_pretty(self)?;
-        let mut text = format!("{MARK}{:08x}\n", crc32c(&json)).into_bytes();
-        text.extend(json);
-        Ok(text)
     }
 
     /// Reads the text form.
@@ -164,21 +150,4 @@ impl Manifest {
         }
         Self::decode(&std::fs::read(path)?)
     }
-
-    /// Writes the manifest atomically.
-    pub fn write(&self, directory: &Path) -> Result<(), ManifestError> {
-        let unfinished = directory.join(format!("{FILE}.tmp"));
-        let mut file = std::fs::File::create(&unfinished)?;
-        file.write_all(&self.encode()?)?;
-        file.sync_all()?;
-        drop(file);
-        std::fs::rename(&unfinished, directory.join(FILE))?;
-        sync_directory(directory)?;
-        Ok(())
-    }
-}
-
-/// Makes the names in a directory durable.
-pub(crate) fn sync_directory(directory: &Path) -> io::Result<()> {
-    std::fs::File::open(directory)?.sync_all()
 }

@@ -1,27 +1,60 @@
-//! Backups: one archive file per partition with all records, all versions and clocks, and a
-//! manifest that is written last. Made while the cluster serves, and merged back while it serves.
+//! Backups and restores, while the cluster serves.
 //!
-//! | module | noun |
+//! | module | subject |
 //! |---|---|
-//! | [`mod@format`] | one archive file |
-//! | [`manifest`] | the content of a backup, and its checksums |
-//! | `backup`, `restore` | the commands |
-//! | `journal` | the progress of a restore |
+//! | `repository` | the files of all backups at one location |
+//! | [`mod@format`], [`manifest`] | readers for the backups of releases before 0.4.0 |
+//! | `source` | one backup of either format, as a stream of records |
+//! | `backup` | `atoll backup`, with `list`, `verify` and `prune` |
+//! | `restore` | `atoll restore`: a merge, or a rollback |
 //!
-//! A restore merges the backup with the present data. A version that was superseded meanwhile stays
-//! superseded, and two concurrent versions become siblings. So a second restore changes nothing,
-//! and an interrupted restore is simply run again. Every key is placed anew: the cluster may have
-//! other members and another number of partitions.
+//! A restore places every key anew: the cluster may have other members and another number of
+//! partitions.
 
 pub(crate) mod backup;
 pub mod format;
-mod journal;
 pub mod manifest;
+mod repository;
 pub(crate) mod restore;
+mod source;
 
-/// Partitions that are read or written at once.
+use std::collections::BTreeMap;
+
+use atoll_client::{Cluster, Error};
+use dynamo_core::key::ObjectKey;
+use dynamo_core::limits::REPLICA_BATCH_MAX;
+use dynamo_core::operators::messages::backup::FetchRequest;
+use dynamo_core::versions::clock::record::Record;
+
+use crate::exit;
+use crate::output::Failure;
+use crate::patience::patiently;
+
+/// Parts of a backup that are read or written at once.
 const CONCURRENCY_DEFAULT: u16 = 4;
 
-/// Maximum number of partitions at once. Background permits limit the work, so more would only
-/// wait.
+/// Maximum number of parts at once. Background permits limit the work, so more would only wait.
 const CONCURRENCY_MAX: i64 = 64;
+
+fn failed(why: impl ToString) -> Failure {
+    Failure::new(exit::FAILURE, why.to_string())
+}
+
+/// True for the response of a router from before 0.4.0 to a newer route.
+fn is_old_router(error: &Error) -> bool {
+    error.code() == Some("unknown_route")
+}
+
+/// The records of the first of `objects`, at least of one. Also counts unreadable replicas.
+async fn fetch_first(
+    cluster: &Cluster,
+    objects: &[ObjectKey],
+) -> Result<(Vec<Option<Record>>, u64), Error> {
+    let objects = &objects[..objects.len().min(REPLICA_BATCH_MAX)];
+    let request = FetchRequest { objects: objects.iter().map(Into::into).collect() };
+    let page = patiently(|| cluster.fetch_records(&request)).await?;
+    let last = objects.iter().position(|object| Some(object) == page.next.as_ref());
+    let read = last.map_or(objects, |last| &objects[..=last]);
+    let mut found: BTreeMap<_, _> = page.records.into_iter().collect();
+    Ok((read.iter().map(|object| found.remove(object)).collect(), page.unreadable))
+}

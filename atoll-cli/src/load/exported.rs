@@ -22,7 +22,7 @@ use super::object::Object;
 use crate::human::{parse_rfc3339, rfc3339};
 
 /// Content type that a get answers if none is stored. It is left out.
-const NO_TYPE: &str = "application/octet-stream";
+pub(crate) const NO_TYPE: &str = "application/octet-stream";
 
 /// Ends the lines of a last-write-wins bucket. It is no field, as earlier releases refuse those that
 /// they do not know.
@@ -125,7 +125,7 @@ pub fn read(bucket: &str, line: &[u8]) -> Result<(Object, Reconciliation), LineE
 }
 
 /// Checks that `json` is a change that makes a state of an absent key.
-pub(super) fn check_new_state(json: &[u8]) -> Result<(), String> {
+pub(crate) fn check_new_state(json: &[u8]) -> Result<(), String> {
     let change = check_change(json).map_err(|problem| problem.detail().to_owned())?;
     if !change.adds() {
         return Err("it makes no value".to_owned());

@@ -53,7 +53,7 @@ impl Object {
     }
 
     /// The put that stores it.
-    pub(super) fn put(&self, bucket: &Bucket) -> Put {
+    pub(crate) fn put(&self, bucket: &Bucket) -> Put {
         if self.is_change {
             // Applied to a state, it would count twice.
             // Together the two make its counters initial values, so two imports at once count once.
@@ -74,7 +74,7 @@ impl Object {
 
     /// The time to live that ends with its expiry. It is rounded down, but never to zero, which
     /// would leave the choice to the bucket.
-    pub(super) fn time_left(&self, now: SystemTime) -> Option<Duration> {
+    pub(crate) fn time_left(&self, now: SystemTime) -> Option<Duration> {
         let left = self.expires_at?.duration_since(now).unwrap_or_default();
         Some(Duration::from_secs(left.as_secs().clamp(1, TTL_S_MAX)))
     }

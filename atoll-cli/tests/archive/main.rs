@@ -5,10 +5,10 @@
 
 mod manifest;
 
-use atoll_cli::archive::format::{ArchiveError, BLOCK_BYTES_MAX, Header, Reader, Summary, Writer};
+use atoll_cli::archive::format::{ArchiveError, BLOCK_BYTES_MAX, Header, Reader, Summary};
 use dynamo_core::id::{ClusterId, PartitionId, StoreId};
 use dynamo_core::key::ObjectKey;
-use dynamo_core::repair::messages::partition::Page;
+use dynamo_core::repair::messages::partition::{Page, encode_page};
 use dynamo_core::ring::RingVersion;
 use dynamo_core::versions::clock::record::Record;
 use proptest::prelude::*;
@@ -27,12 +27,22 @@ fn header() -> Header {
     Header { cluster: ClusterId(0xab), partitions: 64, partition: PartitionId(7) }
 }
 
+/// The file that an earlier release writes.
 fn write(pages: &[Page]) -> (Vec<u8>, Summary) {
-    let mut writer = Writer::new(Vec::new(), header()).unwrap();
-    for page in pages {
-        writer.page(page).unwrap();
+    let mut file = unhex(GOLDEN)[..36].to_vec();
+    let (mut chained, mut records, mut blocks) = (file[32..].to_vec(), 0, 0u32);
+    for page in pages.iter().filter(|page| !page.records.is_empty()) {
+        let payload = encode_page(page).unwrap();
+        let checksum = crc32c::crc32c(&payload).to_be_bytes();
+        file.extend([&(payload.len() as u32).to_be_bytes(), &checksum, &payload[..]].concat());
+        chained.extend(checksum);
+        (records, blocks) = (records + page.records.len() as u64, blocks + 1);
     }
-    writer.finish().unwrap()
+    let counts = [&records.to_be_bytes()[..], &blocks.to_be_bytes()].concat();
+    chained.extend(&counts);
+    file.extend([&[0; 4], &counts[..], &crc32c::crc32c(&chained).to_be_bytes()].concat());
+    let summary = Summary { records, bytes: file.len() as u64, crc32c: crc32c::crc32c(&file) };
+    (file, summary)
 }
 
 fn read(file: &[u8]) -> Result<(Header, Vec<Page>, Summary), ArchiveError> {
@@ -83,6 +93,23 @@ fn format_of_version_1_is_unchanged() {
     assert_eq!((read_header, pages, read_summary), (header(), example(), summary));
     assert_eq!((summary.records, summary.bytes), (3, file.len() as u64));
     assert_eq!(summary.crc32c, crc32c::crc32c(&file));
+}
+
+#[test]
+fn backups_of_version_2_stay_readable() {
+    let directory = tempfile::tempdir().unwrap();
+    for line in include_str!("golden/repository_v2.txt").lines() {
+        let (name, bytes) = line.split_once(' ').unwrap();
+        let path = directory.path().join(name);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, unhex(bytes)).unwrap();
+    }
+    for location in ["plain", "encrypted --encryption-key-file key"] {
+        let mut atoll = std::process::Command::new(env!("CARGO_BIN_EXE_atoll"));
+        atoll.current_dir(&directory).args(["backup", "verify"]).args(location.split(' '));
+        let done = atoll.output().unwrap();
+        assert!(done.stdout.starts_with(b"the backup is complete: 2 records"), "{done:?}");
+    }
 }
 
 #[test]

@@ -37,24 +37,25 @@ fn manifest(partitions: u32) -> Manifest {
     }
 }
 
+/// The text that an earlier release writes.
+fn encode(manifest: &Manifest) -> Vec<u8> {
+    let json = serde_json::to_string_pretty(manifest).unwrap();
+    format!("atoll-backup 1 crc32c={:08x}\n{json}", crc32c::crc32c(json.as_bytes())).into_bytes()
+}
+
 #[test]
 fn manifest_is_written_and_read_back() {
     let directory = tempfile::tempdir().unwrap();
     assert!(matches!(Manifest::read(directory.path()), Err(ManifestError::Missing)));
     let written = manifest(8);
-    written.write(directory.path()).unwrap();
-    let names: Vec<_> = std::fs::read_dir(directory.path())
-        .unwrap()
-        .map(|entry| entry.unwrap().file_name())
-        .collect();
-    assert_eq!(names, [FILE]);
+    std::fs::write(directory.path().join(FILE), encode(&written)).unwrap();
     assert_eq!(Manifest::read(directory.path()).unwrap(), written);
     assert_eq!((written.records(), written.bytes()), (80, 800));
 }
 
 #[test]
 fn damage_is_found() {
-    let text = manifest(2).encode().unwrap();
+    let text = encode(&manifest(2));
     for bit in 0..text.len() * 8 {
         let mut damaged = text.clone();
         damaged[bit / 8] ^= 1 << (bit % 8);
@@ -77,7 +78,7 @@ fn every_partition_has_one_file_under_its_own_name() {
     for edit in edits {
         let mut changed = manifest(2);
         edit(&mut changed);
-        let read = Manifest::decode(&changed.encode().unwrap());
+        let read = Manifest::decode(&encode(&changed));
         assert!(matches!(read, Err(ManifestError::Partitions)), "{changed:?}");
     }
 }

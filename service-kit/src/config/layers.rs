@@ -19,9 +19,10 @@ const ENV_PREFIX: &str = "ATOLL_";
 
 /// Variables with the prefix that are no settings. The configuration file and the log filter apply
 /// before there are settings. The others belong to the command line, which runs services too.
-const ENV_ALLOWED: [&str; 7] = [
+const ENV_ALLOWED: [&str; 8] = [
     "ATOLL_API_KEY",
     "ATOLL_API_KEY_FILE",
+    "ATOLL_BACKUP_KEY_FILE",
     "ATOLL_CA_FILE",
     "ATOLL_CONFIG",
     "ATOLL_ENDPOINT",

@@ -1,0 +1,293 @@
+//! `atoll backup`, with `list`, `verify` and `prune`.
+
+mod prune;
+mod shard;
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant, SystemTime};
+
+use atoll_client::{Client, Cluster};
+use clap::{Args, Subcommand};
+use dynamo_core::operators::messages::backup::BackupReport;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use serde_json::{Value, json};
+
+use self::prune::{Prune, Retention};
+use self::shard::{Counts, Job};
+use super::repository::layer::Total;
+use super::repository::lock::Access;
+use super::repository::snapshot::{Buckets, READS_MAX, Snapshot, Summary, snapshot_name};
+use super::repository::{Encryption, Location, Repository};
+use super::source::{Selection, Source};
+use super::{CONCURRENCY_DEFAULT, CONCURRENCY_MAX, failed};
+use crate::exit;
+use crate::human::{self, rfc3339};
+use crate::output::{Done, Failure, Output, complain, table};
+use crate::patience::patiently;
+
+/// Pause between two polls of the hints.
+const HINTS_POLL: Duration = Duration::from_millis(200);
+
+/// Backs up everything that is stored, while the cluster serves. It uploads only what differs from
+/// the last backup at the same location.
+#[derive(Debug, Args)]
+#[command(subcommand_negates_reqs = true)]
+pub struct Backup {
+    #[command(subcommand)]
+    command: Option<Command>,
+    /// A directory, or s3://BUCKET/PREFIX. It must be empty, or have earlier backups. S3 is
+    /// configured by AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
+    #[arg(long, value_name = "LOCATION", required = true)]
+    out: Option<Location>,
+    #[command(flatten)]
+    encryption: Encryption,
+    /// Read and upload everything, and share no file with earlier backups.
+    #[arg(long)]
+    full: bool,
+    /// No effect: every backup continues an interrupted one.
+    #[arg(long, hide = true)]
+    resume: bool,
+    /// Back up a partition even if a majority of the nodes that hold it do not respond. Such a
+    /// backup may lack data.
+    #[arg(long)]
+    partial: bool,
+    #[command(flatten)]
+    retention: Retention,
+    /// Raise the alert AtollBackupOverdue when the last backup is older than this. The cluster
+    /// remembers the value; 0 turns the alert off.
+    #[arg(long, value_name = "HOURS")]
+    alert_after_hours: Option<u16>,
+    /// Time to wait for the delivery of hints, before the backup starts without them.
+    #[arg(long, value_name = "SECONDS", default_value_t = 10)]
+    hints_wait_s: u64,
+    /// Parts of the data that are read at once.
+    #[arg(long, default_value_t = CONCURRENCY_DEFAULT, value_parser = clap::value_parser!(u16).range(1..=CONCURRENCY_MAX))]
+    concurrency: u16,
+}
+
+#[derive(Debug, Args)]
+struct Place {
+    /// A directory, or s3://BUCKET/PREFIX.
+    location: Location,
+    #[command(flatten)]
+    encryption: Encryption,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// List the backups at a location
+    List(Place),
+    /// Read a backup and check all its files
+    Verify(Selection),
+    /// Delete old backups, and the files that only they need
+    #[group(skip)]
+    Prune {
+        #[command(flatten)]
+        place: Place,
+        #[command(flatten)]
+        prune: Prune,
+    },
+}
+
+impl Backup {
+    pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
+        match (&self.command, &self.out) {
+            (None, Some(out)) => self.create(&client.cluster(), out, output).await,
+            (Some(command), None) if !self.retention.is_set() => command.run(output).await,
+            _ => Err(Failure::new(exit::USAGE, "options belong after list, verify or prune")),
+        }
+    }
+
+    async fn create(&self, cluster: &Cluster, out: &Location, output: Output) -> Done {
+        // Before anything can fail, so that a schedule that has never worked raises the alert.
+        if self.alert_after_hours.is_some() {
+            self.report(cluster, false).await;
+        }
+        let ring = cluster.ring().await?;
+        let repository = &Repository::create(out, &self.encryption).await?;
+        let (id, partitions, counts) = (ring.cluster, ring.partitions.get(), Counts::default());
+        let job = Job { options: self, cluster, repository, id, partitions, counts, output };
+        let lock = repository.lock(Access::Shared, output).await?;
+        let written = async {
+            let snapshot = self.snapshot(&job, Buckets::of(ring)).await?;
+            Ok::<_, Failure>((commit(repository, &snapshot, output).await?, snapshot.summary))
+        };
+        let written = written.await;
+        lock.release().await;
+        let (bytes, summary) = written?;
+        self.report(cluster, !summary.partial).await;
+        let mut document = describe(&job, &summary, bytes)?;
+        if self.retention.is_set() {
+            let prune = Prune { retention: self.retention, backup: Vec::new(), dry_run: false };
+            let pruned = prune.run(repository, output).await.map_err(|failure| Failure {
+                message: format!(
+                    "the backup is complete, but the prune failed: {}",
+                    failure.message
+                ),
+                ..failure
+            })?;
+            document["pruned"] = json!(pruned);
+        }
+        if output.is_json() {
+            output.document(&document)?;
+        }
+        Ok(exit::OK)
+    }
+
+    async fn snapshot(&self, job: &Job<'_>, buckets: Buckets) -> Result<Snapshot, Failure> {
+        let began_at = rfc3339(SystemTime::now());
+        let hints = self.undelivered_hints(job.cluster).await;
+        let progress = job.output.progress(Some(job.shards().into()), "{bar:30} {elapsed} {msg}");
+        let shards = stream::iter(0..job.shards()).map(async |shard| {
+            let layers = job.back_up(shard).await?;
+            progress.inc(1);
+            progress.set_message(human::bytes(job.counts.new_bytes.get()));
+            Ok::<_, Failure>((shard, layers))
+        });
+        let shards: BTreeMap<_, _> =
+            shards.buffer_unordered(self.concurrency.into()).try_collect().await?;
+        progress.finish_and_clear();
+        let time = seconds(&began_at).replace(['-', ':'], "");
+        let summary = Summary {
+            id: format!("{time}-{:08x}", getrandom::u32().map_err(failed)?),
+            cluster: job.id,
+            // The upgrade may have been finalized meanwhile.
+            cluster_version: patiently(|| job.cluster.ring()).await?.cluster_version,
+            began_at,
+            ended_at: rfc3339(SystemTime::now()),
+            written_by: env!("CARGO_PKG_VERSION").to_owned(),
+            partitions: job.partitions,
+            records: shards.values().map(|layers| Total::of(layers).records).sum(),
+            bytes: shards.values().flatten().map(|layer| layer.bytes).sum(),
+            new_bytes: job.counts.new_bytes.get(),
+            hints,
+            unreadable: job.counts.unreadable.get(),
+            partial: job.counts.partial.get(),
+        };
+        Ok(Snapshot { summary, buckets, shards: shards.into_values().collect() })
+    }
+
+    /// Waits for the hints that exist now. Returns how many are left; `None` if that is unknown.
+    async fn undelivered_hints(&self, cluster: &Cluster) -> Option<u64> {
+        let (began, point) = (Instant::now(), cluster.hint_sync_point().await.ok()?);
+        loop {
+            let status = cluster.hint_sync_status(point["id"].as_str()?).await.ok()?;
+            match status["hints"].as_u64()? {
+                0 => return (status["done"] == true).then_some(0),
+                left if began.elapsed().as_secs() >= self.hints_wait_s => return Some(left),
+                _ => tokio::time::sleep(HINTS_POLL).await,
+            }
+        }
+    }
+
+    async fn report(&self, cluster: &Cluster, succeeded: bool) {
+        let max_age_s = self.alert_after_hours.map(|hours| u32::from(hours) * 3600);
+        if let Err(error) = cluster.report_backup(&BackupReport { succeeded, max_age_s }).await {
+            complain(format!("the backup metrics of the cluster were not updated: {error}"));
+        }
+    }
+}
+
+/// Makes the backup exist. A new lock and a last look at the layers make this safe even if the
+/// first lock has expired, and a prune has run.
+async fn commit(at: &Repository, snapshot: &Snapshot, output: Output) -> Result<u64, Failure> {
+    let lock = at.lock(Access::Shared, output).await?;
+    let saved = async {
+        let shards = stream::iter(&snapshot.shards).map(Ok);
+        let checked = shards.try_for_each_concurrent(READS_MAX, |layers| async {
+            let is_intact = at.intact(layers).await? == layers.len();
+            let message = "files of this backup were deleted while it ran; run it again";
+            is_intact.then_some(()).ok_or_else(|| Failure::new(exit::UNAVAILABLE, message))
+        });
+        checked.await?;
+        lock.guard(at.save(&snapshot_name(&snapshot.summary.id), snapshot)).await
+    };
+    let saved = saved.await;
+    lock.release().await;
+    saved
+}
+
+/// Prints the result as text, and returns it as JSON.
+fn describe(job: &Job<'_>, summary: &Summary, snapshot_bytes: u64) -> Result<Value, Failure> {
+    let Summary { id, records, unreadable, .. } = summary;
+    let (output, location, read) = (job.output, &job.repository.location, job.counts.read.get());
+    let uploaded = summary.new_bytes + job.counts.head_bytes.get() + snapshot_bytes;
+    if !output.is_json() {
+        let (bytes, uploaded) = (human::bytes(summary.bytes), human::bytes(uploaded));
+        output.line(format!("{records} records, {bytes}, in {location}"))?;
+        output.line(format!("backup {id}: {read} records read, {uploaded} written"))?;
+    }
+    match summary.hints {
+        Some(0) => {}
+        Some(hints) => output.note(format!(
+            "{hints} hints were undelivered; writes that exist only as hints are not included"
+        )),
+        None => output.note("a host did not respond; writes that only it has are not included"),
+    }
+    if *unreadable > 0 {
+        output.note(format!(
+            "{unreadable} records could not be read at one of their nodes; run `atoll verify`"
+        ));
+    }
+    if summary.partial {
+        output.note("too few replicas responded: this backup is partial, and may lack data");
+    }
+    let mut document = json!(summary);
+    document["directory"] = json!(location.to_string());
+    document["records_read"] = json!(read);
+    document["uploaded_bytes"] = json!(uploaded);
+    Ok(document)
+}
+
+/// A time of RFC 3339 in UTC, without the fraction of its second.
+fn seconds(time: &str) -> String {
+    format!("{}Z", time.split(['.', 'Z']).next().unwrap_or(time))
+}
+
+impl Command {
+    async fn run(&self, output: Output) -> Done {
+        match self {
+            Self::List(place) => list(place, output).await,
+            Self::Verify(backup) => backup.with(output, async |it| it.verify(output).await).await,
+            Self::Prune { place, prune } => {
+                let repository = Repository::open(&place.location, &place.encryption).await?;
+                let pruned = prune.run(&repository, output).await?;
+                if output.is_json() {
+                    output.document(&pruned)?;
+                }
+                Ok(exit::OK)
+            }
+        }
+    }
+}
+
+async fn list(Place { location, encryption }: &Place, output: Output) -> Done {
+    let (backups, failures) = match Source::of_first_format(location)? {
+        Some(source) => (vec![source.summary], Vec::new()),
+        None => Repository::open(location, encryption).await?.summaries().await?,
+    };
+    if output.is_json() {
+        output.document(&json!({ "backups": backups }))?;
+    } else {
+        let mut rows = table(["ID", "COMPLETED", "RECORDS", "SIZE", "ADDED", "CLUSTER", "NOTE"]);
+        for backup in backups {
+            let note = match backup.hints {
+                _ if backup.partial => "partial",
+                Some(0) => "",
+                _ => "without hints",
+            };
+            rows.add_row([
+                backup.id,
+                seconds(&backup.ended_at),
+                backup.records.to_string(),
+                human::bytes(backup.bytes),
+                human::bytes(backup.new_bytes),
+                backup.cluster.to_string(),
+                note.to_owned(),
+            ]);
+        }
+        output.table(&rows)?;
+    }
+    failures.iter().for_each(|failure| output.failure(failure));
+    Ok(if failures.is_empty() { exit::OK } else { exit::FAILURE })
+}

@@ -1,0 +1,167 @@
+//! `atoll backup prune`. Snapshots go first, and then the layers that no other snapshot names. So
+//! an interrupted prune leaves only unused files, which the next one deletes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, SystemTime};
+
+use clap::{Args, value_parser};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use serde::Serialize;
+
+use crate::archive::failed;
+use crate::archive::repository::Repository;
+use crate::archive::repository::lock::{Access, Lock};
+use crate::archive::repository::snapshot::{READS_MAX, Summary, snapshot_name};
+use crate::human;
+use crate::output::{Failure, Output};
+
+#[derive(Debug, Clone, Copy, Args)]
+pub(super) struct Retention {
+    /// Keep the newest N backups, and delete those that no --keep option keeps.
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    keep_last: Option<u32>,
+    /// Keep the backups of the last N days, and always the newest.
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    keep_days: Option<u32>,
+}
+
+impl Retention {
+    pub(super) fn is_set(self) -> bool {
+        self.keep_last.or(self.keep_days).is_some()
+    }
+
+    /// The backups to delete, of `all` from old to new. Each cluster counts alone, and partial
+    /// backups do not count: neither may push out the last good backup.
+    fn expired(self, all: &[Summary], now: SystemTime) -> BTreeSet<String> {
+        let mut newer = BTreeMap::new();
+        let is_expired = |backup: &&Summary| {
+            let age = now.duration_since(backup.ended()).unwrap_or_default();
+            let count = newer.entry(backup.cluster).or_insert(0);
+            let is_kept = *count < self.keep_last.unwrap_or(1)
+                || self.keep_days.is_some_and(|days| age < Duration::from_hours(24) * days);
+            *count += u32::from(!backup.partial);
+            self.is_set() && !is_kept
+        };
+        all.iter().rev().filter(is_expired).map(|backup| backup.id.clone()).collect()
+    }
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Prune {
+    #[command(flatten)]
+    pub(super) retention: Retention,
+    /// Delete this backup, also if it is damaged or the newest. May be repeated.
+    #[arg(
+        long,
+        value_name = "ID",
+        conflicts_with = "Retention",
+        required_unless_present = "Retention"
+    )]
+    pub(super) backup: Vec<String>,
+    /// Show what would be deleted.
+    #[arg(long)]
+    pub(super) dry_run: bool,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct Pruned {
+    deleted: BTreeSet<String>,
+    kept: usize,
+    freed_bytes: u64,
+    dry_run: bool,
+}
+
+impl Prune {
+    /// Prints the result, unless the output is JSON.
+    pub(super) async fn run(&self, at: &Repository, output: Output) -> Result<Pruned, Failure> {
+        let (pruned, verb) = if self.dry_run {
+            (self.prune(at, None).await?, "would delete")
+        } else {
+            let lock = at.lock(Access::Exclusive, output).await?;
+            let pruned = self.prune(at, Some(&lock)).await;
+            lock.release().await;
+            (pruned?, "deleted")
+        };
+        if !output.is_json() {
+            pruned.deleted.iter().try_for_each(|id| output.line(format!("{verb} {id}")))?;
+            let count = human::counted(pruned.deleted.len() as u64, "backup");
+            let bytes = human::bytes(pruned.freed_bytes);
+            output.line(format!("{verb} {count} and {bytes} of data; {} kept", pruned.kept))?;
+        }
+        Ok(pruned)
+    }
+
+    /// Deletes nothing without the lock.
+    async fn prune(&self, at: &Repository, lock: Option<&Lock>) -> Result<Pruned, Failure> {
+        let mut kept = at.snapshot_ids().await?;
+        if let Some(unknown) = self.backup.iter().find(|id| !kept.contains(id)) {
+            return Err(at.no_such_backup(unknown));
+        }
+        let mut deleted = self.retention.expired(&at.summaries().await?.0, SystemTime::now());
+        deleted.extend(self.backup.iter().cloned());
+        kept.retain(|id| !deleted.contains(id));
+        let mut unused: BTreeSet<_> = at.layer_ids().await?.into_iter().collect();
+        let mut snapshots = stream::iter(&kept).map(|id| at.snapshot(id)).buffered(READS_MAX);
+        while let Some(snapshot) = snapshots.next().await {
+            let snapshot = snapshot.map_err(|Failure { message, .. }| {
+                failed(format!("{message}; nothing was pruned. `prune --backup ID` deletes it"))
+            })?;
+            for layer in snapshot.shards.iter().flatten() {
+                unused.remove(&layer.id);
+            }
+        }
+        if let Some(lock) = lock {
+            for id in &deleted {
+                lock.guard(at.delete(&snapshot_name(id))).await?;
+            }
+        }
+        let free = async |layer| {
+            let bytes = at.layer_bytes(layer).await?;
+            if let Some(lock) = lock {
+                at.delete_layer(layer, lock).await?;
+            }
+            Ok::<_, Failure>(bytes)
+        };
+        let freed = stream::iter(unused).map(free).buffer_unordered(READS_MAX);
+        let freed_bytes = freed.try_fold(0, async |sum, bytes| Ok(sum + bytes)).await?;
+        Ok(Pruned { deleted, kept: kept.len(), freed_bytes, dry_run: self.dry_run })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dynamo_core::id::ClusterId;
+
+    use super::*;
+
+    #[test]
+    fn the_last_complete_backup_of_each_cluster_stays() {
+        let day = |day| SystemTime::UNIX_EPOCH + Duration::from_hours(24) * day;
+        let backup = |(at, cluster, partial): (u32, _, _)| Summary {
+            id: at.to_string(),
+            cluster: ClusterId(cluster),
+            cluster_version: Default::default(),
+            began_at: String::new(),
+            ended_at: human::rfc3339(day(at)),
+            written_by: String::new(),
+            partitions: 8,
+            records: 0,
+            bytes: 0,
+            new_bytes: 0,
+            hints: None,
+            unreadable: 0,
+            partial,
+        };
+        let all = [(1, 1, false), (2, 2, false), (3, 2, false), (4, 2, false), (5, 2, true)];
+        for (keep_last, keep_days, expected) in [
+            (None, None, ""),
+            (Some(1), None, "23"),
+            (None, Some(1), "23"),
+            (Some(2), Some(1), "2"),
+            (Some(1), Some(7), "2"),
+        ] {
+            let expired = Retention { keep_last, keep_days }.expired(&all.map(backup), day(9));
+            assert_eq!(String::from_iter(expired), expected, "{keep_last:?} {keep_days:?}");
+        }
+    }
+}

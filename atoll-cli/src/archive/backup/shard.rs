@@ -1,0 +1,304 @@
+//! The backup of one shard: a new layer with all that differs from its earlier layers.
+//!
+//! Leaves with an unchanged sum are skipped. Of the others the keys are listed, and only records
+//! with another digest are fetched. If the trees cannot be used, all records are read and compared.
+//! Both sides come in scan order, so neither is held in memory.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+
+use atoll_client::{Cluster, Error, RecordsRequest};
+use dynamo_core::id::{ClusterId, PartitionId};
+use dynamo_core::key::ObjectKey;
+use dynamo_core::limits::{REPLICA_BATCH_MAX, TREE_LEAF_BITS, TREE_LEAVES_MAX};
+use dynamo_core::operators::messages::backup::{LeafKeysRequest, LeafSums, SumsRequest};
+use dynamo_core::repair::merkle::{Leaf, TreeDigest, entry_digest, scan_order};
+use dynamo_core::repair::messages::partition::Page;
+use dynamo_core::versions::clock::digest::RecordDigest;
+
+use super::Backup;
+use crate::archive::repository::Repository;
+use crate::archive::repository::layer::{Layer, LayerWriter, ShardReader, Total, layers_to_keep};
+use crate::archive::{failed, fetch_first, is_old_router};
+use crate::output::{Failure, Output};
+use crate::patience::patiently;
+
+/// Shards of a backup. More would make more small files; fewer would make an interrupted backup
+/// repeat more work, and the restore of one key read more.
+const SHARDS_MAX: u32 = 64;
+
+/// Sums over all shards.
+#[derive(Default)]
+pub(super) struct Counts {
+    /// Records that came from the cluster.
+    pub(super) read: Cell<u64>,
+    pub(super) unreadable: Cell<u64>,
+    pub(super) new_bytes: Cell<u64>,
+    pub(super) head_bytes: Cell<u64>,
+    pub(super) partial: Cell<bool>,
+}
+
+pub(super) struct Job<'a> {
+    pub(super) options: &'a Backup,
+    pub(super) cluster: &'a Cluster,
+    pub(super) repository: &'a Repository,
+    pub(super) id: ClusterId,
+    pub(super) partitions: u32,
+    pub(super) counts: Counts,
+    pub(super) output: Output,
+}
+
+/// Why a comparison by trees has ended early.
+enum Stop {
+    /// All records must be read instead.
+    NoTrees,
+    Failed(Failure),
+}
+
+impl From<Failure> for Stop {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        if is_old_router(&error) { Self::NoTrees } else { Self::Failed(error.into()) }
+    }
+}
+
+impl Job<'_> {
+    pub(super) fn shards(&self) -> u32 {
+        self.partitions.min(SHARDS_MAX)
+    }
+
+    /// Returns the layers that make the present state of the shard.
+    pub(super) async fn back_up(&self, shard: u32) -> Result<Vec<Layer>, Failure> {
+        let width = self.partitions / self.shards();
+        let first = PartitionId(shard * width);
+        let range = SumsRequest { first, last: PartitionId(first.0 + width - 1) };
+        let head = format!("heads/{}-{shard}", self.id);
+        let mut layers = if self.options.full { Vec::new() } else { self.earlier(&head).await? };
+        let trees = self.sums(range).await?;
+        let sum = trees.sums.iter().try_fold(0u128, |all, sum| Some(all.wrapping_add((*sum)?.0)));
+        if trees.classes.is_some() && sum == Some(Total::of(&layers).sum.0) {
+            return Ok(layers);
+        }
+        layers.truncate(layers_to_keep(&layers));
+        let known = self.known_sums(&layers).await.unwrap_or_else(|failure| {
+            self.not_reused(&failure.message);
+            layers.clear();
+            BTreeMap::new()
+        });
+        let layer = match self.by_trees(range, &layers, &trees, &known).await {
+            Ok(layer) => layer,
+            Err(Stop::NoTrees) => self.by_scan(range, &layers).await?,
+            Err(Stop::Failed(failure)) => return Err(failure),
+        };
+        self.counts.new_bytes.update(|sum| sum + layer.as_ref().map_or(0, |layer| layer.bytes));
+        layers.extend(layer);
+        let bytes = self.repository.save(&head, &layers).await?;
+        self.counts.head_bytes.update(|sum| sum + bytes);
+        Ok(layers)
+    }
+
+    /// The newest layers, as far as their files still exist.
+    async fn earlier(&self, head: &str) -> Result<Vec<Layer>, Failure> {
+        let loaded = self.repository.load(head).await.inspect_err(|e| self.not_reused(&e.message));
+        let mut layers: Vec<Layer> = loaded.ok().flatten().unwrap_or_default();
+        layers.truncate(self.repository.intact(&layers).await?);
+        Ok(layers)
+    }
+
+    fn not_reused(&self, why: &str) {
+        self.output.note(format!("{why}; this backup does not build on that file"));
+    }
+
+    async fn sums(&self, range: SumsRequest) -> Result<LeafSums, Error> {
+        if self.options.partial {
+            return Ok(LeafSums::default());
+        }
+        match patiently(|| self.cluster.leaf_sums(&range)).await {
+            Err(error) if is_old_router(&error) => Ok(LeafSums::default()),
+            sums => sums,
+        }
+    }
+
+    async fn known_sums(&self, layers: &[Layer]) -> Result<BTreeMap<u16, TreeDigest>, Failure> {
+        let (mut keys, mut sums) = (ShardReader::new(self.repository, layers), BTreeMap::new());
+        while let Some((object, digest)) = keys.next_key().await? {
+            let sum: &mut TreeDigest = sums.entry(Leaf::of(object.position()).0).or_default();
+            sum.0 = sum.0.wrapping_add(entry_digest(&object.storage_key(), digest));
+        }
+        Ok(sums)
+    }
+
+    async fn by_trees(
+        &self,
+        range: SumsRequest,
+        layers: &[Layer],
+        trees: &LeafSums,
+        known: &BTreeMap<u16, TreeDigest>,
+    ) -> Result<Option<Layer>, Stop> {
+        let width = (1 << TREE_LEAF_BITS) / self.partitions;
+        let leaves = range.first.0 * width..(range.last.0 + 1) * width;
+        if trees.classes.is_none() || trees.sums.len() != leaves.len() {
+            return Err(Stop::NoTrees);
+        }
+        let sums = leaves.filter_map(|leaf| u16::try_from(leaf).ok()).zip(&trees.sums);
+        let changed: Vec<u16> = sums
+            .filter(|(leaf, sum)| **sum != Some(known.get(leaf).copied().unwrap_or_default()))
+            .map(|(leaf, _)| leaf)
+            .collect();
+        let mut diff = Diff::new(self, layers, Some(&changed));
+        let partition_of = |leaf: &u16| PartitionId(u32::from(*leaf) / width);
+        for leaves in changed.chunk_by(|a, b| partition_of(a) == partition_of(b)) {
+            let partition = partition_of(&leaves[0]);
+            if layers.is_empty() {
+                diff.scan(partition).await?;
+                continue;
+            }
+            for leaves in leaves.chunks(TREE_LEAVES_MAX) {
+                diff.list(partition, leaves).await?;
+            }
+        }
+        while let Some((object, old)) = diff.known_until(None).await? {
+            diff.want(object, Some(old)).await?;
+        }
+        diff.fetch().await?;
+        // A bucket that has moved to another class meanwhile may have been in no listing.
+        if !layers.is_empty() && self.sums(range).await?.classes != trees.classes {
+            return Err(Stop::NoTrees);
+        }
+        Ok(diff.writer.finish().await?)
+    }
+
+    async fn by_scan(
+        &self,
+        range: SumsRequest,
+        layers: &[Layer],
+    ) -> Result<Option<Layer>, Failure> {
+        let mut diff = Diff::new(self, layers, None);
+        for partition in range.first.0..=range.last.0 {
+            diff.scan(PartitionId(partition)).await?;
+        }
+        while let Some((object, old)) = diff.known_until(None).await? {
+            diff.writer.add(object, Some(old), None).await?;
+        }
+        diff.writer.finish().await
+    }
+
+    async fn page(&self, partition: PartitionId, after: Option<&ObjectKey>) -> Result<Page, Error> {
+        let mut request = RecordsRequest { after: after.map(Into::into), partial: false };
+        if self.options.partial {
+            if let Ok(page) = self.cluster.records(partition, &request).await {
+                return Ok(page);
+            }
+            request.partial = true;
+            self.counts.partial.set(true);
+        }
+        patiently(|| self.cluster.records(partition, &request)).await
+    }
+
+    fn count(&self, read: usize, unreadable: u64) {
+        self.counts.read.update(|sum| sum + read as u64);
+        self.counts.unreadable.update(|sum| sum + unreadable);
+    }
+}
+
+/// Walks through the keys of the cluster and those of the earlier layers side by side.
+struct Diff<'a> {
+    job: &'a Job<'a>,
+    known: ShardReader<'a>,
+    next_known: Option<(ObjectKey, RecordDigest)>,
+    /// The leaves that are compared, ascending; `None` for all.
+    leaves: Option<&'a [u16]>,
+    /// Keys to fetch, with their earlier digests.
+    wanted: Vec<(ObjectKey, Option<RecordDigest>)>,
+    writer: LayerWriter<'a>,
+}
+
+impl<'a> Diff<'a> {
+    fn new(job: &'a Job<'a>, layers: &'a [Layer], leaves: Option<&'a [u16]>) -> Self {
+        let known = ShardReader::new(job.repository, layers);
+        let writer = LayerWriter::new(job.repository, layers);
+        Self { job, known, next_known: None, leaves, wanted: Vec::new(), writer }
+    }
+
+    /// Takes the next earlier key, if it is before `end`.
+    async fn known_until(
+        &mut self,
+        end: Option<&ObjectKey>,
+    ) -> Result<Option<(ObjectKey, RecordDigest)>, Failure> {
+        while self.next_known.is_none()
+            && let Some(entry) = self.known.next_key().await?
+        {
+            let leaf = Leaf::of(entry.0.position()).0;
+            let is_compared = self.leaves.is_none_or(|leaves| leaves.binary_search(&leaf).is_ok());
+            self.next_known = is_compared.then_some(entry);
+        }
+        Ok(self.next_known.take_if(|(next, _)| end.is_none_or(|end| scan_order(next, end).is_lt())))
+    }
+
+    /// The earlier digest of `object`, after all keys before it were taken.
+    fn known_digest(&mut self, object: &ObjectKey) -> Option<RecordDigest> {
+        self.next_known.take_if(|(next, _)| next == object).map(|(_, digest)| digest)
+    }
+
+    async fn scan(&mut self, partition: PartitionId) -> Result<(), Failure> {
+        let mut after = None;
+        loop {
+            let page = self.job.page(partition, after.as_ref()).await?;
+            self.job.count(page.records.len(), page.unreadable);
+            for (object, record) in page.records {
+                while let Some((gone, old)) = self.known_until(Some(&object)).await? {
+                    self.writer.add(gone, Some(old), None).await?;
+                }
+                let old = self.known_digest(&object);
+                self.writer.add(object, old, Some(&record)).await?;
+            }
+            let Some(next) = page.next else { return Ok(()) };
+            after = Some(next);
+        }
+    }
+
+    async fn list(&mut self, partition: PartitionId, leaves: &[u16]) -> Result<(), Stop> {
+        let mut request = LeafKeysRequest { partition, leaves: leaves.to_vec(), after: None };
+        loop {
+            let page = patiently(|| self.job.cluster.leaf_keys(&request)).await?;
+            for (name, digest) in page.keys {
+                let object = ObjectKey::try_from(&name).map_err(failed)?;
+                // A listing also leaves out unreadable records. The fetch counts them.
+                while let Some((gone, old)) = self.known_until(Some(&object)).await? {
+                    self.want(gone, Some(old)).await?;
+                }
+                let old = self.known_digest(&object);
+                if digest.is_none() || digest != old {
+                    self.want(object, old).await?;
+                }
+            }
+            let Some(next) = page.next else { return Ok(()) };
+            request.after = Some(next);
+        }
+    }
+
+    async fn want(&mut self, object: ObjectKey, old: Option<RecordDigest>) -> Result<(), Stop> {
+        self.wanted.push((object, old));
+        if self.wanted.len() < REPLICA_BATCH_MAX { Ok(()) } else { self.fetch().await }
+    }
+
+    async fn fetch(&mut self) -> Result<(), Stop> {
+        let mut width = REPLICA_BATCH_MAX;
+        while !self.wanted.is_empty() {
+            let objects: Vec<_> = self.wanted.iter().take(width).map(|it| it.0.clone()).collect();
+            let (records, unreadable) = fetch_first(self.job.cluster, &objects).await?;
+            // Nodes read all that they are asked for, also if few large records fill the response.
+            width = records.len() + 1;
+            self.job.count(records.len(), unreadable);
+            for ((object, old), record) in self.wanted.drain(..records.len()).zip(records) {
+                self.writer.add(object, old, record.as_ref()).await?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,289 @@
+//! A layer has the keys of one shard that differ from the layers before it, in scan order. It has
+//! two columns, so that a backup can read the digests without the values. Each is cut into chunks:
+//!
+//! ```text
+//! entry    bucket │ key │ payload, each after its length as a varint
+//! payload  records: the record as a storage node stores it; keys: its digest; empty: removed
+//! ```
+//! Readers and writers hold one chunk for each layer, whatever the size of the shard.
+
+use std::pin::pin;
+
+use bytes::Bytes;
+use dynamo_core::binary::{Reader, Writer};
+use dynamo_core::key::ObjectKey;
+use dynamo_core::repair::merkle::{TreeDigest, entry_delta, scan_order};
+use dynamo_core::versions::clock::digest::RecordDigest;
+use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::codec::record::{decode_record, encode_record};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::lock::Lock;
+use super::{Location, Repository};
+use crate::archive::failed;
+use crate::output::Failure;
+
+/// Layers of one shard. It bounds the memory of a reader, and the requests of a backup.
+pub(super) const LAYERS_MAX: usize = 12;
+
+/// Files in one delete request, which must end within a step of a lock.
+const DELETES_MAX: usize = 200;
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Column {
+    Keys,
+    Records,
+}
+
+impl Column {
+    /// A chunk ends with the entry that takes it beyond this size. Larger chunks would need more
+    /// memory, and smaller ones more requests.
+    fn chunk_bytes(self) -> usize {
+        match self {
+            Self::Keys => 256 * 1024,
+            Self::Records => 2 * 1024 * 1024,
+        }
+    }
+}
+
+/// The number of the records of a shard, and the sum of their digests.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Total {
+    pub(crate) records: u64,
+    pub(crate) sum: TreeDigest,
+}
+
+impl Total {
+    pub(crate) fn of(layers: &[Layer]) -> Self {
+        layers.last().map(|layer| layer.total).unwrap_or_default()
+    }
+
+    fn change(&mut self, key: &[u8], old: Option<RecordDigest>, new: Option<RecordDigest>) {
+        self.sum.0 = self.sum.0.wrapping_add(entry_delta(key, old, new));
+        self.records =
+            (self.records + u64::from(new.is_some())).saturating_sub(old.is_some().into());
+    }
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Layer {
+    pub(crate) id: Uuid,
+    /// The number of files of each [`Column`].
+    pub(super) chunks: [u32; 2],
+    pub(crate) bytes: u64,
+    pub(crate) entries: u64,
+    /// Of this layer together with those before it.
+    pub(super) total: Total,
+}
+
+fn folder(layer: Uuid) -> String {
+    format!("data/{layer}")
+}
+
+fn chunk_name(layer: Uuid, column: Column, chunk: u32) -> String {
+    format!("{}/{}-{chunk}", folder(layer), ["keys", "records"][column as usize])
+}
+
+/// The number of layers that the next one builds on. It replaces the others.
+pub(crate) fn layers_to_keep(layers: &[Layer]) -> usize {
+    let entries = |from: usize| layers[from..].iter().map(|layer| layer.entries).sum::<u64>();
+    if entries(0) > 2 * Total::of(layers).records {
+        // Most of what a restore would read is outdated.
+        return 0;
+    }
+    if layers.len() < LAYERS_MAX {
+        return layers.len();
+    }
+    (1..LAYERS_MAX).rev().find(|kept| layers[kept - 1].entries > 2 * entries(*kept)).unwrap_or(1)
+}
+
+impl Repository {
+    /// The layers in the store, also incomplete ones.
+    pub(crate) async fn layer_ids(&self) -> Result<Vec<Uuid>, Failure> {
+        Ok(self.children("data").await?.iter().filter_map(|name| name.parse().ok()).collect())
+    }
+
+    pub(crate) async fn layer_bytes(&self, layer: Uuid) -> Result<u64, Failure> {
+        self.files(&folder(layer)).try_fold(0, async |sum, file| Ok(sum + file.size)).await
+    }
+
+    /// The number of layers before the first one that lacks a file.
+    pub(crate) async fn intact(&self, layers: &[Layer]) -> Result<usize, Failure> {
+        for (at, layer) in layers.iter().enumerate() {
+            if self.layer_bytes(layer.id).await? != layer.bytes {
+                return Ok(at);
+            }
+        }
+        Ok(layers.len())
+    }
+
+    pub(crate) async fn delete_layer(&self, layer: Uuid, lock: &Lock) -> Result<(), Failure> {
+        let name = folder(layer);
+        let mut batches = pin!(self.files(&name).try_chunks(DELETES_MAX));
+        while let Some(files) = batches.try_next().await.map_err(|error| error.1)? {
+            let paths = stream::iter(files).map(|file| Ok(file.location)).boxed();
+            let deleted = self.store.delete_stream(paths).map_err(|e| self.error(&name, e));
+            lock.guard(deleted.try_collect::<Vec<_>>()).await?;
+        }
+        if let Location::Directory(root) = &self.location {
+            // The store lists neither the folder nor the temporary file of a killed backup.
+            lock.guard(async { Ok(std::fs::remove_dir_all(root.join(&name))?) }).await?;
+        }
+        Ok(())
+    }
+}
+
+pub(crate) struct LayerWriter<'a> {
+    repository: &'a Repository,
+    layer: Layer,
+    buffers: [Writer; 2],
+    last: Option<ObjectKey>,
+}
+
+impl<'a> LayerWriter<'a> {
+    pub(crate) fn new(repository: &'a Repository, below: &[Layer]) -> Self {
+        let layer = Layer { id: Uuid::new_v4(), total: Total::of(below), ..Layer::default() };
+        Self { repository, layer, buffers: [0; 2].map(Writer::with_capacity), last: None }
+    }
+
+    /// Adds a key, unless its record is the `old` one of the layers below.
+    pub(crate) async fn add(
+        &mut self,
+        object: ObjectKey,
+        old: Option<RecordDigest>,
+        record: Option<&Record>,
+    ) -> Result<(), Failure> {
+        if self.last.replace(object.clone()).is_some_and(|last| scan_order(&last, &object).is_ge())
+        {
+            return Err(failed("the cluster has listed keys out of order"));
+        }
+        let (key, new) = (object.storage_key(), record.map(RecordDigest::of));
+        if new == old {
+            return Ok(());
+        }
+        self.layer.entries += 1;
+        self.layer.total.change(&key, old, new);
+        let digest = new.map(|digest| Bytes::copy_from_slice(&digest.0.to_be_bytes()));
+        let record = record.map(|record| encode_record(&key, record));
+        for (column, payload) in [(Column::Keys, digest), (Column::Records, record)] {
+            let buffer = &mut self.buffers[column as usize];
+            buffer.bytes(object.bucket().as_str().as_bytes());
+            buffer.bytes(object.key());
+            buffer.bytes(&payload.unwrap_or_default());
+            if buffer.as_slice().len() >= column.chunk_bytes() {
+                self.flush(column).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn flush(&mut self, column: Column) -> Result<(), Failure> {
+        let at = column as usize;
+        let content = std::mem::replace(&mut self.buffers[at], Writer::with_capacity(0)).finish();
+        if !content.is_empty() {
+            let name = chunk_name(self.layer.id, column, self.layer.chunks[at]);
+            self.layer.bytes += self.repository.write(&name, content).await?;
+            self.layer.chunks[at] += 1;
+        }
+        Ok(())
+    }
+
+    /// `None` if nothing has changed.
+    pub(crate) async fn finish(mut self) -> Result<Option<Layer>, Failure> {
+        self.flush(Column::Keys).await?;
+        self.flush(Column::Records).await?;
+        Ok(Some(self.layer).filter(|layer| layer.entries > 0))
+    }
+}
+
+/// A position in one column of one layer.
+#[derive(Default)]
+struct Cursor {
+    chunks_read: u32,
+    rest: Bytes,
+    head: Option<(ObjectKey, Bytes)>,
+}
+
+impl Cursor {
+    fn parse(&mut self) -> Option<()> {
+        let mut reader = Reader::new(std::mem::take(&mut self.rest));
+        let mut field = || reader.bytes(usize::MAX, "entry").ok();
+        let bucket = str::from_utf8(&field()?).ok()?.parse().ok()?;
+        // A copy, so that a key that is kept does not keep its chunk.
+        let object = ObjectKey::new(bucket, Bytes::copy_from_slice(&field()?)).ok()?;
+        self.head = Some((object, field()?));
+        self.rest = reader.rest();
+        Some(())
+    }
+}
+
+/// Reads one column of a shard in scan order. The last layer that has a key decides. At the end
+/// it checks that the entries add up to the [`Total`].
+pub(crate) struct ShardReader<'a> {
+    repository: &'a Repository,
+    layers: &'a [Layer],
+    cursors: Vec<Cursor>,
+    seen: Total,
+}
+
+impl<'a> ShardReader<'a> {
+    pub(crate) fn new(repository: &'a Repository, layers: &'a [Layer]) -> Self {
+        let cursors = layers.iter().map(|_| Cursor::default()).collect();
+        Self { repository, layers, cursors, seen: Total::default() }
+    }
+
+    pub(crate) async fn next_key(&mut self) -> Result<Option<(ObjectKey, RecordDigest)>, Failure> {
+        let Some((object, payload)) = self.next(Column::Keys).await? else { return Ok(None) };
+        let digest = RecordDigest(u128::from_be_bytes(payload[..].try_into().map_err(failed)?));
+        self.seen.change(&object.storage_key(), None, Some(digest));
+        Ok(Some((object, digest)))
+    }
+
+    pub(crate) async fn next_record(&mut self) -> Result<Option<(ObjectKey, Record)>, Failure> {
+        let Some((object, payload)) = self.next(Column::Records).await? else { return Ok(None) };
+        let key = object.storage_key();
+        let record = decode_record(&key, Bytes::copy_from_slice(&payload)).map_err(failed)?;
+        self.seen.change(&key, None, Some(RecordDigest::of(&record)));
+        Ok(Some((object, record)))
+    }
+
+    async fn next(&mut self, column: Column) -> Result<Option<(ObjectKey, Bytes)>, Failure> {
+        loop {
+            self.fill(column).await?;
+            let heads = self.cursors.iter().rev().filter_map(|cursor| cursor.head.as_ref());
+            let Some((object, payload)) = heads.min_by(|a, b| scan_order(&a.0, &b.0)).cloned()
+            else {
+                if self.seen != Total::of(self.layers) {
+                    return Err(self.repository.error("data", "records do not match their backup"));
+                }
+                return Ok(None);
+            };
+            for cursor in &mut self.cursors {
+                cursor.head.take_if(|(other, _)| *other == object);
+            }
+            if !payload.is_empty() {
+                return Ok(Some((object, payload)));
+            }
+        }
+    }
+
+    async fn fill(&mut self, column: Column) -> Result<(), Failure> {
+        let (repository, all) = (self.repository, self.cursors.iter_mut().zip(self.layers));
+        for (cursor, layer) in all.filter(|(cursor, _)| cursor.head.is_none()) {
+            if cursor.rest.is_empty() {
+                if cursor.chunks_read == layer.chunks[column as usize] {
+                    continue;
+                }
+                let name = chunk_name(layer.id, column, cursor.chunks_read);
+                let chunk = repository.read(&name).await?;
+                cursor.rest =
+                    chunk.ok_or_else(|| repository.error(&name, "the file is missing"))?;
+                cursor.chunks_read += 1;
+            }
+            cursor.parse().ok_or_else(|| repository.error(&folder(layer.id), "invalid entry"))?;
+        }
+        Ok(())
+    }
+}
