@@ -313,6 +313,44 @@ persistence:
     ## @param persistence.retentionPolicy.whenScaled Claims of pods that are scaled away
     whenScaled: Retain
 
+## @section Backups
+
+backup:
+  ## @param backup.enabled Back up the cluster with a CronJob; see docs/backups.md
+  enabled: false
+  ## @param backup.schedule When it runs, in cron syntax
+  schedule: "0 3 * * *"
+  ## @param backup.location `s3://BUCKET/PREFIX`
+  location: ""
+  ## @param backup.existingClaim A PersistentVolumeClaim to back up to, instead of a location
+  existingClaim: ""
+  ## @param backup.endpoint URL of an S3-compatible server; empty for AWS
+  endpoint: ""
+  ## @param backup.region Region of the S3 bucket
+  region: ""
+  ## @param backup.credentialsSecret Secret with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`
+  credentialsSecret: ""
+  ## @param backup.serviceAccountName A service account with a cloud role, instead of credentials
+  serviceAccountName: ""
+  ## @param backup.caSecret Secret whose `ca.crt` is the CA of the S3 server
+  caSecret: ""
+  ## @param backup.encryptionSecret Secret whose `key` encrypts the backups; keep a copy outside the cluster
+  encryptionSecret: ""
+  ## @param backup.keepLast Keep at least this many backups
+  keepLast: 7
+  ## @param backup.keepDays Keep the backups of this many days. If both are 0, nothing is pruned
+  keepDays: 30
+  ## @param backup.alertAfterHours Age of the last backup that raises AtollBackupOverdue; 0 for no alert
+  alertAfterHours: 26
+  ## @param backup.activeDeadlineSeconds Time limit of one backup
+  activeDeadlineSeconds: 82800
+  ## @param backup.extraEnv More environment variables of the Job
+  extraEnv: []
+  ## @param backup.resources [object] Resources of the Job
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+    limits: {memory: 512Mi}
+
 ## @section Client Service
 
 service:

@@ -9,7 +9,7 @@ GROUPS = {
     "v1": [("secrets", "Secret"), ("configmaps", "ConfigMap"), ("services", "Service"), ("pods", "Pod"),
            ("serviceaccounts", "ServiceAccount")],
     "apps/v1": [("statefulsets", "StatefulSet")],
-    "batch/v1": [("jobs", "Job")],
+    "batch/v1": [("jobs", "Job"), ("cronjobs", "CronJob")],
     "policy/v1": [("poddisruptionbudgets", "PodDisruptionBudget")],
     "networking.k8s.io/v1": [("networkpolicies", "NetworkPolicy")],
     "rbac.authorization.k8s.io/v1": [("roles", "Role"), ("rolebindings", "RoleBinding")],

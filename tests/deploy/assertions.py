@@ -174,7 +174,7 @@ def selection(r: Rendered, sources: Sources) -> None:
             labels = pod["metadata"]["labels"]
             assert not matches(selector, labels), f"{where} selects {name}"
     for name, pod in r.helper_pods():
-        assert pod["metadata"]["labels"]["app.kubernetes.io/component"] in ("decommission", "test"), name
+        assert pod["metadata"]["labels"]["app.kubernetes.io/component"] in ("backup", "decommission", "test"), name
 
 
 def labels(r: Rendered, sources: Sources) -> None:
@@ -261,7 +261,8 @@ def encryption(r: Rendered, sources: Sources) -> None:
         given = {e["name"]: e.get("value") for e in container.get("env", [])}
         assert ("ATOLL_CA_FILE" in given) == ("https" in spoken), (name, given)
         if "https" in spoken:
-            (mount,), (volume,) = container["volumeMounts"], pod["spec"]["volumes"]
+            (mount, *_), (volume, *others) = container["volumeMounts"], pod["spec"]["volumes"]
+            assert {v["name"] for v in others} <= ({"backups", "backup-key", "backup-ca"} if name.endswith("-backup") else set()), name
             assert mount["name"] == volume["name"] == "tls" and given["ATOLL_CA_FILE"] == f"{mount['mountPath']}/ca.crt", name
             assert [i["key"] for i in volume["secret"]["items"]] == ["ca.crt"], f"{name} has more than the CA"
     if not any(o["metadata"]["name"].endswith("-config") for o in r.of("ConfigMap")):

@@ -378,6 +378,9 @@ NODE = {
         Panel("Epochs", "none", "Actor epochs that ended, and those of them that ended because data was missing or unreadable.",
               ("{{pod}}", "sum by (pod) (atoll_actor_epochs_ended_total{@})"),
               ("{{pod}}, data missing", "sum by (pod) (atoll_actor_losses_total{@})"), alerts=("AtollEpochEnded",)),
+        Panel("Backups", "s", "Age of the last backup, and the age that raises the alert.",
+              ("age", "time() - max(atoll_backup_last_success_timestamp_seconds{@} > 0)"),
+              ("limit", "max(atoll_backup_max_age_seconds{@})"), alerts=("AtollBackupOverdue",)),
     ]],
     "Processes": [[
         Panel("CPU", "percentunit", "Cores in use, by process.",

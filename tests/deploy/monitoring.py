@@ -56,6 +56,7 @@ def happen(lab: Lab) -> str:
         until("host 4 is known everywhere", 30, lambda: all(knows(cluster, host) for host in range(1, JOINED + 1)))
         cluster.command("join", f"host-{JOINED}", "--yes", "--wait")
         load.progress("host 4 has joined")
+        cluster.command("backup", "--out", cluster.folder / "backups", "--hints-wait-s", 0)
         cluster.command("repair", "--wait")
         load.progress("replicas are compared", 60)
         turns = load.done

@@ -185,6 +185,16 @@ def upgrade(lab: Lab) -> str:
     return f"{len(load.acked)} writes, {load.retried} of them at a second host, none refused or lost"
 
 
+def scheduled_backup(lab: Lab) -> str:
+    """The timer can be enabled, and its service needs only a location."""
+    machine, unit = lab.machines[0], "atoll-scheduled-backup"
+    machine.shell("install -d -o atoll /var/backups/atoll; echo LOCATION=/var/backups/atoll > /etc/atoll/secrets/backup.env")
+    machine.run("systemctl", "enable", "--now", f"{unit}.timer")
+    machine.shell(f"timeout 60 systemctl start {unit} || {{ journalctl --no-pager -u {unit}; exit 1; }}")
+    machine.run("systemctl", "disable", "--now", f"{unit}.timer")
+    return machine.run("atoll", "backup", "verify", "/var/backups/atoll").split(",")[0]
+
+
 def own_unit(lab: Lab) -> str:
     """The services have the common settings, and a unit of the user has none of them, whatever package was there before."""
     for machine in lab.machines:
@@ -253,7 +263,7 @@ def read(lab: Lab) -> str:
     return ""
 
 
-STEPS = [install, refused, found, redis, upgrade, own_unit, restart, remove, unpacked, read]
+STEPS = [install, refused, found, redis, upgrade, own_unit, scheduled_backup, restart, remove, unpacked, read]
 
 
 def packages(root: pathlib.Path, folder: pathlib.Path, binary: list[str]) -> None:

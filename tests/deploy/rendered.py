@@ -42,6 +42,7 @@ class Rendered:
     def helper_pods(self) -> list[tuple[str, dict]]:
         """Pods outside the ring: hooks and tests, with the names of their objects."""
         jobs = [(o["metadata"]["name"], o["spec"]["template"]) for o in self.of("Job")]
+        jobs += [(o["metadata"]["name"], o["spec"]["jobTemplate"]["spec"]["template"]) for o in self.of("CronJob")]
         return jobs + [(o["metadata"]["name"], o) for o in self.of("Pod")]
 
     def settings(self) -> dict[str, dict]:

@@ -2,3 +2,4 @@
 auth: {enabled: false}
 peerAuth: {enabled: false}
 failover: {enabled: false}
+backup: {enabled: true, existingClaim: backups, keepDays: 0}

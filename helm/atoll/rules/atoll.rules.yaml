@@ -344,6 +344,14 @@ groups:
           summary: A node found data of its own missing
           description: "{{ $labels.pod }} found {{ $value | humanize }} times that its store lacked what it had written, or could not read it. The other replicas have it; suspect the disk."
           runbook_url: docs/runbooks/AtollEpochEnded.md
+      - alert: AtollBackupOverdue
+        expr: time() - max by (namespace) (atoll_backup_last_success_timestamp_seconds) > (max by (namespace) (atoll_backup_max_age_seconds) > 0)
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: The last backup is too old
+          description: "No scheduled backup has completed in time. A restore would lose all writes since the last one. Look at the log of the backup job."
+          runbook_url: docs/runbooks/AtollBackupOverdue.md
       - alert: AtollScrubMismatches
         expr: sum by (namespace, pod) (increase(atoll_scrub_mismatches_total[1h])) > 0
         labels: {severity: warning}

@@ -1,0 +1,2 @@
+# expect: location
+backup: {enabled: true, location: /tmp/backups}

@@ -1,0 +1,2 @@
+# expect: backup.location
+backup: {enabled: true}
