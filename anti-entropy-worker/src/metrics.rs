@@ -145,6 +145,9 @@ metrics! {
             "Keys whose clock lost its oldest entries.";
         pub postponed: IntCounter = "atoll_reap_postponed_keys_total",
             "Keys for which the evidence was not complete.";
+        pub overdue: IntGauge = "atoll_reap_overdue_seconds",
+            "Longest time for which a partition has waited for a scan that removes all its old \
+             tombstones.";
     }
 }
 

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use dynamo_core::id::PartitionId;
@@ -51,6 +51,8 @@ enum Interrupted {
 struct Visit {
     dead: Mono,
     clocks: Mono,
+    /// The time at which a scan was due, if it and all later ones have failed or left records.
+    blocked_since: Option<Mono>,
 }
 
 /// Removes records and clock entries that nobody needs.
@@ -61,6 +63,8 @@ pub struct Reaper {
     regions: Arc<Regions>,
     /// Dead records that the present scan has left, as a region cannot be asked.
     kept: AtomicU64,
+    /// True if the present scan has left a dead record, for any reason.
+    has_left_dead: AtomicBool,
     grace: Duration,
     /// Maximum age of the comparison that found the owners equal.
     fresh: Duration,
@@ -82,6 +86,7 @@ impl Reaper {
             rounds,
             regions,
             kept: AtomicU64::new(0),
+            has_left_dead: AtomicBool::new(false),
             grace,
             fresh,
             metrics,
@@ -101,6 +106,7 @@ impl Reaper {
             if shutdown.unless_requested(news).await.is_none() {
                 return;
             }
+            self.show_overdue();
             while let Some((view, partition)) = self.next() {
                 match shutdown.unless_requested(self.visit(&view, partition)).await {
                     Some(()) => {}
@@ -110,11 +116,15 @@ impl Reaper {
         }
     }
 
+    fn show_overdue(&self) {
+        let now = self.runner.clock.mono();
+        let due = self.visits.values().map(|visit| visit.blocked_since.unwrap_or(visit.dead));
+        let overdue = now.since(due.fold(now, Mono::min));
+        self.metrics.overdue.set(i64::try_from(overdue.as_secs()).unwrap_or(i64::MAX));
+    }
+
     /// The next partition to scan, if there is one.
     fn next(&mut self) -> Option<(Arc<ClusterView>, PartitionId)> {
-        if self.runner.pause.is_paused() {
-            return None;
-        }
         let view = self.rounds.view.load_full()?;
         let me = self.runner.stores.caller().me();
         let now = self.runner.clock.mono();
@@ -125,7 +135,11 @@ impl Reaper {
             self.visits.entry(partition).or_insert_with(|| Visit {
                 dead: now.plus(jittered(dead_interval, 100, &mut OsEntropy)),
                 clocks: now.plus(jittered(CLOCKS_INTERVAL, 100, &mut OsEntropy)),
+                blocked_since: None,
             });
+        }
+        if self.runner.pause.is_paused() {
+            return None;
         }
         let due = |visit: &Visit| visit.dead.min(visit.clocks) <= now;
         let due: Vec<PartitionId> =
@@ -163,20 +177,20 @@ impl Reaper {
     async fn visit(&mut self, view: &Arc<ClusterView>, partition: PartitionId) {
         let now = self.runner.clock.mono();
         let clocks = self.visits.get(&partition).is_some_and(|visit| visit.clocks <= now);
-        let looked = if clocks {
-            self.look_at_records(view, partition).await
-        } else {
-            self.look_at_keys(view, partition).await
-        };
+        let looked = self.scan(view, partition, clocks).await;
+        let has_left_dead = self.has_left_dead.swap(false, Ordering::Relaxed);
         self.regions.note_dead_kept(partition, self.kept.swap(0, Ordering::Relaxed));
         let now = self.runner.clock.mono();
         let Some(visit) = self.visits.get(&partition).copied() else { return };
         let next = |interval| now.plus(jittered(interval, VISIT_JITTER_PERCENT, &mut OsEntropy));
+        let blocked_since =
+            (has_left_dead || looked.is_err()).then(|| visit.blocked_since.unwrap_or(visit.dead));
         let visit = match looked {
             // The scan for long clocks also finds dead records.
             Ok(()) => Visit {
                 dead: next(self.dead_interval()),
                 clocks: if clocks { next(CLOCKS_INTERVAL) } else { visit.clocks },
+                blocked_since,
             },
             Err(error) => {
                 tracing::debug!(
@@ -185,10 +199,36 @@ impl Reaper {
                     "nothing was removed from a partition; it is tried again later"
                 );
                 let retry = next(REAP_RETRY);
-                Visit { dead: visit.dead.max(retry), clocks: visit.clocks.max(retry) }
+                Visit {
+                    dead: visit.dead.max(retry),
+                    clocks: visit.clocks.max(retry),
+                    blocked_since,
+                }
             }
         };
         self.visits.insert(partition, visit);
+    }
+
+    /// Scans a partition. The metric stays current meanwhile: a pause holds a scan for any time.
+    async fn scan(
+        &self,
+        view: &Arc<ClusterView>,
+        partition: PartitionId,
+        clocks: bool,
+    ) -> Result<(), Interrupted> {
+        let mut scan = std::pin::pin!(async {
+            if clocks {
+                self.look_at_records(view, partition).await
+            } else {
+                self.look_at_keys(view, partition).await
+            }
+        });
+        loop {
+            self.show_overdue();
+            if let Ok(result) = tokio::time::timeout(REAP_TICK, &mut scan).await {
+                return result;
+            }
+        }
     }
 
     /// Looks for dead records by the keys of the leaves.
@@ -284,6 +324,7 @@ impl Reaper {
         // The scan goes on, to count them.
         let dead = shared.iter().filter(|candidate| candidate.is_dead()).count();
         self.kept.fetch_add(dead as u64, Ordering::Relaxed);
+        self.has_left_dead.fetch_or(dead > 0, Ordering::Relaxed);
         Ok(())
     }
 
@@ -298,6 +339,7 @@ impl Reaper {
         }
         let me = self.runner.stores.caller().me();
         let count = candidates.len() as u64;
+        let dead = candidates.iter().filter(|candidate| candidate.is_dead()).count();
         self.metrics.examined.inc_by(count);
         let now = self.runner.clock.wall();
         let started = ReapRound::start(me, Arc::clone(view), partition, candidates, now);
@@ -306,6 +348,8 @@ impl Reaper {
         loop {
             for effect in effects {
                 if let ReapEffect::Over(result) = effect {
+                    let allowed = result.as_ref().map_or(0, |counts| counts.allowed);
+                    self.has_left_dead.fetch_or(allowed < dead, Ordering::Relaxed);
                     return self.conclude(partition, count, result);
                 }
                 let stores = self.runner.stores.clone();

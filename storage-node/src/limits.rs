@@ -426,3 +426,7 @@ pub const OUTBOX_COUNTED_MAX: usize = 10_000;
 
 /// Time for the agent to store the credentials of a link, and to announce them to the other hosts.
 pub const VAULT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Least time between two log lines about objects near a size limit. One busy object would
+/// otherwise flood the log.
+pub const SIZE_WARNING_INTERVAL: Duration = Duration::from_secs(10);

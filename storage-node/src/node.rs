@@ -10,10 +10,12 @@ use dynamo_core::id::NodeId;
 use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::Reconciliation;
+use dynamo_core::time::Mono;
 use dynamo_core::versions::actor::Completeness;
 use dynamo_core::versions::clock::context::{CausalContext, ContextError};
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::replica::{joined, reconciled};
+use parking_lot::Mutex;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::time::Clock;
 use tokio_util::task::TaskTracker;
@@ -69,6 +71,8 @@ pub struct Node {
     pub metrics: Metrics,
     /// Largest size of one value in bytes.
     pub value_bytes_max: usize,
+    /// The time of the last log line about an object near a size limit.
+    pub size_warned_at: Mutex<Option<Mono>>,
     /// Permits for background work.
     pub slices: Arc<Permits>,
     /// Number of recent operations.

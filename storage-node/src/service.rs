@@ -212,6 +212,7 @@ impl Parts {
             noted: ResponseTimes::default(),
             metrics,
             value_bytes_max: config.limits.value_bytes,
+            size_warned_at: None.into(),
             slices,
             load: RecentLoad::default(),
             background: TaskTracker::new(),

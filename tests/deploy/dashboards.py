@@ -90,6 +90,8 @@ OVERVIEW = {
     "Versions and quorums": [[
         Panel("Versions per read", "percentunit", "Share of the reads that returned more than one version, and more than two.",
               ("more than 1", share("1")), ("more than 2", share("2")), alerts=("AtollSiblingsMany",)),
+        Panel("Objects near a limit", "reqps", "Writes that left their object at 80% or more of a size limit.",
+              ("{{limit}}", per_second("atoll_writes_near_limit_total", "limit")), alerts=("AtollObjectsNearLimit",)),
         Panel("Acknowledgements", "percentunit", "Replicas that had answered when the client got its answer, as a share of the answers.",
               *((name, f"sum(rate(atoll_coordinator_acks_bucket{{le=~\"{le}([.]0)?\",@}}[R])) / sum(rate(atoll_coordinator_acks_count{{@}}[R]))")
                 for name, le in (("at most 1", "1"), ("at most 2", "2"), ("at most 3", "3"))), maximum=1),
@@ -237,6 +239,9 @@ REPLICATION = {
         Panel("Scrub", "cps", "Records whose checksum was verified, and leaves of the tree that differed from their records.",
               ("verified by {{pod}}", per_second("atoll_scrub_records_total", "pod")),
               ("mismatches at {{pod}}", per_second("atoll_scrub_mismatches_total", "pod")), alerts=("AtollScrubMismatches", "AtollScrubOverdue")),
+    ], [
+        Panel("Tombstone removal overdue", "s", "By host: the longest time for which a partition has waited for the removal of its old tombstones.",
+              ("{{pod}}", "max by (pod) (atoll_reap_overdue_seconds{@})"), alerts=("AtollTombstonesNotReaped",)),
     ]],
 }
 

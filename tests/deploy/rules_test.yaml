@@ -890,6 +890,48 @@ tests:
       - eval_time: 90m
         alertname: AtollRecordsUnrepaired
         exp_alerts: []
+  - name: AtollTombstonesNotReaped fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_reap_overdue_seconds{namespace="shop",pod="atoll-0"}', values: '20000+60x60'}
+    alert_rule_test:
+      - eval_time: 50m
+        alertname: AtollTombstonesNotReaped
+        exp_alerts:
+          - exp_labels: {namespace: shop, severity: warning}
+            exp_annotations:
+              summary: "Tombstones cannot be removed"
+              description: "For six hours, tombstones and expired objects of some partition could not be removed, so they use more and more disk. A host or region is down, a worker is paused, or replicas differ."
+              runbook_url: docs/runbooks/AtollTombstonesNotReaped.md
+  - name: AtollTombstonesNotReaped rests
+    interval: 1m
+    input_series:
+      - {series: 'atoll_reap_overdue_seconds{namespace="shop",pod="atoll-0"}', values: '0+60x60'}
+    alert_rule_test:
+      - eval_time: 50m
+        alertname: AtollTombstonesNotReaped
+        exp_alerts: []
+  - name: AtollObjectsNearLimit fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_writes_near_limit_total{namespace="shop",pod="atoll-0",limit="entries"}', values: '0x5 2x60'}
+    alert_rule_test:
+      - eval_time: 50m
+        alertname: AtollObjectsNearLimit
+        exp_alerts:
+          - exp_labels: {namespace: shop, limit: entries, severity: warning}
+            exp_annotations:
+              summary: "Objects are near their size limit"
+              description: "A write in the last hour left an object at 80% or more of the limit `entries`. Writes beyond the limit are refused. The log of storage-node names the bucket."
+              runbook_url: docs/runbooks/AtollObjectsNearLimit.md
+  - name: AtollObjectsNearLimit rests
+    interval: 1m
+    input_series:
+      - {series: 'atoll_writes_near_limit_total{namespace="shop",pod="atoll-0",limit="entries"}', values: '2x60'}
+    alert_rule_test:
+      - eval_time: 50m
+        alertname: AtollObjectsNearLimit
+        exp_alerts: []
   - name: AtollSiblingsMany fires
     interval: 1m
     input_series:

@@ -31,6 +31,8 @@ async fn records_that_are_dead_on_all_nodes_are_removed_on_all_nodes() {
     let removed: f64 =
         workers.iter().map(|worker| worker.metric("atoll_reap_removed_keys_total", "")).sum();
     assert_eq!(removed as usize, OBJECTS / 2 - 1);
+    let overdue = |index: usize| workers[index].metric("atoll_reap_overdue_seconds", "");
+    until("the tombstone with a hint is overdue", || overdue(0).max(overdue(1)) >= 6.0).await;
     for worker in workers {
         worker.stop().await.unwrap();
     }

@@ -30,6 +30,10 @@ pub const META_ENTRIES_MAX: usize = 32;
 /// Siblings of one key at which a warning is logged and counted.
 pub const SIBLINGS_WARN: usize = 25;
 
+/// Share of a size limit from which writes of an object are counted and logged. The rest leaves
+/// time to act before they are refused.
+pub const SIZE_WARN_PERCENT: usize = 80;
+
 /// Fields and members of one state. Every change rewrites all of them, on the thread that all commits
 /// wait for. More: 413.
 pub const STATE_ENTRIES_MAX: usize = 10_000;

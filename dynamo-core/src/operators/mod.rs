@@ -7,6 +7,7 @@
 //! | [`upgrade`] | whether an upgrade can be finalized |
 //! | [`evenness`] | balance of load over the nodes |
 //! | [`usage`] | objects and bytes of each bucket |
+//! | [`size`] | objects that are near a size limit |
 //! | [`visibility`] | the ring without the buckets of others |
 //! | [`duration`] | times as people write them |
 //! | [`messages`] | between routers, storage nodes and operators |
@@ -15,6 +16,7 @@ pub mod duration;
 pub mod evenness;
 pub mod health;
 pub mod messages;
+pub mod size;
 pub mod stopping;
 pub mod upgrade;
 pub mod usage;

@@ -66,6 +66,8 @@ pub struct Minted {
     pub replayed: bool,
     /// The fingerprint of the command.
     pub request: Fingerprint,
+    /// Fields and members of the CRDT that the put has written; 0 if it has written none.
+    pub entries: usize,
 }
 
 impl Minted {
@@ -152,10 +154,10 @@ pub fn coordinate_put_in(
         && !generation::begins(command)
         && is_deleted_as_state(local, command.context.as_ref(), now);
     if command.edit.is_some() || is_state_delete {
-        let (delta, dot) = edited(local, command, request, actor, now)?;
+        let (delta, dot, entries) = edited(local, command, request, actor, now)?;
         actor.mark_used();
         let record = reconciled(local.sync(&delta), command.reconciliation);
-        return Ok(Minted { record, delta, dot, replayed: false, request });
+        return Ok(Minted { record, delta, dot, replayed: false, request, entries });
     }
     check_blind_put(local, command, now)?;
     let mut past = causal_past(local, command, now);
@@ -182,7 +184,7 @@ pub fn coordinate_put_in(
         }
     }
     actor.mark_used();
-    Ok(Minted { record, delta, dot, replayed: false, request })
+    Ok(Minted { record, delta, dot, replayed: false, request, entries: 0 })
 }
 
 /// Refuses a put without a context on a CRDT: it would break it as a sibling, or replace it unread.
@@ -196,14 +198,14 @@ fn check_blind_put(local: &Record, command: &PutCommand, now: WallMs) -> Result<
     live.and_then(|state| state.kind()).map_or(Ok(()), |kind| Err(EditRefusal::BlindPut(kind)))
 }
 
-/// The delta and the dot of a change, a touch, or the delete of a state.
+/// The delta, dot and entry count of a change, a touch, or the delete of a state.
 fn edited(
     local: &Record,
     command: &PutCommand,
     request: Fingerprint,
     actor: &Actor,
     now: WallMs,
-) -> Result<(Record, Dot), PutRefusal> {
+) -> Result<(Record, Dot, usize), PutRefusal> {
     let shown = causal_past(local, command, now);
     let dot = next_dot(local, &shown, actor)?;
     let mut past = Dvv::new();
@@ -212,12 +214,12 @@ fn edited(
         && let Some(value) = edit::to_touch(local, command.reconciliation, now)?
     {
         past.merge(local.clock());
-        return Ok((Record::new(past, [edit::touched(value, &command.content, dot, now)]), dot));
+        return Ok((Record::new(past, [edit::touched(value, &command.content, dot, now)]), dot, 0));
     }
     let draft = Draft::of(local, command, now)?;
     draft.supersede(&mut past, &shown);
     let floor = stamp_floor(local, command).max(local.latest_stamp());
-    let content = draft.finish(dot, Hlc::after(floor, now), request)?;
+    let (content, entries) = draft.finish(dot, Hlc::after(floor, now), request)?;
     // A touch only just outranks the state that it copies, so that it loses against a later put.
     let is_copy =
         command.edit == Some(Edit::Touch) && command.reconciliation == Reconciliation::Lww;
@@ -226,6 +228,7 @@ fn edited(
     Ok((
         Record::new(past, [Sibling { dot, put_id: command.put_id, stamp, generation, content }]),
         dot,
+        entries,
     ))
 }
 
@@ -388,7 +391,14 @@ fn replayed(
         return Ok(None);
     }
     // The past of the first attempt is not stored by itself; the whole record is a safe delta.
-    Ok(Some(Minted { record: local.clone(), delta: local.clone(), dot, replayed: true, request }))
+    Ok(Some(Minted {
+        record: local.clone(),
+        delta: local.clone(),
+        dot,
+        replayed: true,
+        request,
+        entries: 0,
+    }))
 }
 
 /// True if the version `dot` was made by the change of `command`, in whatever JSON. The memory knows

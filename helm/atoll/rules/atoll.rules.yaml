@@ -193,6 +193,20 @@ groups:
           summary: Damaged records are not repaired
           description: "{{ $labels.pod }} has {{ $value }} keys whose record is unreadable for an hour. Peers repair such records by themselves; here they do not, or they have none."
           runbook_url: docs/runbooks/AtollRecordsUnrepaired.md
+      - alert: AtollTombstonesNotReaped
+        expr: max by (namespace) (atoll_reap_overdue_seconds) > 6 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: Tombstones cannot be removed
+          description: "For six hours, tombstones and expired objects of some partition could not be removed, so they use more and more disk. A host or region is down, a worker is paused, or replicas differ."
+          runbook_url: docs/runbooks/AtollTombstonesNotReaped.md
+      - alert: AtollObjectsNearLimit
+        expr: sum by (namespace, limit) (increase(atoll_writes_near_limit_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Objects are near their size limit
+          description: "A write in the last hour left an object at 80% or more of the limit `{{ $labels.limit }}`. Writes beyond the limit are refused. The log of storage-node names the bucket."
+          runbook_url: docs/runbooks/AtollObjectsNearLimit.md
       - alert: AtollSiblingsMany
         expr: sum by (namespace) (increase(atoll_siblings_warned_total[15m])) > 0
         labels: {severity: warning}

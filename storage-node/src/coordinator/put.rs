@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use dynamo_core::id::{NodeId, PutId};
+use dynamo_core::operators::size::{NearLimit, near_limit};
 use dynamo_core::params::Durability;
 use dynamo_core::requests::failure_detector::patience_with_value;
 use dynamo_core::requests::quorum::{
@@ -19,7 +20,7 @@ use super::driver::{Operation, Run, drive};
 use super::get::failure_of;
 use super::request::Request;
 use crate::freshness::Answers;
-use crate::limits::KEEP_HINT_TIME;
+use crate::limits::{KEEP_HINT_TIME, SIZE_WARNING_INTERVAL};
 use crate::node::{Node, store_code};
 use crate::store::put::{PutError, PutProgress, PutRequest};
 
@@ -89,6 +90,9 @@ impl Operation for Put {
                 if minted.replayed && !minted.found_nothing() {
                     node.metrics.coordinator.replayed.inc();
                 }
+                if let Some(near) = near_limit(&minted, node.value_bytes_max) {
+                    self.warn_of_size(near, node);
+                }
                 self.minted = Some(Arc::from(minted));
                 PutEvent::Minted
             }
@@ -126,6 +130,18 @@ impl Operation for Put {
 }
 
 impl Put {
+    fn warn_of_size(&self, NearLimit { limit, size, max }: NearLimit, node: &Node) {
+        node.metrics.coordinator.near_limit.with_label_values(&[limit]).inc();
+        let (mut warned_at, now) = (node.size_warned_at.lock(), node.clock.mono());
+        if warned_at.is_some_and(|at| now.since(at) < SIZE_WARNING_INTERVAL) {
+            return;
+        }
+        *warned_at = Some(now);
+        drop(warned_at);
+        let (bucket, position) = (self.request.object.bucket(), self.request.object.position());
+        tracing::warn!(%bucket, ?position, limit, size, max, "an object is near a size limit");
+    }
+
     fn write_local(&mut self, run: &Run<Self>) {
         let Some(command) = self.command.take() else { return };
         let request = PutRequest {

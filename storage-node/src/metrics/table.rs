@@ -1,6 +1,7 @@
 //! Every metric of the storage node.
 
 use dynamo_core::limits::{LOAD_WINDOWS_S, PEER_SIGHT_MESSAGES_MIN, PEER_SIGHT_WINDOW_S};
+use dynamo_core::operators::size::SIZE_LIMITS;
 use dynamo_core::repair::admission::Kind;
 use prometheus::{
     Gauge, GaugeVec, Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
@@ -177,6 +178,9 @@ metrics! {
     }
 
     pub struct CoordinatorMetrics {
+        pub near_limit: IntCounterVec = "atoll_writes_near_limit_total",
+            "Writes that left their object at 80 % or more of a size limit.",
+            by(&["limit"]), values(SIZE_LIMITS);
         let seconds: HistogramVec = "atoll_coordinator_seconds",
             "Time from a request's arrival at its coordinator to the answer.",
             by(&["operation", "outcome"]);

@@ -205,12 +205,13 @@ impl<'a> Draft<'a> {
     }
 
     /// The content of the version with this dot and stamp. `request` is the command's fingerprint.
+    /// Also returns the number of fields and members.
     pub(crate) fn finish(
         mut self,
         dot: Dot,
         stamp: Hlc,
         request: Fingerprint,
-    ) -> Result<Content, EditRefusal> {
+    ) -> Result<(Content, usize), EditRefusal> {
         let shown = self.command.context.as_ref().map(|context| self.shown(context));
         if self.state.format == Format::Second {
             self.forget_old();
@@ -241,12 +242,13 @@ impl<'a> Draft<'a> {
         if bytes.len() > bytes_max {
             return Err(EditRefusal::TooLarge(bytes_max));
         }
-        Ok(Content::Value(Value {
+        let value = Value {
             bytes,
             content_type: Some(STATE_CONTENT_TYPE.to_owned()),
             meta: Vec::new(),
             expires_at: self.state.version_expiry(),
-        }))
+        };
+        Ok((Content::Value(value), self.state.life.root.entries()))
     }
 
     /// Applies the command to the present life.

@@ -302,6 +302,7 @@ fn mint_unchecked(local: &Record, actor: ActorId, id: u128, seen: Option<&Seen>)
     };
     let delta = Record::new(past, [sibling]);
     Minted {
+        entries: 0,
         record: local.sync(&delta),
         delta,
         dot,
