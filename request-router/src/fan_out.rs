@@ -10,7 +10,7 @@ use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::{Addresses, NodeInfo};
 use dynamo_core::operators::messages::operations::NodeReport;
-use http::header::CONTENT_TYPE;
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method};
 use serde::de::DeserializeOwned;
 use service_kit::http::error::ErrorCode;
@@ -32,6 +32,8 @@ pub enum Process {
     Worker,
     /// The membership agent.
     Membership,
+    /// The router, at its client port.
+    Router,
 }
 
 impl Process {
@@ -39,6 +41,7 @@ impl Process {
         match self {
             Self::Storage => addresses.storage.as_deref(),
             Self::Worker => addresses.worker.as_deref(),
+            Self::Router => addresses.router.as_deref(),
             Self::Membership => addresses.membership.as_deref(),
         }
     }
@@ -118,6 +121,15 @@ impl App {
         &self,
         questions: impl Iterator<Item = (&'a NodeInfo, Question)>,
     ) -> Vec<NodeAnswer> {
+        self.ask_each_as(None, questions).await
+    }
+
+    /// Like [`Self::ask_each`], with a client's `Authorization` header.
+    pub async fn ask_each_as<'a>(
+        &self,
+        authorization: Option<&HeaderValue>,
+        questions: impl Iterator<Item = (&'a NodeInfo, Question)>,
+    ) -> Vec<NodeAnswer> {
         let slots = Arc::new(Semaphore::new(FAN_OUT_PARALLEL_MAX));
         let mut calls = JoinSet::new();
         let mut nodes = Vec::new();
@@ -127,10 +139,12 @@ impl App {
                 continue;
             };
             let (app, slots, node) = (self.clone(), Arc::clone(&slots), info.id);
+            let headers =
+                HeaderMap::from_iter(authorization.map(|key| (AUTHORIZATION, key.clone())));
             calls.spawn(async move {
                 // Nobody closes the semaphore.
                 let _slot = slots.acquire().await;
-                (node, app.ask(node, &address, &question).await)
+                (node, app.ask(node, &address, &question, headers).await)
             });
         }
         let mut said: HashMap<NodeId, NodeResponse> = calls.join_all().await.into_iter().collect();
@@ -142,8 +156,13 @@ impl App {
         nodes.into_iter().map(answer).collect()
     }
 
-    async fn ask(&self, node: NodeId, address: &str, question: &Question) -> NodeResponse {
-        let mut headers = HeaderMap::new();
+    async fn ask(
+        &self,
+        node: NodeId,
+        address: &str,
+        question: &Question,
+        mut headers: HeaderMap,
+    ) -> NodeResponse {
         if !question.body.is_empty() {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         }

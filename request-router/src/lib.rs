@@ -17,7 +17,7 @@
 //! | [`console`] | the web console |
 //! | [`agent`], [`fan_out`], [`node_answer`], [`merge`] | the membership agent, all nodes at once, records put back |
 //! | `serving` | whether this router reaches quorums, for load balancers and Sentinel clients |
-//! | [`stats`] | what clients experienced lately |
+//! | [`stats`], `top` | what clients experienced lately; the busiest keys, buckets and API keys |
 //! | [`ring_view`], [`state`], [`service`], [`config`] | what requests share, and how it starts |
 //!
 //! Architecture invariants:
@@ -57,6 +57,7 @@ pub mod service;
 mod serving;
 pub mod state;
 pub mod stats;
+mod top;
 
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -50,6 +50,33 @@ pub const RING_REFRESH_WAIT: Duration = Duration::from_millis(50);
 /// default timeout of clients.
 pub const USAGE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Sets in each of the three tables behind `atoll top`. Each has its own lock. With [`TOP_WAYS`]
+/// a table has 1,024 names, and all three take under 2 MiB with the longest names.
+pub const TOP_SETS: usize = 128;
+
+/// Names in one set. An operation compares its hash with each of them.
+pub const TOP_WAYS: usize = 8;
+
+/// `atoll top` averages over the current period and the one before: long enough to even out
+/// bursts, and short enough to follow an incident.
+pub const TOP_PERIOD: Duration = Duration::from_secs(15);
+
+/// Time over which the deletes of a client are summed into one audit entry. It bounds the growth
+/// of the log, whatever the rate of deletes.
+pub const BULK_DELETE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Single deletes of one client in one bucket and interval that count as a bulk delete. Fewer are
+/// everyday traffic, such as logouts.
+pub const BULK_DELETE_MIN: u64 = 100;
+
+/// Combinations of API key, address and bucket whose deletes are counted, in under 2 MiB. Further
+/// ones are counted by their API key alone.
+pub const BULK_DELETE_CLIENTS_MAX: usize = 4096;
+
+/// Time for which a bulk delete waits for its audit entry. A slow disk must leave it most of its
+/// deadline.
+pub const BULK_DELETE_ENTRY_WAIT: Duration = Duration::from_millis(250);
+
 /// Calls of one fan-out to the storage nodes that run at once.
 pub const FAN_OUT_PARALLEL_MAX: usize = 32;
 

@@ -8,6 +8,7 @@ use dynamo_core::operators::messages::backup::{
 };
 use dynamo_core::operators::messages::compaction::COMPACTION_PATH;
 use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
+use dynamo_core::operators::messages::top::TOP_PATH;
 use dynamo_core::operators::messages::upgrade::UPGRADE_PATH;
 use dynamo_core::regions::linking::{
     DEFAULT_REGIONS_PATH, LINK_BUCKETS_PATH, LINK_CONFIG_PATH, LINK_PROFILE_PATH, PROFILE_PATH,
@@ -17,6 +18,7 @@ use dynamo_core::regions::messages::{
     LINK_RECORDS_PATH, REGIONS_PATH,
 };
 use dynamo_core::regions::sync::{LINK_RESTORED_PATH, LINK_SYNC_PATH};
+use dynamo_core::repair::messages::worker::{PAUSE_PATH, RESUME_PATH};
 use service_kit::auth::scope::Scope;
 use service_kit::http::routes;
 
@@ -24,7 +26,7 @@ use crate::api::backup;
 use crate::api::regions::{link, setup};
 use crate::api::{
     anti_entropy, batch, buckets, bulk, cluster, compaction, health, hints, kv, load, log_level,
-    regions, ring, transfers, upgrade, usage,
+    regions, ring, top, transfers, upgrade, usage,
 };
 use crate::request::path::{BUCKET_ROUTE, OBJECT_ROUTE};
 use crate::state::App;
@@ -63,7 +65,7 @@ pub type Route = routes::Route<App, Need, Pool>;
 
 /// All routes.
 pub fn table() -> Vec<Route> {
-    of_cluster().into_iter().chain(of_regions()).chain(of_backups()).collect()
+    of_cluster().into_iter().chain(of_regions()).chain(of_backups()).chain(of_operators()).collect()
 }
 
 fn of_backups() -> Vec<Route> {
@@ -73,6 +75,16 @@ fn of_backups() -> Vec<Route> {
         route(BACKUP_KEYS_PATH).post(Need::Admin, backup::keys),
         route(BACKUP_RECORDS_PATH).post(Need::Admin, backup::records),
         route(BACKUP_REPORT_PATH).post(Need::Admin, backup::report),
+    ]
+}
+
+fn of_operators() -> Vec<Route> {
+    let route = |pattern| Route::new(pattern, Pool::Admin);
+    vec![
+        route(TOP_PATH).get(Need::Admin, top::top),
+        route(PAUSE_PATH).post(Need::Admin, anti_entropy::pause),
+        route(RESUME_PATH).post(Need::Admin, anti_entropy::resume),
+        route("/v1/permissions").get(Need::Known, buckets::permissions),
     ]
 }
 

@@ -25,6 +25,7 @@ use tokio::sync::watch::Sender;
 use tokio::task::JoinHandle;
 use tower::util::MapResponseLayer;
 
+use crate::audit::deletes::BulkDeletes;
 use crate::audit::{Changes, enter_changes};
 use crate::balance::Balance;
 use crate::config::RouterConfig;
@@ -41,6 +42,7 @@ use crate::serving::http::{RequireServing, release_client};
 use crate::serving::{self, lease, monitor};
 use crate::state::{App, Router, Watches};
 use crate::stats::{self, RecentRequests};
+use crate::top::Busiest;
 
 /// The condition of readiness that this service adds.
 const RING: &str = "ring";
@@ -63,8 +65,15 @@ impl Service for RequestRouter {
         let app = assemble(&context, http.clone())?;
         let (api, redis) = entrances(&context, &app, &http)?;
         listeners.set_checks(serving::http::routes(&app, &context.readiness));
+        let rotation =
+            app.audit.clone().reopen_on_hangup().map_err(|e| RunError::io("SIGHUP", e))?;
         let mut tasks = vec![
             until_shutdown(&app, crate::api::regions::setup::follow_keys(app.clone())),
+            until_shutdown(&app, rotation),
+            tokio::spawn({
+                let app = app.clone();
+                async move { app.deletes.run(&app.shutdown).await }
+            }),
             until_shutdown(&app, monitor::run(app.clone(), app.config.redis.buckets()?)),
             until_shutdown(&app, lease::run(app.clone())),
             until_shutdown(&app, serving::region::run(app.clone())),
@@ -97,6 +106,7 @@ impl Service for RequestRouter {
                 tracing::error!(%error, "a background task ended unexpectedly");
             }
         }
+        app.deletes.flush().await;
         served
     }
 }
@@ -146,6 +156,8 @@ fn assemble(context: &ServiceContext<RouterConfig>, http: HttpMetrics) -> Result
         balance: Balance::new(clock.mono()),
         serving: Sender::default(),
         region: Default::default(),
+        deletes: BulkDeletes::new(audit.clone()),
+        busiest: Busiest::new(clock.mono()),
         watches: Watches::register(&config.limits, &peers, &context.registry)?,
         messages: Messages::new(peers.clone(), clock.clone(), metrics.message_operations.clone()),
         metrics,

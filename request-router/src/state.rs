@@ -17,6 +17,7 @@ use service_kit::shutdown::Shutdown;
 use service_kit::time::Clock;
 use tokio::sync::watch;
 
+use crate::audit::deletes::BulkDeletes;
 use crate::balance::Balance;
 use crate::config::{LimitsConfig, RouterConfig};
 use crate::dispatch::Messages;
@@ -26,6 +27,7 @@ use crate::ring_view::RingView;
 use crate::serving::Status;
 use crate::serving::region::RegionState;
 use crate::stats::RecentRequests;
+use crate::top::Busiest;
 
 /// The router as its handlers see it.
 #[derive(Debug, Clone)]
@@ -86,6 +88,8 @@ pub struct Router {
     pub keys: Option<ApiKeys>,
     /// The audit log for changes of the cluster.
     pub audit: AuditLog,
+    pub(crate) deletes: BulkDeletes,
+    pub(crate) busiest: Busiest,
     pub clock: Clock,
     /// Calls to storage nodes and to the membership agent.
     pub peers: PeerClient,

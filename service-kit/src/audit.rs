@@ -5,18 +5,21 @@
 //! was never confirmed, and is removed at the next start. Anybody who can write the file can write
 //! a new chain: keep the last hash, which `atoll audit verify` prints, elsewhere.
 //!
-//! Not here: the choice of requests that are recorded, and rotation: rename the file and restart
-//! the process.
+//! Each file is a chain of its own. After a rotation, its first entry has the last hash of the
+//! previous file.
+//!
+//! Not here: the choice of requests that are recorded.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::limits::{AUDIT_FIELD_BYTES_MAX, AUDIT_LINE_BYTES_MAX};
 use crate::time::{Clock, Timestamp};
@@ -57,6 +60,7 @@ pub struct AuditLog(Option<Arc<AuditState>>);
 
 #[derive(Debug)]
 struct AuditState {
+    path: PathBuf,
     clock: Clock,
     tail: Mutex<Tail>,
 }
@@ -82,15 +86,29 @@ impl AuditLog {
     /// # Errors
     /// If the file cannot be opened, or does not end with a line of an audit log.
     pub fn open(path: &Path, clock: Clock) -> io::Result<Self> {
-        let file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .mode(0o600)
-            .open(path)?;
-        let tail = Mutex::new(Tail::find(file)?);
-        Ok(Self(Some(Arc::new(AuditState { clock, tail }))))
+        let tail = Mutex::new(Tail::open(path)?);
+        Ok(Self(Some(Arc::new(AuditState { path: path.to_owned(), clock, tail }))))
+    }
+
+    /// Listens for SIGHUP from now on. The returned future reopens the file at each signal.
+    ///
+    /// # Errors
+    /// If the operating system refuses the handler.
+    pub fn reopen_on_hangup(self) -> io::Result<impl Future<Output = ()>> {
+        let mut hangup = signal(SignalKind::hangup())?;
+        Ok(async move {
+            while hangup.recv().await.is_some() {
+                if let Err(error) = self.reopen().await {
+                    tracing::error!(%error, "cannot reopen the audit log; the old file stays in use");
+                }
+            }
+        })
+    }
+
+    async fn reopen(&self) -> io::Result<()> {
+        let Some(shared) = self.0.clone() else { return Ok(()) };
+        let reopened = tokio::task::spawn_blocking(move || shared.reopen(&mut shared.tail.lock()));
+        reopened.await.map_err(io::Error::other)?
     }
 
     /// True if entries are kept.
@@ -105,8 +123,12 @@ impl AuditLog {
     pub async fn record(&self, event: Event) -> io::Result<()> {
         let Some(shared) = self.0.clone() else { return Ok(()) };
         let entered = tokio::task::spawn_blocking(move || {
-            let time = Timestamp(shared.clock.wall());
-            shared.tail.lock().append(event, time)
+            let mut tail = shared.tail.lock();
+            // logrotate's `copytruncate` empties the file and sends no signal.
+            if tail.file.metadata()?.len() < tail.bytes {
+                shared.reopen(&mut tail)?;
+            }
+            tail.append(event, Timestamp(shared.clock.wall()))
         });
         entered.await.map_err(io::Error::other)?
     }
@@ -125,8 +147,34 @@ impl AuditLog {
     }
 }
 
+impl AuditState {
+    /// Continues in the file that has the name now. A failure leaves `tail` as it is.
+    fn reopen(&self, tail: &mut Tail) -> io::Result<()> {
+        let mut next = Tail::open(&self.path)?;
+        let folder = self.path.parent().filter(|folder| !folder.as_os_str().is_empty());
+        File::open(folder.unwrap_or(Path::new(".")))?.sync_all()?;
+        if next.hash != tail.hash {
+            let event = Event {
+                action: "rotate the audit log".to_owned(),
+                outcome: format!("follows {} entries; the last is {}", tail.seq, tail.hash),
+                ..Event::default()
+            };
+            next.append(event, Timestamp(self.clock.wall()))?;
+        }
+        *tail = next;
+        Ok(())
+    }
+}
+
 impl Tail {
-    fn find(mut file: File) -> io::Result<Self> {
+    fn open(path: &Path) -> io::Result<Self> {
+        let mut file = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(0o600)
+            .open(path)?;
         let length = file.seek(SeekFrom::End(0))?;
         let window = length.min(2 * AUDIT_LINE_BYTES_MAX);
         file.seek(SeekFrom::Start(length - window))?;
@@ -287,6 +335,34 @@ mod tests {
         log(&path, &[&"long ".repeat(10_000)]);
         log(&path, &["d"]);
         assert_eq!(verify(&path).unwrap().entries, 5);
+    }
+
+    #[tokio::test]
+    async fn rotation_loses_no_entry_and_links_the_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, old) = (dir.path().join("audit.log"), dir.path().join("audit.log.1"));
+        let log = AuditLog::open(&path, Clock::system()).unwrap();
+        log.record(event("a")).await.unwrap();
+        log.reopen().await.unwrap();
+        assert_eq!(verify(&path).unwrap().entries, 1, "nothing was rotated");
+
+        std::fs::rename(&path, &old).unwrap();
+        std::fs::create_dir(&path).unwrap();
+        log.reopen().await.unwrap_err();
+        log.record(event("b")).await.unwrap();
+        std::fs::remove_dir(&path).unwrap();
+        log.reopen().await.unwrap();
+        let follows_old = async || {
+            log.record(event("c")).await.unwrap();
+            let before = verify(&old).unwrap();
+            assert_eq!((before.entries, verify(&path).unwrap().entries), (2, 2));
+            assert!(std::fs::read_to_string(&path).unwrap().contains(&before.last_hash));
+        };
+        follows_old().await;
+
+        std::fs::copy(&path, &old).unwrap();
+        std::fs::write(&path, "").unwrap();
+        follows_old().await;
     }
 
     #[test]

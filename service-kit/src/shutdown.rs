@@ -1,5 +1,5 @@
 //! One stop signal for everything in a process. SIGTERM and SIGINT ask for an orderly stop, and a
-//! second one ends the process at once. SIGHUP, which log rotation sends, is ignored.
+//! second one ends the process at once. SIGHUP, which log rotation sends, stops nothing.
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -60,8 +60,8 @@ impl Shutdown {
                     _ = interrupt.recv() => "SIGINT",
                     _ = hangup.recv() => {
                         tracing::info!(
-                            "SIGHUP is ignored: changed keys and certificates are loaded \
-                             automatically"
+                            "SIGHUP only reopens a router's audit log: changed keys and \
+                             certificates are loaded automatically"
                         );
                         continue;
                     }

@@ -7,15 +7,18 @@ use axum::response::Response;
 use bytes::Bytes;
 use dynamo_core::key::Bucket;
 use dynamo_core::operators::messages::operations::{ClusterAntiEntropy, ClusterRepair};
-use dynamo_core::repair::messages::worker::{ANTI_ENTROPY_PATH, REPAIR_PATH, RepairRequest};
+use dynamo_core::repair::messages::worker::{
+    ANTI_ENTROPY_PATH, PAUSE_PATH, REPAIR_PATH, RESUME_PATH, RepairRequest,
+};
 use http::header::LOCATION;
 use http::{HeaderValue, Method, StatusCode};
-use service_kit::http::error::{ErrorCode, Problem};
+use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use uuid::Uuid;
 
 use super::call::Call;
 use super::fresh_json;
 use crate::fan_out::{Question, reports};
+use crate::limits::ADMIN_BODY_BYTES_MAX;
 use crate::node_answer::{NodeAnswer, NodeResponse};
 use crate::request::query::Query;
 use crate::state::App;
@@ -46,6 +49,53 @@ async fn status(call: &Call<'_>) -> Result<ClusterAntiEntropy, Problem> {
         report.partitions = Vec::new();
     }
     Ok(status)
+}
+
+/// Pause workers
+///
+/// They compare, move and remove nothing until they are resumed or restarted.
+#[utoipa::path(post, operation_id = "pause_workers", path = "/v1/anti-entropy/pause", tag = "cluster",
+    params(("node" = Option<String>, Query, description = "id or name; default: all")),
+    responses((status = 200, description = "The state of these workers; one without a report has not confirmed", body = Object),
+              (status = 404, description = "No such node"),
+              (status = 503, description = "No worker has confirmed")))]
+pub async fn pause(State(app): State<App>, request: Request) -> Response {
+    let (call, body) = Call::begin(&app, request);
+    let result = switch(&call, body, PAUSE_PATH).await.map(fresh_json);
+    call.conclude(result)
+}
+
+/// Resume paused workers
+#[utoipa::path(post, operation_id = "resume_workers", path = "/v1/anti-entropy/resume", tag = "cluster",
+    params(("node" = Option<String>, Query, description = "id or name; default: all")),
+    responses((status = 200, description = "The state of these workers; one without a report has not confirmed", body = Object),
+              (status = 404, description = "No such node"),
+              (status = 503, description = "No worker has confirmed")))]
+pub async fn resume(State(app): State<App>, request: Request) -> Response {
+    let (call, body) = Call::begin(&app, request);
+    let result = switch(&call, body, RESUME_PATH).await.map(fresh_json);
+    call.conclude(result)
+}
+
+async fn switch(call: &Call<'_>, body: Body, path: &str) -> Result<ClusterAntiEntropy, Problem> {
+    let query = Query::parse(call.query(), &["node"])?;
+    // Ignoring a node that is named in the body would pause all workers.
+    if !matches!(call.body(body, ADMIN_BODY_BYTES_MAX).await?.bytes().trim_ascii(), b"" | b"{}") {
+        return Err(Problem::new(ErrorCode::BadRequest, "send no body; name a node with ?node="));
+    }
+    let ring = call.app.ring()?;
+    let question = Question::workers(Method::POST, path);
+    let answers = match query.text("node")? {
+        Some(name) => {
+            let node = ring.view.node(super::resolve(&ring.view, name)?);
+            call.app.ask_each(node.zip(Some(question)).into_iter()).await
+        }
+        None => call.app.ask_all(&ring, question).await,
+    };
+    match none_took_it(&answers) {
+        Some(problem) => Err(problem.outcome(Outcome::Unknown)),
+        None => Ok(ClusterAntiEntropy::of(reports(answers))),
+    }
 }
 
 /// Compare and repair at once
@@ -89,7 +139,7 @@ async fn start(call: &Call<'_>, body: Body) -> Result<Response, Problem> {
     Ok(response)
 }
 
-/// The refusal to pass on if no worker took a repair; `None` if at least one did.
+/// The refusal to pass on if no worker took a request; `None` if at least one did.
 fn none_took_it(answers: &[NodeAnswer]) -> Option<Problem> {
     if answers.iter().any(|answer| matches!(answer.said, NodeResponse::Ok(_))) {
         return None;

@@ -6,17 +6,21 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use bytes::Bytes;
+use dynamo_core::key::Bucket;
 use dynamo_core::params::BucketProps;
 use http::Method;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
+use service_kit::auth::scope::Scope;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::parse_strict;
 
 use super::call::Call;
+use super::fresh_json;
 use crate::agent::AgentRequest;
 use crate::answer::siblings::to_json;
 use crate::refused::Refused;
-use crate::request::{path, ttl};
+use crate::request::query::Query;
+use crate::request::{bad_parameter, path, ttl};
 use crate::state::App;
 
 /// Properties of a bucket
@@ -49,6 +53,25 @@ pub async fn delete(State(app): State<App>, request: Request) -> Response {
     let (call, body) = Call::begin(&app, request);
     let result = ask(&call, body).await;
     call.conclude(result)
+}
+
+/// The caller's permissions in a bucket
+///
+/// Lets a program check its API key before it begins work of several steps. A router without API
+/// keys lists all scopes.
+#[utoipa::path(get, operation_id = "get_permissions", path = "/v1/permissions", tag = "buckets",
+    params(("bucket" = String, Query, description = "it need not exist")),
+    responses((status = 200, description = "The list `scopes`, including cluster-wide ones", body = Object)))]
+pub async fn permissions(State(app): State<App>, request: Request) -> Response {
+    let (call, _) = Call::begin(&app, request);
+    let result = scopes(&call).map(|scopes| fresh_json(json!({ "scopes": scopes })));
+    call.conclude(result)
+}
+
+fn scopes(call: &Call<'_>) -> Result<Vec<Scope>, Problem> {
+    let bucket = Query::parse(call.query(), &["bucket"])?.parsed::<Bucket>("bucket")?;
+    let bucket = bucket.ok_or_else(|| bad_parameter("bucket", "is required"))?;
+    Ok(call.principal().map_or_else(|| Scope::ALL.to_vec(), |who| who.scopes_in(bucket.as_str())))
 }
 
 async fn ask(call: &Call<'_>, body: Body) -> Result<Response, Refused> {

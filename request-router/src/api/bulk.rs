@@ -222,7 +222,7 @@ async fn unless_outdated(
     if record.generation().is_first() {
         return Ok(Some((object, record)));
     }
-    let origin = Origin { started: app.clock.mono(), id: None, trace: None, is_repeated: false };
+    let origin = Origin::internal(app.clock.mono());
     let get = Get { values: false, ..Get::new(object, origin.started.plus(BULK_TIMEOUT)) };
     let found = app.get(&get, origin).await.map_err(|refused| refused.problem)?;
     let is_outdated =

@@ -2,11 +2,12 @@
 //! JSON, and its answer.
 
 use std::borrow::Cow;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::extract::Request;
+use axum::extract::{ConnectInfo, Request};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use dynamo_core::key::{Bucket, ObjectKey};
@@ -101,6 +102,8 @@ impl<'a> Call<'a> {
             id: self.id(),
             trace: traceparent(self.headers()),
             is_repeated: is_repeated(self.headers()),
+            api_key: self.principal().map(Principal::id),
+            source: self.extension::<ConnectInfo<SocketAddr>>().map(|from| from.0.ip()),
         }
     }
 

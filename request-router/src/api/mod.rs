@@ -9,6 +9,7 @@
 //! | [`usage`] | the buckets and the hosts, with their sizes |
 //! | [`ring`], [`health`], [`hints`] | `/v1/ring…`, health, `/v1/hints…` |
 //! | [`load`] | what clients experience, how evenly the nodes share it, who is slow |
+//! | [`top`] | the busiest keys, buckets and API keys |
 //! | [`transfers`], [`anti_entropy`] | what the workers of all hosts do |
 //! | [`bulk`] | `/v1/admin/…`: reading and writing everything |
 //! | [`compaction`], [`log_level`] | `/v1/admin/…`: files and logs of the nodes |
@@ -30,6 +31,7 @@ pub mod load;
 pub mod log_level;
 pub mod regions;
 pub mod ring;
+pub mod top;
 pub mod transfers;
 pub mod upgrade;
 pub mod usage;

@@ -26,6 +26,7 @@ use service_kit::telemetry::trace::TRACEPARENT;
 use super::{Answer, Forward, note_failure, single};
 use crate::answer::{Coordinated, Trip};
 use crate::limits::{RING_REFRESH_WAIT, WATCH_CHECK};
+use crate::metrics::OperationKind;
 use crate::operations::{Get, Origin};
 use crate::refused::Refused;
 use crate::ring_view::RingView;
@@ -59,6 +60,7 @@ impl Router {
         origin: Origin<'_>,
     ) -> Result<Option<Coordinated>, Refused> {
         self.metrics.forwards.inc();
+        self.busiest.count(&get.object, self.hit(origin, OperationKind::Get, 0));
         let message = encode_frame(message, []).map_err(|error| failed(&error))?;
         let mut forward =
             Forward { purpose: Purpose::Watch, ..Forward::read(get, self.ring()?, origin) };

@@ -17,6 +17,7 @@ use service_kit::http::error::{ErrorCode, Outcome, Problem};
 
 use self::ask::Asked;
 use crate::limits::{LIST_READS_MAX, RING_REFRESH_WAIT};
+use crate::metrics::OperationKind;
 use crate::operations::{Get, Origin};
 use crate::refused::Refused;
 use crate::request::list::ListParams;
@@ -33,6 +34,7 @@ pub(crate) async fn page(
     params: &ListParams,
 ) -> Result<Draft, Refused> {
     let (clock, metrics) = (&app.clock, &app.metrics.list);
+    app.busiest.count_in_bucket(bucket, app.hit(origin, OperationKind::Get, 0));
     let began = clock.mono();
     let until = began.plus(params.timeout);
     let result = match ask_holders(app, origin, bucket, params, until).await {

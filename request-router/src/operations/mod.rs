@@ -5,6 +5,8 @@
 
 mod write;
 
+use std::net::IpAddr;
+
 use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
@@ -14,6 +16,7 @@ use dynamo_core::versions::messages::coordinate::GetMessage;
 use dynamo_core::versions::messages::operations::OperationMessage;
 use dynamo_core::versions::state::STATE_CONTENT_TYPE;
 use http::HeaderValue;
+use service_kit::auth::api_key::KeyId;
 use service_kit::auth::scope::Scope;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::request_id::RequestId;
@@ -25,6 +28,7 @@ use crate::dispatch::Forward;
 use crate::metrics::OperationKind;
 use crate::refused::Refused;
 use crate::state::Router;
+use crate::top::Hit;
 
 /// The client's request that an operation belongs to.
 #[derive(Debug, Clone, Copy)]
@@ -36,6 +40,16 @@ pub struct Origin<'a> {
     pub trace: Option<&'a HeaderValue>,
     /// True if the client says that it has sent it before.
     pub is_repeated: bool,
+    /// The id of the client's API key, and its address.
+    pub api_key: Option<&'a KeyId>,
+    pub source: Option<IpAddr>,
+}
+
+impl Origin<'_> {
+    /// The origin of an operation that the router makes for itself.
+    pub fn internal(started: Mono) -> Self {
+        Self { started, id: None, trace: None, is_repeated: false, api_key: None, source: None }
+    }
 }
 
 /// One operation on one object.
@@ -55,8 +69,7 @@ impl Operation {
     pub fn kind(&self) -> OperationKind {
         match self {
             Self::Get(_) => OperationKind::Get,
-            Self::Write(_, Action::Delete) => OperationKind::Delete,
-            Self::Write(..) => OperationKind::Put,
+            Self::Write(_, action) => action.kind(),
         }
     }
 
@@ -144,12 +157,19 @@ impl Router {
     pub async fn get(&self, get: &Get, origin: Origin<'_>) -> Result<Coordinated, Refused> {
         let forward = Forward::read(get, self.ring()?, origin);
         let message = OperationMessage::Get(get.message());
-        let found = self.forward(forward, &message, &Bytes::new()).await?;
+        let found = self.forward(forward, &message, &Bytes::new()).await;
+        let bytes = found.as_ref().map_or(0, |found| found.values.iter().map(Bytes::len).sum());
+        self.busiest.count(&get.object, self.hit(origin, OperationKind::Get, bytes));
+        let found = found?;
         self.check_decoded(&found)?;
         self.metrics.siblings.observe(found.versions.sibling_count as f64);
-        let bytes: usize = found.values.iter().map(Bytes::len).sum();
         self.metrics.value_bytes_out.observe(bytes as f64);
         Ok(found)
+    }
+
+    /// An operation as `atoll top` counts it.
+    pub(crate) fn hit<'a>(&self, origin: Origin<'a>, kind: OperationKind, bytes: usize) -> Hit<'a> {
+        Hit { at: self.clock.mono(), api_key: origin.api_key, kind, bytes }
     }
 
     /// Refuses the result of a coordinator whose release cannot read counters, sets and maps: it

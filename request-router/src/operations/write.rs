@@ -18,6 +18,7 @@ use service_kit::rng::OsEntropy;
 use super::Origin;
 use crate::answer::Coordinated;
 use crate::dispatch::Forward;
+use crate::metrics::OperationKind;
 use crate::refused::Refused;
 use crate::ring_view::RingView;
 use crate::state::Router;
@@ -56,6 +57,12 @@ pub enum Action {
     Touch {
         expires_at: Option<WallMs>,
     },
+}
+
+impl Action {
+    pub(super) fn kind(&self) -> OperationKind {
+        if matches!(self, Self::Delete) { OperationKind::Delete } else { OperationKind::Put }
+    }
 }
 
 /// A value, and the facts that are stored with it.
@@ -129,6 +136,7 @@ impl Router {
     ) -> Result<Coordinated, Refused> {
         let mut ring = self.ring()?;
         let props = ring.view.bucket(write.object.bucket());
+        let kind = action.kind();
         let (message, bytes) = match action {
             Action::Put(Value { bytes, content_type, meta, expires_at, kept_expires_at }) => {
                 self.metrics.value_bytes_in.observe(bytes.len() as f64);
@@ -139,6 +147,7 @@ impl Router {
                 (OperationMessage::Put(write.message(value)), bytes)
             }
             Action::Delete => {
+                self.deletes.count(origin, write.object.bucket());
                 (OperationMessage::Put(write.message(ContentDto::Tombstone)), Bytes::new())
             }
             Action::Change { json, expires_at, convert } => {
@@ -149,6 +158,7 @@ impl Router {
                 (OperationMessage::Edit(write.edit(None, expires_at)), Bytes::new())
             }
         };
+        self.busiest.count(&write.object, self.hit(origin, kind, bytes.len()));
         let mut is_repeated = origin.is_repeated;
         if let OperationMessage::Put(put) = &message {
             // The first attempt of a named write cannot be told from its retry.

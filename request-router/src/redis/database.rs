@@ -109,6 +109,7 @@ impl Run<'_> {
         // This host may not have heard yet of properties that an administrator has set.
         let path = format!("{BUCKETS_PREFIX}{bucket}?unless_set{delete_wins}");
         let event = Event {
+            principal: self.origin().api_key.map(ToString::to_string).unwrap_or_default(),
             source: self.job.source.to_string(),
             action: format!("PUT {path}"),
             outcome: "asked for by the first Redis write".to_owned(),

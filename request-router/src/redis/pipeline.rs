@@ -150,7 +150,7 @@ impl<'r> Pipeline<'r> {
             Ok(permit) => {
                 let number = self.first + index;
                 self.running.push(Box::pin(async move {
-                    let result = run::run(redis, &job).await;
+                    let result = run::run(redis, &job, &permit).await;
                     drop(permit);
                     (number, job, result)
                 }));

@@ -35,6 +35,7 @@ use crate::state::App;
 #[derive(Debug)]
 pub(super) struct Permit {
     _slots: (Slot, Option<Admitted>),
+    caller: Option<Arc<Principal>>,
 }
 
 impl Permit {
@@ -45,7 +46,7 @@ impl Permit {
         job: &Job<'_>,
         may_wait: bool,
     ) -> Result<Option<Self>, Failure> {
-        let run = Run { redis, job };
+        let run = Run { redis, job, caller: None };
         let caller = run.permit(job.command.scopes())?;
         let of_key = match &caller {
             Some((keys, who)) => match keys.slot(who) {
@@ -68,13 +69,14 @@ impl Permit {
                 keys.count_request(who)?;
             }
         }
-        Ok(Some(Self { _slots: (redis.requests.enter()?, of_key) }))
+        Ok(Some(Self { _slots: (redis.requests.enter()?, of_key), caller: caller.map(|c| c.1) }))
     }
 }
 
 /// Runs an admitted command.
-pub(super) async fn run(redis: &Redis, job: &Job<'_>) -> Result<Reply, Failure> {
-    let (run, app, kind) = (Run { redis, job }, &redis.app, job.command.kind());
+pub(super) async fn run(redis: &Redis, job: &Job<'_>, permit: &Permit) -> Result<Reply, Failure> {
+    let caller = permit.caller.as_deref();
+    let (run, app, kind) = (Run { redis, job, caller }, &redis.app, job.command.kind());
     let began = app.clock.mono();
     let result = async {
         if kind != OperationKind::Get && !job.database.is_lww(&*app.ring()?) {
@@ -125,6 +127,7 @@ impl Found {
 pub(super) struct Run<'a> {
     pub(super) redis: &'a Redis,
     pub(super) job: &'a Job<'a>,
+    caller: Option<&'a Principal>,
 }
 
 impl<'a> Run<'a> {
@@ -138,8 +141,9 @@ impl<'a> Run<'a> {
     }
 
     /// The origin of an operation that begins now.
-    pub(super) fn origin(&self) -> Origin<'static> {
-        Origin { started: self.app().clock.mono(), id: None, trace: None, is_repeated: false }
+    pub(super) fn origin(&self) -> Origin<'a> {
+        let (api_key, source) = (self.caller.map(Principal::id), Some(self.job.source));
+        Origin { api_key, source, ..Origin::internal(self.app().clock.mono()) }
     }
 
     /// Checks that the API key is valid now, and has `scopes`. `None` if this router asks for none.

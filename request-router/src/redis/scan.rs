@@ -109,6 +109,7 @@ impl Run<'_> {
 
     /// Deletes key by key.
     pub(super) async fn flush(&self) -> Result<(), Failure> {
+        self.app().deletes.begin(self.origin(), &[&self.job.database.bucket], "FLUSHDB").await;
         let mut page = self.page(b"", None).await?;
         loop {
             let keys = &page.candidates;

@@ -31,6 +31,11 @@ impl Scope {
     pub const ALL: [Self; 6] =
         [Self::Read, Self::Write, Self::Delete, Self::List, Self::Admin, Self::Replicate];
 
+    /// True if the bucket patterns of a key do not limit this scope.
+    pub fn is_cluster_wide(self) -> bool {
+        matches!(self, Self::Admin | Self::Replicate)
+    }
+
     /// Its name.
     pub fn as_str(self) -> &'static str {
         match self {

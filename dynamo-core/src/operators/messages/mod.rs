@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`load`] | operations of each node |
 //! | [`peers`] | response times and reachability, as the nodes measure them |
+//! | [`top`] | the busiest keys, buckets and API keys |
 //! | [`usage`] | buckets and hosts with their sizes |
 //! | [`backup`] | the reads of an incremental backup, and its report |
 //! | [`compaction`] | sizes of files, and their compaction |
@@ -17,5 +18,6 @@ pub mod load;
 pub mod log_level;
 pub mod operations;
 pub mod peers;
+pub mod top;
 pub mod upgrade;
 pub mod usage;

@@ -24,6 +24,7 @@ use dynamo_core::wire::headers::{CONTEXT, EXPIRES_AT, META_PREFIX};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, IF_MATCH, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderValue};
 use http_body::Frame;
+use service_kit::auth::scope::Scope;
 use service_kit::http::body::{BodyLimits, BodyReader};
 use service_kit::http::error::{ErrorCode, Problem, escape_echo};
 use utoipa::IntoParams;
@@ -109,6 +110,7 @@ pub async fn batch(State(app): State<App>, request: Request) -> Response {
         Ok(batch) => batch,
         Err(problem) => return call.conclude_object(Err(problem)),
     };
+    audit_deletes(&call, &items).await;
     let mut batch = Batch::new(app.clone(), call.into_head(), timeout, items, memory);
     let (mut first, mut bytes) = (Vec::new(), 0);
     let body = loop {
@@ -126,6 +128,17 @@ pub async fn batch(State(app): State<App>, request: Request) -> Response {
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(LINES));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
+}
+
+/// Records the buckets in which a batch is about to delete.
+async fn audit_deletes(call: &Call<'_>, items: &[Operation]) {
+    let deletes = items.iter().filter(|item| item.scope() == Scope::Delete);
+    let mut buckets: Vec<_> = deletes.map(|item| item.object().bucket()).collect();
+    buckets.dedup();
+    if let Some(who) = call.principal() {
+        buckets.retain(|bucket| who.permits(Scope::Delete, bucket.as_str()));
+    }
+    call.app.deletes.begin(call.origin(), &buckets, "POST /v1/batch").await;
 }
 
 /// Reads a batch, and checks all of it.

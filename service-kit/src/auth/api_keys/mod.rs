@@ -64,6 +64,12 @@ impl Principal {
         self.scopes.contains(&scope) && self.buckets.iter().any(|b| b.matches(bucket))
     }
 
+    /// The scopes that are in effect for `bucket`, including the cluster-wide ones.
+    pub fn scopes_in(&self, bucket: &str) -> Vec<Scope> {
+        let applies = |scope: &Scope| scope.is_cluster_wide() || self.permits(*scope, bucket);
+        self.scopes.iter().copied().filter(applies).collect()
+    }
+
     /// True if the key may know of `bucket`: it is one of its own, or the key is an administrator's.
     pub fn sees(&self, bucket: &str) -> bool {
         self.is_admin() || self.buckets.iter().any(|pattern| pattern.matches(bucket))

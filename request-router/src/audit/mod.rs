@@ -1,8 +1,10 @@
 //! Writes changes of the cluster to the audit log: before the change is passed on, and again with
 //! its outcome.
 //!
-//! Invariant: a change is refused if it cannot be written to the log. Changes of objects are not
-//! logged.
+//! Invariant: a change is refused if it cannot be written to the log. Of the changes of objects,
+//! only bulk [`deletes`] are logged.
+
+pub mod deletes;
 
 use axum::extract::{Request, State};
 use axum::middleware::Next;
