@@ -202,8 +202,13 @@ pub enum Command {
     Hints(cmd::hints::Hints),
     /// Show the partitions that are being moved
     Transfers(cmd::transfers::Transfers),
-    /// Show the progress of the comparison of all replicas
-    AntiEntropy,
+    /// Show the progress of the comparison of all replicas, or pause the workers
+    AntiEntropy(cmd::anti_entropy::AntiEntropy),
+    /// Show the busiest keys, buckets and API keys
+    ///
+    /// Rates are those of the last 15 to 30 seconds, summed over all routers, with batches and
+    /// Redis commands. It needs the scope admin.
+    Top(cmd::top::TopArgs),
     /// Show the response times of the nodes as their peers see them, to find a slow host
     Peers,
     /// Show and finalize an upgrade

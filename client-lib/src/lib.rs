@@ -29,6 +29,7 @@
 
 #![warn(missing_docs)]
 
+mod admin;
 mod client;
 mod cluster;
 mod context;
@@ -64,6 +65,7 @@ pub use dynamo_core::operators::messages::operations::{
     RootRequest, SafeToStop, StopReasonView,
 };
 pub use dynamo_core::operators::messages::peers::{ClusterPeers, NodeSight};
+pub use dynamo_core::operators::messages::top::{MissingRouter, Top, TopRow, Traffic};
 pub use dynamo_core::operators::messages::upgrade::{ProcessState, ProcessUpgrade, UpgradeStatus};
 pub use dynamo_core::operators::messages::usage::{
     BucketEntry, BucketList, ClusterHosts, HostDocument,

@@ -1,16 +1,70 @@
 //! `atoll anti-entropy`.
 
 use atoll_client::{Client, ClusterAntiEntropy};
+use clap::{Args, Subcommand};
 use dynamo_core::id::NodeId;
 use dynamo_core::time::WallMs;
 use service_kit::time::Clock;
 
 use crate::exit;
 use crate::human;
-use crate::output::{Done, Output, table};
+use crate::output::{Done, Failure, Output, table};
+
+/// Shows the state of anti-entropy, or pauses and resumes the workers.
+#[derive(Debug, Args)]
+pub struct AntiEntropy {
+    #[command(subcommand)]
+    pub switch: Option<Switch>,
+}
+
+/// Pausing and resuming.
+#[derive(Debug, Subcommand)]
+pub enum Switch {
+    /// Pause repair, rebalancing and tombstone removal, until resumed or restarted
+    Pause(Workers),
+    /// Resume paused workers
+    Resume(Workers),
+}
+
+/// The workers to pause or resume.
+#[derive(Debug, Args)]
+pub struct Workers {
+    /// Only the worker of this node, by name or id [default: all].
+    #[arg(long, value_name = "NODE")]
+    pub node: Option<String>,
+}
+
+impl AntiEntropy {
+    pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
+        let (paused, Workers { node }) = match self.switch {
+            None => return show(client, output).await,
+            Some(Switch::Pause(workers)) => (true, workers),
+            Some(Switch::Resume(workers)) => (false, workers),
+        };
+        let state = client.cluster().set_workers_paused(paused, node.as_deref()).await?;
+        if output.is_json() {
+            output.document(&state)?;
+        } else {
+            let done = names(&state, |is_paused| is_paused == Some(paused));
+            output.line(format!("{} {done}", if paused { "paused" } else { "resumed" }))?;
+        }
+        match names(&state, |is_paused| is_paused != Some(paused)).as_str() {
+            "" => Ok(exit::OK),
+            left => Err(Failure::new(exit::UNAVAILABLE, format!("not confirmed by {left}"))),
+        }
+    }
+}
+
+/// The nodes that are `wanted` by whether their worker is paused; `None` if it did not respond.
+fn names(state: &ClusterAntiEntropy, wanted: impl Fn(Option<bool>) -> bool) -> String {
+    let nodes = state.nodes.iter().filter(|node| wanted(node.report.as_ref().map(|r| r.paused)));
+    let mut names: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
+    names.sort_unstable();
+    names.join(", ")
+}
 
 /// Prints the progress of the comparison of all replicas, and the time since all were equal.
-pub(crate) async fn run(client: &Client, output: Output) -> Done {
+async fn show(client: &Client, output: Output) -> Done {
     let state = client.cluster().anti_entropy().await?;
     if output.is_json() {
         output.document(&state)?;
@@ -98,7 +152,8 @@ fn print(state: &ClusterAntiEntropy, output: Output) -> std::io::Result<()> {
         output.note(format!("{}: {why}; it is not counted", node.name));
     }
     if state.paused > 0 {
-        output.note(format!("paused at {} nodes", state.paused));
+        let paused = names(state, |is_paused| is_paused == Some(true));
+        output.note(format!("paused at {paused}; see `atoll anti-entropy resume`"));
     }
     Ok(())
 }

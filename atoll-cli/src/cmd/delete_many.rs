@@ -45,6 +45,7 @@ impl DeleteMany {
             return Err(no_bucket(&self.bucket));
         }
         let has_props = has_props && self.with_props;
+        self.check_permissions(client, !first.is_empty(), has_props).await?;
         if self.dry_run {
             return self.rehearse(first, keys, has_props, output).await;
         }
@@ -70,6 +71,43 @@ impl DeleteMany {
             }
         }
         counts.report(&self, output)
+    }
+
+    /// Fails unless the API key permits every step, so that the command does not stop half way.
+    async fn check_permissions(
+        &self,
+        client: &Client,
+        has_objects: bool,
+        has_props: bool,
+    ) -> Result<(), Failure> {
+        // A key that may only list can still preview a delete of objects.
+        if self.dry_run && !self.with_props {
+            return Ok(());
+        }
+        let (cluster, bucket) = (client.cluster(), &self.bucket);
+        let scopes = match cluster.permissions(bucket).await {
+            Ok(scopes) => scopes,
+            // An earlier release. Any read that needs `admin` shows whether the key has it.
+            Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => {
+                if has_props {
+                    cluster.hints().await?;
+                }
+                return Ok(());
+            }
+            Err(error) => return Err(error.into()),
+        };
+        for (is_needed, scope, what) in
+            [(has_objects, "delete", "objects"), (has_props, "admin", "properties")]
+        {
+            if is_needed && !scopes.iter().any(|granted| granted == scope) {
+                let message = format!(
+                    "nothing was deleted: the API key needs the scope '{scope}' to delete the \
+                     {what} of {bucket}"
+                );
+                return Err(Failure::new(exit::FAILURE, message));
+            }
+        }
+        Ok(())
     }
 
     /// Fails unless the user agrees. `found` objects were listed so far.

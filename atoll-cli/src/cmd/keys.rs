@@ -19,7 +19,7 @@ use service_kit::rng::OsEntropy;
 use service_kit::time::Clock;
 
 use crate::exit;
-use crate::output::{Done, Failure, Output, table};
+use crate::output::{Done, Failure, Output, complain, table};
 
 /// API keys of clients, in a file that routers read.
 #[derive(Debug, Subcommand)]
@@ -52,7 +52,8 @@ pub struct New {
     /// Permissions of the key: read, write, delete, list, admin, replicate (new keys only).
     #[arg(long = "scope", value_name = "SCOPE", value_delimiter = ',')]
     pub scopes: Vec<Scope>,
-    /// Buckets that the key may use: names with * and ? (new keys only) [default: *].
+    /// Buckets that the key may use: names with * and ? (new keys only). They do not limit the
+    /// scopes admin and replicate [default: *].
     #[arg(long = "bucket", value_name = "PATTERN", value_delimiter = ',')]
     pub buckets: Vec<BucketPattern>,
     /// Requests per second that the key may make (new keys only).
@@ -123,7 +124,7 @@ impl New {
         let path = self.file.file.clone();
         let text = mint(&self.id, &mut OsEntropy);
         let is_new_file = !path.exists();
-        let (id, version) = change(&path, |file| {
+        let (id, version, unlimited) = change(&path, |file| {
             let version = KeyVersion {
                 version: 1,
                 sha256: KeyDigest::of(&text),
@@ -133,8 +134,15 @@ impl New {
             };
             let id = self.id.clone();
             let number = self.add_to(file, version, now)?;
-            Ok((id, number))
+            let entry = file.keys.iter().find(|entry| entry.id == id);
+            Ok((id, number, entry.map(unlimited_scopes).unwrap_or_default()))
         })?;
+        if !unlimited.is_empty() {
+            complain(format!(
+                "warning: --bucket does not limit {}: this key can read and change other buckets too",
+                joined(&unlimited)
+            ));
+        }
         if output.is_json() {
             output.document(&json!({ "id": id, "version": version, "key": text }))?;
         } else {
@@ -244,7 +252,13 @@ impl Revoke {
 
 fn list(file: &KeyFile, now: WallMs, output: Output) -> Done {
     if output.is_json() {
-        output.document(file)?;
+        let mut document = json!(file);
+        for (index, scopes) in file.keys.iter().map(unlimited_scopes).enumerate() {
+            if !scopes.is_empty() {
+                document["keys"][index]["cluster_wide_scopes"] = json!(scopes);
+            }
+        }
+        output.document(&document)?;
         return Ok(exit::OK);
     }
     let mut rows = table(["ID", "VERSION", "STATE", "SCOPES", "BUCKETS", "CREATED", "EXPIRES"]);
@@ -260,7 +274,7 @@ fn list(file: &KeyFile, now: WallMs, output: Output) -> Done {
                 version.version.to_string(),
                 state.to_owned(),
                 joined(&entry.scopes),
-                joined(&entry.buckets),
+                reach(entry),
                 version.created_at.to_string(),
                 version.expires_at.map_or("-".to_owned(), |end| end.to_string()),
             ]);
@@ -268,6 +282,22 @@ fn list(file: &KeyFile, now: WallMs, output: Output) -> Done {
     }
     output.table(&rows)?;
     Ok(exit::OK)
+}
+
+/// The scopes of a key that reach beyond its bucket patterns.
+fn unlimited_scopes(entry: &KeyEntry) -> Vec<Scope> {
+    let is_limited = entry.buckets.iter().all(|pattern| pattern.as_str() != "*");
+    entry.scopes.iter().copied().filter(|scope| is_limited && scope.is_cluster_wide()).collect()
+}
+
+/// The buckets that a key can affect.
+fn reach(entry: &KeyEntry) -> String {
+    let limited: Vec<_> = entry.scopes.iter().filter(|scope| !scope.is_cluster_wide()).collect();
+    match (&unlimited_scopes(entry)[..], &limited[..]) {
+        ([], _) => joined(&entry.buckets),
+        (_, []) => "*".to_owned(),
+        _ => format!("*({}:{})", joined(&limited), joined(&entry.buckets)),
+    }
 }
 
 fn joined(items: &[impl ToString]) -> String {

@@ -39,6 +39,7 @@ pub(crate) mod set_aside;
 pub(crate) mod smoke;
 pub(crate) mod stage;
 pub(crate) mod status;
+pub(crate) mod top;
 pub(crate) mod transfers;
 pub(crate) mod upgrade;
 pub(crate) mod version;
@@ -121,7 +122,8 @@ async fn run_with_client(command: Command, global: &Global, output: Output) -> D
         Command::Bucket(args) => args.run(&client, output).await,
         Command::Transfers(args) => args.run(&client, output).await,
         Command::LogLevel(args) => args.run(&client, output).await,
-        Command::AntiEntropy => anti_entropy::run(&client, output).await,
+        Command::AntiEntropy(args) => args.run(&client, output).await,
+        Command::Top(args) => args.run(&client, global, output).await,
         Command::Peers => peers::run(&client, output).await,
         Command::Upgrade(command) => command.run(&client, output).await,
         Command::Region(command) => command.run(&client, global, output).await,

@@ -1,6 +1,6 @@
 //! `atoll status`.
 
-use atoll_client::{Client, HostDocument, MemberView};
+use atoll_client::{Client, HostDocument, MemberView, NodeReport};
 use dynamo_core::membership::member::MemberStatus;
 
 use crate::output::{Done, Output, table};
@@ -8,19 +8,24 @@ use crate::{exit, human};
 
 /// Prints the members with their disks, and the number of nodes that the answering router reaches.
 pub(crate) async fn run(client: &Client, output: Output) -> Done {
-    let cluster = client.cluster().status().await?;
+    let asked = client.cluster();
+    let cluster = asked.status().await?;
+    // Reachability is the router's own view. The members are listed even without it, and without
+    // their disks, which earlier releases do not report.
+    let (health, hosts) = tokio::join!(asked.health(), asked.hosts());
+    let hosts = hosts.map(|hosts| hosts.nodes).unwrap_or_default();
+    let host_of = |member: &MemberView| hosts.iter().find(|host| host.node == member.node);
     if output.is_json() {
-        output.document(&cluster)?;
+        let mut document = serde_json::json!(cluster);
+        for (index, member) in cluster.members.iter().enumerate() {
+            document["members"][index]["reachable"] = host_of(member).map(|h| h.reachable).into();
+        }
+        output.document(&document)?;
         return Ok(exit::OK);
     }
     let id = cluster.cluster.map_or_else(|| "not founded yet".to_owned(), |id| id.to_string());
     let partitions = cluster.partitions.map_or_else(|| "-".to_owned(), |count| count.to_string());
     output.line(format!("cluster {id}  ring {}  partitions {partitions}", cluster.version))?;
-    // Reachability is the router's own view. The members are listed even without it, and without
-    // their disks, which earlier releases do not tell.
-    let asked = client.cluster();
-    let (health, hosts) = tokio::join!(asked.health(), asked.hosts());
-    let hosts = hosts.map(|hosts| hosts.nodes).unwrap_or_default();
     if let Ok(health) = health {
         output.line(format!(
             "{}  {} of {} nodes reachable",
@@ -32,8 +37,7 @@ pub(crate) async fn run(client: &Client, output: Output) -> Done {
         "STORAGE", "NODE", "FREE", "DISK",
     ]);
     for member in &cluster.members {
-        let host = hosts.iter().find(|host| host.node == member.node);
-        rows.add_row(row(member, host.and_then(|host| host.report.as_ref())));
+        rows.add_row(row(member, host_of(member)));
     }
     output.table(&rows)?;
     for member in cluster.members.iter().filter(|member| member.status == MemberStatus::Removed) {
@@ -61,11 +65,14 @@ pub(crate) async fn run(client: &Client, output: Output) -> Done {
     Ok(exit::OK)
 }
 
-fn row(member: &MemberView, host: Option<&HostDocument>) -> Vec<String> {
+fn row(member: &MemberView, host: Option<&NodeReport<HostDocument>>) -> Vec<String> {
+    // Without a space, so that scripts find the other columns in their places.
+    let down = if host.is_some_and(|host| !host.reachable) { ",down" } else { "" };
+    let host = host.and_then(|host| host.report.as_ref());
     let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "-".to_owned());
     vec![
         member.name.clone(),
-        member.status.as_str().to_owned(),
+        format!("{}{down}", member.status.as_str()),
         text(&member.zone),
         member.weight.to_string(),
         member.owns.to_string(),

@@ -19,6 +19,7 @@ mod listing;
 mod load;
 mod modes;
 mod operations;
+mod operators;
 mod redis;
 mod regions;
 mod restart;

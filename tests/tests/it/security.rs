@@ -46,7 +46,7 @@ fn status(cluster: &Cluster, host: u16, key: &str, method: &str, target: &str) -
 }
 
 /// Waits until every router accepts `key`, or until every router refuses it.
-fn everywhere(cluster: &Cluster, key: &str, taken: bool) {
+pub(crate) fn everywhere(cluster: &Cluster, key: &str, taken: bool) {
     eventually("all routers have read the keys", RELOAD, || {
         (1..=cluster.hosts()).all(|k| {
             // A router tells callers to wait if they often use a key that is not valid.

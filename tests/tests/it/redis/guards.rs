@@ -6,6 +6,7 @@ use std::net::TcpStream;
 use tests::harness::{Cluster, eventually};
 
 use super::client::{Client, PATIENCE};
+use crate::operators::{await_audit, top};
 use crate::scene::secure_scene;
 use crate::security::{RELOAD, keys};
 
@@ -44,6 +45,14 @@ fn the_port_is_guarded_as_http_is() {
     assert_eq!(client.sure_pipeline(&gets), ["nil"; 10]);
     let audit = std::fs::read_to_string(cluster.data().join("host-1/audit.log")).unwrap();
     assert!(audit.contains("PUT /v1/buckets/redis-0"), "{audit}");
+
+    login(cluster, &cluster.admin_key()).check(&[("FLUSHDB", "+OK")]);
+    await_audit(cluster, "dev", "redis-0", "began: FLUSHDB");
+    eventually("Redis commands are counted with their API key", PATIENCE, || {
+        client.call("GET k");
+        let top = top(cluster, &[]);
+        top["keys"][0]["name"] == "redis-0/k" && top["api_keys"][0]["name"] == "app"
+    });
 
     let reply = login(cluster, &slow).call("MGET a b");
     assert!(reply.starts_with("-ERR at its rate"), "{reply}");
