@@ -52,7 +52,7 @@ files! {
         "dialog.js", "dom.js", "editor.js", "format.js", "hosts.js", "json.js", "keys.js",
         "listing.js", "membership.js", "merge.js", "movement.js", "names.js", "nodes.js",
         "object.js", "overview.js", "plan.js", "poll.js", "regions.js", "replicas.js",
-        "requests.js", "ring.js", "status.js", "stored.js", "value.js";
+        "requests.js", "ring.js", "status.js", "stored.js", "properties.js", "traffic.js", "value.js";
 }
 
 /// A file as it is sent.

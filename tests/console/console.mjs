@@ -12,7 +12,7 @@ import { browseWithoutHost, valueSteps } from './values.mjs';
 
 const [, , playwright, chromium, binary, screenshots] = process.argv;
 
-const PAGES = ['overview', 'movement', 'keys', 'keys/orders', 'keys/orders?new=', 'keys/carts/alice', 'membership'];
+const PAGES = ['overview', 'traffic', 'movement', 'keys', 'keys/orders', 'keys/orders?new=', 'keys/carts/alice', 'membership'];
 
 const cluster = await Cluster.start(binary, 3, 1);
 const origin = cluster.router();
@@ -196,7 +196,7 @@ step('everything can be done with the keyboard', async () => {
     assert.ok(at.outline, `the focus is visible on ${JSON.stringify(at)}`);
     walk.push(at.label ?? at.text);
   }
-  for (const [index, wanted] of ['Skip to the content', 'Overview', 'Movement', 'Keys', 'Membership', 'API key'].entries()) assert.equal(walk[index], wanted);
+  for (const [index, wanted] of ['Skip to the content', 'Overview', 'Traffic', 'Movement', 'Keys', 'Membership', 'API key'].entries()) assert.equal(walk[index], wanted);
   for (const wanted of ['Partition', /^host-1/, 'The ring as a table', 'last 30 minutes', /^Node/]) {
     assert.ok(walk.some((name) => (typeof wanted === 'string' ? name === wanted : wanted.test(name))), `${wanted} is reached: ${walk}`);
   }

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { Browser } from './browser.mjs';
 import { Cluster } from './cluster.mjs';
+import { operatorSteps } from './operators.mjs';
 
 const [, , playwright, chromium, binary, screenshots] = process.argv;
 
@@ -42,6 +43,7 @@ const steps = [
     await other.locator('dialog[open]', { hasText: /asks for an API key/ }).waitFor();
     await other.close();
   }],
+  ...operatorSteps(browser, cluster),
   ['a key without a scope is told what it may not see', async () => {
     for (const bucket of ['carts', 'orders']) await cluster.until('written', () => cluster.atoll('put', bucket, 'alice', '{"book":1}').then(() => true));
     const reader = await cluster.newKey('reader', 'read', 'cart*');
@@ -56,10 +58,17 @@ const steps = [
     await browser.goTo('movement');
     await browser.sees('#alarms', /does not permit 'admin'/);
     await browser.shoot('key-of-a-reader');
+    await browser.goTo('traffic');
+    await browser.sees('#traffic', /^This page needs an API key with the scope 'admin'.$/);
     await browser.goTo('keys');
     await browser.sees('#key-words', /^1 bucket with/);
     await page.getByRole('link', { name: 'carts' }).click();
     await browser.sees('#key-list .note', /may not list the keys of this bucket/);
+    await browser.press('Properties …');
+    await page.getByLabel('Time to live').fill('1h');
+    await browser.press('Save');
+    await browser.sees('#property-notes', /Nothing is changed: .*'admin'/);
+    await browser.press('Cancel');
     await page.goto(`${browser.origin}/console/#keys/carts/alice`);
     await browser.sees('.sibling pre', /"book": 1/);
     await browser.press('Edit');

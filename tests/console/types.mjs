@@ -114,7 +114,8 @@ export function typeSteps(browser, cluster) {
       browser.forgive();
     }],
     ['a counter that is too busy to be assigned is changed by the difference', async () => {
-      await write('POST', 'busy', '{"increment":100}');
+      // In many steps, so that the read has seen a part of each coordinator's share.
+      for (let count = 0; count < 25; count += 1) await write('POST', 'busy', '{"increment":4}');
       await edit('busy', '0');
       for (let count = 0; count < 60; count += 1) await write('POST', 'busy', '{"increment":1}');
       assert.equal(await saved('busy'), '{"increment":60}');

@@ -14,6 +14,7 @@ export const sources = {
   exchange: new Source('exchange', 'v1/anti-entropy', { every: 5000, wanted: on('movement') }),
   transfers: new Source('transfers', 'v1/transfers', { every: 3000, wanted: on('movement') }),
   stats: new Source('stats', 'v1/stats', { every: 1000, wanted: on('overview') }),
+  top: new Source('top', 'v1/admin/top', { every: 3000, wanted: on('traffic') }),
   load: new Source('load', 'v1/cluster/load', { every: 5000, wanted: on('overview') }),
   peers: new Source('peers', 'v1/cluster/peers', { every: 5000 }),
   hosts: new Source('hosts', 'v1/cluster/hosts', { every: 2000 }),
@@ -34,7 +35,7 @@ export const sources = {
 export const NAMES = {
   health: 'health', hints: 'hints', cluster: 'members', ring: 'the ring', equal: 'equality of replicas', exchange: 'exchanges',
   transfers: 'moves', stats: 'request rates', load: 'load of the nodes', peers: 'what the nodes say of each other', plan: 'the plan',
-  hosts: 'disks and releases', buckets: 'buckets', regions: 'regions',
+  top: 'traffic', hosts: 'disks and releases', buckets: 'buckets', regions: 'regions',
 };
 
 export function start() {

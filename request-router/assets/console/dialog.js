@@ -1,4 +1,4 @@
-// The one dialog: a key to type in, or something to confirm. The browser keeps the focus inside
+// The one dialog: a form to fill in, or something to confirm. The browser keeps the focus inside
 // and gives it back.
 
 import { key } from './api.js';
@@ -6,20 +6,28 @@ import { h, put } from './dom.js';
 
 const dialog = document.getElementById('dialog');
 
-// Shows a form; resolves to what `submit` returned, or to null.
-function form(title, content, { action, kind = '', submit }) {
+// Shows a form; resolves to what `submit` returned, or to null. It stays open if `submit` returns null.
+export function form(title, content, { action, kind = '', submit }) {
   return new Promise((resolve) => {
     let result = null;
-    const onsubmit = (event) => {
+    const onsubmit = async (event) => {
       event.preventDefault();
-      result = submit(event.target);
-      dialog.close();
+      const { target } = event;
+      if (target.ariaBusy) return;
+      target.ariaBusy = 'true';
+      // A request that is on its way cannot be cancelled.
+      cancel.disabled = true;
+      result = await submit(target);
+      target.ariaBusy = null;
+      cancel.disabled = false;
+      if (result !== null && target.isConnected) dialog.close();
     };
     const cancel = h('button.plain', { type: 'button', onclick: () => dialog.close() }, 'Cancel');
     dialog.replaceChildren();
     put(dialog, h('form', { method: 'dialog', onsubmit },
       h('h2', { id: 'dialog-title' }, title), content,
       h('div.buttons', {}, cancel, h('button', { type: 'submit', class: `main ${kind}` }, action))));
+    dialog.oncancel = () => !cancel.disabled;
     dialog.onclose = () => resolve(result);
     dialog.showModal();
   });

@@ -8,6 +8,7 @@ import { Editor } from './editor.js';
 import { focusName, leave, list } from './listing.js';
 import { address, folderOf, fromText, placeOf, shortened, textOf } from './names.js';
 import { ObjectView } from './object.js';
+import { propertiesButton, savedNotes } from './properties.js';
 import { homeButton, outcomeNote } from './regions.js';
 
 const part = (name) => document.getElementById(name);
@@ -27,8 +28,8 @@ export function build(root) {
 export function render() {
   const { bucket } = placeOf(location.hash);
   put(part('key-words'), bucket ? bucketWords(bucket) : summaryWords());
-  put(part('bucket-home'), part('key-form') && homeButton(bucket));
-  put(part('bucket-outcome'), outcomeNote());
+  put(part('bucket-home'), part('key-form') && [homeButton(bucket), propertiesButton(bucket)]);
+  put(part('bucket-outcome'), outcomeNote(), savedNotes());
   if (part('bucket-table')) put(part('bucket-table'), bucketTable(part('bucket-filter').value.trim().toLowerCase(), render));
 }
 

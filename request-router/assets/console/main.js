@@ -11,9 +11,11 @@ import * as overview from './overview.js';
 import { changes } from './poll.js';
 import { remember } from './requests.js';
 import { showStatus } from './status.js';
+import * as traffic from './traffic.js';
 
 const PAGES = {
   overview: { title: 'Overview', part: overview },
+  traffic: { title: 'Traffic', part: traffic },
   movement: { title: 'Movement', part: movement },
   keys: { title: 'Keys', part: keys },
   membership: { title: 'Membership', part: membership },

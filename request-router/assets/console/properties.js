@@ -1,0 +1,120 @@
+// The form for the properties of a bucket. The router validates them.
+
+import { Failure, ask, askJson } from './api.js';
+import { sources } from './cluster.js';
+import { confirm, form, isOpen } from './dialog.js';
+import { VERBATIM, h, note, put } from './dom.js';
+
+const FIELDS = [
+  { name: 'n', label: 'Replicas (n)', min: 1 },
+  { name: 'ttl_s', label: 'Time to live', hint: 'Seconds, or 30m, 12h, 7d; 0 for none' },
+  { name: 'r', label: 'Read quorum (r)', hint: 'A number, one, quorum or all' },
+  { name: 'w', label: 'Write quorum (w)', hint: 'A number, one, quorum, all or any' },
+  { name: 'pr', label: 'Primaries per read (pr)', min: 0 },
+  { name: 'pw', label: 'Primaries per write (pw)', min: 0 },
+  { name: 'conflicts', label: 'Concurrent writes', options: { siblings: 'Keep siblings', lww: 'Last write wins', delete_wins: 'Last write wins, deletes win' } },
+  { name: 'durability', label: 'Durability', options: { fsync: 'On disk (fsync)', buffered: 'Buffered' } },
+  { name: 'notfound_ok', label: 'Unconfirmed absence (notfound_ok)', options: { false: 'Is an error', true: 'Counts as not found' } },
+  { name: 'regions', label: 'Regions', options: { all: 'All regions', none: 'This region only' } },
+];
+
+const pathOf = (bucket) => `v1/buckets/${encodeURIComponent(bucket)}`;
+const read = async (bucket) => valuesOf(await askJson(pathOf(bucket), { quiet: true }));
+
+// The texts of the fields for a bucket's document.
+function valuesOf({ props, delete_wins: deleteWins, regions = 'all' }) {
+  const all = { ...props, conflicts: deleteWins ? 'delete_wins' : props.reconciliation, regions };
+  return Object.fromEntries(FIELDS.map(({ name }) => [name, String(all[name])]));
+}
+
+function bodyOf({ conflicts, notfound_ok: unconfirmed, regions: _, ...others }) {
+  return {
+    ...Object.fromEntries(Object.entries(others).map(([name, text]) => [name, /^\d+$/.test(text) ? Number(text) : text])),
+    reconciliation: conflicts === 'siblings' ? 'siblings' : 'lww',
+    delete_wins: conflicts === 'delete_wins',
+    notfound_ok: unconfirmed === 'true',
+  };
+}
+
+// The result of the last save, until another address is opened.
+let saved = null;
+addEventListener('hashchange', () => { saved = null; });
+
+export const savedNotes = () => saved && [note('ok', 'The properties are saved.'), saved.warnings?.map((warning) => note('warn', warning))];
+
+export const propertiesButton = (bucket) => h('button.plain', { type: 'button', 'data-key': `properties ${bucket}`, onclick: () => edit(bucket) }, 'Properties …');
+
+function field({ name, label, hint, min, options }, value) {
+  const control = options
+    ? h('select', { name }, Object.entries(options).map(([option, words]) => h('option', { value: option, selected: option === value }, words)))
+    : h('input', { name, value, min, type: min === undefined ? 'text' : 'number', required: true, ...VERBATIM });
+  return h('label', {}, label, control, hint && h('span', {}, hint));
+}
+
+function consequences(before, { n, conflicts, ttl_s: ttl, durability, regions }) {
+  return [
+    n && (Number(n) < Number(before.n) ? 'Surplus replicas of every object are removed.' : 'Every object is copied to more hosts, in the background.'),
+    conflicts && before.conflicts === 'siblings' && 'Of concurrent versions only the latest is kept. The others are lost.',
+    conflicts && before.conflicts === 'delete_wins' && 'A concurrent write can undo a delete, such as a logout.',
+    ttl && 'The time to live applies to new writes. Stored values keep their expiry.',
+    durability === 'buffered' && 'A power failure can lose acknowledged writes.',
+    regions === 'none' && 'Objects are no longer replicated to or from other regions.',
+    regions === 'all' && 'If this bucket was replicated before, deleted objects can come back.',
+  ].filter(Boolean);
+}
+
+// Sends only what was edited, on top of what the bucket has now. Each step that succeeds is added to `done`.
+async function save(bucket, { regions, ...edited }, done) {
+  const setRegions = () => ask(`${pathOf(bucket)}/regions`, { method: 'PUT', json: { regions }, quiet: true });
+  let result = {};
+  // In this order, properties that are meant for this region alone never apply to a replicated bucket.
+  if (regions === 'none') {
+    await setRegions();
+    done.push('regions');
+  }
+  if (Object.keys(edited).length > 0) {
+    result = await askJson(pathOf(bucket), { method: 'PUT', json: bodyOf({ ...(await read(bucket)), ...edited }), quiet: true });
+    done.push(...Object.keys(edited));
+  }
+  if (regions === 'all') await setRegions();
+  return result;
+}
+
+function trouble(error, done = []) {
+  if (!(error instanceof Failure)) console.error(error);
+  const isRefused = (error.status >= 400 && error.status < 500) || error.problem?.outcome === 'not_applied';
+  const labels = FIELDS.filter(({ name }) => done.includes(name)).map(({ label }) => label);
+  const outcome = done.length > 0 ? `Saved: ${labels.join(', ')}. The rest is not ${isRefused ? 'saved' : 'confirmed'}` : isRefused ? 'Nothing is changed' : 'Not confirmed';
+  return note('bad', `${outcome}: ${error.message}.`);
+}
+
+async function edit(bucket) {
+  const title = `Properties of ${bucket}`;
+  saved = null;
+  let before;
+  try {
+    before = await read(bucket);
+  } catch (error) {
+    if (!isOpen() && await confirm(title, note('bad', `They cannot be read: ${error.message}.`), 'Try again')) await edit(bucket);
+    return;
+  }
+  if (isOpen()) return;
+  const notes = h('div.stack', { id: 'property-notes', role: 'status' });
+  const edits = (element) => Object.fromEntries([...new FormData(element)].map(([name, text]) => [name, text.trim()]).filter(([name, text]) => text !== before[name]));
+  const oninput = ({ target }) => {
+    const lines = consequences(before, edits(target.form));
+    put(notes, lines.length > 0 && note('warn', lines.join(' ')));
+  };
+  const submit = async (element) => {
+    const [edited, done] = [edits(element), []];
+    try {
+      return await save(bucket, edited, done);
+    } catch (error) {
+      for (const name of done) before[name] = edited[name];
+      put(notes, trouble(error, done));
+      return null;
+    }
+  };
+  saved = await form(title, [h('div.properties', { oninput }, FIELDS.map((one) => field(one, before[one.name]))), notes], { action: 'Save', submit });
+  for (const name of ['ring', 'buckets']) sources[name].now();
+}
