@@ -52,7 +52,7 @@ use crate::agent::CLUSTER;
 use crate::cluster::{Cluster, node};
 
 /// The need of each route. Written by hand, so that a change of the node's table is noticed.
-const ROUTES: [(&str, &str, Need); 35] = [
+const ROUTES: [(&str, &str, Need); 36] = [
     ("POST", "/v1/coordinate/get", Need::Permitted),
     ("POST", "/v1/coordinate/put", Need::Permitted),
     ("POST", "/v1/coordinate/operations", Need::Host),
