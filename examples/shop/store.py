@@ -1,4 +1,4 @@
-"""All that the shop keeps in Atoll: sessions, carts and orders. docs/types.md explains the recipes.
+"""All that the shop keeps in Atoll: sessions, carts and orders. docs/carts.md explains the recipes.
 
 A cart is one map:
 

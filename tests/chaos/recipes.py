@@ -1,4 +1,4 @@
-"""Two tabs use each recipe of docs/types.md, through store.py of the example shop: healthy, across a network partition, and with a host killed.
+"""Two tabs use each recipe of docs/carts.md, through store.py of the example shop: healthy, across a network partition, and with a host killed.
 
 Four hosts are cut into 2 | 2, with a tab on each side. Otherwise the two tabs act at the same time, through different hosts.
 

@@ -19,7 +19,7 @@ SCENES = [
     Scene(["docs/tour.md"]),
     Scene(["docs/security.md"], "atoll dev --secure"),
     Scene(["docs/api.md"]),
-    Scene(["docs/types.md"]),
+    Scene(["docs/carts.md", "docs/types.md"]),
     Scene(["docs/backups.md"], "atoll dev --hosts 1"),
     Scene(["README.md", "docs/buckets.md"]),
     # Starts that are refused have no cluster beside them.

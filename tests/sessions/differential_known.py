@@ -1,4 +1,4 @@
-"""Every way in which a reply of Atoll may differ from that of Valkey, and how replies are compared. docs/redis.md tells users the same."""
+"""Every way in which a reply of Atoll may differ from that of Valkey, and how replies are compared. docs/redis-reference.md lists them too."""
 
 import re
 import time
