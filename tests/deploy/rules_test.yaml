@@ -12,7 +12,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-1, container: storage-node, severity: warning}
             exp_annotations:
-              summary: "A process of Atoll cannot be scraped"
+              summary: "An Atoll process cannot be scraped"
               description: "storage-node of atoll-1 has not answered for 2 minutes. Requests go on while enough replicas are left."
               runbook_url: docs/runbooks/AtollProcessDown.md
   - name: AtollProcessDown rests
@@ -126,7 +126,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
-              summary: "A host does not reach a peer"
+              summary: "A peer is unreachable"
               description: "atoll-0 has seen 1 peers as unreachable for 5 minutes. Their writes wait as hints."
               runbook_url: docs/runbooks/AtollPeerDown.md
   - name: AtollPeerDown rests
@@ -148,7 +148,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, pool: objects, severity: warning}
             exp_annotations:
-              summary: "A process refuses requests because it is full"
+              summary: "A process is shedding load"
               description: "The pool objects of atoll-0 sheds 166.7m requests per second."
               runbook_url: docs/runbooks/AtollShedding.md
   - name: AtollShedding rests
@@ -169,7 +169,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
-              summary: "Hints grow and are not delivered"
+              summary: "The hint backlog is growing"
               description: "atoll-0 keeps 600 hints for hosts that do not take them. See `atoll hints`."
               runbook_url: docs/runbooks/AtollHintsGrowing.md
   - name: AtollHintsGrowing rests
@@ -211,7 +211,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, severity: warning}
             exp_annotations:
-              summary: "Partitions wait for their new owners"
+              summary: "Rebalancing has not finished after an hour"
               description: "4 partitions have an owner that does not hold the data yet, for an hour. Former holders go on answering. See `atoll status`."
               runbook_url: docs/runbooks/AtollPartitionsPending.md
   - name: AtollPartitionsPending rests
@@ -235,7 +235,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, severity: warning}
             exp_annotations:
-              summary: "Writes take more than a second to reach all their replicas"
+              summary: "Replication lag is above one second"
               description: "p99 from the answer of a put until all N replicas have it: 7.4s."
               runbook_url: docs/runbooks/AtollReplicationSlow.md
   - name: AtollReplicationSlow rests
@@ -402,7 +402,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, file: records, severity: critical}
             exp_annotations:
-              summary: "A store does not take writes"
+              summary: "A store is rejecting writes"
               description: "The file records of atoll-0 is in state 1 (1 read-only, 2 reopening, 3 damaged). Look at the disk, and at the log of storage-node."
               runbook_url: docs/runbooks/AtollStoreUnhealthy.md
   - name: AtollStoreUnhealthy rests
@@ -423,7 +423,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, file: records, severity: critical}
             exp_annotations:
-              summary: "Commits fail"
+              summary: "Disk commits are failing"
               description: "1 commits of records on atoll-0 failed: a full or failing disk."
               runbook_url: docs/runbooks/AtollCommitsFail.md
   - name: AtollCommitsFail rests
@@ -465,7 +465,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, file: records, severity: warning}
             exp_annotations:
-              summary: "The writer of a store cannot keep up"
+              summary: "A write queue is full"
               description: "atoll-0 refuses 83.33m writes per second to records."
               runbook_url: docs/runbooks/AtollStoreQueueFull.md
   - name: AtollStoreQueueFull rests
@@ -486,7 +486,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
-              summary: "A host has not agreed with any peer for two minutes"
+              summary: "Gossip is not converging"
               description: "atoll-0 last found a peer with equal membership 20m 0s ago."
               runbook_url: docs/runbooks/AtollGossipStuck.md
   - name: AtollGossipStuck rests
@@ -508,7 +508,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, severity: warning}
             exp_annotations:
-              summary: "Hosts work with different rings"
+              summary: "Hosts have different ring versions"
               description: "Storage nodes have differed by 1 ring versions for 5 minutes."
               runbook_url: docs/runbooks/AtollRingVersionsDiffer.md
   - name: AtollRingVersionsDiffer rests
@@ -530,7 +530,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: critical}
             exp_annotations:
-              summary: "Two processes speak for one node"
+              summary: "Two processes have the same node ID"
               description: "atoll-0 was fenced by a newer process with the same identity: a copied disk, or a pod that was believed dead."
               runbook_url: docs/runbooks/AtollNodeFenced.md
   - name: AtollNodeFenced rests
@@ -551,7 +551,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-3, severity: warning}
             exp_annotations:
-              summary: "A removed node runs on"
+              summary: "A removed node is still running"
               description: "atoll-3 was removed from the ring for good and gets no data, while its pod runs on: a host that came back with its old disk, or that nobody switched off."
               runbook_url: docs/runbooks/AtollNodeRemoved.md
   - name: AtollNodeRemoved rests while a host that has left is switched off
@@ -572,7 +572,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
-              summary: "A host receives more gossip than a healthy cluster sends"
+              summary: "A host is receiving excessive gossip"
               description: "atoll-0: look for a host that restarts in a loop, or for a foreign cluster on these addresses."
               runbook_url: docs/runbooks/AtollGossipFlood.md
   - name: AtollGossipFlood rests
@@ -614,7 +614,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, file: api_keys, severity: warning}
             exp_annotations:
-              summary: "A changed file of keys or certificates is of no use"
+              summary: "A key or certificate file failed to reload"
               description: "atoll-0 goes on with the last good content of api_keys; its log says what is wrong."
               runbook_url: docs/runbooks/AtollKeysStale.md
   - name: AtollKeysStale rests
@@ -658,7 +658,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
-              summary: "The clock of a host is wrong"
+              summary: "A host's clock is skewed"
               description: "The clock of atoll-0 is 5m 0s off the others. The host goes by theirs until it is corrected."
               runbook_url: docs/runbooks/AtollClockWrong.md
   - name: AtollPeersNotBelieved fires
@@ -671,7 +671,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, reason: missing, severity: warning}
             exp_annotations:
-              summary: "Somebody speaks to the ports between hosts without proof"
+              summary: "Peer authentication is failing"
               description: "atoll-0 refuses messages (missing): a host without the keys or certificates of the others or with a wrong clock, or a stranger."
               runbook_url: docs/runbooks/AtollPeersNotBelieved.md
   - name: AtollPeersNotBelieved fires for certificates
@@ -685,7 +685,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, reason: certificate, severity: warning}
             exp_annotations:
-              summary: "Somebody speaks to the ports between hosts without proof"
+              summary: "Peer authentication is failing"
               description: "atoll-0 refuses messages (certificate): a host without the keys or certificates of the others or with a wrong clock, or a stranger."
               runbook_url: docs/runbooks/AtollPeersNotBelieved.md
   - name: AtollPeersNotBelieved rests
@@ -707,7 +707,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, container: storage-node, severity: warning}
             exp_annotations:
-              summary: "A process of Atoll keeps restarting"
+              summary: "An Atoll process keeps restarting"
               description: "storage-node of atoll-0 has started 4 times more within an hour: it ends by itself or is killed. Its last log lines, and the reason that Kubernetes gives, say why."
               runbook_url: docs/runbooks/AtollProcessRestarts.md
   - name: AtollProcessRestarts rests
@@ -728,7 +728,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, container: storage-node, severity: warning}
             exp_annotations:
-              summary: "A request ended in a mistake of the program"
+              summary: "A request handler panicked"
               description: "storage-node of atoll-0 panicked in 1 requests. Each answered 500; the process goes on. The log has the place."
               runbook_url: docs/runbooks/AtollHandlerPanics.md
   - name: AtollHandlerPanics rests
@@ -750,7 +750,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, container: storage-node, severity: warning}
             exp_annotations:
-              summary: "File descriptors run out"
+              summary: "A process is running out of file descriptors"
               description: "storage-node of atoll-0 uses 90% of its file descriptors. Beyond all of them it accepts no connection."
               runbook_url: docs/runbooks/AtollDescriptorsRunOut.md
   - name: AtollDescriptorsRunOut rests
@@ -772,7 +772,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, code: wrong_cluster, severity: warning}
             exp_annotations:
-              summary: "A host refuses messages of other hosts"
+              summary: "A host is rejecting peer messages"
               description: "atoll-0 refuses 1 messages per second (wrong_cluster): another cluster on these addresses, an old process, or versions that do not speak with each other."
               runbook_url: docs/runbooks/AtollPeerMessagesRefused.md
   - name: AtollPeerMessagesRefused rests
@@ -794,7 +794,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, severity: critical}
             exp_annotations:
-              summary: "Partitions that nobody holds"
+              summary: "Partitions have no known replica"
               description: "2 partitions have no holder that is known: reads of their keys cannot confirm that a key is absent. Bring back a host that had them, see `atoll transfers`."
               runbook_url: docs/runbooks/AtollPartitionWithoutHolder.md
   - name: AtollPartitionWithoutHolder rests
@@ -816,7 +816,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
-              summary: "A transfer does not get on"
+              summary: "A partition transfer has stalled"
               description: "atoll-0 has a partition on the move that has made no progress for 30m 0s. `atoll transfers` names it, with the error of its last step."
               runbook_url: docs/runbooks/AtollTransferStalled.md
   - name: AtollTransferStalled rests
@@ -837,7 +837,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
-              summary: "Replicas have not been compared for half an hour"
+              summary: "Anti-entropy has not completed for 30 minutes"
               description: "atoll-0 has not found all its partitions equal with their other owners for 2000 seconds (-1: never). What differs stays so until it is read. See `atoll anti-entropy`."
               runbook_url: docs/runbooks/AtollExchangesStale.md
   - name: AtollExchangesStale rests
@@ -879,7 +879,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: critical}
             exp_annotations:
-              summary: "Damaged records are not repaired"
+              summary: "Corrupt records have not been repaired"
               description: "atoll-0 has 3 keys whose record is unreadable for an hour. Peers repair such records by themselves; here they do not, or they have none."
               runbook_url: docs/runbooks/AtollRecordsUnrepaired.md
   - name: AtollRecordsUnrepaired rests
@@ -942,7 +942,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, severity: warning}
             exp_annotations:
-              summary: "Keys gather many siblings"
+              summary: "Keys have many siblings"
               description: "2 keys came to have 25 versions or more. A client writes without the context that it read; at 100 versions its writes are refused with `too_many_siblings`."
               runbook_url: docs/runbooks/AtollSiblingsMany.md
   - name: AtollSiblingsMany rests
@@ -963,7 +963,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
-              summary: "Idempotency keys are forgotten early"
+              summary: "Idempotency keys are evicted early"
               description: "atoll-0 keeps idempotency keys for 240 seconds instead of 600, because their memory is full. A later retry of a write may be applied again."
               runbook_url: docs/runbooks/AtollIdempotencyWindowShort.md
   - name: AtollIdempotencyWindowShort rests
@@ -1036,7 +1036,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
-              summary: "Compaction would return much space"
+              summary: "Compaction would reclaim significant space"
               description: "6GiB of the files of atoll-0 are free pages. `atoll compact` returns them to the disk."
               runbook_url: docs/runbooks/AtollSpaceReclaimable.md
   - name: AtollSpaceReclaimable rests while most pages are in use
@@ -1069,7 +1069,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
-              summary: "Damaged files were set aside"
+              summary: "Damaged files were quarantined"
               description: "atoll-0 has 1 damaged files that were replaced by empty ones, which refill from peers. Look at them, find the cause, delete them."
               runbook_url: docs/runbooks/AtollFilesSetAside.md
   - name: AtollFilesSetAside rests
@@ -1090,7 +1090,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
-              summary: "A node found data of its own missing"
+              summary: "A node detected local data loss"
               description: "atoll-0 found 1 times that its store lacked what it had written, or could not read it. The other replicas have it; suspect the disk."
               runbook_url: docs/runbooks/AtollEpochEnded.md
   - name: AtollEpochEnded rests
@@ -1111,7 +1111,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
-              summary: "Tree and records of a store differed"
+              summary: "Records did not match the Merkle tree"
               description: "The scrub of atoll-0 found 2 leaves of the tree that differed from their records, and put them right. Records had changed or vanished behind the store's back: suspect the disk."
               runbook_url: docs/runbooks/AtollScrubMismatches.md
   - name: AtollScrubMismatches rests
@@ -1132,7 +1132,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
-              summary: "A scrub has not ended for three weeks"
+              summary: "No scrub has completed for three weeks"
               description: "atoll-0 has not read all its records for 22d 1h 16m 40s; a pass takes a week by default."
               runbook_url: docs/runbooks/AtollScrubOverdue.md
   - name: AtollScrubOverdue fires where no scrub has ever ended
@@ -1146,7 +1146,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
-              summary: "A scrub has not ended for three weeks"
+              summary: "No scrub has completed for three weeks"
               description: "atoll-0 has not read all its records for 22d 1h 16m 40s; a pass takes a week by default."
               runbook_url: docs/runbooks/AtollScrubOverdue.md
   - name: AtollScrubOverdue rests
@@ -1169,7 +1169,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
-              summary: "A tree is not complete"
+              summary: "A Merkle tree is incomplete"
               description: "The Merkle tree of atoll-0 has not been complete for two hours: it is compared with nobody, and takes over no partition."
               runbook_url: docs/runbooks/AtollTreeIncomplete.md
   - name: AtollTreeIncomplete rests
@@ -1190,7 +1190,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, container: storage-node, severity: warning}
             exp_annotations:
-              summary: "A process works with a ring that nobody confirms"
+              summary: "A process cannot refresh its ring"
               description: "storage-node of atoll-0 last heard of its agent 30m 0s ago. It serves with the ring that it knows, and misses changes of the membership."
               runbook_url: docs/runbooks/AtollRingStale.md
   - name: AtollRingStale rests
@@ -1219,7 +1219,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
-              summary: "Replicas have not been compared for half an hour"
+              summary: "Anti-entropy has not completed for 30 minutes"
               description: "atoll-0 has not found all its partitions equal with their other owners for -1 seconds (-1: never). What differs stays so until it is read. See `atoll anti-entropy`."
               runbook_url: docs/runbooks/AtollExchangesStale.md
   - name: AtollPeerMessagesRefused fires for gossip
@@ -1232,7 +1232,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, code: wrong_cluster, severity: warning}
             exp_annotations:
-              summary: "A host refuses messages of other hosts"
+              summary: "A host is rejecting peer messages"
               description: "atoll-0 refuses 1 messages per second (wrong_cluster): another cluster on these addresses, an old process, or versions that do not speak with each other."
               runbook_url: docs/runbooks/AtollPeerMessagesRefused.md
   - name: AtollReadsStale fires
@@ -1246,7 +1246,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, n: "3", r: "1", w: "1", severity: warning}
             exp_annotations:
-              summary: "Reads may miss what was written a second before"
+              summary: "Low-quorum reads are stale"
               description: "Of the reads with r=1 a second after a put with w=1 (n=3), 98% see it, by what coordinators measure. Some replica gets its writes late."
               runbook_url: docs/runbooks/AtollReadsStale.md
   - name: AtollReadsStale rests
@@ -1268,7 +1268,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, kind: zones, severity: warning}
             exp_annotations:
-              summary: "Copies share failure domains"
+              summary: "Replicas share a failure domain"
               description: "There are too few zones for the copies of every object, or they are too unequal. Losing one loses more copies than planned; `atoll plan` shows the spread."
               runbook_url: docs/runbooks/AtollReplicasCrowded.md
   - name: AtollReplicasCrowded rests

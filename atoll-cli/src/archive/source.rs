@@ -138,7 +138,13 @@ impl Source {
         Ok(Some(Self {
             repository: Repository::at(location, &Encryption::default(), false)?,
             summary,
-            buckets: Buckets { defaults: old.defaults, own, local, local_by_default: false, delete_wins: old.delete_wins },
+            buckets: Buckets {
+                defaults: old.defaults,
+                own,
+                local,
+                local_by_default: false,
+                delete_wins: old.delete_wins,
+            },
             parts: Parts::Files(directory.clone(), old.files),
         }))
     }

@@ -9,7 +9,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: A process of Atoll cannot be scraped
+          summary: An Atoll process cannot be scraped
           description: "{{ $labels.container }} of {{ $labels.pod }} has not answered for 2 minutes. Requests go on while enough replicas are left."
           runbook_url: docs/runbooks/AtollProcessDown.md
       - alert: AtollRequestsRefused
@@ -64,7 +64,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A host does not reach a peer
+          summary: A peer is unreachable
           description: "{{ $labels.pod }} has seen {{ $value }} peers as unreachable for 5 minutes. Their writes wait as hints."
           runbook_url: docs/runbooks/AtollPeerDown.md
       - alert: AtollShedding
@@ -72,7 +72,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A process refuses requests because it is full
+          summary: A process is shedding load
           description: "The pool {{ $labels.pool }} of {{ $labels.pod }} sheds {{ $value | humanize }} requests per second."
           runbook_url: docs/runbooks/AtollShedding.md
       - alert: AtollProcessRestarts
@@ -80,14 +80,14 @@ groups:
           max by (namespace, pod, container) (changes(process_start_time_seconds{container=~"request-router|storage-node|membership-svc|anti-entropy-worker"}[1h])) > 3
         labels: {severity: warning}
         annotations:
-          summary: A process of Atoll keeps restarting
+          summary: An Atoll process keeps restarting
           description: "{{ $labels.container }} of {{ $labels.pod }} has started {{ $value }} times more within an hour: it ends by itself or is killed. Its last log lines, and the reason that Kubernetes gives, say why."
           runbook_url: docs/runbooks/AtollProcessRestarts.md
       - alert: AtollHandlerPanics
         expr: sum by (namespace, pod, container) (increase(atoll_http_panics_total[15m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: A request ended in a mistake of the program
+          summary: A request handler panicked
           description: "{{ $labels.container }} of {{ $labels.pod }} panicked in {{ $value | humanize }} requests. Each answered 500; the process goes on. The log has the place."
           runbook_url: docs/runbooks/AtollHandlerPanics.md
       - alert: AtollDescriptorsRunOut
@@ -96,7 +96,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: File descriptors run out
+          summary: A process is running out of file descriptors
           description: "{{ $labels.container }} of {{ $labels.pod }} uses {{ $value | humanizePercentage }} of its file descriptors. Beyond all of them it accepts no connection."
           runbook_url: docs/runbooks/AtollDescriptorsRunOut.md
       - alert: AtollPeerMessagesRefused
@@ -106,7 +106,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: A host refuses messages of other hosts
+          summary: A host is rejecting peer messages
           description: "{{ $labels.pod }} refuses {{ $value | humanize }} messages per second ({{ $labels.code }}): another cluster on these addresses, an old process, or versions that do not speak with each other."
           runbook_url: docs/runbooks/AtollPeerMessagesRefused.md
   - name: atoll.replication
@@ -116,7 +116,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: Hints grow and are not delivered
+          summary: The hint backlog is growing
           description: "{{ $labels.pod }} keeps {{ $value }} hints for hosts that do not take them. See `atoll hints`."
           runbook_url: docs/runbooks/AtollHintsGrowing.md
       - alert: AtollHintsDropped
@@ -131,7 +131,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: Partitions wait for their new owners
+          summary: Rebalancing has not finished after an hour
           description: "{{ $value }} partitions have an owner that does not hold the data yet, for an hour. Former holders go on answering. See `atoll status`."
           runbook_url: docs/runbooks/AtollPartitionsPending.md
       - alert: AtollReplicationSlow
@@ -140,7 +140,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Writes take more than a second to reach all their replicas
+          summary: Replication lag is above one second
           description: "p99 from the answer of a put until all N replicas have it: {{ $value | humanizeDuration }}."
           runbook_url: docs/runbooks/AtollReplicationSlow.md
       - alert: AtollPartitionWithoutHolder
@@ -148,7 +148,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: Partitions that nobody holds
+          summary: Partitions have no known replica
           description: "{{ $value }} partitions have no holder that is known: reads of their keys cannot confirm that a key is absent. Bring back a host that had them, see `atoll transfers`."
           runbook_url: docs/runbooks/AtollPartitionWithoutHolder.md
       - alert: AtollTransferStalled
@@ -156,7 +156,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A transfer does not get on
+          summary: A partition transfer has stalled
           description: "{{ $labels.pod }} has a partition on the move that has made no progress for {{ $value | humanizeDuration }}. `atoll transfers` names it, with the error of its last step."
           runbook_url: docs/runbooks/AtollTransferStalled.md
       - alert: AtollExchangesStale
@@ -166,7 +166,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: Replicas have not been compared for half an hour
+          summary: Anti-entropy has not completed for 30 minutes
           description: "{{ $labels.pod }} has not found all its partitions equal with their other owners for {{ $value }} seconds (-1: never). What differs stays so until it is read. See `atoll anti-entropy`."
           runbook_url: docs/runbooks/AtollExchangesStale.md
       - alert: AtollWorkerPaused
@@ -190,7 +190,7 @@ groups:
         for: 1h
         labels: {severity: critical}
         annotations:
-          summary: Damaged records are not repaired
+          summary: Corrupt records have not been repaired
           description: "{{ $labels.pod }} has {{ $value }} keys whose record is unreadable for an hour. Peers repair such records by themselves; here they do not, or they have none."
           runbook_url: docs/runbooks/AtollRecordsUnrepaired.md
       - alert: AtollTombstonesNotReaped
@@ -211,7 +211,7 @@ groups:
         expr: sum by (namespace) (increase(atoll_siblings_warned_total[15m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: Keys gather many siblings
+          summary: Keys have many siblings
           description: "{{ $value | humanize }} keys came to have 25 versions or more. A client writes without the context that it read; at 100 versions its writes are refused with `too_many_siblings`."
           runbook_url: docs/runbooks/AtollSiblingsMany.md
       - alert: AtollIdempotencyWindowShort
@@ -219,7 +219,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Idempotency keys are forgotten early
+          summary: Idempotency keys are evicted early
           description: "{{ $labels.pod }} keeps idempotency keys for {{ $value }} seconds instead of 600, because their memory is full. A later retry of a write may be applied again."
           runbook_url: docs/runbooks/AtollIdempotencyWindowShort.md
       - alert: AtollReadsStale
@@ -227,7 +227,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Reads may miss what was written a second before
+          summary: Low-quorum reads are stale
           description: "Of the reads with r={{ $labels.r }} a second after a put with w={{ $labels.w }} (n={{ $labels.n }}), {{ $value | humanizePercentage }} see it, by what coordinators measure. Some replica gets its writes late."
           runbook_url: docs/runbooks/AtollReadsStale.md
       - alert: AtollRegionDown
@@ -288,14 +288,14 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: A store does not take writes
+          summary: A store is rejecting writes
           description: "The file {{ $labels.file }} of {{ $labels.pod }} is in state {{ $value }} (1 read-only, 2 reopening, 3 damaged). Look at the disk, and at the log of storage-node."
           runbook_url: docs/runbooks/AtollStoreUnhealthy.md
       - alert: AtollCommitsFail
         expr: sum by (namespace, pod, file) (increase(atoll_store_commit_failures_total[10m])) > 0
         labels: {severity: critical}
         annotations:
-          summary: Commits fail
+          summary: Disk commits are failing
           description: "{{ $value | humanize }} commits of {{ $labels.file }} on {{ $labels.pod }} failed: a full or failing disk."
           runbook_url: docs/runbooks/AtollCommitsFail.md
       - alert: AtollCorruptRecords
@@ -310,7 +310,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The writer of a store cannot keep up
+          summary: A write queue is full
           description: "{{ $labels.pod }} refuses {{ $value | humanize }} writes per second to {{ $labels.file }}."
           runbook_url: docs/runbooks/AtollStoreQueueFull.md
       - alert: AtollDiskFull
@@ -340,7 +340,7 @@ groups:
         for: 6h
         labels: {severity: warning}
         annotations:
-          summary: Compaction would return much space
+          summary: Compaction would reclaim significant space
           description: "{{ $value | humanize1024 }}B of the files of {{ $labels.pod }} are free pages. `atoll compact` returns them to the disk."
           runbook_url: docs/runbooks/AtollSpaceReclaimable.md
       - alert: AtollFilesSetAside
@@ -348,14 +348,14 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Damaged files were set aside
+          summary: Damaged files were quarantined
           description: "{{ $labels.pod }} has {{ $value }} damaged files that were replaced by empty ones, which refill from peers. Look at them, find the cause, delete them."
           runbook_url: docs/runbooks/AtollFilesSetAside.md
       - alert: AtollEpochEnded
         expr: sum by (namespace, pod) (increase(atoll_actor_losses_total[1h])) > 0
         labels: {severity: warning}
         annotations:
-          summary: A node found data of its own missing
+          summary: A node detected local data loss
           description: "{{ $labels.pod }} found {{ $value | humanize }} times that its store lacked what it had written, or could not read it. The other replicas have it; suspect the disk."
           runbook_url: docs/runbooks/AtollEpochEnded.md
       - alert: AtollBackupOverdue
@@ -370,7 +370,7 @@ groups:
         expr: sum by (namespace, pod) (increase(atoll_scrub_mismatches_total[1h])) > 0
         labels: {severity: warning}
         annotations:
-          summary: Tree and records of a store differed
+          summary: Records did not match the Merkle tree
           description: "The scrub of {{ $labels.pod }} found {{ $value | humanize }} leaves of the tree that differed from their records, and put them right. Records had changed or vanished behind the store's back: suspect the disk."
           runbook_url: docs/runbooks/AtollScrubMismatches.md
       - alert: AtollScrubOverdue
@@ -380,7 +380,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: A scrub has not ended for three weeks
+          summary: No scrub has completed for three weeks
           description: "{{ $labels.pod }} has not read all its records for {{ $value | humanizeDuration }}; a pass takes a week by default."
           runbook_url: docs/runbooks/AtollScrubOverdue.md
       - alert: AtollTreeIncomplete
@@ -388,7 +388,7 @@ groups:
         for: 2h
         labels: {severity: warning}
         annotations:
-          summary: A tree is not complete
+          summary: A Merkle tree is incomplete
           description: "The Merkle tree of {{ $labels.pod }} has not been complete for two hours: it is compared with nobody, and takes over no partition."
           runbook_url: docs/runbooks/AtollTreeIncomplete.md
   - name: atoll.membership
@@ -398,7 +398,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A host has not agreed with any peer for two minutes
+          summary: Gossip is not converging
           description: "{{ $labels.pod }} last found a peer with equal membership {{ $value | humanizeDuration }} ago."
           runbook_url: docs/runbooks/AtollGossipStuck.md
       - alert: AtollRingVersionsDiffer
@@ -406,14 +406,14 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Hosts work with different rings
+          summary: Hosts have different ring versions
           description: "Storage nodes have differed by {{ $value }} ring versions for 5 minutes."
           runbook_url: docs/runbooks/AtollRingVersionsDiffer.md
       - alert: AtollNodeFenced
         expr: max by (namespace, pod) (atoll_membership_fenced) > 0
         labels: {severity: critical}
         annotations:
-          summary: Two processes speak for one node
+          summary: Two processes have the same node ID
           description: "{{ $labels.pod }} was fenced by a newer process with the same identity: a copied disk, or a pod that was believed dead."
           runbook_url: docs/runbooks/AtollNodeFenced.md
       - alert: AtollNodeRemoved
@@ -421,7 +421,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: A removed node runs on
+          summary: A removed node is still running
           description: "{{ $labels.pod }} was removed from the ring for good and gets no data, while its pod runs on: a host that came back with its old disk, or that nobody switched off."
           runbook_url: docs/runbooks/AtollNodeRemoved.md
       - alert: AtollGossipFlood
@@ -429,7 +429,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: A host receives more gossip than a healthy cluster sends
+          summary: A host is receiving excessive gossip
           description: "{{ $labels.pod }}: look for a host that restarts in a loop, or for a foreign cluster on these addresses."
           runbook_url: docs/runbooks/AtollGossipFlood.md
       - alert: AtollStorageSilent
@@ -445,7 +445,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The clock of a host is wrong
+          summary: A host's clock is skewed
           description: "The clock of {{ $labels.pod }} is {{ $value | humanizeDuration }} off the others. The host goes by theirs until it is corrected."
           runbook_url: docs/runbooks/AtollClockWrong.md
       - alert: AtollRingStale
@@ -453,7 +453,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A process works with a ring that nobody confirms
+          summary: A process cannot refresh its ring
           description: "{{ $labels.container }} of {{ $labels.pod }} last heard of its agent {{ $value | humanizeDuration }} ago. It serves with the ring that it knows, and misses changes of the membership."
           runbook_url: docs/runbooks/AtollRingStale.md
       - alert: AtollReplicasCrowded
@@ -461,7 +461,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Copies share failure domains
+          summary: Replicas share a failure domain
           description: "There are too few {{ $labels.kind }} for the copies of every object, or they are too unequal. Losing one loses more copies than planned; `atoll plan` shows the spread."
           runbook_url: docs/runbooks/AtollReplicasCrowded.md
   - name: atoll.security
@@ -471,7 +471,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: A changed file of keys or certificates is of no use
+          summary: A key or certificate file failed to reload
           description: "{{ $labels.pod }} goes on with the last good content of {{ $labels.file }}; its log says what is wrong."
           runbook_url: docs/runbooks/AtollKeysStale.md
       - alert: AtollCertificateExpires
@@ -489,6 +489,6 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Somebody speaks to the ports between hosts without proof
+          summary: Peer authentication is failing
           description: "{{ $labels.pod }} refuses messages ({{ $labels.reason }}): a host without the keys or certificates of the others or with a wrong clock, or a stranger."
           runbook_url: docs/runbooks/AtollPeersNotBelieved.md

@@ -64,7 +64,13 @@ pub(crate) struct Buckets {
 impl Buckets {
     pub(crate) fn of(ring: RingSnapshot) -> Self {
         let (own, local) = (ring.buckets, ring.local_buckets);
-        Self { defaults: ring.defaults, own, local, local_by_default: ring.local_by_default, delete_wins: ring.delete_wins }
+        Self {
+            defaults: ring.defaults,
+            own,
+            local,
+            local_by_default: ring.local_by_default,
+            delete_wins: ring.delete_wins,
+        }
     }
 
     pub(crate) fn is_local(&self, bucket: &str) -> bool {

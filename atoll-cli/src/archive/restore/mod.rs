@@ -121,8 +121,8 @@ impl Restore {
         let saved = job.check().await?;
         if !self.no_buckets {
             if !self.dry_run {
- job.restore_locality().await?;
-}
+                job.restore_locality().await?;
+            }
             job.restore_buckets(view.members().count()).await?;
         }
         match rewritten {
