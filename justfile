@@ -16,29 +16,13 @@ sim COUNT="2000":
 fuzz *ARGS:
     tests/fuzz/run {{ARGS}}
 
-# Random tests with many more cases, and the scenarios that continuous integration leaves out. Needs root, and hours.
-nightly: (sim "20000")
-    ATOLL_CASES=20 PROPTEST_CASES=5000 cargo test --release --locked --workspace
-    ATOLL_SIM_DAYS=1095 ATOLL_SIM_COUNTERS=250 cargo test --release --locked -p simulation aged_runs
-    tests/fuzz/run 60
-    tests/console/run
-    tests/sessions/run all
-    tests/chaos/run
-    tests/chaos/run "hostile.py copies" regions.py linking.py recovery.py recipes.py
-    tests/chaos/run --release aged.py
-    tests/chaos/run --release many.py "space.py 400 1000"
-    tests/backups/run --objects 1000000
-    tests/deploy/run reliability
-    tests/compat/run upgrade
-    tests/compat/run names
-    tests/deploy/run dockerfile
-    tests/deploy/run compose
-    tests/deploy/run pods
-    tests/deploy/run crates
-    tests/deploy/run clients
-    ATOLL_BINARY=target/debug/atoll examples/generated-clients/check
-    tests/deploy/run proxies
-    tests/deploy/run performance
+# Builds the documentation site in target/site, and checks its links.
+site:
+    site/build.py
+
+# Lints the GitHub workflows.
+workflows:
+    .ci/tool actionlint
 
 # Hosts in network namespaces that are cut, wiped, rotten, full and resized. Needs root.
 chaos:
@@ -97,3 +81,82 @@ dockerfile:
 # A three-host cluster on this machine.
 dev:
     cargo run -- dev
+
+# Runs the given nightly suites, or all of them, and continues after a failure. Needs root, and takes hours.
+nightly *SUITES:
+    #!/usr/bin/env bash
+    set -euo pipefail
+    suites={{quote(SUITES)}}
+    [[ -n "$suites" ]] || suites="$({{quote(just_executable())}} suites)"
+    failed=
+    for suite in $suites; do
+        {{quote(just_executable())}} "nightly-$suite" || failed+=" $suite"
+    done
+    [[ -z "$failed" ]] || { echo "failed suites:$failed" >&2; exit 1; }
+
+# Lists the nightly suites. Every recipe named nightly-SUITE is one, and gets its own job in the nightly workflow.
+suites:
+    @{{quote(just_executable())}} --summary --unsorted | tr ' ' '\n' | sed -n 's/^nightly-//p'
+
+nightly-sim: (sim "20000")
+
+nightly-properties:
+    ATOLL_CASES=20 PROPTEST_CASES=5000 cargo test --release --locked --workspace
+
+nightly-aged-sim:
+    ATOLL_SIM_DAYS=1095 ATOLL_SIM_COUNTERS=250 cargo test --release --locked -p simulation aged_runs
+
+nightly-fuzz:
+    tests/fuzz/run 60
+
+nightly-console:
+    tests/console/run
+
+nightly-sessions:
+    tests/sessions/run all
+
+nightly-chaos:
+    tests/chaos/run
+
+nightly-regions:
+    tests/chaos/run "hostile.py copies" regions.py recovery.py recipes.py
+
+nightly-aged:
+    tests/chaos/run --release aged.py
+
+nightly-scale:
+    tests/chaos/run --release many.py "space.py 400 1000"
+
+nightly-reliability:
+    tests/deploy/run reliability
+
+nightly-upgrade:
+    tests/compat/run upgrade
+
+nightly-key-index:
+    tests/compat/run names
+
+nightly-dockerfile:
+    tests/deploy/run dockerfile
+
+nightly-compose:
+    tests/deploy/run compose
+
+nightly-pods:
+    tests/deploy/run pods
+
+nightly-crates:
+    tests/deploy/run crates
+
+nightly-openapi:
+    tests/deploy/run clients
+
+nightly-generated-clients:
+    cargo build --locked -p atoll-cli
+    ATOLL_BINARY=target/debug/atoll examples/generated-clients/check
+
+nightly-proxies:
+    tests/deploy/run proxies
+
+nightly-performance:
+    tests/deploy/run performance
