@@ -119,7 +119,10 @@ nightly-chaos:
     tests/chaos/run
 
 nightly-regions:
-    tests/chaos/run "hostile.py copies" regions.py recovery.py recipes.py
+    tests/chaos/run "hostile.py copies" regions.py linking.py recovery.py recipes.py
+
+nightly-backups:
+    tests/backups/run --objects 1000000
 
 nightly-aged:
     tests/chaos/run --release aged.py
