@@ -30,6 +30,9 @@ metrics! {
 
     pub struct RegionMetrics {
         up: IntGaugeVec = "atoll_region_up", "1 if the link with the region is up.", by(&["region"]);
+        recovering: IntGaugeVec = "atoll_region_recovering",
+            "1 while this host serves no replicated bucket, until it has synced with the region.",
+            by(&["region"]);
         lag: GaugeVec = "atoll_region_lag_seconds",
             "Age of the oldest write that is being sent to the region.", by(&["region"]);
         waiting: IntGaugeVec = "atoll_region_waiting",
@@ -177,6 +180,7 @@ impl RegionMetrics {
         {
             [
                 &self.up,
+&self.recovering,
                 &self.waiting,
                 &self.dead_kept,
                 &self.secrets_differ,
@@ -191,6 +195,7 @@ impl RegionMetrics {
         for status in regions {
             let region = [status.region.as_str()];
             self.up.with_label_values(&region).set(status.reachable.into());
+            self.recovering.with_label_values(&region).set(status.recovering.into());
             self.lag.with_label_values(&region).set(status.lag_ms as f64 / 1000.0);
             self.waiting.with_label_values(&region).set(count(status.waiting));
             let equal_ms = status.last_equal_ms.unwrap_or_default().0;

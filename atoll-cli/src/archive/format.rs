@@ -26,7 +26,6 @@ pub const VERSION: u16 = 1;
 pub const BLOCK_BYTES_MAX: usize = RECORD_MESSAGE_BYTES_MAX;
 
 const MAGIC: [u8; 4] = *b"ATAR";
-const HEADER_BYTES: usize = 36;
 const END_BYTES: usize = 16;
 
 /// An archive that cannot be read.

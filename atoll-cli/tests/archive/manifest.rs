@@ -28,7 +28,6 @@ fn manifest(partitions: u32) -> Manifest {
             "carts".to_owned(),
             BucketProps { n: 5, ..BucketProps::default() },
         )]),
-        local_by_default: false,
         local_buckets: std::collections::BTreeSet::new(),
         hints: Some(2),
         unreadable: 0,

@@ -120,7 +120,8 @@ export class Regions {
   async #hasCaughtUp(): Promise<boolean> {
     const first = await this.#health(this.#first, 'caught-up');
     if (first === undefined || first.status === 'unavailable') return false;
-    if (first.status === undefined || first.regions?.length) return true;
+    // Releases before 0.4.0 do not report their links.
+    if (first.regions?.length !== 0) return true;
     // A rebuilt cluster has no link yet, so it does not know what it lacks.
     const fallback = this.#fallback && (await this.#health(this.#fallback, 'region'));
     return fallback !== undefined && !fallback.regions?.length;

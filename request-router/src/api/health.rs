@@ -55,7 +55,6 @@ pub struct Health {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     outdated: Vec<String>,
     /// Names of the linked regions.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     regions: Vec<String>,
     /// Problems with other regions. After ten seconds they make the cluster `degraded`.
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -63,6 +63,18 @@ fn require(app: &App, of_region: bool) -> Result<(), Problem> {
     if of_region && region::is_behind(app) { Err(behind()) } else { Ok(()) }
 }
 
+/// A client with a fallback must fail over within the timeout of one call, so it cannot wait until
+/// silent storage nodes count as lost.
+fn require_confirmed(app: &App) -> Result<(), Problem> {
+    require(app, true)?;
+    if app.serving.borrow().is_confirmed {
+        return Ok(());
+    }
+    let reason = Reason::NoQuorum.as_str();
+    let detail = format!("{reason}: too few storage nodes have responded recently");
+    Err(unavailable(detail).header(NOT_SERVING, HeaderValue::from_static(reason)))
+}
+
 fn behind() -> Problem {
     let detail = "catching_up: this region may lack writes of other regions".to_owned();
     unavailable(detail).header(NOT_SERVING, HeaderValue::from_static("catching_up"))
@@ -85,7 +97,7 @@ impl Check for RequireServing {
     fn check(&self, request: Request) -> Result<(Request, ()), Problem> {
         match request.headers().get(REQUIRE_SERVING).map(HeaderValue::as_bytes) {
             Some(b"true") => require(&self.0, false)?,
-            Some(b"region" | b"caught-up") => require(&self.0, true)?,
+            Some(b"region" | b"caught-up") => require_confirmed(&self.0)?,
             _ => {}
         }
         Ok((request, ()))

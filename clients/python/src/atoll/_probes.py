@@ -86,7 +86,8 @@ def _has_caught_up(regions: Regions, headers: Mapping[str, str]) -> Plan[bool]:
     first = yield from _health(regions.first, headers, "caught-up")
     if first is None or first.get("status") == "unavailable":
         return False
-    if not first or first.get("regions"):
+    # Releases before 0.4.0 do not report their links.
+    if first.get("regions") != []:
         return True
     # A rebuilt cluster has no link yet, so it does not know what it lacks.
     fallback = yield from _health(regions.all[-1], headers, "region")

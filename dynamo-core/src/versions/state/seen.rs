@@ -147,7 +147,7 @@ impl SeenDots {
         input: &mut Reader,
     ) -> Result<(), DecodeError> {
         let length = (base.runs.len() + base.retired.len()).div_ceil(8);
-        let bytes: Vec<u8> = (0..length).map(|_| input.u8()).collect::<Result<_, _>>()?;
+        let bytes = input.raw(length)?;
         let mut bits = bytes.iter().flat_map(|byte| (0..8).map(move |bit| byte >> bit & 1 == 1));
         self.runs.extend(base.runs.iter().filter(|_| bits.next() == Some(true)));
         self.retired.extend(base.retired.iter().filter(|_| bits.next() == Some(true)));

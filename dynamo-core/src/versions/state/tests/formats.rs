@@ -172,6 +172,10 @@ fn the_form_is_that_of_version_2() {
 fn a_waiting_removal_does_not_repeat_the_hosts_that_its_state_has_seen() {
     let dot = |node| Dot { actor: ActorId { node: NodeId(node), epoch: 1 }, counter: 1 };
     let mut state = State { format: Format::Second, ..State::default() };
+    for node in 200..300 {
+        state.life.seen.insert(dot(node));
+    }
+    state.life.seen.retire(&crate::versions::clock::dvv::Dvv::default());
     for node in 0..100 {
         state.life.seen.insert(dot(node));
     }
@@ -182,5 +186,6 @@ fn a_waiting_removal_does_not_repeat_the_hosts_that_its_state_has_seen() {
     state.waiting.insert(dot(0), Removal { at: WallMs(1), seen, targets: Target::all_of(None) });
     let bytes = form::encode(&state, 7);
     assert!(bytes.len() < before + 100, "{} after {before}", bytes.len());
+    assert!((0..bytes.len()).all(|length| form::decode(bytes.slice(..length)).is_err()));
     assert_eq!(form::decode(bytes), Ok(state));
 }
