@@ -23,7 +23,7 @@ SCENES = [
     Scene(["docs/backups.md"], "atoll dev --hosts 1"),
     Scene(["README.md", "docs/buckets.md"]),
     # Starts that are refused have no cluster beside them.
-    Scene(["docs/security.md#When a start is refused"], None),
+    Scene(["docs/security.md#Startup errors"], None),
 ]
 
 # For the commands below.
