@@ -1,10 +1,10 @@
-# Every setting of the chart. The comments `@param` are the table in README.md: regenerate it with
-# `tests/deploy/run readme` after a change here, and keep values.schema.json in step.
+# Every setting of the chart. The `@param` comments generate the table in README.md: regenerate it with
+# `tests/deploy/run readme` after a change here, and keep values.schema.json in sync.
 
 ## @section Image
 
 image:
-  ## @param image.registry Registry in front of the repository; empty for the node's default
+  ## @param image.registry Image registry; empty for the node's default
   registry: ""
   ## @param image.repository Repository
   repository: atoll
@@ -19,9 +19,9 @@ imagePullSecrets: []
 
 ## @section Names and metadata
 
-## @param nameOverride Replaces the chart's name in names
+## @param nameOverride Overrides the chart name in object names
 nameOverride: ""
-## @param fullnameOverride Replaces the whole name of the release's objects; a cluster keeps it for life
+## @param fullnameOverride Overrides the full name of the release's objects; immutable
 fullnameOverride: ""
 ## @param commonLabels Labels on every object
 commonLabels: {}
@@ -32,13 +32,13 @@ clusterDomain: cluster.local
 
 ## @section Hosts
 
-## @param replicaCount [nullable] Pods; each is one host with all four processes. At least ring.replicationFactor. Without it an installation has three, and an upgrade changes nothing
+## @param replicaCount [nullable] Number of hosts, at least ring.replicationFactor. If unset, an install creates three and an upgrade keeps the current number
 replicaCount: null
 ## @param podManagementPolicy Always `Parallel`: hosts need their peers up
 podManagementPolicy: Parallel
 ## @param minReadySeconds Seconds that a pod must be ready before the next one is replaced
 minReadySeconds: 5
-## @param terminationGracePeriodSeconds Must cover the sum of the four stops, one after another
+## @param terminationGracePeriodSeconds Must cover the sequential shutdown of all four processes
 terminationGracePeriodSeconds: 60
 ## @param revisionHistoryLimit Old revisions of the StatefulSet that are kept
 revisionHistoryLimit: 5
@@ -46,26 +46,26 @@ revisionHistoryLimit: 5
 ## @section Ring
 
 ring:
-  ## @param ring.partitions Partitions, a power of two; for the life of the cluster
+  ## @param ring.partitions Number of partitions, a power of two; immutable
   partitions: 1024
-  ## @param ring.replicationFactor Default N, and the spacing of the ring; for the life of the cluster
+  ## @param ring.replicationFactor Default N, and the spacing of the ring; immutable
   replicationFactor: 3
 
 ## @section Membership
 
 membership:
-  ## @param membership.autoJoin A pod with an empty disk asks to join, once; off: `atoll stage join`, `plan`, `commit`
+  ## @param membership.autoJoin Join pods with empty volumes automatically; otherwise use `atoll stage join`, `plan` and `commit`
   autoJoin: true
-  ## @param membership.seedOrdinals [array] Pods that are seeds; never derived from replicaCount, so that scaling restarts nobody
+  ## @param membership.seedOrdinals [array] Ordinals of the seed pods; independent of replicaCount, so that scaling restarts no pods
   seedOrdinals: [0, 1, 2]
-  ## @param membership.extraSeeds Further seeds, `host:port` of membership agents
+  ## @param membership.extraSeeds Extra seeds, `host:port` of membership agents
   extraSeeds: []
   decommissionOnScaleDown:
-    ## @param membership.decommissionOnScaleDown.enabled A hook Job hands the data over before `helm upgrade` deletes pods
+    ## @param membership.decommissionOnScaleDown.enabled Decommission hosts with a hook Job before `helm upgrade` deletes their pods
     enabled: true
-    ## @param membership.decommissionOnScaleDown.detect `lookup` renders the Job only where the live StatefulSet is larger; `always` renders it at every upgrade and lets it find out (GitOps tools, which render without a cluster)
+    ## @param membership.decommissionOnScaleDown.detect `lookup` renders the Job only if the live StatefulSet is larger; `always` renders it on every upgrade, for GitOps tools
     detect: lookup
-    ## @param membership.decommissionOnScaleDown.activeDeadlineSeconds Time for the hand-over; the upgrade fails beyond it, and nothing is deleted. Helm itself waits five minutes: give `helm upgrade --timeout` as much
+    ## @param membership.decommissionOnScaleDown.activeDeadlineSeconds Time limit for decommissioning; after it, the upgrade fails and nothing is deleted. Set `helm upgrade --timeout` (default: five minutes) to match
     activeDeadlineSeconds: 3600
     ## @param membership.decommissionOnScaleDown.resources [object] Resources of the Job
     resources:
@@ -73,11 +73,11 @@ membership:
       limits: {memory: 64Mi}
 
 zone:
-  ## @param zone.source Where a host's zone comes from: `podLabel` (from Kubernetes 1.35 on, which copies the node's label to the pod), `node` (before: each pod asks Kubernetes for its node; needs the right to make a ClusterRole), `host` (each node is a zone of its own), `static` or `none`
+  ## @param zone.source Source of a host's zone: `podLabel` (Kubernetes 1.35 or later), `node` (reads the node's label; creates a ClusterRole), `host` (one zone per node), `static` or `none`
   source: podLabel
   ## @param zone.labelKey Label with the zone
   labelKey: topology.kubernetes.io/zone
-  ## @param zone.value The zone of all hosts where source is static
+  ## @param zone.value Zone of all hosts if the source is `static`
   value: ""
 
 ## @section Listeners
@@ -107,11 +107,11 @@ ports:
 ## @section Redis protocol
 
 redis:
-  ## @param redis.enabled Whether routers speak the Redis protocol, for session stores; with the API keys and the TLS of the client API
+  ## @param redis.enabled Serve the Redis protocol for session stores, with the client API's keys and TLS
   enabled: false
-  ## @param redis.databases [array,nullable] Bucket of each database number, from 0 on; without it `redis-0` to `redis-15`
+  ## @param redis.databases [array,nullable] Bucket for each database number, starting at 0; defaults to `redis-0` to `redis-15`
   databases: null
-  ## @param redis.relaxedPrefixes [array,nullable] Prefixes of the keys for which SET NX, RENAME and INCR work, though not atomically; without it those of the sessions of Django, Spring and Authelia. `[]` is no key, `["*"]` every key
+  ## @param redis.relaxedPrefixes [array,nullable] Key prefixes that allow non-atomic SET NX, RENAME and INCR; defaults to the session prefixes of Django, Spring and Authelia. `[]` matches no keys, `["*"]` all
   relaxedPrefixes: null
 
 ## @section Regions
@@ -124,9 +124,9 @@ regionLink:
   enabled: false
   ## @param regionLink.type Type of that Service
   type: LoadBalancer
-  ## @param regionLink.port Its port
+  ## @param regionLink.port Port of that Service
   port: 7700
-  ## @param regionLink.annotations Its annotations
+  ## @param regionLink.annotations Annotations of that Service
   annotations: {}
   ## @param regionLink.sourceRanges CIDRs from which other regions connect; empty for any
   sourceRanges: []
@@ -141,31 +141,31 @@ logs:
   format: json
 
 router:
-  ## @param router.logLevel Level or filter of the log
+  ## @param router.logLevel Log level or filter
   logLevel: info
-  ## @param router.preStopSleepSeconds Pause before SIGTERM, in which Services forget the pod
+  ## @param router.preStopSleepSeconds Delay before SIGTERM, so that Services stop routing to the pod
   preStopSleepSeconds: 5
-  ## @param router.drainSeconds Time that requests in flight get
+  ## @param router.drainSeconds Shutdown timeout for in-flight requests
   drainSeconds: 10
-  ## @param router.connectionsPerAddress Connections of one client address at a time; raise it where clients come through an ingress, a proxy or SNAT and share an address, up to 4096
+  ## @param router.connectionsPerAddress Concurrent connections per client address, up to 4096; raise it behind an ingress, proxy or SNAT
   connectionsPerAddress: 3072
-  ## @param router.requestRatePerAddress Requests a second of one client address at each router, and as many at once; more get 429. 0 for no limit. Clients behind an ingress share it
+  ## @param router.requestRatePerAddress Requests per second and burst size per client address and router; excess requests get 429. 0 is unlimited. Clients behind an ingress share it
   requestRatePerAddress: 0
-  ## @param router.auditLog Whether each router keeps a log of the changes of the cluster that it is asked for, `audit.log` in its part of the volume
+  ## @param router.auditLog Write an audit log, `audit.log` in the router's directory on the volume
   auditLog: true
-  ## @param router.config Further settings, merged over the generated file
+  ## @param router.config Extra settings, merged over the generated file
   config: {}
-  ## @param router.resources [object] Resources; a quarter of the memory is for bodies of requests (`limits.body_bytes`)
+  ## @param router.resources [object] Resources; a quarter of the memory is for request bodies (`limits.body_bytes`)
   resources:
     requests: {cpu: 100m, memory: 64Mi}
     limits: {memory: 256Mi}
-  ## @param router.extraArgs Further arguments
+  ## @param router.extraArgs Extra arguments
   extraArgs: []
-  ## @param router.extraEnv Further environment variables
+  ## @param router.extraEnv Extra environment variables
   extraEnv: []
-  ## @param router.extraEnvFrom Further sources of environment variables
+  ## @param router.extraEnvFrom Extra sources of environment variables
   extraEnvFrom: []
-  ## @param router.extraVolumeMounts Further mounts
+  ## @param router.extraVolumeMounts Extra mounts
   extraVolumeMounts: []
   ## @param router.startupProbe Overrides of the startup probe
   startupProbe: {}
@@ -175,27 +175,27 @@ router:
   readinessProbe: {}
 
 storage:
-  ## @param storage.logLevel Level or filter of the log
+  ## @param storage.logLevel Log level or filter
   logLevel: info
-  ## @param storage.drainSeconds Time that requests in flight get, and again what they left behind
+  ## @param storage.drainSeconds Shutdown timeout for in-flight requests, and again for their remaining background work
   drainSeconds: 10
-  ## @param storage.handoverSeconds Time that a stopping host takes at most to deliver the writes that it keeps for others, so that a rolling upgrade goes on without them waiting
+  ## @param storage.handoverSeconds Time limit for delivering hints at shutdown, so that they are not delayed by a rolling upgrade
   handoverSeconds: 10
-  ## @param storage.config Further settings, merged over the generated file
+  ## @param storage.config Extra settings, merged over the generated file
   config: {}
   ## @param storage.resources [object] Resources; an eighth of the memory is the page cache (`store.cache_bytes`), a sixth is for messages (`limits.body_bytes`), a sixth, up to 256 MiB, for idempotency keys
   resources:
     requests: {cpu: 250m, memory: 256Mi}
     limits: {memory: 1536Mi}
-  ## @param storage.extraArgs Further arguments
+  ## @param storage.extraArgs Extra arguments
   extraArgs: []
-  ## @param storage.extraEnv Further environment variables
+  ## @param storage.extraEnv Extra environment variables
   extraEnv: []
-  ## @param storage.extraEnvFrom Further sources of environment variables
+  ## @param storage.extraEnvFrom Extra sources of environment variables
   extraEnvFrom: []
-  ## @param storage.extraVolumeMounts Further mounts
+  ## @param storage.extraVolumeMounts Extra mounts
   extraVolumeMounts: []
-  ## @param storage.startupProbe [object] Overrides of the startup probe; the file's check after a crash takes its time
+  ## @param storage.startupProbe [object] Overrides of the startup probe; allow time for the file check after a crash
   startupProbe: {periodSeconds: 2, failureThreshold: 300}
   ## @param storage.livenessProbe Overrides of the liveness probe
   livenessProbe: {}
@@ -203,23 +203,23 @@ storage:
   readinessProbe: {}
 
 membershipSvc:
-  ## @param membershipSvc.logLevel Level or filter of the log
+  ## @param membershipSvc.logLevel Log level or filter
   logLevel: info
-  ## @param membershipSvc.drainSeconds Time that requests in flight get
+  ## @param membershipSvc.drainSeconds Shutdown timeout for in-flight requests
   drainSeconds: 5
-  ## @param membershipSvc.config Further settings, merged over the generated file
+  ## @param membershipSvc.config Extra settings, merged over the generated file
   config: {}
   ## @param membershipSvc.resources [object] Resources
   resources:
     requests: {cpu: 50m, memory: 32Mi}
     limits: {memory: 128Mi}
-  ## @param membershipSvc.extraArgs Further arguments
+  ## @param membershipSvc.extraArgs Extra arguments
   extraArgs: []
-  ## @param membershipSvc.extraEnv Further environment variables
+  ## @param membershipSvc.extraEnv Extra environment variables
   extraEnv: []
-  ## @param membershipSvc.extraEnvFrom Further sources of environment variables
+  ## @param membershipSvc.extraEnvFrom Extra sources of environment variables
   extraEnvFrom: []
-  ## @param membershipSvc.extraVolumeMounts Further mounts
+  ## @param membershipSvc.extraVolumeMounts Extra mounts
   extraVolumeMounts: []
   ## @param membershipSvc.startupProbe Overrides of the startup probe
   startupProbe: {}
@@ -229,23 +229,23 @@ membershipSvc:
   readinessProbe: {}
 
 antiEntropy:
-  ## @param antiEntropy.logLevel Level or filter of the log
+  ## @param antiEntropy.logLevel Log level or filter
   logLevel: info
-  ## @param antiEntropy.drainSeconds Time that requests in flight get
+  ## @param antiEntropy.drainSeconds Shutdown timeout for in-flight requests
   drainSeconds: 10
-  ## @param antiEntropy.config Further settings, merged over the generated file
+  ## @param antiEntropy.config Extra settings, merged over the generated file
   config: {}
   ## @param antiEntropy.resources [object] Resources
   resources:
     requests: {cpu: 50m, memory: 64Mi}
     limits: {memory: 256Mi}
-  ## @param antiEntropy.extraArgs Further arguments
+  ## @param antiEntropy.extraArgs Extra arguments
   extraArgs: []
-  ## @param antiEntropy.extraEnv Further environment variables
+  ## @param antiEntropy.extraEnv Extra environment variables
   extraEnv: []
-  ## @param antiEntropy.extraEnvFrom Further sources of environment variables
+  ## @param antiEntropy.extraEnvFrom Extra sources of environment variables
   extraEnvFrom: []
-  ## @param antiEntropy.extraVolumeMounts Further mounts
+  ## @param antiEntropy.extraVolumeMounts Extra mounts
   extraVolumeMounts: []
   ## @param antiEntropy.startupProbe Overrides of the startup probe
   startupProbe: {}
@@ -254,50 +254,50 @@ antiEntropy:
   ## @param antiEntropy.readinessProbe Overrides of the readiness probe
   readinessProbe: {}
 
-## @param existingConfigMap ConfigMap with `membership.toml`, `storage.toml`, `router.toml` and `anti-entropy.toml` in place of the generated one; the chart does not see its changes, restart the pods yourself
+## @param existingConfigMap ConfigMap with `membership.toml`, `storage.toml`, `router.toml` and `anti-entropy.toml`, instead of the generated one; restart the pods after changing it
 existingConfigMap: ""
 
 ## @section Secrets
 
 clusterSecret:
-  ## @param clusterSecret.existingSecret Secret with the cluster's secret; empty: one is generated at the first install and kept for good
+  ## @param clusterSecret.existingSecret Secret with the cluster secret; if empty, one is generated at install and retained
   existingSecret: ""
   ## @param clusterSecret.key Key in that Secret
   key: cluster-secret
 
 auth:
-  ## @param auth.enabled Whether clients need an API key: at routers, and with peerAuth or tls at storage nodes too
+  ## @param auth.enabled Require API keys at routers, and also at storage nodes if peerAuth or tls is enabled
   enabled: true
-  ## @param auth.existingSecret Secret with the file of keys and the text of an administrator's key; empty: both are generated at the first install and kept for good
+  ## @param auth.existingSecret Secret with the key file and a plaintext admin key; if empty, both are generated at install and retained
   existingSecret: ""
-  ## @param auth.key Key in that Secret with the file of keys (`atoll keys`)
+  ## @param auth.key Entry in that Secret with the key file (`atoll keys`)
   key: keys.json
-  ## @param auth.adminKey Key in that Secret with the text of an administrator's key, for `helm test` and the hand-over of data
+  ## @param auth.adminKey Entry in that Secret with the admin key, for `helm test` and decommissioning
   adminKey: admin-key
 peerAuth:
-  ## @param peerAuth.enabled Whether hosts sign what they send each other, and believe nothing else; off, certificates (tls) alone make a host; must not change while the cluster runs
+  ## @param peerAuth.enabled Require signed messages between hosts; otherwise only TLS authenticates them. Cannot change on a running cluster
   enabled: true
-  ## @param peerAuth.existingSecret Secret with one to three keys, one a line; empty: one is generated at the first install and kept for good
+  ## @param peerAuth.existingSecret Secret with one to three keys, one per line; if empty, one is generated at install and retained
   existingSecret: ""
   ## @param peerAuth.key Key in that Secret
   key: peer-keys
 
 tls:
-  ## @param tls.enabled Whether clients and hosts speak TLS, hosts with certificates on both sides; in a running cluster it changes by way of tls.optional
+  ## @param tls.enabled Use TLS for clients and mutual TLS between hosts; on a running cluster, switch through tls.optional
   enabled: false
-  ## @param tls.optional Whether hosts also hear, and speak to, who has no TLS: for the time in which it is switched on or off; needs tls.enabled
+  ## @param tls.optional Also allow plaintext connections, while switching TLS on or off; requires tls.enabled
   optional: false
-  ## @param tls.existingSecret Secret with `tls.crt`, `tls.key` and `ca.crt`, as cert-manager makes it; empty: a CA and a certificate are generated, kept, and renewed by upgrades
+  ## @param tls.existingSecret Secret with `tls.crt`, `tls.key` and `ca.crt`, as from cert-manager; if empty, a CA and certificate are generated, retained, and renewed by upgrades
   existingSecret: ""
-  ## @param tls.extraNames Further DNS names and IP addresses in the generated certificate, such as those that other regions use
+  ## @param tls.extraNames Extra DNS names and IP addresses in the generated certificate, such as those that other regions use
   extraNames: []
-  ## @param tls.metrics Whether metrics and health are served over TLS as well, to probes and scrapers without certificates; needs tls.enabled
+  ## @param tls.metrics Serve metrics and health over TLS, without client certificates; requires tls.enabled
   metrics: false
 
 ## @section Storage
 
 persistence:
-  ## @param persistence.enabled Off: data goes with the pod
+  ## @param persistence.enabled Use persistent volumes; otherwise data is lost with the pod
   enabled: true
   ## @param persistence.storageClass Storage class; empty for the default, `-` for none
   storageClass: ""
@@ -308,9 +308,9 @@ persistence:
   ## @param persistence.annotations Annotations of the claims
   annotations: {}
   retentionPolicy:
-    ## @param persistence.retentionPolicy.whenDeleted Claims when the release is deleted
+    ## @param persistence.retentionPolicy.whenDeleted PVC retention when the release is deleted
     whenDeleted: Retain
-    ## @param persistence.retentionPolicy.whenScaled Claims of pods that are scaled away
+    ## @param persistence.retentionPolicy.whenScaled PVC retention after a scale-down
     whenScaled: Retain
 
 ## @section Backups
@@ -376,7 +376,7 @@ failover:
 ## @section Disruption and placement
 
 podDisruptionBudget:
-  ## @param podDisruptionBudget.enabled Whether evictions are bounded
+  ## @param podDisruptionBudget.enabled Create a PodDisruptionBudget
   enabled: true
   ## @param podDisruptionBudget.maxUnavailable Pods that may be evicted at once
   maxUnavailable: 1
@@ -387,7 +387,7 @@ podAntiAffinity:
   type: hard
   ## @param podAntiAffinity.topologyKey Topology
   topologyKey: kubernetes.io/hostname
-## @param topologySpreadConstraints [array] Spread; the label selector is added where none is given
+## @param topologySpreadConstraints [array] Topology spread constraints; a missing label selector is added
 topologySpreadConstraints:
   - maxSkew: 1
     topologyKey: topology.kubernetes.io/zone
@@ -419,26 +419,26 @@ containerSecurityContext:
 serviceAccount:
   ## @param serviceAccount.create Whether a service account is created; of the four processes only the router gets its token, with failover.enabled
   create: true
-  ## @param serviceAccount.name Its name; empty for the release's full name
+  ## @param serviceAccount.name Service account name; empty for the release's full name
   name: ""
-  ## @param serviceAccount.annotations Its annotations
+  ## @param serviceAccount.annotations Service account annotations
   annotations: {}
 networkPolicy:
-  ## @param networkPolicy.enabled Whether only pods of the release reach the ports between hosts
+  ## @param networkPolicy.enabled Restrict the internal ports to the release's pods
   enabled: true
-  ## @param networkPolicy.allowExternal Whether anybody reaches the client API; off: pods with the label `<fullname>-client: "true"` and clientSelectors
+  ## @param networkPolicy.allowExternal Allow any client; otherwise only pods labeled `<fullname>-client: "true"` and clientSelectors
   allowExternal: true
-  ## @param networkPolicy.clientSelectors Further clients, NetworkPolicy peers
+  ## @param networkPolicy.clientSelectors Extra clients, NetworkPolicy peers
   clientSelectors: []
   ## @param networkPolicy.directSelectors Clients that also reach storage nodes (modes partition-aware and client-driven), NetworkPolicy peers
   directSelectors: []
-  ## @param networkPolicy.monitoringSelectors Who reaches metrics, NetworkPolicy peers; empty for anybody
+  ## @param networkPolicy.monitoringSelectors NetworkPolicy peers that may scrape metrics; empty for all
   monitoringSelectors: []
-  ## @param networkPolicy.extraIngress Further ingress rules, for a service mesh
+  ## @param networkPolicy.extraIngress Extra ingress rules, for a service mesh
   extraIngress: []
-  ## @param networkPolicy.egress Whether pods may call only each other, DNS and the ports of the Kubernetes API
+  ## @param networkPolicy.egress Restrict egress to the release's pods, DNS and the Kubernetes API ports
   egress: true
-  ## @param networkPolicy.extraEgress Further egress rules, for a trace collector or a service mesh
+  ## @param networkPolicy.extraEgress Extra egress rules, for a trace collector or a service mesh
   extraEgress: []
 
 ## @section Pods
@@ -447,9 +447,9 @@ networkPolicy:
 podAnnotations: {}
 ## @param podLabels Labels of the pods
 podLabels: {}
-## @param extraVolumes Further volumes
+## @param extraVolumes Extra volumes
 extraVolumes: []
-## @param extraObjects Further objects, templates are evaluated
+## @param extraObjects Extra objects, templates are evaluated
 extraObjects: []
 
 ## @section Monitoring
@@ -466,25 +466,25 @@ metrics:
     labels: {}
     ## @param metrics.podMonitor.relabelings Relabelings
     relabelings: []
-    ## @param metrics.podMonitor.metricRelabelings Relabelings of metrics
+    ## @param metrics.podMonitor.metricRelabelings Metric relabelings
     metricRelabelings: []
   prometheusRule:
     ## @param metrics.prometheusRule.enabled Whether the alert rules are created; needs the Prometheus operator
     enabled: false
     ## @param metrics.prometheusRule.labels Labels that the operator selects by
     labels: {}
-    ## @param metrics.prometheusRule.runbookBaseUrl Where your people read docs/runbooks; alerts and panels link there
+    ## @param metrics.prometheusRule.runbookBaseUrl URL of your copy of docs/runbooks, for links in alerts and panels
     runbookBaseUrl: docs/runbooks
   dashboards:
     ## @param metrics.dashboards.enabled Whether a ConfigMap per dashboard is created, for Grafana's sidecar
     enabled: false
     ## @param metrics.dashboards.label Label that the sidecar selects by
     label: grafana_dashboard
-    ## @param metrics.dashboards.labelValue Its value
+    ## @param metrics.dashboards.labelValue Value of that label
     labelValue: "1"
     ## @param metrics.dashboards.folder Folder in Grafana
     folder: Atoll
-    ## @param metrics.dashboards.annotations Further annotations
+    ## @param metrics.dashboards.annotations Extra annotations
     annotations: {}
 
 ## @section Test

@@ -13,7 +13,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-1, container: storage-node, severity: warning}
             exp_annotations:
               summary: "An Atoll process cannot be scraped"
-              description: "storage-node of atoll-1 has not answered for 2 minutes. Requests go on while enough replicas are left."
+              description: "storage-node on atoll-1 has been down for 2 minutes. Requests succeed while enough replicas remain."
               runbook_url: docs/runbooks/AtollProcessDown.md
   - name: AtollProcessDown rests
     interval: 1m
@@ -36,7 +36,7 @@ tests:
           - exp_labels: {namespace: shop, severity: critical}
             exp_annotations:
               summary: "More than 1 % of the object requests fail"
-              description: "10% of the object requests end with 5xx. `atoll_router_refusals_total` says with which code; `atoll health` says which partitions lack a quorum."
+              description: "10% of object requests fail with 5xx. See `atoll_router_refusals_total` for error codes, and `atoll health` for partitions without a quorum."
               runbook_url: docs/runbooks/AtollRequestsRefused.md
   - name: AtollRequestsRefused rests
     interval: 1m
@@ -61,7 +61,7 @@ tests:
           - exp_labels: {namespace: shop, severity: critical}
             exp_annotations:
               summary: "More than 1 % of the Redis commands fail"
-              description: "10% of the Redis commands fail for a reason in the cluster. `atoll health` says which partitions lack a quorum."
+              description: "10% of Redis commands fail with a server error. `atoll health` lists partitions without a quorum."
               runbook_url: docs/runbooks/AtollRedisCommandsFail.md
   - name: AtollRedisCommandsFail rests
     interval: 1m
@@ -127,7 +127,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
               summary: "A peer is unreachable"
-              description: "atoll-0 has seen 1 peers as unreachable for 5 minutes. Their writes wait as hints."
+              description: "atoll-0 has been unable to reach 1 peers for 5 minutes. Their writes are stored as hints."
               runbook_url: docs/runbooks/AtollPeerDown.md
   - name: AtollPeerDown rests
     interval: 1m
@@ -170,7 +170,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
               summary: "The hint backlog is growing"
-              description: "atoll-0 keeps 600 hints for hosts that do not take them. See `atoll hints`."
+              description: "atoll-0 has 600 undelivered hints. See `atoll hints`."
               runbook_url: docs/runbooks/AtollHintsGrowing.md
   - name: AtollHintsGrowing rests
     interval: 1m
@@ -212,7 +212,7 @@ tests:
           - exp_labels: {namespace: shop, severity: warning}
             exp_annotations:
               summary: "Rebalancing has not finished after an hour"
-              description: "4 partitions have an owner that does not hold the data yet, for an hour. Former holders go on answering. See `atoll status`."
+              description: "4 partitions are still rebalancing after an hour. Their previous owners keep serving them. See `atoll status`."
               runbook_url: docs/runbooks/AtollPartitionsPending.md
   - name: AtollPartitionsPending rests
     interval: 1m
@@ -236,7 +236,7 @@ tests:
           - exp_labels: {namespace: shop, severity: warning}
             exp_annotations:
               summary: "Replication lag is above one second"
-              description: "p99 from the answer of a put until all N replicas have it: 7.4s."
+              description: "The p99 time from acknowledging a put until all N replicas have it is 7.4s."
               runbook_url: docs/runbooks/AtollReplicationSlow.md
   - name: AtollReplicationSlow rests
     interval: 1m
@@ -281,7 +281,7 @@ tests:
           - exp_labels: {namespace: shop, region: us, severity: warning}
             exp_annotations:
               summary: "Contexts from another region are refused"
-              description: "us has another cluster secret, and this cluster has not accepted its context key. `atoll region list` has details."
+              description: "us has a different cluster secret, and this cluster has not accepted its context key. `atoll region list` has details."
               runbook_url: docs/runbooks/AtollRegionSecretsDiffer.md
   - name: AtollRegionSecretsDiffer rests
     interval: 1m
@@ -302,7 +302,7 @@ tests:
           - exp_labels: {namespace: shop, region: us, severity: warning}
             exp_annotations:
               summary: "Bucket properties differ between regions"
-              description: "Some buckets have other properties in us, and may be held back. `atoll region list` has details."
+              description: "Some buckets have different properties in us, and may not replicate. `atoll region list` has details."
               runbook_url: docs/runbooks/AtollRegionBucketsDiffer.md
   - name: AtollRegionBucketsDiffer rests
     interval: 1m
@@ -345,7 +345,7 @@ tests:
           - exp_labels: {namespace: shop, region: us, severity: critical}
             exp_annotations:
               summary: "A link with another region is down"
-              description: "us takes no writes of this cluster; they wait in the outboxes. `atoll region list` has the cause."
+              description: "Replication to us has stopped, and writes are queued. `atoll region list` shows the cause."
               runbook_url: docs/runbooks/AtollRegionDown.md
   - name: AtollRegionDown rests
     interval: 1m
@@ -367,7 +367,7 @@ tests:
           - exp_labels: {namespace: shop, region: us, severity: warning}
             exp_annotations:
               summary: "Another region lacks writes"
-              description: "us answers, but is more than a minute behind, or refuses records. `atoll region list` shows what waits."
+              description: "us is reachable, but lags by more than a minute or rejects records. `atoll region list` shows the backlog."
               runbook_url: docs/runbooks/AtollRegionBehind.md
   - name: AtollRegionBehind fires for refused records
     interval: 1m
@@ -381,7 +381,7 @@ tests:
           - exp_labels: {namespace: shop, region: us, severity: warning}
             exp_annotations:
               summary: "Another region lacks writes"
-              description: "us answers, but is more than a minute behind, or refuses records. `atoll region list` shows what waits."
+              description: "us is reachable, but lags by more than a minute or rejects records. `atoll region list` shows the backlog."
               runbook_url: docs/runbooks/AtollRegionBehind.md
   - name: AtollRegionBehind rests
     interval: 1m
@@ -487,7 +487,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
               summary: "Gossip is not converging"
-              description: "atoll-0 last found a peer with equal membership 20m 0s ago."
+              description: "The membership of atoll-0 last matched a peer's 20m 0s ago."
               runbook_url: docs/runbooks/AtollGossipStuck.md
   - name: AtollGossipStuck rests
     interval: 1m
@@ -552,7 +552,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-3, severity: warning}
             exp_annotations:
               summary: "A removed node is still running"
-              description: "atoll-3 was removed from the ring for good and gets no data, while its pod runs on: a host that came back with its old disk, or that nobody switched off."
+              description: "atoll-3 was removed from the ring but is still running. It was not shut down, or it returned with its old disk."
               runbook_url: docs/runbooks/AtollNodeRemoved.md
   - name: AtollNodeRemoved rests while a host that has left is switched off
     interval: 1m
@@ -615,7 +615,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, file: api_keys, severity: warning}
             exp_annotations:
               summary: "A key or certificate file failed to reload"
-              description: "atoll-0 goes on with the last good content of api_keys; its log says what is wrong."
+              description: "atoll-0 failed to reload api_keys, and uses the last valid version. Its log has the error."
               runbook_url: docs/runbooks/AtollKeysStale.md
   - name: AtollKeysStale rests
     interval: 1m
@@ -637,7 +637,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, container: storage-node, severity: critical}
             exp_annotations:
               summary: "A certificate expires within a week"
-              description: "The certificate of storage-node on atoll-0 is good for 2d 0h 0m 0s more; then no new connection is made."
+              description: "The certificate of storage-node on atoll-0 expires in 2d 0h 0m 0s. New connections will then fail."
               runbook_url: docs/runbooks/AtollCertificateExpires.md
   - name: AtollCertificateExpires rests
     interval: 1m
@@ -659,7 +659,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
               summary: "A host's clock is skewed"
-              description: "The clock of atoll-0 is 5m 0s off the others. The host goes by theirs until it is corrected."
+              description: "The clock of atoll-0 is off by 5m 0s. The host uses its peers' time until the clock is corrected."
               runbook_url: docs/runbooks/AtollClockWrong.md
   - name: AtollPeersNotBelieved fires
     interval: 1m
@@ -672,7 +672,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, reason: missing, severity: warning}
             exp_annotations:
               summary: "Peer authentication is failing"
-              description: "atoll-0 refuses messages (missing): a host without the keys or certificates of the others or with a wrong clock, or a stranger."
+              description: "atoll-0 rejects peer messages (missing). Look for mismatched keys or certificates, a wrong clock or an unauthorized caller."
               runbook_url: docs/runbooks/AtollPeersNotBelieved.md
   - name: AtollPeersNotBelieved fires for certificates
     interval: 1m
@@ -686,7 +686,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, reason: certificate, severity: warning}
             exp_annotations:
               summary: "Peer authentication is failing"
-              description: "atoll-0 refuses messages (certificate): a host without the keys or certificates of the others or with a wrong clock, or a stranger."
+              description: "atoll-0 rejects peer messages (certificate). Look for mismatched keys or certificates, a wrong clock or an unauthorized caller."
               runbook_url: docs/runbooks/AtollPeersNotBelieved.md
   - name: AtollPeersNotBelieved rests
     interval: 1m
@@ -708,7 +708,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, container: storage-node, severity: warning}
             exp_annotations:
               summary: "An Atoll process keeps restarting"
-              description: "storage-node of atoll-0 has started 4 times more within an hour: it ends by itself or is killed. Its last log lines, and the reason that Kubernetes gives, say why."
+              description: "storage-node on atoll-0 restarted 4 times in an hour. Check its last log lines and the termination reason in Kubernetes."
               runbook_url: docs/runbooks/AtollProcessRestarts.md
   - name: AtollProcessRestarts rests
     interval: 1m
@@ -729,7 +729,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, container: storage-node, severity: warning}
             exp_annotations:
               summary: "A request handler panicked"
-              description: "storage-node of atoll-0 panicked in 1 requests. Each answered 500; the process goes on. The log has the place."
+              description: "storage-node on atoll-0 panicked in 1 requests, which returned 500. The process is still running; see its log."
               runbook_url: docs/runbooks/AtollHandlerPanics.md
   - name: AtollHandlerPanics rests
     interval: 1m
@@ -751,7 +751,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, container: storage-node, severity: warning}
             exp_annotations:
               summary: "A process is running out of file descriptors"
-              description: "storage-node of atoll-0 uses 90% of its file descriptors. Beyond all of them it accepts no connection."
+              description: "storage-node on atoll-0 uses 90% of its file descriptors. At the limit, it cannot accept connections."
               runbook_url: docs/runbooks/AtollDescriptorsRunOut.md
   - name: AtollDescriptorsRunOut rests
     interval: 1m
@@ -773,7 +773,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, code: wrong_cluster, severity: warning}
             exp_annotations:
               summary: "A host is rejecting peer messages"
-              description: "atoll-0 refuses 1 messages per second (wrong_cluster): another cluster on these addresses, an old process, or versions that do not speak with each other."
+              description: "atoll-0 rejects 1 peer messages per second (wrong_cluster). Look for another cluster on these addresses, a stale process or incompatible versions."
               runbook_url: docs/runbooks/AtollPeerMessagesRefused.md
   - name: AtollPeerMessagesRefused rests
     interval: 1m
@@ -795,7 +795,7 @@ tests:
           - exp_labels: {namespace: shop, severity: critical}
             exp_annotations:
               summary: "Partitions have no known replica"
-              description: "2 partitions have no holder that is known: reads of their keys cannot confirm that a key is absent. Bring back a host that had them, see `atoll transfers`."
+              description: "2 partitions have no known replica, so reads cannot confirm that a key is absent. Bring back a host that had them; see `atoll transfers`."
               runbook_url: docs/runbooks/AtollPartitionWithoutHolder.md
   - name: AtollPartitionWithoutHolder rests
     interval: 1m
@@ -817,7 +817,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
               summary: "A partition transfer has stalled"
-              description: "atoll-0 has a partition on the move that has made no progress for 30m 0s. `atoll transfers` names it, with the error of its last step."
+              description: "A transfer on atoll-0 has made no progress for 30m 0s. `atoll transfers` shows the partition and its last error."
               runbook_url: docs/runbooks/AtollTransferStalled.md
   - name: AtollTransferStalled rests
     interval: 1m
@@ -838,7 +838,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
               summary: "Anti-entropy has not completed for 30 minutes"
-              description: "atoll-0 has not found all its partitions equal with their other owners for 2000 seconds (-1: never). What differs stays so until it is read. See `atoll anti-entropy`."
+              description: "atoll-0 has not been fully in sync with its peers for 2000 seconds (-1: never). Stale replicas are repaired only by reads. See `atoll anti-entropy`."
               runbook_url: docs/runbooks/AtollExchangesStale.md
   - name: AtollExchangesStale rests
     interval: 1m
@@ -859,7 +859,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
               summary: "Anti-entropy is halted"
-              description: "The worker of atoll-0 was paused by an operator an hour ago: nothing is compared, moved or removed there."
+              description: "The worker on atoll-0 has been paused for an hour. Repair, rebalancing and tombstone removal are stopped there."
               runbook_url: docs/runbooks/AtollWorkerPaused.md
   - name: AtollWorkerPaused rests
     interval: 1m
@@ -880,7 +880,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: critical}
             exp_annotations:
               summary: "Corrupt records have not been repaired"
-              description: "atoll-0 has 3 keys whose record is unreadable for an hour. Peers repair such records by themselves; here they do not, or they have none."
+              description: "atoll-0 has had 3 unreadable records for an hour. Automatic repair is failing, or no peer has a copy."
               runbook_url: docs/runbooks/AtollRecordsUnrepaired.md
   - name: AtollRecordsUnrepaired rests
     interval: 1m
@@ -943,7 +943,7 @@ tests:
           - exp_labels: {namespace: shop, severity: warning}
             exp_annotations:
               summary: "Keys have many siblings"
-              description: "2 keys came to have 25 versions or more. A client writes without the context that it read; at 100 versions its writes are refused with `too_many_siblings`."
+              description: "2 keys reached 25 or more siblings. A client is writing without a context; at 100 siblings, writes fail with `too_many_siblings`."
               runbook_url: docs/runbooks/AtollSiblingsMany.md
   - name: AtollSiblingsMany rests
     interval: 1m
@@ -985,7 +985,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, file: records, severity: critical}
             exp_annotations:
               summary: "A disk is full"
-              description: "records of atoll-0 takes no values. Reads and deletes go on, and values go to the other replicas."
+              description: "The disk is full for records on atoll-0. Reads and deletes still work, and writes go to the other replicas."
               runbook_url: docs/runbooks/AtollDiskFull.md
   - name: AtollDiskFull rests
     interval: 1m
@@ -1006,7 +1006,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
               summary: "A disk will be full within a day"
-              description: "The disk of atoll-0 runs full within 24 hours, at the rate of the last six hours and at that of the last one."
+              description: "The disk of atoll-0 will be full within 24 hours, based on both the last hour and the last six hours."
               runbook_url: docs/runbooks/AtollDiskFillsUp.md
   - name: AtollDiskFillsUp rests
     interval: 1m
@@ -1037,7 +1037,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
               summary: "Compaction would reclaim significant space"
-              description: "6GiB of the files of atoll-0 are free pages. `atoll compact` returns them to the disk."
+              description: "6GiB of the data files on atoll-0 are unused. Reclaim the space with `atoll compact`."
               runbook_url: docs/runbooks/AtollSpaceReclaimable.md
   - name: AtollSpaceReclaimable rests while most pages are in use
     interval: 1m
@@ -1070,7 +1070,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
               summary: "Damaged files were quarantined"
-              description: "atoll-0 has 1 damaged files that were replaced by empty ones, which refill from peers. Look at them, find the cause, delete them."
+              description: "atoll-0 quarantined 1 damaged files, and restores their data from peers. Find the cause, then delete the files."
               runbook_url: docs/runbooks/AtollFilesSetAside.md
   - name: AtollFilesSetAside rests
     interval: 1m
@@ -1091,7 +1091,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
               summary: "A node detected local data loss"
-              description: "atoll-0 found 1 times that its store lacked what it had written, or could not read it. The other replicas have it; suspect the disk."
+              description: "atoll-0 detected missing or unreadable data 1 times. The other replicas have it; check the disk."
               runbook_url: docs/runbooks/AtollEpochEnded.md
   - name: AtollEpochEnded rests
     interval: 1m
@@ -1112,7 +1112,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
               summary: "Records did not match the Merkle tree"
-              description: "The scrub of atoll-0 found 2 leaves of the tree that differed from their records, and put them right. Records had changed or vanished behind the store's back: suspect the disk."
+              description: "The scrub on atoll-0 corrected 2 Merkle leaves that did not match their records. This indicates silent corruption; check the disk."
               runbook_url: docs/runbooks/AtollScrubMismatches.md
   - name: AtollScrubMismatches rests
     interval: 1m
@@ -1133,7 +1133,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
               summary: "No scrub has completed for three weeks"
-              description: "atoll-0 has not read all its records for 22d 1h 16m 40s; a pass takes a week by default."
+              description: "atoll-0 has not completed a scrub for 22d 1h 16m 40s. A pass takes a week by default."
               runbook_url: docs/runbooks/AtollScrubOverdue.md
   - name: AtollScrubOverdue fires where no scrub has ever ended
     interval: 1m
@@ -1147,7 +1147,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
               summary: "No scrub has completed for three weeks"
-              description: "atoll-0 has not read all its records for 22d 1h 16m 40s; a pass takes a week by default."
+              description: "atoll-0 has not completed a scrub for 22d 1h 16m 40s. A pass takes a week by default."
               runbook_url: docs/runbooks/AtollScrubOverdue.md
   - name: AtollScrubOverdue rests
     interval: 1m
@@ -1170,7 +1170,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
               summary: "A Merkle tree is incomplete"
-              description: "The Merkle tree of atoll-0 has not been complete for two hours: it is compared with nobody, and takes over no partition."
+              description: "The Merkle tree of atoll-0 has been incomplete for two hours. The host cannot run anti-entropy or receive partitions."
               runbook_url: docs/runbooks/AtollTreeIncomplete.md
   - name: AtollTreeIncomplete rests
     interval: 1m
@@ -1191,7 +1191,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, container: storage-node, severity: warning}
             exp_annotations:
               summary: "A process cannot refresh its ring"
-              description: "storage-node of atoll-0 last heard of its agent 30m 0s ago. It serves with the ring that it knows, and misses changes of the membership."
+              description: "storage-node on atoll-0 last reached its agent 30m 0s ago. It uses a cached ring, and misses membership changes."
               runbook_url: docs/runbooks/AtollRingStale.md
   - name: AtollRingStale rests
     interval: 1m
@@ -1220,7 +1220,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
               summary: "Anti-entropy has not completed for 30 minutes"
-              description: "atoll-0 has not found all its partitions equal with their other owners for -1 seconds (-1: never). What differs stays so until it is read. See `atoll anti-entropy`."
+              description: "atoll-0 has not been fully in sync with its peers for -1 seconds (-1: never). Stale replicas are repaired only by reads. See `atoll anti-entropy`."
               runbook_url: docs/runbooks/AtollExchangesStale.md
   - name: AtollPeerMessagesRefused fires for gossip
     interval: 1m
@@ -1233,7 +1233,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, code: wrong_cluster, severity: warning}
             exp_annotations:
               summary: "A host is rejecting peer messages"
-              description: "atoll-0 refuses 1 messages per second (wrong_cluster): another cluster on these addresses, an old process, or versions that do not speak with each other."
+              description: "atoll-0 rejects 1 peer messages per second (wrong_cluster). Look for another cluster on these addresses, a stale process or incompatible versions."
               runbook_url: docs/runbooks/AtollPeerMessagesRefused.md
   - name: AtollReadsStale fires
     interval: 1m
@@ -1247,7 +1247,7 @@ tests:
           - exp_labels: {namespace: shop, n: "3", r: "1", w: "1", severity: warning}
             exp_annotations:
               summary: "Low-quorum reads are stale"
-              description: "Of the reads with r=1 a second after a put with w=1 (n=3), 98% see it, by what coordinators measure. Some replica gets its writes late."
+              description: "For reads with r=1 one second after a put with w=1 (n=3), estimated freshness is 98%. A replica is lagging."
               runbook_url: docs/runbooks/AtollReadsStale.md
   - name: AtollReadsStale rests
     interval: 1m
@@ -1269,7 +1269,7 @@ tests:
           - exp_labels: {namespace: shop, kind: zones, severity: warning}
             exp_annotations:
               summary: "Replicas share a failure domain"
-              description: "There are too few zones for the copies of every object, or they are too unequal. Losing one loses more copies than planned; `atoll plan` shows the spread."
+              description: "The zones are too few or too uneven to spread all replicas, so one failure can lose more replicas than planned. See `atoll plan`."
               runbook_url: docs/runbooks/AtollReplicasCrowded.md
   - name: AtollReplicasCrowded rests
     interval: 1m

@@ -10,7 +10,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: An Atoll process cannot be scraped
-          description: "{{ $labels.container }} of {{ $labels.pod }} has not answered for 2 minutes. Requests go on while enough replicas are left."
+          description: "{{ $labels.container }} on {{ $labels.pod }} has been down for 2 minutes. Requests succeed while enough replicas remain."
           runbook_url: docs/runbooks/AtollProcessDown.md
       - alert: AtollRequestsRefused
         expr: |
@@ -20,7 +20,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: More than 1 % of the object requests fail
-          description: "{{ $value | humanizePercentage }} of the object requests end with 5xx. `atoll_router_refusals_total` says with which code; `atoll health` says which partitions lack a quorum."
+          description: "{{ $value | humanizePercentage }} of object requests fail with 5xx. See `atoll_router_refusals_total` for error codes, and `atoll health` for partitions without a quorum."
           runbook_url: docs/runbooks/AtollRequestsRefused.md
       - alert: AtollRedisCommandsFail
         # A failure with an unknown outcome counts; the mistakes of clients do not.
@@ -31,7 +31,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: More than 1 % of the Redis commands fail
-          description: "{{ $value | humanizePercentage }} of the Redis commands fail for a reason in the cluster. `atoll health` says which partitions lack a quorum."
+          description: "{{ $value | humanizePercentage }} of Redis commands fail with a server error. `atoll health` lists partitions without a quorum."
           runbook_url: docs/runbooks/AtollRedisCommandsFail.md
       - alert: AtollRouterNotServing
         expr: atoll_router_not_serving == 1
@@ -65,7 +65,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A peer is unreachable
-          description: "{{ $labels.pod }} has seen {{ $value }} peers as unreachable for 5 minutes. Their writes wait as hints."
+          description: "{{ $labels.pod }} has been unable to reach {{ $value }} peers for 5 minutes. Their writes are stored as hints."
           runbook_url: docs/runbooks/AtollPeerDown.md
       - alert: AtollShedding
         expr: sum by (namespace, pod, pool) (rate(atoll_admission_shed_total[5m])) > 0
@@ -81,14 +81,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: An Atoll process keeps restarting
-          description: "{{ $labels.container }} of {{ $labels.pod }} has started {{ $value }} times more within an hour: it ends by itself or is killed. Its last log lines, and the reason that Kubernetes gives, say why."
+          description: "{{ $labels.container }} on {{ $labels.pod }} restarted {{ $value }} times in an hour. Check its last log lines and the termination reason in Kubernetes."
           runbook_url: docs/runbooks/AtollProcessRestarts.md
       - alert: AtollHandlerPanics
         expr: sum by (namespace, pod, container) (increase(atoll_http_panics_total[15m])) > 0
         labels: {severity: warning}
         annotations:
           summary: A request handler panicked
-          description: "{{ $labels.container }} of {{ $labels.pod }} panicked in {{ $value | humanize }} requests. Each answered 500; the process goes on. The log has the place."
+          description: "{{ $labels.container }} on {{ $labels.pod }} panicked in {{ $value | humanize }} requests, which returned 500. The process is still running; see its log."
           runbook_url: docs/runbooks/AtollHandlerPanics.md
       - alert: AtollDescriptorsRunOut
         expr: |
@@ -97,7 +97,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A process is running out of file descriptors
-          description: "{{ $labels.container }} of {{ $labels.pod }} uses {{ $value | humanizePercentage }} of its file descriptors. Beyond all of them it accepts no connection."
+          description: "{{ $labels.container }} on {{ $labels.pod }} uses {{ $value | humanizePercentage }} of its file descriptors. At the limit, it cannot accept connections."
           runbook_url: docs/runbooks/AtollDescriptorsRunOut.md
       - alert: AtollPeerMessagesRefused
         expr: |
@@ -107,7 +107,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A host is rejecting peer messages
-          description: "{{ $labels.pod }} refuses {{ $value | humanize }} messages per second ({{ $labels.code }}): another cluster on these addresses, an old process, or versions that do not speak with each other."
+          description: "{{ $labels.pod }} rejects {{ $value | humanize }} peer messages per second ({{ $labels.code }}). Look for another cluster on these addresses, a stale process or incompatible versions."
           runbook_url: docs/runbooks/AtollPeerMessagesRefused.md
   - name: atoll.replication
     rules:
@@ -117,7 +117,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The hint backlog is growing
-          description: "{{ $labels.pod }} keeps {{ $value }} hints for hosts that do not take them. See `atoll hints`."
+          description: "{{ $labels.pod }} has {{ $value }} undelivered hints. See `atoll hints`."
           runbook_url: docs/runbooks/AtollHintsGrowing.md
       - alert: AtollHintsDropped
         expr: sum by (namespace, pod, reason) (increase(atoll_hints_dropped_total[15m])) > 0
@@ -132,7 +132,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Rebalancing has not finished after an hour
-          description: "{{ $value }} partitions have an owner that does not hold the data yet, for an hour. Former holders go on answering. See `atoll status`."
+          description: "{{ $value }} partitions are still rebalancing after an hour. Their previous owners keep serving them. See `atoll status`."
           runbook_url: docs/runbooks/AtollPartitionsPending.md
       - alert: AtollReplicationSlow
         expr: |
@@ -141,7 +141,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Replication lag is above one second
-          description: "p99 from the answer of a put until all N replicas have it: {{ $value | humanizeDuration }}."
+          description: "The p99 time from acknowledging a put until all N replicas have it is {{ $value | humanizeDuration }}."
           runbook_url: docs/runbooks/AtollReplicationSlow.md
       - alert: AtollPartitionWithoutHolder
         expr: max by (namespace) (atoll_transfer_partitions{state="no_holder"}) > 0
@@ -149,7 +149,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Partitions have no known replica
-          description: "{{ $value }} partitions have no holder that is known: reads of their keys cannot confirm that a key is absent. Bring back a host that had them, see `atoll transfers`."
+          description: "{{ $value }} partitions have no known replica, so reads cannot confirm that a key is absent. Bring back a host that had them; see `atoll transfers`."
           runbook_url: docs/runbooks/AtollPartitionWithoutHolder.md
       - alert: AtollTransferStalled
         expr: max by (namespace, pod) (atoll_transfer_stalled_seconds) > 600
@@ -157,7 +157,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A partition transfer has stalled
-          description: "{{ $labels.pod }} has a partition on the move that has made no progress for {{ $value | humanizeDuration }}. `atoll transfers` names it, with the error of its last step."
+          description: "A transfer on {{ $labels.pod }} has made no progress for {{ $value | humanizeDuration }}. `atoll transfers` shows the partition and its last error."
           runbook_url: docs/runbooks/AtollTransferStalled.md
       - alert: AtollExchangesStale
         expr: |
@@ -167,7 +167,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Anti-entropy has not completed for 30 minutes
-          description: "{{ $labels.pod }} has not found all its partitions equal with their other owners for {{ $value }} seconds (-1: never). What differs stays so until it is read. See `atoll anti-entropy`."
+          description: "{{ $labels.pod }} has not been fully in sync with its peers for {{ $value }} seconds (-1: never). Stale replicas are repaired only by reads. See `atoll anti-entropy`."
           runbook_url: docs/runbooks/AtollExchangesStale.md
       - alert: AtollWorkerPaused
         expr: max by (namespace, pod) (atoll_anti_entropy_paused) > 0
@@ -175,7 +175,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Anti-entropy is halted
-          description: "The worker of {{ $labels.pod }} was paused by an operator an hour ago: nothing is compared, moved or removed there."
+          description: "The worker on {{ $labels.pod }} has been paused for an hour. Repair, rebalancing and tombstone removal are stopped there."
           runbook_url: docs/runbooks/AtollWorkerPaused.md
       - alert: AtollUpgradeUnfinalized
         expr: max by (namespace) (atoll_membership_upgrade_unfinalized) > 0
@@ -191,7 +191,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Corrupt records have not been repaired
-          description: "{{ $labels.pod }} has {{ $value }} keys whose record is unreadable for an hour. Peers repair such records by themselves; here they do not, or they have none."
+          description: "{{ $labels.pod }} has had {{ $value }} unreadable records for an hour. Automatic repair is failing, or no peer has a copy."
           runbook_url: docs/runbooks/AtollRecordsUnrepaired.md
       - alert: AtollTombstonesNotReaped
         expr: max by (namespace) (atoll_reap_overdue_seconds) > 6 * 3600
@@ -212,7 +212,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Keys have many siblings
-          description: "{{ $value | humanize }} keys came to have 25 versions or more. A client writes without the context that it read; at 100 versions its writes are refused with `too_many_siblings`."
+          description: "{{ $value | humanize }} keys reached 25 or more siblings. A client is writing without a context; at 100 siblings, writes fail with `too_many_siblings`."
           runbook_url: docs/runbooks/AtollSiblingsMany.md
       - alert: AtollIdempotencyWindowShort
         expr: min by (namespace, pod) (atoll_idempotency_window_seconds) < 600
@@ -228,7 +228,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Low-quorum reads are stale
-          description: "Of the reads with r={{ $labels.r }} a second after a put with w={{ $labels.w }} (n={{ $labels.n }}), {{ $value | humanizePercentage }} see it, by what coordinators measure. Some replica gets its writes late."
+          description: "For reads with r={{ $labels.r }} one second after a put with w={{ $labels.w }} (n={{ $labels.n }}), estimated freshness is {{ $value | humanizePercentage }}. A replica is lagging."
           runbook_url: docs/runbooks/AtollReadsStale.md
       - alert: AtollRegionDown
         expr: min by (namespace, region) (atoll_region_up) == 0
@@ -236,7 +236,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A link with another region is down
-          description: "{{ $labels.region }} takes no writes of this cluster; they wait in the outboxes. `atoll region list` has the cause."
+          description: "Replication to {{ $labels.region }} has stopped, and writes are queued. `atoll region list` shows the cause."
           runbook_url: docs/runbooks/AtollRegionDown.md
       - alert: AtollRegionBehind
         expr: |
@@ -247,7 +247,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Another region lacks writes
-          description: "{{ $labels.region }} answers, but is more than a minute behind, or refuses records. `atoll region list` shows what waits."
+          description: "{{ $labels.region }} is reachable, but lags by more than a minute or rejects records. `atoll region list` shows the backlog."
           runbook_url: docs/runbooks/AtollRegionBehind.md
       - alert: AtollRegionClockSkew
         expr: max by (namespace, region) (abs(atoll_region_clock_offset_seconds)) > 2
@@ -263,7 +263,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Contexts from another region are refused
-          description: "{{ $labels.region }} has another cluster secret, and this cluster has not accepted its context key. `atoll region list` has details."
+          description: "{{ $labels.region }} has a different cluster secret, and this cluster has not accepted its context key. `atoll region list` has details."
           runbook_url: docs/runbooks/AtollRegionSecretsDiffer.md
       - alert: AtollRegionBucketsDiffer
         expr: max by (namespace, region) (atoll_region_mismatched_buckets) > 0
@@ -271,7 +271,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Bucket properties differ between regions
-          description: "Some buckets have other properties in {{ $labels.region }}, and may be held back. `atoll region list` has details."
+          description: "Some buckets have different properties in {{ $labels.region }}, and may not replicate. `atoll region list` has details."
           runbook_url: docs/runbooks/AtollRegionBucketsDiffer.md
       - alert: AtollRegionKeyNotRevoked
         expr: max by (namespace, region) (atoll_region_mismatched_api_keys) > 0
@@ -319,7 +319,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A disk is full
-          description: "{{ $labels.file }} of {{ $labels.pod }} takes no values. Reads and deletes go on, and values go to the other replicas."
+          description: "The disk is full for {{ $labels.file }} on {{ $labels.pod }}. Reads and deletes still work, and writes go to the other replicas."
           runbook_url: docs/runbooks/AtollDiskFull.md
       - alert: AtollDiskFillsUp
         # The last hour alone, too: an import or a host that has joined fills a disk only for a while.
@@ -330,7 +330,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A disk will be full within a day
-          description: "The disk of {{ $labels.pod }} runs full within 24 hours, at the rate of the last six hours and at that of the last one."
+          description: "The disk of {{ $labels.pod }} will be full within 24 hours, based on both the last hour and the last six hours."
           runbook_url: docs/runbooks/AtollDiskFillsUp.md
       - alert: AtollSpaceReclaimable
         # A store reuses its free pages, so a few of them are no reason to act.
@@ -341,7 +341,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Compaction would reclaim significant space
-          description: "{{ $value | humanize1024 }}B of the files of {{ $labels.pod }} are free pages. `atoll compact` returns them to the disk."
+          description: "{{ $value | humanize1024 }}B of the data files on {{ $labels.pod }} are unused. Reclaim the space with `atoll compact`."
           runbook_url: docs/runbooks/AtollSpaceReclaimable.md
       - alert: AtollFilesSetAside
         expr: max by (namespace, pod) (atoll_store_set_aside_files) > 0
@@ -349,14 +349,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Damaged files were quarantined
-          description: "{{ $labels.pod }} has {{ $value }} damaged files that were replaced by empty ones, which refill from peers. Look at them, find the cause, delete them."
+          description: "{{ $labels.pod }} quarantined {{ $value }} damaged files, and restores their data from peers. Find the cause, then delete the files."
           runbook_url: docs/runbooks/AtollFilesSetAside.md
       - alert: AtollEpochEnded
         expr: sum by (namespace, pod) (increase(atoll_actor_losses_total[1h])) > 0
         labels: {severity: warning}
         annotations:
           summary: A node detected local data loss
-          description: "{{ $labels.pod }} found {{ $value | humanize }} times that its store lacked what it had written, or could not read it. The other replicas have it; suspect the disk."
+          description: "{{ $labels.pod }} detected missing or unreadable data {{ $value | humanize }} times. The other replicas have it; check the disk."
           runbook_url: docs/runbooks/AtollEpochEnded.md
       - alert: AtollBackupOverdue
         expr: time() - max by (namespace) (atoll_backup_last_success_timestamp_seconds) > (max by (namespace) (atoll_backup_max_age_seconds) > 0)
@@ -371,7 +371,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Records did not match the Merkle tree
-          description: "The scrub of {{ $labels.pod }} found {{ $value | humanize }} leaves of the tree that differed from their records, and put them right. Records had changed or vanished behind the store's back: suspect the disk."
+          description: "The scrub on {{ $labels.pod }} corrected {{ $value | humanize }} Merkle leaves that did not match their records. This indicates silent corruption; check the disk."
           runbook_url: docs/runbooks/AtollScrubMismatches.md
       - alert: AtollScrubOverdue
         expr: |
@@ -381,7 +381,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: No scrub has completed for three weeks
-          description: "{{ $labels.pod }} has not read all its records for {{ $value | humanizeDuration }}; a pass takes a week by default."
+          description: "{{ $labels.pod }} has not completed a scrub for {{ $value | humanizeDuration }}. A pass takes a week by default."
           runbook_url: docs/runbooks/AtollScrubOverdue.md
       - alert: AtollTreeIncomplete
         expr: min by (namespace, pod) (atoll_tree_built) == 0
@@ -389,7 +389,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A Merkle tree is incomplete
-          description: "The Merkle tree of {{ $labels.pod }} has not been complete for two hours: it is compared with nobody, and takes over no partition."
+          description: "The Merkle tree of {{ $labels.pod }} has been incomplete for two hours. The host cannot run anti-entropy or receive partitions."
           runbook_url: docs/runbooks/AtollTreeIncomplete.md
   - name: atoll.membership
     rules:
@@ -399,7 +399,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Gossip is not converging
-          description: "{{ $labels.pod }} last found a peer with equal membership {{ $value | humanizeDuration }} ago."
+          description: "The membership of {{ $labels.pod }} last matched a peer's {{ $value | humanizeDuration }} ago."
           runbook_url: docs/runbooks/AtollGossipStuck.md
       - alert: AtollRingVersionsDiffer
         expr: max by (namespace) (atoll_ring_version) - min by (namespace) (atoll_ring_version) > 0
@@ -422,7 +422,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A removed node is still running
-          description: "{{ $labels.pod }} was removed from the ring for good and gets no data, while its pod runs on: a host that came back with its old disk, or that nobody switched off."
+          description: "{{ $labels.pod }} was removed from the ring but is still running. It was not shut down, or it returned with its old disk."
           runbook_url: docs/runbooks/AtollNodeRemoved.md
       - alert: AtollGossipFlood
         expr: max by (namespace, pod) (atoll_membership_gossip_rate_alarm) > 0
@@ -446,7 +446,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A host's clock is skewed
-          description: "The clock of {{ $labels.pod }} is {{ $value | humanizeDuration }} off the others. The host goes by theirs until it is corrected."
+          description: "The clock of {{ $labels.pod }} is off by {{ $value | humanizeDuration }}. The host uses its peers' time until the clock is corrected."
           runbook_url: docs/runbooks/AtollClockWrong.md
       - alert: AtollRingStale
         expr: max by (namespace, pod, container) (atoll_ring_watch_age_seconds) > 120
@@ -454,7 +454,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A process cannot refresh its ring
-          description: "{{ $labels.container }} of {{ $labels.pod }} last heard of its agent {{ $value | humanizeDuration }} ago. It serves with the ring that it knows, and misses changes of the membership."
+          description: "{{ $labels.container }} on {{ $labels.pod }} last reached its agent {{ $value | humanizeDuration }} ago. It uses a cached ring, and misses membership changes."
           runbook_url: docs/runbooks/AtollRingStale.md
       - alert: AtollReplicasCrowded
         expr: max by (namespace, kind) (atoll_membership_placement_violations{kind=~"nodes|zones"}) > 0
@@ -462,7 +462,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Replicas share a failure domain
-          description: "There are too few {{ $labels.kind }} for the copies of every object, or they are too unequal. Losing one loses more copies than planned; `atoll plan` shows the spread."
+          description: "The {{ $labels.kind }} are too few or too uneven to spread all replicas, so one failure can lose more replicas than planned. See `atoll plan`."
           runbook_url: docs/runbooks/AtollReplicasCrowded.md
   - name: atoll.security
     rules:
@@ -472,7 +472,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A key or certificate file failed to reload
-          description: "{{ $labels.pod }} goes on with the last good content of {{ $labels.file }}; its log says what is wrong."
+          description: "{{ $labels.pod }} failed to reload {{ $labels.file }}, and uses the last valid version. Its log has the error."
           runbook_url: docs/runbooks/AtollKeysStale.md
       - alert: AtollCertificateExpires
         expr: min by (namespace, pod, container) (atoll_tls_certificate_expires_timestamp_seconds) - time() < 7 * 86400
@@ -480,7 +480,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A certificate expires within a week
-          description: "The certificate of {{ $labels.container }} on {{ $labels.pod }} is good for {{ $value | humanizeDuration }} more; then no new connection is made."
+          description: "The certificate of {{ $labels.container }} on {{ $labels.pod }} expires in {{ $value | humanizeDuration }}. New connections will then fail."
           runbook_url: docs/runbooks/AtollCertificateExpires.md
       - alert: AtollPeersNotBelieved
         expr: >-
@@ -490,5 +490,5 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Peer authentication is failing
-          description: "{{ $labels.pod }} refuses messages ({{ $labels.reason }}): a host without the keys or certificates of the others or with a wrong clock, or a stranger."
+          description: "{{ $labels.pod }} rejects peer messages ({{ $labels.reason }}). Look for mismatched keys or certificates, a wrong clock or an unauthorized caller."
           runbook_url: docs/runbooks/AtollPeersNotBelieved.md
