@@ -213,8 +213,9 @@ REPLICATION = {
               alerts=("AtollExchangesStale",)),
     ]],
     "Regions": [[
-        Panel("Links with regions", "none", "Hosts with a working link to each region. This row is empty without regions.",
-              ("{{region}}", "sum by (region) (atoll_region_up{@})"), alerts=("AtollRegionDown",)),
+        Panel("Links with regions", "none", "Hosts with a working link to each region, and hosts that wait for it before they serve. This row is empty without regions.",
+              ("{{region}}", "sum by (region) (atoll_region_up{@})"),
+              ("{{region}} recovering", "sum by (region) (atoll_region_recovering{@})"), alerts=("AtollRegionDown",)),
         Panel("Lag of regions", "s", "Time until a write is in the other region, and the age of the oldest write that is being sent.",
               *quantiles("atoll_region_delivery_seconds", "region", of=("0.5", "0.99")),
               ("{{region}} oldest", "max by (region) (atoll_region_lag_seconds{@})"), alerts=("AtollRegionBehind",)),
