@@ -114,7 +114,7 @@ impl<'de, T: Deserialize<'de> + Clone + PartialEq> Deserialize<'de> for ByBucket
         for (names, value) in &form.named {
             for name in names {
                 if named.insert(name, value).is_some() || named.len() > BUCKETS_MAX {
-                    return Err(D::Error::custom("a bucket is named twice, or too many are"));
+                    return Err(D::Error::custom("duplicate bucket, or too many buckets"));
                 }
             }
         }

@@ -84,7 +84,7 @@ impl AgeKeeper {
                 }
             }
             if let Err(error) = self.node.note_in_use(self.node.clock.wall()).await {
-                tracing::debug!(%error, "the time in use was not noted");
+                tracing::debug!(%error, "failed to record the store's last-use time");
             }
             tokio::time::sleep(AGE_INTERVAL).await;
         }
@@ -139,8 +139,9 @@ pub(crate) async fn horizon_of(
 async fn discard(node: &Node, peer: NodeId) {
     tracing::error!(
         %peer,
-        "this store comes from a snapshot that is older than the grace of deletes, and may have \
-         values that were deleted since; it is set aside and refills from the other nodes"
+        "this store comes from a snapshot that is older than the tombstone grace period, and may \
+         have values that were deleted since; it is set aside and will be rebuilt from the other \
+         nodes"
     );
     node.hints.discard_outdated();
     while !node.hints.totals().is_empty() || !node.hints.state().takes_writes() {

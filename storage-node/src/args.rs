@@ -13,7 +13,7 @@ use crate::service::StorageService;
 pub struct Args {
     #[command(flatten)]
     common: CommonFlags,
-    /// Directory of the data
+    /// Data directory
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Membership agent of this host

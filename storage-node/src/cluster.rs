@@ -62,7 +62,7 @@ pub async fn learn_node(client: &PeerClient, agent: &str, shutdown: &Shutdown) -
             serde_json::from_slice::<NodeView>(&answer.body).map_err(|error| {
                 Problem::new(
                     ErrorCode::BadJson,
-                    format!("the answer of the membership agent cannot be read: {error}"),
+                    format!("invalid response from the membership agent: {error}"),
                 )
             })
         });
@@ -105,7 +105,10 @@ async fn call(
         idempotent: true,
     };
     let answer = client.call(request).await.map_err(|error| {
-        Problem::new(ErrorCode::NotReady, format!("the membership agent does not answer: {error}"))
+        Problem::new(
+            ErrorCode::NotReady,
+            format!("the membership agent is not responding: {error}"),
+        )
     })?;
     answer.into_success()
 }

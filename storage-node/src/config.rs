@@ -47,7 +47,7 @@ pub struct StorageConfig {
     pub listen: String,
     /// `address:port` of metrics and health.
     pub metrics_listen: String,
-    /// Directory of the data. No other process may use it.
+    /// Data directory. No other process may use it.
     pub data_dir: PathBuf,
     /// `host:port` of the membership agent of this host.
     pub membership: String,
@@ -85,10 +85,10 @@ pub struct StoreSettings {
     /// `logged`: a redb file behind a commit log. `redb`: the file without the log. `memory`: for
     /// data that may be lost with the process.
     pub engine: EngineKind,
-    /// Bytes of the page cache.
+    /// Page cache size in bytes.
     pub cache_bytes: usize,
-    /// Largest number of bytes of memory for idempotency keys. Ten minutes of keys take about 35 MB
-    /// for every 1,000 writes a second. At the limit the oldest keys are forgotten early.
+    /// Maximum bytes of memory for idempotency keys. Ten minutes of keys take about 35 MB
+    /// for every 1,000 writes a second. At the limit the oldest keys are evicted early.
     pub idempotency_bytes: usize,
     /// Keep the Merkle tree. Without it replicas are not compared and nothing is scrubbed. Switch
     /// it off only to measure its cost.
@@ -99,13 +99,13 @@ pub struct StoreSettings {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct HintSettings {
-    /// Largest number of hints held.
+    /// Maximum number of stored hints.
     pub max: u64,
-    /// Largest number of bytes of hints held.
+    /// Maximum total size of stored hints in bytes.
     pub max_bytes: u64,
     /// Seconds after which an undelivered hint is dropped.
     pub max_age_s: u64,
-    /// Longest time in seconds that a stopping node takes to deliver hints to reachable nodes.
+    /// Maximum seconds that a stopping node spends delivering hints to reachable nodes.
     /// Without it, a rolling restart stops the next host while these hints are undelivered.
     pub handover_s: u64,
 }
@@ -114,13 +114,13 @@ pub struct HintSettings {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LimitSettings {
-    /// Client requests coordinated at once.
+    /// Maximum number of client requests coordinated concurrently.
     pub coordinated: usize,
-    /// Messages of other coordinators worked on at once.
+    /// Maximum number of messages from other coordinators processed concurrently.
     pub replica_messages: usize,
-    /// Largest size of one value in bytes. Routers check the same limit before they read the body.
+    /// Maximum size of a value in bytes. Routers check the same limit before they read the body.
     pub value_bytes: usize,
-    /// Bytes of request bodies in memory.
+    /// Maximum bytes of request bodies in memory.
     pub body_bytes: usize,
 }
 
@@ -131,7 +131,7 @@ pub struct BackgroundSettings {
     /// Adjust the number of permits to the latency and failures that requests see. Otherwise there
     /// are always `slices_max`.
     pub controller: bool,
-    /// Largest number of pieces of background work at once.
+    /// Maximum number of concurrent background tasks.
     pub slices_max: u32,
     /// Foreground p99 in milliseconds above which background work is reduced.
     pub foreground_p99_ms: u64,

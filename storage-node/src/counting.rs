@@ -36,7 +36,8 @@ async fn step(node: &Arc<Node>) -> Option<()> {
         let _slice = slice;
         node.store.count_records()
     });
-    let done = done.await.inspect_err(|error| tracing::error!(%error, "a count ended abnormally"));
+    let done =
+        done.await.inspect_err(|error| tracing::error!(%error, "object counting ended abnormally"));
     // The writer has logged the cause.
-    done.ok()?.inspect_err(|error| tracing::debug!(%error, "a step of the count failed")).ok()
+    done.ok()?.inspect_err(|error| tracing::debug!(%error, "an object counting step failed")).ok()
 }

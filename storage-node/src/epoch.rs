@@ -113,7 +113,7 @@ impl EpochKeeper {
     /// stops.
     pub fn end_in_order(&self, why: &str) {
         if let Some((before, epoch)) = self.next(0) {
-            tracing::info!(before, epoch, why, "the actor epoch ended without a loss");
+            tracing::info!(before, epoch, why, "the actor epoch ended without data loss");
         }
     }
 
@@ -149,7 +149,7 @@ impl EpochKeeper {
         let epoch = inner.actor.id().epoch;
         let file = NodeFile { store_id: store, epoch, ..inner.file };
         write_node_file(&self.data_dir, &file)?;
-        tracing::warn!(before = %inner.file.store_id, %store, epoch, "the store begins empty");
+        tracing::warn!(before = %inner.file.store_id, %store, epoch, "the store starts empty");
         inner.file = file;
         (inner.unwritten, inner.unsealed) = (false, false);
         self.metrics.epoch.set(i64::try_from(epoch).unwrap_or(i64::MAX));

@@ -49,7 +49,7 @@ pub(crate) async fn estimate_freshness(node: Arc<Node>, stop: Shutdown) {
             let done =
                 tokio::task::spawn_blocking(move || freshness::show(n, &sample, &metrics)).await;
             if let Err(error) = done {
-                tracing::error!(%error, "the freshness of reads could not be estimated");
+                tracing::error!(%error, "failed to estimate read freshness");
             }
         }
     }

@@ -60,7 +60,7 @@ impl Node {
         if adopted.gained {
             // Some of these keys may have been here before, and this epoch may have minted dots for
             // them.
-            self.epochs.end_in_order("this node fetches partitions");
+            self.epochs.end_in_order("this node is fetching partitions");
         }
         if known.is_none() || adopted.changed {
             self.store.set_inventory(&inventory, life).await?;

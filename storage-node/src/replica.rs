@@ -292,7 +292,7 @@ impl Node {
         match token {
             Ok(token) => ReplicaResult::Record { record, token: Some(token), applied },
             Err(error) => {
-                tracing::warn!(%error, "a context token could not be made");
+                tracing::warn!(%error, "failed to create a context token");
                 refused(ErrorCode::Internal)
             }
         }

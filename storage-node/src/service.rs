@@ -93,7 +93,7 @@ pub async fn run(
     let (dir, show, mono) = (data_dir.clone(), metrics.space.clone(), context.clock.mono());
     let space = tokio::task::spawn_blocking(move || Arc::new(Space::of_dir(dir, show, mono)));
     let space =
-        space.await.map_err(|error| RunError::Failed(format!("looking at the disk: {error}")))?;
+        space.await.map_err(|error| RunError::Failed(format!("inspecting the disk: {error}")))?;
     let checked = metrics.space.checked.clone();
     checked.set(1.0);
     let opening = tokio::task::spawn_blocking(move || {
@@ -285,7 +285,7 @@ fn start_hints(
     let caps = HintCaps { hints: context.config.hints.max, bytes: context.config.hints.max_bytes };
     let (of_hints, of_file) = (metrics.hints.clone(), metrics.hints_file.clone());
     HintStore::start(file, home, caps, context.clock.clone(), of_hints, of_file)
-        .map_err(|error| RunError::io("the hints' writer", error))
+        .map_err(|error| RunError::io("the hint writer", error))
 }
 
 fn start_compactor(

@@ -38,7 +38,7 @@ pub enum Waiting {
     #[error("the storage node of {0} has not reported its store yet")]
     Store(String),
     /// There is no cluster, and this node does not found it.
-    #[error("there is no cluster yet, and this node does not found it")]
+    #[error("there is no cluster yet, and another node must bootstrap it")]
     Founding,
     /// There is no cluster, and a founder is unknown or its name is ambiguous.
     #[error("there is no cluster yet, and founder {name} is not known: {error}")]

@@ -32,7 +32,7 @@ pub enum BucketError {
         members: usize,
     },
     /// There is no room for another bucket.
-    #[error("at most {BUCKETS_MAX} buckets have properties of their own")]
+    #[error("at most {BUCKETS_MAX} buckets can have custom properties")]
     TooMany,
     #[error("delete_wins needs reconciliation=lww")]
     DeleteWinsSiblings,

@@ -37,7 +37,7 @@ pub enum SnapshotError {
     #[error("ring snapshot has too many {0}")]
     TooMany(&'static str),
     /// Nodes are not sorted by id, or one occurs twice.
-    #[error("ring snapshot does not list its nodes once each, by id")]
+    #[error("ring snapshot nodes must be unique and sorted by id")]
     NodeOrder,
     /// The owner table does not fit.
     #[error(transparent)]

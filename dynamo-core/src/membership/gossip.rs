@@ -126,7 +126,7 @@ pub enum GossipRefusal {
     #[error("a node does not gossip with itself")]
     Itself,
     /// The message neither opens nor continues a round.
-    #[error("the message is an answer, not a request")]
+    #[error("the message is a response, not a request")]
     OutOfTurn,
     /// More requests came than gossip accepts in a second.
     #[error("too many gossip messages per second")]

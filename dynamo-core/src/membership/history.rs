@@ -150,7 +150,7 @@ pub enum EventError {
     #[error("an event has 1 to {CHANGES_MAX} changes")]
     Changes,
     /// A founding anywhere but at the start of the first event, or a first event without one.
-    #[error("exactly the first event founds the cluster")]
+    #[error("the first event, and no other, must found the cluster")]
     Founding,
     /// A founding with impossible parameters.
     #[error("impossible cluster parameters")]

@@ -28,10 +28,10 @@ pub enum Refusal {
         error: StateError,
     },
     /// There is no room for another candidate.
-    #[error("too many nodes that are no members")]
+    #[error("too many non-member nodes")]
     TooManyCandidates,
     /// There is no room for another bucket.
-    #[error("at most {BUCKETS_MAX} buckets have properties of their own")]
+    #[error("at most {BUCKETS_MAX} buckets can have custom properties")]
     TooManyBuckets,
     /// The timestamp of a register leaves no room for a later one.
     #[error("a timestamp is beyond the year 9999")]

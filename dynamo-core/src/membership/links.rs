@@ -67,20 +67,20 @@ pub enum LinkError {
     RegionNotFinalized,
     #[error("this needs `atoll upgrade finalize`")]
     NotFinalized,
-    #[error("the URLs, the CA and the key of a link have at most {LINK_ACCESS_BYTES_MAX} bytes")]
+    #[error("the URLs, CA and key of a link must not exceed {LINK_ACCESS_BYTES_MAX} bytes")]
     TooLarge,
-    #[error("the name of a region is 1 to {REGION_NAME_BYTES_MAX} of a-z 0-9 - _")]
+    #[error("a region name must be 1 to {REGION_NAME_BYTES_MAX} characters from a-z 0-9 - _")]
     Name,
-    #[error("the routers of the region are those of this cluster")]
+    #[error("the region's router URLs point to this cluster")]
     Itself,
     #[error(
-        "the cluster {0} was forgotten, and may have objects that were deleted since; it can be \
-         linked again once it is wiped and founded anew"
+        "the cluster {0} was forgotten, and may have objects that were deleted since; wipe and \
+         recreate it before linking it again"
     )]
     Forgotten(ClusterId),
     #[error(
-        "the region '{name}' is the cluster {cluster}, but another one answers; if the former is \
-         gone for good, run: atoll region forget {name}"
+        "the region '{name}' is the cluster {cluster}, but another one answers; if the original \
+         is permanently lost, run: atoll region forget {name}"
     )]
     NameTaken { name: String, cluster: ClusterId },
     #[error("this cluster is linked as the region '{0}', and keeps that name")]

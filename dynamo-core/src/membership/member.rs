@@ -13,18 +13,18 @@ use crate::limits::{ADDRESS_BYTES_MAX, NODE_NAME_BYTES_MAX, WEIGHT_MAX, ZONE_BYT
 pub enum MemberError {
     /// The name breaks the grammar.
     #[error(
-        "a node name is 1 to {NODE_NAME_BYTES_MAX} of letters, digits, '.', '_' and '-', and not \
-         in the form of an id"
+        "a node name must be 1 to {NODE_NAME_BYTES_MAX} letters, digits, '.', '_' or '-', and \
+         must not look like a node id"
     )]
     Name,
     /// The zone breaks the grammar.
-    #[error("a zone is 1 to {ZONE_BYTES_MAX} of letters, digits and '.', '_', '-', '/', ':'")]
+    #[error("a zone must be 1 to {ZONE_BYTES_MAX} letters, digits, '.', '_', '-', '/' or ':'")]
     Zone,
     /// The weight is too large.
-    #[error("a weight is 0 to {WEIGHT_MAX}")]
+    #[error("a weight must be 0 to {WEIGHT_MAX}")]
     Weight,
     /// An address is not a host and a port.
-    #[error("an address is host:port, at most {ADDRESS_BYTES_MAX} bytes")]
+    #[error("an address must be host:port, at most {ADDRESS_BYTES_MAX} bytes")]
     Address,
 }
 

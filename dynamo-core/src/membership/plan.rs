@@ -101,7 +101,7 @@ pub enum CommitError {
     #[error("nothing is staged")]
     Nothing,
     /// The named plan is not the present one: history or staged changes moved on.
-    #[error("the plan is out of date; the present one is {present}")]
+    #[error("the plan is out of date; the current plan is {present}")]
     Stale {
         /// Tag of the present plan.
         present: String,
@@ -281,15 +281,15 @@ fn skipped(after: &Fold, id: EventId) -> Vec<Note> {
 fn structural(view: &Membership, event: &Event, after: &Fold) -> Vec<Note> {
     let mut notes = Vec::new();
     if view.lacks_events() {
-        let detail = "the history of this node was lost and is still incomplete: make this \
-                      change at another host";
+        let detail = "the membership history of this node was lost and is still incomplete: make this \
+             change on another host";
         notes.push(Note::new("history_incomplete", detail));
     }
     if after.members.is_empty() {
         notes.push(Note::new("no_members", "no member would be left: stage a join"));
     }
     if view.history().len() >= HISTORY_EVENTS_MAX {
-        notes.push(Note::new("history_full", "the history is full"));
+        notes.push(Note::new("history_full", "the membership history is full"));
     } else if !event.changes.is_empty()
         && let Err(error) = event.check()
     {

@@ -114,7 +114,7 @@ pub struct NodeState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum StateError {
     /// A counter that no process reaches.
-    #[error("a counter of the state is out of bounds")]
+    #[error("a counter in the node state is out of bounds")]
     Counter,
     /// A description that breaks a rule.
     #[error(transparent)]

@@ -78,7 +78,7 @@ impl Delta {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ReportError {
     /// The report is about another node.
-    #[error("the report is about another node than this agent's")]
+    #[error("the report is not for this agent's node")]
     OtherNode,
     /// A newer storage process has reported.
     #[error("a newer storage process has reported for this node")]

@@ -98,7 +98,7 @@ fn obstacle(view: &ClusterView, host: &[ProcessUpgrade]) -> Option<String> {
             let minutes = CANDIDATE_SILENCE_MS / 60_000;
             format!("leave it off for {minutes} minutes, after which a candidate is forgotten")
         } else {
-            "remove it from the cluster if it is gone for good".to_owned()
+            "remove it from the cluster if it is permanently lost".to_owned()
         };
         return Some(format!("{name} does not respond ({which}): start it, or {otherwise}"));
     }

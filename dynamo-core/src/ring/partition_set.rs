@@ -31,7 +31,7 @@ pub enum ParsePartitionSetError {
     #[error("a partition set starts with 'v1:'")]
     Version,
     /// Not a valid number of partitions.
-    #[error("a partition set names a power of two of partitions")]
+    #[error("the partition count of a partition set must be a power of two")]
     Partitions,
     /// Digits that are not lower-case hexadecimal, beyond the last partition, or trailing zeros.
     #[error("a partition set lists its partitions as lower-case hexadecimal digits")]

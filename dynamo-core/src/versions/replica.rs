@@ -112,7 +112,7 @@ pub enum PutRefusal {
     /// The context shows a dot of this node that its record does not hold, or the counter is
     /// exhausted. The caller ends the epoch ([`Actor::on_loss`]), persists the new one and tries
     /// the put again. Each try has a later epoch, and one beyond every dot of this node suffices.
-    #[error("this node has lost data of the key; it needs an epoch after {seen}")]
+    #[error("this node has lost data for the key; it needs an epoch after {seen}")]
     LostCounter {
         /// The highest epoch of this node that was seen.
         seen: u64,

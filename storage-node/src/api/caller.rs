@@ -154,7 +154,7 @@ impl<S: Sync> axum::extract::FromRequestParts<S> for Caller {
         }
         let peer = parts.extensions.get::<PeerContext>().copied();
         peer.map(|peer| Self { peer, client: None }).ok_or_else(|| {
-            tracing::error!("a route has no check of its callers");
+            tracing::error!("a route has no authorization check");
             Problem::new(ErrorCode::Internal, "the caller is not identified")
         })
     }

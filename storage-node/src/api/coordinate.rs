@@ -113,9 +113,8 @@ pub(super) fn bad_frame(error: FrameError) -> Problem {
 /// Encodes an answer as a frame.
 pub(super) fn frame(header: &impl Serialize, values: &[Bytes]) -> Result<Response, Problem> {
     encode_frame(header, values).map(frame_response).map_err(|error| {
-        tracing::error!(%error, "an answer could not be encoded");
-        Problem::new(ErrorCode::Internal, "the answer could not be encoded")
-            .outcome(Outcome::Unknown)
+        tracing::error!(%error, "failed to encode a response");
+        Problem::new(ErrorCode::Internal, "failed to encode the response").outcome(Outcome::Unknown)
     })
 }
 

@@ -122,7 +122,7 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Problem> {
     tokio::task::spawn_blocking(work).await.map_err(|error| {
-        tracing::error!(%error, "the handler of a request panicked");
+        tracing::error!(%error, "a request handler panicked");
         Problem::new(ErrorCode::Internal, "the request ended abnormally")
     })
 }

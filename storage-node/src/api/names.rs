@@ -36,7 +36,7 @@ pub async fn page(
     if !request.is_within_limits() {
         return Err(Problem::new(
             ErrorCode::BadRequest,
-            "a name or the number of keys is too large",
+            "a key is too long, or too many keys were requested",
         ));
     }
     let node = Arc::clone(&api.node);
@@ -44,8 +44,8 @@ pub async fn page(
     node.check_fence(&view, &request.bucket)?;
     let read = blocking(move || read(&node, &view, &request, peer.deadline)).await?;
     let frame = read.map_err(store_problem)?.encode().map_err(|error| {
-        tracing::error!(%error, "a page of names could not be encoded");
-        Problem::new(ErrorCode::Internal, "the answer could not be encoded")
+        tracing::error!(%error, "failed to encode a page of keys");
+        Problem::new(ErrorCode::Internal, "failed to encode the response")
     })?;
     Ok(frame_response(frame))
 }

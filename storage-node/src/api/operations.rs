@@ -91,7 +91,7 @@ fn malformed(error: FrameError) -> Problem {
     let FrameError::Header(cause) = &error else { return bad_frame(error) };
     let cause = cause.to_string();
     let cause = cause.split(" at line ").next().unwrap_or_default();
-    let detail = format!("a line is no operation: {}", escape_echo(cause.as_bytes()));
+    let detail = format!("invalid operation line: {}", escape_echo(cause.as_bytes()));
     Problem::new(ErrorCode::BadFrame, detail)
 }
 
@@ -183,7 +183,7 @@ fn contained(work: impl Future<Output = Ended>, id: &str) -> impl Future<Output 
 async fn coordinate(api: &Api, attempt: Attempt, op: OperationMessage, value: Bytes) -> Ended {
     let (node, _slot) = (&api.node, api.coordinated.enter()?);
     if attempt.deadline.is_some_and(|deadline| node.clock.remaining(deadline).is_zero()) {
-        let detail = "the time of the operation was over before it began";
+        let detail = "the operation's deadline passed before it started";
         return Err(Problem::new(ErrorCode::DeadlineExceeded, detail).outcome(Outcome::NotApplied));
     }
     // Writes are boxed: inline they would enlarge the future of every get.
@@ -207,8 +207,8 @@ fn encode_answer(index: usize, ended: Ended, others: usize, out: &mut Vec<u8>) {
     let all = if out.is_empty() { bytes * (others + 1) } else { 0 };
     out.reserve(bytes.max(all.min(PIPE_BODY_BYTES_MAX)));
     if let Err(error) = encode_line(&AnswerLine { index, result }, &values, out) {
-        tracing::error!(%error, "an answer could not be encoded");
-        let problem = Problem::new(ErrorCode::Internal, "the answer could not be encoded");
+        tracing::error!(%error, "failed to encode a response");
+        let problem = Problem::new(ErrorCode::Internal, "failed to encode the response");
         let result = refused(&problem.outcome(Outcome::Unknown));
         // A problem is short. Without its line the router would count the answer as lost.
         encode_line(&AnswerLine { index, result }, [], out).ok();

@@ -36,7 +36,7 @@ pub async fn page(
     let OutboxRequest { region, lane, bytes, after, read_at, sent, refused } =
         parse_strict(held.bytes())?;
     if sent.len() + refused.len() > OUTBOX_PAGE_ROWS_MAX {
-        return Err(Problem::new(ErrorCode::BadRequest, "more rows than a page has"));
+        return Err(Problem::new(ErrorCode::BadRequest, "too many rows for one page"));
     }
     let bad = |error: NameError| Problem::new(ErrorCode::BadRequest, error.to_string());
     let after = after.as_ref().map(ObjectKey::try_from).transpose().map_err(bad)?;

@@ -40,7 +40,7 @@ pub async fn batch(
     if caller.is_client() && headers.contains_key(BACKGROUND) {
         return Err(Problem::new(
             ErrorCode::Forbidden,
-            "only nodes of the cluster may ask for background work",
+            "only nodes of the cluster may request background work",
         ));
     }
     let slice = api.node.slices.admit(&headers, peer.deadline).await?;
@@ -55,11 +55,10 @@ pub async fn batch(
     let results = api.node.apply(ops, terms).await;
     let frame = encode_response(&results).map_err(|error| {
         if results.len() > 1 && matches!(error, FrameError::HeaderTooLong) {
-            return Problem::new(ErrorCode::PayloadTooLarge, "ask for fewer records at once");
+            return Problem::new(ErrorCode::PayloadTooLarge, "request fewer records at once");
         }
-        tracing::error!(%error, "an answer could not be encoded");
-        Problem::new(ErrorCode::Internal, "the answer could not be encoded")
-            .outcome(Outcome::Unknown)
+        tracing::error!(%error, "failed to encode a response");
+        Problem::new(ErrorCode::Internal, "failed to encode the response").outcome(Outcome::Unknown)
     })?;
     Ok(frame_response(frame))
 }

@@ -78,7 +78,7 @@ pub async fn write(
     let object = object(&uri)?;
     let view = api.node.ring()?;
     if !api.node.takes(&view, &object) {
-        let detail = format!("this node is no replica of the key under ring {}", view.version());
+        let detail = format!("this node is not a replica of the key under ring {}", view.version());
         return Err(Problem::new(ErrorCode::NotOwner, detail));
     }
     let held = api.bodies.read(&headers, body).await?;

@@ -75,12 +75,7 @@ pub async fn run(node: Arc<Node>, mut controller: SliceController, shutdown: Shu
         }
         let moves = &node.metrics.slices;
         (if slices > before { &moves.raised } else { &moves.lowered }).inc();
-        tracing::debug!(
-            before,
-            slices,
-            ?sample,
-            "the number of permits for background work changed"
-        );
+        tracing::debug!(before, slices, ?sample, "the number of background permits changed");
         node.slices.set(slices);
     }
 }

@@ -65,11 +65,11 @@ async fn one(node: &Arc<Node>, step: ScrubStep) -> Option<ScrubReport> {
     match done.await {
         Ok(Ok(report)) => Some(report),
         Ok(Err(error)) => {
-            tracing::warn!(%error, ?step, "a step of the scrub failed");
+            tracing::warn!(%error, ?step, "a scrub step failed");
             None
         }
         Err(error) => {
-            tracing::error!(%error, ?step, "a step of the scrub ended abnormally");
+            tracing::error!(%error, ?step, "a scrub step ended abnormally");
             None
         }
     }

@@ -29,7 +29,7 @@ pub async fn run(node: Arc<Node>, client: PeerClient, shutdown: Shutdown) {
         loop {
             tokio::time::sleep(PAUSE).await;
             if let Err(error) = pass(&node, &client).await {
-                tracing::debug!(%error, "expired values keep their bytes for now");
+                tracing::debug!(%error, "reclaiming the space of expired values is postponed");
             }
         }
     };
@@ -41,7 +41,7 @@ async fn pass(node: &Arc<Node>, client: &PeerClient) -> Result<(), Box<dyn std::
     if !spawn_blocking(move || reading.store.has_expired(now)).await?? {
         return Ok(());
     }
-    let until = horizon(node, client).await.ok_or("no other host has stated its clock")?;
+    let until = horizon(node, client).await.ok_or("no other host has reported its clock")?;
     let mut cursor = None;
     loop {
         let permit = node.slices.take(Kind::Scrub, SLICE_WAIT_MAX).await?;

@@ -232,7 +232,7 @@ impl Get {
             let merge = node.merge_of(object, record);
             node.background.clone().spawn(async move {
                 if let Err(error) = node.store.merge(vec![merge], durability, None).await {
-                    tracing::debug!(%error, "the replica of this node could not be repaired");
+                    tracing::debug!(%error, "read repair of the local replica failed");
                 }
                 drop(slice);
             });

@@ -45,7 +45,7 @@ pub fn get_problem(failure: &GetFailure) -> Problem {
             "too few primaries could confirm that the key is absent",
         ),
         GetFailureKind::Deadline => {
-            (ErrorCode::DeadlineExceeded, "too few replicas answered in time")
+            (ErrorCode::DeadlineExceeded, "too few replicas responded in time")
         }
     };
     // A get changes nothing, even if it fails.
@@ -69,7 +69,7 @@ pub fn write_problem(node: &Node, request: &Request, failure: &WriteFailure) -> 
         }
         WriteFailure::Touch(refusal) => edit_refused(refusal),
         WriteFailure::OutOfReach => {
-            let detail = "no replica that answers has all that the context has seen";
+            let detail = "no responding replica has all writes that the context covers";
             Problem::new(ErrorCode::QuorumUnavailable, detail).outcome(Outcome::NotApplied)
         }
         WriteFailure::Store(code) => store_refused(code).outcome(Outcome::NotApplied),
@@ -85,7 +85,7 @@ pub fn write_problem(node: &Node, request: &Request, failure: &WriteFailure) -> 
 
 fn store_refused(code: &str) -> Problem {
     let code = ErrorCode::parse(code).unwrap_or(ErrorCode::StoreUnavailable);
-    Problem::new(code, "the coordinator's own store did not take the write")
+    Problem::new(code, "the write failed in the coordinator's local store")
 }
 
 /// Adds the context of `record`, so that the writer can continue without a read.
@@ -187,8 +187,8 @@ pub fn context_problem(error: ContextError) -> Problem {
 /// The refusal if a context does not fit into a token. The clock has then outgrown the limits of
 /// truncation, so it is logged for the operator.
 pub fn context_too_long(error: &ContextError) -> Problem {
-    tracing::error!(%error, "the clock of an object is too long for a context");
-    Problem::new(ErrorCode::Internal, "the object's clock is too long for a context")
+    tracing::error!(%error, "an object's vector clock is too long for a context");
+    Problem::new(ErrorCode::Internal, "the object's vector clock is too long for a context")
         .outcome(Outcome::Unknown)
 }
 

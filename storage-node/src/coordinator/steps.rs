@@ -118,7 +118,7 @@ async fn catch_up(node: &Node, request: &Request, question: Question) -> WriteEv
             }
             Ok(Some((from, _))) => op.on_silence(from),
             Ok(None) | Err(_) => {
-                tracing::debug!("some replicas did not say in time if they have a repeated put");
+                tracing::debug!("some replicas timed out during the check for a duplicate put");
                 break;
             }
         }

@@ -135,12 +135,17 @@ fn action(
     let ContentDto::Value { len, content_type, meta, expires_at, kept_expires_at } = dto else {
         return match kind {
             Kind::PutOrDelete if body.is_empty() => Ok(Action::Delete),
-            Kind::PutOrDelete => Err(Problem::new(ErrorCode::BadFrame, "a delete has no bytes")),
-            _ => Err(Problem::new(ErrorCode::BadFrame, "a delete is no change")),
+            Kind::PutOrDelete => {
+                Err(Problem::new(ErrorCode::BadFrame, "a delete must not have a body"))
+            }
+            _ => Err(Problem::new(ErrorCode::BadFrame, "a delete cannot also be a change")),
         };
     };
     if len != body.len() {
-        return Err(Problem::new(ErrorCode::BadFrame, "the value is not as long as announced"));
+        return Err(Problem::new(
+            ErrorCode::BadFrame,
+            "the value does not match its declared length",
+        ));
     }
     if len > node.value_bytes_max {
         let detail = format!("a value has at most {} bytes", node.value_bytes_max);

@@ -183,7 +183,7 @@ fn begin(
             }
         }
     };
-    tracing::warn!("the disk is full: the store is read only until there is room");
+    tracing::warn!("the disk is full: the store is read-only until space is freed");
     Ok(beginning)
 }
 
@@ -225,7 +225,7 @@ fn recover_node_file(
     }
     let found = if found.identity.is_some() {
         found.engine.close();
-        put_aside(path, now, "node.json is lost, and the records do not name their node")?;
+        put_aside(path, now, "node.json is lost, and the records do not identify their node")?;
         open().map_err(|source| OpenError::Engine { path: path.to_owned(), source })?
     } else {
         found

@@ -4,7 +4,7 @@
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EngineError {
     /// The operating system refused a read, write or sync. The file may be fine.
-    #[error("input or output failed: {0}")]
+    #[error("I/O error: {0}")]
     Io(String),
     /// There is no space on the disk. The file is fine.
     #[error("no space is left: {0}")]
@@ -31,7 +31,7 @@ pub enum EngineError {
 pub enum StoreError {
     /// The store takes no writes now (read-only after a failure), or cannot be read at all.
     /// Nothing was changed.
-    #[error("the store does not take this operation now")]
+    #[error("the store cannot accept this operation now")]
     Unavailable,
     /// The disk has no room for it. Nothing was changed.
     #[error("the disk is full")]

@@ -119,7 +119,7 @@ async fn clear_away(node: &Node, view: &ClusterView, own: Vec<(ObjectKey, Record
 
 fn failed(node: &Node, target: NodeId, why: &str) -> BatchEnd {
     node.metrics.hints.delivery_failures.inc();
-    tracing::debug!(%target, why, "a delivery of hints failed");
+    tracing::debug!(%target, why, "hint delivery failed");
     BatchEnd::Failed
 }
 

@@ -90,7 +90,7 @@ pub async fn hand_over(node: &Node, patience: Duration) {
     };
     if !patience.is_zero() && tokio::time::timeout(patience, handed_over).await.is_err() {
         let hints = owed();
-        tracing::warn!(hints, "hints for other nodes wait until this one is back");
+        tracing::warn!(hints, "hints for other nodes remain undelivered until this node restarts");
     }
 }
 

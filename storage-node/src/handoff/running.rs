@@ -37,7 +37,7 @@ impl Running {
             let (id, end) = match self.tasks.join_next_with_id().await? {
                 Ok(ended) => ended,
                 Err(error) => {
-                    tracing::error!(%error, "a delivery of hints ended abnormally");
+                    tracing::error!(%error, "hint delivery ended abnormally");
                     (error.id(), BatchEnd::Failed)
                 }
             };

@@ -27,7 +27,7 @@ metrics! {
         pub load: LoadMetrics;
         pub epochs: EpochMetrics;
         pub backup: BackupMetrics;
-        pub ring_version: IntGauge = "atoll_ring_version", "Number of the ring in use.";
+        pub ring_version: IntGauge = "atoll_ring_version", "Version number of the current ring.";
         pub partitions_held: IntGauge = "atoll_partitions_held",
             "Partitions that this node holds completely.";
     }
@@ -35,31 +35,32 @@ metrics! {
     /// One file and its writer.
     pub struct FileMetrics(file) {
         pub commit_seconds: Histogram = "atoll_store_commit_seconds",
-            "Time of one group commit, the sync included.";
+            "Duration of a group commit, including fsync.";
         pub checkpoint_wait_seconds: Histogram = "atoll_store_checkpoint_wait_seconds",
-            "Time for which a commit waited for a checkpoint that was behind.";
+            "Time that a commit stalled waiting for a checkpoint.";
         pub batch_jobs: Histogram = "atoll_store_batch_jobs",
-            "Writes that shared one commit.", buckets(&COUNT_BUCKETS);
+            "Writes per group commit.", buckets(&COUNT_BUCKETS);
         pub queue_wait_seconds: Histogram = "atoll_store_queue_wait_seconds",
-            "Time that the oldest write of a batch had waited for the writer.";
+            "Queue time of the oldest write in a batch.";
         pub queue_depth: IntGauge = "atoll_store_queue_depth",
-            "Writes waiting for the writer of the file.";
+            "Writes queued for the file's writer thread.";
         pub miss_seconds: Histogram = "atoll_store_page_miss_seconds",
-            "Time for which a reader waited for a page that was in no cache.";
+            "Time that a reader thread waited for an uncached page.";
         pub blocking_miss_seconds: Histogram = "atoll_store_blocking_page_miss_seconds",
-            "The same for a thread of requests or the writer, so that others waited too.";
+            "Time that a request thread or the writer waited for an uncached page, blocking other \
+             work.";
         pub readers_busy: IntGauge = "atoll_store_readers_busy",
-            "Reads that the readers have under way.";
+            "Reads in progress on reader threads.";
         pub log_bytes: IntGauge = "atoll_store_log_bytes",
-            "Bytes of the commit log that are not on their way into the file yet.";
+            "Commit log bytes waiting for a checkpoint to start.";
         pub rejected: IntCounter = "atoll_store_rejected_total",
             "Writes refused because the queue was full.";
         pub failures: IntCounter = "atoll_store_commit_failures_total",
-            "Commits that failed; the file takes no writes until it was opened anew.";
+            "Failed commits. After a failure the file is read-only until it is reopened.";
         pub state: IntGauge = "atoll_store_state",
             "0 healthy, 1 read-only after a failure, 2 reopening, 3 quarantined, 4 disk full.";
         pub reopens: IntCounter = "atoll_store_reopens_total",
-            "Times that the file was opened anew after a failure, or that it was tried.";
+            "Attempts to reopen the file after a failure.";
         pub quarantines: IntCounter = "atoll_store_quarantines_total",
             "Times that the file was damaged and replaced by an empty one.";
         pub refused_full: IntCounter = "atoll_store_refused_full_total",
@@ -68,41 +69,43 @@ metrics! {
 
     pub struct SpaceMetrics {
         pub free_bytes: IntGauge = "atoll_store_free_bytes",
-            "Bytes free on the disk of the data directory, the reserve not counted.";
+            "Free bytes on the data disk, excluding the reserve.";
         pub total_bytes: IntGauge = "atoll_store_disk_bytes",
-            "Size of the disk of the data directory.";
+            "Size of the data disk.";
         pub data_bytes: IntGauge = "atoll_store_data_bytes",
-            "Bytes that the files of the data directory take on the disk.";
+            "Disk bytes used by the files in the data directory.";
         pub reclaimable_bytes: IntGauge = "atoll_store_reclaimable_bytes",
             "Bytes of free pages in the files. A compaction returns at least these to the disk.";
         pub compacting: IntGauge = "atoll_store_compacting", "1 while a compaction runs.";
         pub checked: Gauge = "atoll_store_check_ratio",
-            "Finished fraction of the check of a suspect file of records; 1 if none runs.";
+            "Progress of the integrity check of a suspect data file, from 0 to 1; 1 if no check \
+             is running.";
         pub reserve_bytes: IntGauge = "atoll_store_reserve_bytes",
             "Bytes reserved for deletes on a full disk, and for changes that are only in the commit log.";
         pub ran_out: IntCounter = "atoll_store_ran_out_total",
-            "Writes that found no space on the disk.";
+            "Writes that ran out of disk space.";
         pub set_aside: IntGauge = "atoll_store_set_aside_files",
-            "Damaged files that were set aside and are still there.";
+            "Quarantined damaged files that are still on disk.";
     }
 
     pub struct StoreMetrics {
         pub corrupt_records: IntCounter = "atoll_corrupt_records_total",
             "Stored records that failed their checksum.";
         pub shed_bytes: IntCounter = "atoll_store_expired_bytes_total",
-            "Bytes that expired values have given up.";
+            "Bytes reclaimed from expired values.";
         pub outbox_overflows: IntCounter = "atoll_store_outbox_overflows_total",
-            "Writes that a full outbox did not take. A comparison brings them to the other regions.";
+            "Writes not queued because the outbox was full. Anti-entropy replicates them to the \
+             other regions.";
         pub corrupt_keys: IntGauge = "atoll_corrupt_keys",
             "Keys whose record is unreadable and not repaired yet.";
         pub read_failures: IntCounter = "atoll_store_read_failures_total",
-            "Reads that the file refused.";
+            "Failed reads of the file.";
         pub siblings_warned: IntCounter = "atoll_siblings_warned_total",
-            "Keys that came to have many siblings.";
+            "Keys that reached the sibling warning threshold.";
         pub idempotency_window: IntGauge = "atoll_idempotency_window_seconds",
-            "Time for which idempotency keys are kept: 600, or less if their memory is full.";
+            "Retention of idempotency keys: 600, or less if their cache is full.";
         pub idempotency_bytes: IntGauge = "atoll_idempotency_bytes",
-            "Bytes of memory that the idempotency keys of recent writes take.";
+            "Bytes of memory used by the idempotency keys of recent writes.";
         pub tree: TreeMetrics;
         pub names: NamesMetrics;
         pub partitions: PartitionMetrics;
@@ -113,11 +116,11 @@ metrics! {
         pub built: IntGauge = "atoll_tree_built",
             "1 if the Merkle tree is complete, 0 while it is being built.";
         pub log_entries: IntGauge = "atoll_tree_log_entries",
-            "Changes of the Merkle tree that are not folded into its blocks yet.";
+            "Merkle tree log entries not yet merged into its blocks.";
         pub folds: IntCounter = "atoll_tree_folds_total",
-            "Times the tree's log was folded into blocks.";
+            "Merges of the Merkle tree log into its blocks.";
         pub scrubbed_leaves: IntCounter = "atoll_scrub_leaves_total",
-            "Leaves of the tree compared with their records.";
+            "Merkle tree leaves verified against their records.";
         pub scrubbed_records: IntCounter = "atoll_scrub_records_total",
             "Records whose checksum was verified.";
         pub scrubbed_bytes: IntCounter = "atoll_scrub_bytes_total",
@@ -125,38 +128,38 @@ metrics! {
         pub mismatches: IntCounter = "atoll_scrub_mismatches_total",
             "Leaves of a complete tree that differed from their records.";
         pub scrub_failures: IntCounter = "atoll_scrub_failures_total",
-            "Steps of the scrub that failed.";
-        pub passes: IntCounter = "atoll_scrub_passes_total", "Full passes of the scrub.";
+            "Failed scrub steps.";
+        pub passes: IntCounter = "atoll_scrub_passes_total", "Completed scrub passes.";
         pub pass_leaves: IntGauge = "atoll_scrub_pass_leaves",
-            "Leaves that the present pass of the scrub has compared, of 65,536.";
+            "Leaves verified in the current scrub pass, out of 65,536.";
         pub last_full: IntGauge = "atoll_scrub_last_full_timestamp_seconds",
-            "When the last full pass of the scrub ended; 0 for never.";
+            "Time at which the last full scrub pass completed; 0 if none has.";
     }
 
     pub struct NamesMetrics {
         pub rows: IntGauge = "atoll_names_rows",
-            "Keys in the index of names, deleted ones included.";
+            "Keys in the key index, including tombstones.";
         pub built: IntGauge = "atoll_names_built",
-            "1 if the index of names is complete, 0 while it is being built.";
+            "1 if the key index is complete, 0 while it is being built.";
         pub examined: IntCounter = "atoll_names_examined_total",
-            "Keys examined for pages of listings.";
+            "Keys scanned for listings.";
     }
 
     /// Partitions that this node gains and gives up.
     pub struct PartitionMetrics {
-        pub wanted: IntGauge = "atoll_partitions_wanted", "Partitions that this node is to have.";
+        pub wanted: IntGauge = "atoll_partitions_wanted", "Partitions assigned to this node.";
         pub leftover: IntGauge = "atoll_partitions_leftover",
-            "Partitions given up whose data is not dropped to the end yet.";
+            "Released partitions whose data is not fully deleted yet.";
         pub page_records: IntCounter = "atoll_page_records_total",
-            "Records given to other nodes in pages.";
+            "Records streamed to other nodes.";
         pub page_bytes: IntCounter = "atoll_page_bytes_total",
-            "Bytes of records given to other nodes.";
+            "Bytes of records streamed to other nodes.";
         pub page_unreadable: IntCounter = "atoll_page_unreadable_total",
-            "Records left out of pages because they were unreadable.";
+            "Unreadable records skipped while streaming.";
         pub dropped: IntCounter = "atoll_records_dropped_total",
-            "Records dropped with partitions given up.";
+            "Records deleted from released partitions.";
         let orders: IntCounterVec = "atoll_reap_orders_total",
-            "Orders of the reaper.", by(&["result"]);
+            "Requests to reap a record or truncate its vector clock.", by(&["result"]);
         pub reaped: IntCounter = orders["removed"];
         pub truncated: IntCounter = orders["truncated"];
         /// Orders refused because the record had changed.
@@ -166,7 +169,7 @@ metrics! {
     pub struct HintMetrics {
         pub held: IntGauge = "atoll_hints", "Hints held for other nodes.";
         pub held_bytes: IntGauge = "atoll_hint_bytes", "Bytes of the hints held.";
-        pub stored: IntCounter = "atoll_hints_stored_total", "Hints taken in.";
+        pub stored: IntCounter = "atoll_hints_stored_total", "Hints stored.";
         pub delivered: IntCounter = "atoll_hints_delivered_total", "Hints delivered and removed.";
         let dropped: IntCounterVec = "atoll_hints_dropped_total",
             "Hints dropped undelivered and left to anti-entropy.", by(&["reason"]);
@@ -174,7 +177,7 @@ metrics! {
         pub dropped_expired: IntCounter = dropped["expired"];
         pub dropped_corrupt: IntCounter = dropped["corrupt"];
         pub delivery_failures: IntCounter = "atoll_hint_delivery_failures_total",
-            "Delivery messages that failed.";
+            "Failed hint delivery messages.";
     }
 
     pub struct CoordinatorMetrics {
@@ -182,7 +185,7 @@ metrics! {
             "Writes that left their object at 80 % or more of a size limit.",
             by(&["limit"]), values(SIZE_LIMITS);
         let seconds: HistogramVec = "atoll_coordinator_seconds",
-            "Time from a request's arrival at its coordinator to the answer.",
+            "Request latency at the coordinator, from arrival to response.",
             by(&["operation", "outcome"]);
         pub get: RequestMetrics => RequestMetrics::new(&seconds, "get");
         pub put: RequestMetrics => RequestMetrics::new(&seconds, "put");
@@ -193,32 +196,33 @@ metrics! {
         pub changes: RequestMetrics<IntCounter> => RequestMetrics::new(&edits, "change");
         pub touches: RequestMetrics<IntCounter> => RequestMetrics::new(&edits, "touch");
         pub acks: Histogram = "atoll_coordinator_acks",
-            "Replies or acknowledgements when the answer was given.", buckets(&COUNT_BUCKETS);
+            "Replica replies or acknowledgements received when the response was sent.", buckets(&COUNT_BUCKETS);
         pub versions_per_read: Histogram = "atoll_versions_per_read",
             "Live versions that a get returned.", buckets(&COUNT_BUCKETS);
         pub fallbacks_used: IntCounter = "atoll_fallbacks_used_total",
-            "Requests in which a fallback stood in for a primary.";
+            "Requests in which a fallback substituted for a primary.";
         pub hints_sent: IntCounter = "atoll_hints_sent_total",
             "Replicas handed to a fallback as a hint.";
         pub replayed: IntCounter = "atoll_puts_replayed_total",
             "Retries of puts that had been applied before.";
         pub repeated: IntCounter = "atoll_puts_repeated_total",
-            "Puts that asked the other replicas first, as another attempt may have been applied.";
+            "Puts that queried the other replicas first, because another attempt may have been \
+             applied.";
         pub outdone: IntCounter = "atoll_puts_outdone_total",
-            "Last-write-wins puts made again: replicas had a later version that the coordinator \
-             did not know.";
+            "Last-write-wins puts reissued because replicas had a later version unknown to the \
+             coordinator.";
         pub read_repairs: IntCounter = "atoll_read_repairs_total",
             "Stale replicas repaired after a get.";
         pub read_repairs_skipped: IntCounter = "atoll_read_repairs_skipped_total",
-            "Repairs left undone because no permit for background work was free.";
+            "Read repairs skipped because no background permit was free.";
         pub replication_lag_seconds: Histogram = "atoll_replication_lag_seconds",
-            "From the answer of a put until all of its N replicas had it.";
+            "Time from the response to a put until all N replicas had the write.";
     }
 
     pub struct WatchMetrics {
-        pub waiting: IntGauge = "atoll_watches", "Requests that wait for a change of their key.";
+        pub waiting: IntGauge = "atoll_watches", "Watch requests waiting for their key to change.";
         let wakes: IntCounterVec = "atoll_watch_wakes_total",
-            "Times that a change woke a watching request, by what it found.", by(&["result"]);
+            "Watch wake-ups caused by a change, by result.", by(&["result"]);
         pub news: IntCounter = wakes["news"];
         pub nothing: IntCounter = wakes["nothing"];
     }
@@ -226,24 +230,25 @@ metrics! {
     /// The latest estimate. Labels have few values: N up to its limit, few quorums, few times.
     pub struct FreshnessMetrics {
         pub(super) ratio: GaugeVec = "atoll_freshness_ratio",
-            "Probability that a read so many milliseconds after the answer of a put sees it.",
+            "Probability that a read sees a put the given number of milliseconds after it was \
+             acknowledged.",
             by(&["n", "r", "w", "after_ms"]);
         pub(super) after_seconds: GaugeVec = "atoll_freshness_after_seconds",
-            "Time after the answer of a put from which on 99.9 % of the reads see it.",
+            "Time from the acknowledgement of a put until 99.9% of reads see it.",
             by(&["n", "r", "w"]);
         pub(super) samples: IntGaugeVec = "atoll_freshness_samples",
-            "Requests that the last estimate of the freshness of reads rests on.",
+            "Requests sampled for the latest read freshness estimate.",
             by(&["n", "operation"]);
     }
 
     /// Work done for other coordinators.
     pub struct ReplicaMetrics {
         pub message_seconds: Histogram = "atoll_replica_message_seconds",
-            "Time of one replica message, the commit included.";
+            "Time to process a replica message, including the commit.";
         pub message_ops: Histogram = "atoll_replica_message_ops",
             "Operations in one replica message.", buckets(&COUNT_BUCKETS);
         let ops: IntCounterVec = "atoll_replica_ops_total",
-            "Operations done for other coordinators.", by(&["operation"]);
+            "Replica operations executed for other coordinators.", by(&["operation"]);
         pub merges: IntCounter = ops["merge"];
         pub reads: IntCounter = ops["read"];
         pub reads_same: IntCounter = ops["read_same"];
@@ -255,34 +260,34 @@ metrics! {
     /// The other nodes as this one sees them.
     pub struct PeerMetricsSet {
         let states: IntGaugeVec = "atoll_peers",
-            "Other nodes by how this one sees them.", by(&["state"]);
+            "Peers by their state in this node's failure detector.", by(&["state"]);
         pub up: IntGauge = states["up"];
         pub down: IntGauge = states["down"];
         let changes: IntCounterVec = "atoll_peer_changes_total",
-            "Changes of how this node sees a peer.", by(&["to"]);
+            "Peer state transitions in this node's failure detector.", by(&["to"]);
         pub went_down: IntCounter = changes["down"];
         pub came_up: IntCounter = changes["up"];
         pub batch_ops: Histogram = "atoll_peer_batch_ops",
-            "Operations that travelled to a peer in one message.", buckets(&COUNT_BUCKETS);
+            "Operations per message sent to a peer.", buckets(&COUNT_BUCKETS);
         pub queue_full: IntCounter = "atoll_peer_queue_full_total",
             "Operations not sent because the peer's queue was full.";
         pub p99: GaugeVec = "atoll_peer_p99_seconds",
             format!(
-                "99 of 100 messages to the replicas of a peer took at most this long, over \
-                 {PEER_SIGHT_WINDOW_S} s; only for peers that were sent {PEER_SIGHT_MESSAGES_MIN}."
+                "p99 latency of replica messages to a peer over {PEER_SIGHT_WINDOW_S} s; only for \
+                 peers that were sent at least {PEER_SIGHT_MESSAGES_MIN} messages."
             ),
             by(&["peer_name"]);
     }
 
     /// Permits for background work.
     pub struct SliceMetrics {
-        pub slices: IntGauge = "atoll_slices", "Permits of background work there are now.";
+        pub slices: IntGauge = "atoll_slices", "Current number of background permits.";
         pub slices_max: IntGauge = "atoll_slices_max",
-            "Permits of background work there may be at most.";
-        pub in_use: IntGauge = "atoll_slices_in_use", "Permits of background work in use.";
-        pub waiting: IntGauge = "atoll_slices_waiting", "Background work that waits for a permit.";
+            "Maximum number of background permits.";
+        pub in_use: IntGauge = "atoll_slices_in_use", "Background permits in use.";
+        pub waiting: IntGauge = "atoll_slices_waiting", "Background tasks waiting for a permit.";
         pub wait_seconds: Histogram = "atoll_slices_wait_seconds",
-            "Time from the request of a permit to its grant.";
+            "Time spent waiting for a background permit.";
         let granted: IntCounterVec = "atoll_slices_granted_total",
             "Permits granted to background work.", by(&["kind"]);
         let refused: IntCounterVec = "atoll_slices_refused_total",
@@ -290,15 +295,15 @@ metrics! {
         pub(super) kinds: Vec<KindMetrics> =>
             Kind::ALL.map(|kind| KindMetrics::new(&granted, &refused, kind)).to_vec();
         pub foreground_p99_seconds: Gauge = "atoll_slices_foreground_p99_seconds",
-            "Foreground p99 of the last minute, as the controller sees it.";
+            "Foreground p99 over the last minute, as measured by admission control.";
         pub store_p99_seconds: Gauge = "atoll_slices_store_p99_seconds",
-            "Commit p99 of the last minute, as the controller sees it.";
+            "Commit p99 over the last minute, as measured by admission control.";
         pub failures: IntGauge = "atoll_slices_failures",
-            "Failures of the last minute, as the controller sees them.";
+            "Failures over the last minute, as measured by admission control.";
         pub queue_wait_seconds: Gauge = "atoll_slices_queue_wait_seconds",
-            "Longest wait for a writer in the last minute, as the controller sees it.";
+            "Longest wait for a writer in the last minute, as measured by admission control.";
         let changes: IntCounterVec = "atoll_slices_changes_total",
-            "Decisions of the controller of background work.", by(&["to"]);
+            "Adjustments to the number of background permits.", by(&["to"]);
         pub raised: IntCounter = changes["more"];
         pub lowered: IntCounter = changes["fewer"];
     }
@@ -306,11 +311,11 @@ metrics! {
     /// This node's share of the load. The router compares the same numbers for `/v1/cluster/load`.
     pub struct LoadMetrics {
         pub(super) operations: IntGaugeVec = "atoll_load_operations",
-            "Operations on this node's replicas within the window: requests that it coordinated, \
-             and those of other coordinators.", by(&["window_s"]), values(LOAD_WINDOWS_S);
+            "Operations on this node's replicas within the window, whether coordinated by this \
+             node or by others.", by(&["window_s"]), values(LOAD_WINDOWS_S);
         pub(super) weight: IntGauge = "atoll_load_weight",
-            "Weight of this node in the ring: its fair share of the load is its part of all \
-             weights; 0 where it is no member.";
+            "Ring weight of this node, which determines its fair share of the load; 0 if it is \
+             not a member.";
     }
 
     pub struct BackupMetrics {
@@ -321,7 +326,7 @@ metrics! {
     }
 
     pub struct EpochMetrics {
-        pub epoch: IntGauge = "atoll_actor_epoch", "Epoch under which this node mints dots.";
+        pub epoch: IntGauge = "atoll_actor_epoch", "Epoch in which this node creates versions.";
         pub ended: IntCounter = "atoll_actor_epochs_ended_total",
             "Epochs ended because data was lost or has moved.";
         pub losses: IntCounter = "atoll_actor_losses_total",

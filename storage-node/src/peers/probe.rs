@@ -54,7 +54,7 @@ impl Prober {
             greetings.spawn(async move { (peer, prober.ping(peer).await) });
         }
         while let Some(Ok((peer, heard))) = greetings.join_next().await {
-            tracing::debug!(%peer, heard, "a peer was told that this node is back");
+            tracing::debug!(%peer, heard, "notified a peer that this node is up");
         }
     }
 

@@ -293,7 +293,7 @@ impl Inner {
         let waited = self.clock.mono().since(started);
         let answer = answer.map_err(|error| self.judge(node, &error, waited))?;
         decode_response(answer, ops).map_err(|error| {
-            tracing::warn!(%error, %node, "a peer gave an answer that does not fit the request");
+            tracing::warn!(%error, %node, "a peer's response does not match the request");
             refused(ErrorCode::BadFrame)
         })
     }

@@ -89,7 +89,7 @@ impl WriteJob for InUseJob {
 
     fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
         if self.reply.send(committed).is_err() {
-            tracing::trace!("nobody waits for the time in use to be written any more");
+            tracing::trace!("the caller stopped waiting for the last-use time to be written");
         }
     }
 }

@@ -110,7 +110,7 @@ impl WriteJob for ShedJob {
             self.shared.metrics.shed_bytes.inc_by(self.freed as u64);
         }
         if self.reply.send(committed).is_err() {
-            tracing::trace!("nobody waits for these values to be shed any more");
+            tracing::trace!("the caller stopped waiting for expired values to be reclaimed");
         }
     }
 }

@@ -146,7 +146,7 @@ impl WriteJob for KeepJob {
             }
         };
         if self.reply.send(results).is_err() {
-            tracing::trace!("nobody waits for these hints to be kept any more");
+            tracing::trace!("the caller stopped waiting for hints to be stored");
         }
     }
 }
@@ -215,7 +215,7 @@ impl WriteJob for RemoveJob {
             self.changes.len() as u64
         });
         if self.reply.send(removed).is_err() && !self.unreadable {
-            tracing::trace!("nobody waits for these hints to be removed any more");
+            tracing::trace!("the caller stopped waiting for hints to be removed");
         }
     }
 }

@@ -109,7 +109,7 @@ impl MergeJob {
         memory.learn_at(position, &request.record, &[], now, shared.clock.wall());
         drop(memory);
         if let Some(seen) = merged.lost_epoch {
-            shared.epochs.end(seen, "another replica shows a write of this node that it lost");
+            shared.epochs.end(seen, "another replica has a write that this node created and lost");
         }
         if may_have_vanished(me.node, request.custody, request.record.clock(), local.clock()) {
             shared.tree.suspect(leaf_of(&key), Suspicion::Sum);
@@ -163,7 +163,7 @@ impl WriteJob for MergeJob {
         }
         // The caller may have given up meanwhile. The merge is still valid.
         if reply.send(committed.map(|()| outdone)).is_err() {
-            tracing::trace!("nobody waits for this merge any more");
+            tracing::trace!("the caller stopped waiting for a merge");
         }
     }
 }

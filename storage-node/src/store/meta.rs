@@ -107,7 +107,7 @@ pub fn stored_inventory(engine: &dyn Engine) -> Result<Option<Inventory>, Engine
         // Earlier builds wrote no checksum.
         let crc = engine.get(META, INVENTORY_CRC_KEY)?;
         if crc.is_some_and(|crc| crc.as_ref() != crc32c::crc32c(&stored).to_be_bytes()) {
-            let what = "the inventory does not have its checksum";
+            let what = "inventory checksum mismatch";
             return Err(EngineError::Damaged(what.to_owned()));
         }
         let buckets = engine.get(META, INVENTORY_BUCKETS_KEY)?.unwrap_or_default();

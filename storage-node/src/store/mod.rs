@@ -143,7 +143,7 @@ impl Store {
     ) -> std::io::Result<Self> {
         let (tree, opened) = TreeKeeper::open(engine.as_ref(), metrics.tree.clone());
         if opened == Opened::Unreadable {
-            epochs.end(0, "the tree of the store is unreadable");
+            epochs.end(0, "the store's Merkle tree is unreadable");
         }
         let names = NamesKeeper::open(engine.as_ref(), metrics.names.clone());
         let shared = Arc::new(StoreShared {
@@ -212,7 +212,7 @@ impl Store {
         }
         let began = self.change_tree(TreeChange::Reclass(classes)).await?;
         if began {
-            tracing::warn!("the number of copies of a bucket changed; the tree is built anew");
+            tracing::warn!("a bucket's replication factor changed; rebuilding the Merkle tree");
         }
         Ok(())
     }

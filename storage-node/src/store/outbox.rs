@@ -105,7 +105,7 @@ impl WriteJob for AnswerJob {
 
     fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
         if self.reply.send(committed).is_err() {
-            tracing::trace!("nobody waits for these rows of the outbox any more");
+            tracing::trace!("the caller stopped waiting for an outbox update");
         }
     }
 }

@@ -52,7 +52,7 @@ impl WriteJob for InventoryJob {
     fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
         let refused = self.refused.then_some(StoreError::Unavailable);
         if self.reply.send(committed.and(refused.map_or(Ok(()), Err))).is_err() {
-            tracing::trace!("nobody waits for the inventory to be written any more");
+            tracing::trace!("the caller stopped waiting for the inventory to be written");
         }
     }
 }
@@ -156,7 +156,7 @@ impl WriteJob for DropJob {
 
     fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
         if self.reply.send(committed.map(|()| self.dropped)).is_err() {
-            tracing::trace!("nobody waits for this partition to be dropped any more");
+            tracing::trace!("the caller stopped waiting for a partition to be dropped");
         }
     }
 }

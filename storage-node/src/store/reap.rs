@@ -54,7 +54,7 @@ impl WriteJob for ClearJob {
 
     fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
         if self.reply.send(committed.map(|()| self.removed)).is_err() {
-            tracing::trace!("nobody waits for these records to be cleared away any more");
+            tracing::trace!("the caller stopped waiting for records to be removed");
         }
     }
 }
@@ -134,7 +134,7 @@ impl WriteJob for ReapJob {
     fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
         let Self { reply, results, .. } = *self;
         if reply.send(committed.map(|()| results)).is_err() {
-            tracing::trace!("nobody waits for these records to be reaped any more");
+            tracing::trace!("the caller stopped waiting for records to be reaped");
         }
     }
 }

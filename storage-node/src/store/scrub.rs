@@ -173,7 +173,7 @@ impl Store {
         }
         if pass_ended {
             self.shared.tree.metrics.passes.inc();
-            tracing::info!(was_built = found.head.built, "a full pass of the scrub ended");
+            tracing::info!(was_built = found.head.built, "a full scrub pass completed");
         }
         Ok(report)
     }
@@ -250,8 +250,8 @@ impl Store {
                 Err(self.read_failed(&error))
             }
             Err(error) => {
-                tracing::error!(%error, "the tree is unreadable and is built anew");
-                self.shared.epochs.end(0, "the tree of the store is unreadable");
+                tracing::error!(%error, "the Merkle tree is unreadable; rebuilding it");
+                self.shared.epochs.end(0, "the store's Merkle tree is unreadable");
                 self.reset_tree();
                 Err(StoreError::Corrupt)
             }
@@ -396,7 +396,7 @@ impl WriteJob for DamageJob {
 
     fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
         if let Err(error) = committed {
-            tracing::error!(%error, "part of the records cannot be read");
+            tracing::error!(%error, "some records cannot be read");
         }
     }
 }

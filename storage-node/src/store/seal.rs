@@ -54,11 +54,11 @@ pub fn identify(engine: &dyn Engine) -> Result<Option<Identity>, EngineError> {
     match meta::stored_id(engine) {
         // A newer build would have sealed the file with its own format.
         Err(EngineError::Format(format)) if seal.is_none_or(|seal| seal.format != format) => {
-            damaged("the format is not the one in the seal")
+            damaged("the format does not match the seal")
         }
         Err(error) => Err(error),
         Ok(Some(store)) if seal.is_some_and(|seal| seal.store != store) => {
-            damaged("the id of the store is not the one in the seal")
+            damaged("the store id does not match the seal")
         }
         Ok(Some(store)) => Ok(Some(Identity { store, seal })),
         Ok(None) => {
@@ -109,7 +109,7 @@ impl WriteJob for SealJob {
 
     fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
         if self.reply.send(committed).is_err() {
-            tracing::trace!("nobody waits for the seal any more");
+            tracing::trace!("the caller stopped waiting for the seal to be written");
         }
     }
 }

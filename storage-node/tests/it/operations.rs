@@ -62,7 +62,7 @@ async fn a_malformed_message_has_no_effect() {
     let cluster = Cluster::start(1).await;
     let refused = send(cluster.address(1), &[put("a", 1, "v"), "{}".to_owned()]).await.unwrap_err();
     assert_eq!(refused.code(), ErrorCode::BadFrame);
-    assert_eq!(refused.detail(), "a line is no operation: missing field `op`");
+    assert_eq!(refused.detail(), "invalid operation line: missing field `op`");
     let read = Client::new(2).get(cluster.address(1), "a", crate::client::r(1)).await.unwrap();
     assert_eq!(read.answer.versions.context, None);
 }

@@ -54,7 +54,7 @@ pub enum PartitionMessageError {
     #[error("too many {0}")]
     TooMany(&'static str),
     /// Partitions out of order, or one of them twice.
-    #[error("partitions are listed once each, in order")]
+    #[error("partitions must be unique and sorted")]
     Order,
     /// A partition that no ring has.
     #[error("there is no partition {0}")]

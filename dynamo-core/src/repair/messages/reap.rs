@@ -40,13 +40,13 @@ pub enum ReapMessageError {
     #[error("too many {0}")]
     TooMany(&'static str),
     /// A truncation of nothing.
-    #[error("a truncation names the actors to drop")]
+    #[error("a truncation must list the actors to drop")]
     NoActors,
     /// Not a name of an object.
     #[error(transparent)]
     Name(#[from] NameError),
     /// Another number of answers than of questions.
-    #[error("{got} answers instead of {expected}")]
+    #[error("{got} responses instead of {expected}")]
     Count {
         /// Number of questions.
         expected: usize,

@@ -33,7 +33,7 @@ pub enum TreeMessageError {
     #[error(transparent)]
     Prefix(#[from] PrefixError),
     /// Leaves out of order, or one of them twice.
-    #[error("leaves are listed once each, in order")]
+    #[error("leaves must be unique and sorted")]
     LeafOrder,
     /// Not a name of an object.
     #[error(transparent)]

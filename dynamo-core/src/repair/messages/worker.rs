@@ -33,10 +33,10 @@ pub const ACCEPT_LOSS_PATH: &str = "/v1/transfers/accept-loss";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum WorkerMessageError {
     /// A partition and a bucket at once.
-    #[error("a repair is of one partition, of one bucket, or of everything")]
+    #[error("a repair must cover one partition, one bucket, or everything")]
     Scope,
     /// No partitions, or more than a ring can have.
-    #[error("1 to {PARTITIONS_MAX} partitions must be named")]
+    #[error("specify 1 to {PARTITIONS_MAX} partitions")]
     Partitions,
 }
 

@@ -30,7 +30,7 @@ pub enum NotNow {
     #[error("an owner does not hold the partition yet")]
     Unsettled,
     /// A node did not answer.
-    #[error("node {0} did not answer")]
+    #[error("node {0} did not respond")]
     Unanswered(NodeId),
     /// A node works with another ring.
     #[error("node {0} uses another ring")]

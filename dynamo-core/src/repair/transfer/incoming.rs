@@ -196,7 +196,7 @@ impl IncomingTransfer {
         partition: PartitionId,
         page: &Page,
     ) -> Result<(), &'static str> {
-        let Awaiting::Fetch { source } = self.step else { return Err("no page was asked for") };
+        let Awaiting::Fetch { source } = self.step else { return Err("no page was requested") };
         let mut last = self.progress.cursor.as_ref();
         for (object, _) in &page.records {
             if partitions.of(object.position()) != partition {

@@ -19,16 +19,16 @@ pub const PROGRESS_FORMAT: u32 = 1;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProgressError {
     /// Longer than [`PROGRESS_BYTES_MAX`].
-    #[error("progress of more than {PROGRESS_BYTES_MAX} bytes")]
+    #[error("transfer progress exceeds {PROGRESS_BYTES_MAX} bytes")]
     TooLong,
     /// Not the JSON of one.
-    #[error("not progress: {0}")]
+    #[error("invalid transfer progress: {0}")]
     Json(String),
     /// A form of a newer build.
     #[error("progress format {0} is not known to this build")]
     Format(u32),
     /// A cursor that is no object.
-    #[error("the cursor is not the name of an object")]
+    #[error("the cursor is not a valid object key")]
     Cursor,
 }
 

@@ -62,7 +62,7 @@ pub struct CausalContext {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ContextError {
     /// Not a token of this cluster, or not for this key, or damaged.
-    #[error("the context is not one that this cluster issued for this key")]
+    #[error("the context was not issued by this cluster for this key")]
     Invalid,
     /// Issued by a newer version.
     #[error("context format {0} is not known to this version")]

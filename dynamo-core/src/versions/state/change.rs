@@ -105,13 +105,15 @@ impl Change {
         } else if let Some(json) = words.remove("set") {
             Self::Register(Bytes::copy_from_slice(json.get().as_bytes()))
         } else {
-            let amount = take(&mut words, "increment", "a whole number of 64 bits")?;
+            let amount = take(&mut words, "increment", "a 64-bit integer")?;
             Self::Counter(amount.ok_or_else(|| bad(EXPECTED))?)
         };
         match words.keys().next() {
-            Some(word) => {
-                Err(bad(format!("'{}' is no part of a change of a {}", short(word), change.kind())))
-            }
+            Some(word) => Err(bad(format!(
+                "'{}' is not valid in a change to a {}",
+                short(word),
+                change.kind()
+            ))),
             None => Ok(change),
         }
     }
@@ -219,7 +221,9 @@ fn names(words: &mut Words, word: &str) -> Result<Option<BTreeSet<Bytes>>, BadCh
 
 fn name(text: String) -> Result<Bytes, BadChange> {
     if text.len() > STATE_NAME_BYTES_MAX {
-        return Err(bad(format!("a member or a name has at most {STATE_NAME_BYTES_MAX} bytes")));
+        return Err(bad(format!(
+            "a set member or field name must be at most {STATE_NAME_BYTES_MAX} bytes"
+        )));
     }
     Ok(text.into())
 }

@@ -201,7 +201,7 @@ impl Field {
         let mixes_numbers = match (self.kind(), change.kind()) {
             (Some(Kind::Map), Kind::Set) => return ". A map takes 'update' and 'drop'",
             (Some(Kind::Counter), Kind::Register) if change.assigned().is_none() => {
-                return ". To assign it, send a whole number without quotes";
+                return ". To assign it, send an integer without quotes";
             }
             (Some(Kind::Counter), Kind::Register) => true,
             (Some(Kind::Register), Kind::Counter) => self.base().is_some(),
@@ -209,7 +209,7 @@ impl Field {
         };
         match (mixes_numbers, format) {
             (false, _) => "",
-            (true, Format::First) => ". A number takes both only after `atoll upgrade finalize`",
+            (true, Format::First) => ". A number supports both only after `atoll upgrade finalize`",
             (true, Format::Second) => {
                 ". To increment a number in quotes, add the parameter convert"
             }

@@ -70,11 +70,12 @@ pub enum EditRefusal {
     },
     /// The object was stored by a put.
     #[error(
-        "the key has a plain value from a PUT; delete it first, or take it over with the parameter convert"
+        "the key has a plain value from a PUT; delete it first, or turn it into a CRDT with the \
+         parameter convert"
     )]
     Plain,
     /// The plain value cannot become a state.
-    #[error("convert needs JSON: a whole number, an array of strings or an object")]
+    #[error("convert needs JSON: an integer, an array of strings or an object")]
     Inconvertible,
     /// A plain value is one of several versions.
     #[error(
@@ -90,18 +91,19 @@ pub enum EditRefusal {
     PlainSibling,
     /// The change would create the object or a field. The other replicas may have it with another
     /// type, or with a later expiry. The caller asks them, and tries again.
-    #[error("the other replicas must be asked first")]
+    #[error("the other replicas must be queried first")]
     Unasked,
     /// The write has not seen a delete that wins over it.
     #[error(
-        "the key was deleted, and this write has not seen that; if it is a session, it has ended"
+        "the key was deleted, and this write did not observe the delete; if it is a session, it \
+         has ended"
     )]
     Deleted,
     /// A touch found no value.
     #[error("the key has no value")]
     Absent,
     /// A counter would leave its range.
-    #[error("a counter stays between {} and {}", i64::MIN, i64::MAX)]
+    #[error("a counter must stay between {} and {}", i64::MIN, i64::MAX)]
     Overflow,
     /// The state would have too many entries.
     #[error("an object has at most {STATE_ENTRIES_MAX} fields and members")]
@@ -122,8 +124,8 @@ pub enum EditRefusal {
     PartlySeen,
     /// The removal would have to wait, and too many others do.
     #[error(
-        "this host has not received all that the context has seen, and too many removals already \
-         wait for that; read again, and use the new context"
+        "this host has not received all writes that the context covers, and too many removals are \
+         already pending; read again, and use the new context"
     )]
     TooManyRemovals,
     /// The change needs [`Format::Second`].

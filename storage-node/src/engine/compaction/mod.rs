@@ -156,7 +156,7 @@ impl Compactor {
             .for_each(RedbEngine::end_checks);
         self.upkeep.changed.notify_all();
         if let Some(Err(_)) = self.thread.lock().take().map(JoinHandle::join) {
-            tracing::error!("the thread of the compactor panicked");
+            tracing::error!("the compactor thread panicked");
         }
     }
 }

@@ -331,7 +331,7 @@ impl Engine for LoggedEngine {
 
     fn reopen_for_reads(&self) -> Result<(), EngineError> {
         let mut journal = self.journal();
-        let why = "the file was opened for reads only".to_owned();
+        let why = "the file was opened read-only".to_owned();
         self.end_checkpoint(&mut journal, true);
         // If only the log has failed, reads go on without a pause.
         if self.memtable.read().is_some() && self.base.is_intact() {

@@ -34,7 +34,7 @@ const REGION_KEY: u8 = 3;
 const TRANSACTION_KEY: u8 = 5;
 
 pub(super) fn damaged(what: &str) -> EngineError {
-    EngineError::Damaged(format!("the check of the file found damage in {what}"))
+    EngineError::Damaged(format!("the integrity check found damage in {what}"))
 }
 
 fn array<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {

@@ -60,7 +60,7 @@ impl Suspicion {
         self.show(1.0);
         checked?;
         if let Some(Err(error)) = self.mark.as_ref().map(Mark::remove) {
-            tracing::warn!(%error, "the mark of a suspect file could not be removed");
+            tracing::warn!(%error, "failed to remove the marker of a suspect file");
         }
         Ok(())
     }

@@ -244,7 +244,7 @@ impl Space {
     /// Refuses values until there is space again. Call this after [`Shortage::Low`].
     pub(crate) fn refuse_values(&self) {
         let _inner = self.inner.lock();
-        self.set(self.level().max(Level::Low), "little free space is left");
+        self.set(self.level().max(Level::Low), "disk space is low");
     }
 
     /// Checks the disk, at most once per [`SPACE_CHECK_INTERVAL`].
@@ -329,7 +329,7 @@ impl Space {
         let is_reserved = self.fill_reserve(balance)?;
         match self.level() {
             Level::Ample if is_reserved && balance.unclaimed() >= marks.low => {}
-            Level::Ample => self.set(Level::Low, "little free space is left"),
+            Level::Ample => self.set(Level::Low, "disk space is low"),
             _ if balance.free >= balance.ample() && self.has_space_beyond_reserve(balance) => {
                 self.set(Level::Ample, "there is space again");
             }
@@ -366,9 +366,9 @@ impl Space {
         }
         self.level.store(level as u8, Ordering::Release);
         match level {
-            Level::Ample => tracing::info!(why, "the disk takes all writes again"),
-            Level::Low => tracing::error!(why, "the disk takes deletes only"),
-            Level::Exhausted => tracing::error!(why, "the disk takes no writes"),
+            Level::Ample => tracing::info!(why, "the disk accepts all writes again"),
+            Level::Low => tracing::error!(why, "the disk accepts only deletes"),
+            Level::Exhausted => tracing::error!(why, "the disk accepts no writes"),
         }
     }
 }

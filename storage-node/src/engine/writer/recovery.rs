@@ -60,7 +60,7 @@ impl Recovery {
 impl Loop {
     /// Handles a failed commit: no write is acknowledged until the file is reopened.
     pub(super) fn fail(&mut self, error: EngineError, jobs: Vec<Box<dyn WriteJob>>) {
-        tracing::error!(%error, jobs = jobs.len(), "a commit failed; the store takes no writes");
+        tracing::error!(%error, jobs = jobs.len(), "a commit failed; the store is read-only");
         self.shared.metrics.failures.inc();
         if matches!(error, EngineError::Full(_)) {
             // First free some space: writing the new epoch needs it too.
@@ -94,7 +94,7 @@ impl Loop {
                     EngineError::Io("records are missing".to_owned())
                 }
             };
-        tracing::error!(%error, "the store takes no writes until its file is checked");
+        tracing::error!(%error, "the store is read-only until its file is checked");
         self.break_off(error);
         true
     }
@@ -146,7 +146,7 @@ impl Loop {
                     return self.quarantine(&error.to_string());
                 }
                 Err(error) => {
-                    tracing::error!(%error, "the store could not be opened anew");
+                    tracing::error!(%error, "failed to reopen the store");
                     full = matches!(error, EngineError::Full(_));
                     if full {
                         self.shared.space.ran_out(self.clock.mono());
@@ -247,7 +247,7 @@ impl Loop {
         self.recovery = Recovery::default();
         self.serve_again();
         self.first = self.replacement.first_jobs();
-        tracing::warn!("the store is empty and takes writes; it refills from its peers");
+        tracing::warn!("the store is empty and accepts writes; it will be rebuilt from its peers");
         true
     }
 

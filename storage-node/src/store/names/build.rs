@@ -137,7 +137,7 @@ impl WriteJob for BuildJob {
             shared.names.advance(&from, next);
         }
         if reply.is_some_and(|reply| reply.send(committed).is_err()) {
-            tracing::trace!("nobody waits for this step of the index any more");
+            tracing::trace!("the caller stopped waiting for a key index build step");
         }
     }
 }

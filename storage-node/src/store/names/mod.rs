@@ -87,7 +87,7 @@ impl NamesKeeper {
     /// Finds out if the index of an open file is complete.
     fn read_progress(&self, engine: &dyn Engine) {
         let is_complete = is_complete(&Newest(engine)).unwrap_or_else(|error| {
-            tracing::warn!(%error, "the state of the index of names could not be read");
+            tracing::warn!(%error, "failed to read the state of the key index");
             false
         });
         let is_complete = is_complete && !self.is_doubted.load(Ordering::Acquire);
@@ -147,7 +147,7 @@ impl NamesKeeper {
         let mut progress = self.progress.lock();
         self.is_doubted.store(true, Ordering::Release);
         if *progress == Progress::Complete {
-            tracing::error!(why, "the index of names may be wrong and is built again");
+            tracing::error!(why, "the key index may be inconsistent; rebuilding it");
         }
         self.set(&mut progress, Progress::BEGIN);
     }

@@ -115,7 +115,7 @@ impl WriteJob for TreeJob {
     fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
         let Some(reply) = self.reply else { return };
         if reply.send(committed.map(|()| self.applied)).is_err() {
-            tracing::trace!("nobody waits for this change of the tree any more");
+            tracing::trace!("the caller stopped waiting for a Merkle tree update");
         }
     }
 }

@@ -338,7 +338,7 @@ fn read(engine: &dyn Engine) -> (Option<Loaded>, Opened) {
         Ok(Some(loaded)) => (Some(loaded), Opened::Whole),
         Ok(None) => (None, Opened::Missing),
         Err(error) => {
-            tracing::error!(%error, "the tree is unreadable and is built anew");
+            tracing::error!(%error, "the Merkle tree is unreadable; rebuilding it");
             (None, Opened::Unreadable)
         }
     }

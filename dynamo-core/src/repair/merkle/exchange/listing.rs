@@ -124,7 +124,7 @@ impl Listing {
             let is_behind = last.is_some_and(|last| scan_order(last, next).is_gt());
             let stands_still = list.after.as_ref() == Some(next);
             if is_behind || stands_still {
-                return Err(ExchangeFailure::Malformed("the cursor goes back"));
+                return Err(ExchangeFailure::Malformed("the cursor moved backwards"));
             }
         }
         list.is_asked = false;

@@ -257,7 +257,10 @@ impl Exchange {
                 Ok(())
             }
             // Digests and keys are bounded by their number, and this side exceeded the bound.
-            _ => Err((side, ExchangeFailure::Malformed("an answer larger than a message"))),
+            _ => Err((
+                side,
+                ExchangeFailure::Malformed("the response exceeds the message size limit"),
+            )),
         }
     }
 

@@ -123,7 +123,7 @@ impl ExchangeCounts {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ExchangeFailure {
     /// The side did not answer.
-    #[error("no answer: {0}")]
+    #[error("no response: {0}")]
     Unanswered(String),
     /// Its tree is still being built, so its digests are no evidence.
     #[error("its tree is being built")]
@@ -132,7 +132,7 @@ pub enum ExchangeFailure {
     #[error("its store was replaced")]
     StoreReplaced,
     /// Its answer does not fit the question.
-    #[error("malformed answer: {0}")]
+    #[error("malformed response: {0}")]
     Malformed(&'static str),
 }
 

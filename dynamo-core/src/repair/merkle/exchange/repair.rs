@@ -306,9 +306,9 @@ fn as_found(
 ) -> Result<RemoteRecord, ExchangeFailure> {
     match answer {
         ReadAnswer::Refused => Ok(RemoteRecord::Refused),
-        ReadAnswer::Same if asked.is_none() => {
-            Err(ExchangeFailure::Malformed("equal to a record that was not named"))
-        }
+        ReadAnswer::Same if asked.is_none() => Err(ExchangeFailure::Malformed(
+            "reported as equal to a record that was not in the request",
+        )),
         ReadAnswer::Same => Ok(RemoteRecord::Same),
         ReadAnswer::Absent => Ok(RemoteRecord::Absent),
         ReadAnswer::Record(record) if record.is_empty() => Ok(RemoteRecord::Absent),

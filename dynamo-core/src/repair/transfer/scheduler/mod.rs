@@ -293,7 +293,7 @@ impl TransferScheduler {
             }
             (MoveEvent::Failed { reason, .. }, _) => work.failed(reason, now, entropy),
             // The shell answers effects in kind. Any other answer counts as a failure.
-            _ => work.failed("unexpected answer to this step".to_owned(), now, entropy),
+            _ => work.failed("unexpected response to this step".to_owned(), now, entropy),
         }
         Vec::new()
     }
@@ -337,7 +337,7 @@ impl TransferScheduler {
                 }
             }
             (MoveEvent::Failed { reason, .. }, _) => work.failed(reason, now, entropy),
-            _ => work.failed("unexpected answer to this step".to_owned(), now, entropy),
+            _ => work.failed("unexpected response to this step".to_owned(), now, entropy),
         }
     }
 }

@@ -38,7 +38,7 @@ impl UsageKeeper {
         };
         if page.is_empty() {
             counts.whole = counts.recount.take().map(|recount| recount.tally);
-            tracing::info!("the objects of all buckets are counted");
+            tracing::info!("finished counting the objects in all buckets");
             return;
         }
         for (key, stored) in page {
@@ -78,7 +78,7 @@ impl WriteJob for CountJob {
 
     fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
         if self.reply.send(committed).is_err() {
-            tracing::trace!("nobody waits for this step of the count any more");
+            tracing::trace!("the caller stopped waiting for an object counting step");
         }
     }
 }

@@ -95,7 +95,7 @@ pub(crate) struct UsageKeeper(Mutex<Counts>);
 impl UsageKeeper {
     pub(super) fn open(engine: &dyn Engine) -> Self {
         let whole = saved::read(&Newest(engine)).unwrap_or_else(|error| {
-            tracing::warn!(%error, "the saved counts of the buckets could not be read");
+            tracing::warn!(%error, "failed to read the saved bucket counts");
             None
         });
         let is_known = whole.is_some();

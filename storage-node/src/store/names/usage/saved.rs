@@ -78,7 +78,7 @@ impl WriteJob for SaveJob {
 
     fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
         if let Err(error) = committed {
-            tracing::info!(%error, "the next start has to count the objects of the buckets");
+            tracing::info!(%error, "objects must be recounted at the next start");
         }
     }
 }
