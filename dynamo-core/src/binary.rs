@@ -107,34 +107,23 @@ impl Reader {
     }
 
     /// One byte.
-    ///
-    /// # Errors
-    /// [`DecodeError::Truncated`] at the end.
     pub fn u8(&mut self) -> Result<u8, DecodeError> {
         self.rest.try_get_u8().map_err(|_| DecodeError::Truncated)
     }
 
     /// A 32-bit integer, big-endian.
-    ///
-    /// # Errors
-    /// [`DecodeError::Truncated`] at the end.
     pub fn u32(&mut self) -> Result<u32, DecodeError> {
         self.rest.try_get_u32().map_err(|_| DecodeError::Truncated)
     }
 
     /// A 128-bit integer, big-endian.
-    ///
-    /// # Errors
-    /// [`DecodeError::Truncated`] at the end.
     pub fn u128(&mut self) -> Result<u128, DecodeError> {
         self.rest.try_get_u128().map_err(|_| DecodeError::Truncated)
     }
 
     /// A LEB128 integer in its shortest form.
     ///
-    /// # Errors
-    /// [`DecodeError::Truncated`] at the end; [`DecodeError::Invalid`] for overlong forms and
-    /// values beyond 64 bits.
+    /// Rejects overlong encodings and values beyond 64 bits.
     #[inline]
     pub fn varint(&mut self) -> Result<u64, DecodeError> {
         let mut value = 0u64;
@@ -153,8 +142,7 @@ impl Reader {
 
     /// A number of items that follow, each of at least one byte.
     ///
-    /// # Errors
-    /// [`DecodeError::Invalid`] with `what` if the rest is shorter than that.
+    /// Returns [`DecodeError::Invalid`] with `what` if the rest is shorter than that.
     pub fn items(&mut self, what: &'static str) -> Result<usize, DecodeError> {
         let count = self.varint()?;
         let left = self.rest.len();
@@ -163,8 +151,7 @@ impl Reader {
 
     /// A count of at most `max`.
     ///
-    /// # Errors
-    /// [`DecodeError::Invalid`] with `what` if the count is larger.
+    /// Returns [`DecodeError::Invalid`] with `what` if the count is larger.
     pub fn count(&mut self, max: usize, what: &'static str) -> Result<usize, DecodeError> {
         usize::try_from(self.varint()?)
             .ok()
@@ -174,27 +161,20 @@ impl Reader {
 
     /// A byte string of at most `max` bytes behind its length.
     ///
-    /// # Errors
-    /// [`DecodeError::Invalid`] with `what` if it is longer, [`DecodeError::Truncated`] if the
-    /// input is shorter.
+    /// Returns [`DecodeError::Invalid`] with `what` if it is longer, [`DecodeError::Truncated`] if
+    /// the input is shorter.
     pub fn bytes(&mut self, max: usize, what: &'static str) -> Result<Bytes, DecodeError> {
         let length = self.count(max, what)?;
         self.raw(length)
     }
 
     /// A UTF-8 string of at most `max` bytes behind its length.
-    ///
-    /// # Errors
-    /// As [`Reader::bytes`], and [`DecodeError::Invalid`] if it is not UTF-8.
     pub fn text(&mut self, max: usize, what: &'static str) -> Result<String, DecodeError> {
         let bytes = self.bytes(max, what)?;
         String::from_utf8(bytes.to_vec()).map_err(|_| DecodeError::Invalid(what))
     }
 
     /// The next `length` bytes.
-    ///
-    /// # Errors
-    /// [`DecodeError::Truncated`] if fewer are left.
     pub fn raw(&mut self, length: usize) -> Result<Bytes, DecodeError> {
         if length > self.rest.len() {
             return Err(DecodeError::Truncated);
@@ -208,9 +188,6 @@ impl Reader {
     }
 
     /// Ends the form.
-    ///
-    /// # Errors
-    /// [`DecodeError::Trailing`] if input is left.
     pub fn finish(self) -> Result<(), DecodeError> {
         if self.rest.is_empty() { Ok(()) } else { Err(DecodeError::Trailing) }
     }

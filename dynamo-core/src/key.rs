@@ -121,9 +121,6 @@ pub struct ObjectKey {
 
 impl ObjectKey {
     /// The object `key` of `bucket`.
-    ///
-    /// # Errors
-    /// [`NameError::EmptyKey`] and [`NameError::KeyTooLong`].
     pub fn new(bucket: Bucket, key: Bytes) -> Result<Self, NameError> {
         match key.len() {
             0 => Err(NameError::EmptyKey),
@@ -173,8 +170,7 @@ impl ObjectKey {
 
     /// Reads a key that [`ObjectKey::storage_key`] wrote.
     ///
-    /// # Errors
-    /// [`DecodeError`] if the bytes are no storage key or the position is not that of the name.
+    /// Fails if the bytes are not a storage key, or the position does not match the key.
     pub fn from_storage_key(stored: &[u8]) -> Result<Self, DecodeError> {
         let (position, rest) = stored.split_at_checked(16).ok_or(DecodeError::Truncated)?;
         let (length, rest) = rest.split_first().ok_or(DecodeError::Truncated)?;
@@ -200,8 +196,7 @@ impl fmt::Debug for ObjectKey {
 
 /// Decodes the percent-encoded text of a key, strictly.
 ///
-/// # Errors
-/// [`NameError::Encoding`] for a '%' without two hexadecimal digits behind it.
+/// Returns [`NameError::Encoding`] for a '%' without two hexadecimal digits behind it.
 pub fn decode_key(text: &str) -> Result<Bytes, NameError> {
     let mut out = Vec::with_capacity(text.len());
     let mut rest = text.bytes();

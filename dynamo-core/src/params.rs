@@ -44,8 +44,7 @@ pub enum Quorum {
 impl Quorum {
     /// The number it means for `n` replicas.
     ///
-    /// # Errors
-    /// [`ParamError::Range`] if a number is not in 1..=n.
+    /// Returns [`ParamError::Range`] if a number is not in 1..=n.
     pub fn resolve(self, n: u8) -> Result<u8, ParamError> {
         match self {
             Self::One => Ok(1),
@@ -278,8 +277,7 @@ impl Default for BucketProps {
 impl BucketProps {
     /// Checks that the properties fit together.
     ///
-    /// # Errors
-    /// The name of the offending property, and its error.
+    /// The error includes the name of the invalid property.
     pub fn validated(self) -> Result<Self, (&'static str, ParamError)> {
         if !(1..=REPLICAS_MAX).contains(&self.n) {
             return Err(("n", ParamError::Replicas));

@@ -36,8 +36,7 @@ impl Node {
 
     /// Notes that the store is in use at `now`, if that is due.
     ///
-    /// # Errors
-    /// [`StoreError`]; also while some node has not told if the store is too old.
+    /// Also fails while some node has not yet reported whether the store is too old.
     pub async fn note_in_use(&self, now: WallMs) -> Result<(), StoreError> {
         if !self.is_age_checked.load(Ordering::Acquire) {
             return Err(StoreError::Unavailable);

@@ -44,9 +44,6 @@ pub enum ClusterError {
 }
 
 /// Reads a ring snapshot.
-///
-/// # Errors
-/// The reason why it is invalid.
 pub fn parse_view(json: &[u8]) -> Result<ClusterView, String> {
     let snapshot: RingSnapshot = serde_json::from_slice(json).map_err(|e| e.to_string())?;
     ClusterView::for_process(snapshot).map_err(|e| e.to_string())
@@ -115,8 +112,7 @@ async fn call(
 
 /// Takes over every new ring, until the stop.
 ///
-/// # Errors
-/// [`ClusterError::Foreign`] if the ring belongs to another cluster than the data.
+/// Returns [`ClusterError::Foreign`] if the ring belongs to another cluster than the data.
 pub async fn follow(
     node: Arc<Node>,
     identity: PeerIdentity,
@@ -192,8 +188,7 @@ async fn adopt(node: &Node, view: &Arc<ClusterView>) -> Result<(), StoreError> {
 
 /// Reports the store to the local agent each second and on every change, until the stop.
 ///
-/// # Errors
-/// [`ClusterError::Fenced`] if the agent knows a newer process of this node.
+/// Returns [`ClusterError::Fenced`] if the agent knows a newer process of this node.
 pub async fn advertise(
     node: Arc<Node>,
     client: PeerClient,

@@ -230,8 +230,7 @@ impl Default for LimitSettings {
 impl StorageConfig {
     /// The cluster secrets. The first one signs.
     ///
-    /// # Errors
-    /// No secret is set, or its file is not usable.
+    /// Fails if no secret is set, or its file is unusable.
     pub fn secrets(&self) -> Result<Vec<Secret>, Invalid> {
         let file = self.cluster_secret_file.as_deref();
         let current = Secret::resolve(&self.cluster_secret, file, "cluster_secret")?;

@@ -70,9 +70,6 @@ impl EpochKeeper {
     }
 
     /// Seals the records and writes the file, if the disk was full at the start.
-    ///
-    /// # Errors
-    /// The errors of `seal`, and [`EngineError::Full`] if the file cannot be written.
     pub fn make_up(
         &self,
         seal: impl FnOnce(&NodeFile) -> Result<(), EngineError>,
@@ -91,8 +88,7 @@ impl EpochKeeper {
     /// Lends the actor to `mint`. If a new epoch is not on disk yet, it is written first. `mint`
     /// must not end the epoch itself, see [`Self::end`].
     ///
-    /// # Errors
-    /// [`EpochUnwritten`], before `mint` is called.
+    /// Fails before calling `mint` if the epoch is not persisted.
     pub fn mint<T>(&self, mint: impl FnOnce(&mut Actor) -> T) -> Result<T, EpochUnwritten> {
         let mut inner = self.inner.lock();
         self.write_if_needed(&mut inner)?;
@@ -137,8 +133,7 @@ impl EpochKeeper {
     /// Begins an empty store called `store`, because all data is lost. Its name and the new epoch
     /// are written at once.
     ///
-    /// # Errors
-    /// [`NodeFileError::Io`]. Nothing can be minted then. The caller must try again.
+    /// After an error, no dot can be minted until the caller retries successfully.
     pub fn renew(&self, store: StoreId) -> Result<(), NodeFileError> {
         let mut inner = self.inner.lock();
         if inner.actor.on_loss(0) {
@@ -168,8 +163,7 @@ impl EpochKeeper {
 
     /// Writes the cluster into the file, once.
     ///
-    /// # Errors
-    /// [`NodeFileError::Foreign`] if the file names another cluster already, [`NodeFileError::Io`].
+    /// Fails if the file already belongs to another cluster, or cannot be written.
     pub fn join_cluster(&self, cluster: ClusterId) -> Result<(), NodeFileError> {
         let mut inner = self.inner.lock();
         inner.file.check_cluster(&self.data_dir, cluster)?;
@@ -200,8 +194,7 @@ impl EpochKeeper {
 
     /// Notes that the store was closed in order. This is the last action of a process.
     ///
-    /// # Errors
-    /// [`NodeFileError::Io`]. The next start then begins a new epoch, which is safe.
+    /// After an error, the next start begins a new epoch, which is safe.
     pub fn close_clean(&self) -> Result<(), NodeFileError> {
         let mut inner = self.inner.lock();
         if inner.unsealed {

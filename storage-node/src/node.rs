@@ -89,8 +89,7 @@ impl Node {
 
     /// The ring in use.
     ///
-    /// # Errors
-    /// `not_ready` if no ring is known yet.
+    /// Returns `not_ready` if no ring is known yet.
     pub fn ring(&self) -> Result<Arc<ClusterView>, Problem> {
         self.view
             .load_full()
@@ -127,8 +126,7 @@ impl Node {
     /// This node's own replica of `object`. It includes the hints that the node keeps for others:
     /// they answer reads while their owners are away (paper section 4.6).
     ///
-    /// # Errors
-    /// [`StoreError`]. The replica has then failed, which does not mean that it is empty.
+    /// An error means that the replica has failed, not that it is empty.
     pub fn read_replica(
         &self,
         object: &ObjectKey,
@@ -145,9 +143,6 @@ impl Node {
     }
 
     /// Encodes a context as a token.
-    ///
-    /// # Errors
-    /// [`ContextError::TooLong`].
     pub fn token(
         &self,
         object: &ObjectKey,

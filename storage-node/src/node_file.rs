@@ -107,8 +107,7 @@ pub fn node_file_path(data_dir: &Path) -> PathBuf {
 
 /// Reads the node file of `data_dir`. `None` if there is none.
 ///
-/// # Errors
-/// [`NodeFileError`]. If the disk cannot read the file, it counts as damaged.
+/// A file that the disk cannot read counts as damaged.
 pub fn read_node_file(data_dir: &Path) -> Result<Option<NodeFile>, NodeFileError> {
     let path = node_file_path(data_dir);
     match read_bounded(&path, NODE_FILE_BYTES_MAX) {
@@ -150,8 +149,7 @@ fn parse(text: &[u8], path: &Path) -> Result<NodeFile, NodeFileError> {
 
 /// Writes and syncs the node file of `data_dir`.
 ///
-/// # Errors
-/// [`NodeFileError::Io`]. The old content is then still there.
+/// On error, the old content is intact.
 pub fn write_node_file(data_dir: &Path, file: &NodeFile) -> Result<(), NodeFileError> {
     let path = node_file_path(data_dir);
     let (volume, text) = (DirVolume::of_file(&path), file.encode());
@@ -184,17 +182,11 @@ impl NodeFile {
     }
 
     /// Refuses a file that belongs to another node.
-    ///
-    /// # Errors
-    /// [`NodeFileError::Foreign`].
     pub fn check_node(&self, data_dir: &Path, node: NodeId) -> Result<(), NodeFileError> {
         check(data_dir, "node", self.node_id, node)
     }
 
     /// Refuses a file that belongs to another cluster. A file without a cluster is accepted.
-    ///
-    /// # Errors
-    /// [`NodeFileError::Foreign`].
     pub fn check_cluster(&self, data_dir: &Path, cluster: ClusterId) -> Result<(), NodeFileError> {
         self.cluster_id.map_or(Ok(()), |found| check(data_dir, "cluster", found, cluster))
     }

@@ -43,8 +43,7 @@ impl Node {
     /// Updates the inventory and the classes of the tree for a new view, before the view is used.
     /// The deletion of leftovers goes by both, so they change under one lock.
     ///
-    /// # Errors
-    /// [`StoreError`]. The ring must not be used then.
+    /// On error, the ring must not be used.
     pub async fn adopt_inventory(&self, view: &ClusterView) -> Result<(), StoreError> {
         let mut dropping = self.possession.dropping.lock().await;
         let life = self.possession.life();
@@ -74,8 +73,7 @@ impl Node {
 
     /// Marks partitions as complete, on the word of the worker.
     ///
-    /// # Errors
-    /// 409 if one is not wanted or the ring is another one. Then none is held.
+    /// Returns 409 and holds none if any partition is not wanted or the ring version differs.
     pub async fn hold(&self, request: &PartitionsRequest) -> Result<(), Problem> {
         self.change_inventory(request, Inventory::hold).await
     }
@@ -83,8 +81,8 @@ impl Node {
     /// Releases partitions: the worker confirms that every owner has the data that this node no
     /// longer needs.
     ///
-    /// # Errors
-    /// 409 if one is still needed as a whole or the ring is another one. Then none is released.
+    /// Returns 409 and releases none if any partition is still fully needed or the ring version
+    /// differs.
     pub async fn release(&self, request: &PartitionsRequest) -> Result<(), Problem> {
         self.change_inventory(request, Inventory::release).await
     }
@@ -113,8 +111,7 @@ impl Node {
     /// Deletes a page of the leftover data of a partition. Records to which a hint still refers
     /// stay until the hint is delivered.
     ///
-    /// # Errors
-    /// 409 if nothing is left over or the ring is another one.
+    /// Returns 409 if nothing is left over or the ring is another one.
     pub async fn drop_page(self: &Arc<Self>, request: DropRequest) -> Result<DropAnswer, Problem> {
         let DropRequest { ring, partition, buckets } = request;
         let mut dropping = self.possession.dropping.lock().await;
@@ -166,8 +163,7 @@ impl Node {
 
     /// The state of every partition of which the node has data or should have some.
     ///
-    /// # Errors
-    /// `not_ready` before a ring is known.
+    /// Returns `not_ready` before a ring is known.
     pub fn partitions(&self) -> Result<PartitionsDocument, Problem> {
         let ring = self.ring()?.version();
         let store = self.epochs.file().store_id;
@@ -184,8 +180,7 @@ impl Node {
 
     /// Checks that a request was made under the ring in use.
     ///
-    /// # Errors
-    /// 409 if it was made under another ring.
+    /// Returns 409 if it was made under another ring.
     pub fn same_ring(&self, ring: RingVersion) -> Result<Arc<ClusterView>, Problem> {
         let view = self.ring()?;
         if view.version() == ring {

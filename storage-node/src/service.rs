@@ -73,8 +73,7 @@ impl Service for StorageService {
 
 /// Runs until the stop. `on_bound` gets the listeners with their addresses.
 ///
-/// # Errors
-/// [`RunError`]. A data directory of another owner is a configuration error.
+/// A data directory that belongs to another owner is a configuration error.
 pub async fn run(
     context: Context,
     on_bound: impl FnOnce(&Listeners) + Send,

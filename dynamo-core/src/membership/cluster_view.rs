@@ -92,8 +92,7 @@ pub struct ClusterView {
 impl ClusterView {
     /// Checks a snapshot and indexes it.
     ///
-    /// # Errors
-    /// [`SnapshotError`] if it breaks a limit or contradicts itself; the view in use stays.
+    /// Fails if the snapshot exceeds a limit or is inconsistent.
     pub fn from_snapshot(snapshot: RingSnapshot) -> Result<Self, SnapshotError> {
         if snapshot.format != RING_FORMAT {
             return Err(SnapshotError::Format(snapshot.format));

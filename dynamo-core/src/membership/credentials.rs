@@ -116,9 +116,6 @@ pub(super) fn names(registers: &Registers, cluster: ClusterId) -> impl Iterator<
 }
 
 /// Applies `update` to the link with `cluster`. `None` if nothing changes.
-///
-/// # Errors
-/// [`LinkError`].
 pub fn update(
     view: &Membership,
     cluster: ClusterId,

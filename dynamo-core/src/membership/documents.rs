@@ -15,8 +15,7 @@ use crate::ring::RingDiff;
 impl StageRequest {
     /// The change, with its nodes resolved.
     ///
-    /// # Errors
-    /// [`StageError`] if a node is unknown or ambiguous, or nothing or two things are set.
+    /// Returns [`StageError`] if a node is unknown or ambiguous, or nothing or two things are set.
     pub fn resolve(&self, view: &Membership) -> Result<StagedChange, StageError> {
         let candidate = |name: &str| resolve(view, name, |s| s == MemberStatus::Candidate);
         let member = |name: &str| resolve(view, name, |s| s == MemberStatus::Member);

@@ -322,8 +322,7 @@ impl Gossip {
 
     /// Answers a request of a peer.
     ///
-    /// # Errors
-    /// [`GossipRefusal`]: nothing was taken from the message.
+    /// A rejected message has no effect.
     pub fn on_request(
         &mut self,
         view: &Membership,

@@ -162,9 +162,6 @@ pub enum EventError {
 
 impl Event {
     /// Checks everything that can be checked without the history.
-    ///
-    /// # Errors
-    /// The first rule that the event breaks.
     pub fn check(&self) -> Result<(), EventError> {
         let events_max = HISTORY_EVENTS_MAX as u64;
         let ordered = (1..=events_max).contains(&self.id.lamport)
@@ -295,8 +292,7 @@ impl History {
 
     /// Adds an event; false if it is already there.
     ///
-    /// # Errors
-    /// [`HistoryError`]; the history is unchanged.
+    /// On error, the history is unchanged.
     pub fn insert(&mut self, event: Event) -> Result<bool, HistoryError> {
         event.check()?;
         let (id, seq) = (event.id, event.seq);

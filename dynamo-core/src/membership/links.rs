@@ -92,9 +92,6 @@ pub enum LinkError {
 }
 
 /// Checks the name of a region.
-///
-/// # Errors
-/// [`LinkError::Name`].
 pub fn check_name(name: &str) -> Result<(), LinkError> {
     let plain = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || matches!(b, b'-' | b'_');
     let fits = (1..=REGION_NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(plain);
@@ -147,9 +144,6 @@ pub(super) fn links(registers: &Registers) -> Vec<Link> {
 }
 
 /// Checks that all hosts know of regions. An earlier release would remove the dead without asking.
-///
-/// # Errors
-/// [`LinkError::NotFounded`], [`LinkError::NotUpgraded`].
 pub fn check_hosts(view: &Membership) -> Result<(), LinkError> {
     let cluster = view.cluster_view().ok_or(LinkError::NotFounded)?;
     cluster
@@ -165,9 +159,6 @@ pub fn notes_second_crdt(here: ClusterVersion, there: ClusterVersion) -> bool {
 
 /// Links `cluster`, which has the cluster version `version`, as the region `name`. `None` if that
 /// is known already.
-///
-/// # Errors
-/// [`LinkError`].
 pub fn link(
     view: &Membership,
     name: &str,
@@ -202,9 +193,6 @@ pub fn link(
 }
 
 /// Forgets the region `name`, and erases its credentials. `None` if it is forgotten already.
-///
-/// # Errors
-/// [`LinkError::Unknown`].
 pub fn forget(view: &Membership, name: &str, wall: WallMs) -> Result<Option<Delta>, LinkError> {
     let mut known = links(view.registers());
     known.retain(|link| link.name == name);

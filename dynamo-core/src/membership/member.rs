@@ -30,9 +30,6 @@ pub enum MemberError {
 
 /// Checks the name of a node, which people type and logs show. A name in the form of a [`NodeId`]
 /// is refused, as it could be mistaken for another node's identity.
-///
-/// # Errors
-/// [`MemberError::Name`].
 pub fn check_name(name: &str) -> Result<(), MemberError> {
     let plain = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
     let fits = (1..=NODE_NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(plain);
@@ -40,9 +37,6 @@ pub fn check_name(name: &str) -> Result<(), MemberError> {
 }
 
 /// Checks the name of a failure domain.
-///
-/// # Errors
-/// [`MemberError::Zone`].
 pub fn check_zone(zone: Option<&str>) -> Result<(), MemberError> {
     let plain = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-' | b'/' | b':');
     let fits = |zone: &str| (1..=ZONE_BYTES_MAX).contains(&zone.len()) && zone.bytes().all(plain);
@@ -50,17 +44,11 @@ pub fn check_zone(zone: Option<&str>) -> Result<(), MemberError> {
 }
 
 /// Checks a weight.
-///
-/// # Errors
-/// [`MemberError::Weight`].
 pub fn check_weight(weight: u32) -> Result<(), MemberError> {
     if weight <= WEIGHT_MAX { Ok(()) } else { Err(MemberError::Weight) }
 }
 
 /// Checks for `host:port`, the host a DNS name, an IPv4 address or a bracketed IPv6 address.
-///
-/// # Errors
-/// [`MemberError::Address`].
 pub fn check_address(address: &str) -> Result<(), MemberError> {
     let valid = address.len() <= ADDRESS_BYTES_MAX
         && address.rsplit_once(':').is_some_and(|(host, port)| {
@@ -100,8 +88,7 @@ pub struct Addresses {
 impl Addresses {
     /// Checks every address that is there.
     ///
-    /// # Errors
-    /// [`MemberError::Address`] if one is not `host:port`.
+    /// Returns [`MemberError::Address`] if one is not `host:port`.
     pub fn check(&self) -> Result<(), MemberError> {
         [&self.router, &self.storage, &self.membership, &self.worker]
             .into_iter()

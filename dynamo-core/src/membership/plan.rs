@@ -116,9 +116,6 @@ pub enum CommitError {
 
 /// Makes the plan of all staged changes. `partition_bytes` estimates the bytes of a partition;
 /// `None` if unknown.
-///
-/// # Errors
-/// [`CommitError::Nothing`] if nothing is staged.
 pub fn plan(
     view: &Membership,
     founding: FoundingParams,
@@ -167,8 +164,7 @@ pub fn plan(
 
 /// Issues the event of the present plan if that is the one named by `tag`.
 ///
-/// # Errors
-/// [`CommitError`]; nothing is changed.
+/// On error, nothing is changed.
 pub fn commit(
     view: &Membership,
     founding: FoundingParams,

@@ -110,8 +110,7 @@ pub fn offer(view: &Membership) -> Option<Offer> {
 /// Merges the properties of another region. `in_use` are the buckets that have objects here, or
 /// `None` if that is unknown.
 ///
-/// # Errors
-/// [`LinkError`] unless this cluster is finalized and linked with that region.
+/// Fails unless this cluster is finalized and linked with that region.
 pub fn adopt(
     view: &Membership,
     offer: &Offer,

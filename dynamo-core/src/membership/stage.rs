@@ -40,9 +40,6 @@ pub enum StageError {
 
 /// The node that an administrator means by an id or a name. If several nodes have the name, the one
 /// that `wanted` prefers is meant, if there is exactly one.
-///
-/// # Errors
-/// [`StageError::Unknown`] or [`StageError::Ambiguous`].
 pub fn resolve(
     view: &Membership,
     name_or_id: &str,
@@ -66,9 +63,6 @@ pub fn resolve(
 
 /// Of nodes with one name, the one that `wanted` prefers, if there is exactly one. A new machine
 /// may have the name of the member that it replaces.
-///
-/// # Errors
-/// [`StageError::Unknown`] or [`StageError::Ambiguous`].
 pub fn meant(
     named: impl Iterator<Item = (NodeId, MemberStatus)>,
     wanted: impl Fn(MemberStatus) -> bool,
@@ -84,8 +78,7 @@ pub fn meant(
 
 /// Adds a change to the staged ones, in place of an earlier one of the same kind for the same node.
 ///
-/// # Errors
-/// [`StageError`] if the change could not be committed as things stand.
+/// Returns [`StageError`] if the change could not be committed as things stand.
 pub fn stage(view: &Membership, change: StagedChange, wall: WallMs) -> Result<Delta, StageError> {
     check(view, &change)?;
     let replaced = |old: &StagedChange| {

@@ -123,9 +123,6 @@ pub enum StateError {
 
 impl NodeState {
     /// Checks what can be checked without other states.
-    ///
-    /// # Errors
-    /// The first rule that the state breaks.
     pub fn check(&self) -> Result<(), StateError> {
         let store_ok = self
             .store

@@ -245,8 +245,7 @@ impl Membership {
     /// The next state of this node, with the report of this host's storage node; `None` if the
     /// report says nothing new.
     ///
-    /// # Errors
-    /// [`ReportError`] if it is not for this node, not the latest, or invalid.
+    /// Returns [`ReportError`] if it is not for this node, not the latest, or invalid.
     pub fn report(&self, report: StorageReport) -> Result<Option<Delta>, ReportError> {
         if report.node != self.me {
             return Err(ReportError::OtherNode);
@@ -294,9 +293,8 @@ impl Membership {
 
     /// Applies a delta that was accepted and made durable, or read back from the disk.
     ///
-    /// # Errors
-    /// [`HistoryError`] if an event does not fit the history. This never happens with a judged
-    /// delta, so the caller's file is damaged. Parts that were applied before stay.
+    /// Fails if an event does not fit the history. That never happens with a validated delta, so it
+    /// means that the caller's file is damaged. Parts already applied are not rolled back.
     pub fn apply(&mut self, accept: Delta, now: Mono) -> Result<(), HistoryError> {
         self.cluster_version = self.cluster_version.max(accept.cluster_version.unwrap_or_default());
         let mut changed = false;

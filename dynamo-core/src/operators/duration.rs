@@ -6,9 +6,6 @@
 pub struct DurationError;
 
 /// The seconds of `90`, `90s`, `5m`, `12h` or `7d`.
-///
-/// # Errors
-/// For anything else.
 pub fn parse_seconds(text: &str) -> Result<u64, DurationError> {
     let units = [('s', 1), ('m', 60), ('h', 3600), ('d', 86_400)];
     let with_unit = units.iter().find_map(|(unit, s)| Some((text.strip_suffix(*unit)?, *s)));

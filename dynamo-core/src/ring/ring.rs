@@ -72,8 +72,8 @@ impl Ring {
     /// A ring from one owner per partition. An ordinary ring has an owner everywhere or nowhere;
     /// a partition without owner is served by the owners that follow it.
     ///
-    /// # Errors
-    /// [`RingError`] if the table does not fit the number of partitions or names too many nodes.
+    /// Returns [`RingError`] if the table does not fit the number of partitions or names too many
+    /// nodes.
     pub fn new(
         partitions: Partitions,
         owners: &[Option<NodeId>],
@@ -103,9 +103,6 @@ impl Ring {
 
     /// A ring from its compact form, as [`Ring::owner_indexes`] and [`Ring::nodes`] give it: one
     /// index into `nodes` per partition, `None` for no owner. `nodes` may be in any order.
-    ///
-    /// # Errors
-    /// As [`Ring::new`], and if an index points past `nodes`.
     pub fn from_indexes(
         partitions: Partitions,
         nodes: &[NodeId],

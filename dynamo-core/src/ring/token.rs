@@ -29,8 +29,7 @@ pub struct Partitions(u32);
 impl Partitions {
     /// Accepts a valid count.
     ///
-    /// # Errors
-    /// [`PartitionsError`] if `count` is not a power of two or is beyond the bound.
+    /// Returns [`PartitionsError`] if `count` is not a power of two or is beyond the bound.
     pub const fn new(count: u32) -> Result<Self, PartitionsError> {
         if count.is_power_of_two() && count <= PARTITIONS_MAX {
             Ok(Self(count))

@@ -82,8 +82,7 @@ impl RingDiff {
     /// Compares two rings for `n` replicas. `members` are those of the new ring; they give weights
     /// and zones.
     ///
-    /// # Errors
-    /// [`RingDiffError`] if the rings have different numbers of partitions.
+    /// Returns [`RingDiffError`] if the rings have different numbers of partitions.
     pub fn between(
         old: &Ring,
         new: &Ring,

@@ -89,8 +89,7 @@ pub fn may_hide_state(local: &Record, context: &CausalContext, now: WallMs) -> b
 
 /// The plain value that a touch is for; `None` if it is for a state.
 ///
-/// # Errors
-/// [`EditRefusal`] if there is no value, or one that cannot be touched.
+/// Returns [`EditRefusal`] if there is no value, or one that cannot be touched.
 pub fn to_touch(
     record: &Record,
     reconciliation: Reconciliation,

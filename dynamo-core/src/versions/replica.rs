@@ -122,8 +122,7 @@ pub enum PutRefusal {
 /// Applies a client put to the coordinator's record, and mints its dot under `actor`, whose epoch
 /// has been persisted.
 ///
-/// # Errors
-/// [`PutRefusal`]; the record then stays as it is.
+/// On error, the record is unchanged.
 pub fn coordinate_put(
     local: &Record,
     command: &PutCommand,
@@ -136,8 +135,7 @@ pub fn coordinate_put(
 /// As [`coordinate_put`]. `puts` are the remembered earlier puts of the object. A put among them is
 /// answered with the dot that it has, even if another has superseded it since.
 ///
-/// # Errors
-/// [`PutRefusal`]; the record then stays as it is.
+/// On error, the record is unchanged.
 pub fn coordinate_put_in(
     local: &Record,
     command: &PutCommand,

@@ -48,9 +48,6 @@ pub enum FrameError {
 }
 
 /// Encodes `header` and the object bytes in one buffer.
-///
-/// # Errors
-/// [`FrameError::Header`] if the header cannot be JSON, [`FrameError::HeaderTooLong`].
 pub fn encode_frame<'a>(
     header: &impl Serialize,
     parts: impl IntoIterator<Item = &'a Bytes> + Clone,
@@ -105,9 +102,6 @@ pub struct Parts {
 
 impl Parts {
     /// The next `length` bytes.
-    ///
-    /// # Errors
-    /// [`FrameError::Body`] if fewer are left.
     pub fn take(&mut self, length: usize) -> Result<Bytes, FrameError> {
         if length > self.rest.len() {
             return Err(FrameError::Body);
@@ -116,9 +110,6 @@ impl Parts {
     }
 
     /// Ends the frame.
-    ///
-    /// # Errors
-    /// [`FrameError::Body`] if bytes are left.
     pub fn finish(self) -> Result<(), FrameError> {
         if self.rest.is_empty() { Ok(()) } else { Err(FrameError::Body) }
     }

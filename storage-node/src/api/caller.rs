@@ -40,16 +40,14 @@ impl Caller {
 
     /// Checks that the caller has `scope` for `bucket`.
     ///
-    /// # Errors
-    /// 403 if a client's key does not have the scope.
+    /// Returns 403 if a client's key does not have the scope.
     pub fn permit(&self, scope: Scope, bucket: &str) -> Result<(), Problem> {
         self.permit_if(scope, |who| who.permits(scope, bucket))
     }
 
     /// Like [`Self::permit`], with the keys that are in force now. For a request that lasts.
     ///
-    /// # Errors
-    /// 401 or 403 if a client's key has lost the permission.
+    /// Returns 401 or 403 if a client's key has lost the permission.
     pub fn permit_again(
         &self,
         headers: &http::HeaderMap,
@@ -61,8 +59,7 @@ impl Caller {
 
     /// Checks that the caller may see hosts.
     ///
-    /// # Errors
-    /// 403 if a client's key does not have the scope.
+    /// Returns 403 if a client's key does not have the scope.
     pub fn permit_admin(&self) -> Result<(), Problem> {
         self.permit_if(Scope::Admin, Principal::is_admin)
     }

@@ -28,8 +28,7 @@ pub async fn status(State(api): State<Api>) -> Json<CompactionDocument> {
 
 /// `POST /v1/admin/compaction`. A compaction that runs already goes on.
 ///
-/// # Errors
-/// `store_full` if the disk lacks the room.
+/// Returns `store_full` if the disk lacks the room.
 pub async fn start(State(api): State<Api>) -> Result<Json<CompactionDocument>, Problem> {
     api.node.compactor.start().map_err(|error| {
         let code = match error {

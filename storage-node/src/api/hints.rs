@@ -92,8 +92,7 @@ pub async fn set_sync_point(
 
 /// `GET /v1/hints/sync-point/{id}`.
 ///
-/// # Errors
-/// The problem to answer with; 404 for a sync point that this process does not know.
+/// Returns 404 for a sync point that this process does not know.
 pub async fn sync_point(
     State(api): State<Api>,
     Path(id): Path<String>,

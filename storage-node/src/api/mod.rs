@@ -74,9 +74,6 @@ pub struct Api {
 }
 
 /// The routes of the peer API.
-///
-/// # Errors
-/// A metric is registered already, a mistake in the program.
 pub fn router(
     node: Arc<Node>,
     gate: PeerGate,

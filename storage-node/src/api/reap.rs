@@ -55,9 +55,6 @@ pub async fn check(
 }
 
 /// `GET /v1/reap/horizon`.
-///
-/// # Errors
-/// The store cannot be read.
 pub async fn horizon(State(api): State<Api>) -> Result<JsonAnswer<HorizonAnswer>, Problem> {
     let horizon = api.node.store.horizon().map_err(store_problem)?;
     Ok(JsonAnswer(HorizonAnswer { horizon, clock: Some(api.node.clock.own_wall()) }))
@@ -65,8 +62,7 @@ pub async fn horizon(State(api): State<Api>) -> Result<JsonAnswer<HorizonAnswer>
 
 /// `POST /v1/reap`.
 ///
-/// # Errors
-/// The problem to answer with. 409 under another ring.
+/// Returns 409 if the ring version differs.
 pub async fn reap(
     State(api): State<Api>,
     Extension(peer): Extension<PeerContext>,

@@ -46,8 +46,7 @@ pub struct ReplicaDocument {
 
 /// `GET /v1/replica/kv/{bucket}/{key}`.
 ///
-/// # Errors
-/// The problem to answer with. 404 if nothing is stored here.
+/// Returns 404 if nothing is stored here.
 pub async fn read(State(api): State<Api>, uri: Uri) -> Result<Response, Problem> {
     let object = object(&uri)?;
     let node = &api.node;

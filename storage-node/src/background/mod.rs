@@ -128,9 +128,8 @@ impl Permits {
     /// Takes a permit if the request's headers say that it is background work. `None` for other
     /// requests.
     ///
-    /// # Errors
-    /// 400 for a header with an unknown kind of work, 503 `overloaded` if no permit becomes free in
-    /// time.
+    /// Returns 400 for a header with an unknown kind of work, 503 `overloaded` if no permit becomes
+    /// free in time.
     pub async fn admit(
         self: &Arc<Self>,
         headers: &HeaderMap,

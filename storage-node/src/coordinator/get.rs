@@ -58,9 +58,6 @@ async fn answer(
 }
 
 /// The requirements of a client's get.
-///
-/// # Errors
-/// `bad_parameter`.
 pub(super) fn needs_of(request: &Request, message: &GetMessage) -> Result<ReadNeeds, Problem> {
     Ok(ReadNeeds {
         r: request.r(message.r)?,
@@ -72,8 +69,7 @@ pub(super) fn needs_of(request: &Request, message: &GetMessage) -> Result<ReadNe
 
 /// The answer to a client, with the values if they are wanted.
 ///
-/// # Errors
-/// The clock of the object is too long for a context.
+/// Fails if the object's clock is too long for a context.
 pub(super) fn shown(
     node: &Node,
     request: &Request,
@@ -109,9 +105,6 @@ pub(super) fn evidence(node: &Node, request: &Request, outcome: &GetOutcome) -> 
 }
 
 /// Reads the object from its replicas. Late replies and repairs follow in the background.
-///
-/// # Errors
-/// The failure of the state machine.
 pub async fn gather(
     node: &Arc<Node>,
     request: &Arc<Request>,

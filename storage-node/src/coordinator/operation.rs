@@ -32,9 +32,6 @@ pub struct Attempt {
 }
 
 /// Coordinates a get.
-///
-/// # Errors
-/// The problem to answer with.
 pub async fn get(
     node: &Arc<Node>,
     attempt: Attempt,
@@ -46,9 +43,6 @@ pub async fn get(
 }
 
 /// Coordinates a put or a delete.
-///
-/// # Errors
-/// The problem to answer with.
 pub async fn put(
     node: &Arc<Node>,
     attempt: Attempt,
@@ -59,9 +53,6 @@ pub async fn put(
 }
 
 /// Coordinates a change or a touch. The sender has checked that all hosts read states.
-///
-/// # Errors
-/// The problem to answer with.
 pub async fn edit(
     node: &Arc<Node>,
     attempt: Attempt,

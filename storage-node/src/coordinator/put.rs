@@ -34,9 +34,6 @@ enum Event {
 
 /// Writes the object to its replicas. Slower replicas, hints and fallbacks follow in the
 /// background, even if the caller gives up: once one replica has the write, the others must get it.
-///
-/// # Errors
-/// The failure of the state machine.
 pub async fn write(
     node: &Arc<Node>,
     request: &Arc<Request>,

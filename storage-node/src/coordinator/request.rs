@@ -38,8 +38,7 @@ pub struct Request {
 impl Request {
     /// Finds the replicas of a request in the ring.
     ///
-    /// # Errors
-    /// `not_ready` if no ring is known, and the problems of bad names.
+    /// Returns `not_ready` if no ring is known, and the problems of bad names.
     pub fn new(
         node: &Node,
         group: Arc<Group>,
@@ -66,17 +65,11 @@ impl Request {
     }
 
     /// Number of replies that a get waits for.
-    ///
-    /// # Errors
-    /// `bad_parameter`.
     pub fn r(&self, asked: Option<Quorum>) -> Result<u8, Problem> {
         asked.unwrap_or(self.props.r).resolve(self.props.n).map_err(|e| parameter("r", &e))
     }
 
     /// Number of replies or acknowledgements of primaries to wait for. `name` is `pr` or `pw`.
-    ///
-    /// # Errors
-    /// `bad_parameter`.
     pub fn strict(
         &self,
         name: &'static str,

@@ -47,8 +47,7 @@ enum Read {
 
 /// Answers a get that waits, until shortly before `deadline`.
 ///
-/// # Errors
-/// The problem to answer with. `not_owner` and `not_ready` mean that another node can do it.
+/// After `not_owner` or `not_ready`, another node can serve the request.
 pub async fn watch(
     node: &Arc<Node>,
     message: WatchMessage,

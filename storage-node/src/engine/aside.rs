@@ -45,8 +45,7 @@ impl Place for FilePlace {
 /// Renames the closed file at `path`, durably, and removes its mark as suspect. Then removes the
 /// oldest files set aside beyond [`SET_ASIDE_MAX`]. Does nothing if there is no file.
 ///
-/// # Errors
-/// If the file cannot be renamed; it then keeps its name.
+/// Fails if the file cannot be renamed; it then keeps its name.
 pub(crate) fn set_aside(path: &Path, now: WallMs, why: &str) -> io::Result<()> {
     let directory = directory_of(path);
     let aside = (now.0..).map(|at| with_suffix(path, at)).find(|name| !name.exists());
@@ -105,9 +104,6 @@ pub(crate) fn count_aside(directory: &Path) -> io::Result<usize> {
 }
 
 /// Removes every file set aside in a directory, and returns their number.
-///
-/// # Errors
-/// If one cannot be removed.
 pub(crate) fn remove_all_aside(directory: &Path) -> io::Result<usize> {
     let all = all_aside(directory)?;
     for (_, _, path) in &all {

@@ -66,14 +66,10 @@ pub type KeyRange = (Bound<Vec<u8>>, Bound<Vec<u8>>);
 pub trait Snapshot {
     /// The value under `key`.
     ///
-    /// # Errors
-    /// [`EngineError`]; a write transaction must then be given up.
+    /// On error, a write transaction must be aborted.
     fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
 
     /// The first rows of `range`, as [`Engine::page`].
-    ///
-    /// # Errors
-    /// As [`Self::get`].
     fn page(
         &self,
         table: TableId,
@@ -83,9 +79,6 @@ pub trait Snapshot {
     ) -> Result<Rows, EngineError>;
 
     /// Number of rows of a table.
-    ///
-    /// # Errors
-    /// As [`Self::get`].
     fn rows(&self, table: TableId) -> Result<u64, EngineError>;
 }
 
@@ -115,37 +108,22 @@ impl Snapshot for Newest<'_> {
 /// The tables inside one write transaction.
 pub trait Tables: Snapshot {
     /// Writes `value` under `key`.
-    ///
-    /// # Errors
-    /// As [`Snapshot::get`].
     fn put(&mut self, table: TableId, key: &[u8], value: &[u8]) -> Result<(), EngineError>;
 
     /// As [`Self::put`]. Saves a copy if the engine keeps the value in memory.
-    ///
-    /// # Errors
-    /// As [`Snapshot::get`].
     fn put_owned(&mut self, table: TableId, key: &[u8], value: Bytes) -> Result<(), EngineError> {
         self.put(table, key, &value)
     }
 
     /// Writes `value` under `key`, which must have no row yet. Saves the search for it.
-    ///
-    /// # Errors
-    /// As [`Snapshot::get`].
     fn insert(&mut self, table: TableId, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
         self.put(table, key, value)
     }
 
     /// Removes `key`.
-    ///
-    /// # Errors
-    /// As [`Snapshot::get`].
     fn remove(&mut self, table: TableId, key: &[u8]) -> Result<(), EngineError>;
 
     /// Removes every key of `range`.
-    ///
-    /// # Errors
-    /// As [`Snapshot::get`].
     fn remove_range(&mut self, table: TableId, range: KeyRange) -> Result<(), EngineError>;
 }
 
@@ -172,29 +150,23 @@ pub trait Engine: Debug + Send + Sync {
 
     /// Runs `look` on several tables as they are at one moment. Keep it short: until it ends, the
     /// disk also keeps the old versions of overwritten rows.
-    ///
-    /// # Errors
-    /// [`EngineError`], those of `look` included.
     fn snapshot(&self, look: &mut Look<'_>) -> Result<(), EngineError>;
 
     /// Runs `work` in a write transaction and commits it. If `work` or the commit fails, no change
     /// is visible. After a failed commit the changes may still appear when the file is reopened.
     ///
-    /// # Errors
-    /// [`EngineError`]; no further write may be tried before [`Self::reopen`].
+    /// After an error, no write may be attempted before [`Self::reopen`].
     fn transact(&self, commit: Commit, work: &mut Work<'_>) -> Result<(), EngineError>;
 
     /// Closes the file and opens it again after a failure. Creates an empty file if there is none.
     ///
-    /// # Errors
-    /// [`EngineError`]; it may be tried again.
+    /// May be retried after an error.
     fn reopen(&self) -> Result<(), EngineError>;
 
     /// Closes the file and opens it again for reads, while it cannot be written. After a failed
     /// write the engine can read only what it has in memory.
     ///
-    /// # Errors
-    /// [`EngineError`]; it may be tried again.
+    /// May be retried after an error.
     fn reopen_for_reads(&self) -> Result<(), EngineError> {
         self.reopen()
     }
@@ -202,8 +174,7 @@ pub trait Engine: Debug + Send + Sync {
     /// Reads the whole file and compares it with its checksums. Until then, other calls return
     /// [`EngineError::Closed`].
     ///
-    /// # Errors
-    /// [`EngineError::Damaged`] if any part of the file differs from what was written.
+    /// Returns [`EngineError::Damaged`] if any part of the file differs from what was written.
     fn verify(&self) -> Result<(), EngineError> {
         Ok(())
     }
@@ -233,8 +204,7 @@ pub trait Engine: Debug + Send + Sync {
 
     /// Writes the changes that only the commit log has into the file, so that they free its pages.
     ///
-    /// # Errors
-    /// [`EngineError`], if the engine takes no writes.
+    /// Returns [`EngineError`], if the engine takes no writes.
     fn flush(&self) -> Result<(), EngineError> {
         Ok(())
     }

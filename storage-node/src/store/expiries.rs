@@ -129,9 +129,6 @@ impl Store {
     }
 
     /// True if a value may have expired at `until` and still have its bytes. Blocks.
-    ///
-    /// # Errors
-    /// [`StoreError::Unavailable`].
     pub fn has_expired(&self, until: WallMs) -> Result<bool, StoreError> {
         Ok(!self.due_rows(None, until, 1)?.is_empty())
     }
@@ -139,8 +136,7 @@ impl Store {
     /// Replaces some values that have expired at `until` by marks. Returns the `cursor` of the next
     /// step; `None` at the end. Blocks; not for the async runtime.
     ///
-    /// # Errors
-    /// [`StoreError`]; the step may be repeated.
+    /// May be retried after an error.
     pub fn shed(&self, until: WallMs, cursor: Option<&Bytes>) -> Result<Option<Bytes>, StoreError> {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         let due = self.due_rows(cursor, until, STEP_ROWS)?;

@@ -73,9 +73,6 @@ pub fn index_key(hint_key: &[u8]) -> Vec<u8> {
 }
 
 /// The key of a hint, from that of its index row.
-///
-/// # Errors
-/// [`DecodeError::Truncated`].
 pub fn from_index_key(index_key: &[u8]) -> Result<(NodeId, Vec<u8>), DecodeError> {
     let (target, object) =
         index_key.split_first_chunk::<TARGET_BYTES>().ok_or(DecodeError::Truncated)?;
@@ -138,9 +135,6 @@ pub fn encode_entry(entry: &HintEntry) -> [u8; 32] {
 }
 
 /// Decodes an index row.
-///
-/// # Errors
-/// [`DecodeError::Truncated`], [`DecodeError::Trailing`].
 pub fn decode_entry(stored: &[u8]) -> Result<HintEntry, DecodeError> {
     let (kept_at, rest) = stored.split_first_chunk::<8>().ok_or(DecodeError::Truncated)?;
     let (born, rest) = rest.split_first_chunk::<8>().ok_or(DecodeError::Truncated)?;

@@ -66,8 +66,7 @@ impl HintFile {
 
     /// Counts the hints in the file.
     ///
-    /// # Errors
-    /// [`EngineError`]; [`EngineError::Damaged`] if a row of the index is invalid.
+    /// Returns [`EngineError`]; [`EngineError::Damaged`] if a row of the index is invalid.
     pub fn read(engine: Arc<dyn Engine>) -> Result<Self, EngineError> {
         let mut file = Self { engine, by_target: BTreeMap::new(), generation: 1 };
         let mut from = Bound::Unbounded;
@@ -174,9 +173,6 @@ pub struct HintStore {
 
 impl HintStore {
     /// Starts the writer of an open hint file.
-    ///
-    /// # Errors
-    /// When the operating system gives no thread.
     pub fn start(
         file: HintFile,
         home: Location,
@@ -223,8 +219,7 @@ impl HintStore {
     /// Durably keeps the obligation to deliver this node's own record to `target` later. If the
     /// coordinator is no primary replica, only this hint brings its copy to one.
     ///
-    /// # Errors
-    /// [`StoreError`]; read repair and anti-entropy then deliver the record.
+    /// On error, read repair and anti-entropy deliver the record instead.
     pub async fn keep_reference(
         &self,
         object: ObjectKey,
@@ -258,8 +253,7 @@ impl HintStore {
 
     /// The replicas of `object` kept for other nodes.
     ///
-    /// # Errors
-    /// [`StoreError`]; a replica read must then fail, since it might miss an acknowledged write.
+    /// On error, the replica read must fail, since it might miss an acknowledged write.
     pub fn for_object(&self, object: &ObjectKey) -> Result<Vec<Record>, StoreError> {
         if self.accounts.total().hints == 0 {
             return Ok(Vec::new());
@@ -277,9 +271,6 @@ impl HintStore {
     }
 
     /// True if any hint is kept for `object`.
-    ///
-    /// # Errors
-    /// [`StoreError::Unavailable`].
     pub fn owes(&self, object: &ObjectKey) -> Result<bool, StoreError> {
         if self.accounts.total().hints == 0 {
             return Ok(false);
@@ -291,9 +282,6 @@ impl HintStore {
     }
 
     /// A page of the hints of `target`, in key order; `from` is `next` of the page before.
-    ///
-    /// # Errors
-    /// [`StoreError::Unavailable`].
     pub fn page(&self, target: NodeId, from: Option<Vec<u8>>) -> Result<HintPage, StoreError> {
         let first = target.0.to_be_bytes().to_vec();
         let end = match target.0.checked_add(1) {
@@ -424,9 +412,6 @@ impl HintStore {
 
     /// Number of hints that were first kept before `generation` and are still held. Walks the
     /// index; not for the async runtime.
-    ///
-    /// # Errors
-    /// [`StoreError::Unavailable`].
     pub fn born_before(&self, generation: u64) -> Result<u64, StoreError> {
         let mut count = 0;
         let mut from = Bound::Unbounded;

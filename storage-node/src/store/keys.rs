@@ -42,9 +42,6 @@ impl Room {
 impl Store {
     /// A page of the keys after `after`, in buckets of `class` and in `leaves`, which must
     /// ascend.
-    ///
-    /// # Errors
-    /// [`StoreError::Unavailable`].
     pub fn tree_keys(
         &self,
         class: Class,

@@ -43,9 +43,8 @@ const INVENTORY_CRC_KEY: &[u8] = b"inventory_crc";
 
 /// The id of the store in this file; `None` for an empty file.
 ///
-/// # Errors
-/// [`EngineError::Format`] if a newer build wrote the file, [`EngineError::Damaged`] if the format
-/// or the id is unreadable.
+/// Returns [`EngineError::Format`] if a newer build wrote the file, [`EngineError::Damaged`] if the
+/// format or the id is unreadable.
 pub fn stored_id(engine: &dyn Engine) -> Result<Option<StoreId>, EngineError> {
     let Some(format) = engine.get(META, FORMAT_KEY)? else { return Ok(None) };
     let format: u8 = parse(&format, "store format")?;

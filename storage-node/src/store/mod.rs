@@ -130,9 +130,6 @@ pub struct Store {
 
 impl Store {
     /// Starts the writer of an open main file.
-    ///
-    /// # Errors
-    /// If the operating system cannot start a thread.
     pub fn start(
         engine: Arc<dyn Engine>,
         home: Location,
@@ -203,8 +200,7 @@ impl Store {
     /// Assigns the buckets to the replication factors in `view`. If an assignment changes, the tree
     /// is rebuilt.
     ///
-    /// # Errors
-    /// [`StoreError`]; the tree then stays as it is, and the next change of the ring tries again.
+    /// On error, the tree is unchanged, and the next ring change retries.
     pub async fn sort_buckets(&self, view: &ClusterView) -> Result<(), StoreError> {
         let classes = Arc::new(Classes::of_view(view));
         if self.shared.tree.committed_classes() == classes {
@@ -284,9 +280,8 @@ impl Store {
 
     /// The record of `object`, verified. Includes all acknowledged writes, even buffered ones.
     ///
-    /// # Errors
-    /// [`StoreError::Corrupt`] if the record is unreadable. The replica has then failed for this
-    /// key, which is not the same as having no record. [`StoreError::Unavailable`].
+    /// Returns [`StoreError::Corrupt`] if the record is unreadable. The replica has then failed for
+    /// this key, which is not the same as having no record.
     pub fn read(&self, object: &ObjectKey) -> Result<Option<Record>, StoreError> {
         let key = object.storage_key();
         match self.engine.get(RECORDS, &key) {
@@ -302,17 +297,11 @@ impl Store {
     }
 
     /// As [`Self::read`], for a thread of requests. It should have preloaded the object.
-    ///
-    /// # Errors
-    /// As [`Self::read`].
     pub fn read_inline(&self, object: &ObjectKey) -> Result<Option<Record>, StoreError> {
         self.writer.readers().inline(|| self.read(object))
     }
 
     /// As [`Self::read`], without blocking the thread.
-    ///
-    /// # Errors
-    /// As [`Self::read`].
     pub async fn fetch(&self, object: &ObjectKey) -> Result<Option<Record>, StoreError> {
         self.preload(Urgency::Request, [(object, Access::Read)]).await;
         self.read_inline(object)
@@ -334,9 +323,6 @@ impl Store {
 
     /// A page of the records with positions from `first` to `last`, both included. `cursor` is
     /// `next` of the page before.
-    ///
-    /// # Errors
-    /// [`StoreError::Unavailable`].
     pub fn scan(
         &self,
         first: KeyHash,

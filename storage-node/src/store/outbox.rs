@@ -124,8 +124,7 @@ impl Store {
 
     /// Removes or moves the rows that a region has answered for.
     ///
-    /// # Errors
-    /// [`StoreError`]; the rows then stay.
+    /// On error, the rows are kept.
     pub async fn answer_outbox(&self, answered: Answered) -> Result<(), StoreError> {
         let (reply, result) = oneshot::channel();
         self.writer.submit(Box::new(AnswerJob { answered, reply }));
@@ -147,9 +146,6 @@ impl Store {
     }
 
     /// The rows of a lane behind `after`, for so many `bytes` of records. Blocks.
-    ///
-    /// # Errors
-    /// [`StoreError::Unavailable`].
     pub fn outbox_page(
         &self,
         region: ClusterId,

@@ -50,9 +50,6 @@ impl PartitionPage {
 impl Store {
     /// The page after `after`. Its limits of records and bytes include records that were read but
     /// not returned, so that no request takes long.
-    ///
-    /// # Errors
-    /// [`StoreError::Unavailable`].
     pub fn partition_page(
         &self,
         of: &PageOf<'_>,

@@ -199,8 +199,7 @@ impl Store {
     /// Writes the inventory of partitions durably. It must describe the store in this `life`, see
     /// [`Store::life`].
     ///
-    /// # Errors
-    /// [`StoreError`]; also if the file was replaced meanwhile.
+    /// Also fails if the file was replaced in the meantime.
     pub async fn set_inventory(&self, inventory: &Inventory, life: u64) -> Result<(), StoreError> {
         let (reply, result) = oneshot::channel();
         let (shared, form) = (Arc::clone(&self.shared), inventory.encode());
@@ -219,9 +218,6 @@ impl Store {
 
     /// The records of a partition that may be deleted, of one page from `cursor`, and the start of
     /// the next page.
-    ///
-    /// # Errors
-    /// [`StoreError::Unavailable`].
     pub fn droppable(
         &self,
         partitions: Partitions,

@@ -142,8 +142,7 @@ impl WriteJob for ReapJob {
 impl Store {
     /// Durably reaps the items, each only if the record still has the given digest.
     ///
-    /// # Errors
-    /// [`StoreError`]; nothing was changed then, unless the commit failed.
+    /// On error, nothing was changed, unless the commit itself failed.
     pub async fn reap(&self, items: Vec<ReapItem>) -> Result<Vec<ReapResult>, StoreError> {
         let objects: Vec<_> = items.iter().map(|item| (&item.object, Access::Remove)).collect();
         self.preload(Urgency::Background, objects).await;
@@ -169,9 +168,6 @@ impl Store {
 
     /// The digest of the record of `object`, without hints. An unreadable record has the digest 0,
     /// which no other record has.
-    ///
-    /// # Errors
-    /// [`StoreError::Unavailable`].
     pub fn presence(&self, object: &ObjectKey) -> Result<ReapPresence, StoreError> {
         let record = match self.read(object) {
             Ok(Some(record)) => record,

@@ -101,8 +101,7 @@ impl Store {
     /// Compares the leaves of `step` and corrects wrong sums, or builds the index of names. Reads
     /// on the calling thread; not for the async runtime.
     ///
-    /// # Errors
-    /// [`StoreError`]; the step must then be repeated.
+    /// On error, the step must be retried.
     pub fn scrub(&self, step: ScrubStep) -> Result<ScrubReport, StoreError> {
         let (first, leaves) = match step {
             ScrubStep::Suspect(leaf) => (leaf, 1),

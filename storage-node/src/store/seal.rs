@@ -41,9 +41,8 @@ pub struct Identity {
 
 /// The identity of the file; `None` for an empty file.
 ///
-/// # Errors
-/// [`EngineError::Format`] if a newer build has written it; [`EngineError::Damaged`] if its rows
-/// contradict each other.
+/// Returns [`EngineError::Format`] if a newer build has written it; [`EngineError::Damaged`] if its
+/// rows contradict each other.
 pub fn identify(engine: &dyn Engine) -> Result<Option<Identity>, EngineError> {
     let damaged = |what: &str| Err(EngineError::Damaged(what.to_owned()));
     let stored = engine.get(META, SEAL_KEY)?;

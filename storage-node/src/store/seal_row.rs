@@ -47,8 +47,7 @@ impl Seal {
     /// True if the store was closed cleanly according to `node`. Fails if the file has lost
     /// commits.
     ///
-    /// # Errors
-    /// A description of the loss.
+    /// The error describes the data loss.
     pub fn fits(self, node: &NodeFile) -> Result<bool, String> {
         let (sealed, known) = (self.life.0, node.incarnation.0);
         if sealed < known {

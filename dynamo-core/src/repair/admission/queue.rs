@@ -59,8 +59,7 @@ impl SliceQueue {
 
     /// Asks for a permit until `deadline`. Call [`SliceQueue::grant`] afterwards.
     ///
-    /// # Errors
-    /// [`QueueFull`]; the work is refused with 503 `overloaded`.
+    /// If the queue is full, the work is rejected with 503 `overloaded`.
     pub fn ask(&mut self, kind: Kind, deadline: Mono) -> Result<Ticket, QueueFull> {
         let queue = self.waiting.get_mut(kind.index()).ok_or(QueueFull(kind))?;
         if queue.len() >= SLICE_WAITERS_MAX {

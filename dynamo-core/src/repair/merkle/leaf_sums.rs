@@ -41,9 +41,6 @@ pub struct BlockIndex(u16);
 
 impl BlockIndex {
     /// Accepts a valid number.
-    ///
-    /// # Errors
-    /// If there is no such block.
     pub const fn new(index: u16) -> Result<Self, BlockIndexError> {
         if index < BLOCKS { Ok(Self(index)) } else { Err(BlockIndexError(index)) }
     }

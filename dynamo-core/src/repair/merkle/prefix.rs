@@ -57,8 +57,7 @@ impl Prefix {
 
     /// The subtree of the positions whose top `bits` are `index`.
     ///
-    /// # Errors
-    /// More bits than a leaf has, or an index that does not fit into them.
+    /// Fails if there are more bits than a leaf has, or the index does not fit in them.
     pub const fn new(bits: u8, index: u32) -> Result<Self, PrefixError> {
         if bits <= TREE_LEAF_BITS && index < 1 << bits {
             Ok(Self { bits, index })

@@ -198,9 +198,6 @@ impl PageRequest {
     }
 
     /// The name after which the page starts.
-    ///
-    /// # Errors
-    /// [`PartitionMessageError::Name`].
     pub fn after(&self) -> Result<Option<ObjectKey>, PartitionMessageError> {
         Ok(self.after.as_ref().map(ObjectKey::try_from).transpose()?)
     }
@@ -240,8 +237,7 @@ struct PageRecordDto {
 
 /// Encodes a page as one frame.
 ///
-/// # Errors
-/// [`FrameError::HeaderTooLong`] if the metadata is too long for one frame.
+/// Returns [`FrameError::HeaderTooLong`] if the metadata is too long for one frame.
 pub fn encode_page(page: &Page) -> Result<Bytes, FrameError> {
     let mut parts = Vec::new();
     let mut records = Vec::with_capacity(page.records.len());
@@ -263,10 +259,6 @@ pub fn encode_page(page: &Page) -> Result<Bytes, FrameError> {
 }
 
 /// Decodes a page.
-///
-/// # Errors
-/// [`FrameError`]; more than [`TRANSFER_PAGE_RECORDS_MAX`] records or a bad name are
-/// [`FrameError::Body`].
 pub fn decode_page(message: Bytes) -> Result<Page, FrameError> {
     let (dto, mut parts) = decode_frame::<PageDto>(message)?;
     if dto.records.len() > TRANSFER_PAGE_RECORDS_MAX {

@@ -111,9 +111,6 @@ pub struct ReapCheckAnswer {
 
 impl ReapCheckAnswer {
     /// Checks that there is one answer for each of `expected` objects.
-    ///
-    /// # Errors
-    /// [`ReapMessageError::Count`].
     pub fn check(&self, expected: usize) -> Result<(), ReapMessageError> {
         one_each(self.presence.len(), expected)
     }
@@ -221,9 +218,6 @@ pub struct ReapAnswer {
 
 impl ReapAnswer {
     /// Checks that there is one result for each of `expected` items.
-    ///
-    /// # Errors
-    /// [`ReapMessageError::Count`].
     pub fn check(&self, expected: usize) -> Result<(), ReapMessageError> {
         one_each(self.results.len(), expected)
     }

@@ -74,9 +74,6 @@ impl DigestsRequest {
     }
 
     /// The subtrees that are asked for.
-    ///
-    /// # Errors
-    /// [`TreeMessageError`]: a bad class, too many subtrees, or one that does not exist.
     pub fn prefixes(&self) -> Result<Vec<Prefix>, TreeMessageError> {
         check_class(self.n)?;
         if self.prefixes.len() > TREE_PREFIXES_MAX {
@@ -112,9 +109,6 @@ pub struct DigestsAnswer {
 
 impl DigestsAnswer {
     /// Checks that there is one digest for each of `expected` subtrees, or the tree is not built.
-    ///
-    /// # Errors
-    /// [`TreeMessageError::DigestCount`].
     pub fn check(&self, expected: usize) -> Result<(), TreeMessageError> {
         let got = self.digests.len();
         if self.state == TreeState::Building || got == expected {
@@ -168,9 +162,6 @@ impl KeysRequest {
     }
 
     /// The leaves that are asked for, and the name after which the page starts.
-    ///
-    /// # Errors
-    /// [`TreeMessageError`]: a bad class, too many leaves, leaves out of order, a bad name.
     pub fn parse(&self) -> Result<(Vec<Leaf>, Option<ObjectKey>), TreeMessageError> {
         check_class(self.n)?;
         if self.leaves.len() > TREE_LEAVES_MAX {
@@ -220,9 +211,6 @@ impl KeysAnswer {
 
     /// The keys and the name after which the next page starts. The caller checks if they fit the
     /// question.
-    ///
-    /// # Errors
-    /// [`TreeMessageError`]: too many keys, or a bad name.
     pub fn parse(self) -> Result<(Vec<KeyEntry>, Option<ObjectKey>), TreeMessageError> {
         if self.keys.len() > TREE_KEYS_MAX {
             return Err(TreeMessageError::TooMany("keys"));

@@ -119,9 +119,6 @@ pub struct RepairRequest {
 
 impl RepairRequest {
     /// Checks that at most one scope is named.
-    ///
-    /// # Errors
-    /// [`WorkerMessageError::Scope`].
     pub fn check(&self) -> Result<(), WorkerMessageError> {
         if self.partition.is_some() && self.bucket.is_some() {
             Err(WorkerMessageError::Scope)
@@ -281,9 +278,6 @@ pub struct AcceptLossRequest {
 
 impl AcceptLossRequest {
     /// Checks that at least one partition is named, and not too many.
-    ///
-    /// # Errors
-    /// [`WorkerMessageError::Partitions`].
     pub fn check(&self) -> Result<(), WorkerMessageError> {
         if (1..=PARTITIONS_MAX as usize).contains(&self.partitions.len()) {
             Ok(())

@@ -111,9 +111,8 @@ impl ReapRound {
     /// Begins a round for candidates of one partition, at most [`REAP_KEYS_MAX`]. The others are
     /// left to the next round.
     ///
-    /// # Errors
-    /// [`NotNow::NotFirstOwner`], [`NotNow::Unsettled`], or [`NotNow::NothingAllowed`] if there are
-    /// no candidates.
+    /// Returns [`NotNow::NotFirstOwner`], [`NotNow::Unsettled`], or [`NotNow::NothingAllowed`] if
+    /// there are no candidates.
     pub fn start(
         me: NodeId,
         view: Arc<ClusterView>,

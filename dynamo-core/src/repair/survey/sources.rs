@@ -32,9 +32,6 @@ impl Sources {
     }
 
     /// Joins the reads of one object. Also counts the holders that could not read it.
-    ///
-    /// # Errors
-    /// The [`Self::shortfall`].
     pub fn join_reads(
         &self,
         results: Vec<(NodeId, ReplicaResult)>,

@@ -187,9 +187,6 @@ impl IncomingTransfer {
     }
 
     /// Takes a page and checks that it continues the copy. If so, it must be merged next.
-    ///
-    /// # Errors
-    /// The reason why it does not.
     pub(super) fn paged(
         &mut self,
         partitions: Partitions,

@@ -237,8 +237,7 @@ impl Draft {
     /// The page after its doubtful keys were read. `lives` has the result of each read. If a key
     /// could not be read, the page ends before it, and the next page begins with it.
     ///
-    /// # Errors
-    /// The failure of the first key, if the page would be empty without progress.
+    /// Returns the first key's error if the page would be empty and make no progress.
     pub fn settle<E>(
         mut self,
         mut lives: impl FnMut(&Candidate) -> Result<bool, E>,

@@ -152,9 +152,6 @@ pub fn show_as_change(record: &Record, view: &mut VersionsView, values: &mut [By
 
 /// The answer to the client of a put. Without `return_body` it has only the context, the tag and
 /// the number of the versions at the coordinator. `token` signs the context.
-///
-/// # Errors
-/// Those of `token`.
 pub fn put_view<E>(
     minted: &Minted,
     before: Option<&CausalContext>,
@@ -192,9 +189,6 @@ pub fn put_view<E>(
 
 /// The answer without a body to a change or a touch. The new version has more in it than the client
 /// has seen, so the client gets no tag, and keeps the context `before`.
-///
-/// # Errors
-/// Those of `token`.
 pub fn edit_view<E>(
     record: &Record,
     before: Option<&CausalContext>,

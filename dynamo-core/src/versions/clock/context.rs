@@ -122,8 +122,7 @@ impl ContextKeys {
 
     /// The token of `context` for `object`.
     ///
-    /// # Errors
-    /// [`ContextError::TooLong`] if the clock has grown beyond what a token may carry.
+    /// Returns [`ContextError::TooLong`] if the clock has grown beyond what a token may carry.
     pub fn encode(
         &self,
         object: &ObjectKey,
@@ -176,8 +175,7 @@ impl ContextKeys {
     /// Verifies and reads a context header for `object`: one token, or several joined by dots,
     /// whose contexts are merged (the first names the coordinator).
     ///
-    /// # Errors
-    /// [`ContextError`]; the put must then be refused, with nothing stored.
+    /// On error, the put must be rejected without storing anything.
     pub fn decode(&self, object: &ObjectKey, header: &str) -> Result<CausalContext, ContextError> {
         let mut merged: Option<CausalContext> = None;
         let mut ignores_generations = false;

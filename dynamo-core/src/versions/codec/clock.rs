@@ -36,9 +36,6 @@ impl NodeTable {
     }
 
     /// Reads a table.
-    ///
-    /// # Errors
-    /// As the reader; [`DecodeError::Invalid`] for a repeated node.
     pub fn read(input: &mut Reader) -> Result<Self, DecodeError> {
         let count = input.items("node count")?;
         let mut nodes = Vec::new();
@@ -60,9 +57,6 @@ impl NodeTable {
     }
 
     /// Reads an actor.
-    ///
-    /// # Errors
-    /// As the reader; [`DecodeError::Invalid`] for an index outside the table.
     pub fn read_actor(&self, input: &mut Reader) -> Result<ActorId, DecodeError> {
         let index = input.count(self.nodes.len(), "node index")?;
         let node = *self.nodes.get(index).ok_or(DecodeError::Invalid("node index"))?;
@@ -98,9 +92,8 @@ pub fn write_clock(clock: &Dvv, table: &NodeTable, times: bool, out: &mut Writer
 
 /// Reads what [`write_clock`] wrote with the same `times`.
 ///
-/// # Errors
-/// As the reader; [`DecodeError::Invalid`] for zero counters and clocks that are not in canonical
-/// form (a repeated actor, a run that the vector or another run covers or touches).
+/// Rejects zero counters and non-canonical clocks (a repeated actor, or a run that the vector or
+/// another run covers or touches).
 pub fn read_clock(table: &NodeTable, times: bool, input: &mut Reader) -> Result<Dvv, DecodeError> {
     let mut clock = Dvv::new();
     let vector = input.items("clock entries")?;

@@ -57,8 +57,7 @@ pub fn encode_record(key: &[u8], record: &Record) -> Bytes {
 
 /// Decodes the record stored under `key` after verifying its checksum.
 ///
-/// # Errors
-/// [`DecodeError`]; any of them means that the stored bytes must not be used.
+/// After any error, the stored bytes must not be used.
 pub fn decode_record(key: &[u8], stored: Bytes) -> Result<Record, DecodeError> {
     let mut head = Reader::new(stored);
     let format = head.u8()?;

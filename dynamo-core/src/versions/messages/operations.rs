@@ -160,8 +160,7 @@ impl OperationResult {
 
 /// Adds a line and the values behind it to `out`.
 ///
-/// # Errors
-/// The line cannot be JSON, or is too long. Then nothing is added.
+/// Fails without adding anything if the line cannot be serialized or is too long.
 pub fn encode_line<'a>(
     line: &impl Serialize,
     values: impl IntoIterator<Item = &'a Bytes>,
@@ -183,8 +182,7 @@ pub fn encode_line<'a>(
 /// The operations of a message, with their values. Line ends behind a value are skipped, and the
 /// last line needs none.
 ///
-/// # Errors
-/// It is not of this form, or has more than [`OPERATIONS_MAX`].
+/// Fails if the message is malformed or has more than [`OPERATIONS_MAX`] operations.
 pub fn decode_operations(
     mut message: Bytes,
 ) -> Result<Vec<(OperationLine<'static>, Bytes)>, FrameError> {
@@ -237,8 +235,7 @@ impl AnswerReader {
 
     /// The next whole answer with its values; `None` if it needs another part.
     ///
-    /// # Errors
-    /// The body is not of this form, or an answer is beyond a limit. The rest cannot be read then.
+    /// Fails if the body is malformed or a response exceeds a limit. The rest is then unreadable.
     pub fn take(&mut self) -> Result<Option<(AnswerLine, Vec<Bytes>)>, FrameError> {
         if self.line.is_none() {
             let end = memchr::memchr(b'\n', &self.part);

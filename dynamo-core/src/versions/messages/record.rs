@@ -96,9 +96,8 @@ pub fn record_to_wire(record: &Record) -> (RecordDto, Vec<Bytes>) {
 
 /// Puts a record together from its metadata and the values at the front of `parts`.
 ///
-/// # Errors
-/// [`FrameError::Body`] if the metadata is inconsistent or beyond its limits, or the bytes do not
-/// match it.
+/// Returns [`FrameError::Body`] if the metadata is inconsistent or beyond its limits, or the bytes
+/// do not match it.
 pub fn record_from_wire(dto: RecordDto, parts: &mut Parts) -> Result<Record, FrameError> {
     let clock = clock_from_wire(&dto.clock)?;
     let mut siblings = Vec::with_capacity(dto.siblings.len());
@@ -141,8 +140,8 @@ pub fn clock_to_wire(clock: &Dvv) -> ClockDto {
 
 /// Reads the message form of a clock.
 ///
-/// # Errors
-/// [`FrameError::Body`] for entries that name no node, zero counters and clocks that are too long.
+/// Returns [`FrameError::Body`] for entries that name no node, zero counters and clocks that are
+/// too long.
 pub fn clock_from_wire(dto: &ClockDto) -> Result<Dvv, FrameError> {
     if dto.v.len().saturating_add(dto.d.len()) > CLOCK_ENTRIES_MAX {
         return Err(FrameError::Body);

@@ -201,8 +201,7 @@ struct ResponseDto {
 
 /// Encodes up to [`REPLICA_BATCH_MAX`] operations as one frame.
 ///
-/// # Errors
-/// [`FrameError::HeaderTooLong`] if their metadata is too long for one frame.
+/// Returns [`FrameError::HeaderTooLong`] if their metadata is too long for one frame.
 pub fn encode_request<'a>(
     ops: impl IntoIterator<Item = &'a ReplicaOp>,
 ) -> Result<Bytes, FrameError> {
@@ -212,9 +211,6 @@ pub fn encode_request<'a>(
 }
 
 /// Decodes a frame of operations.
-///
-/// # Errors
-/// [`FrameError`]; too many operations are [`FrameError::Body`].
 pub fn decode_request(message: Bytes) -> Result<Vec<ReplicaOp>, FrameError> {
     let (RequestDto { ops }, mut parts) = decode_frame(message)?;
     if ops.len() > REPLICA_BATCH_MAX {
@@ -242,8 +238,7 @@ pub fn decode_request(message: Bytes) -> Result<Vec<ReplicaOp>, FrameError> {
 
 /// Encodes the results, one per operation, in their order.
 ///
-/// # Errors
-/// [`FrameError::HeaderTooLong`] if their metadata is too long for one frame.
+/// Returns [`FrameError::HeaderTooLong`] if their metadata is too long for one frame.
 pub fn encode_response<'a>(
     results: impl IntoIterator<Item = &'a ReplicaResult>,
 ) -> Result<Bytes, FrameError> {
@@ -274,9 +269,6 @@ pub fn encode_response<'a>(
 }
 
 /// Decodes a frame of results.
-///
-/// # Errors
-/// [`FrameError`]; if the count is not `expected`, [`FrameError::Body`].
 pub fn decode_response(message: Bytes, expected: usize) -> Result<Vec<ReplicaResult>, FrameError> {
     let (ResponseDto { results }, mut parts) = decode_frame(message)?;
     if results.len() != expected {

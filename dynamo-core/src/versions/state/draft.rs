@@ -53,8 +53,7 @@ fn creation(dot: Dot, stamp: Hlc, put: PutId, format: Format) -> Event<'static> 
 
 /// Checks that `change` can make a CRDT of an absent key.
 ///
-/// # Errors
-/// The CRDT would be beyond its limits.
+/// Fails if the CRDT would exceed its limits.
 pub fn check_first_change(change: &Change, bytes_max: usize) -> Result<(), EditRefusal> {
     let dot = Dot { actor: ActorId { node: NodeId(0), epoch: u64::MAX }, counter: 1 };
     let stamp = Hlc::at(WallMs(1 << 42));

@@ -102,9 +102,6 @@ struct Control {
 
 impl Compactor {
     /// Starts the thread for the files of one data directory.
-    ///
-    /// # Errors
-    /// If the operating system cannot start a thread.
     pub fn new(
         engines: Vec<Arc<dyn Engine>>,
         space: Arc<Space>,
@@ -119,9 +116,6 @@ impl Compactor {
     }
 
     /// Starts a compaction, unless one runs.
-    ///
-    /// # Errors
-    /// [`CompactionError::NoRoom`], [`CompactionError::Stopped`].
     pub fn start(&self) -> Result<(), CompactionError> {
         let mut control = self.upkeep.control.lock();
         let Control { status, is_stopped } = &mut *control;

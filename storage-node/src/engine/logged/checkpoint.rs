@@ -215,9 +215,6 @@ pub(super) struct Running {
 
 impl Running {
     /// Starts `work`, spread over `time`.
-    ///
-    /// # Errors
-    /// If the operating system cannot start a thread.
     pub(super) fn start(mut work: Checkpoint, time: Duration) -> io::Result<Self> {
         if time >= CHECKPOINT_CALM_TIME {
             work.commit_bytes = work.commit_bytes.min(CHECKPOINT_CALM_BYTES);

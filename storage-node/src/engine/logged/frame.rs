@@ -142,8 +142,7 @@ fn read_change(reader: &mut Reader, table: TableId) -> Result<Change, DecodeErro
 /// The frame of `log` that begins at `at`; `None` if there is none, or if it is incomplete or
 /// damaged.
 ///
-/// # Errors
-/// [`EngineError::Format`] for a frame that a newer build wrote.
+/// Returns [`EngineError::Format`] for a frame that a newer build wrote.
 pub(super) fn read_frame(file: &Bytes, at: usize, log: u64) -> Result<Option<Frame>, EngineError> {
     let Some(header) = file.get(at..at + HEADER) else { return Ok(None) };
     if !header.starts_with(MAGIC) || header[8..16] != log.to_be_bytes() {

@@ -78,8 +78,7 @@ impl Log {
     /// The changes of the frames from number `next`, in order. New frames get the numbers after
     /// them.
     ///
-    /// # Errors
-    /// [`EngineError::Damaged`] if one is missing.
+    /// Returns [`EngineError::Damaged`] if one is missing.
     pub(super) fn read(&mut self) -> Result<Vec<Vec<Change>>, EngineError> {
         let mut frames = Vec::new();
         for segment in &self.segments {

@@ -137,9 +137,6 @@ pub(super) type Row = (Bytes, Option<Bytes>);
 pub(super) trait Over {
     /// The changes of a table in `range`, in order. Stops after `rows` changes that are not
     /// removals.
-    ///
-    /// # Errors
-    /// [`EngineError::Closed`].
     fn changes(
         &self,
         table: TableId,

@@ -50,9 +50,8 @@ impl Level {
 
 /// Checks the last durable commit, while nobody writes. Tells `progress` the finished fraction.
 ///
-/// # Errors
-/// [`EngineError::Damaged`] if a node differs from its checksum, or the allocator takes it for free.
-/// An error of `progress` ends the check.
+/// Returns [`EngineError::Damaged`] if a node differs from its checksum, or the allocator takes it
+/// for free. An error of `progress` ends the check.
 pub(super) fn check(
     blocks: &dyn Blocks,
     progress: &mut dyn FnMut(f64) -> Result<(), EngineError>,

@@ -245,9 +245,6 @@ impl WriterState {
 
 impl Writer {
     /// Starts the writer of an open file.
-    ///
-    /// # Errors
-    /// If the operating system cannot start a thread.
     pub(crate) fn start(parts: WriterParts) -> std::io::Result<Self> {
         let shared = Arc::new(WriterState {
             queue: Queue::new(STORE_QUEUE_MAX, STORE_QUEUE_BYTES_MAX),

@@ -151,8 +151,7 @@ impl Store {
     /// Takes the next step of building the index. Reads on the calling thread; not for the async
     /// runtime.
     ///
-    /// # Errors
-    /// [`StoreError`]; the step must then be repeated.
+    /// On error, the step must be retried.
     pub(in crate::store) fn build_names(&self) -> Result<(), StoreError> {
         let mut job = BuildJob::new(Arc::clone(&self.shared));
         // The writer looks again, as anything may have changed. It then finds all pages in the

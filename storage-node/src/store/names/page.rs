@@ -37,8 +37,7 @@ impl Store {
     /// The first names of a range, with at most `living` living ones. Examines at most
     /// [`NAMES_EXAMINED_MAX`] rows. Blocks; not for the async runtime.
     ///
-    /// # Errors
-    /// [`StoreError::Unavailable`], and [`StoreError::Expired`] after `deadline`.
+    /// Returns [`StoreError::Expired`] after `deadline`.
     pub fn names(
         &self,
         range: &NamesRange<'_>,

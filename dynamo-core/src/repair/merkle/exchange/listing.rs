@@ -96,8 +96,7 @@ impl Listing {
 
     /// Takes a page.
     ///
-    /// # Errors
-    /// If it does not continue the list, holds keys of other leaves, or is too long.
+    /// Fails if it does not continue the list, holds keys of other leaves, or is too long.
     pub(super) fn take(
         &mut self,
         side: Side,

@@ -106,8 +106,7 @@ impl Repairs {
 
     /// Takes the near records, and asks for the far ones of the keys that may still differ.
     ///
-    /// # Errors
-    /// If the answers do not fit the questions.
+    /// Fails if the responses do not match the requests.
     pub(super) fn read_far(
         &mut self,
         answers: Vec<ReadAnswer>,
@@ -139,8 +138,7 @@ impl Repairs {
 
     /// Takes the far records, and finds the versions that each side lacks.
     ///
-    /// # Errors
-    /// If the answers do not fit the questions.
+    /// Fails if the responses do not match the requests.
     pub(super) fn judge(
         &mut self,
         answers: Vec<ReadAnswer>,
@@ -201,8 +199,7 @@ impl Repairs {
 
     /// Takes the answers to [`Self::merge`].
     ///
-    /// # Errors
-    /// If the number of answers is not the number of records.
+    /// Fails if the number of answers is not the number of records.
     pub(super) fn merged(
         &mut self,
         side: Side,

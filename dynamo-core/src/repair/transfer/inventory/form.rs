@@ -80,9 +80,6 @@ impl Inventory {
 
     /// Reads what [`Inventory::encode`] wrote. If the second form does not fit, the first is used
     /// alone: it never claims more.
-    ///
-    /// # Errors
-    /// [`ParseInventoryError`] of the first form.
     pub fn decode(stored: &StoredInventory) -> Result<Self, ParseInventoryError> {
         let form: DepthsForm = serde_json::from_slice(&stored.depths)
             .map_err(|error| ParseInventoryError::Json(error.to_string()))?;

@@ -239,9 +239,6 @@ impl Inventory {
     }
 
     /// The worker says that a partition of these buckets is complete. Returns true if that is new.
-    ///
-    /// # Errors
-    /// [`InventoryError::NotWanted`].
     pub fn hold(
         &mut self,
         partition: PartitionId,
@@ -254,8 +251,7 @@ impl Inventory {
     /// The worker says that every owner has a partition of these buckets. Unless this node needs
     /// it, it is left over from now on. Returns true if that is new.
     ///
-    /// # Errors
-    /// [`InventoryError::Needed`] if the node needs all that it holds.
+    /// Returns [`InventoryError::Needed`] if the node needs all that it holds.
     pub fn release(
         &mut self,
         partition: PartitionId,
@@ -293,9 +289,6 @@ impl Inventory {
 
     /// The records that may be deleted, after those of the buckets `pushed` went to their owners:
     /// those of buckets with fewer copies than the result. `None` for all of the partition.
-    ///
-    /// # Errors
-    /// [`InventoryError::NothingLeft`], [`InventoryError::NotHandedOver`]: none may.
     pub fn may_drop(
         &self,
         partition: PartitionId,

@@ -135,8 +135,8 @@ impl TransferScheduler {
 
     /// An operator accepts the loss of these partitions, which no node holds.
     ///
-    /// # Errors
-    /// [`AcceptLossError`] if one of them is not known to be without holder; nothing changes.
+    /// Returns [`AcceptLossError`] if one of them is not known to be without holder; nothing
+    /// changes.
     pub fn accept_loss(&mut self, partitions: &[PartitionId]) -> Result<(), AcceptLossError> {
         let lost = |task: &Task<IncomingTransfer>| task.work.state == TransferState::NoHolder;
         let found = |partition: &PartitionId| self.gains.get(partition).is_some_and(lost);

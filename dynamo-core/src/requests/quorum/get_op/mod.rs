@@ -118,9 +118,8 @@ pub struct GetOp {
 impl GetOp {
     /// Plans a get. The local replica is read first, if it is one of the places.
     ///
-    /// # Errors
-    /// [`GetFailure`] if too few replicas are reachable, or the deadline has passed. No node was
-    /// asked then.
+    /// Fails without contacting any node if too few replicas are reachable or the deadline has
+    /// passed.
     pub fn start(
         plan: &GetPlan<'_>,
         state: impl Fn(NodeId) -> PeerState,

@@ -157,9 +157,8 @@ pub struct PutOp {
 impl PutOp {
     /// Plans a put.
     ///
-    /// # Errors
-    /// [`PutFailure`], with nothing written anywhere: this node may not coordinate it, too few
-    /// replicas are reachable, or the deadline has passed.
+    /// Fails without writing anything if this node may not coordinate the put, too few replicas are
+    /// reachable, or the deadline has passed.
     pub fn start(
         plan: &PutPlan<'_>,
         state: impl Fn(NodeId) -> PeerState,

@@ -25,8 +25,7 @@ pub enum WriteGoal {
 impl WriteGoal {
     /// The goal that `w` stands for with `n` replicas.
     ///
-    /// # Errors
-    /// [`ParamError::Range`] if a number is not in 1..=n.
+    /// Returns [`ParamError::Range`] if a number is not in 1..=n.
     pub fn resolve(w: WriteQuorum, n: u8) -> Result<Self, ParamError> {
         match w {
             WriteQuorum::Any => Ok(Self::Any),

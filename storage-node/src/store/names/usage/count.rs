@@ -87,8 +87,7 @@ impl Store {
     /// Takes the next step of counting the records. Reads on the calling thread; not for the async
     /// runtime.
     ///
-    /// # Errors
-    /// [`StoreError`]; the step must then be repeated.
+    /// On error, the step must be retried.
     pub fn count_records(&self) -> Result<(), StoreError> {
         let Some(last) = self.shared.names.usage.last_counted() else { return Ok(()) };
         // The writer then finds the page in the cache, and does not wait for the disk.
