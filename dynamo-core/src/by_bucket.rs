@@ -1,5 +1,5 @@
-//! One value for every bucket. Any name is a bucket, so most buckets share one value, and only
-//! those that differ are named.
+//! A per-bucket value. Buckets exist implicitly, so most share a default and only exceptions are
+//! listed.
 //!
 //! Invariant: equal assignments have equal forms, in memory and in JSON.
 
@@ -33,7 +33,7 @@ impl<T> ByBucket<T> {
         index.and_then(|index| self.values.get(*index)).unwrap_or(&self.others)
     }
 
-    /// The buckets whose value is not that of the others.
+    /// The buckets whose value differs from the default.
     pub fn names(&self) -> impl Iterator<Item = &Bucket> {
         self.named.keys()
     }
@@ -75,7 +75,7 @@ impl<T: PartialEq> ByBucket<T> {
         ByBucket::from_fn(names, |bucket| (self.get(bucket), other.get(bucket)))
     }
 
-    /// The index of a value, which is added if it is new; `None` for that of the others.
+    /// The index of a value, which is added if it is new; `None` for the default.
     fn add(&mut self, value: T) -> Option<usize> {
         if value == self.others {
             return None;

@@ -1,4 +1,4 @@
-//! The classes of buckets, by which nodes and regions have objects in common.
+//! Bucket classes, which determine the objects that two nodes or regions have in common.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;

@@ -1,10 +1,9 @@
-//! The time that a cluster goes by even if the clocks of some hosts are wrong: the median of all
-//! clocks.
+//! Cluster time: the median of all host clocks, which tolerates clock skew on some hosts.
 //!
-//! Expiry, and the order of last writes, compare times that different hosts have taken. So each
-//! host follows the median instead of its own clock if the two are further apart than
-//! [`CLOCK_TOLERANCE_MS`]. Readings are kept relative to the monotonic time: they stay good while a
-//! peer is away, and a clock that jumps changes one reading.
+//! Expiry and last-write-wins compare timestamps from different hosts. A host therefore uses the
+//! median instead of its own clock if the two differ by more than [`CLOCK_TOLERANCE_MS`]. Readings
+//! are stored relative to monotonic time, so they stay valid while a peer is down, and a clock jump
+//! affects only one reading.
 //!
 //! Invariant: among three or more hosts, one wrong clock never sets the time of another host. This
 //! also holds for an agent that has just started and has read only that clock.
@@ -21,7 +20,7 @@ use crate::time::{Mono, WallMs};
 /// Lead of a clock over the monotonic time of this process, in milliseconds.
 type Lead = i64;
 
-/// The times that an agent states in an answer to gossip.
+/// The times that an agent states in a response to gossip.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reading {
     /// The time on the clock of its host.
@@ -100,8 +99,8 @@ impl ClusterTime {
 
 /// The time that a process goes by after its agent has `stated` one in a call that `took` a while.
 ///
-/// The answer may be as old as the call, if the process has stalled. So the time `in_use` moves
-/// only as far as the answer proves it wrong.
+/// The response may be as old as the call, if the process has stalled. So the time `in_use` moves
+/// only as far as the response proves it wrong.
 pub fn corrected(in_use: WallMs, stated: WallMs, took: Duration) -> WallMs {
     in_use.min(stated.plus(took)).max(stated)
 }

@@ -99,8 +99,8 @@ fn random_uuid(entropy: &mut impl Entropy) -> u128 {
     uuid::Builder::from_random_bytes(bits.to_be_bytes()).into_uuid().as_u128()
 }
 
-/// Number of one process life of a node, persisted and increased at every start. Of two processes
-/// with one node id, peers accept the higher incarnation only.
+/// A node's restart counter, persisted and incremented at every start. If two processes have the
+/// same node id, peers accept only the higher incarnation.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]

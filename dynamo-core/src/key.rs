@@ -1,5 +1,4 @@
-//! Names of objects: a bucket and a key. A name is parsed once, when it comes in; after that it is
-//! always valid.
+//! Object identifiers: a bucket and a key. Both are validated once, on input.
 
 use std::borrow::Borrow;
 use std::fmt;

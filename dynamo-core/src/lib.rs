@@ -1,12 +1,12 @@
 //! The protocol of Atoll as pure values, after Amazon's Dynamo (SOSP 2007).
 //!
 //! Placement, versions, quorums, hints and membership are decided here, and nothing here does I/O.
-//! Events, time and randomness are arguments; effects are results. The services are thin shells
+//! Events, time and randomness are arguments; effects are results. The services are thin drivers
 //! that perform the effects. The crate `simulation` performs them on a simulated network.
 //!
-//! The chapters stand on each other, the lowest first. Each has its own messages.
+//! The modules are layered, and listed from the lowest layer up. Each defines its own messages.
 //!
-//! | chapter | subject |
+//! | layer | subject |
 //! |---|---|
 //! | the modules of this file | ids, names, time, randomness, parameters, limits, the cluster version |
 //! | [`wire`] | the form in which messages are packed |
@@ -14,13 +14,13 @@
 //! | [`versions`] | versions of an object, and the work of one replica with them |
 //! | [`membership`] | the members of the cluster, and the agreement of all nodes on them |
 //! | [`requests`] | one get or put over several replicas |
-//! | [`repair`] | hints, comparison of replicas, moves of partitions, removal of old deletes |
+//! | [`repair`] | hints, comparison of replicas, moves of partitions, tombstone reaping |
 //! | [`regions`] | clusters that merge each other's records |
-//! | [`operators`] | answers to the people who run the cluster |
+//! | [`operators`] | status reports and safety checks |
 //!
 //! Rules, checked by tests and lints:
 //! - no clock, no entropy, no file, no socket, no thread, no iteration over a hash map;
-//! - a chapter imports only from those above it in the table;
+//! - a layer imports only from those above it in the table;
 //! - input from outside is parsed into a type of its own once, when it comes in.
 
 #![cfg_attr(not(test), warn(clippy::indexing_slicing))]

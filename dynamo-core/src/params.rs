@@ -29,7 +29,7 @@ pub enum ParamError {
     Replicas,
 }
 
-/// The number of the N replicas that must answer: a number or a word, resolved against N.
+/// The number of the N replicas that must respond: a number or a word, resolved against N.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Quorum {
     One,

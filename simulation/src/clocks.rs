@@ -1,4 +1,4 @@
-//! Wrong clocks: the clock of each host, and the time that its processes use.
+//! Clock skew: each host's clock, and the time that its processes use.
 //!
 //! A clock is off by up to a day, runs too fast or too slow, and is set now and then. The processes
 //! of a host start with its time. From then on they use the time that their agent computes from all

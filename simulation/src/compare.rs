@@ -1,4 +1,4 @@
-//! Comparisons of a simulated node with its peers: the shell around [`Exchange`].
+//! Comparisons of a simulated node with its peers: the driver around [`Exchange`].
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! The end of a run. Everything heals, hints and gossip come to rest, and replicas are compared.
+//! The end of a run: all faults heal, hinted handoff and gossip settle, and replicas are compared.
 //! Then the whole history is checked.
 
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! The founding of a run's cluster: one event with all founders. Each founder holds its share of an
-//! empty cluster. The names and places of things in a run are here too.
+//! Bootstraps a run's cluster with one event that lists all founders. Each founder holds its share
+//! of an empty cluster. Also defines the names and placement used in a run.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

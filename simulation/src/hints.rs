@@ -1,5 +1,5 @@
-//! Hints of a simulated node on their way to their targets. If a target has left the ring, its
-//! hints go to the present owners.
+//! Hinted handoff on a simulated node. If a target has left the ring, its hints go to the current
+//! owners.
 
 use crate::audit::Audit;
 use crate::founding::object;

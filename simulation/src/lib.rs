@@ -5,7 +5,7 @@
 //! [`PutOp`](dynamo_core::requests::quorum::PutOp),
 //! [`coordinate_put`](dynamo_core::versions::replica::coordinate_put),
 //! [`FailureDetector`](dynamo_core::requests::failure_detector::FailureDetector),
-//! [`HintSchedule`](dynamo_core::repair::handoff::HintSchedule)). Only the shell is simulated:
+//! [`HintSchedule`](dynamo_core::repair::handoff::HintSchedule)). Only the driver is simulated:
 //!
 //! - messages are delayed, lost, doubled or cut off in one direction;
 //! - connections break, and their requests are resent;
@@ -13,8 +13,9 @@
 //! - processes crash, freeze and come back;
 //! - clocks disagree.
 //!
-//! Clients read, modify and write, and record the answers. The router of each client runs the core's
-//! [`Race`](dynamo_core::requests::routing::Race), which retries and hedges with the same put id.
+//! Clients read, modify and write, and record the responses. The router of each client runs the
+//! core's [`Race`](dynamo_core::requests::routing::Race), which retries and hedges with the same
+//! put id.
 //!
 //! | module | what |
 //! |---|---|
@@ -22,11 +23,11 @@
 //! | `network`, `store`, `node`, `client`, `router` | the simulated parts |
 //! | `world`, `event`, `faults`, `changes` | the event loop, the faults, the membership changes |
 //! | `agent`, `founding` | the membership agent beside each storage node |
-//! | `serve`, `peers`, `hints`, `coordinate`, `writing` | the shell around the core |
+//! | `serve`, `peers`, `hints`, `coordinate`, `writing` | the driver around the core |
 //! | `listing`, `watching` | clients that list keys; clients that wait for changes |
 //! | `retrying`, `sizes` | writes that are sent again, deletes without a context, and large records |
 //! | `editing`, `cart`, [`edit_check`] | changes and touches, and their checks |
-//! | `shedding` | expired values that give up their bytes |
+//! | `shedding` | expired values that release their space |
 //! | `clocks` | wrong clocks, and the time that a node uses |
 //! | `worker`, `compare`, `reaping`, `work` | the background worker of each storage node |
 //! | [`regions`] | several clusters with their links, in a simulation of their own |

@@ -1,4 +1,4 @@
-//! Deliberate bugs of the simulated shell. The checks must notice each of them: a simulation that
+//! Deliberate bugs of the simulated driver. The checks must notice each of them: a simulation that
 //! misses them checks nothing.
 
 use crate::config::SimConfig;

@@ -1,4 +1,4 @@
-//! One simulated node: the state that a storage node owns, and its requests under way.
+//! One simulated node: the state that a storage node owns, and its requests in progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Removal of dead records in a simulated cluster with a short grace period: the shell around
-//! [`ReapRound`], and a store's part in it.
+//! Tombstone reaping with a short grace period: the driver of [`ReapRound`], and the store's side
+//! of it.
 
 use std::collections::BTreeMap;
 

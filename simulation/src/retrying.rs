@@ -1,8 +1,8 @@
-//! Clients that send an acknowledged write again, as if its answer was lost, and delete without a
+//! Clients that send an acknowledged write again, as if its response was lost, and delete without a
 //! context. One node restarts in between, so that some replica remembers each write. In every fifth
 //! run all nodes restart, and forget it. Nothing else fails.
 //!
-//! Two rules must hold: a write that is harmful twice is applied once, and a delete without a
+//! Two rules must hold: a write that is unsafe to repeat is applied once, and a delete without a
 //! context finds every value that was acknowledged before it began.
 
 use crate::config::{SimConfig, Workload};

@@ -1,8 +1,8 @@
 //! The router of a simulated client: it performs the effects of the core's [`Race`].
 //!
-//! What it believes of the coordinators is drawn anew for each event, as no opinion may break a
-//! promise. Attempts that it drops go on at their coordinators. If the connection of an attempt
-//! breaks, the router may resend the message once, as the peer client does.
+//! Its view of the coordinators is randomized for each event, because the guarantees must hold for
+//! any view. Abandoned attempts continue at their coordinators. If a connection breaks, the router
+//! may resend the message once, as the peer client does.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

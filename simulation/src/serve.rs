@@ -1,4 +1,4 @@
-//! The shell of a simulated storage node. It performs the effects of the core's operations and
+//! The driver of a simulated storage node. It performs the effects of the core's operations and
 //! serves peers, as thinly as the real one.
 
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Expired values give up their bytes: each node on its own, so values and marks meet in merges.
+//! Reclaims the space of expired values. Each node does so independently, so merges mix values and
+//! markers.
 
 use std::time::Duration;
 

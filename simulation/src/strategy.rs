@@ -1,5 +1,5 @@
-//! Random domain values for property tests. They obey the invariants of their types and reach for
-//! the corners: empty and full, small and greatest numbers, few nodes so that clocks overlap.
+//! Random domain values for property tests. They obey the invariants of their types and favor edge
+//! cases: empty and full, small and maximal numbers, and few nodes so that clocks overlap.
 
 use bytes::Bytes;
 use proptest::collection::{btree_map, vec};

@@ -1,4 +1,4 @@
-//! Small values by number, for tests that need many of them and care about none.
+//! Small numbered values, for tests in which the content does not matter.
 
 use bytes::Bytes;
 

@@ -1,9 +1,8 @@
 //! Simulated clients that wait for changes of a key, each with its router. They ask one node at a
-//! time, with the context of the last answer. The node drives
-//! [`next_step`] as the real one does.
+//! time, with the context of the last response. The node drives [`next_step`] as the real one does.
 //!
-//! No answer tells a client what it has seen. In the end, while all is well, a change reaches every
-//! client before its next poll.
+//! No response repeats what the client has already seen. After all faults have healed, a change
+//! reaches every client before its next poll.
 
 use std::time::Duration;
 

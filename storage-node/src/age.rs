@@ -1,6 +1,6 @@
-//! Keeps a store from an old snapshot from spreading deleted values
-//! ([`dynamo_core::repair::reap::age`]). The node asks the others before it serves anything. Nodes
-//! that do not answer then are asked again while it serves.
+//! Prevents a store restored from an old snapshot from resurrecting deleted values
+//! ([`dynamo_core::repair::reap::age`]). The node queries its peers before it starts serving, and
+//! retries unresponsive peers in the background.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -109,7 +109,7 @@ impl AgeKeeper {
     }
 }
 
-/// The horizon of a node; `None` if it does not answer. An earlier release knows none.
+/// The horizon of a node; `None` if it does not respond. An earlier release knows none.
 pub(crate) async fn horizon_of(
     client: PeerClient,
     peer: NodeId,

@@ -138,7 +138,7 @@ pub async fn follow(
             }
             let mut told = false;
             while let Err(error) = adopt(&node, &view).await {
-                // Until the store takes writes again, the node uses the previous ring.
+                // Until the store accepts writes again, the node uses the previous ring.
                 if !std::mem::replace(&mut told, true) {
                     tracing::error!(%error, "a new ring could not be applied; trying again");
                 }

@@ -151,7 +151,7 @@ impl EpochKeeper {
         Ok(())
     }
 
-    /// The present actor.
+    /// The current actor.
     pub fn actor(&self) -> ActorId {
         self.inner.lock().actor.id()
     }
@@ -192,7 +192,7 @@ impl EpochKeeper {
         }
     }
 
-    /// Notes that the store was closed in order. This is the last action of a process.
+    /// Notes that the store was closed cleanly. This is the last action of a process.
     ///
     /// After an error, the next start begins a new epoch, which is safe.
     pub fn close_clean(&self) -> Result<(), NodeFileError> {

@@ -33,7 +33,7 @@ impl Answers {
         Self(Vec::with_capacity(usize::from(n)))
     }
 
-    /// Notes an answer. Only the first one of a replica counts. Returns false for later ones.
+    /// Notes a response. Only the first one of a replica counts. Returns false for later ones.
     pub fn note(&mut self, from: NodeId, at: Mono) -> bool {
         let new = !self.0.iter().any(|(node, _)| *node == from);
         if new {
@@ -42,7 +42,7 @@ impl Answers {
         new
     }
 
-    /// Number of replicas that have answered.
+    /// Number of replicas that have responded.
     pub fn count(&self) -> usize {
         self.0.len()
     }

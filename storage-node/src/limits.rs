@@ -21,8 +21,8 @@ const _: () =
     assert!(2 * COMMIT_BYTES_MAX as u64 <= STORE_CACHE_BYTES_DEFAULT as u64 / LOG_PART_OF_CACHE);
 
 /// Longest time for which the writer lets a batch grow before it syncs, while several jobs arrive
-/// at a time. It is a fraction of the time of a sync under load. It saves processor time. Under
-/// load it also saves waiting, because fewer syncs queue up.
+/// at a time. It is a fraction of the time of a sync under load. It saves CPU time. Under load it
+/// also saves waiting, because fewer syncs queue up.
 pub const COMMIT_GATHER_TIME: Duration = Duration::from_micros(1_500);
 
 /// Longest time for which a buffered write is in memory only (paper section 6.1).
@@ -80,8 +80,9 @@ pub const CHECKPOINT_LEAF_BYTES: u64 = 2 * 1024 * 1024;
 pub const CHECKPOINT_ROOM_BYTES: u64 =
     4 * CHECKPOINT_BYTES / STORE_PAGE_BYTES * CHECKPOINT_LEAF_BYTES;
 
-/// [`CHECKPOINT_BYTES`] for a checkpoint that has at least [`CHECKPOINT_CALM_TIME`]. Writes are few then, so
-/// there is processor time for more commits, and each keeps the disk from requests for less long.
+/// [`CHECKPOINT_BYTES`] for a checkpoint that has at least [`CHECKPOINT_CALM_TIME`]. Writes are few
+/// then, so there is CPU time for more commits, and each keeps the disk from requests for less
+/// long.
 pub const CHECKPOINT_CALM_BYTES: u64 = 256 * 1024;
 
 /// See [`CHECKPOINT_CALM_BYTES`]. With the default cache it means up to 400 commits a second.
@@ -99,7 +100,7 @@ pub const CHECKPOINT_TIME_MAX: Duration = Duration::from_secs(5);
 /// It is about one commit of the checkpoint, and well below the time at which a write looks late.
 pub const CHECKPOINT_WAIT_MAX: Duration = Duration::from_millis(25);
 
-/// Reads of one file that requests have under way at once. Further ones wait for their turn. At a
+/// Reads of one file that requests have in progress at once. Further ones wait for their turn. At a
 /// millisecond each that is more reads a second than a network volume gives. Each takes a thread,
 /// and memory for its record.
 pub const READERS_MAX: usize = 64;
@@ -120,7 +121,7 @@ pub const PRELOADED_ROWS: usize = 8_192;
 /// Rows whose pages a checkpoint reads ahead after a miss: those of about one commit.
 pub const CHECKPOINT_AHEAD_ROWS: usize = 256;
 
-/// Reads that it has under way for them.
+/// Reads that it has in progress for them.
 pub const CHECKPOINT_READERS: usize = 32;
 
 /// Bytes of a page of the main file.
@@ -329,12 +330,12 @@ pub const REPLICA_MESSAGES_MAX_DEFAULT: usize = 1_024;
 /// on a thread that may block.
 pub const NAMES_REQUESTS_MAX: usize = 64;
 
-/// Least number of rows of the index of names that one read fetches for a listing. It saves reads
-/// if most keys are deleted. More would be read in vain if few keys are wanted.
+/// Least number of rows of the key index that one read fetches for a listing. It saves reads if
+/// most keys are deleted. More would be read in vain if few keys are wanted.
 pub const NAMES_ROWS_MIN: usize = 64;
 
-/// Records of one step that builds the index of names. The step is one job on the writer, which
-/// takes about a millisecond. Requests wait for it.
+/// Records of one step that builds the key index. The step is one job on the writer, which takes
+/// about a millisecond. Requests wait for it.
 pub const NAMES_BUILD_ROWS: usize = 256;
 
 /// Bytes of records after which such a step ends, so that large values do not make it longer.
@@ -347,7 +348,7 @@ pub const WATCHES_MAX: usize = service_kit::limits::CONNECTIONS_MAX / 2;
 /// Requests of operators and for hints at once.
 pub const ADMIN_REQUESTS_MAX: usize = 64;
 
-/// Time limit of a replica write that nobody waits for any more (repair, late replicas).
+/// Time limit of a replica write that no caller waits for any more (repair, late replicas).
 pub const BACKGROUND_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Pause between two reports to the local membership agent if nothing changed.
@@ -362,7 +363,7 @@ pub const AGENT_RETRY: Duration = Duration::from_millis(200);
 /// Largest size of `node.json`. A larger file is not one of this program.
 pub const NODE_FILE_BYTES_MAX: u64 = 64 * 1024;
 
-/// Time for a hint by reference to become durable. An answer waits for it. If the hint store takes
+/// Time for a hint by reference to become durable. A response waits for it. If the hint store takes
 /// longer, the write stands without the hint and is left to read repair.
 pub const KEEP_HINT_TIME: Duration = Duration::from_millis(500);
 

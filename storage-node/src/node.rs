@@ -48,7 +48,7 @@ pub struct Node {
     pub view: Arc<ArcSwapOption<ClusterView>>,
     /// The state of each partition in the store.
     pub possession: Possession,
-    /// True once every node has told that the store is not too old.
+    /// True once every node has confirmed that the store is not too old.
     pub is_age_checked: AtomicBool,
     /// The records.
     pub store: Store,
@@ -124,7 +124,7 @@ impl Node {
     }
 
     /// This node's own replica of `object`. It includes the hints that the node keeps for others:
-    /// they answer reads while their owners are away (paper section 4.6).
+    /// they answer reads while their owners are down (paper section 4.6).
     ///
     /// An error means that the replica has failed, not that it is empty.
     pub fn read_replica(

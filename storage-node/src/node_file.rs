@@ -1,4 +1,4 @@
-//! `node.json`: the owner of a data directory, and the present incarnation of its store.
+//! `node.json`: the owner of a data directory, and the current incarnation of its store.
 //!
 //! The file is replaced as a whole and synced. `clean` is false while the process runs. So `clean:
 //! true` means an orderly stop, and after any other stop data may be lost. A directory of another
@@ -49,7 +49,7 @@ pub struct NodeFile {
     pub store_id: StoreId,
     /// The actor epoch, see [`dynamo_core::versions::actor`].
     pub epoch: u64,
-    /// True if the store was closed in order.
+    /// True if the store was closed cleanly.
     pub clean: bool,
     /// Incarnation of the process. Every start gets a higher one.
     pub incarnation: Incarnation,

@@ -152,8 +152,7 @@ impl Node {
             self.show_inventory(&view, &inventory);
             self.possession.keep(inventory, life);
         } else {
-            // At the end the deletion begins anew, for records that were spared or arrived
-            // meanwhile.
+            // At the end the deletion restarts, for records that were spared or arrived meanwhile.
             progress.spared &= next.is_some();
             progress.cursor = next;
             dropping.insert(partition, progress);

@@ -10,7 +10,7 @@ use dynamo_core::repair::transfer::Inventory;
 use tokio::sync::{Mutex, Notify};
 
 /// Progress of the deletion of a partition. It is kept in memory: after a restart the deletion
-/// begins anew.
+/// restarts.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct DropProgress {
     pub(crate) below: Option<u8>,
@@ -31,7 +31,7 @@ struct InventoryOfLife {
 #[derive(Debug)]
 pub struct Possession {
     inventory: ArcSwapOption<InventoryOfLife>,
-    /// The present number of the store. Data of an earlier one is gone.
+    /// The current number of the store. Data of an earlier one is gone.
     life: Arc<AtomicU64>,
     /// Locked for every change.
     pub(crate) dropping: Mutex<BTreeMap<PartitionId, DropProgress>>,

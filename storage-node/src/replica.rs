@@ -267,7 +267,7 @@ impl Node {
                 return ReplicaResult::Absent { holds: self.holds(view, object) };
             }
             Ok(Some(record)) => record,
-            // Background work replaces an unreadable record by that of the other node.
+            // Background work replaces an unreadable record with the other node's copy.
             Err(StoreError::Corrupt) if terms.stored_only => {
                 return ReplicaResult::Absent { holds: false };
             }
@@ -322,8 +322,8 @@ fn refuse_values(sorted: &mut Sorted, results: &mut [Option<ReplicaResult>]) {
     part(&mut sorted.hints, &mut sorted.hint_places, results, KeepRequest::adds_values);
 }
 
-/// Refuses a record that would make the answer too long for a message. The sender then asks for it
-/// alone.
+/// Refuses a record that would make the response too long for a message. The sender then asks for
+/// it alone.
 fn within_message(result: ReplicaResult, answered: &mut usize) -> ReplicaResult {
     let ReplicaResult::Record { record, .. } = &result else { return result };
     let bytes = record.payload_bytes();

@@ -34,8 +34,8 @@ pub const SIBLINGS_WARN: usize = 25;
 /// time to act before they are refused.
 pub const SIZE_WARN_PERCENT: usize = 80;
 
-/// Fields and members of one state. Every change rewrites all of them, on the thread that all commits
-/// wait for. More: 413.
+/// Fields and members of one CRDT. Every change rewrites all of them, on the thread that all
+/// commits wait for. More: 413.
 pub const STATE_ENTRIES_MAX: usize = 10_000;
 
 /// Levels of a register's JSON in which order and whitespace do not count when a retry is compared.
@@ -57,20 +57,21 @@ pub const SHARE_IDLE_S: u64 = 12 * 60 * 60;
 /// three. Every level takes stack space in each join.
 pub const STATE_DEPTH_MAX: usize = 4;
 
-/// Removals that wait in one state for writes that it has not received. Each takes some hundred
+/// Removals that wait in one CRDT for writes that it has not received. Each takes some hundred
 /// bytes, and time in every join. More: 409.
 pub const STATE_REMOVALS_MAX: usize = 64;
 
-/// Bytes of the names in these removals. They count against the size of the state. More: 409.
+/// Bytes of the names in these removals. They count against the size of the CRDT. More: 409.
 pub const STATE_REMOVALS_BYTES_MAX: usize = 32 * 1024;
 
-/// Seconds for which a state keeps its expired content after a new life has begun. If the expiry was
+/// Seconds for which a CRDT keeps its expired content after a new life has begun. If the expiry was
 /// extended behind a network partition, the removals from that content still count at the heal.
 pub const STATE_PAST_KEPT_S: u64 = 7 * 24 * 60 * 60;
 
-/// Changes that a state remembers by name, so that a removal also takes an attempt that another
-/// coordinator took. After more, that attempt stays. These are increments and settings of registers.
-/// They are few, as each adds about 20 bytes to every read and write of a small object.
+/// Changes that a CRDT tracks by write id, so that a removal also cancels a duplicate applied by
+/// another coordinator. Beyond the limit, the duplicate stays. This covers increments and register
+/// assignments. It is small because each adds about 20 bytes to every read and write of a small
+/// object.
 pub const STATE_RECEIPTS_BRIEF_MAX: usize = SHARE_INCREMENTS_MAX;
 
 /// As [`STATE_RECEIPTS_BRIEF_MAX`], for changes that add members, came as a repetition, or were seen
@@ -100,13 +101,13 @@ pub const CLOCK_ACTORS_THRESHOLD: usize = 10;
 /// read back at any size.
 pub const CLOCK_ENTRIES_MAX: usize = 4096;
 
-/// Age in milliseconds below which a clock entry is never truncated: older than any request or
-/// hint retry still on its way.
+/// Age in milliseconds below which a clock entry is never truncated: older than any request or hint
+/// retry still in flight.
 pub const CLOCK_TRUNCATE_AGE_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// Epochs that a node skips if it has forgotten its last one and its clock was set back. More than
-/// can end in one life, since each takes a synced write. Few enough that the clock is soon ahead
-/// again.
+/// can end in one incarnation, since each takes a synced write. Few enough that the clock is soon
+/// ahead again.
 pub const FORGOTTEN_EPOCHS_MAX: u64 = 1 << 20;
 
 /// Copies of one object (N). Above seven a write costs more than it protects.
@@ -131,7 +132,7 @@ pub const LOAD_JUDGED_MIN: u64 = 400;
 /// worst first: enough to see what they have in common. Their total number is given too.
 pub const PARTITIONS_BEHIND_SHOWN_MAX: usize = 20;
 
-/// Windows in seconds over which nodes count their operations: one for the present load, and the
+/// Windows in seconds over which nodes count their operations: one for the current load, and the
 /// window of the paper's measurement (section 6.2).
 pub const LOAD_WINDOWS_S: [u64; 2] = [60, 30 * 60];
 
@@ -154,7 +155,7 @@ pub const TIMEOUT_MS_DEFAULT: u64 = 2_000;
 /// Longest request deadline in milliseconds a client may ask for; more: 400.
 pub const TIMEOUT_MS_MAX: u64 = 60_000;
 
-/// Milliseconds each hop keeps back of the remaining deadline for its own answer.
+/// Milliseconds each hop keeps back of the remaining deadline for its own response.
 pub const DEADLINE_HOP_MS: u64 = 5;
 
 /// Milliseconds by which a host's clock may differ from the median of the cluster's clocks; beyond
@@ -179,7 +180,7 @@ pub const STAMP_MS_MAX: u64 = 253_402_300_799_999;
 pub const LAST_WRITE_TRIES: usize = 3;
 
 /// Milliseconds for which a replica repeats its report that a last-write-wins version has lost. A
-/// message is resent within the deadline of its request. A client's later retry must not be told,
+/// message is resent within its request's deadline. A client's later retry must not get the report,
 /// or it could overwrite newer writes.
 pub const LOST_WRITE_MEMORY_MS: u64 = 5_000;
 
@@ -213,13 +214,13 @@ pub const DEDUP_BYTES_MIN: usize = 8 * 1024 * 1024;
 /// [`PUT_ID_MEMORY_S`] when they arrived: 300,000 by default. Beyond it the oldest are forgotten.
 pub const DEDUP_PART_FOR_OLD: usize = 16;
 
-/// Superseded puts of one object that a replica is told of along with a hint. Beyond it a late
-/// version of a put that was not named may show as a sibling.
+/// Superseded puts of one object that are sent along with a hint. Beyond the limit, a late version
+/// of an omitted put may appear as a sibling.
 pub const TOLD_PUTS_MAX: usize = 32;
 
 /// Time in milliseconds that the coordinator of a put waits for the other replicas to say what they
-/// remember of it, if another attempt may have been applied. Later answers are ignored: the put may
-/// then make a second version of the same value.
+/// remember of it, if another attempt may have been applied. Later responses are ignored: the put
+/// may then make a second version of the same value.
 pub const CATCH_UP_MS: u64 = 250;
 
 /// Milliseconds on the way after which an attempt of a put may have been repeated elsewhere. More
@@ -260,10 +261,10 @@ pub const HINT_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// Hints held by one node; the same rule as [`HINT_BYTES_MAX`].
 pub const HINTS_MAX: u64 = 1_000_000;
 
-/// Bytes of an error answer.
+/// Bytes of an error response.
 pub const ERROR_BYTES_MAX: usize = 1024;
 
-/// Escaped bytes of a caller's input that an error answer or a log line repeats.
+/// Escaped bytes of a caller's input that an error response or a log line repeats.
 pub const ECHO_BYTES_MAX: usize = 64;
 
 /// Bytes of a node's name (a pod name fits); longer: refused.
@@ -293,7 +294,7 @@ pub const HISTORY_EVENTS_MAX: usize = 16_384;
 pub const CHANGES_MAX: usize = MEMBERS_MAX + 1;
 
 /// Nodes that ever joined one cluster; a join beyond it has no effect. Ids of former members are
-/// remembered for good, so that none comes back.
+/// remembered permanently, so that none comes back.
 pub const NODES_EVER_MAX: usize = 16_384;
 
 /// Nodes in one view: members, former members and candidates.
@@ -303,8 +304,8 @@ pub const NODES_KNOWN_MAX: usize = NODES_EVER_MAX + CANDIDATES_MAX;
 /// Beyond it a new bucket's properties are refused; buckets without own properties are unlimited.
 pub const BUCKETS_MAX: usize = 1024;
 
-/// Bytes of node states up to which a ring snapshot tells the holdings of each bucket. The snapshot
-/// must fit into a message. Further nodes are shown like those of a release that does not tell them.
+/// Bytes of node states up to which a ring snapshot includes per-bucket holdings. The snapshot must
+/// fit into a message. Further nodes appear as if their release did not report holdings.
 pub const SNAPSHOT_STATES_BYTES_MAX: usize = PEER_MESSAGE_BYTES_MAX / 2;
 
 /// Time between two gossip rounds of a node (paper section 4.8.1: every second).
@@ -317,7 +318,7 @@ pub const GOSSIP_SEED_ONE_IN: u64 = 10;
 /// Time within which a gossip request must be answered: one round never overlaps many others.
 pub const GOSSIP_TIMEOUT_MS: u64 = 2_000;
 
-/// Gossip rounds of one node under way; at the bound the next round waits for the next second.
+/// Gossip rounds of one node in progress; at the bound the next round waits for the next second.
 pub const GOSSIP_ROUNDS_MAX: usize = 8;
 
 /// Gossip requests per second above which an alarm is raised. A node is asked twice a second on
@@ -337,13 +338,13 @@ pub const CANDIDATE_SILENCE_MS: u64 = 10 * 60_000;
 /// Longest wait of a ring poll; more: 400.
 pub const RING_WAIT_MS_MAX: u64 = 60_000;
 
-/// Milliseconds a get waits on after its answer for late replies, in order to repair stale
+/// Milliseconds a get waits on after its response for late replies, in order to repair stale
 /// replicas (paper section 5). Longer would keep the state of answered requests in memory.
 pub const READ_REPAIR_WAIT_MS: u64 = 500;
 
-/// One in so many gets asks all replicas, which finds stale ones before anti-entropy does, and shows
-/// how fresh reads are. The others ask as many as their answer needs: if all were asked each time,
-/// half of the work of a get would be for nothing.
+/// One in so many gets asks all replicas, which finds stale ones before anti-entropy does, and
+/// shows how fresh reads are. The others ask as many as their response needs: if all were asked
+/// each time, half of the work of a get would be for nothing.
 pub const GETS_TO_ALL_ONE_IN: u64 = 16;
 
 /// Shortest time in milliseconds that a replica is given before the next fallback is asked as
@@ -364,11 +365,11 @@ pub const PATIENCE_BYTES_PER_MS: u64 = 1_024;
 /// Failures in a row after which a peer counts as down.
 pub const PEER_FAILURES_MAX: u32 = 3;
 
-/// Slow or missing answers in a row after which a peer counts as slow, and prompt ones in a row
+/// Slow or missing responses in a row after which a peer counts as slow, and prompt ones in a row
 /// after which it no longer does.
 pub const PEER_SLOW_STRIKES: u32 = 5;
 
-/// An answer counts as slow if it takes this many times the median of the other peers. Slowness is
+/// A response counts as slow if it takes this many times the median of the other peers. Slowness is
 /// relative: if all peers are slow, none is avoided.
 pub const PEER_SLOW_FACTOR: u32 = 4;
 
@@ -380,7 +381,7 @@ pub const PEER_SIGHT_WINDOW_S: u64 = 30;
 /// messages, the slowest one would be the p99.
 pub const PEER_SIGHT_MESSAGES_MIN: u64 = 100;
 
-/// Milliseconds after the last slow answer of a peer after which its slowness is forgotten.
+/// Milliseconds after the last slow response of a peer after which its slowness is forgotten.
 pub const PEER_SLOW_FORGET_MS: u64 = 10_000;
 
 /// Milliseconds of waiting in vain from which on a timeout is evidence against a peer. A client
@@ -416,7 +417,7 @@ pub const HINT_BACKOFF_MS_MIN: u64 = 500;
 pub const HINT_BACKOFF_MS_MAX: u64 = 30_000;
 
 /// Age in milliseconds beyond which a hint is dropped, counted, and left to anti-entropy: a target
-/// that is away for longer needs a full comparison anyway.
+/// that is down for longer needs a full comparison anyway.
 pub const HINT_AGE_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 
 /// Coordinators that one client request is sent to at most. More would turn one slow request into

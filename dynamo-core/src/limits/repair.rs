@@ -38,8 +38,8 @@ pub const TRANSFER_BACKOFF_MS_MIN: u64 = 500;
 /// Longest time in milliseconds between two attempts of a step of a transfer.
 pub const TRANSFER_BACKOFF_MS_MAX: u64 = 30_000;
 
-/// Milliseconds between giving up a partition and deleting its data: by then every node has heard
-/// that it is no longer held there (gossip), and every request that began before has ended.
+/// Milliseconds between releasing a partition and deleting its data. By then gossip has spread the
+/// release to every node, and all earlier requests have ended.
 pub const RELEASE_GRACE_MS: u64 = TIMEOUT_MS_MAX + 10 * GOSSIP_INTERVAL_MS;
 
 /// Bytes of the durable progress of one transfer: a cursor with the longest key, and numbers. A
@@ -54,9 +54,9 @@ pub const REAP_KEYS_MAX: usize = 1_024;
 pub const TOMBSTONE_GRACE_MS_DEFAULT: u64 = 24 * 60 * 60 * 1000;
 
 /// Least grace that may be configured, for tests: the longest request and the longest pause between
-/// two deliveries of a hint. A record also stays for this time after a node first heard of one of
-/// its versions, as far as the node remembers ([`super::DEDUP_PART_FOR_OLD`]). This protects the record if
-/// the clock of its writer was behind.
+/// two deliveries of a hint. A record also stays for this time after a node first received one of
+/// its versions, as far as the node remembers ([`super::DEDUP_PART_FOR_OLD`]). This protects the
+/// record if the clock of its writer was behind.
 pub const TOMBSTONE_GRACE_MS_MIN: u64 = TIMEOUT_MS_MAX + HINT_BACKOFF_MS_MAX;
 
 /// A store notes this often that it is in use. It is well below [`TOMBSTONE_GRACE_MS_MIN`], so that a
@@ -80,7 +80,7 @@ pub const SLICE_WAITERS_MAX: usize = 64;
 /// write reaches its last replica within a fraction of it; only what stays different is repaired.
 pub const EXCHANGE_CONFIRM_MS: u64 = 500;
 
-/// Differing subtrees that one question of an exchange opens: their children fill one request
+/// Differing subtrees that one request of an exchange opens: their children fill one request
 /// ([`TREE_PREFIXES_MAX`]). The others are opened later.
 pub const EXCHANGE_PREFIXES_MAX: usize = TREE_PREFIXES_MAX / 16;
 
@@ -104,7 +104,7 @@ pub const EXCHANGE_BATCH_BYTES: usize = 4 * 1024 * 1024;
 pub const EXCHANGE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 /// Requests of one exchange: those of a complete comparison of a hundred million keys. Beyond it
-/// the exchange ends with differences left; a partner whose answers never end is given up.
+/// the exchange ends with differences left; a partner whose responses never end is given up.
 pub const EXCHANGE_REQUESTS_MAX: u64 = 200_000;
 
 /// Times an exchange starts again at the roots to check that the replicas are equal after its

@@ -116,8 +116,9 @@ fn write(
     Delta { buckets: [(name.to_owned(), entry)].into(), ..Delta::default() }
 }
 
-/// Gives a bucket these properties, unless it has some of its own. They get the least stamp that
-/// outranks what this agent knows. So they lose against an administrator's that it has not heard of.
+/// Sets a bucket's properties, unless it already has custom properties. They get the lowest
+/// timestamp that outranks what this agent knows, so they lose to an administrator's change that it
+/// has not received yet.
 pub fn propose(
     view: &Membership,
     bucket: &Bucket,

@@ -81,7 +81,7 @@ pub struct ClusterView {
     delete_wins: BTreeSet<String>,
     /// The other regions, forgotten ones included.
     links: Vec<Link>,
-    /// Every N in use, ascending: that of the defaults and those of the buckets.
+    /// Every N in use, including the default, in ascending order.
     copies: Vec<u8>,
     /// Every class in use, ascending.
     classes: Vec<Class>,
@@ -267,7 +267,7 @@ impl ClusterView {
         self.nodes.get(&id)
     }
 
-    /// True if the node takes part or may do so: it is known, and was not removed for good.
+    /// True if the node takes part or may do so: it is known, and was not removed permanently.
     pub fn is_present(&self, id: NodeId) -> bool {
         self.node(id).is_some_and(|node| node.status != MemberStatus::Removed)
     }
@@ -431,8 +431,9 @@ fn replication<'a>(
     })
 }
 
-/// The partitions of a bucket with `n` copies that a node probably holds, if it has not told. A node
-/// that is on the list of a partition only for buckets with more copies has none of this one.
+/// The partitions of a bucket with `n` copies that a node probably holds, if it has not reported
+/// them. A node that is on the list of a partition only for buckets with more copies has none of
+/// this one.
 fn presumed(ring: &Ring, node: &NodeInfo, n: u8, n_max: u8) -> Option<PartitionSet> {
     let mut held = node.holds.clone().filter(|held| held.partitions() == ring.partitions())?;
     for partition in ring.partitions().iter().filter(|_| n < n_max) {

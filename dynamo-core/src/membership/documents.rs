@@ -1,4 +1,4 @@
-//! Between the messages of administration and the view: requests are resolved, documents are made.
+//! Converts between admin API messages and the view: resolves requests and builds responses.
 
 use crate::id::NodeId;
 use crate::membership::member::MemberStatus;

@@ -98,7 +98,7 @@ pub struct Fold {
     pub members: BTreeMap<NodeId, Member>,
     /// Former members by node.
     pub former: BTreeMap<NodeId, Former>,
-    /// The ring; its version is that of the history.
+    /// The ring, which has the same version as the history.
     pub ring: Arc<Ring>,
     /// The rules that the last claim could not keep.
     pub violations: Vec<ClaimViolation>,
@@ -171,7 +171,7 @@ impl Fold {
             .collect()
     }
 
-    /// True if the node was removed for good: it may neither join, nor serve, nor take hints.
+    /// True if the node was removed permanently: it may neither join, nor serve, nor take hints.
     pub fn is_given_up(&self, node: NodeId) -> bool {
         self.former.get(&node).is_some_and(|former| former.forced)
     }

@@ -2,7 +2,7 @@
 //! reconcile what they know. Events in, effects out; the agent performs the effects.
 //!
 //! Invariants:
-//! - a message of another cluster, or of an older life of its sender, changes nothing;
+//! - a message of another cluster, or of an older incarnation of its sender, changes nothing;
 //! - an agent without a cluster joins one only through a seed or a node it already knew, and an
 //!   agent with a cluster never joins another;
 //! - every message states the cluster version, and an agent takes it only from its own cluster;
@@ -56,7 +56,7 @@ pub struct Peer {
 /// A task for the agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GossipEffect {
-    /// Send this message, and report the answer or the failure.
+    /// Send this message, and report the response or the failure.
     Send {
         round: RoundId,
         /// The receiver.
@@ -82,26 +82,26 @@ pub enum GossipEvent {
         /// Addresses of the seeds.
         seeds: Vec<String>,
     },
-    /// This node is to hear of a change now, not when its turn comes.
+    /// Gossip a change to this node now, without waiting for its turn.
     Announce(NodeId),
     /// The peer answered.
     Answer {
         round: RoundId,
-        /// The answer.
+        /// The response.
         message: Box<GossipMessage>,
         /// The latest version of gossip that the peer says it reads.
         reads: u32,
     },
-    /// No usable answer came.
+    /// No usable response came.
     Failed { round: RoundId },
 }
 
-/// An answer to a request of a peer.
+/// A response to a request of a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GossipReply {
-    /// The accepted parts: make them durable and apply them before the answer goes out.
+    /// The accepted parts: make them durable and apply them before the response goes out.
     pub judged: Judged,
-    /// The answer.
+    /// The response.
     pub body: GossipBody,
 }
 
@@ -256,7 +256,7 @@ impl Gossip {
         self.hosts.hear(view, node, ip, now);
     }
 
-    /// The addresses at which other hosts have answered, by the names of the hosts.
+    /// The addresses at which other hosts have responded, by the names of the hosts.
     pub fn host_addresses(&self, view: &Membership) -> BTreeMap<String, IpAddr> {
         self.hosts.by_name(view)
     }

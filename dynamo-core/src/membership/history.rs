@@ -68,7 +68,7 @@ pub enum Change {
     Init {
         /// Its identity.
         cluster: ClusterId,
-        /// Its number of partitions, for life.
+        /// Its number of partitions, which never changes.
         partitions: Partitions,
         /// Number of consecutive ring positions that are on distinct nodes and zones.
         spacing: u8,

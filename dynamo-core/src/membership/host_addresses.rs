@@ -1,13 +1,14 @@
-//! The IP addresses at which other hosts answer.
+//! The verified IP addresses of other hosts.
 //!
-//! A host that restarts may come back at another address, and name servers keep the former one for
-//! a while. So an agent greets each member once after its start. If an agent hears from a host at a
-//! new address, it asks the host there, and knows the address after the answer.
+//! A restarted host may have a new address while DNS still returns the old one. An agent therefore
+//! contacts each member once at startup. When it receives a message from a new address, it probes
+//! the host there, and records the address if the host responds.
 //!
-//! Invariant: an address is known only after an answer from it. Behind address translation a
-//! message comes from an address at which nobody listens.
+//! Invariant: an address is recorded only after a response from it. Behind NAT, nothing may be
+//! listening on a message's source address.
 //!
-//! Not here: names. They serve for the first contact, and if a known address does not answer.
+//! Not here: host names. They are used for the first contact, and if a known address does not
+//! respond.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -54,7 +55,8 @@ impl HostAddresses {
         self.heard.insert(node, At { ip, asked: None });
     }
 
-    /// The next host to ask at the address it was heard from, or else to greet.
+    /// The next host to probe at the source address of its message, or else to contact for the
+    /// first time.
     pub(super) fn next(&mut self, view: &Membership, now: Mono) -> Option<Peer> {
         self.ask(view, now).or_else(|| self.greet(view))
     }
@@ -111,7 +113,7 @@ impl HostAddresses {
     }
 }
 
-/// The address of a node's agent: the one that the node advertises, or else that of the history.
+/// The address of a node's agent: the advertised address, or else the address in the history.
 pub(super) fn agent_address(view: &Membership, node: NodeId) -> Option<&str> {
     let said = view.states().get(node).and_then(|state| state.addresses.membership.as_deref());
     let recorded = || view.fold()?.members.get(&node)?.addresses.membership.as_deref();

@@ -1,5 +1,5 @@
-//! Judges data from outside before any of it has an effect. Only new and valid parts are accepted.
-//! The others are counted or named, and change nothing.
+//! Validates incoming membership data before it is applied. Only new and valid parts are accepted.
+//! The rest is counted or reported, and has no effect.
 
 use std::collections::BTreeMap;
 
@@ -61,8 +61,8 @@ pub struct Judged {
 }
 
 impl Membership {
-    /// Judges a delta of a peer. Nothing changes. If `may_adopt` is true, an agent that belongs to
-    /// no cluster may join that of the delta.
+    /// Validates a peer's delta without applying it. If `may_adopt` is true, an agent that has no
+    /// cluster may join the delta's cluster.
     pub fn judge(&self, delta: Delta, may_adopt: bool) -> Judged {
         let mut judged = Judged::default();
         let founded = !self.history.is_empty();

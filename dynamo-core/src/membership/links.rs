@@ -112,7 +112,7 @@ fn second_crdt(register: &str) -> Option<ClusterId> {
     register.strip_prefix(SECOND_CRDT)?.parse().ok()
 }
 
-/// True if the register with this name is about regions, and not that of a bucket.
+/// True if the register with this name describes regions rather than a bucket.
 pub(super) fn is_fact(register: &str) -> bool {
     linked(register).is_some()
         || forgotten(register).or(second_crdt(register)).is_some()
@@ -143,7 +143,8 @@ pub(super) fn links(registers: &Registers) -> Vec<Link> {
     links
 }
 
-/// Checks that all hosts know of regions. An earlier release would remove the dead without asking.
+/// Checks that all hosts support regions. An earlier release would reap tombstones without
+/// consulting other regions.
 pub fn check_hosts(view: &Membership) -> Result<(), LinkError> {
     let cluster = view.cluster_view().ok_or(LinkError::NotFounded)?;
     cluster

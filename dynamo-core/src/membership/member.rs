@@ -123,7 +123,7 @@ pub enum MemberStatus {
 }
 
 impl MemberStatus {
-    /// Its text in answers and logs.
+    /// Its text in responses and logs.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Candidate => "candidate",

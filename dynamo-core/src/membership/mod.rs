@@ -18,7 +18,7 @@
 //! | [`gossip`] | exchange of knowledge between two agents |
 //! | [`cluster_view`] | members and ring, as every process works from them |
 //! | [`messages`] | between agents, and between an agent and its callers |
-//! | `host_addresses` | the IP addresses at which other hosts answer |
+//! | `host_addresses` | the IP addresses at which other hosts respond |
 //!
 //! Invariants:
 //! - changes are explicit: no failure, timeout or restart changes membership; a new node joins by

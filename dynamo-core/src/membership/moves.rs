@@ -1,5 +1,5 @@
-//! The copies that are not where the ring and the N of their buckets want them, as far as the nodes
-//! have advertised.
+//! Pending replica moves: the differences between what nodes advertise and what the ring and each
+//! bucket's N require.
 
 use std::collections::BTreeSet;
 

@@ -26,7 +26,7 @@ use crate::time::WallMs;
 /// Parameters with which a cluster is founded; the same on all nodes before the founding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FoundingParams {
-    /// Number of partitions, for life.
+    /// Number of partitions, which never changes.
     pub partitions: Partitions,
     /// Number of consecutive ring positions that shall be on distinct nodes and zones.
     pub spacing: u8,
@@ -100,10 +100,10 @@ pub enum CommitError {
     /// No changes are staged.
     #[error("nothing is staged")]
     Nothing,
-    /// The named plan is not the present one: history or staged changes moved on.
+    /// The named plan is not the current one: history or staged changes moved on.
     #[error("the plan is out of date; the current plan is {present}")]
     Stale {
-        /// Tag of the present plan.
+        /// Tag of the current plan.
         present: String,
     },
     /// The plan has refusals.
@@ -162,7 +162,7 @@ pub fn plan(
     })
 }
 
-/// Issues the event of the present plan if that is the one named by `tag`.
+/// Issues the event of the current plan if that is the one named by `tag`.
 ///
 /// On error, nothing is changed.
 pub fn commit(
@@ -277,8 +277,8 @@ fn skipped(after: &Fold, id: EventId) -> Vec<Note> {
 fn structural(view: &Membership, event: &Event, after: &Fold) -> Vec<Note> {
     let mut notes = Vec::new();
     if view.lacks_events() {
-        let detail = "the membership history of this node was lost and is still incomplete: make this \
-             change on another host";
+        let detail = "the membership history of this node was lost and is still incomplete: \
+             make this change on another host";
         notes.push(Note::new("history_incomplete", detail));
     }
     if after.members.is_empty() {

@@ -22,7 +22,7 @@ pub enum StageError {
     /// Only a node that never was a member can join.
     #[error("node {0} is {1}: only a candidate can join or replace")]
     NotCandidate(NodeId, MemberStatus),
-    /// An earlier release would remove dead records without asking the other regions.
+    /// An earlier release would remove deleted or expired records without asking the other regions.
     #[error(
         "the cluster has other regions, so node {0} must be upgraded and started before it joins"
     )]

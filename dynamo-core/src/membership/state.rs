@@ -29,7 +29,7 @@ pub const STATE_RANGES: usize = 16;
 /// never be overwritten.
 const COUNTER_MAX: u64 = 1 << 48;
 
-/// Order of the states of one node: first the life of its agent, then the count within it.
+/// Order of the states of one node: first the incarnation of its agent, then the count within it.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -40,12 +40,12 @@ pub struct Stamp {
     /// Drawn at random at each start. It tells two processes apart that run on copies of one data
     /// directory: peers accept the greater one.
     pub life: u64,
-    /// Counts the changes within this life.
+    /// Counts the changes within this incarnation.
     pub version: u64,
 }
 
 impl Stamp {
-    /// True if this life of the node is earlier than that of `other`, or loses against it.
+    /// True if this incarnation of the node is older than `other`, or loses to it.
     pub fn is_fenced_by(self, other: Self) -> bool {
         (self.incarnation, self.life) < (other.incarnation, other.life)
     }

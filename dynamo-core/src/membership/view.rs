@@ -1,10 +1,10 @@
 //! The knowledge of one agent: history, states and registers, and the view of the cluster that
 //! follows.
 //!
-//! Every change to it is a [`Delta`], from a peer, from the disk or from an administrator. First
-//! the delta is judged, without effect ([`super::judge`]). Then the caller makes the accepted parts
-//! durable. Only then they are applied ([`Membership::apply`]). So a crash cannot take back
-//! anything that was acknowledged or passed on.
+//! Every change is a [`Delta`] from a peer, the disk or an administrator. It is validated
+//! ([`super::judge`]), then the caller persists the accepted parts, and only then are they applied
+//! ([`Membership::apply`]). A crash therefore cannot lose anything that was acknowledged or
+//! gossiped.
 //!
 //! Not here: the exchange of deltas ([`super::gossip`]) and the planning of changes
 //! ([`super::plan`]).
@@ -104,7 +104,7 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// An agent that knows of nobody but itself.
+    /// An agent that knows only its own node.
     pub fn new(me: NodeState, now: Mono) -> Self {
         let mut states = States::default();
         let node = me.node;
@@ -225,8 +225,8 @@ impl Membership {
             .collect()
     }
 
-    /// True if this node has left for good: its id never comes back to the ring, and no other node
-    /// needs the data that may still be on its disk.
+    /// True if this node has left permanently: its id never comes back to the ring, and no other
+    /// node needs the data that may still be on its disk.
     pub fn is_removed(&self) -> bool {
         self.status(self.me) == Some(MemberStatus::Removed)
     }

@@ -1,4 +1,4 @@
-//! Durations as people write them, on the command line and over HTTP.
+//! Human-readable durations, for the command line and HTTP.
 
 /// A text that is no duration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

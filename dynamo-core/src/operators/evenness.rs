@@ -1,4 +1,4 @@
-//! Evenness of the load over the nodes (paper section 6.2).
+//! Load balance across nodes (paper section 6.2).
 //!
 //! A node is out of balance if its load deviates from its fair share by
 //! [`LOAD_OUT_OF_BALANCE_MILLI`] or more. The imbalance ratio is the share of nodes that are out of

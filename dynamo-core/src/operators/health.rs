@@ -37,7 +37,7 @@ pub enum HealthStatus {
 }
 
 impl HealthStatus {
-    /// Its word in answers.
+    /// Its word in responses.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",

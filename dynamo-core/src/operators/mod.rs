@@ -1,4 +1,4 @@
-//! Answers to the people who run the cluster.
+//! Status reports and safety checks for operators.
 //!
 //! | module | subject |
 //! |---|---|

@@ -21,7 +21,7 @@ pub enum StopReason {
 }
 
 impl StopReason {
-    /// Its word in answers.
+    /// Its word in responses.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::LastHolder => "last_holder",

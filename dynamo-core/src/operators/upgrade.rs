@@ -18,11 +18,11 @@ use crate::membership::messages::membership::FinalizeRequest;
 const ASKED: [ProcessName; 3] =
     [ProcessName::MembershipSvc, ProcessName::StorageNode, ProcessName::AntiEntropyWorker];
 
-/// The response of a process to the question for its version.
+/// A process's response to a version request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
     Version(ProcessVersion),
-    /// It does not know the question, or the protocol.
+    /// It does not support the request or the protocol.
     Older,
     /// No response, or another refusal.
     Unreachable,

@@ -1,4 +1,4 @@
-//! The ring as a client may see it: without the buckets of others.
+//! Filters the ring snapshot down to the buckets that a client may see.
 
 use crate::by_bucket::ByBucket;
 use crate::membership::cluster_view::{ClusterView, RingSnapshot};

@@ -1,4 +1,4 @@
-//! Work in the background that brings every copy to its node (paper sections 4.6 and 4.7).
+//! Background repair and rebalancing (paper sections 4.6 and 4.7).
 //!
 //! | module | subject |
 //! |---|---|
@@ -6,7 +6,7 @@
 //! | [`handoff`] | hints: when they are delivered, and when they may be deleted |
 //! | [`merkle`] | finding and repairing differences between replicas |
 //! | [`transfer`] | moves of partitions between nodes |
-//! | [`reap`] | when the mark of a deleted object may be removed |
+//! | [`reap`] | when the tombstone of a deleted object may be removed |
 //! | [`survey`] | every record once: backup, restore, verification |
 //! | [`messages`] | between workers and storage nodes |
 

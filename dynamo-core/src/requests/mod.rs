@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`routing`] | the node that coordinates a request |
 //! | [`mod@write`] | the steps of a put, delete, change or touch at its coordinator |
-//! | [`quorum`] | the request itself: nodes to ask, time to answer, replicas to repair |
+//! | [`quorum`] | the request itself: nodes to ask, time to respond, replicas to repair |
 //! | [`failure_detector`] | the failure detector: which peers are reachable and prompt |
 //! | [`listing`] | the keys of a bucket, joined from the pages of several nodes |
 //! | [`freshness`] | the probability that a read sees a recent write |

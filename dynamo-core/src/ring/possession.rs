@@ -1,10 +1,10 @@
-//! Ownership is not possession.
+//! Partition ownership versus possession of the data.
 //!
 //! The ring and a bucket's N decide which nodes *own* a partition of the bucket, from the moment a
 //! change is committed. Each node advertises the partitions that it *holds* of each bucket: those of
 //! which it has every record that an owner must have. While the two differ, the partition *moves*:
 //!
-//! - an owner that does not hold it is *pending*: it takes writes, but cannot confirm absence;
+//! - an owner that does not hold it is *pending*: it accepts writes, but cannot confirm absence;
 //! - a *former holder* holds it without owning it. It gets every write until it gives its copy up,
 //!   and answers reads in the place of a pending owner;
 //! - a write must reach its quorum among the owners and, while one is pending, among the holders;
@@ -18,7 +18,7 @@
 //!
 //! If no node advertises a partition (the advertisements have not arrived, or the data is lost
 //! everywhere), reads still ask the owners and found values are served. But no node can confirm
-//! that a key is absent: an empty answer proves nothing ([`ReplicaSets::confirmable`]).
+//! that a key is absent: an empty response proves nothing ([`ReplicaSets::confirmable`]).
 //!
 //! Not here: reachability, and the order to drop a former holder's copy.
 
@@ -104,7 +104,7 @@ impl ReplicaSets {
         vec![self.owners.clone(), self.readers().to_vec()]
     }
 
-    /// The holders whose answers count for reads: the first N.
+    /// The holders whose responses count for reads: the first N.
     pub fn readers(&self) -> &[NodeId] {
         self.holders.get(..self.owners.len()).unwrap_or(&self.holders)
     }
@@ -116,7 +116,7 @@ impl ReplicaSets {
         u8::try_from(self.holders.len()).ok().filter(|_| is_short).map_or(r, |all| r.min(all))
     }
 
-    /// True if a read with the quorum `r` has heard enough of the [`Self::read_targets`].
+    /// True if enough of the [`Self::read_targets`] have responded for a read with quorum `r`.
     pub fn is_heard(&self, r: u8, has_replied: impl Fn(NodeId) -> bool) -> bool {
         let silent = self.holders.iter().chain(&self.pending).filter(|node| !has_replied(**node));
         silent.count() <= self.owners.len().saturating_sub(r.into())
@@ -138,14 +138,14 @@ impl ReplicaSets {
 
     /// The receivers of a hint that was kept for `target`: the target while it takes part in
     /// writes, and otherwise the nodes that do now. A node that has left, or that has given the
-    /// partition away since, would refuse it for ever.
+    /// partition away since, would refuse it forever.
     pub fn hint_receivers(&self, target: NodeId) -> Vec<NodeId> {
         let targets = self.write_targets();
         if targets.contains(&target) { vec![target] } else { targets }
     }
 
     /// The nodes that a read asks, in order: holders, then pending owners. The values of pending
-    /// owners may be used, but their answers do not count.
+    /// owners may be used, but their responses do not count.
     pub fn read_targets(&self) -> Vec<NodeId> {
         self.holders.iter().chain(&self.pending).copied().collect()
     }

@@ -68,7 +68,7 @@ pub struct RingDiff {
     pub spread: ZoneSpread,
 }
 
-/// Rings of different sizes cannot be compared: the number of partitions is fixed for life.
+/// Rings of different sizes cannot be compared: the number of partitions never changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a ring of {old} partitions cannot become one of {new}")]
 pub struct RingDiffError {

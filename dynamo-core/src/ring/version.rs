@@ -1,4 +1,4 @@
-//! The name of a ring: number and hash of the events of the membership history that it contains.
+//! The ring version: the count and hash of the membership events that the ring includes.
 //!
 //! Two rings of one cluster with equal versions are equal. The order is total so that all processes
 //! prefer the same ring of two; between histories that forked it is only a convention, which holds

@@ -5,10 +5,10 @@
 //! ends:
 //! - (a) at every start ([`Actor::started`]);
 //! - (b) if a record is found missing or unreadable;
-//! - (c) if a record or a context has a dot of the present epoch, or of a later one, that the local
+//! - (c) if a record or a context has a dot of the current epoch, or of a later one, that the local
 //!   record lacks ([`lost_epoch`]).
 //!
-//! Rule (c) has no false alarms. The present epoch is never truncated, and it ends before a record
+//! Rule (c) has no false alarms. The current epoch is never truncated, and it ends before a record
 //! that it minted for is removed.
 //!
 //! A missing dot of an *earlier* epoch proves nothing. Epochs end because records may lack their
@@ -52,7 +52,7 @@ impl Actor {
         Self { node, epoch: epoch.saturating_add(1), used: false }
     }
 
-    /// The present actor id.
+    /// The current actor id.
     pub fn id(&self) -> ActorId {
         ActorId { node: self.node, epoch: self.epoch }
     }
@@ -88,9 +88,9 @@ impl Actor {
 /// The last epoch that a node may have used if it does not remember it. The node starts over with
 /// the next one. `known` is an epoch that it is known to have reached, or 0.
 ///
-/// The first epoch of a node is the clock's milliseconds, and epochs end far less often than once
-/// in one. So the clock is ahead of all of them. If it is not ahead of `known`, it was set back.
-/// Then all epochs are skipped that can have followed in one life.
+/// A node's first epoch is the wall clock in milliseconds, and epochs end far less than once per
+/// millisecond, so the clock stays ahead of them. If it is not ahead of `known`, it was set back.
+/// In that case, skip every epoch that one incarnation could have used.
 pub fn forgotten_epoch(now: WallMs, known: u64) -> u64 {
     if now.0 > known { now.0 - 1 } else { known.saturating_add(FORGOTTEN_EPOCHS_MAX) }
 }

@@ -3,10 +3,10 @@
 //! The read waits for every replica that answers in time, and absence must be confirmed. So the
 //! delete removes what any get would find, or is refused.
 //!
-//! In a last-write-wins bucket it always stores a tombstone: the value may be on fallbacks, or in
-//! another region. With siblings, a tombstone removes only what it has seen, so a delete that finds
-//! nothing stores nothing. It still goes to W replicas, which remember it
-//! ([`AppliedPut::nothing_to_delete`]). Otherwise its repetition would delete a later value.
+//! In a last-write-wins bucket it always stores a tombstone, because the value may be on fallbacks
+//! or in another region. With siblings, a tombstone removes only the versions it observed, so a
+//! delete that finds nothing stores nothing. It still goes to W replicas, which record it
+//! ([`AppliedPut::nothing_to_delete`]). Otherwise a retry would delete a later value.
 //!
 //! [`AppliedPut::nothing_to_delete`]: crate::versions::dedup_cache::AppliedPut::nothing_to_delete
 

@@ -1,8 +1,8 @@
-//! Writes that depend on the stored value: a change of a state, and a touch.
+//! Writes that depend on the stored value: CRDT changes and touches.
 //!
-//! A touch sets the expiry. Of a plain value it makes a copy with the *same* stamp, so that it loses
-//! against every later write or delete, wherever that was made. Touches of one value are ordered by
-//! their own time, which stands in the put id of the copy.
+//! A touch sets the expiry. It copies a plain value with the *same* timestamp, so that it loses to
+//! every later write or delete on any node. Touches of one value are ordered by their own time,
+//! which is encoded in the copy's put id.
 
 use crate::id::PutId;
 use crate::params::Reconciliation;
@@ -22,7 +22,7 @@ const TOUCHED: u128 = u64::from_be_bytes(*b"\0touched") as u128;
 /// the write from others with the same put id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Edit {
-    /// Changes a state. Without an expiry in the content, the state keeps its own.
+    /// Changes a CRDT. Without an expiry in the content, the CRDT keeps its own.
     Change(Box<ChangeEdit>),
     /// Sets the expiry and nothing else.
     Touch,
@@ -32,15 +32,15 @@ pub enum Edit {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangeEdit {
     pub change: Change,
-    /// Bytes that the state may have after a change that adds to it.
+    /// Bytes that the CRDT may have after a change that adds to it.
     pub bytes_max: usize,
     /// True if another coordinator may have taken an attempt of it.
     pub is_repeated: bool,
     /// True if the client has chosen its id, and so may use that again for another change.
     pub is_named: bool,
-    /// True if the coordinator has merged the records of the replicas that answer.
+    /// True if the coordinator has merged the records of the replicas that respond.
     pub has_asked: bool,
-    /// True if a plain JSON value becomes a state first.
+    /// True if a plain JSON value becomes a CRDT first.
     pub converts: bool,
     /// True if the change states the initial value of an absent key, as an import does. Several of
     /// them at once give the value of one.
@@ -76,18 +76,18 @@ pub fn lacks(record: &Record, context: &CausalContext) -> bool {
     !record.clock().descends(&context.clock)
 }
 
-/// True if a removal with this context must be refused after a read has found `seen` at `primaries`
-/// of `n`: a replica that was not heard may have entries that it is to take.
+/// True if a removal with this context must be refused after a read found `seen` at `primaries` of
+/// `n`: a replica that did not respond may have entries that the removal should cancel.
 pub fn is_out_of_reach(seen: &Record, context: &CausalContext, primaries: u8, n: u8) -> bool {
     primaries < n && lacks(seen, context)
 }
 
-/// True if the coordinator of a delete cannot tell from `local` if the client has seen a state.
+/// True if the coordinator of a delete cannot tell from `local` if the client has seen a CRDT.
 pub fn may_hide_state(local: &Record, context: &CausalContext, now: WallMs) -> bool {
     lacks(local, context) && !local.siblings().any(|s| is_state(s) || s.is_live(now))
 }
 
-/// The plain value that a touch is for; `None` if it is for a state.
+/// The plain value that a touch is for; `None` if it is for a CRDT.
 ///
 /// Returns [`EditRefusal`] if there is no value, or one that cannot be touched.
 pub fn to_touch(

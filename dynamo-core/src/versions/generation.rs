@@ -9,8 +9,9 @@
 //! | with a context | the generation of that context |
 //! | without one | the latest generation at the replicas that respond ([`crate::requests::write`]) |
 //!
-//! A write that finds no record is in the first generation, and would lose against a dead record
-//! that some replica has not removed yet. So such a record is first [`retired`] at all replicas.
+//! A write that finds no record is in the first generation, and would lose against a deleted or
+//! expired record that some replica has not removed yet. So such a record is first [`retired`] at
+//! all replicas.
 //!
 //! Invariant: the generation of a version is not later than its stamp.
 
@@ -117,9 +118,9 @@ pub(crate) fn check(local: &Record, command: &PutCommand, now: WallMs) -> Result
     if is_stale || is_delayed || is_overtaken { Err(EditRefusal::Deleted) } else { Ok(()) }
 }
 
-/// The tombstone of the first generation that replaces a dead record of a later one. It has a grace
-/// period of its own: a snapshot may still have the later generation.
-/// `None` if `record` can be removed at once.
+/// The tombstone of the first generation that replaces a deleted or expired record of a later one.
+/// It has a grace period of its own: a snapshot may still have the later generation. `None` if
+/// `record` can be removed at once.
 pub fn retired(record: &Record, now: WallMs) -> Option<Record> {
     let stamp = Hlc::after(record.latest_stamp(), WallMs(now.0.next_multiple_of(RETIREMENT_MS)));
     let tombstone = Sibling {

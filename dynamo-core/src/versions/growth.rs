@@ -1,6 +1,7 @@
 //! Keeps a record small: the siblings that a put replaces beyond its context, and the limits.
 //!
-//! A put replaces only siblings that no reader can miss: values equal to its own, and dead ones.
+//! A put replaces only siblings that make no difference to readers: equal values, tombstones and
+//! expired values.
 
 use crate::limits::{RECORD_BYTES_MAX, SIBLINGS_MAX};
 use crate::time::WallMs;

@@ -1,4 +1,5 @@
-//! A put at its coordinator's own replica, together with the node's epoch and its memory of puts.
+//! Applies a put to the coordinator's local replica, using the node's epoch and deduplication
+//! cache.
 //!
 //! Not here: the new version itself ([`super::replica`]).
 

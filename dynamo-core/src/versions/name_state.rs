@@ -1,6 +1,6 @@
-//! The state of a key in the index of names that each replica keeps for listings. It is derived
-//! from the record alone, without a clock. So it changes only if the record does, and a write that
-//! replaces a value by another one leaves it as it is.
+//! The state of a key in the key index that each replica keeps for listings. It is derived from the
+//! record alone, without a clock. So it changes only if the record does, and a write that replaces
+//! a value by another one leaves it as it is.
 
 use crate::versions::clock::record::{Content, Record};
 use crate::versions::state::stored::has_several;

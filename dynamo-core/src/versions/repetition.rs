@@ -1,5 +1,5 @@
-//! Tells a repetition of a write from a new write, and says which writes must ask the other
-//! replicas to be sure ([`crate::requests::quorum::catch_up`]).
+//! Distinguishes a retry from a new write, and decides which writes must query the other replicas
+//! to be sure ([`crate::requests::quorum::catch_up`]).
 //!
 //! A write is known by its put id. The id counts while a replica remembers it
 //! ([`crate::versions::dedup_cache`]), and while the plain value of the write is alive.
@@ -53,8 +53,9 @@ impl WriteShape {
         is_named && self.is_harmful_twice()
     }
 
-    /// True if a second application would replace later writes, or be refused because of them. If
-    /// a client has named such a write, any attempt may be a repetition, so each one asks first.
+    /// True if applying the write twice would replace later writes, or be refused because of them.
+    /// If such a write has an idempotency key, any attempt may be a retry, so each first queries
+    /// the replicas.
     ///
     /// Any other write makes a twin, which the replicas drop ([`crate::versions::clock::twin`]).
     pub fn is_harmful_twice(self) -> bool {
@@ -68,7 +69,7 @@ pub fn predates_memory(record: &Record, memory_age: Duration, now: WallMs) -> bo
     record.siblings().any(|sibling| (memory_age..MEMORY).contains(&now.since(sibling.stamp.wall())))
 }
 
-/// True if the put id of `sibling` is free for a new write at `now`: it is old, and dead.
+/// True if the put id of `sibling` can be reused at `now`: it is old, and deleted or expired.
 pub(crate) fn has_lapsed(sibling: &Sibling, now: WallMs) -> bool {
     let was_live = written_expiry(&sibling.content).is_some_and(|at| at > now);
     !sibling.is_live(now) && !was_live && now.since(sibling.stamp.wall()) > MEMORY
@@ -88,7 +89,7 @@ pub(crate) fn remembered(
     puts: PutsOf<'_>,
     now: WallMs,
 ) -> Option<AppliedPut> {
-    // A repair makes a replica remember an old version anew.
+    // A repair makes a replica remember an old version again.
     let counts = |applied: &AppliedPut| {
         !record.sibling(&applied.dot).is_some_and(|sibling| has_lapsed(sibling, now))
     };

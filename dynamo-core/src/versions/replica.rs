@@ -1,6 +1,6 @@
-//! The work of a replica with its one record of a key: it accepts a put as coordinator, and merges
-//! records of other replicas. Pure: the caller reads the local record, calls, and stores the result
-//! in the same transaction, with no other change to the key in between.
+//! Replica operations on one record: applying a put as coordinator, and merging records from other
+//! replicas. The functions are pure. The caller must read the local record and store the result in
+//! one transaction, with no other change to the key in between.
 
 use crate::id::{ActorId, NodeId, PutId};
 use crate::limits::{RECORD_BYTES_MAX, SIBLINGS_MAX};
@@ -76,7 +76,7 @@ impl Minted {
         self.dot == NO_VERSION
     }
 
-    /// The outcome that the replicas must be told, as the delta does not show it.
+    /// The outcome to send to the replicas, since the delta does not show it.
     pub fn told(&self, put: PutId) -> Vec<(PutId, AppliedPut)> {
         let is_aliased = !self.replayed && self.request.alias().is_some();
         let change = is_aliased.then_some(AppliedPut { dot: self.dot, content: self.request });
@@ -100,7 +100,7 @@ pub enum PutRefusal {
          merge them and put the result with its context"
     )]
     TooManySiblings {
-        /// The present record, whose context resolves the siblings.
+        /// The current record, whose context resolves the siblings.
         record: Record,
     },
     /// The stored value does not take this change or touch.
@@ -196,7 +196,7 @@ fn check_blind_put(local: &Record, command: &PutCommand, now: WallMs) -> Result<
     live.and_then(|state| state.kind()).map_or(Ok(()), |kind| Err(EditRefusal::BlindPut(kind)))
 }
 
-/// The delta, dot and entry count of a change, a touch, or the delete of a state.
+/// The delta, dot and entry count of a change, a touch, or the delete of a CRDT.
 fn edited(
     local: &Record,
     command: &PutCommand,
@@ -218,7 +218,7 @@ fn edited(
     draft.supersede(&mut past, &shown);
     let floor = stamp_floor(local, command).max(local.latest_stamp());
     let (content, entries) = draft.finish(dot, Hlc::after(floor, now), request)?;
-    // A touch only just outranks the state that it copies, so that it loses against a later put.
+    // A touch only just outranks the CRDT that it copies, so that it loses against a later put.
     let is_copy =
         command.edit == Some(Edit::Touch) && command.reconciliation == Reconciliation::Lww;
     let stamp = Hlc::after(floor, if is_copy { WallMs::default() } else { now });
@@ -260,7 +260,7 @@ pub struct Merged {
 }
 
 /// Merges a record or delta from another replica into the local record of node `me`. Every dot of
-/// the node that its record lacks counts as a sign of loss; [`merge_in`] knows the present epoch.
+/// the node that its record lacks counts as a sign of loss; [`merge_in`] knows the current epoch.
 pub fn merge(
     local: &Record,
     incoming: &Record,
@@ -362,7 +362,7 @@ fn stamp_floor(local: &Record, command: &PutCommand) -> Hlc {
     known.chain(context.map(|c| c.stamp)).chain(command.after).max().unwrap_or_default()
 }
 
-/// The answer to a retry of a put that is known here, with the dot that it got the first time.
+/// The response to a retry of a put that is known here, with the dot that it got the first time.
 fn replayed(
     local: &Record,
     (command, request): (&PutCommand, Fingerprint),
@@ -399,8 +399,9 @@ fn replayed(
     }))
 }
 
-/// True if the version `dot` was made by the change of `command`, in whatever JSON. The memory knows
-/// this for ten minutes. The receipts of a state know it for its last changes, also after a restart.
+/// True if the version `dot` was made by the change of `command`, in whatever JSON. The memory
+/// knows this for ten minutes. The receipts of a CRDT know it for its last changes, also after a
+/// restart.
 fn is_same_change(local: &Record, command: &PutCommand, dot: Dot, puts: PutsOf<'_>) -> bool {
     let request = command.fingerprint();
     puts.versions(command.put_id).any(|put| put.dot == dot && put.content.matches(request))

@@ -1,4 +1,4 @@
-//! Names of HTTP headers, once, and the form of numbers in those between processes.
+//! HTTP header names, and the encoding of numbers in internal headers.
 
 /// Opaque causal context, on requests and answers.
 pub const CONTEXT: &str = "x-atoll-context";
@@ -53,7 +53,7 @@ pub const BUCKETS_CHANGED: &str = "x-atoll-buckets";
 /// The time that the cluster goes by, in milliseconds. An agent sends it with the ring to the
 /// processes of its host. If it has read enough clocks, it also sends it with its gossip.
 pub const TIME: &str = "x-atoll-time";
-/// The latest version of gossip that an agent reads. It sends it with its answers.
+/// The latest version of gossip that an agent reads. It sends it with its responses.
 pub const GOSSIP_READS: &str = "x-atoll-gossip";
 /// The time on the clock of a host, in milliseconds. Agents send it to each other with their
 /// gossip.

@@ -1,5 +1,5 @@
-//! The form in which messages between processes are packed. The messages themselves stand in the
-//! chapters that they belong to.
+//! The wire encoding of messages between processes. The messages are defined in the modules that
+//! use them.
 //!
 //! | module | subject |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! What happens to the hosts in the course of years.
+//! Host faults over years of simulated time.
 
 use std::collections::VecDeque;
 

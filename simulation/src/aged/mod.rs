@@ -1,4 +1,5 @@
-//! Aged runs: years of a shop on one or two [regions](crate::regions), with default settings.
+//! Aging runs: years of a shop workload on one or two [regions](crate::regions), with default
+//! settings.
 //!
 //! Time passes in periods of six hours. In each, faults begin and end, customers send some requests,
 //! and the background work runs: hints, repair, replication between regions, the removal of

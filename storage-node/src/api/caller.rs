@@ -1,12 +1,12 @@
 //! Identifies the caller of a request. A process of the cluster is known by the signature of its
 //! message and the certificate of its connection, a client by its API key.
 //!
-//! The table of routes has the needs of each route. If they depend on the message, the handler
-//! checks them through [`Caller::permit`].
+//! The route table lists the permissions that each route requires. If they depend on the message,
+//! the handler checks them through [`Caller::permit`].
 //!
-//! Invariants: a client is never taken for a node, whatever its headers say. So it cannot bring or
-//! remove records, take permits of background work, or fence a node. A key must be valid before
-//! anything is looked up for its request, or counted in a pool.
+//! Invariants: a client is never treated as a node, whatever its headers say, so it cannot inject
+//! or remove records, acquire background permits, or fence a node. An API key is validated before
+//! its request causes any lookup or counts against a pool.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -64,7 +64,8 @@ impl Caller {
         self.permit_if(Scope::Admin, Principal::is_admin)
     }
 
-    /// A refusal as the caller may see it. Only administrators see the answers of single replicas.
+    /// A refusal as the caller may see it. Only administrators see the responses of single
+    /// replicas.
     pub fn shown(&self, problem: Problem) -> Problem {
         match &self.client {
             Some((_, who)) if !who.is_admin() => problem.replicas(Vec::new()),
@@ -138,7 +139,7 @@ impl Check for Door {
     }
 }
 
-/// Takes the caller from the door, or from the gate for hosts.
+/// Extracts the caller that client or host authentication identified.
 impl<S: Sync> axum::extract::FromRequestParts<S> for Caller {
     type Rejection = Problem;
 

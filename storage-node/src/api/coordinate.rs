@@ -91,7 +91,7 @@ pub(super) fn may_get(caller: &Caller, message: &GetMessage) -> Result<(), Probl
     if message.explain { caller.permit_admin() } else { Ok(()) }
 }
 
-/// Checks the scopes for a put. It needs `read` too if the answer reveals stored data.
+/// Checks the scopes for a put. It needs `read` too if the response reveals stored data.
 fn may_put(caller: &Caller, message: &PutMessage) -> Result<(), Problem> {
     let scope = match message.content {
         ContentDto::Value { .. } => Scope::Write,
@@ -110,7 +110,7 @@ pub(super) fn bad_frame(error: FrameError) -> Problem {
     Problem::new(ErrorCode::BadFrame, error.to_string())
 }
 
-/// Encodes an answer as a frame.
+/// Encodes a response as a frame.
 pub(super) fn frame(header: &impl Serialize, values: &[Bytes]) -> Result<Response, Problem> {
     encode_frame(header, values).map(frame_response).map_err(|error| {
         tracing::error!(%error, "failed to encode a response");

@@ -1,5 +1,5 @@
-//! This node's part of a listing: the names of a bucket in its index, and the partitions of which
-//! it has all of them.
+//! This node's part of a listing: a bucket's keys from the key index, and the partitions for which
+//! they are complete.
 
 use std::sync::Arc;
 

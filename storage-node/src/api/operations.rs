@@ -1,9 +1,9 @@
 //! Many operations of a router in one message. The sender, its ring and its signature are checked
 //! once. Each operation has its own slot, deadline, trace and answer.
 //!
-//! Invariants: a malformed message has no effect. An answer leaves as soon as it is ready. A router
-//! that does not read holds up no work. If it gives the message up, the gets end, and the writes
-//! that have not begun.
+//! Invariants: a malformed message has no effect. Each response is sent as soon as it is ready. A
+//! router that stops reading blocks no work. If it cancels the message, all its gets are canceled,
+//! along with writes that have not started.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -38,13 +38,13 @@ use super::caller::Caller;
 use super::coordinate::{attempt, bad_frame};
 use crate::coordinator::operation::{self, Attempt};
 
-/// Room for the line of an answer before its buffer has to grow.
+/// Room for the line of a response before its buffer has to grow.
 const LINE_BYTES_USUAL: usize = 512;
 
 /// The result of an operation, and the values behind its line.
 type Ended = Result<(OperationResult, Vec<Bytes>), Problem>;
 
-/// Some encoded answers.
+/// Some encoded responses.
 struct Part {
     bytes: Bytes,
     is_last: bool,
@@ -200,7 +200,7 @@ async fn coordinate(api: &Api, attempt: Attempt, op: OperationMessage, value: By
     Ok((OperationResult::Written(answer), values))
 }
 
-/// Adds an answer to `out`. A new buffer gets room for the `others` that may follow.
+/// Adds a response to `out`. A new buffer gets room for the `others` that may follow.
 fn encode_answer(index: usize, ended: Ended, others: usize, out: &mut Vec<u8>) {
     let (result, values) = ended.unwrap_or_else(|problem| (refused(&problem), Vec::new()));
     let bytes = LINE_BYTES_USUAL + values.iter().map(Bytes::len).sum::<usize>();
@@ -210,7 +210,7 @@ fn encode_answer(index: usize, ended: Ended, others: usize, out: &mut Vec<u8>) {
         tracing::error!(%error, "failed to encode a response");
         let problem = Problem::new(ErrorCode::Internal, "failed to encode the response");
         let result = refused(&problem.outcome(Outcome::Unknown));
-        // A problem is short. Without its line the router would count the answer as lost.
+        // A problem is short. Without its line the router would count the response as lost.
         encode_line(&AnswerLine { index, result }, [], out).ok();
     }
 }
@@ -226,7 +226,7 @@ fn refused(problem: &Problem) -> OperationResult {
     })
 }
 
-/// The body of an answer whose operations end at different times.
+/// The body of a response whose operations end at different times.
 struct Parts {
     first: Option<Part>,
     parts: mpsc::UnboundedReceiver<Part>,
@@ -262,7 +262,7 @@ mod tests {
 
     use super::*;
 
-    /// An operation whose answer has a text of `length`. It panics if there is none.
+    /// An operation whose response has a text of `length`. It panics if there is none.
     async fn operation(length: Option<usize>) -> Ended {
         tokio::task::yield_now().await;
         let problem = json!({"code": "x".repeat(length.expect("a panic on purpose"))});

@@ -1,4 +1,4 @@
-//! Whole partitions: list them, read one, take one over, give one up (paper section 4.9).
+//! Partition routes: list, read, acquire and release (paper section 4.9).
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Removing records that nobody needs any more. A node tells what it has of some objects. The
-//! answers of all nodes decide which removals are ordered.
+//! Tombstone reaping routes. A node reports what it stores for some objects, and the responses of
+//! all nodes determine which records are removed.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! The table of all routes of the peer API and their needs. The axum router and its door are built
-//! from it, and a test compares the matrix of permissions with it.
+//! The routes of the peer API and their required permissions. The axum router and its access checks
+//! are built from this table, and a test compares it with the permission matrix.
 
 use dynamo_core::operators::messages::backup::BACKUP_REPORT_PATH;
 use dynamo_core::operators::messages::compaction::COMPACTION_PATH;
@@ -36,7 +36,7 @@ use crate::peers::probe::PING_PATH;
 pub enum Need {
     /// The proof of a host of the cluster: its signature, its certificate, or both.
     Host,
-    /// The proof of a host, or any valid API key. The answer reveals no stored data.
+    /// The proof of a host, or any valid API key. The response reveals no stored data.
     Known,
     /// The proof of a host, or an API key with the scopes for the message. The handler checks the
     /// scopes, because the bucket is in the message.

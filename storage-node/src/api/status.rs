@@ -61,20 +61,20 @@ pub struct TreeDocument {
     pub state: TreeState,
     /// Changes that are not folded into the tree's blocks yet.
     pub log_entries: usize,
-    /// Leaves that the present pass has compared with their records.
+    /// Leaves that the current pass has compared with their records.
     pub scrubbed_leaves: u32,
     /// Leaves of a full pass.
     pub leaves: u32,
     /// Leaves that are to be compared next because of a doubt.
     pub suspects: usize,
-    /// Start of the present pass.
+    /// Start of the current pass.
     pub pass_started_ms: WallMs,
     /// End of the last full pass. Absent if there was none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_full_ms: Option<WallMs>,
 }
 
-/// `GET /v1/ping`. A storage node that sends this request is marked as heard from.
+/// `GET /v1/ping`. A ping from a storage node counts as evidence that the sender is up.
 pub async fn ping(
     State(api): State<Api>,
     Extension(peer): Extension<PeerContext>,
@@ -93,7 +93,7 @@ pub async fn ping(
     })
 }
 
-/// `GET /v1/store`. It answers in any state of the store, because that state is the question.
+/// `GET /v1/store`. Reports the store's state, so it responds in any state.
 pub async fn store(State(api): State<Api>) -> Json<StoreDocument> {
     let node: &Node = &api.node;
     let stats = node.store.stats();

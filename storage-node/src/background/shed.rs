@@ -1,5 +1,5 @@
-//! Replaces expired values by marks, step by step, each with a permit. While nothing has expired it
-//! reads one row of the index now and then, and asks nobody.
+//! Replaces expired values with markers, holding a background permit for each step. While nothing
+//! has expired, it only polls one row of the expiry index.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 /// Hosts that a pass asks for their clocks. Two outvote an own clock that is behind.
 const CLOCKS_ASKED: usize = 2;
 
-/// Sheds expired values until the stop.
+/// Reclaims the space of expired values until shutdown.
 pub async fn run(node: Arc<Node>, client: PeerClient, shutdown: Shutdown) {
     let passes = async {
         loop {
@@ -57,7 +57,7 @@ async fn pass(node: &Arc<Node>, client: &PeerClient) -> Result<(), Box<dyn std::
     }
 }
 
-/// Asks other hosts for their clocks. Each pass picks them at random, as some may be away.
+/// Asks other hosts for their clocks. Each pass picks them at random, as some may be down.
 async fn horizon(node: &Node, client: &PeerClient) -> Option<WallMs> {
     let view = node.view.load_full()?;
     let mut peers: Vec<_> =

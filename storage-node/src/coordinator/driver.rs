@@ -1,5 +1,5 @@
 //! Runs one operation: takes its events, asks its state machine for the effects and performs them.
-//! After the client has its answer, it continues in its group.
+//! After the client has its response, it continues in its group.
 //!
 //! Not here: the meaning of events and effects. Each operation defines its own, see [`Operation`].
 
@@ -66,7 +66,7 @@ impl<O: Operation> Run<O> {
         move |report| events.post(event(report))
     }
 
-    /// Gives the client its answer.
+    /// Gives the client its response.
     pub(super) fn end(&mut self, result: Result<O::Outcome, O::Failure>) {
         self.ended = Some(result);
     }

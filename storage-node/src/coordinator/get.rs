@@ -67,7 +67,7 @@ pub(super) fn needs_of(request: &Request, message: &GetMessage) -> Result<ReadNe
     })
 }
 
-/// The answer to a client, with the values if they are wanted.
+/// The response to a client, with the values if they are wanted.
 ///
 /// Fails if the object's clock is too long for a context.
 pub(super) fn shown(
@@ -209,7 +209,7 @@ impl Get {
         });
     }
 
-    /// Brings a stale replica up to date. The answer does not wait for it. If no permit of
+    /// Brings a stale replica up to date. The response does not wait for it. If no permit of
     /// background work is free, the repair is left to the next read or to anti-entropy.
     fn repair(&self, node: &Arc<Node>, to: NodeId, record: Record) {
         let metrics = &node.metrics.coordinator;

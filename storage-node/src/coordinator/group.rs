@@ -1,5 +1,5 @@
-//! Runs the operations of one message in one task, with one timer. Their work after the answers, and
-//! writes whose caller has given up, stay in that task.
+//! Runs the operations of one message in one task, with one timer. Their work after the responses,
+//! and writes whose caller has given up, stay in that task.
 //!
 //! Invariant: an operation is polled only within [`Runner::run`] of its own group.
 

@@ -1,7 +1,7 @@
 //! The events of one operation, from any thread to its driver.
 //!
 //! A channel of tokio allocates room for 32 events, and an operation has about four. The operation
-//! limits their number: a few of the own store, and one for each replica that it asks.
+//! limits their number: a few of the local store, and one for each replica that it asks.
 
 use std::collections::VecDeque;
 use std::task::{Context, Poll, Waker};

@@ -14,8 +14,8 @@
 //! | `steps` | performs the effects of its `WriteOp` |
 //! | [`refusal`] | failures as problem documents |
 //!
-//! A request continues in the background after its answer: late replies, repairs, replicas for
-//! fallbacks. Its deadline ends this work. If the own store answers a write later than that, the
+//! A request continues in the background after its response: late replies, repairs, replicas for
+//! fallbacks. Its deadline ends this work. If the local store answers a write later than that, the
 //! work ends then.
 
 mod driver;

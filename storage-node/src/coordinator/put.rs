@@ -155,7 +155,7 @@ impl Put {
         run.node().store.put(request, Box::new(listener));
     }
 
-    /// Keeps a hint by reference. Waits until it is durable, because an answer may depend on it.
+    /// Keeps a hint by reference. Waits until it is durable, because a response may depend on it.
     async fn keep_hint(&self, for_node: NodeId, node: &Node) {
         if self.minted.as_ref().is_some_and(|minted| minted.delta.is_empty()) {
             return;

@@ -105,7 +105,7 @@ async fn catch_up(node: &Node, request: &Request, question: Question) -> WriteEv
         let read = ReplicaOp::Read { object, unless, token: false, put: Some(put) };
         let answered = answered.clone();
         let reply = Box::new(move |result| {
-            // The channel is full or closed: nobody waits for the answer any more.
+            // The channel is full or closed: no caller waits for the response any more.
             answered.try_send((other, result)).ok();
         });
         node.peers.send(other, read, wait.latest, reply);

@@ -3,7 +3,7 @@
 //! It reads from a quorum and compares ([`dynamo_core::versions::client_view::news`]). If there is
 //! nothing new, it waits until this node commits a change of the key or a version expires, and
 //! reads again. The change may come from a client, a hint or a repair. So a wait that ends without
-//! an answer loses nothing: the next one begins with a read.
+//! a response loses nothing: the next one begins with a read.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -29,10 +29,10 @@ use dynamo_core::requests::write::ReadNeeds;
 /// change of the ring, the client learns of further changes that much later.
 const OWNER_CHECK: Duration = Duration::from_secs(5);
 
-/// Time after which all replicas are asked again, if one that may know more did not answer.
+/// Time after which all replicas are asked again, if one that may know more did not respond.
 const ASK_AGAIN: Duration = Duration::from_secs(5);
 
-/// The answer with its values.
+/// The response with its values.
 type Answer = (WatchAnswer, Vec<Bytes>);
 
 /// The result of a read.
@@ -41,7 +41,7 @@ enum Read {
     News(Box<Answer>),
     /// There is nothing new, at least until the next expiry.
     Nothing { evidence: Evidence, expiry: Option<WallMs> },
-    /// The client has seen writes that the replicas which answer do not know, and one is away.
+    /// The client has seen writes that the responding replicas lack, and one replica is down.
     Unconfirmed(Problem),
 }
 
@@ -103,7 +103,7 @@ async fn wait(
     end: Mono,
 ) -> Result<bool, Problem> {
     let mut changed = pin!(changed);
-    // Computed anew each time, as the wall clock may be set.
+    // Recomputed each time, because the wall clock may be adjusted.
     let until_due = || {
         let left = |due: WallMs| Duration::from_millis(due.0.saturating_sub(node.clock.wall().0));
         due.map_or(Duration::MAX, left)

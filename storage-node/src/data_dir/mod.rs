@@ -1,4 +1,4 @@
-//! Opens a data directory. Checks its owner, finds out if its store was closed in order, and
+//! Opens a data directory. Checks its owner, finds out if its store was closed cleanly, and
 //! replaces files that cannot be read.
 //!
 //! Invariants:
@@ -259,7 +259,7 @@ fn open_main_file(
 }
 
 /// Returns the file, or an empty one if the file is an older state of the store. Also returns true
-/// if the store was closed in order.
+/// if the store was closed cleanly.
 fn verify_store_identity(
     found: Records,
     before: &NodeFile,

@@ -1,6 +1,6 @@
-//! Damaged files, set aside: the file is renamed, with the time in its name, so that an operator
-//! can look at it. An empty file replaces it. Nothing else records this: a start that finds no file
-//! creates an empty one.
+//! Quarantine for damaged files. The file is renamed with a timestamp so that an operator can
+//! inspect it, and an empty file replaces it. Nothing else records this: a missing file is created
+//! at startup.
 
 use std::fs::File;
 use std::io;

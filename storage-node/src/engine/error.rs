@@ -1,4 +1,4 @@
-//! Errors of the store. They tell if a failed write may have happened.
+//! Store errors. They indicate whether a failed write may have been applied.
 
 /// A failure of the file below the store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -29,7 +29,7 @@ pub enum EngineError {
 /// The reason why an operation of the store failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
-    /// The store takes no writes now (read-only after a failure), or cannot be read at all.
+    /// The store accepts no writes now (read-only after a failure), or cannot be read at all.
     /// Nothing was changed.
     #[error("the store cannot accept this operation now")]
     Unavailable,

@@ -204,7 +204,7 @@ pub trait Engine: Debug + Send + Sync {
 
     /// Writes the changes that only the commit log has into the file, so that they free its pages.
     ///
-    /// Returns [`EngineError`], if the engine takes no writes.
+    /// Returns [`EngineError`], if the engine accepts no writes.
     fn flush(&self) -> Result<(), EngineError> {
         Ok(())
     }

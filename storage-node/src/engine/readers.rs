@@ -1,11 +1,11 @@
-//! Threads that wait for the disk, so that no thread of requests and no writer does.
+//! Reader threads for blocking disk reads, so that request threads and the writer do not block.
 //!
 //! redb has no read that says "would block". So a caller first has its rows *preloaded*: a reader
 //! reads them and throws them away. The caller's own read then finds their pages in a cache.
 //!
-//! Changing threads costs more than a cached read. So requests preload only while the file is
-//! *cold*: for [`COLD_TIME`] after a request or the writer has met a miss. Background work always
-//! preloads, with fewer readers. Preloading is advice: no answer depends on it.
+//! Switching threads costs more than a cached read, so requests preload only while the file is
+//! *cold*: for [`COLD_TIME`] after a request or the writer had a cache miss. Background work always
+//! preloads, with fewer readers. Preloading is only an optimization: no result depends on it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -131,7 +131,7 @@ impl Pool {
         self.cold_until.store(self.clock.deadline(COLD_TIME).0, Ordering::Relaxed);
     }
 
-    /// The slot of a row, and what it holds if the row was preloaded in the present period of
+    /// The slot of a row, and what it holds if the row was preloaded in the current period of
     /// [`PRELOADED_TIME`].
     fn mark(&self, hash: u64) -> (&AtomicU64, u64) {
         let period = self.clock.mono().0 / PRELOADED_TIME.as_micros() as u64;

@@ -1,4 +1,4 @@
-//! Reads of a simulated disk that take a millisecond the first time, and notes of who waited for them.
+//! A simulated disk on which first reads take a millisecond. It records which threads waited.
 
 use std::collections::BTreeSet;
 use std::thread::{self, Thread};

@@ -32,7 +32,7 @@ impl StoreState {
     pub const ALL: [Self; 5] =
         [Self::Healthy, Self::ReadOnly, Self::Reopening, Self::Quarantined, Self::Full];
 
-    /// Its name in answers and logs.
+    /// Its name in responses and logs.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",

@@ -25,7 +25,7 @@ use crate::store::preload::{Access, Urgency};
 enum Delivery {
     /// Nothing has to be sent.
     Nothing,
-    /// Sent, with the pending answers and the digest of the own record.
+    /// Sent, with the pending responses and the digest of the own record.
     Sent(Vec<oneshot::Receiver<bool>>, Option<RecordDigest>),
     /// The record could not be read, or not be merged.
     Unreadable,
@@ -123,7 +123,7 @@ fn failed(node: &Node, target: NodeId, why: &str) -> BatchEnd {
     BatchEnd::Failed
 }
 
-/// Sends one hint to `to`. A hint by reference sends this node's record in its present state.
+/// Sends one hint to `to`. A hint by reference sends this node's record in its current state.
 async fn deliver(node: &Arc<Node>, stored: &StoredHint, to: &[NodeId]) -> Delivery {
     let reconciliation = node.reconciliation(stored.object.bucket());
     let mut record = stored.hint.record.clone().unwrap_or_default();
@@ -171,7 +171,7 @@ fn send(
         record: record.clone(),
         hint_for: None,
         durability: Durability::Fsync,
-        // Superseded puts, for targets that were away at the time.
+        // Superseded puts, for targets that were down at the time.
         puts: node.store.superseded_puts(&stored.object, record),
     };
     let deadline = node.clock.deadline(HINT_DELIVERY_TIMEOUT);

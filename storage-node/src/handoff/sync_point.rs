@@ -1,4 +1,5 @@
-//! Sync points: an operator, or a rolling restart, asks if the hints of a moment are delivered.
+//! Sync points let an operator or a rolling restart check whether all hints that existed at a given
+//! time have been delivered.
 
 use std::collections::VecDeque;
 

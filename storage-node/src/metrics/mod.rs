@@ -56,7 +56,7 @@ impl FreshnessMetrics {
 }
 
 impl LoadMetrics {
-    /// Shows the present windows and the weight of this node, which gives its fair share. Without a
+    /// Shows the current windows and the weight of this node, which gives its fair share. Without a
     /// weight it is no member.
     pub fn show(&self, windows: &[LoadWindow], weight: Option<u32>) {
         for window in windows {

@@ -196,7 +196,8 @@ metrics! {
         pub changes: RequestMetrics<IntCounter> => RequestMetrics::new(&edits, "change");
         pub touches: RequestMetrics<IntCounter> => RequestMetrics::new(&edits, "touch");
         pub acks: Histogram = "atoll_coordinator_acks",
-            "Replica replies or acknowledgements received when the response was sent.", buckets(&COUNT_BUCKETS);
+            "Replica replies or acknowledgements received when the response was sent.",
+            buckets(&COUNT_BUCKETS);
         pub versions_per_read: Histogram = "atoll_versions_per_read",
             "Live versions that a get returned.", buckets(&COUNT_BUCKETS);
         pub fallbacks_used: IntCounter = "atoll_fallbacks_used_total",

@@ -43,8 +43,8 @@ impl std::fmt::Debug for Prober {
 
 impl Prober {
     /// Tells every node that takes part in requests that this node is up. Returns when all have
-    /// answered, or after [`PROBE_TIMEOUT`]. A missing answer has no effect: later requests to that
-    /// node will find out.
+    /// responded, or after [`PROBE_TIMEOUT`]. A missing response has no effect: later requests to
+    /// that node will find out.
     pub async fn greet(&self) {
         let Some(view) = self.view.load_full() else { return };
         let mut greetings = JoinSet::new();

@@ -3,7 +3,7 @@
 //! many have gathered is another message sent before the first is answered, at most
 //! [`PEER_REQUESTS_MAX`]. Reads and writes use separate messages, so that no read waits for a sync.
 //!
-//! Every operation gets exactly one reply: the peer's answer, or the failure. The sender never
+//! Every operation gets exactly one reply: the peer's response, or the failure. The sender never
 //! retries. The caller chooses the next node.
 
 use std::collections::{HashMap, VecDeque};
@@ -239,7 +239,8 @@ impl Inner {
         let sent = self.clock.mono();
         let deadline = batch.iter().map(|pending| pending.deadline).max().unwrap_or(sent);
         let body = encode_request(batch.iter().map(|pending| &pending.op));
-        // A message has one place in one trace: that of its first recorded operation.
+        // A message belongs to only one trace, so it uses the trace of its first recorded
+        // operation.
         let span = batch.iter().find_map(|pending| pending.span.clone());
         match self.exchange(node, body, batch.len(), deadline, span).await {
             Ok(results) => {
@@ -248,7 +249,7 @@ impl Inner {
                 let alone = batch.len() == 1;
                 for (pending, result) in batch.into_iter().zip(results) {
                     if !alone && is_too_large(&result) {
-                        // The answers to the other operations left no room for this one.
+                        // The responses to the other operations left no room for this one.
                         Box::pin(self.deliver(node, vec![pending])).await;
                     } else {
                         pending.end(Ok(result));

@@ -1,9 +1,9 @@
-//! The two times by which a store from an old snapshot is noticed
-//! ([`dynamo_core::repair::reap::age`]). Each is a row of `meta`: format, life, milliseconds and a
-//! checksum, as text.
+//! The two timestamps that detect a store restored from an old snapshot
+//! ([`dynamo_core::repair::reap::age`]). Each is a text row in `meta`: format, incarnation,
+//! milliseconds and checksum.
 //!
-//! An earlier release does not keep the time in use up to date. So that row counts only if it names
-//! the life of the seal, and each start of this release carries it over.
+//! Earlier releases do not update the last-use time. That row is therefore valid only if its
+//! incarnation matches the seal, and this release carries it over at each start.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -59,7 +59,7 @@ pub(super) fn keep_in_use(
     time.map_or(Ok(()), |time| write(tables, IN_USE_KEY, time))
 }
 
-/// Notes that a record is removed that died at `died`.
+/// Records the reaping of a record that was deleted or expired at `died`.
 pub(super) fn note_removal(tables: &mut dyn Tables, died: WallMs) -> Result<(), EngineError> {
     let is_later = read(tables, HORIZON_KEY)?.is_none_or(|(_, horizon)| died > horizon);
     if is_later { write(tables, HORIZON_KEY, died) } else { Ok(()) }
@@ -107,7 +107,7 @@ impl Store {
         result.await.unwrap_or(Err(StoreError::Closed))
     }
 
-    /// The latest time at which a record died that the store has removed.
+    /// The latest deletion or expiry time among the records that the store has reaped.
     pub(crate) fn horizon(&self) -> Result<Option<WallMs>, StoreError> {
         let row = read(&Newest(self.engine.as_ref()), HORIZON_KEY);
         Ok(row.map_err(|_| StoreError::Unavailable)?.map(|(_, time)| time))

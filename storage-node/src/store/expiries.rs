@@ -1,14 +1,15 @@
-//! The index of expiries, by which expired values give up their bytes
-//! ([`dynamo_core::versions::clock::expired`]). Finding them costs no scan of the records.
+//! The expiry index, which finds expired values without a scan so that their space can be reclaimed
+//! ([`dynamo_core::versions::clock::expired`]).
 //!
 //! | part of a row | bytes |
 //! |---|---|
 //! | key | a time in milliseconds, `u64` big-endian, then the storage key of a record |
 //! | value | version of this form |
 //!
-//! A row says when to look at its record, and only the record decides. So a row may be early, left
-//! over or damaged. A write that extends a life, as a touch does, leaves the row as it is: it moves
-//! when it is due. Earlier builds write no rows. Their values keep their bytes for the grace.
+//! A row only says when to check its record. The record is authoritative, so a row may be early,
+//! stale or damaged. A write that extends a TTL, such as a touch, leaves the row unchanged: it is
+//! moved when it comes due. Earlier builds write no rows, so their values use space until the grace
+//! period ends.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -61,7 +62,7 @@ pub(super) fn change(
     after.map_or(Ok(()), |after| tables.put(EXPIRIES, &row_key(after, key), &[FORMAT]))
 }
 
-/// Sheds the records of some rows, and moves or removes these rows.
+/// Reclaims the expired values that some rows point to, and moves or removes these rows.
 struct ShedJob {
     shared: Arc<StoreShared>,
     rows: Vec<Bytes>,
@@ -133,8 +134,8 @@ impl Store {
         Ok(!self.due_rows(None, until, 1)?.is_empty())
     }
 
-    /// Replaces some values that have expired at `until` by marks. Returns the `cursor` of the next
-    /// step; `None` at the end. Blocks; not for the async runtime.
+    /// Replaces some values that have expired at `until` with markers. Returns the `cursor` of the
+    /// next step; `None` at the end. Blocks; not for the async runtime.
     ///
     /// May be retried after an error.
     pub fn shed(&self, until: WallMs, cursor: Option<&Bytes>) -> Result<Option<Bytes>, StoreError> {

@@ -72,7 +72,7 @@ pub fn index_key(hint_key: &[u8]) -> Vec<u8> {
     }
 }
 
-/// The key of a hint, from that of its index row.
+/// Converts an index row's key to the hint's key.
 pub fn from_index_key(index_key: &[u8]) -> Result<(NodeId, Vec<u8>), DecodeError> {
     let (target, object) =
         index_key.split_first_chunk::<TARGET_BYTES>().ok_or(DecodeError::Truncated)?;

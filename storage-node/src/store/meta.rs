@@ -15,7 +15,7 @@
 //! | `inventory_buckets` | its second form, with a checksum of its own |
 //! | `in_use`, `horizon` | see [`super::age`] |
 //! | `recovery` | see [`super::recovery`] |
-//! | `names` | life of the node in which the index of names was complete, see [`super::names`] |
+//! | `names` | incarnation of the node in which the key index was complete, see [`super::names`] |
 //! | `held` | text form of a set of partitions held, in files of earlier builds |
 //!
 //! Format 2 has a [`tree`](super::tree). A file of format 1 is accepted and gets one.

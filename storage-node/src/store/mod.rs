@@ -8,8 +8,8 @@
 //! | [`applied`] | deduplication: the puts of the last minutes, so that a repeated one is not applied twice |
 //! | [`hints`], [`hint_form`] | replicas kept for other nodes, in a file of their own |
 //! | [`tree`], [`keys`] | the Merkle tree over the records, and the keys of its leaves |
-//! | [`names`] | the index of names, for listings |
-//! | [`expiries`] | the index of expiries, by which expired values give up their bytes |
+//! | [`names`] | the key index, for listings |
+//! | [`expiries`] | the expiry index, by which expired values release their space |
 //! | [`outbox`] | the keys that wait to be sent to other regions |
 //! | [`scrub`] | comparison of tree and records |
 //! | `corrupt`, `replacement` | records that failed their checksum; the file that replaces a damaged one |
@@ -110,7 +110,7 @@ pub struct ScanPage {
 /// Sizes and states of the store, for operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoreStats {
-    /// The state of the file, which tells if the store takes writes.
+    /// The state of the file, which tells if the store accepts writes.
     pub state: StoreState,
     /// Records, tombstones included; `None` while they cannot be read.
     pub records: Option<u64>,

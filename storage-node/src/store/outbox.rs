@@ -63,7 +63,7 @@ impl StoreShared {
     }
 }
 
-/// The answers of a region for the rows of one page.
+/// The responses of a region for the rows of one page.
 #[derive(Debug)]
 pub struct Answered {
     pub region: ClusterId,
@@ -170,7 +170,7 @@ impl Store {
         Ok(OutboxPage { rows, next, read_at, waiting, has_gap })
     }
 
-    /// The rows of one region. If it is one of several and has very many, those of all.
+    /// The rows of one region, or of all regions if there are several and it has very many.
     fn outbox_count(&self, region: ClusterId) -> Result<u64, StoreError> {
         let all = self.engine.rows(OUTBOX).map_err(|error| self.read_failed(&error))?;
         let linked = self.shared.outbox.linked.load();

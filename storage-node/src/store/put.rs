@@ -28,7 +28,7 @@ pub struct PutRequest {
     pub command: PutCommand,
     /// The point at which to acknowledge the put.
     pub durability: Durability,
-    /// The time after which nobody waits for the result.
+    /// The time after which no caller waits for the result.
     pub deadline: Option<Mono>,
 }
 

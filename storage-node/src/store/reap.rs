@@ -59,7 +59,7 @@ impl WriteJob for ClearJob {
     }
 }
 
-/// Removes dead records and shortens clocks.
+/// Removes deleted or expired records and shortens clocks.
 struct ReapJob {
     shared: Arc<StoreShared>,
     items: Vec<ReapItem>,

@@ -50,7 +50,7 @@ impl StoreShared {
         if after == before { Ok(()) } else { tables.put(META, KEY, encode(&after).as_bytes()) }
     }
 
-    /// Notes that a record of `bucket` is removed that died at `died`.
+    /// Records the reaping of a record in `bucket` that was deleted or expired at `died`.
     pub(super) fn note_removal(
         &self,
         tables: &mut dyn Tables,

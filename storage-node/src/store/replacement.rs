@@ -102,7 +102,7 @@ impl ReplacementPolicy for RecordsReplacement {
     }
 
     fn first_jobs(&mut self) -> Vec<Box<dyn WriteJob>> {
-        // The tree and the index of names of an empty store are complete at once.
+        // The tree and the key index of an empty store are complete at once.
         let (reply, _) = oneshot::channel();
         let tree = TreeJob::new(Arc::clone(&self.shared), TreeChange::Reset, reply);
         vec![Box::new(tree), Box::new(BuildJob::new(Arc::clone(&self.shared)))]

@@ -40,7 +40,7 @@ pub enum ScrubStep {
     Suspect(Leaf),
     /// The next leaves of the pass that builds the tree, at once.
     Build(Leaf),
-    /// The next page of the pass that builds the index of names, at once.
+    /// The next page of the pass that builds the key index, at once.
     Names,
     /// The next leaves of the regular pass, when they are due.
     Regular(Leaf),
@@ -98,8 +98,8 @@ impl Store {
         self.shared.tree.wake.notified().await;
     }
 
-    /// Compares the leaves of `step` and corrects wrong sums, or builds the index of names. Reads
-    /// on the calling thread; not for the async runtime.
+    /// Compares the leaves of `step` and corrects wrong sums, or builds the key index. Reads on the
+    /// calling thread; not for the async runtime.
     ///
     /// On error, the step must be retried.
     pub fn scrub(&self, step: ScrubStep) -> Result<ScrubReport, StoreError> {

@@ -1,17 +1,17 @@
-//! The seal of the main file. This row has the store id, the format, the life of the node in which
-//! the file was written, and if it was closed cleanly. A checksum covers the whole row, so damage
-//! is noticed.
+//! The seal of the main file: a checksummed row with the store id, the format, the incarnation that
+//! wrote the file, and whether it was closed cleanly.
 //!
-//! A damaged file may still open, but in the state of an earlier commit. The last commit of a life
-//! writes the seal with `closed`. The first commit of the next life writes the seal with `open`. So
-//! the seal of a rolled back file does not match `node.json`, which is a separate file:
+//! A damaged file may still open, but in the state of an earlier commit. The last commit of an
+//! incarnation writes the seal with `closed`. The first commit of the next incarnation writes the
+//! seal with `open`. So the seal of a rolled back file does not match `node.json`, which is a
+//! separate file:
 //!
 //! | seal | `node.json` | meaning |
 //! |---|---|---|
-//! | life n, closed | life n, clean | closed cleanly |
-//! | life n, either | life n, not clean | the process crashed; the epoch ends |
+//! | incarnation n, closed | incarnation n, clean | closed cleanly |
+//! | incarnation n, either | incarnation n, not clean | the process crashed; the epoch ends |
 //! | life n+1, open | life n, either | the next start ended before it wrote `node.json` |
-//! | life n, open | life n, clean | the last commits are gone: lost |
+//! | incarnation n, open | incarnation n, clean | the last commits are gone: lost |
 //! | an earlier life | life n, either | an old copy, or commits of a whole life are gone: lost |
 //!
 //! Files of earlier builds have no seal. They get one at the first start.
@@ -72,8 +72,7 @@ pub fn identify(engine: &dyn Engine) -> Result<Option<Identity>, EngineError> {
     }
 }
 
-/// Durably writes the seal of a file and the copy of `node`. This is the first write in a life of
-/// the node.
+/// Durably writes a file's seal and the copy of `node`. This is the first write of an incarnation.
 pub fn seal_open(engine: &dyn Engine, node: &NodeFile) -> Result<(), EngineError> {
     engine.transact(Commit::Durable, &mut |tables| {
         meta::write_node(tables, node)?;

@@ -1,4 +1,4 @@
-//! The form of the seal in the table of facts. Its meaning is in [`super::seal`].
+//! The encoding of the seal in the `meta` table. See [`super::seal`] for its meaning.
 
 use dynamo_core::id::{Incarnation, StoreId};
 
@@ -14,9 +14,9 @@ pub(super) const SEAL_KEY: &[u8] = b"seal";
 pub struct Seal {
     pub(super) format: u8,
     pub store: StoreId,
-    /// The life of the node in which it was written.
+    /// The incarnation of the node in which it was written.
     pub life: Incarnation,
-    /// True if it was the last write in that life.
+    /// True if it was the last write in that incarnation.
     pub closed: bool,
 }
 
@@ -62,7 +62,7 @@ impl Seal {
     }
 }
 
-/// The life of the node that the seal in the file names; 0 without a seal.
+/// The incarnation in the file's seal; 0 without a seal.
 pub(super) fn life_of(tables: &dyn Snapshot) -> Result<u64, EngineError> {
     let stored = tables.get(META, SEAL_KEY)?;
     Ok(stored.and_then(|stored| Seal::decode(&stored)).map_or(0, |seal| seal.life.0))

@@ -62,9 +62,9 @@ pub(crate) struct StoreShared {
 pub(super) struct Derived {
     /// For the Merkle tree.
     pub(super) digest: RecordDigest,
-    /// For the index of names.
+    /// For the key index.
     pub(super) name: NameState,
-    /// For the index of expiries.
+    /// For the expiry index.
     pub(super) shed_at: Option<WallMs>,
     /// For the counts of the buckets.
     pub(super) footprint: Option<Footprint>,

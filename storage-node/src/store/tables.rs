@@ -10,10 +10,10 @@ pub(crate) const META: TableId = TableId(1);
 /// The Merkle tree, see [`tree`](super::tree).
 pub(crate) const TREE: TableId = TableId(2);
 
-/// The index of names, see [`names`](super::names).
+/// The key index, see [`names`](super::names).
 pub(crate) const NAMES: TableId = TableId(3);
 
-/// The index of expiries, see [`expiries`](super::expiries).
+/// The expiry index, see [`expiries`](super::expiries).
 pub(crate) const EXPIRIES: TableId = TableId(4);
 
 /// The keys that wait for other regions, see [`outbox`](super::outbox).

@@ -1,8 +1,8 @@
-//! Requests that wait for a change of an object.
+//! Watch requests waiting for an object to change.
 //!
-//! Nothing is stored. A woken request reads the object again and compares. So it may be woken
-//! without need, but never too late: it begins to watch before it reads, and a write wakes it after
-//! its commit.
+//! Nothing is persisted. A woken request rereads the object and compares. Wake-ups may be spurious
+//! but are never missed: a request registers before it reads, and a write wakes it after
+//! committing.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -74,7 +74,7 @@ impl Watchers {
         self.waiting.load(Ordering::Relaxed)
     }
 
-    /// True if nobody waits.
+    /// True if no caller waits.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -165,7 +165,7 @@ mod tests {
     }
 
     /// A writer publishes numbers, and a reader waits for each. If a wake were lost between a read
-    /// and the wait that follows it, the reader would wait for ever.
+    /// and the wait that follows it, the reader would wait forever.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn no_wake_is_lost_between_a_read_and_the_wait() {
         const LAST: u64 = 20_000;

@@ -158,7 +158,7 @@ pub struct GossipMessage {
     pub from: NodeId,
     /// The sending agent's incarnation.
     pub incarnation: Incarnation,
-    /// The sending agent's life, see [`Stamp::life`].
+    /// The sending agent's incarnation, see [`Stamp::life`].
     pub life: u64,
     /// CRC32C over everything else.
     pub checksum: u32,

@@ -310,7 +310,7 @@ pub struct PlanDocument {
     pub refusals: Vec<NoteView>,
 }
 
-/// The answer to a commit.
+/// The response to a commit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommitDocument {
     pub cluster: ClusterId,

@@ -21,7 +21,7 @@ use crate::params::{BucketProps, Durability, Quorum, Reconciliation, WriteQuorum
 use crate::ring::{PartitionSet, Partitions, RingVersion};
 
 /// `GET`, answered by a [`RingSnapshot`] with an `ETag`. With `?wait_ms=` and `If-None-Match` the
-/// answer waits for a change: 200 after a change, 304 at the end of the wait. 503 `not_ready`
+/// response waits for a change: 200 after a change, 304 at the end of the wait. 503 `not_ready`
 /// before the cluster has been founded.
 pub const RING_PATH: &str = "/v1/ring";
 
@@ -52,7 +52,7 @@ pub struct NodeInfo {
     /// absent for none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub holds: Option<PartitionSet>,
-    /// The partitions that it holds of each bucket; absent if it has not told.
+    /// The partitions that it holds of each bucket; absent if it has not reported them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub buckets: Option<ByBucket<PartitionSet>>,
     /// True if it is known to run a release that reads states.

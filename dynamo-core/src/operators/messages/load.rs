@@ -62,13 +62,13 @@ pub struct NodeLoadView {
 pub struct ClusterLoadWindow {
     /// Length of the window in seconds.
     pub window_s: u64,
-    /// Operations of all nodes that answered.
+    /// Operations of all nodes that responded.
     pub operations: u64,
     /// True if there were enough operations to judge.
     pub judged: bool,
-    /// Nodes out of balance in thousandths of those that answered: the imbalance ratio.
+    /// Nodes out of balance in thousandths of those that responded: the imbalance ratio.
     pub imbalance_milli: u32,
-    /// The nodes that answered, by id.
+    /// The nodes that responded, by id.
     pub nodes: Vec<NodeLoadView>,
 }
 

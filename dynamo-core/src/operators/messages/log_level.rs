@@ -81,7 +81,7 @@ pub struct ProcessLogLevel {
     /// The error code, if it refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
-    /// Its answer.
+    /// Its response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<LogLevelDocument>,
 }

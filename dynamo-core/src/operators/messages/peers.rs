@@ -27,7 +27,7 @@ pub enum PeerMark {
     Slow,
     /// It did not answer for a while, and now answers probes again.
     Suspect,
-    /// It does not answer.
+    /// It does not respond.
     Down,
 }
 
@@ -47,9 +47,9 @@ impl PeerMark {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerSight {
     pub node: NodeId,
-    /// The present state of the peer.
+    /// The current state of the peer.
     pub state: PeerMark,
-    /// Messages with operations on its replicas that it answered, or did not answer in time.
+    /// Messages with operations on its replicas that it answered, or did not respond in time.
     pub messages: u64,
     /// Half of them took at most this long, in microseconds; absent without any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -95,7 +95,7 @@ pub struct NodeSight {
     /// True if it is much slower than the other nodes.
     pub slow: bool,
     /// The state of its store: `healthy`, or the reason why it takes no values. Absent if it does
-    /// not answer.
+    /// not respond.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<String>,
 }
@@ -199,7 +199,7 @@ mod tests {
 
     struct Case {
         why: &'static str,
-        /// Reports of nodes 1, 2 and 3; `None` if the node does not answer.
+        /// Reports of nodes 1, 2 and 3; `None` if the node does not respond.
         said: [Option<&'static [Measurement]>; 3],
         /// For each node: p99 in milliseconds, the number of peers that find it slow, and the
         /// number that do not reach it.

@@ -1,5 +1,5 @@
-//! The buckets and the hosts with their sizes: the reports of the storage nodes, and the answers to
-//! clients.
+//! The buckets and the hosts with their sizes: the reports of the storage nodes, and the responses
+//! to clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 

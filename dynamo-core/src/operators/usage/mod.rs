@@ -1,9 +1,9 @@
 //! The number of objects and bytes in each bucket.
 //!
-//! Each node keeps a [`tally`] of its own records. To answer, it gives each of its partitions a
-//! [`weight`]: one by the number of holders that answer. So the [`estimate`], which is the sum over
-//! all nodes, counts each partition once, whatever the N of the bucket, and while partitions move.
-//! It is scaled up if some partitions were counted by nobody.
+//! Each node keeps a [`tally`] of its own records. In its report, each partition has a [`weight`]
+//! of 1 divided by the number of responding holders. The [`estimate`] is the sum over all nodes, so
+//! it counts each partition once, for any N and during rebalancing. It is scaled up if no node
+//! counted some partitions.
 //!
 //! Not here: the messages ([`super::messages::usage`]).
 

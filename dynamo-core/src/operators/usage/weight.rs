@@ -54,7 +54,7 @@ impl Weights {
     }
 }
 
-/// The copies of a partition that are counted, that of `me` included. 0 if writes do not reach `me`.
+/// The counted copies of a partition, including the copy on `me`. 0 if writes do not reach `me`.
 fn copies(bucket: &Replication, partition: PartitionId, me: NodeId, absent: &[NodeId]) -> usize {
     let with_mine = |holders: &[NodeId]| {
         1 + holders.iter().filter(|node| **node != me && !absent.contains(node)).count()

@@ -97,7 +97,7 @@ impl SliceController {
         Self { thresholds, slices: SLICES_START.min(max), max, changed_at: None }
     }
 
-    /// The present number of permits.
+    /// The current number of permits.
     pub fn slices(&self) -> u32 {
         self.slices
     }

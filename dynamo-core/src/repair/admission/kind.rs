@@ -12,7 +12,7 @@ pub enum Kind {
     Transfer,
     /// A comparison that an operator asked for.
     Repair,
-    /// Removing dead records and old clock entries.
+    /// Removing deleted or expired records and old clock entries.
     Reap,
     /// Checking replicas without changing them.
     Verify,

@@ -1,5 +1,5 @@
-//! Admission of background work (paper section 6.5): the amount that a storage node runs at once,
-//! and the kind that is next.
+//! Admission control for background work (paper section 6.5): how much a storage node runs at once,
+//! and which kind runs next.
 //!
 //! Every piece of background work takes one permit of the node while it runs, even if a worker on
 //! another node asked for it. Code and metrics call the permits *slices*. A feedback loop

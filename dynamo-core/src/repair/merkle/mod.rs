@@ -2,9 +2,9 @@
 //! and making them equal again.
 //!
 //! Every node keeps one tree over the whole hash space. A partition is a subtree, so its root can
-//! be read from the tree under any ring. No membership change makes a node build its tree anew. The
-//! number of copies of an object depends on its bucket. So two nodes have keys in common only for
-//! the values of N at which both are owners. Sums are therefore kept per N: per
+//! be read from the tree under any ring. No membership change makes a node build its tree again.
+//! The number of copies of an object depends on its bucket. So two nodes have keys in common only
+//! for the values of N at which both are owners. Sums are therefore kept per N: per
 //! [`Class`](crate::class::Class).
 //!
 //! | module | subject |

@@ -3,7 +3,7 @@
 //! | module | between |
 //! |---|---|
 //! | [`tree`] | a worker and storage nodes: comparison of replicas |
-//! | [`partition`], [`reap`] | a worker and storage nodes: partition moves, removal of old deletes |
+//! | [`partition`], [`reap`] | a worker and storage nodes: partition moves, tombstone reaping |
 //! | [`worker`] | a worker and operators |
 
 pub mod partition;

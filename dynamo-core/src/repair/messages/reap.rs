@@ -1,6 +1,6 @@
-//! Removing data that is no longer needed: dead records, and the oldest entries of long clocks. The
-//! worker asks every node for its state of each key, and orders only the removals that all answers
-//! allow ([`crate::repair::reap`]).
+//! Messages for reaping tombstones and expired records, and for truncating long vector clocks. The
+//! worker queries every node for each key, and requests only the removals that all responses allow
+//! ([`crate::repair::reap`]).
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ pub const REAP_HORIZON_PATH: &str = "/v1/reap/horizon";
 /// See [`crate::repair::reap::age`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HorizonAnswer {
-    /// The latest time at which a record died that the node has removed.
+    /// The latest deletion or expiry time among the records that the node has reaped.
     pub horizon: Option<WallMs>,
     /// The time on the clock of its host, not that of the cluster
     /// ([`crate::versions::clock::expired::shed_horizon`]). Absent from older nodes.
@@ -33,7 +33,7 @@ pub struct HorizonAnswer {
     pub clock: Option<WallMs>,
 }
 
-/// A message that breaks a limit or does not fit its question.
+/// A message that breaks a limit or does not fit its request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReapMessageError {
     /// Too many elements of one list.
@@ -45,12 +45,12 @@ pub enum ReapMessageError {
     /// Not a name of an object.
     #[error(transparent)]
     Name(#[from] NameError),
-    /// Another number of answers than of questions.
+    /// The number of results differs from the number of items requested.
     #[error("{got} responses instead of {expected}")]
     Count {
-        /// Number of questions.
+        /// Number of items requested.
         expected: usize,
-        /// Number of answers.
+        /// Number of responses.
         got: usize,
     },
 }
@@ -89,7 +89,7 @@ pub struct ReapPresence {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hint: bool,
     /// True if it received a version of its record only recently, by its own monotonic clock.
-    /// Another write may still be on its way, however old the stamps are. Absent from older nodes.
+    /// Another write may still be in flight, however old the stamps are. Absent from older nodes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recent: bool,
 }
@@ -104,7 +104,7 @@ pub struct ReapCheckAnswer {
     pub epoch: u64,
     /// One per object, in the order of the request.
     pub presence: Vec<ReapPresence>,
-    /// In the answer of a whole region: its nodes with their present epochs.
+    /// In the response of a whole region: its nodes with their present epochs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub actors: Vec<(NodeId, u64)>,
 }

@@ -1,6 +1,6 @@
 //! Comparing two replicas (paper section 4.7): digests of subtrees, then the keys of leaves that
 //! differ. The background worker of either node asks; [`crate::repair::merkle`] decides the
-//! questions.
+//! requests.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -20,7 +20,7 @@ pub const TREE_DIGESTS_PATH: &str = "/v1/tree/digests";
 /// `POST` of a [`KeysRequest`], answered by a [`KeysAnswer`].
 pub const TREE_KEYS_PATH: &str = "/v1/tree/keys";
 
-/// A message that breaks a limit or does not fit its question.
+/// A message that breaks a limit or does not fit its request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TreeMessageError {
     /// No bucket has this class.
@@ -210,7 +210,7 @@ impl KeysAnswer {
     }
 
     /// The keys and the name after which the next page starts. The caller checks if they fit the
-    /// question.
+    /// request.
     pub fn parse(self) -> Result<(Vec<KeyEntry>, Option<ObjectKey>), TreeMessageError> {
         if self.keys.len() > TREE_KEYS_MAX {
             return Err(TreeMessageError::TooMany("keys"));

@@ -17,7 +17,7 @@ pub const ANTI_ENTROPY_PATH: &str = "/v1/anti-entropy";
 /// `/{id}` behind it.
 pub const REPAIR_PATH: &str = "/v1/anti-entropy/repair";
 
-/// `POST`: exchanges and transfers pause after the present step. Answered as [`ANTI_ENTROPY_PATH`].
+/// `POST`: exchanges and transfers pause after the current step. Answered as [`ANTI_ENTROPY_PATH`].
 pub const PAUSE_PATH: &str = "/v1/anti-entropy/pause";
 
 /// `POST`: exchanges and transfers go on.
@@ -56,7 +56,7 @@ pub struct PeerExchange {
     /// The time when the last round ended, successful or not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_at: Option<WallMs>,
-    /// True if a round is under way.
+    /// True if a round is in progress.
     pub running: bool,
     /// The reason why the last round failed, if it did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -138,7 +138,7 @@ pub enum RepairState {
     Running,
     /// Every partner was compared, and equal in the end.
     Done,
-    /// A partner did not answer, or keys still differ.
+    /// A partner did not respond, or keys still differ.
     Failed,
 }
 
@@ -207,7 +207,7 @@ impl TransferState {
         Self::Dropping,
     ];
 
-    /// Its text in answers, logs and metrics.
+    /// Its text in responses, logs and metrics.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Waiting => "waiting",

@@ -1,15 +1,16 @@
-//! Noticing a store that was put back to an old snapshot.
+//! Detects a store that was restored from an old snapshot.
 //!
-//! A dead record is removed only after every node was asked, so a node that was merely away has
-//! missed no removal. A store from a snapshot may have the value that a removed tombstone had
-//! deleted, and would spread it. Two times on disk tell the cases apart:
+//! A tombstone or expired record is reaped only after every node has responded, so a node that was
+//! merely down has missed no removal. A restored store may hold a value whose tombstone has been
+//! reaped, and would resurrect it. Two persisted timestamps distinguish these cases:
 //!
 //! - *in use*: the store notes the time now and then, and before it answers for a removal;
-//! - *horizon*: the latest time at which a record died that the store has removed, or at which a
+//! - *horizon*: the latest time at which a reaped record was deleted or expired, or at which a
 //!   version was superseded whose entry the store has truncated from a clock.
 //!
-//! A removed record died a grace period before the round. So no horizon is later than the time in
-//! use of any store that took part. If one is, that store has lost its last day, or more.
+//! A reaped record was deleted or expired at least one grace period before the round. No horizon is
+//! therefore later than the last-use time of a store that took part. If a horizon is later, that
+//! store has lost at least its last day.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use crate::limits::{IN_USE_INTERVAL_MS, TOMBSTONE_GRACE_MS_MIN};
 use crate::membership::cluster_view::ClusterView;
 use crate::time::WallMs;
 
-/// The questions of a store that has not been in use for a while.
+/// The peer queries made by a store that has not been in use for a while.
 #[derive(Debug, Clone)]
 pub struct AgeCheck {
     in_use: WallMs,
@@ -27,8 +28,8 @@ pub struct AgeCheck {
 }
 
 impl AgeCheck {
-    /// The check of the store of `me`, which was last in use at `in_use`. `None` if that is too
-    /// recent for any record to have died and been removed since.
+    /// The check for the store of `me`, last used at `in_use`. `None` if that is so recent that no
+    /// record can have been deleted or expired, and then reaped, since.
     pub fn start(me: NodeId, in_use: WallMs, now: WallMs) -> Option<Self> {
         let is_recent = in_use.0.abs_diff(now.0) < TOMBSTONE_GRACE_MS_MIN;
         (!is_recent).then(|| Self { in_use, answered: BTreeSet::from([me]) })

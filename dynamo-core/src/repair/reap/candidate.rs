@@ -32,7 +32,7 @@ pub struct Candidate {
 }
 
 impl Candidate {
-    /// The listed key, if it has been dead for longer than `grace` at `now`.
+    /// The listed key, if it has been deleted or expired for longer than `grace` at `now`.
     pub fn of_entry(entry: &KeyEntry, now: WallMs, grace: Duration) -> Option<Self> {
         let since = entry.dead_since?;
         (now.since(since) > grace).then(|| Self {
@@ -42,8 +42,8 @@ impl Candidate {
         })
     }
 
-    /// The record, if it has been dead for longer than `grace` at `now`, or its clock has more than
-    /// [`CLOCK_ACTORS_THRESHOLD`] actors.
+    /// The record, if it has been deleted or expired for longer than `grace` at `now`, or its clock
+    /// has more than [`CLOCK_ACTORS_THRESHOLD`] actors.
     pub fn of_record(
         object: &ObjectKey,
         record: &Record,
@@ -79,7 +79,7 @@ impl Candidate {
         self.reason == Reason::Dead
     }
 
-    /// The removal that is allowed if all nodes agree; `None` for nothing. `current`: the present
+    /// The removal that is allowed if all nodes agree; `None` for nothing. `current`: the current
     /// actors of all nodes.
     pub fn action(&self, current: &BTreeSet<ActorId>, now: WallMs) -> Option<ReapAction> {
         match &self.reason {

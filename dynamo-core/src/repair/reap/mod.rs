@@ -1,4 +1,4 @@
-//! Removing dead records, and the oldest entries of long clocks, from every node at once.
+//! Cluster-wide reaping of tombstones and expired records, and truncation of long vector clocks.
 //!
 //! A tombstone protects against older values that may still exist somewhere. It may be removed if
 //! there is no such value. Then every owner has exactly the same record, there is no other copy on
@@ -8,10 +8,10 @@
 //! or behind, nothing is removed. So a leftover or outdated copy blocks the removal, and cannot
 //! bring back deleted data.
 //!
-//! Records younger than the grace period always stay, as requests and hints that are on their way
-//! are not on any disk. The grace period is measured from the stamp of the write, and so by the
-//! clock of its coordinator. If that clock was far behind, a second, shorter period still protects
-//! the record. It is not removed if any node remembers a write of it in the last
+//! Records younger than the grace period always stay, as requests and hints that are in flight are
+//! not on any disk. The grace period is measured from the stamp of the write, and so by the clock
+//! of its coordinator. If that clock was far behind, a second, shorter period still protects the
+//! record. It is not removed if any node remembers a write of it in the last
 //! [`TOMBSTONE_GRACE_MS_MIN`](crate::limits::TOMBSTONE_GRACE_MS_MIN)
 //! ([`crate::versions::dedup_cache`]).
 //!
@@ -25,7 +25,7 @@
 //! |---|---|
 //! | [`candidate`] | records that may be removed or truncated if all nodes agree |
 //! | [`age`] | stores from old snapshots, which have not taken part in a removal |
-//! | [`round`] | the nodes to ask, the removals that the answers allow, and their order |
+//! | [`round`] | the nodes to ask, the removals that the responses allow, and their order |
 //!
 //! Not here: requests, and when a round begins: after the owners of a partition agreed.
 

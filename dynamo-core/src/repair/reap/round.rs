@@ -1,12 +1,12 @@
-//! One round: some candidates of one partition, from the questions to the orders.
+//! One reaping round: checks and then removes a batch of candidates from one partition.
 //!
-//! First every node that may hold anything is asked. Then the allowed removals are ordered: first
-//! from nodes that are no owners but have a copy, then from the owners, last from this node. If the
-//! round is interrupted, this node still has all records. As it leads the next round, too, it can
-//! try again.
+//! Every node that may hold a copy is queried first. Records are then removed from non-owners that
+//! have a copy, then from the owners, and last from this node. If the round is interrupted, this
+//! node still has all the records, and retries when it leads the next round.
 //!
-//! Another region takes part like one more owner, and is ordered first. Any region may begin a round.
-//! Two rounds at once do no harm: each removes only copies of the very record that all have.
+//! Another region acts as one more owner, and removes its copies first. Any region may start a
+//! round. Concurrent rounds are safe: each removes only copies of the exact record that all
+//! participants have.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,21 +29,21 @@ pub enum NotNow {
     /// An owner does not hold the partition yet.
     #[error("an owner does not hold the partition yet")]
     Unsettled,
-    /// A node did not answer.
+    /// A node did not respond.
     #[error("node {0} did not respond")]
     Unanswered(NodeId),
     /// A node works with another ring.
     #[error("node {0} uses another ring")]
     OtherRing(NodeId),
-    /// The answers allow nothing.
+    /// The responses allow nothing.
     #[error("no candidate may be removed yet")]
     NothingAllowed,
 }
 
-/// An action of the shell for a round.
+/// An action of the driver for a round.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReapEffect {
-    /// Ask the node for its state of the objects; answered by [`ReapEvent::Checked`]. The questions
+    /// Ask the node for its state of the objects; answered by [`ReapEvent::Checked`]. The requests
     /// of one round go out together.
     Check {
         /// The node; may be this one.
@@ -66,9 +66,9 @@ pub enum ReapEffect {
 /// An event of a round.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReapEvent {
-    /// The state of the objects at a node; `None` if it did not answer.
+    /// The state of the objects at a node; `None` if it did not respond.
     Checked { node: NodeId, answer: Option<ReapCheckAnswer> },
-    /// The results of a node, one per item; `None` if it did not answer, or refused.
+    /// The results of a node, one per item; `None` if it did not respond, or refused.
     Reaped { node: NodeId, results: Option<Vec<ReapResult>> },
 }
 
@@ -76,7 +76,7 @@ pub enum ReapEvent {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ReapCounts {
     pub candidates: usize,
-    /// Number of these that the answers allowed.
+    /// Number of these that the responses allowed.
     pub allowed: usize,
     /// Records gone from every node.
     pub removed: usize,
@@ -132,7 +132,7 @@ impl ReapRound {
         };
         let (mut candidates, moving): (Vec<_>, Vec<_>) =
             candidates.into_iter().filter(here).partition(is_settled);
-        // No other region hears of the keys that stay here. They wait for a round of their own.
+        // Region-local keys are never sent to other regions. They get a separate round.
         let is_shared = |candidate: &Candidate| candidate.is_in_other_regions(&view);
         let asks_regions = candidates.iter().any(is_shared);
         candidates.retain(|candidate| is_shared(candidate) == asks_regions);
@@ -166,7 +166,7 @@ impl ReapRound {
         self.partition
     }
 
-    /// Takes an answer. An unexpected answer is ignored.
+    /// Takes a response. An unexpected response is ignored.
     pub fn on_event(&mut self, event: ReapEvent) -> Vec<ReapEffect> {
         match (event, &mut self.step) {
             (ReapEvent::Checked { node, answer }, RoundPhase::Asking(open)) => {
@@ -194,7 +194,7 @@ impl ReapRound {
         }
     }
 
-    /// All nodes have answered: decides the removals, and the order of the nodes.
+    /// All nodes have responded: decides the removals, and the order of the nodes.
     fn decide(&mut self) -> Vec<ReapEffect> {
         let here = self.answers.iter().map(|(node, answer)| (*node, answer.epoch));
         let there = self.answers.values().flat_map(|answer| answer.actors.iter().copied());

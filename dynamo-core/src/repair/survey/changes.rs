@@ -1,4 +1,4 @@
-//! Joins what replicas respond to an incremental backup. Whatever is in doubt counts as changed.
+//! Merges the replicas' responses for an incremental backup. Anything uncertain counts as changed.
 
 use std::collections::BTreeMap;
 

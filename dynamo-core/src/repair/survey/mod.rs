@@ -1,6 +1,6 @@
 //! Work on all data of a cluster: joining pages for a backup, checking that a restored record has
 //! reached its replicas, and comparing replicas for a verification. Each is a pure function of the
-//! answers of several nodes. The shell asks the nodes.
+//! responses of several nodes. The driver asks the nodes.
 //!
 //! Not here: finding differences cheaply and repairing them, which is [`crate::repair::merkle`].
 

@@ -1,4 +1,4 @@
-//! The nodes from which a backup reads a partition, and the answers that make it whole.
+//! Chooses the nodes from which a backup reads a partition, and decides when it is complete.
 
 use std::collections::BTreeSet;
 
@@ -66,7 +66,7 @@ impl Sources {
     }
 
     /// `None` if the nodes that have `answered` meet every majority of every bucket. Otherwise the
-    /// answers that some bucket has, and those that it needs.
+    /// responses that some bucket has, and those that it needs.
     pub fn shortfall(&self, answered: &[NodeId]) -> Option<(usize, usize)> {
         self.0.iter().find_map(|sets| {
             let r = u8::try_from(sets.owners.len().div_ceil(2)).unwrap_or(u8::MAX);

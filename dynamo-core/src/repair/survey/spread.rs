@@ -1,4 +1,4 @@
-//! The spread of a restored record over its replicas.
+//! Tracks which replicas have received a restored record.
 
 use crate::id::NodeId;
 use crate::ring::ReplicaSets;

@@ -1,7 +1,7 @@
 //! The nodes from which a partition can be copied, and those that must agree before it counts as
 //! held.
 //!
-//! Advertisements only show which nodes to ask. The answer of the store itself, under the same
+//! Advertisements only show which nodes to ask. The response of the store itself, under the same
 //! ring, decides. An unreachable holder is not waited for if most holders agree: it may never come
 //! back, and another node must be able to take its place. If it does come back, it gives the owners
 //! all data that only its store has, before it gives up its copy.
@@ -21,18 +21,18 @@ use crate::time::Mono;
 /// Time for which an offer is valid.
 const OFFER_FRESH: Duration = Duration::from_secs(10);
 
-/// Pause before a node is asked again that did not answer, or answered under another ring.
+/// Pause before a node is asked again that did not respond, or answered under another ring.
 const OFFER_RETRY: Duration = Duration::from_secs(1);
 
-/// The answer of a node that was asked for its partitions.
+/// The response of a node that was asked for its partitions.
 #[derive(Debug)]
 struct Offer {
     at: Mono,
-    /// `None` if it did not answer.
+    /// `None` if it did not respond.
     document: Option<PartitionsDocument>,
 }
 
-/// The answers of all nodes, and the nodes that are being asked.
+/// The responses of all nodes, and the nodes that are being asked.
 #[derive(Debug, Default)]
 pub struct Offers {
     by_node: BTreeMap<NodeId, Offer>,
@@ -69,7 +69,7 @@ impl Part {
 pub enum PartState {
     /// The node holds it, or does not.
     Holds(bool),
-    /// The node was asked and did not answer, or works with another ring.
+    /// The node was asked and did not respond, or works with another ring.
     Nothing,
     /// The node must be asked.
     Unasked,
@@ -106,14 +106,14 @@ impl Offers {
         self.asked.insert(node)
     }
 
-    /// Takes the answer of a node; `None` if it did not answer.
+    /// Takes the response of a node; `None` if it did not respond.
     pub fn answered(&mut self, node: NodeId, document: Option<PartitionsDocument>, now: Mono) {
         self.asked.remove(&node);
         let document = document.filter(|document| document.check().is_ok());
         self.by_node.insert(node, Offer { at: now, document });
     }
 
-    /// Forgets all answers, as the ring has changed.
+    /// Forgets all responses, as the ring has changed.
     pub fn clear(&mut self) {
         self.by_node.clear();
     }
@@ -128,13 +128,13 @@ impl Offers {
         Some(self.by_node.get(&node)?.document.as_ref()?.store)
     }
 
-    /// Forgets the answer of `node`.
+    /// Forgets the response of `node`.
     pub fn forget(&mut self, node: NodeId) {
         self.by_node.remove(&node);
     }
 
-    /// The state of `part` at `node`, from an answer under the present ring that is not too old.
-    /// An answer that the node's advertisement contradicts ages quickly.
+    /// The state of `part` at `node`, from a response under the current ring that is not too old. A
+    /// response that the node's advertisement contradicts ages quickly.
     pub fn said(&self, view: &ClusterView, node: NodeId, part: &Part, now: Mono) -> PartState {
         let Some(offer) = self.by_node.get(&node) else { return PartState::Unasked };
         let document = offer.document.as_ref().filter(|document| document.ring == view.version());

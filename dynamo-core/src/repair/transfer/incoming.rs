@@ -23,7 +23,7 @@ use crate::repair::messages::worker::TransferState;
 use crate::ring::Partitions;
 use crate::time::Mono;
 
-/// The answer that the transfer waits for.
+/// The response that the transfer waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Awaiting {
     Idle,
@@ -63,7 +63,7 @@ pub(super) struct IncomingTransfer {
     /// The buckets without a holder in words, unless all are.
     pub(super) lost: Option<String>,
     pub(super) accepted_loss: bool,
-    /// Holders whose records of a bucket were all found here, under the present ring.
+    /// Holders whose records of a bucket were all found here, under the current ring.
     pub(super) agreed: BTreeSet<(NodeId, Option<Bucket>)>,
     /// The source or peer of the last failure.
     avoid: Option<NodeId>,

@@ -8,7 +8,7 @@
 //! until all agree. Only then the partition is held.
 //!
 //! The node that loses a partition waits until every owner holds it, and compares with each of
-//! them. Then it gives the partition up and waits until requests under way have ended. It pushes
+//! them. Then it gives the partition up and waits until requests in progress have ended. It pushes
 //! late writes to the owners, and deletes its copy.
 //!
 //! | module | subject |

@@ -4,7 +4,7 @@
 //! ```text
 //! waiting for owners → releasing: compare* → release → grace → pushing: compare* → dropping*
 //! ```
-//! After the release the node still has the data. Requests that were under way at the release may
+//! After the release the node still has the data. Requests that were in progress at the release may
 //! still write here. So such late writes are pushed to the owners before the data is deleted. Any
 //! change in between, of the ring or of the process, leads back to comparing, never forward.
 
@@ -18,7 +18,7 @@ use crate::limits::RELEASE_GRACE_MS;
 use crate::repair::messages::worker::TransferState;
 use crate::time::Mono;
 
-/// The answer that the transfer waits for.
+/// The response that the transfer waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Awaiting {
     Idle,
@@ -121,7 +121,7 @@ impl OutgoingTransfer {
         };
     }
 
-    /// The peer was found to have everything under the present ring.
+    /// The peer was found to have everything under the current ring.
     pub(super) fn agreed(&mut self, peer: NodeId) {
         self.agreed.insert(peer);
         self.succeeded();
@@ -157,7 +157,7 @@ impl OutgoingTransfer {
         self.restarts = self.restarts.saturating_add(1);
     }
 
-    /// The ring changed: the present owners must agree again.
+    /// The ring changed: the current owners must agree again.
     pub(super) fn ring_changed(&mut self) {
         self.agreed.clear();
         self.step = Awaiting::Idle;

@@ -1,5 +1,5 @@
-//! Pauses before a failed step is tried again. The pause doubles with each failure. A random part
-//! of up to half is taken off, so that partitions that failed together do not all retry at once.
+//! Exponential backoff for failed steps. Jitter subtracts up to half of the delay, so that
+//! partitions that failed together do not all retry at once.
 
 use std::time::Duration;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 const MEAN_PARTS: u32 = 8;
 /// Weight of a new observation in the mean deviation: 1/4.
 const DEVIATION_PARTS: u32 = 4;
-/// Deviations above the mean that an answer rarely exceeds.
+/// Deviations above the mean that a response rarely exceeds.
 const DEVIATIONS: u32 = 4;
 
 #[derive(Debug, Clone, Copy, Default)]

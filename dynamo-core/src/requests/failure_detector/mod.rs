@@ -6,7 +6,7 @@
 //!   Requests no longer go there. It is probed separately, with growing pauses. User requests are
 //!   never probes.
 //! - A successful probe, or a message from the peer, makes it *suspect*. [`PROBES_TO_RECOVER`]
-//!   probes in a row make it *up* again, and so does any answer to ordinary traffic. A suspect is
+//!   probes in a row make it *up* again, and so does any response to ordinary traffic. A suspect is
 //!   asked only if a request has no other node left. Otherwise an outdated judgement could fail a
 //!   request that the recovered peers could serve.
 //! - A peer that fell *silent* recovers at most once in [`PEER_RECOVERY_GAP_MS`]. So a peer behind
@@ -14,9 +14,9 @@
 //!   peer refused or broke connections instead, its process had ended. When it answers again it was
 //!   restarted, and is up at once.
 //! - *Slow* is not down. A peer that answers much later than the others stays reachable, and its
-//!   answers count. But it gets no patience, so a fallback is asked along with it at once, and it
+//!   responses count. But it gets no patience, so a fallback is asked along with it at once, and it
 //!   is not chosen to coordinate. Slowness is relative to the other peers: in an overloaded cluster
-//!   no peer is avoided for it. It ends with prompt answers, or [`PEER_SLOW_FORGET_MS`] after the
+//!   no peer is avoided for it. It ends with prompt responses, or [`PEER_SLOW_FORGET_MS`] after the
 //!   last slow one, as a peer that is avoided cannot show that it is better.
 //!
 //! Not here: sending probes, and acting on the state of a peer.
@@ -37,8 +37,8 @@ use crate::limits::{
 use crate::requests::failure_detector::latency::Latency;
 use crate::time::Mono;
 
-/// The patience with a write of a value of `bytes`, if it is `usual` with a small one. A large value
-/// takes longer on its way and on the disk. A slow peer gets none for it either.
+/// The patience with a write of a value of `bytes`, if it is `usual` with a small one. A large
+/// value takes longer in flight and on the disk. A slow peer gets none for it either.
 pub fn patience_with_value(usual: Duration, bytes: usize) -> Duration {
     let more = Duration::from_millis(bytes as u64 / PATIENCE_BYTES_PER_MS);
     if usual.is_zero() { usual } else { usual.saturating_add(more) }
@@ -51,7 +51,7 @@ pub enum FailureKind {
     Refused,
     /// No connection could be made, or it broke.
     ConnectionLost,
-    /// No answer.
+    /// No response.
     Timeout {
         /// Time that the sender waited. Short waits are the sender's choice and no evidence.
         waited: Duration,
@@ -67,7 +67,7 @@ pub enum PeerState {
     Up,
     /// It was down and has answered a probe or sent a message since.
     Suspect,
-    /// It does not answer.
+    /// It does not respond.
     Down,
 }
 
@@ -85,7 +85,7 @@ struct Peer {
     outage: Option<Outage>,
     failures: u32,
     latency: Latency,
-    /// Time of the last slow answer; `None` if the peer is not slow.
+    /// Time of the last slow response; `None` if the peer is not slow.
     slow: Option<Mono>,
     slow_strikes: u32,
     prompt_answers: u32,
@@ -101,7 +101,7 @@ struct Outage {
     by_silence: bool,
     backoff: Duration,
     probe_at: Mono,
-    /// Start of the probe under way.
+    /// Start of the probe in progress.
     probing: Option<Mono>,
     successes: u32,
 }
@@ -128,13 +128,13 @@ impl FailureDetector {
         self.peers.get(&node).is_none_or(Peer::is_routable)
     }
 
-    /// True if `node` may answer: it is reachable or suspect. For callers that lose nothing by
+    /// True if `node` may respond: it is reachable or suspect. For callers that lose nothing by
     /// asking in vain.
     pub fn may_answer(&self, node: NodeId) -> bool {
         self.state(node) != PeerState::Down
     }
 
-    /// The present state of `node`.
+    /// The current state of `node`.
     pub fn state(&self, node: NodeId) -> PeerState {
         match self.peers.get(&node).and_then(|peer| peer.outage.as_ref()) {
             None => PeerState::Up,
@@ -169,7 +169,7 @@ impl FailureDetector {
         fastest.clamp(patience, Duration::from_millis(PATIENCE_LOADED_MS_MAX))
     }
 
-    /// Smoothed latency of `node`; `None` before its first answer.
+    /// Smoothed latency of `node`; `None` before its first response.
     pub fn latency(&self, node: NodeId) -> Option<Duration> {
         self.peers.get(&node).and_then(|peer| peer.latency.smoothed())
     }
@@ -211,7 +211,7 @@ impl FailureDetector {
             }
         }
         if let Some(outage) = &mut peer.outage {
-            // A timeout may be of a request sent before the peer was heard from again. A refused or
+            // A timeout may belong to a request sent before the peer's latest message. A refused or
             // broken connection is new evidence.
             if matches!(kind, FailureKind::Refused | FailureKind::ConnectionLost) {
                 outage.successes = 0;
@@ -228,7 +228,7 @@ impl FailureDetector {
         Some(PeerChange { node, up: false })
     }
 
-    /// A request to `node` exceeded its patience. Its answer, if it comes, is reported as well.
+    /// A request to `node` exceeded its patience. Its response, if it comes, is reported as well.
     pub fn on_overdue(&mut self, node: NodeId, now: Mono) {
         // The known latencies show if the other peers are slow, too. Without them there is no
         // comparison.

@@ -1,30 +1,28 @@
 //! The probability that a read sees a write that was acknowledged a given time before:
 //! t-visibility, after "Probabilistically Bounded Staleness" (Bailis et al., VLDB 2012).
 //!
-//! Their model, WARS, has four delays per replica: the write on its way (W), its acknowledgement on
-//! the way back (A), a read on its way (R) and its reply on the way back (S). A read is sent t
-//! after the put was acknowledged. A replica answers it with an old version if the read arrives
-//! before the write: if `acked + t + R < W`.
+//! Their model, WARS, has four one-way delays per replica: the write (W), its acknowledgement (A),
+//! the read (R) and its response (S). A read is sent t after the put was acknowledged. A replica
+//! returns a stale version if the read arrives before the write: `acked + t + R < W`.
 //!
-//! A coordinator cannot see one-way delays, as the clocks of different hosts are not compared here.
-//! It sees round trips: `W + A` from each acknowledgement, `R + S` from each reply. A reply is
-//! quick to make, so `R` is half of its round trip. An acknowledgement takes most of its time for
-//! the commit. Its way back is as long as that of a reply *on average*, and is the same share of
-//! every acknowledgement: a slow one was slow in all its parts. (Subtracting the way of a randomly
-//! drawn reply instead would make early acknowledgements earlier than they can have been.) A
-//! coordinator's own replica has no way. An acknowledged write is durable. If a replica shows a
-//! write to readers before that, the estimate errs on the safe side.
+//! A coordinator cannot measure one-way delays, because host clocks are not compared here. It
+//! measures round trips: `W + A` for each write and `R + S` for each read. Reads are cheap, so `R`
+//! is half of the round trip. A write spends most of its time in the commit. `A` equals `S` *on
+//! average*, and is modeled as a fixed fraction of each write's round trip. (Subtracting a randomly
+//! drawn `S` instead would give fast writes impossibly short delays.) The coordinator's local
+//! replica has no network delay. An acknowledged write is durable. If a replica exposes a write
+//! before that, the estimate is conservative.
 //!
 //! The estimate is exact over its sample, not drawn from it. Every put of the sample is combined
 //! with every get, and with each replica as the reading coordinator. Each combination gives the one
 //! time from which on its read is fresh. So there is no sampling error, the curve never falls, the
-//! same sample always gives the same answer, and the cost is bounded by the sample. The delays of
+//! same sample always gives the same result, and the cost is bounded by the sample. The delays of
 //! one request stay together: replicas that are slow at the same time remain so.
 //!
-//! Assumptions: a message takes as long out as back, and the reader's coordinator is each of the
-//! replicas with equal probability. All keys behave alike, and there is no other write in between.
-//! If the way out takes much longer than the way back, reads are less fresh than estimated, by up
-//! to half the difference. If the way back takes longer, they are fresher.
+//! Assumptions: network delays are symmetric, and each replica is equally likely to coordinate the
+//! read. All keys behave alike, and there is no other write in between. If the outbound delay is
+//! much longer than the return delay, reads are less fresh than estimated, by up to half the
+//! difference. In the opposite case they are fresher.
 //!
 //! Not here: taking times and showing results, which the storage node does.
 
@@ -44,7 +42,7 @@ const NEVER: u32 = u32::MAX;
 pub struct Delays(Vec<u32>);
 
 impl Delays {
-    /// The delays since `begun`; `None` for a replica that did not answer.
+    /// The delays since `begun`; `None` for a replica that did not respond.
     pub fn since(begun: Mono, answered: impl IntoIterator<Item = Option<Mono>>) -> Self {
         let delay = |at: Mono| u32::try_from(at.since(begun).as_micros()).unwrap_or(NEVER);
         Self(answered.into_iter().map(|at| at.map_or(NEVER, delay)).collect())

@@ -1,9 +1,8 @@
-//! The partitions for which the answer of each node counts, and the number of answers that each
-//! partition has.
+//! Tracks which partitions each node's response covers, and how many responses each partition has.
 //!
-//! An answer counts for a partition if its node is one of the readers by the ring in use, *and*
-//! itself says that it holds the partition. So an owner that is pending counts for nothing, and a
-//! former holder counts in its place. While a partition moves, its other nodes must be heard too
+//! A response counts for a partition if the current ring makes the node one of its readers *and*
+//! the node reports that it holds the partition. A pending owner therefore does not count, and a
+//! former holder counts instead. While a partition moves, its other nodes must respond too
 //! ([`ReplicaSets::is_heard`]).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::id::{NodeId, PartitionId};
 use crate::ring::{PartitionSet, ReplicaSets, Replication};
 
-/// The answers to one question to all nodes of all partitions.
+/// The responses to one request to all nodes of all partitions.
 #[derive(Debug, Clone)]
 pub struct Cover {
     /// For each node that is asked, the partitions of which it is a reader.
@@ -25,7 +24,7 @@ pub struct Cover {
 }
 
 impl Cover {
-    /// No answer yet. Every partition of the bucket needs `required` of its holders.
+    /// No response yet. Every partition of the bucket needs `required` of its holders.
     pub fn new(bucket: &Replication, required: u8) -> Self {
         let partitions = bucket.placement.ring().partitions();
         let mut holders: BTreeMap<NodeId, PartitionSet> = BTreeMap::new();
@@ -50,7 +49,7 @@ impl Cover {
         Self { holders, moving, required, got: vec![0; partitions.len()], heard: BTreeSet::new() }
     }
 
-    /// The nodes whose answers matter.
+    /// The nodes whose responses matter.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.holders.keys().copied()
     }
@@ -64,7 +63,7 @@ impl Cover {
         (share + share / 2 + 32).min(limit)
     }
 
-    /// True if the answer of `node`, which says that it holds `held`, counts for `partition`.
+    /// True if the response of `node`, which says that it holds `held`, counts for `partition`.
     pub fn counts(&self, node: NodeId, held: &PartitionSet, partition: PartitionId) -> bool {
         let is_holder = self.holders.get(&node).is_some_and(|own| own.contains(partition));
         is_holder && held.contains(partition)
@@ -76,13 +75,13 @@ impl Cover {
         sets.is_some_and(|sets| sets.holders.contains(&node) || sets.pending.contains(&node))
     }
 
-    /// True if the answer of `node`, which says that it holds `held`, matters for any partition.
+    /// True if the response of `node`, which says that it holds `held`, matters for any partition.
     pub fn matters(&self, node: NodeId, held: &PartitionSet) -> bool {
         held.iter().any(|partition| self.counts(node, held, partition))
             || self.moving.keys().any(|partition| self.takes_part(node, *partition))
     }
 
-    /// Adds the answer of `node`, which says that it holds `held`.
+    /// Adds the response of `node`, which says that it holds `held`.
     pub fn add(&mut self, node: NodeId, held: &PartitionSet) {
         let Some(own) = self.holders.get(&node) else { return };
         if self.matters(node, held) {
@@ -95,7 +94,7 @@ impl Cover {
         }
     }
 
-    /// True if every partition has the answers that it needs.
+    /// True if every partition has the responses that it needs.
     pub fn is_reached(&self) -> bool {
         let is_reached = |(index, got): (u32, &u8)| match self.moving.get(&PartitionId(index)) {
             None => *got >= self.required,
@@ -107,8 +106,8 @@ impl Cover {
         (0..).zip(&self.got).all(is_reached)
     }
 
-    /// True if every partition will have the answers that it needs, provided that the nodes `open`
-    /// answer for all that they should hold.
+    /// True if every partition will have the responses that it needs, provided that the nodes
+    /// `open` answer for all that they should hold.
     pub fn is_possible(&self, open: impl Iterator<Item = NodeId>) -> bool {
         let mut all = self.clone();
         for node in open {

@@ -1,11 +1,11 @@
-//! The place at which a listing goes on: the last name that it has looked at.
+//! The listing cursor: the last key examined.
 //!
 //! ```text
 //! token = base64url( version u8 = 1 │ name )
 //! ```
 //!
-//! The name needs no position in any store, so a cursor outlives restarts, upgrades and moves. It is
-//! not signed: it permits nothing that the parameter `start` does not.
+//! A key does not depend on the layout of any store, so a cursor survives restarts, upgrades and
+//! rebalancing. It is unsigned, because it allows nothing that the `start` parameter does not.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

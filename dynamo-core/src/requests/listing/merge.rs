@@ -11,17 +11,17 @@ use crate::key::{Bucket, ObjectKey};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidate {
     pub object: ObjectKey,
-    /// True if it lives at one node and is deleted at another, or lives only at nodes whose answers
-    /// do not count. Only a read tells if it belongs.
+    /// True if it lives at one node and is deleted at another, or lives only at nodes whose
+    /// responses do not count. Only a read tells if it belongs.
     pub doubtful: bool,
 }
 
 /// Joins pages that were all asked for from the same name on, into a page of at most `limit` keys.
 /// Returns the keys, ascending, and the last name that was looked at; `None` at the end of the range.
 ///
-/// The page ends where the shortest of the pages ends, so that it skips nothing. Only the nodes
-/// of a key's partition have a say about it: the others may not have heard that it was deleted.
-/// A key that is deleted wherever it is known is left out.
+/// The page ends where the shortest of the pages ends, so that it skips nothing. Only the nodes of
+/// a key's partition have a say about it: the others may not have learned that it was deleted. A
+/// key that is deleted wherever it is known is left out.
 pub(super) fn join<'a>(
     bucket: &Bucket,
     cover: &Cover,
@@ -35,7 +35,7 @@ pub(super) fn join<'a>(
         let is_inside = |name: &&Name| end.as_ref().is_none_or(|end| name.key <= *end);
         names.extend(page.names.iter().take_while(is_inside).map(|name| (name, index)));
     }
-    // Stable, because that sort merges the ascending runs instead of beginning anew.
+    // Stable, because that sort merges the ascending runs instead of restarting.
     names.sort_by(|(a, _), (b, _)| a.key.cmp(&b.key));
     let mut candidates: Vec<Candidate> = Vec::new();
     for same in names.chunk_by(|(a, _), (b, _)| a.key == b.key) {

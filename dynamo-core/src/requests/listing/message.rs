@@ -1,5 +1,5 @@
-//! `POST /v1/names/page`: one storage node's part of a listing. Names come in the order of their
-//! bytes, deleted ones included, so that a stale copy elsewhere is noticed.
+//! `POST /v1/names/page`: one storage node's part of a listing. Keys are in byte order and include
+//! tombstones, so that stale copies on other nodes are detected.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -27,7 +27,7 @@ pub struct NamesRequest {
     /// The least name that no longer belongs to the range; absent for the end of the bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<Bound>,
-    /// Living keys to answer at most, 1 to [`NAMES_LIVING_MAX`].
+    /// Most live keys to return, 1 to [`NAMES_LIVING_MAX`].
     pub living: usize,
 }
 

@@ -1,11 +1,11 @@
-//! Listing the keys of a bucket: every node that holds some of them gives a page of names, and the
-//! pages are joined into one.
+//! Key listing: every node that holds part of a bucket returns a page of keys, and the pages are
+//! merged.
 //!
 //! | module | subject |
 //! |---|---|
-//! | [`message`] | the question to a storage node, and its answer |
+//! | [`message`] | the request to a storage node, and its response |
 //! | [`range`], [`cursor`] | the names that are asked for, and the place at which a listing goes on |
-//! | [`cover`] | the answers that count for each partition |
+//! | [`cover`] | the responses that count for each partition |
 //! | [`merge`] | one page out of several |
 //! | [`page`] | the state of a page: nodes to ask, answers, result |
 

@@ -1,11 +1,12 @@
-//! One page of a listing: the nodes to ask, the moment at which their answers suffice, and the page
-//! that follows from them.
+//! The state machine for one page of a listing: which nodes to query, when their responses suffice,
+//! and the resulting page.
 //!
 //! All holders are asked at once. The page is ready as soon as every partition was answered by R of
 //! its holders, so a slow node delays nothing while the others suffice. The ring may change between
-//! two answers: then they are counted again by the new ring, and its further holders are asked too.
+//! two responses: then they are counted again by the new ring, and its further holders are asked
+//! too.
 //!
-//! Not here: reading the doubtful keys, which decides if they belong into the page.
+//! Not here: reading the ambiguous keys to decide whether they belong in the page.
 
 use std::collections::BTreeMap;
 
@@ -27,16 +28,16 @@ pub struct PagePlan {
     pub range: NameRange,
     /// Most keys of the page, from 1.
     pub limit: usize,
-    /// Holders of each partition that must answer, from 1 to N.
+    /// Holders of each partition that must respond, from 1 to N.
     pub r: u8,
-    /// True if a page may lack the keys of partitions with fewer answers.
+    /// True if a page may lack the keys of partitions with fewer responses.
     pub incomplete_ok: bool,
 }
 
 /// Why a node gave no page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum NoPage {
-    /// It did not answer, or not with a page.
+    /// It did not respond, or not with a page.
     Silent,
     /// It has too much to do.
     Overloaded,
@@ -64,7 +65,7 @@ pub struct Draft {
     pub candidates: Vec<Candidate>,
     /// The last name that was looked at; `None` if this is the last page.
     pub end: Option<Bytes>,
-    /// False if some partition had too few answers, so that keys may be missing.
+    /// False if some partition had too few responses, so that keys may be missing.
     pub complete: bool,
 }
 
@@ -83,12 +84,12 @@ pub struct PageOp {
     ring: RingVersion,
     cover: Cover,
     answers: BTreeMap<NodeId, Answer>,
-    /// False once some partition cannot get the answers that it needs.
+    /// False once some partition cannot get the responses that it needs.
     possible: bool,
 }
 
 impl PageOp {
-    /// Begins a page. Also returns the nodes to ask, each with its question.
+    /// Begins a page. Also returns the nodes to ask, each with its request.
     pub fn start(plan: PagePlan, view: &ClusterView) -> (Self, Vec<(NodeId, NamesRequest)>) {
         let mut op = Self {
             partitions: view.partitions(),
@@ -141,7 +142,7 @@ impl PageOp {
         }
     }
 
-    /// Gives up on the nodes that have not answered.
+    /// Gives up on the nodes that have not responded.
     pub fn on_deadline(&mut self) {
         let open: Vec<NodeId> = self.open().collect();
         for node in open {
@@ -195,7 +196,7 @@ impl PageOp {
         new.into_iter().map(|node| (node, question(node))).collect()
     }
 
-    /// True if the page answers the question. One that ends before its beginning would lead the
+    /// True if the page answers the request. One that ends before its beginning would lead the
     /// listing in a circle.
     fn fits(&self, page: &NamesPage) -> bool {
         let range = &self.plan.range;

@@ -1,4 +1,4 @@
-//! The range of names that a page is about.
+//! The key range of a page.
 
 use bytes::Bytes;
 

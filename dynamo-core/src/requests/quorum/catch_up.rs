@@ -1,15 +1,15 @@
-//! Questions of a put's coordinator before it mints, if another attempt of the same put may have
-//! been applied. It asks the other replicas, or their fallbacks, for the record of the object, and
-//! if they remember the put ([`crate::versions::dedup_cache`]).
+//! Duplicate check before a put, used if another attempt may have been applied. Before it mints a
+//! dot, the coordinator queries the other replicas or their fallbacks for the object's record, and
+//! for the put in their [`crate::versions::dedup_cache`].
 //!
 //! An earlier attempt may have reached another coordinator, which minted a dot and was then too
 //! slow, or cut off, to say so. Minting a second dot for the same put is harmless while both
 //! versions are there, as readers see them as one. But a client that replaces the version it saw
 //! may leave the other one alive, if no node has seen both ([`crate::versions::clock::twin`]).
 //!
-//! The put does not depend on the answers: it is accepted even if none comes. The coordinator waits
-//! as [`CatchUpWait`] says, merges the records found into its own replica, remembers the put, and
-//! then coordinates it like any other ([`crate::requests::write`]).
+//! The put does not depend on the responses: it is accepted even if none comes. The coordinator
+//! waits as [`CatchUpWait`] says, merges the records found into its own replica, remembers the put,
+//! and then coordinates it like any other ([`crate::requests::write`]).
 //!
 //! Not here: finding the put in the record ([`crate::versions::replica::coordinate_put_in`]).
 
@@ -25,16 +25,16 @@ use crate::versions::dedup_cache::AppliedPut;
 
 /// True if an attempt sent at `sent` took so long that its sender may have turned to another
 /// coordinator: it waited for a process that hung, or in the network. A wrong clock of the sender
-/// costs an unneeded question, or leaves a needed one out.
+/// costs an unneeded request, or leaves a needed one out.
 pub fn is_late(sent: WallMs, now: WallMs) -> bool {
     now.since(sent) > Duration::from_millis(LATE_PUT_MS)
 }
 
-/// The time for which a coordinator waits for the answers.
+/// The time for which a coordinator waits for the responses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CatchUpWait {
     soon: Mono,
-    /// The time after which no answer is of use.
+    /// The time after which no response is of use.
     pub latest: Mono,
 }
 
@@ -47,13 +47,13 @@ impl CatchUpWait {
         Self { soon, latest: if is_patient { soon.max(half) } else { soon } }
     }
 
-    /// The end of the wait, given the answers so far.
+    /// The end of the wait, given the responses so far.
     pub fn end(self, op: &CatchUp) -> Mono {
         if op.are_most_silent() { self.latest } else { self.soon }
     }
 }
 
-/// The nodes that have not answered yet, and the answers so far.
+/// The nodes that have not responded yet, and the responses so far.
 #[derive(Debug)]
 pub struct CatchUp {
     open: BTreeSet<NodeId>,
@@ -65,8 +65,8 @@ pub struct CatchUp {
 
 impl CatchUp {
     /// Begins at node `me`; [`Self::open`] lists the nodes to ask. These are all targets of the put
-    /// that may answer. For each of the others it is one fallback, as that may have coordinated the
-    /// earlier attempt.
+    /// that may respond. For each of the others it is one fallback, as that may have coordinated
+    /// the earlier attempt.
     pub fn start(me: NodeId, replicas: &ReplicaSets, may_answer: impl Fn(NodeId) -> bool) -> Self {
         let mut others = replicas.write_targets();
         others.retain(|node| *node != me);
@@ -78,12 +78,12 @@ impl CatchUp {
         Self { asked: open.len(), open, found: Record::default(), applied: Vec::new() }
     }
 
-    /// The nodes that have not answered yet.
+    /// The nodes that have not responded yet.
     pub fn open(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.open.iter().copied()
     }
 
-    /// Takes the answer of `from`: its record, and the version of the put that it remembers.
+    /// Takes the response of `from`: its record, and the version of the put that it remembers.
     pub fn on_answer(&mut self, from: NodeId, record: &Record, applied: Option<AppliedPut>) {
         if self.open.remove(&from) {
             self.found = self.found.sync(record);
@@ -91,18 +91,18 @@ impl CatchUp {
         }
     }
 
-    /// `from` has nothing, or does not answer.
+    /// `from` has nothing, or does not respond.
     pub fn on_silence(&mut self, from: NodeId) {
         self.open.remove(&from);
     }
 
-    /// True if no answer could add anything: all nodes have answered, or one remembers the put.
+    /// True if no response could add anything: all nodes have responded, or one remembers the put.
     pub fn is_over(&self) -> bool {
         let is_there = |put: &AppliedPut| put.is_within(self.found.clock());
         self.open.is_empty() || self.applied.iter().any(is_there)
     }
 
-    /// True if more than half of the nodes have not answered yet.
+    /// True if more than half of the nodes have not responded yet.
     pub fn are_most_silent(&self) -> bool {
         2 * self.open.len() > self.asked
     }

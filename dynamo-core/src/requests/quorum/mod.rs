@@ -3,20 +3,20 @@
 //! | module | subject |
 //! |---|---|
 //! | [`tally`] | the replies and acknowledgements that make a quorum, in every active set |
-//! | [`get_op`] | one get: nodes to ask, time to answer, proof of absence, replicas to repair |
-//! | [`put_op`] | one put: nodes to send to, fallbacks, hints, time to answer |
-//! | [`catch_up`] | questions before a put of which another attempt may have been applied |
-//! | [`report`] | the result of each replica, for answers and refusals |
+//! | [`get_op`] | one get: nodes to ask, time to respond, proof of absence, replicas to repair |
+//! | [`put_op`] | one put: nodes to send to, fallbacks, hints, time to respond |
+//! | [`catch_up`] | requests before a put of which another attempt may have been applied |
+//! | [`report`] | the result of each replica, for responses and refusals |
 //!
 //! Replies are counted by *place*. A place is a node that should have the replica, or a fallback
 //! that takes it in its stead. A primary and its fallback fill one place together, as their two
 //! copies become one when the hint is delivered. Counting both would break R + W > N after the
 //! handoff.
 //!
-//! An operation takes events and returns effects. The shell performs the effects in order and
+//! An operation takes events and returns effects. The driver performs the effects in order and
 //! decides nothing. Every operation emits exactly one `Answer` or `Fail`. Repairs, hints and sends
 //! may follow it. `Done` is last, and events after it are ignored. `SetTimer` replaces the timer
-//! set before. Events that answer no question (duplicates, unknown nodes) are ignored.
+//! set before. Events that answer no request (duplicates, unknown nodes) are ignored.
 //!
 //! Not here: reachability ([`crate::requests::failure_detector`]), merging at a replica
 //! ([`crate::versions::replica`]), the transport.

@@ -29,7 +29,7 @@ pub(super) struct ParticipantsPlan<'a> {
 enum Progress<T> {
     /// To be asked.
     Planned,
-    /// Asked, without an answer so far.
+    /// Asked, without a response so far.
     Waiting,
     /// It answered as asked.
     Answered(T),
@@ -61,8 +61,8 @@ pub(super) struct Participants<T> {
     places: Vec<NodeId>,
     backed: usize,
     spare: VecDeque<(NodeId, Duration)>,
-    /// Nodes of places and fallbacks that were down and were heard from since, in order. They are
-    /// asked if no fallback is left.
+    /// Nodes of places and fallbacks that were down and have shown activity since, in order. They
+    /// are tried if no fallback is left.
     suspects: Vec<(NodeId, Duration)>,
     /// Nodes of places that were unreachable from the start.
     unreachable: Vec<NodeId>,
@@ -213,7 +213,7 @@ impl<T> Participants<T> {
         self.asks.iter().any(|ask| ask.node == node && ask.patience.is_zero())
     }
 
-    /// Number of places from that of `from` on to that of `to`, in a circle.
+    /// The circular distance, in places, from `from` to `to`.
     pub(super) fn distance(&self, from: NodeId, to: NodeId) -> usize {
         let count = self.places.len().max(1);
         // Coordinators without a place begin at different ones.
@@ -231,7 +231,7 @@ impl<T> Participants<T> {
         }
     }
 
-    /// The place of `node`, if its answer is awaited, or would be welcome after a failure.
+    /// The place of `node`, if its response is awaited, or would be welcome after a failure.
     pub(super) fn expects(&self, node: NodeId) -> Option<NodeId> {
         let ask = self.asks.iter().find(|ask| ask.node == node)?;
         let welcome = matches!(ask.progress, Progress::Waiting | Progress::Failed(_));
@@ -243,8 +243,8 @@ impl<T> Participants<T> {
         self.asks.iter().find(|ask| ask.node == node).map(|ask| ask.place)
     }
 
-    /// Notes an answer and returns its place; `None` for an unknown node or a second answer. An
-    /// answer after a failure counts: it was late, not wrong.
+    /// Notes a response and returns its place; `None` for an unknown node or a second response. A
+    /// response after a failure counts: it was late, not wrong.
     pub(super) fn answer(&mut self, node: NodeId, answer: T) -> Option<NodeId> {
         self.expects(node)?;
         let ask = self.ask_mut(node)?;
@@ -285,34 +285,34 @@ impl<T> Participants<T> {
         self.asks.iter().filter_map(|ask| ask.overdue_at).min()
     }
 
-    /// True if any participant has not answered yet.
+    /// True if any participant has not responded yet.
     pub(super) fn is_waiting(&self) -> bool {
         self.asks.iter().any(Ask::is_open)
     }
 
-    /// True if any participant has not answered yet and is still within its patience.
+    /// True if any participant has not responded yet and is still within its patience.
     pub(super) fn is_waiting_patiently(&self) -> bool {
         self.asks.iter().any(|ask| {
             matches!(ask.progress, Progress::Planned) || (ask.is_open() && ask.overdue_at.is_some())
         })
     }
 
-    /// True if any node asked for `place` has not answered yet.
+    /// True if any node asked for `place` has not responded yet.
     pub(super) fn is_place_open(&self, place: NodeId) -> bool {
         self.asks.iter().any(|ask| ask.place == place && ask.is_open())
     }
 
-    /// True if `node` has not answered yet.
+    /// True if `node` has not responded yet.
     pub(super) fn is_node_open(&self, node: NodeId) -> bool {
         self.asks.iter().any(|ask| ask.node == node && ask.is_open())
     }
 
-    /// True if a fallback for `place` has not answered yet.
+    /// True if a fallback for `place` has not responded yet.
     pub(super) fn is_stand_in_open(&self, place: NodeId) -> bool {
         self.asks.iter().any(|ask| ask.place == place && ask.node != place && ask.is_open())
     }
 
-    /// The answers so far: node, place, answer.
+    /// The responses so far: node, place, answer.
     pub(super) fn answers(&self) -> impl Iterator<Item = (NodeId, NodeId, &T)> + '_ {
         self.asks.iter().filter_map(|ask| match &ask.progress {
             Progress::Answered(answer) => Some((ask.node, ask.place, answer)),
@@ -320,7 +320,7 @@ impl<T> Participants<T> {
         })
     }
 
-    /// The present state of every participant.
+    /// The current state of every participant.
     pub(super) fn reports(
         &self,
         holds: impl Fn(NodeId) -> bool,

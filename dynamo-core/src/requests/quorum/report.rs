@@ -1,4 +1,4 @@
-//! The result of each replica in one request, for answers and refusals.
+//! The result of each replica in one request, for responses and refusals.
 
 use crate::id::NodeId;
 use crate::ring::Role;
@@ -24,7 +24,7 @@ pub enum ReplicaFailure {
 pub enum Reported {
     /// Not asked so far.
     NotAsked,
-    /// Asked, without an answer so far.
+    /// Asked, without a response so far.
     Waiting,
     /// It has this record.
     Record {

@@ -44,7 +44,7 @@ pub struct NodeLoad {
     pub slow: bool,
     /// Requests of this process that it has not answered yet.
     pub in_flight: u32,
-    /// Its usual time for an answer in microseconds; 0 if unknown.
+    /// Its usual time for a response in microseconds; 0 if unknown.
     pub latency_us: u64,
 }
 
@@ -64,9 +64,9 @@ impl NodeLoad {
     }
 }
 
-/// The latency in microseconds that is assumed for a node with its last answer `since_answer` ago.
-/// It halves every two seconds without an answer. Otherwise a node that was slow once would never
-/// be chosen, and so never be seen to be fast again.
+/// The latency in microseconds that is assumed for a node with its last response `since_answer`
+/// ago. It halves every two seconds without a response. Otherwise a node that was slow once would
+/// never be chosen, and so never be seen to be fast again.
 pub fn aged_latency(latency: Duration, since_answer: Duration) -> u64 {
     let latency_us = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
     let halvings = u32::try_from(since_answer.as_secs() / 2).unwrap_or(u32::MAX);

@@ -14,8 +14,8 @@
 //! | put | always ([`super::quorum::PutOp`]) |
 //! | put again | replicas have a later last write, or an outdated local record has refused a change |
 //!
-//! A `WriteOp` returns one effect at a time. The shell performs it, and passes the result back as the
-//! event of the same name. [`WriteEffect::Respond`] is the last effect.
+//! A `WriteOp` returns one effect at a time. The driver performs it, and passes the result back as
+//! the event of the same name. [`WriteEffect::Respond`] is the last effect.
 //!
 //! Not here: the messages to the replicas ([`super::quorum`]), and the new version
 //! ([`crate::versions::replica`]).
@@ -173,13 +173,13 @@ pub enum CatchUpCause {
     Repetition,
     /// The condition fails for a sibling that may be the duplicate of a superseded version.
     Condition,
-    /// The context of a removal is that of a CRDT, or may be.
+    /// The context of a removal belongs, or may belong, to a CRDT.
     UnseenState,
     /// The local record has refused a change, and may be outdated.
     Misfit,
 }
 
-/// A question to the other replicas, see [`super::quorum::CatchUp`].
+/// A request to the other replicas, see [`super::quorum::CatchUp`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Question {
     /// The write that the replicas may remember.

@@ -233,7 +233,8 @@ impl WriteOp {
     ) -> WriteEffect {
         let (key, id) = (self.plan.key, self.command.put_id);
         let held = own.with_cache(|cache| {
-            // A version that the write supersedes may have another dot here than the client was told.
+            // A version that the write supersedes may have a different dot here than the client
+            // received.
             cache.learn_at(key, &seen, &[], now.mono, now.wall);
             let check = |condition| check_condition(condition, &seen, id, cache.of(key), now.wall);
             self.condition.as_ref().map_or(Ok(()), check)
@@ -430,7 +431,7 @@ impl WriteOp {
             {
                 return self.acknowledge(outcome, minted);
             }
-            // A reader may have seen the first version, and no other node may start anew.
+            // A reader may have seen the first version, and no other node may start again.
             failure.outcome = Outcome::Unknown;
             if failure.kind == PutFailureKind::NotOwner {
                 failure.kind = PutFailureKind::QuorumUnavailable;
@@ -448,7 +449,7 @@ impl WriteOp {
                 failure.kind,
                 PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Edit(_)))
             );
-        // Without an answer of the other replicas, the local record decides all the same.
+        // Without a response of the other replicas, the local record decides all the same.
         if is_misfit && !std::mem::replace(&mut self.is_record_current, true) {
             return self.catch_up(id, CatchUpCause::Misfit, Next::Put, own, now);
         }

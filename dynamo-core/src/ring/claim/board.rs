@@ -248,7 +248,7 @@ impl<'a> Board<'a> {
         missing * MISSING_ZONE_COST
     }
 
-    /// [`Board::cost`] of a position with its present owner; 0 for a hole.
+    /// [`Board::cost`] of a position with its current owner; 0 for a hole.
     pub(super) fn cost_now(&self, position: usize) -> u32 {
         match self.owner[position] {
             NONE => 0,

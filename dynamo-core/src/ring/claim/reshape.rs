@@ -63,8 +63,8 @@ impl Tariff {
     }
 }
 
-/// Tries to assign the whole board anew near its previous assignment; `None` if zones do not matter
-/// or are too many.
+/// Tries to assign the whole board again near its previous assignment; `None` if zones do not
+/// matter or are too many.
 pub(super) fn reshape<'a>(board: &Board<'a>, rng: &mut SplitMix) -> Option<Board<'a>> {
     let layout = board.layout;
     let relevant = layout.spacing > 1 && (layout.zones_distinct() || layout.zones_complete());

@@ -1,5 +1,5 @@
-//! The rules that a finished assignment does not keep, judged on the whole ring as requests will
-//! see it.
+//! Checks a finished assignment for placement violations, on the whole ring as requests will see
+//! it.
 
 use std::collections::BTreeSet;
 

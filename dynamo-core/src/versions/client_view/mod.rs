@@ -1,9 +1,9 @@
 //! Turns a record into the view of a client: live versions, entity tags, and the context to send
 //! with the next put. Pure; signing the context is an argument.
 //!
-//! Invariant: a context covers only versions that its receiver was shown. The answer to a put shows
-//! the client's own write alone. So its context covers that write and what the client had seen
-//! before, unless the resulting versions are returned too.
+//! Invariant: a context covers only versions that its receiver was shown. The response to a put
+//! shows the client's own write alone. So its context covers that write and what the client had
+//! seen before, unless the resulting versions are returned too.
 
 pub mod news;
 
@@ -29,7 +29,7 @@ pub fn version_set_etag(record: &Record, now: WallMs) -> Option<Etag> {
     (!visible.is_empty()).then(|| Etag::of(visible.iter().map(|sibling| sibling.dot)))
 }
 
-/// True if `tag` is that of the versions that a reader at `now` is shown.
+/// True if `tag` matches the versions that a reader sees at `now`.
 ///
 /// If two coordinators have taken one put, its client knows the tag of one version and the replicas
 /// may keep the other. So the tag of each version of a put is accepted. The tag of put ids
@@ -124,10 +124,8 @@ pub fn write_context(
     }
 }
 
-/// The versions that a reader of `record` is shown at `now`, and the values for the frame's body,
-/// in the order of the siblings. No values if `values` is false (HEAD). `token` signs the context.
-/// # Errors
-/// Those of `token`.
+/// The versions that a reader of `record` sees at `now`, and the values for the frame's body, in
+/// sibling order. No values if `values` is false (HEAD). `token` signs the context.
 pub fn read_view<E>(
     record: &Record,
     now: WallMs,
@@ -139,7 +137,7 @@ pub fn read_view<E>(
     Ok(view(record, now, Shown { context, siblings: true, values }))
 }
 
-/// Replaces the value of a state in a view of `record` by the change that makes it.
+/// Replaces the value of a CRDT in a view of `record` by the change that makes it.
 pub fn show_as_change(record: &Record, view: &mut VersionsView, values: &mut [Bytes]) {
     let shown = view.siblings.iter_mut().zip(values);
     for (sibling, value) in shown.filter(|(sibling, _)| sibling.kind.is_some()) {
@@ -150,7 +148,7 @@ pub fn show_as_change(record: &Record, view: &mut VersionsView, values: &mut [By
     }
 }
 
-/// The answer to the client of a put. Without `return_body` it has only the context, the tag and
+/// The response to the client of a put. Without `return_body` it has only the context, the tag and
 /// the number of the versions at the coordinator. `token` signs the context.
 pub fn put_view<E>(
     minted: &Minted,
@@ -172,7 +170,7 @@ pub fn put_view<E>(
     if minted.record.sibling(&minted.dot).is_none_or(is_state)
         && minted.record.visible(now).into_iter().any(is_state)
     {
-        // A delete has left entries of a state, which its client has not seen.
+        // A delete has left entries of a CRDT, which its client has not seen.
         return edit_view(&minted.record, before, now, token);
     }
     let known = write_context(before, minted, coordinator);
@@ -187,8 +185,8 @@ pub fn put_view<E>(
     Ok((versions, values))
 }
 
-/// The answer without a body to a change or a touch. The new version has more in it than the client
-/// has seen, so the client gets no tag, and keeps the context `before`.
+/// The response without a body to a change or a touch. The new version has more in it than the
+/// client has seen, so the client gets no tag, and keeps the context `before`.
 pub fn edit_view<E>(
     record: &Record,
     before: Option<&CausalContext>,
@@ -250,8 +248,8 @@ pub fn distinct_count(record: &Record, now: WallMs) -> usize {
     distinct(record.visible(now)).len()
 }
 
-/// One of each set of siblings that are the same object: there is nothing to merge. The one that
-/// lives longest is shown, of those the latest. One state stands for all.
+/// One representative of each group of equal siblings: the last to expire, and among those the
+/// newest. One CRDT sibling represents all CRDT siblings.
 fn distinct(visible: Vec<&Sibling>) -> Vec<&Sibling> {
     let life = |sibling: &Sibling| match &sibling.content {
         Content::Value(Value { expires_at: Some(at), .. }) => (*at, sibling.stamp),
@@ -272,7 +270,7 @@ fn distinct(visible: Vec<&Sibling>) -> Vec<&Sibling> {
 }
 
 /// A sibling as clients see it, and its bytes; `None` for a tombstone, which no client is shown. A
-/// state is shown as the JSON of all states of `record`.
+/// CRDT is shown as the JSON of all CRDTs of `record`.
 fn sibling_view(sibling: &Sibling, record: &Record) -> Option<(SiblingView, Bytes)> {
     let Content::Value(value) = &sibling.content else { return None };
     let view = SiblingView {

@@ -1,4 +1,4 @@
-//! Decides if there is something new for a client that waits for a change of a key.
+//! Decides whether a watched key has changed since the client last saw it.
 //!
 //! The client says what it has seen. There is no log of events: the stored record is compared with
 //! that, so a change that nobody watched is found as well.
@@ -18,7 +18,7 @@ use crate::versions::state::stored::{has_several, is_state, joined};
 /// The versions that a waiting client has seen. Without any, it waits until the key exists.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct KnownVersions {
-    /// The context of an earlier answer.
+    /// The context of an earlier response.
     pub context: Option<CausalContext>,
     /// Entity tags of version sets.
     pub etags: Vec<String>,
@@ -209,8 +209,8 @@ mod tests {
         assert_eq!(next_expiry(&record, second), None);
     }
 
-    /// A client that goes on with the context of each answer ends with the last state, and is never
-    /// told what it has seen already.
+    /// A client that always continues with the latest context reaches the final state, and never
+    /// receives what it has already seen.
     #[test]
     fn answers_are_never_covered_and_the_last_state_is_seen() {
         for seed in 0..200 {

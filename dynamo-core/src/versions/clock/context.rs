@@ -1,4 +1,4 @@
-//! The causal context that clients carry from an answer to their next put.
+//! The causal context that clients carry from a response to their next put.
 //!
 //! Opaque to clients: base64url over a versioned binary form, bound to bucket and key, and
 //! authenticated. Without authentication a client could claim to have seen writes that do not

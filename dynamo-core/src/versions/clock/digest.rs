@@ -1,5 +1,5 @@
 //! Digests over canonical forms: equal knowledge has an equal digest, whatever bytes happen to
-//! store it. (If stored bytes were hashed, equal replicas would look different for ever once two
+//! store it. (If stored bytes were hashed, equal replicas would look different forever once two
 //! encodings of one value exist.) A dot names its value, so values themselves need no hashing.
 
 use std::fmt;

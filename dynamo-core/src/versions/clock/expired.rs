@@ -1,15 +1,15 @@
-//! Expired values give up their bytes. Each replica replaces them by a mark, on its own.
+//! Reclaims the space of expired values. Each replica independently replaces them with a marker.
 //!
-//! The mark keeps the dot, the put id and the stamp of its version. Digests do not cover content,
-//! so a replica with the mark equals one with the value, and nothing is repaired. A merge keeps the
-//! local one of the two. The record is removed after the grace, as any dead record.
+//! The marker keeps the version's dot, put id and timestamp. Digests do not cover content, so a
+//! replica with the marker equals a replica with the value, and nothing is repaired. A merge keeps
+//! whichever is local. The record is reaped after the grace period, like a tombstone.
 //!
-//! A mark is a value that expired in 1970. So it reads as absent at any time and in any release.
+//! A marker is a value that expired in 1970, so it reads as absent at any time and in any release.
 //!
 //! ```text
 //! version u8 = 1 │ expiry u64 │ fingerprint u128
 //! ```
-//! States keep their bytes. A concurrent change may extend their life, and its join needs them.
+//! CRDTs keep their bytes. A concurrent change may extend their life, and its join needs them.
 
 use std::time::Duration;
 
@@ -22,11 +22,11 @@ use crate::versions::state::stored::is_state;
 
 const MARK_FORMAT: u8 = 1;
 
-/// The expiry that a mark shows to readers. That of a deleted state is 1.
+/// The expiry that a marker shows to readers. A deleted CRDT has expiry 1.
 const MARK_EXPIRY: WallMs = WallMs(2);
 
 /// Values of up to this many bytes, with metadata, stay as they are. A mark would save less than
-/// its row in the index of expiries and the additional write cost.
+/// its row in the expiry index and the additional write cost.
 pub const KEPT_BYTES_MAX: usize = 128;
 
 /// Time for which an expired value keeps its bytes. Two hosts may be this far apart, each within
@@ -36,7 +36,7 @@ pub const SHED_DELAY: Duration = Duration::from_millis(2 * CLOCK_TOLERANCE_MS);
 /// What is left of an expired value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ExpiredMark {
-    /// The expiry of the value. The grace counts from it.
+    /// The expiry of the value. The grace period counts from it.
     pub expired_at: WallMs,
     /// The exact [`fingerprint`] of the value, by which a retry of its put is known.
     pub fingerprint: u128,
@@ -80,7 +80,7 @@ pub fn next_shed(record: &Record) -> Option<WallMs> {
     record.siblings().filter_map(shed_time).min()
 }
 
-/// Replaces the values that have expired at `until` by marks. `until` is a [`shed_horizon`].
+/// Replaces the values that have expired at `until` with markers. `until` is a [`shed_horizon`].
 pub fn shed(record: &Record, until: WallMs) -> Record {
     let marked = |sibling: &Sibling| match shed_time(sibling).filter(|at| *at <= until) {
         Some(expired_at) => {
@@ -92,7 +92,8 @@ pub fn shed(record: &Record, until: WallMs) -> Record {
     Record::new(record.clock().clone(), record.siblings().map(marked))
 }
 
-/// The latest expiry of the values that may give up their bytes; `None` if too few clocks are known.
+/// The latest expiry of the values that may release their space; `None` if too few clocks are
+/// known.
 ///
 /// No repair brings the bytes back, so one wrong clock must not decide. The time `now` of a host may
 /// follow one: just after its start, or in a cluster of two. So two of the `clocks` must have passed

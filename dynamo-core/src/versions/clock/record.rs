@@ -218,7 +218,7 @@ impl Record {
         !self.clock.is_empty() && self.live(now).next().is_none()
     }
 
-    /// The siblings that have a value at `now`. Several states live and end together.
+    /// The siblings that have a value at `now`. Several CRDTs live and end together.
     fn live(&self, now: WallMs) -> impl Iterator<Item = &Sibling> {
         let joined = has_several(self).then(|| joined(self)).flatten();
         let together = joined.map(|state| state.is_live(now));
@@ -241,7 +241,7 @@ impl Record {
     /// versions. The clock still covers the dropped ones. Stamps follow causality (see [`Hlc`]), so
     /// the outcome does not depend on the order of merges.
     ///
-    /// A touch comes after the value whose stamp it has. If the winner is a state, the other states
+    /// A touch comes after the value whose stamp it has. If the winner is a CRDT, the other CRDTs
     /// of its generation stay: they merge.
     pub fn last_write(mut self) -> Self {
         let generation = self.generation();

@@ -20,7 +20,7 @@ use crate::versions::clock::record::Record;
 
 /// The actors that may be dropped from `record`'s clock at `now`, oldest first, down to the
 /// threshold. The caller has seen that all primaries hold an equal record; `current` are the
-/// present actors of the primaries.
+/// current actors of the primaries.
 pub fn truncatable(record: &Record, current: &BTreeSet<ActorId>, now: WallMs) -> Vec<ActorId> {
     let excess = record.clock().vector().count().saturating_sub(CLOCK_ACTORS_THRESHOLD);
     if excess == 0 {

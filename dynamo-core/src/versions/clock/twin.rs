@@ -79,7 +79,7 @@ fn are_twins(one: &Sibling, other: &Sibling) -> bool {
 }
 
 fn remembered_twin(alive: &Sibling, puts: PutsOf<'_>, is_gone: impl Fn(&Dot) -> bool) -> bool {
-    // The version of a change is a whole state, with other changes in it.
+    // The version of a change is a whole CRDT, with other changes in it.
     !is_state(alive)
         && puts.versions(alive.put_id).any(|applied| {
             applied.dot != alive.dot

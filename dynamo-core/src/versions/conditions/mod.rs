@@ -1,6 +1,5 @@
-//! `If-Match` and `If-None-Match`: conditions on the present version set under which a put is
-//! applied. The coordinator checks them against what its read quorum knows. So with concurrent puts
-//! elsewhere a condition is a courtesy, not a lock; the documentation says so.
+//! `If-Match` and `If-None-Match`: preconditions on the current version set. The coordinator checks
+//! them against its read quorum, so with concurrent puts they are best effort, not a lock.
 //!
 //! A condition is about the first attempt of a put. A retry of an applied put passes, whatever
 //! versions are there by now. The put has changed the very state that its condition is about, and a
@@ -58,7 +57,7 @@ pub fn check_condition(
 /// refused because `record` does not meet its condition.
 ///
 /// A late coordinator may have made one more version of a put that was superseded long ago. A
-/// replica that has not heard of the first version takes the other for a sibling, of which the only
+/// replica that has not received the first version takes the other for a sibling, of which the only
 /// writer of the object knows nothing.
 pub fn doubted_puts(record: &Record) -> Vec<PutId> {
     if record.sibling_count() < 2 {

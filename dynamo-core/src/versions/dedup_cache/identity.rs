@@ -46,7 +46,7 @@ impl Fingerprint {
     }
 }
 
-/// The fingerprint of the content of a write. A stored state has the exact fingerprint of the write
+/// The fingerprint of the content of a write. A stored CRDT has the exact fingerprint of the write
 /// that made it.
 pub fn fingerprint(content: &Content) -> Fingerprint {
     if let Some(request) = request_of(content) {

@@ -1,5 +1,5 @@
-//! A replica's memory of the puts of the last minutes. With it each put is applied once, although
-//! its attempts reach several coordinators (paper section 5 leaves its "retry states" out).
+//! A replica's cache of recent puts. It ensures that a put is applied once even if its attempts
+//! reach several coordinators (paper section 5 omits its "retry states").
 //!
 //! A record names only the puts of its siblings. A superseded version is known by its dot alone,
 //! and a late attempt of its put has no dot yet. Without a memory its coordinator would mint a
@@ -8,11 +8,11 @@
 //! coordinator asks the other replicas for the puts that they remember
 //! ([`crate::requests::quorum::catch_up`]).
 //!
-//! Every dot of a put is remembered, in whatever order the replica hears of them. A client
-//! supersedes the version that it was told of, and that may be any of them.
+//! Every dot of a put is cached, in whatever order they arrive. A client supersedes the version
+//! that it received, which may be any of them.
 //!
-//! The memory is not on disk: after a restart the other replicas still remember. If all have
-//! forgotten, a retry of a superseded put is a new write.
+//! The cache is not persisted: after a restart the other replicas still have their entries. If none
+//! does, a retry of a superseded put is a new write.
 //!
 //! The cache has a limit in bytes. At the limit it forgets the oldest versions early, and
 //! [`DedupCache::window`] says how early. Repairs and partition transfers bring versions that were
@@ -147,7 +147,7 @@ impl DedupCache {
     pub fn insert(&mut self, put: PutId, key: KeyHash, applied: AppliedPut, now: Mono) {
         let search = self.search(key, Some(put));
         if let Some(alias) = applied.content.alias() {
-            // The version may be known from a stored state, which has only the exact fingerprint.
+            // The version may be known from a stored CRDT, which has only the exact fingerprint.
             let known =
                 AppliedPut { content: Fingerprint::exact(applied.content.exact), ..applied };
             self.recent.add_alias(search, known, alias);
@@ -159,9 +159,8 @@ impl DedupCache {
         }
     }
 
-    /// Remembers the puts of all siblings of a record that another replica has sent, and the
-    /// superseded puts that it has told of ([`PutsOf::superseded`]). `wall` tells the siblings of
-    /// recent writes from old ones.
+    /// Caches the puts of all siblings in a record from another replica, and the superseded puts
+    /// that it reported ([`PutsOf::superseded`]). `wall` distinguishes recent writes from old ones.
     pub fn learn_at(
         &mut self,
         key: KeyHash,
@@ -229,7 +228,7 @@ impl DedupCache {
         self.find(search).any(|found| found.applied.dot == dot)
     }
 
-    /// The time at which the replica first heard of a version.
+    /// The time at which the replica first received a version.
     fn arrival(&self, key: KeyHash, put: PutId, dot: Dot) -> Option<Mono> {
         let search = self.search(key, Some(put));
         [&self.recent, &self.old].into_iter().find_map(|queue| {
@@ -265,7 +264,7 @@ impl PutsOf<'_> {
         self.versions(put).reduce(|one, next| if one.is_within(known) { one } else { next })
     }
 
-    /// True if the replica first heard of a version of `record` less than `age` ago. Stamps do not
+    /// True if the replica first received a version of `record` less than `age` ago. Stamps do not
     /// count, as they come from the clocks of other nodes. A version that is not remembered is old.
     pub fn is_recent(&self, record: &Record, now: Mono, age: Duration) -> bool {
         let Some(memory) = self.memory else { return false };
@@ -277,9 +276,8 @@ impl PutsOf<'_> {
         arrivals.any(|at| now.since(at) < age)
     }
 
-    /// The remembered puts that a record has superseded: the last [`TOLD_PUTS_MAX`]. A replica that
-    /// was away while they came and went does not know that they were applied; it is told with the
-    /// hint.
+    /// The last [`TOLD_PUTS_MAX`] cached puts that a record has superseded. They are sent with a
+    /// hint, because a replica that was down at the time does not know that they were applied.
     pub fn superseded(&self, record: &Record) -> Vec<(PutId, AppliedPut)> {
         let Some(memory) = self.memory else { return Vec::new() };
         memory

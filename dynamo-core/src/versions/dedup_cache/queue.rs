@@ -21,7 +21,7 @@ const TICK_US: u64 = 100_000;
 /// Entries of the smallest generation.
 const GENERATION_MIN: usize = 256;
 
-/// A new generation has room for this many times the present entries, so a search visits few.
+/// A new generation has room for this many times the current entries, so a search visits few.
 const GROWTH: usize = 4;
 
 /// A generation is closed early if it is this many times larger than a new one would be. Otherwise
@@ -53,7 +53,7 @@ struct Cursor {
     search: Search,
     /// Generations that are not visited yet.
     generations: usize,
-    /// The next entry of the present chain.
+    /// The next entry of the current chain.
     next: Option<u64>,
 }
 
@@ -132,7 +132,7 @@ impl Queue {
         entries.filter(|entry| !entry.is_removed()).map(|entry| entry.put)
     }
 
-    /// The versions that `search` names, the newest first.
+    /// The versions that match `search`, newest first.
     pub(super) fn find(&self, search: Search) -> impl Iterator<Item = Found> + '_ {
         let mut cursor = self.cursor(search);
         std::iter::from_fn(move || self.next(&mut cursor))

@@ -36,10 +36,10 @@ pub struct GetMessage {
     pub notfound_ok: Option<bool>,
     /// True if the values are wanted (false for HEAD).
     pub values: bool,
-    /// True if the answer shall list the result of each replica.
+    /// True if the response must list the result of each replica.
     #[serde(default)]
     pub explain: bool,
-    /// True if a state is shown as the change that would make it. Earlier releases have no states.
+    /// True if a CRDT is shown as the change that would make it. Earlier releases have no CRDTs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub as_change: bool,
 }
@@ -109,10 +109,10 @@ pub struct PutMessage {
     /// Durability that acknowledgements must have; the bucket's value if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub durability: Option<Durability>,
-    /// True if the answer shall carry the resulting siblings.
+    /// True if the response must carry the resulting siblings.
     #[serde(default)]
     pub return_body: bool,
-    /// Condition on the present version set, as far as the coordinator's read quorum knows it.
+    /// Condition on the current version set, as far as the coordinator's read quorum knows it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub condition: Option<Condition>,
     /// Counts only in a bucket with `delete_wins`.
@@ -130,7 +130,7 @@ pub struct EditMessage {
     pub touch: bool,
     /// True if the client has chosen the put id, so that this may be its retry.
     pub is_named: bool,
-    /// True if a plain JSON value becomes a state before the change.
+    /// True if a plain JSON value becomes a CRDT before the change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub convert: bool,
 }
@@ -153,7 +153,7 @@ pub struct SiblingView {
     /// Absolute expiry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<WallMs>,
-    /// The type of a state. Its value is JSON then.
+    /// The type of a CRDT. Its value is JSON then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<Kind>,
 }
@@ -180,10 +180,10 @@ pub struct VersionsView {
     pub sibling_count: usize,
 }
 
-/// Facts about the handling of a request, for the answer's headers.
+/// Facts about the handling of a request, for the response's headers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evidence {
-    /// Replies or acknowledgements that counted when the answer was given.
+    /// Replies or acknowledgements that counted when the response was given.
     pub acks: u8,
     /// Replies or acknowledgements that were needed.
     pub asked: u8,
@@ -199,13 +199,13 @@ pub struct Evidence {
     pub durability: Durability,
 }
 
-/// The answer of one replica, for `explain`.
+/// The response of one replica, for `explain`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ReplicaView {
     pub node: NodeId,
     /// The primary for which it is the fallback; `None` for a primary.
     pub fallback_for: Option<NodeId>,
-    /// `record`, `absent`, or the reason why it did not answer.
+    /// `record`, `absent`, or the reason why it did not respond.
     pub result: String,
     /// True if it holds the partition completely.
     pub holds: bool,
@@ -217,7 +217,7 @@ pub struct ReplicaView {
     pub siblings: Vec<String>,
 }
 
-/// The answer to a get.
+/// The response to a get.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct GetAnswer {
     pub versions: VersionsView,
@@ -228,7 +228,7 @@ pub struct GetAnswer {
     pub replicas: Vec<ReplicaView>,
 }
 
-/// The answer to a put.
+/// The response to a put.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct PutAnswer {
     /// The context, and with `return_body` the resulting versions. The context covers what the

@@ -1,11 +1,11 @@
-//! Router to coordinator: many operations in one message, each with its own answer.
+//! Router to coordinator: many operations in one message, each with its own response.
 //!
 //! ```text
 //! message: ( [`OperationLine`] as JSON │ line feed │ bytes of its value )*
 //! answer:  ( [`AnswerLine`] as JSON    │ line feed │ bytes of its values )*
 //! ```
-//! Each line states the length of the bytes behind it. The answers come in the order in which they
-//! are ready, so a slow operation holds up no other. The path has the version of this form.
+//! Each line states the length of the bytes behind it. The responses come in the order in which
+//! they are ready, so a slow operation holds up no other. The path has the version of this form.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use crate::limits::{
 use crate::time::{Mono, WallMs};
 use crate::wire::frame::FrameError;
 
-/// `POST` of operations, answered by a stream of their answers. Earlier releases lack it.
+/// `POST` of operations, answered by a stream of their responses. Earlier releases lack it.
 pub const COORDINATE_OPERATIONS_PATH: &str = "/v1/coordinate/operations";
 
 /// Media type of both bodies.
@@ -78,8 +78,9 @@ pub struct OperationLine<'a> {
 
 /// The deadlines of the operations of one message.
 ///
-/// The lines stay as they are if a message waits or is sent again. Only its head tells the time that
-/// is left: that of its longest operation. So the difference is spent, for all of its operations.
+/// The lines are not rewritten if a message is queued or resent. Only its header has the remaining
+/// time, which refers to its longest operation. The difference is the time already spent, for all
+/// of its operations.
 #[derive(Debug, Clone, Copy)]
 pub struct Deadlines {
     arrived: Mono,
@@ -105,7 +106,7 @@ impl Deadlines {
         Self { arrived, spent, of_message }
     }
 
-    /// The deadline of the operation with `timeout_ms`; `None` if nobody has stated one.
+    /// The deadline of the operation with `timeout_ms`; `None` if no timeout was given.
     pub fn of(&self, timeout_ms: Option<u64>) -> Option<Mono> {
         let own = timeout_ms.map(|ms| self.arrived.plus(timeout(ms).saturating_sub(self.spent)));
         own.into_iter().chain(self.of_message).min()
@@ -116,7 +117,7 @@ fn timeout(ms: u64) -> Duration {
     Duration::from_millis(ms.min(TIMEOUT_MS_MAX))
 }
 
-/// The answer to one operation.
+/// The response to one operation.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct AnswerLine {
     /// The place of the operation in its message, from 0.
@@ -215,7 +216,7 @@ fn parse_line<T: DeserializeOwned>(line: &[u8]) -> Result<T, FrameError> {
     Ok(serde_json::from_str(json)?)
 }
 
-/// Reads the answers out of a body that arrives in parts.
+/// Reads the responses out of a body that arrives in parts.
 #[derive(Debug, Default)]
 pub struct AnswerReader {
     /// The part that is being read.
@@ -233,7 +234,7 @@ impl AnswerReader {
         self.part = part;
     }
 
-    /// The next whole answer with its values; `None` if it needs another part.
+    /// The next whole response with its values; `None` if it needs another part.
     ///
     /// Fails if the body is malformed or a response exceeds a limit. The rest is then unreadable.
     pub fn take(&mut self) -> Result<Option<(AnswerLine, Vec<Bytes>)>, FrameError> {

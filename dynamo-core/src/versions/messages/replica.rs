@@ -1,5 +1,5 @@
 //! Node to node: operations on one node's own replica, many of them in one message. While one
-//! message to a peer is on its way, further operations for that peer gather for the next one, as a
+//! message to a peer is in flight, further operations for that peer gather for the next one, as a
 //! group commit gathers writes.
 
 use bytes::Bytes;
@@ -39,14 +39,14 @@ pub enum ReplicaOp {
     /// Read the replica of `object`, including hints that are held for other nodes.
     Read {
         object: ObjectKey,
-        /// Digest of a record that the sender has. If the replica's is equal, the answer is only
+        /// Digest of a record that the sender has. If the replica's is equal, the response is only
         /// "same".
         unless: Option<RecordDigest>,
         /// True if a context token of the record is wanted with it. A client library needs one if
         /// it coordinates reads itself, as it cannot sign contexts (paper section 6.4).
         token: bool,
-        /// A put to look up in the replica's memory. If the replica remembers it, the answer is its
-        /// record, even an empty one. Earlier releases answer "same" or "absent" first.
+        /// A put to look up in the replica's memory. If the replica remembers it, the response is
+        /// its record, even an empty one. Earlier releases answer "same" or "absent" first.
         put: Option<PutId>,
     },
 }
@@ -76,7 +76,7 @@ pub enum ReplicaResult {
     },
     /// The operation was not done, and nothing changed.
     Refused {
-        /// The error code of the answer to a single operation of this kind.
+        /// The error code of the response to a single operation of this kind.
         code: String,
     },
 }

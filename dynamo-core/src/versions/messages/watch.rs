@@ -10,7 +10,7 @@ use super::coordinate::{Evidence, GetMessage, VersionsView};
 pub const COORDINATE_WATCH_PATH: &str = "/v1/coordinate/watch";
 
 /// Milliseconds before the deadline of the message at which the coordinator stops waiting. In this
-/// time its answer travels. It also is the least time that the first read gets.
+/// time its response travels. It also is the least time that the first read gets.
 pub const WATCH_ANSWER_MS: u64 = 500;
 
 /// A get that waits for something new.
@@ -26,7 +26,7 @@ pub struct WatchMessage {
     pub etags: Vec<String>,
 }
 
-/// The answer to a [`WatchMessage`].
+/// The response to a [`WatchMessage`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct WatchAnswer {
     /// True if there is something new. Otherwise the time is over, and `versions` is empty.

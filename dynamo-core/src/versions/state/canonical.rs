@@ -1,4 +1,4 @@
-//! One JSON text for all ways to write a change. It is only hashed: a register keeps its own text.
+//! Canonical JSON for a change. It is only hashed: a register keeps its original text.
 //!
 //! Hosts store and compare these hashes, so the text must not change between releases.
 

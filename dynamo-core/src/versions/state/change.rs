@@ -1,4 +1,4 @@
-//! A change as a client writes it: one JSON object, whose words say for which type it is.
+//! A CRDT change as a client sends it: one JSON object, whose keys determine the type.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -118,8 +118,8 @@ impl Change {
         }
     }
 
-    /// The change that makes a state of plain JSON: a counter of a whole number, a set of an array of
-    /// strings, a map of an object. Other fields of a map become registers.
+    /// The change that makes a CRDT of plain JSON: a counter of a whole number, a set of an array
+    /// of strings, a map of an object. Other fields of a map become registers.
     pub(super) fn of_plain(json: &[u8]) -> Option<Self> {
         // Raw values are not checked for numbers out of range and broken escapes.
         serde_json::from_slice::<serde_json::Value>(json).ok()?;

@@ -1,15 +1,16 @@
 //! A counter has one share for each run of an actor ([`SeenDots`]), which only that actor adds to.
 //!
-//! A share lists its last increments with their dots, and sums the older ones. A removal takes the
-//! beginning of a share. It is exact unless the sum has increments of both kinds, seen and unseen.
-//! Then the removal is refused, or, in a join, the sum stays: nothing unseen is lost.
+//! A share lists its latest increments with their dots, and sums the older ones. A removal cancels
+//! a prefix of a share. It is exact unless the sum contains both observed and unobserved
+//! increments. In that case the removal is rejected or, in a join, the sum is kept, so no
+//! unobserved increment is lost.
 //!
-//! If two coordinators have taken one write, two shares have an increment of that name. It is
-//! counted once, and the greater actor takes its own back with its next increment. If one of the
-//! two is removed, anybody sets the other to 0, and a join keeps that.
+//! If two coordinators applied the same write, two shares have an increment with its id. It is
+//! counted once, and the greater actor retracts its copy with its next increment. If either copy is
+//! removed, any node sets the other to 0, and joins preserve that.
 //!
-//! The shares of a node's retired epochs become one amount. Every replica has the same shares of
-//! these, so all that fold them get the same.
+//! The shares of a node's retired epochs are folded into one amount. These shares are equal on
+//! every replica, so the result is too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +41,7 @@ pub(super) struct Write {
     pub(super) is_named: bool,
 }
 
-/// Increments by their name and amount, with their time if a client has chosen the name.
+/// Increments by write id and amount, with their time if the client supplied an idempotency key.
 #[derive(Default)]
 struct Names(BTreeSet<(u64, i64, Option<u64>)>);
 
@@ -58,8 +59,8 @@ impl Names {
         names
     }
 
-    /// True if one of them is another attempt of `increment`. Only a client uses a name again, so
-    /// no other write depends on the clocks of its coordinators.
+    /// True if one of them is another attempt of `increment`. Only clients reuse idempotency keys,
+    /// so no other write depends on the clocks of its coordinators.
     fn has_twin(&self, increment: &Increment) -> bool {
         let Increment { amount, write: Write { name, at_s, .. }, .. } = *increment;
         let is_near =
@@ -69,7 +70,8 @@ impl Names {
     }
 }
 
-/// True if two increments have the same name. That is rare, and far cheaper to find than the twins.
+/// True if two increments have the same write id. That is rare, and far cheaper to check than
+/// finding the twins.
 fn may_have_twins<'s>(shares: impl Iterator<Item = &'s Share>) -> bool {
     let mut names = Vec::with_capacity(4 * SHARE_INCREMENTS_MAX);
     shares.for_each(|share| names.extend(share.named().map(|own| own.write.name)));
@@ -112,7 +114,7 @@ impl Share {
         (self.last(), self.first(), self.recent.len())
     }
 
-    /// The increments whose names are known.
+    /// The increments whose write ids are known.
     fn named(&self) -> impl Iterator<Item = &Increment> {
         self.older.iter().flat_map(|sum| &sum.doubted).chain(&self.recent)
     }
@@ -225,7 +227,8 @@ impl Counter {
         joined
     }
 
-    /// True if it has an increment with this name that is too far from `at_s` to be the same write.
+    /// True if it has an increment with this write id that is too far from `at_s` to be the same
+    /// write.
     pub(super) fn has_lapsed(&self, name: u64, at_s: u64) -> bool {
         let mut writes = self.shares.values().flat_map(Share::named).map(|own| own.write);
         writes.any(|write| write.name == name && write.at_s.abs_diff(at_s) >= PUT_ID_MEMORY_S)
@@ -296,7 +299,7 @@ impl Counter {
         });
     }
 
-    /// Removes the increments that `has_seen` names. Returns false if some of them stay in a sum.
+    /// Removes the increments that `has_seen` matches. Returns false if some of them stay in a sum.
     pub(super) fn forget(&mut self, has_seen: &dyn Fn(Dot) -> bool) -> bool {
         let mut is_exact = true;
         self.shares.retain(|run, share| {

@@ -1,4 +1,4 @@
-//! The version that a change, a touch or a delete makes of the CRDTs in a record.
+//! Builds the new version that a change, touch or delete produces from the CRDTs in a record.
 //!
 //! Invariant: a new version supersedes every sibling of its coordinator. So all that it has seen is
 //! in it, or was removed.
@@ -76,7 +76,7 @@ pub(crate) struct Draft<'a> {
     local: &'a Record,
     command: &'a PutCommand,
     state: State,
-    /// True if the state has the command's effect already, and only needs a later stamp.
+    /// True if the CRDT has the command's effect already, and only needs a later stamp.
     is_applied: bool,
     now: WallMs,
 }
@@ -250,7 +250,7 @@ impl<'a> Draft<'a> {
         Ok((Content::Value(value), self.state.life.root.entries()))
     }
 
-    /// Applies the command to the present life.
+    /// Applies the command to the current life.
     fn apply(
         &mut self,
         (dot, run): (Dot, Dot),
@@ -305,7 +305,7 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Makes a removal also take what its client has seen and the present life lacks.
+    /// Makes a removal also take what its client has seen and the current life lacks.
     fn remove_later(&mut self, dot: Dot, seen: SeenDots) -> Result<(), EditRefusal> {
         let targets = match (&self.command.edit, self.state.format) {
             (None, Format::First) => {

@@ -185,7 +185,7 @@ impl Field {
         Ok(())
     }
 
-    /// True if a counter that `change` increments has an old write with this name.
+    /// True if a counter that `change` increments has an old write with this id.
     pub(super) fn has_lapsed(&self, change: &Change, name: u64, at_s: u64) -> bool {
         match change {
             Change::Counter(_) => self.counter.has_lapsed(name, at_s),
@@ -253,7 +253,7 @@ impl Field {
         Ok(())
     }
 
-    /// Removes the entries that `has_seen` names. Returns false if some of them stay in a sum.
+    /// Removes the entries that `has_seen` matches. Returns false if some of them stay in a sum.
     pub(super) fn forget(&mut self, has_seen: &dyn Fn(Dot) -> bool) -> bool {
         self.marks.retain(|mark| !has_seen(mark.dot));
         self.members.retain(|(_, dot)| !has_seen(*dot));
@@ -265,7 +265,7 @@ impl Field {
         is_exact
     }
 
-    /// Removes the entries that `has_seen` names from a part of the field at `path`.
+    /// Removes the entries that `has_seen` matches from a part of the field at `path`.
     pub(super) fn remove(&mut self, path: &[Bytes], part: &Part, has_seen: &dyn Fn(Dot) -> bool) {
         match (path.split_first(), part) {
             (Some((name, rest)), _) => {

@@ -1,8 +1,8 @@
 //! One life of a CRDT: its content from its creation until its expiry.
 //!
-//! A host that has missed an extension takes a life for expired, and begins another one. That is a
-//! guess about time, so it removes nothing. When the extension arrives, the two lives overlap in
-//! time, and become one.
+//! A host that missed a TTL extension considers the life expired, and starts a new life. That may
+//! be wrong, so it removes nothing. When the extension arrives, the two lives overlap in time and
+//! are merged.
 
 use std::collections::BTreeSet;
 
@@ -87,7 +87,8 @@ impl Life {
         mut event: Event<'_>,
         attempt: Attempt,
     ) -> Result<(), EditRefusal> {
-        // A name that is used again after its time is a new write. All its attempts rename it alike.
+        // An idempotency key reused after its window is a new write. All attempts derive the same
+        // new id.
         let may_be_reused = event.is_named && event.format == Format::Second;
         while may_be_reused && self.root.has_lapsed(change, event.name, event.at_s) {
             event.name = event.name.wrapping_add(1);
@@ -119,7 +120,7 @@ impl Life {
         Ok(replaced)
     }
 
-    /// Completes a removal of entries that `has_seen` names.
+    /// Completes a removal of entries that `has_seen` matches.
     pub(super) fn after_removal(&mut self, has_seen: &dyn Fn(Dot) -> bool) {
         self.receipts.keep(has_seen);
         self.settle();

@@ -1,23 +1,24 @@
-//! Values that merge by themselves: counters, sets, registers and maps of them.
+//! CRDTs: counters, sets, registers and maps.
 //!
-//! A *state* is the value of an ordinary version, so replicas, hints, trees and backups carry it
-//! unread. Each of its entries has the dot of the change that made it, and the state knows all dots
-//! that it has seen. In a join an entry stays unless the other state has seen it and lacks it. So a
-//! removal needs no mark, and takes nothing that it has not seen.
+//! A CRDT's *state* is stored as the value of an ordinary version, so it is opaque to replication,
+//! hints, Merkle trees and backups. Each entry has the dot of the change that created it, and the
+//! CRDT tracks all dots it has observed. A join keeps an entry unless the other side has observed
+//! it and no longer has it. A removal therefore needs no tombstone, and cancels only entries it
+//! observed.
 //!
 //! | module | subject |
 //! |---|---|
 //! | [`change`] | a change as a client writes it |
 //! | `canonical` | one text for all ways to write a change |
-//! | `seen` | the dots that a state has seen |
-//! | `life` | the content of a state until its expiry |
+//! | `seen` | the dots that a CRDT has seen |
+//! | `life` | the content of a CRDT until its expiry |
 //! | `field` | one value of a type |
 //! | `counter` | the shares of a counter |
 //! | `receipts` | writes that several coordinators took |
 //! | `removal` | removals that wait for what they have seen |
 //! | `form` | the stored bytes |
 //! | [`stored`] | states among the siblings of a record |
-//! | `draft` | the next version of a state |
+//! | `draft` | the next version of a CRDT |
 //! | [`downgrade`] | states for clients that read only the first format |
 
 mod canonical;
@@ -74,7 +75,7 @@ pub enum EditRefusal {
          parameter convert"
     )]
     Plain,
-    /// The plain value cannot become a state.
+    /// The plain value cannot become a CRDT.
     #[error("convert needs JSON: an integer, an array of strings or an object")]
     Inconvertible,
     /// A plain value is one of several versions.
@@ -105,13 +106,13 @@ pub enum EditRefusal {
     /// A counter would leave its range.
     #[error("a counter must stay between {} and {}", i64::MIN, i64::MAX)]
     Overflow,
-    /// The state would have too many entries.
+    /// The CRDT would have too many entries.
     #[error("an object has at most {STATE_ENTRIES_MAX} fields and members")]
     TooManyEntries,
-    /// The state would have more bytes than this.
+    /// The CRDT would have more bytes than this.
     #[error("an object has at most {0} bytes as it is stored")]
     TooLarge(usize),
-    /// A put without a context would become a sibling of the state.
+    /// A put without a context would become a sibling of the CRDT.
     #[error(
         "the key has a {0}; change it with POST, or replace it by a PUT with the context of a read"
     )]
@@ -133,13 +134,13 @@ pub enum EditRefusal {
     NotFinalized,
 }
 
-/// The format of a state. It decides the stored bytes, and the rules of a write.
+/// The format of a CRDT. It decides the stored bytes, and the rules of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum Format {
     /// The format of release 0ca4924. It is written until all hosts read the second.
     #[default]
     First,
-    /// Adds lives, waiting removals, retired epochs, assigned numbers and nested maps. A state that
+    /// Adds lives, waiting removals, retired epochs, assigned numbers and nested maps. A CRDT that
     /// has it keeps it.
     Second,
 }
@@ -166,7 +167,7 @@ struct Mark<T> {
     value: T,
 }
 
-/// The part of a state in a join, with all that the state has seen.
+/// The part of a CRDT in a join, with all that the CRDT has seen.
 type Side<'a, T> = (&'a T, &'a SeenDots);
 
 /// Joins entries: each stays unless the other side has seen it and lacks it.
@@ -193,7 +194,7 @@ struct Event<'a> {
     name: u64,
     /// True if another coordinator may have taken the write too.
     is_repeated: bool,
-    /// True if its client has chosen the name.
+    /// True if the client supplied an idempotency key.
     is_named: bool,
     /// True if its coordinator has merged the records of the replicas that respond.
     has_asked: bool,
@@ -217,7 +218,7 @@ pub struct State {
 }
 
 impl State {
-    /// Joins two states. Commutative and idempotent.
+    /// Joins two CRDTs. Commutative and idempotent.
     pub fn join(&self, other: &Self) -> Self {
         Self::join_all(vec![self.clone(), other.clone()])
     }
@@ -248,7 +249,7 @@ impl State {
         }
     }
 
-    /// True if the state has received all that a removal has seen.
+    /// True if the CRDT has received all that a removal has seen.
     fn has_arrived(&self, removal: &Removal) -> bool {
         let past = self.past.as_ref().unwrap_or(&self.life);
         removal.seen.is_within(&[&self.life.seen, &past.seen])

@@ -1,11 +1,11 @@
-//! The last adding changes of a state, by which it knows *twins*: attempts of one write that
-//! several coordinators took, each under a dot of its own.
+//! Receipts for a CRDT's recent additions. They identify *twins*: attempts of one write that
+//! several coordinators applied, each with its own dot.
 //!
-//! Whoever has removed an entry of one twin has seen the write. So the entry of the other twin at
-//! that place goes too. But an entry also stands for those that it has replaced, and the removal may
-//! not have seen these. It therefore goes only if it replaced nothing, or the same as its twin.
-//! That also keeps two writes from undoing each other if two coordinators took them in opposite
-//! order.
+//! A client that removed one twin's entry has observed the write, so the other twin's entry is
+//! removed too. But an entry also represents the entries it replaced, which the removal may not
+//! have observed. It is therefore removed only if it replaced nothing, or the same entries as its
+//! twin. This also keeps two writes from undoing each other if two coordinators applied them in
+//! opposite order.
 //!
 //! A missing receipt loses nothing: the twin's entry stays.
 
@@ -26,7 +26,7 @@ pub(super) struct Attempt {
     pub(super) name: u64,
     /// Seconds on the clock of its coordinator.
     pub(super) at_s: u64,
-    /// The name that it would have in canonical JSON, if that differs.
+    /// The id that it would have in canonical JSON, if that differs.
     pub(super) alias: Option<u64>,
 }
 
@@ -41,12 +41,12 @@ impl Attempt {
         self.alias.unwrap_or(self.name)
     }
 
-    /// Both names count, because an earlier release writes no alias.
+    /// Both ids count, because an earlier release writes no alias.
     pub(super) fn is_same_change(self, other: Self) -> bool {
         self.name == other.name || self.canonical_name() == other.canonical_name()
     }
 
-    /// A name that is used again after its time is a new write.
+    /// An idempotency key reused after its window is a new write.
     fn is_same_write(self, other: Self) -> bool {
         self.is_same_change(other) && self.at_s.abs_diff(other.at_s) < PUT_ID_MEMORY_S
     }
@@ -54,7 +54,7 @@ impl Attempt {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Receipt {
-    /// Greater than that of every receipt that its coordinator had. Wrong clocks cannot disturb it.
+    /// Greater than in any receipt that its coordinator had, regardless of clock skew.
     pub(super) turn: u64,
     pub(super) attempt: Attempt,
     /// A digest of the dots that the change replaced; 0 for none.
@@ -98,7 +98,7 @@ impl Receipts {
         self.0.insert(dot, Receipt { turn, attempt, replaced, is_lasting });
     }
 
-    /// Makes the receipts last that a removal has seen: their twins may be away for long.
+    /// Retains the receipts that a removal has observed: their twins may arrive much later.
     pub(super) fn keep(&mut self, has_seen: &dyn Fn(Dot) -> bool) {
         for (dot, receipt) in &mut self.0 {
             receipt.is_lasting |= has_seen(*dot);

@@ -1,4 +1,4 @@
-//! Removals that wait for what their clients have seen.
+//! Deferred removals, which wait for writes that their clients have observed.
 //!
 //! A client may read at one host, and remove at a host or in a region that has not received all of
 //! that yet. The CRDT then keeps the removal, and every join applies it again.

@@ -1,4 +1,4 @@
-//! States among the siblings of a record, and their join for a reader.
+//! Finds the CRDTs among a record's siblings, and merges them for a reader.
 //!
 //! Invariant: a join is never stored under an old dot.
 
@@ -16,7 +16,7 @@ use crate::versions::dedup_cache::{Fingerprint, fingerprint};
 /// still knows what the delete has seen.
 pub(super) const DELETED: WallMs = WallMs(1);
 
-/// The exact fingerprint of the write that made a state; `None` for other content.
+/// The exact fingerprint of the write that made a CRDT; `None` for other content.
 pub(crate) fn request_of(content: &Content) -> Option<u128> {
     match content {
         Content::Value(value) if value.content_type.as_deref() == Some(STATE_CONTENT_TYPE) => {
@@ -26,7 +26,7 @@ pub(crate) fn request_of(content: &Content) -> Option<u128> {
     }
 }
 
-/// True if the sibling is a state.
+/// True if the sibling is a CRDT.
 pub fn is_state(sibling: &Sibling) -> bool {
     request_of(&sibling.content).is_some()
 }
@@ -39,8 +39,8 @@ pub fn is_delete(sibling: &Sibling) -> bool {
     }
 }
 
-/// True if a delete has made this version. If it had not seen all entries of a state, the version is
-/// a state with the rest. A full disk still takes these.
+/// True if a delete has made this version. If it had not seen all entries of a CRDT, the version is
+/// a CRDT with the rest. A full disk still takes these.
 pub fn is_made_by_delete(sibling: &Sibling) -> bool {
     let is_of_delete = |request| request == fingerprint(&Content::Tombstone).exact;
     is_delete(sibling) || request_of(&sibling.content).is_some_and(is_of_delete)
@@ -51,7 +51,7 @@ pub(crate) fn has_several(record: &Record) -> bool {
     record.sibling_count() > 1 && record.siblings().filter(|s| is_state(s)).count() > 1
 }
 
-/// The states of a record with their dots; none if one cannot be read.
+/// The CRDTs of a record with their dots; none if one cannot be read.
 pub(super) fn states(record: &Record) -> Vec<(Dot, State)> {
     let read = |sibling: &Sibling| match &sibling.content {
         Content::Value(value) => Some((sibling.dot, form::decode(value.bytes.clone()).ok()?)),
@@ -69,18 +69,18 @@ fn format_of(sibling: &Sibling) -> Option<Format> {
     }
 }
 
-/// True if the record has a state that releases before 0.4.0 cannot read.
+/// True if the record has a CRDT that releases before 0.4.0 cannot read.
 pub fn has_second_format(record: &Record) -> bool {
     record.siblings().any(|sibling| format_of(sibling) == Some(Format::Second))
 }
 
-/// The join of the states of a record; `None` if it has none.
+/// The join of the CRDTs of a record; `None` if it has none.
 pub fn joined(record: &Record) -> Option<State> {
     let mut states: Vec<State> = states(record).into_iter().map(|(_, state)| state).collect();
     if states.len() < 2 {
         return states.pop();
     }
-    // The first format has one life. It leaves out a state that had expired before another began:
+    // The first format has one life. It leaves out a CRDT that had expired before another began:
     // the coordinator of the other may not have known it.
     let latest = states.iter().filter_map(|state| state.life.began()).max();
     let is_first = states.iter().all(|state| state.format == Format::First);
@@ -94,7 +94,7 @@ pub fn joined(record: &Record) -> Option<State> {
     Some(joined)
 }
 
-/// The dots that a reader of `record` is shown. `None` unless its value is a state in the second
+/// The dots that a reader of `record` is shown. `None` unless its value is a CRDT in the second
 /// format: the clock of the record must do for all others.
 pub(crate) fn shown_dots(record: &Record) -> Option<SeenDots> {
     let is_plain = |sibling: &Sibling| sibling.content != Content::Tombstone && !is_state(sibling);
@@ -111,7 +111,7 @@ pub(crate) fn shown_dots(record: &Record) -> Option<SeenDots> {
     Some(seen)
 }
 
-/// True if a state of `record` has a receipt that this write made the version `dot`.
+/// True if a CRDT of `record` has a receipt that this write made the version `dot`.
 pub(crate) fn has_receipt(record: &Record, dot: Dot, put: PutId, request: Fingerprint) -> bool {
     let attempt = Attempt::new(put, request, WallMs::default());
     let states = states(record);
@@ -119,7 +119,7 @@ pub(crate) fn has_receipt(record: &Record, dot: Dot, put: PutId, request: Finger
     receipts.any(|receipt| receipt.attempt.is_same_change(attempt))
 }
 
-/// True if a delete makes a state, not a tombstone. It must have seen the plain values, if any.
+/// True if a delete makes a CRDT, not a tombstone. It must have seen the plain values, if any.
 /// Without a context it deletes all that `local` has.
 pub(crate) fn is_deleted_as_state(
     local: &Record,

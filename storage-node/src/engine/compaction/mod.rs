@@ -139,7 +139,7 @@ impl Compactor {
         self.upkeep.control.lock().status.clone()
     }
 
-    /// Ends the thread, and a compaction after its present step. Blocks.
+    /// Ends the thread, and a compaction after its current step. Blocks.
     pub fn stop(&self) {
         self.upkeep.control.lock().is_stopped = true;
         // The thread may be waiting for a check.

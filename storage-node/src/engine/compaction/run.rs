@@ -1,12 +1,12 @@
-//! One compaction. Each file takes the first way for which the disk has room:
+//! One compaction. Each file uses the first strategy for which the disk has room:
 //!
 //! 1. It is copied.
 //! 2. Its free pages are released, and it is copied.
 //! 3. Its rows are packed in place, the free pages are released, and it is copied if that fits now.
 //!    If not, it keeps its length, but takes no more blocks than a copy would.
 //!
-//! A copy never takes the room that values need. After each step the thread rests for as long as
-//! the step took, so requests keep most of the disk and the processor.
+//! A copy never uses space that values need. After each step the thread sleeps for as long as the
+//! step took, leaving most of the disk and CPU to requests.
 //!
 //! If it finds damage, the writer of that file has it checked.
 

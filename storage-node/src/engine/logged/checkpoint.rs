@@ -10,7 +10,7 @@
 //! commits are not durable, and neither are most checkpoints: the log keeps their changes until one
 //! is. Log and pauses between durable commits grow with the file, so a write costs the same in any.
 //!
-//! A commit takes processor and disk time from the requests. The replicas of an object have their
+//! A commit takes CPU and disk time from the requests. The replicas of an object have their
 //! checkpoints at about the same time. So a checkpoint makes many short commits, with pauses
 //! between them. Without the pauses it would determine the latency of the slowest requests.
 
@@ -225,7 +225,7 @@ impl Running {
         let thread = builder.spawn(move || {
             let begun = Instant::now();
             work.run(|part| {
-                // Fails if nobody waits for this checkpoint any more.
+                // Fails if no caller waits for this checkpoint any more.
                 report.send(part).ok();
                 let early = time.mul_f64(part).saturating_sub(begun.elapsed());
                 let Err(_) = hurry.recv_timeout(early);

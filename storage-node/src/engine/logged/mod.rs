@@ -23,7 +23,7 @@
 //! is opened, it replays the log into the main file before the first write. A log is replayed only
 //! into the main file it was written for.
 //!
-//! After a failure the engine takes no writes until it is reopened, as with redb alone.
+//! After a failure the engine accepts no writes until it is reopened, as with redb alone.
 
 mod checkpoint;
 mod frame;

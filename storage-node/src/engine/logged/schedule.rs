@@ -108,7 +108,7 @@ impl LoggedEngine {
         self.await_checkpoint()
     }
 
-    /// Hurries the present checkpoint and waits for its end. Writes go on meanwhile.
+    /// Hurries the current checkpoint and waits for its end. Writes go on meanwhile.
     fn await_checkpoint(&self) -> Result<(), EngineError> {
         let generation = || self.with(|memtable| Ok(memtable.generation));
         let awaited = generation()?;

@@ -48,7 +48,8 @@ impl Level {
     }
 }
 
-/// Checks the last durable commit, while nobody writes. Tells `progress` the finished fraction.
+/// Checks the last durable commit, with no concurrent writes. Reports the completed fraction to
+/// `progress`.
 ///
 /// Returns [`EngineError::Damaged`] if a node differs from its checksum, or the allocator takes it
 /// for free. An error of `progress` ends the check.

@@ -39,8 +39,8 @@ impl Usage {
 }
 
 impl RedbEngine {
-    /// The sizes of the file. Those of a large file are as of its last durable commit, unless
-    /// `is_urgent`. If `may_write` is false, so are those of a small one.
+    /// The file's sizes. They are as of the last durable commit for a large file unless
+    /// `is_urgent`, and for a small file if `may_write` is false.
     pub(crate) fn usage(&self, is_urgent: bool, may_write: bool) -> Result<Usage, EngineError> {
         self.maintain(|open, writing| {
             let mut is_due = may_write && writing.is_changed && (is_urgent || !self.is_large());

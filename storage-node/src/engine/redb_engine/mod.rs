@@ -438,7 +438,7 @@ impl Engine for RedbEngine {
     }
 
     fn reopen(&self) -> Result<(), EngineError> {
-        // Creating the tables also proves that the file takes writes.
+        // Creating the tables also proves that the file accepts writes.
         self.replace(|open| self.make_tables(open))
     }
 

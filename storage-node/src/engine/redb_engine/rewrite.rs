@@ -180,7 +180,7 @@ impl RedbEngine {
         })
     }
 
-    /// Replaces the file by its complete copy. Reads that are under way end on the old file.
+    /// Replaces the file by its complete copy. Reads that are in progress end on the old file.
     pub(crate) fn adopt_copy(&self) -> Result<(), EngineError> {
         let (mut old, settled) = self.maintain(|open, writing| {
             let copy = writing.copy()?;

@@ -1,7 +1,7 @@
-//! The suspicion that a file is damaged, from the first sign to the end of its check.
+//! Tracks a suspect file, from the first sign of damage to the end of its integrity check.
 //!
-//! Invariant: the file has its mark until a check has passed. So the next start repeats a check that
-//! a stop or a crash has ended.
+//! Invariant: the file stays marked until a check passes, so a check interrupted by a shutdown or
+//! crash is repeated at the next start.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;

@@ -13,8 +13,8 @@
 //! A batch of buffered jobs is committed to memory. It is synced after [`BUFFER_AGE_MAX`], or with
 //! the [`BUFFER_JOBS_MAX`]th such job, whichever is first.
 //!
-//! After any failure the file takes no writes until it is reopened. A failed sync may have dropped
-//! the dirty pages, so a second sync could acknowledge lost data. Reads go on.
+//! After any failure the file accepts no writes until it is reopened. A failed sync may have
+//! dropped the dirty pages, so a second sync could acknowledge lost data. Reads go on.
 //!
 //! [`COMMIT_GATHER_TIME`]: crate::limits::COMMIT_GATHER_TIME
 //! [`BUFFER_AGE_MAX`]: crate::limits::BUFFER_AGE_MAX
@@ -51,12 +51,12 @@ pub(crate) use self::renewal::RenewStep;
 pub(crate) use self::renewal::{ReplacementPolicy, SuspectedDamage};
 pub use super::state::StoreState;
 
-/// One change of the file, from the request to the answer.
+/// One change of the file, from the request to the response.
 pub(crate) trait WriteJob: Send {
     /// Bytes it holds in memory, for the queue's bound.
     fn bytes(&self) -> usize;
 
-    /// True if its answer must wait for the sync.
+    /// True if its response must wait for the sync.
     fn is_durable(&self) -> bool;
 
     /// True if it adds values. A full disk refuses such jobs.
@@ -64,7 +64,7 @@ pub(crate) trait WriteJob: Send {
         false
     }
 
-    /// The time after which nobody waits for the answer.
+    /// The time after which no caller waits for the response.
     fn deadline(&self) -> Option<Mono> {
         None
     }

@@ -1,4 +1,4 @@
-//! Recovery after a failure. The writer takes no writes and reopens the file after a pause. If
+//! Recovery after a failure. The writer accepts no writes and reopens the file after a pause. If
 //! there are signs of damage, it checks the file page by page. It replaces a damaged file by an
 //! empty one.
 
@@ -167,7 +167,7 @@ impl Loop {
             if !self.refuse_for(SPACE_CHECK_INTERVAL) {
                 return false;
             }
-            // A write of the compactor may have been under way, and have failed since.
+            // A write of the compactor may have been in progress, and have failed since.
             if self.engine.file().is_some_and(RedbEngine::take_doubt) && !self.is_intact() {
                 self.read_on();
             }
@@ -187,7 +187,7 @@ impl Loop {
     }
 
     /// Opens the file, and checks it if damage is suspected. Opening writes and syncs, so an open
-    /// file has proved that it takes writes.
+    /// file has proved that it accepts writes.
     fn open_again(&mut self) -> Result<(), EngineError> {
         self.engine.reopen()?;
         if self.recovery.check {

@@ -143,7 +143,7 @@ impl WriteJob for BuildJob {
 }
 
 impl Store {
-    /// True if listings may rely on the index of names.
+    /// True if listings may rely on the key index.
     pub fn has_names(&self) -> bool {
         self.shared.names.is_complete()
     }

@@ -1,5 +1,5 @@
-//! The index of names: one small row for each record, in the order of bucket and key. Listings read
-//! it, as records lie in the order of their positions.
+//! The key index: one small row per record, sorted by bucket and key. Listings need it because
+//! records are stored in hash order.
 //!
 //! | module | subject |
 //! |---|---|
@@ -11,9 +11,9 @@
 //! A row has the [`NameState`] of its record and changes in the same commit, but only if the state
 //! does. So overwriting a value does not touch the index.
 //!
-//! A row in `meta` names the life of the node in which the index was complete. An earlier build
-//! changes records and leaves the index as it is. Its seal names a later life, so this build then
-//! builds the index again.
+//! A row in `meta` records the incarnation in which the index was complete. An earlier build
+//! changes records without updating the index. Its seal then has a later incarnation, which makes
+//! this build rebuild the index.
 //!
 //! Invariant: while the index is complete, it has exactly one row per record, with its state.
 
@@ -60,7 +60,7 @@ impl Progress {
     const BEGIN: Self = Self::Adding(Bytes::new());
 }
 
-/// The index of one store: its progress. It is in memory only, so each start begins anew.
+/// The index of one store: its progress. It is in memory only, so each start restarts.
 #[derive(Debug)]
 pub(crate) struct NamesKeeper {
     progress: Mutex<Progress>,
@@ -133,7 +133,7 @@ impl NamesKeeper {
         self.progress.lock().clone()
     }
 
-    /// Takes the progress of a job that began with `from`, unless the build began anew meanwhile.
+    /// Takes the progress of a job that began with `from`, unless the build restarted meanwhile.
     fn advance(&self, from: &Progress, to: Progress) {
         let mut progress = self.progress.lock();
         if *progress == *from {
@@ -166,13 +166,13 @@ fn is_complete(tables: &dyn Snapshot) -> Result<bool, EngineError> {
     Ok(stored.is_some_and(|stored| stored == complete[..]))
 }
 
-/// Notes that the index is complete in the life that the seal names.
+/// Notes that the index is complete in the incarnation that the seal names.
 fn write_complete(tables: &mut dyn Tables) -> Result<(), EngineError> {
     let form = complete_in(life_of(tables)?);
     tables.put(META, COMPLETE_KEY, &form)
 }
 
-/// The form of the row in `meta`: version, life, and CRC32C of both.
+/// The form of the row in `meta`: version, incarnation, and CRC32C of both.
 fn complete_in(life: u64) -> [u8; 13] {
     let mut form = [0; 13];
     form[0] = FORMAT;

@@ -1,4 +1,4 @@
-//! Reads the names of a bucket for a listing.
+//! Reads the keys of a bucket for a listing.
 
 use std::ops::Bound;
 

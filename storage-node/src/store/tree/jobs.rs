@@ -41,7 +41,7 @@ pub(crate) enum TreeChange {
     Fold,
 }
 
-/// A change of the tree on its way through the writer. The answer is true if it was applied.
+/// A change of the tree on its way through the writer. The response is true if it was applied.
 /// Differences from another generation are not applied.
 pub(crate) struct TreeJob {
     shared: Arc<StoreShared>,
@@ -55,7 +55,7 @@ impl TreeJob {
         Self { shared, change, reply: Some(reply), applied: false }
     }
 
-    /// A job that folds the log before the store is closed. Nobody waits for the answer.
+    /// A job that folds the log before the store is closed. Nobody waits for the response.
     pub(crate) fn fold(shared: Arc<StoreShared>) -> Self {
         Self { shared, change: TreeChange::Fold, reply: None, applied: false }
     }

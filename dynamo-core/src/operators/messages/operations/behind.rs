@@ -1,5 +1,4 @@
-//! Partitions that are behind, and the replicas concerned, collected from the comparisons of all
-//! workers.
+//! Out-of-sync partitions and their replicas, collected from the exchanges of all workers.
 //!
 //! A comparison shows that two replicas differ, but not which of them lacks something; both may. An
 //! operator should look first at the replica that differs from all others, so it is listed first.

@@ -1,7 +1,7 @@
 //! Requests of operators to the whole cluster, served by the router.
 //!
 //! They return the progress and the repairs of all workers, and read and write all records for
-//! backups and verification. A node that does not answer is still listed in every answer, but the
+//! backups and verification. A node that does not answer is still listed in every response, but the
 //! sums leave it out.
 
 mod behind;
@@ -51,7 +51,7 @@ pub fn partition_digest_path(partition: PartitionId) -> String {
     format!("/v1/admin/partitions/{}/digest", partition.0)
 }
 
-/// One node's part of an answer.
+/// One node's part of a response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeReport<T> {
     pub node: NodeId,
@@ -192,7 +192,7 @@ pub struct ClusterAntiEntropy {
     pub keys_repaired: u64,
     /// Bytes of records moved for repairs.
     pub bytes: u64,
-    /// Comparisons under way.
+    /// Comparisons in progress.
     pub running: usize,
     /// Partners with which the last comparison failed.
     pub failing: usize,

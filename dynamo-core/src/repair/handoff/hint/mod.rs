@@ -2,7 +2,7 @@
 //!
 //! A target is due if there are hints for it, the failure detector finds it reachable, and its
 //! backoff is over. Only one delivery to a target runs at a time. A target that left the ring never
-//! comes back, as a removed node stays removed. So its hints go to the present owners of each key
+//! comes back, as a removed node stays removed. So its hints go to the current owners of each key
 //! instead.
 //!
 //! A hint is deleted only after the target acknowledged the record durably, and only if the stored
@@ -28,7 +28,7 @@ use crate::versions::clock::digest::RecordDigest;
 pub enum HintWork {
     /// Send it a batch.
     Deliver(NodeId),
-    /// The target left the ring: hand a batch of its hints to the present owners of each key.
+    /// The target left the ring: hand a batch of its hints to the current owners of each key.
     Retarget(NodeId),
 }
 
@@ -47,7 +47,7 @@ pub enum BatchEnd {
 struct Target {
     due: Mono,
     backoff: Duration,
-    /// True if a delivery is on its way. `noted_since` is true if a hint was stored since it began.
+    /// True if a delivery is in flight. `noted_since` is true if a hint was stored since it began.
     running: bool,
     noted_since: bool,
 }

@@ -1,6 +1,6 @@
-//! The way down from the roots to the leaves that differ. Differing subtrees wait in the order of
-//! the hash space and are opened from the front, many in one question. So a few differences cost a
-//! few requests, and a tree that differs everywhere is never open as a whole.
+//! Descends from the roots to the leaves that differ. Differing subtrees are queued in hash order
+//! and expanded from the front, many per request. A few differences therefore cost a few requests,
+//! and a tree that differs everywhere is never fully expanded in memory.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -18,7 +18,7 @@ pub(super) struct Question {
     pub(super) class: Class,
     pub(super) prefixes: Vec<Prefix>,
     pub(super) are_roots: bool,
-    /// True if only the ring, the classes and the stores in the answers count.
+    /// True if only the ring, the classes and the stores in the responses count.
     pub(super) is_confirmation: bool,
     pub(super) answers: Sides<Option<Vec<TreeDigest>>>,
 }
@@ -72,7 +72,7 @@ impl Descent {
         Some((class, prefixes.into_iter().filter_map(Prefix::leaf).collect()))
     }
 
-    /// Keeps the subtrees of an answered question that differ, and returns those that are equal. If
+    /// Keeps the subtrees of an answered request that differ, and returns those that are equal. If
     /// `mode` fills only one side, a subtree without keys on the other counts as equal.
     pub(super) fn answered(
         &mut self,

@@ -30,7 +30,7 @@ impl Side {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordRead {
     pub object: ObjectKey,
-    /// If the replica's record has this digest, the answer may be [`ReadAnswer::Same`].
+    /// If the replica's record has this digest, the response may be [`ReadAnswer::Same`].
     pub unless: Option<RecordDigest>,
 }
 
@@ -61,7 +61,7 @@ pub enum MergeAnswer {
 pub enum ExchangeEvent {
     /// Answers [`ExchangeEffect::AskDigests`].
     Digests {
-        /// The side that answered.
+        /// The side that responded.
         side: Side,
         /// The ring that the side works with.
         ring: RingVersion,
@@ -69,12 +69,12 @@ pub enum ExchangeEvent {
         classes: Option<u64>,
         store: StoreId,
         state: TreeState,
-        /// One per subtree, in the order of the question.
+        /// One per subtree, in the order of the request.
         digests: Vec<TreeDigest>,
     },
     /// Answers [`ExchangeEffect::AskKeys`].
     Keys {
-        /// The side that answered.
+        /// The side that responded.
         side: Side,
         /// The page, in scan order.
         keys: Vec<KeyEntry>,
@@ -85,25 +85,25 @@ pub enum ExchangeEvent {
     Timer,
     /// Answers [`ExchangeEffect::ReadRecords`].
     Records {
-        /// The side that answered.
+        /// The side that responded.
         side: Side,
         /// One per read, in their order.
         answers: Vec<ReadAnswer>,
     },
     /// Answers [`ExchangeEffect::Merge`].
     Merged {
-        /// The side that answered.
+        /// The side that responded.
         side: Side,
         /// One per record, in their order.
         answers: Vec<MergeAnswer>,
     },
     /// Answers [`ExchangeEffect::ReadRecords`] and [`ExchangeEffect::Merge`] if the request or the
-    /// answer would be larger than a message may be. The next request asks for fewer records.
+    /// response would be larger than a message may be. The next request asks for fewer records.
     TooLarge {
         /// The side of the request.
         side: Side,
     },
-    /// The side did not answer, or its answer could not be read.
+    /// The side did not respond, or its response could not be read.
     Failed {
         /// The side that failed.
         side: Side,
@@ -112,7 +112,7 @@ pub enum ExchangeEvent {
     },
 }
 
-/// An action of the shell for an exchange. Effects returned together may run at once.
+/// An action of the driver for an exchange. Effects returned together may run at once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ExchangeEffect {
     /// Ask for the digests of subtrees.
@@ -154,7 +154,7 @@ pub enum ExchangeEffect {
         /// [`crate::limits::EXCHANGE_BATCH_BYTES`] unless a single one is larger.
         records: Vec<(ObjectKey, Record)>,
     },
-    /// The exchange is over; no answer is awaited any more.
+    /// The exchange is over; no response is awaited any more.
     Done(ExchangeResult),
 }
 

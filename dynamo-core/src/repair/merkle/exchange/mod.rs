@@ -1,7 +1,7 @@
 //! One comparison of two replicas (paper section 4.7): the roots of all partitions they have in
 //! common, then the subtrees that differ, then the keys of the leaves that differ.
 //!
-//! A key that differs is read again after [`EXCHANGE_CONFIRM_MS`], since a write may be on its way.
+//! A key that differs is read again after [`EXCHANGE_CONFIRM_MS`], since a write may be in flight.
 //! If it still differs, it is repaired in both directions. Repaired partitions are compared again
 //! from the roots, in up to [`EXCHANGE_PASSES_MAX`] passes. If the roots are equal, only roots are
 //! asked for, so equal replicas cause little traffic.
@@ -18,7 +18,7 @@
 //! | [`event`], [`outcome`] | input and output |
 //!
 //! Not here: the choice of the two replicas, deadlines of requests (a request that fails is an
-//! event), and speed: the shell takes a permit before it performs an effect.
+//! event), and speed: the driver takes a permit before it performs an effect.
 
 mod descent;
 pub mod event;
@@ -91,10 +91,11 @@ pub struct Exchange {
     stores: Sides<Option<StoreId>>,
     ring: Option<RingVersion>,
     classes: Option<u64>,
-    /// True if the rings or the classes of the buckets were not the same in all answers.
+    /// True if the rings or the classes of the buckets were not the same in all responses.
     rings_differ: bool,
-    /// A question that is due before agreement, because keys were listed after the last digests. Pages
-    /// of keys name no ring, classes or store, so only later digests show that these stayed the same.
+    /// A request that is due before agreement, because keys were listed after the last digests.
+    /// Pages of keys name no ring, classes or store, so only later digests show that these stayed
+    /// the same.
     unconfirmed: Option<Question>,
     step: ExchangePhase,
 }
@@ -127,8 +128,8 @@ impl Exchange {
         (exchange, effects)
     }
 
-    /// Takes one event. Returns the effects: none while another answer is awaited, and none once
-    /// the exchange is over. An unexpected answer is ignored.
+    /// Takes one event. Returns the effects: none while another response is awaited, and none once
+    /// the exchange is over. An unexpected response is ignored.
     pub fn on_event(&mut self, event: ExchangeEvent, now: Mono) -> Vec<ExchangeEffect> {
         let mut effects = Vec::new();
         if matches!(self.step, ExchangePhase::Done) {
@@ -278,8 +279,8 @@ impl Exchange {
         }
     }
 
-    /// Chooses the next step if no answer is awaited: the rest of the keys, further leaves, then a
-    /// second look at the differences found.
+    /// Chooses the next step if no response is awaited: the rest of the keys, further leaves, then
+    /// a second look at the differences found.
     fn choose(&mut self, now: Mono, effects: &mut Vec<ExchangeEffect>) {
         if self.ledger.counts.requests >= EXCHANGE_REQUESTS_MAX {
             return self.finish(ExchangeEnd::DifferencesLeft, effects);

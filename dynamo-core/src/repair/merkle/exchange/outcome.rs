@@ -98,7 +98,7 @@ pub struct ExchangeCounts {
     pub keys: u64,
     /// Keys that differed in the lists.
     pub differing: u64,
-    /// Number of these keys that no longer differed when they were read again: writes on their way.
+    /// Number of these keys that no longer differed when they were read again: writes in flight.
     pub settled: u64,
     /// Keys with a record that was sent to the far side.
     pub pushed: u64,
@@ -122,7 +122,7 @@ impl ExchangeCounts {
 /// The reason why an exchange cannot go on.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ExchangeFailure {
-    /// The side did not answer.
+    /// The side did not respond.
     #[error("no response: {0}")]
     Unanswered(String),
     /// Its tree is still being built, so its digests are no evidence.
@@ -131,7 +131,7 @@ pub enum ExchangeFailure {
     /// Its store was replaced during the exchange.
     #[error("its store was replaced")]
     StoreReplaced,
-    /// Its answer does not fit the question.
+    /// Its response does not fit the request.
     #[error("malformed response: {0}")]
     Malformed(&'static str),
 }

@@ -1,9 +1,9 @@
 //! Keys that differed in the lists: reading them again, and repairing those that still differ.
 //!
-//! The near record is read first, unless it equals by now the record that the far side listed. Then
-//! a write was on its way and nothing moves. The far record is read next, unless it equals the near
-//! one now. Only then both are here, and each side gets the versions it lacks, as merges. A record
-//! is a join, so both end equal even if there are writes meanwhile.
+//! The near record is read first, unless it now equals the record that the far side listed: then a
+//! write was in flight, and nothing is transferred. The far record is read next, unless it now
+//! equals the near record. Each side then merges the versions it lacks. Merging is a join, so the
+//! replicas converge despite concurrent writes.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -58,7 +58,7 @@ impl Ledger {
     }
 }
 
-/// The suspects of one turn, and the present batch.
+/// The suspects of one turn, and the current batch.
 #[derive(Debug)]
 pub(super) struct Repairs {
     mode: ExchangeMode,
@@ -192,14 +192,14 @@ impl Repairs {
         records
     }
 
-    /// True if the answer to a merge of `side` is awaited.
+    /// True if the response to a merge of `side` is awaited.
     pub(super) fn expects_merged(&self, side: Side) -> bool {
         !self.sent.get(side).is_empty()
     }
 
-    /// Takes the answers to [`Self::merge`].
+    /// Takes the responses to [`Self::merge`].
     ///
-    /// Fails if the number of answers is not the number of records.
+    /// Fails if the number of responses is not the number of records.
     pub(super) fn merged(
         &mut self,
         side: Side,
@@ -295,7 +295,7 @@ enum RemoteRecord {
     Record(RecordDigest, Record),
 }
 
-/// Reads an answer to a read. A record equal to the one named counts as the same, even if the side
+/// Reads a response to a read. A record equal to the one named counts as the same, even if the side
 /// did not compare the digests itself.
 fn as_found(
     answer: ReadAnswer,

@@ -1,6 +1,6 @@
-//! The stored forms of an inventory. The first has one depth for each partition, and every release
-//! reads it. The second adds the holdings of each bucket. A release that does not know the second
-//! leaves it behind, so it counts only beside the first form that it was written with.
+//! Disk formats of an inventory. Version 1 has one depth per partition, and every release reads it.
+//! Version 2 adds per-bucket holdings. Older releases do not update version 2, so it is valid only
+//! together with the version 1 data that it was written with.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;

@@ -97,10 +97,10 @@ pub enum MoveEffect {
 /// An event for the scheduler.
 #[derive(Debug, Clone, PartialEq)]
 pub enum MoveEvent {
-    /// The partitions of a node; `None` if it did not answer.
+    /// The partitions of a node; `None` if it did not respond.
     Offer {
         node: NodeId,
-        /// Its answer.
+        /// Its response.
         document: Option<PartitionsDocument>,
     },
     /// The page came.

@@ -44,13 +44,13 @@ const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
 const STILL_DIFFER: &str = "the replicas still differ after the comparison";
 
-/// A moving partition, with the ticket of the step that is under way.
+/// A moving partition, with the ticket of the step that is in progress.
 #[derive(Debug)]
 struct Task<T> {
     work: T,
     ticket: u64,
     look_at: Mono,
-    /// The store that the peer of a comparison had when it told its partitions.
+    /// The store that the peer had when it reported its partitions for a comparison.
     peer_store: Option<StoreId>,
 }
 
@@ -67,7 +67,7 @@ pub struct TransferScheduler {
     view: Option<Arc<ClusterView>>,
     own: Option<PartitionsDocument>,
     offers: Offers,
-    /// The buckets that any node has told apart under the present ring.
+    /// The buckets that any node has told apart under the current ring.
     named: BTreeSet<Bucket>,
     gains: BTreeMap<PartitionId, Task<IncomingTransfer>>,
     give_ups: BTreeMap<PartitionId, Task<OutgoingTransfer>>,
@@ -205,8 +205,8 @@ impl TransferScheduler {
         }
     }
 
-    /// Takes the answer to an effect. Returns the effects that follow at once; then poll. Answers
-    /// to steps that are no longer under way are ignored.
+    /// Takes the response to an effect. Returns the effects that follow at once; then poll. Answers
+    /// to steps that are no longer in progress are ignored.
     pub fn on_event(
         &mut self,
         event: MoveEvent,
@@ -241,7 +241,7 @@ impl TransferScheduler {
             if is_give_up {
                 self.on_give_up(ticket, event, now, entropy);
             } else if !self.gains.contains_key(&ticket.partition) {
-                // A checkpoint under way may have been written after the progress was deleted.
+                // A checkpoint in progress may have been written after the progress was deleted.
                 self.forget.insert(ticket.partition);
             }
             Vec::new()
@@ -292,7 +292,7 @@ impl TransferScheduler {
                 }
             }
             (MoveEvent::Failed { reason, .. }, _) => work.failed(reason, now, entropy),
-            // The shell answers effects in kind. Any other answer counts as a failure.
+            // The driver answers effects in kind. Any other answer counts as a failure.
             _ => work.failed("unexpected response to this step".to_owned(), now, entropy),
         }
         Vec::new()

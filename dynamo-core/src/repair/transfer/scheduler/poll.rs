@@ -143,8 +143,9 @@ impl TransferScheduler {
         }
     }
 
-    /// Returns the owners of the parts that this node gives up, and those of them that must be asked
-    /// if they hold them. The advertisement of a node may be old, so only its answer counts.
+    /// Returns the owners of the parts that this node gives up, and those of them that must be
+    /// asked if they hold them. The advertisement of a node may be old, so only its response
+    /// counts.
     fn owners(
         &self,
         view: &ClusterView,

@@ -7,7 +7,7 @@ use crate::time::Mono;
 use crate::versions::clock::digest::RecordDigest;
 use crate::versions::clock::record::Record;
 
-/// The answer of a replica to a read.
+/// The response of a replica to a read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReplicaReply {
     Record(Record),
@@ -26,7 +26,7 @@ pub enum GetEvent {
     Reply {
         /// The replica's node.
         from: NodeId,
-        /// Its answer.
+        /// Its response.
         reply: ReplicaReply,
     },
     /// A replica failed. It may be the local one.
@@ -40,7 +40,7 @@ pub enum GetEvent {
     Timer,
 }
 
-/// An action of the shell for a get.
+/// An action of the driver for a get.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GetEffect {
     /// Read the replica of `node`. Hints that it keeps for others count. `node` may be the

@@ -1,10 +1,10 @@
-//! One get (paper section 4.5): ask the replicas, answer at R replies, repair stale ones.
+//! One get (paper section 4.5): query the replicas, respond after R replies, then run read repair.
 //!
 //! The coordinator's own replica is read first, as that is cheap. The others are asked for their
 //! record *unless* it equals the local one, so that equal replicas answer "same".
 //!
-//! As many replicas are asked as the answer needs. All are asked if the plan says so, if a replica
-//! is away, late or fails, if two of them differ, and while the partition moves.
+//! Only as many replicas are queried as the quorum needs. All are queried if the plan says so, if a
+//! replica is down, slow or failing, if two replicas differ, or while the partition moves.
 //!
 //! Replies count as follows:
 //! - A record fills the place for which its node was asked.
@@ -16,13 +16,14 @@
 //!   the copy of a former holder, and the key may have been written again since.
 //! - "Absent" from a node that is still copying the partition never counts.
 //!
-//! So an absent key is answered as absent only after R confirmations. If these cannot come, the get
-//! is refused, or answered "absent" all the same if the request allowed that.
+//! A key is therefore reported absent only after R confirmations. If these are unavailable, the get
+//! fails, unless the request allows an unconfirmed "absent".
 //!
 //! Places are the first N holders. If there are fewer, pending owners fill the gap with the records
 //! they have. They never confirm absence and never count as primaries. Other owners and holders are
-//! asked too, and their records are merged. Enough of all must be heard ([`ReplicaSets::is_heard`]):
-//! a record waits for that within their patience, absence and a strict read until the deadline.
+//! queried too, and their records are merged. Enough of all these nodes must respond
+//! ([`ReplicaSets::is_heard`]). A get that found a record waits for them until their adaptive
+//! timeouts (*patience*) expire. An absent key or a strict read waits until the deadline.
 //!
 //! Invariants: the repair is the join of the replies and creates no version; fallbacks and pending
 //! owners are never repaired.

@@ -14,7 +14,7 @@ pub struct GetOutcome {
     /// All versions that the replies have. It is empty if the key was never written, and has no
     /// live sibling if the key was deleted.
     pub record: Record,
-    /// Places that counted when the answer was given.
+    /// Places that counted when the response was given.
     pub acks: u8,
     /// Places that were needed (R).
     pub asked: u8,

@@ -24,19 +24,19 @@ pub struct GetPlan<'a> {
     pub reconciliation: Reconciliation,
     /// True if all replicas are asked from the start, see [`asks_all`].
     pub all: bool,
-    /// True if the answer waits for every replica within its patience, to report the record of
+    /// True if the response waits for every replica within its patience, to report the record of
     /// each.
     pub explain: bool,
     /// The nodes that take part.
     pub replicas: &'a ReplicaSets,
-    /// Deadline of the answer.
+    /// Deadline of the response.
     pub deadline: Mono,
     /// The time of day, which tells if a value has expired.
     pub wall: WallMs,
 }
 
-/// Decides if a get asks all replicas though its answer does not need them. `is_wanted` is true if
-/// too few did so lately to tell how fresh reads are.
+/// Decides if a get asks all replicas though its response does not need them. `is_wanted` is true
+/// if too few did so lately to tell how fresh reads are.
 pub fn asks_all(is_wanted: bool, entropy: &mut impl Entropy) -> bool {
     is_wanted || entropy.below(GETS_TO_ALL_ONE_IN) == 0
 }

@@ -1,4 +1,4 @@
-//! Whether the replies so far answer a get, refuse it, or leave it open.
+//! Decides whether a get succeeds, fails or keeps waiting, given the replies so far.
 
 use super::{GetFailureKind, GetOp};
 use crate::id::NodeId;

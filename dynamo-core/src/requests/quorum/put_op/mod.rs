@@ -6,8 +6,8 @@
 //! fsync never happens and the node restarts, its epoch ends, so the dot is not reused.)
 //!
 //! If a node fails, the next fallback takes its place within the request and keeps the replica with
-//! a hint. Before the answer, a node that exceeds its patience is replaced too, and counts again if
-//! it answers late. If no fallback is left, one is asked again whose place was filled by its own
+//! a hint. Before the response, a node that exceeds its patience is replaced too, and counts again
+//! if it answers late. If no fallback is left, one is asked again whose place was filled by its own
 //! node after all. If there is none either, the coordinator owes a hint *by reference*: key and
 //! dot, delivered from its own copy. At the deadline it owes such a hint to every place that is
 //! still empty. The result of the local write may be unknown at that time. The store reports it in
@@ -52,11 +52,11 @@ pub struct PutPlan<'a> {
     /// True if the sender chose this node under the same ring, although it is a fallback whose
     /// primaries look reachable from here. Each node has its own failure detector, and they may
     /// differ. This node may not have talked to the dead primary yet: then it would refuse such
-    /// puts for ever.
+    /// puts forever.
     pub stand_in: bool,
     /// The nodes that take part.
     pub replicas: &'a ReplicaSets,
-    /// Deadline of the answer.
+    /// Deadline of the response.
     pub deadline: Mono,
 }
 
@@ -87,7 +87,7 @@ pub enum PutEvent {
     Timer,
 }
 
-/// An action of the shell for a put.
+/// An action of the driver for a put.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PutEffect {
     /// Apply the put to the local store.
@@ -102,7 +102,7 @@ pub enum PutEffect {
         durability: Durability,
     },
     /// Keep a hint by reference (key and dot, into the local store) for this node. It must be
-    /// durable before the next effects are performed, as an answer may rely on it.
+    /// durable before the next effects are performed, as a response may rely on it.
     KeepHint {
         /// The node that is owed the replica.
         for_node: NodeId,
@@ -238,7 +238,7 @@ impl PutOp {
     }
 
     fn on_local_done(&mut self) {
-        // A durable write was minted, even if the shell did not say so before.
+        // A durable write was minted, even if the driver did not say so before.
         self.minted = true;
         if self.local != Local::Writing {
             return;
@@ -346,7 +346,7 @@ impl PutOp {
     }
 
     /// One of the first sends of a buffered put must be durable all the same. It is the one to the
-    /// last primary, as the answer rarely waits for it (paper section 6.1).
+    /// last primary, as the response rarely waits for it (paper section 6.1).
     fn one_durable(&self, planned: &[NodeId]) -> Option<NodeId> {
         let buffered = self.durability == Durability::Buffered;
         let mut remote = planned.iter().rev().filter(|node| **node != self.me);
@@ -358,7 +358,7 @@ impl PutOp {
             if overdue.was_given_time && overdue.node != self.me {
                 effects.push(PutEffect::Overdue { node: overdue.node });
             }
-            // After the answer, a slow replica is waited for: more copies would only add load.
+            // After the response, a slow replica is waited for: more copies would only add load.
             let wanted = !self.concluded && !self.tally.is_filled(overdue.place);
             if wanted && !self.participants.is_stand_in_open(overdue.place) {
                 self.stand_in(overdue.place);
@@ -369,8 +369,8 @@ impl PutOp {
     /// Keeps a hint by reference for every place that no other node will fill, as soon as the local
     /// copy is durable. At the deadline it does so for every place that is still empty.
     ///
-    /// With `w=any`, an answer may rely on a copy that fills no place. Then one place gets its hint
-    /// from the start. Otherwise a crash would leave the copy on a node that no request reads.
+    /// With `w=any`, a response may rely on a copy that fills no place. Then one place gets its
+    /// hint from the start. Otherwise a crash would leave the copy on a node that no request reads.
     fn keep_hints(&mut self, now: Mono, effects: &mut Vec<PutEffect>) {
         let late = now >= self.deadline;
         if self.local == Local::Failed || (self.local == Local::Writing && !late) {

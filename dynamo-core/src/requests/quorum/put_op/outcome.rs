@@ -7,7 +7,7 @@ use crate::versions::replica::PutRefusal;
 /// The replicas and hints behind an accepted put.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutOutcome {
-    /// Places filled when the answer was given, in the active set that had the fewest to spare.
+    /// Places filled when the response was given, in the active set that had the fewest to spare.
     pub acks: u8,
     /// Places that were needed (W).
     pub asked: u8,

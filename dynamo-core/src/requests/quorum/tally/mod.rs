@@ -1,7 +1,7 @@
-//! Counting: the places that are filled, and if that is a quorum in every active set.
+//! Quorum counting: which places are filled, and whether they form a quorum in every active set.
 //!
 //! While a partition moves, a request must reach its quorum among the owners *and* among the
-//! present holders. So there may be two sets, and a place can be a member of both. Each place
+//! current holders. So there may be two sets, and a place can be a member of both. Each place
 //! counts once per set, whichever nodes filled it and however often (see the module doc of
 //! [`crate::requests::quorum`]).
 //!
@@ -33,7 +33,7 @@ impl WriteGoal {
         }
     }
 
-    /// The number of acknowledgements that it stands for, as shown in answers.
+    /// The number of acknowledgements that it stands for, as shown in responses.
     pub fn count(self) -> u8 {
         match self {
             Self::Any => 1,
@@ -77,7 +77,7 @@ impl Place {
     }
 }
 
-/// The answers that may still come for a place that is not filled.
+/// The responses that may still come for a place that is not filled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Open {
     /// The node of the place itself may still answer as a full member.
@@ -91,8 +91,8 @@ pub struct Open {
 pub struct Tally {
     sets: [Option<QuorumSet>; 2],
     places: Vec<Place>,
-    /// True if there is a copy that fills no place: that of a coordinator that is no fallback for
-    /// any.
+    /// True if a copy fills no place, because it is on a coordinator that substitutes for no
+    /// primary.
     extra: bool,
     any: bool,
 }
@@ -169,7 +169,7 @@ impl Tally {
         somewhere && self.holds_with(|_| Open::default())
     }
 
-    /// True if every quorum can still be reached, given the answers that may come for each place.
+    /// True if every quorum can still be reached, given the responses that may come for each place.
     pub fn is_possible(&self, open: impl Fn(NodeId) -> Open) -> bool {
         let somewhere = !self.any
             || self.extra

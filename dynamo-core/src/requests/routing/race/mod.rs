@@ -1,9 +1,10 @@
-//! The attempts of one request at its coordinators. The next attempt starts when one has failed, or
-//! beside one that is late. They end with a final answer, or if no coordinator is left to ask.
+//! Retries and hedging of one request across coordinators. The next attempt starts when an attempt
+//! fails, or in parallel when it is slow. The race ends with a final response, or when no
+//! coordinator is left.
 //!
 //! Invariant: a write is refused as not applied only if no attempt of it may have been applied.
 //!
-//! Not here: the order of the coordinators ([`super::coordinator_order`]), and what their answers
+//! Not here: the order of the coordinators ([`super::coordinator_order`]), and what their responses
 //! say about their health.
 
 use std::time::Duration;
@@ -20,7 +21,8 @@ const PATIENCE_MAX: Duration = Duration::from_millis(PATIENCE_MS_MAX);
 pub trait Coordinators {
     fn state(&self, node: NodeId) -> PeerState;
 
-    /// The usual time of `node` for an answer, with room to spare. It is zero while the node is slow.
+    /// The usual time of `node` for a response, with room to spare. It is zero while the node is
+    /// slow.
     fn patience(&self, node: NodeId) -> Duration;
 
     /// Takes one extra attempt out of the budget: a hedge, or a retry after the refusal of a live
@@ -45,9 +47,9 @@ pub enum AttemptEnd<R> {
     Answered,
     /// It has reached no node.
     NotSent,
-    /// It was sent, and no answer came.
+    /// It was sent, and no response came.
     Lost,
-    /// The answer cannot be read.
+    /// The response cannot be read.
     Unusable,
     /// The node is no replica of the key. It may use another ring than the router.
     NotOwner {
@@ -90,7 +92,7 @@ pub enum RaceEvent<R> {
         /// True if the message was sent again after its connection broke.
         is_resent: bool,
     },
-    /// The answer to [`RaceEffect::RefreshRing`]: the order under a newer ring, or none.
+    /// The response to [`RaceEffect::RefreshRing`]: the order under a newer ring, or none.
     Order(Vec<NodeId>),
 }
 
@@ -115,7 +117,7 @@ pub enum RaceEffect<R> {
     HedgeDenied,
     /// Look for a newer ring, and send [`RaceEvent::Order`] before any other event.
     RefreshRing,
-    /// Pass on the answer that has just come, and drop the other attempts.
+    /// Pass on the response that has just come, and drop the other attempts.
     Answer { cause: AttemptCause, attempts: usize },
     /// Refuse the request, and drop the other attempts.
     Fail { failure: RaceFailure<R>, outcome: Outcome },
@@ -124,14 +126,14 @@ pub enum RaceEffect<R> {
 /// The reason why a request has failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RaceFailure<R> {
-    /// The refusal of a coordinator. Its own outcome is that of one attempt only.
+    /// A coordinator's error. Its outcome applies to that attempt only.
     Refused(R),
     Deadline,
-    /// The nodes that were asked did not answer.
+    /// The nodes that were asked did not respond.
     Silent,
     /// No node that may coordinate was reached.
     Unreachable,
-    /// An answer cannot be read.
+    /// A response cannot be read.
     Unusable,
 }
 
@@ -200,7 +202,7 @@ impl<R> Race<R> {
         last.map_or(end, |last| last.due.min(end))
     }
 
-    /// Returns the effects that follow from `event`. No event follows an answer or a failure.
+    /// Returns the effects that follow from `event`. No event follows a response or a failure.
     pub fn on_event(
         &mut self,
         event: RaceEvent<R>,
@@ -277,7 +279,7 @@ impl<R> Race<R> {
             }
             AttemptEnd::Unable { refusal, outcome } => {
                 self.is_unknown |= outcome == Outcome::Unknown;
-                // The first refusal says more than that of a fallback.
+                // The first error is more informative than a fallback's.
                 self.refusal.get_or_insert(refusal);
                 // If all nodes shed load, asking more of them does not help.
                 let is_up = |next| nodes.state(next) != PeerState::Down;

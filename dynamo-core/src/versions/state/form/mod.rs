@@ -1,4 +1,4 @@
-//! The stored bytes of a state. Their limit is that of any value.
+//! The storage format of a CRDT. The ordinary value size limit applies.
 //!
 //! ```text
 //! first   = 1:u8 request:u128 nodes list(actor counter) content
@@ -15,16 +15,17 @@
 //!
 //! ² Only in the second format. ³ In the first format only the object itself has fields.
 //!
-//! A share has no sum if its counter is 0. An increment has its counter and its amount. In the first
-//! format the name of its write and `is-repeated` follow. The second format lists each write once,
-//! in the order of their dots. Its flags are 1 if it is repeated, and 2 if a client has named it.
+//! A share has no sum if its counter is 0. An increment has its counter and its amount. In the
+//! first format the name of its write and `is-repeated` follow. The second format lists each write
+//! once, in the order of their dots. Its flags are 1 if it is repeated, and 2 if it has an
+//! idempotency key.
 //!
-//! A removal has seen nearly the same dots as its state, including an entry for each former host. So
-//! `shared` has a bit for each run and retired actor of the state, lowest bit first, and its `dots`
+//! A removal has seen nearly the same dots as its CRDT, including an entry for each former host. So
+//! `shared` has a bit for each run and retired actor of the CRDT, lowest bit first, and its `dots`
 //! has only the others.
 //!
-//! `request` is the exact fingerprint of the write that made the version. Its attempts make different
-//! states, and are known by it.
+//! `request` is the exact fingerprint of the write that created the version. It identifies the
+//! attempts of that write, which produce different CRDT states.
 //!
 //! A receipt with an alias is listed twice: first with the alias as its name, then with its own name.
 //! Earlier releases keep the last receipt of each dot, and so skip the alias.
@@ -40,7 +41,7 @@ use super::Format;
 /// The content type of a stored state. No put may use it.
 pub const STATE_CONTENT_TYPE: &str = "application/vnd.atoll.state";
 
-/// The first byte of a state.
+/// The first byte of a CRDT.
 fn version(format: Format) -> u8 {
     match format {
         Format::First => 1,
@@ -52,7 +53,7 @@ pub(super) fn format_of(bytes: &[u8]) -> Option<Format> {
     Format::ALL.into_iter().find(|format| bytes.first() == Some(&version(*format)))
 }
 
-/// The fingerprint in the head of a state; `None` if the bytes have no such head.
+/// The fingerprint in the head of a CRDT; `None` if the bytes have no such head.
 pub(super) fn request_of(bytes: &[u8]) -> Option<u128> {
     let rest = format_of(bytes).and(bytes.get(1..))?;
     rest.first_chunk().map(|request| u128::from_be_bytes(*request))

@@ -1,4 +1,4 @@
-//! Decodes a state, see [the module](super).
+//! Decodes a CRDT, see [the module](super).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,7 +44,7 @@ pub fn decode(bytes: Bytes) -> Result<State, DecodeError> {
     form.input.finish().map(|()| state)
 }
 
-/// Decodes only the dots that the present life has seen.
+/// Decodes only the dots that the current life has seen.
 pub(in crate::versions::state) fn decode_seen(bytes: Bytes) -> Decoded<SeenDots> {
     Decoder::start(bytes).map(|(_, seen)| seen)
 }
@@ -61,7 +61,7 @@ struct Decoder {
 }
 
 impl Decoder {
-    /// Reads the head of a state, up to the dots that it has seen.
+    /// Reads the head of a CRDT, up to the dots that it has seen.
     fn start(bytes: Bytes) -> Decoded<(Self, SeenDots)> {
         let (format, mut input) = (format_of(&bytes), Reader::new(bytes));
         let format = format.ok_or(DecodeError::Version(input.u8()?))?;

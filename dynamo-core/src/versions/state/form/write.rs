@@ -1,4 +1,4 @@
-//! Encodes a state, see [the module](super).
+//! Encodes a CRDT, see [the module](super).
 
 use std::collections::{BTreeMap, BTreeSet};
 

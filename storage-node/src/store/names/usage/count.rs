@@ -30,7 +30,7 @@ impl UsageKeeper {
         self.0.lock().recount.as_ref().map(|recount| recount.last.clone())
     }
 
-    /// Counts the page after `last`, unless the count began anew meanwhile.
+    /// Counts the page after `last`, unless the count restarted meanwhile.
     fn count(&self, last: &Bytes, page: Rows) {
         let mut counts = self.0.lock();
         let Some(recount) = counts.recount.as_mut().filter(|recount| recount.last == *last) else {
@@ -53,7 +53,7 @@ impl UsageKeeper {
     }
 }
 
-/// One step of the count. If its commit fails, the file is reopened and the count begins anew.
+/// One step of the count. If its commit fails, the file is reopened and the count restarts.
 struct CountJob {
     shared: Arc<StoreShared>,
     reply: oneshot::Sender<Result<(), StoreError>>,

@@ -60,7 +60,7 @@ impl Tally {
     }
 }
 
-/// A count of all records that is under way.
+/// A count of all records that is in progress.
 #[derive(Debug, Default)]
 struct Recount {
     /// The records up to this storage key are counted.

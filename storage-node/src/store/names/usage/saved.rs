@@ -3,12 +3,12 @@
 //! | part | bytes |
 //! |---|---|
 //! | version of the form | 1 |
-//! | the life of the node at whose end it was written | 8 |
+//! | the incarnation of the node at whose end it was written | 8 |
 //! | the tally of each bucket | JSON |
 //! | CRC32C of all that | 4 |
 //!
-//! The row is valid in the next life only. So it is void after a crash, and after an earlier build
-//! has run, which changes records and leaves the row as it is.
+//! The row is valid only in the next incarnation. It is therefore ignored after a crash, and after
+//! running an earlier build, which changes records without updating it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ pub(super) fn decode(life: u64, stored: &[u8]) -> Option<Tally> {
     Some(Tally { buckets: serde_json::from_slice(json).ok()?, truncated: false })
 }
 
-/// The counts that the life before this one has left.
+/// The counts saved by the previous incarnation.
 pub(super) fn read(tables: &dyn Snapshot) -> Result<Option<Tally>, EngineError> {
     let Some(before) = life_of(tables)?.checked_sub(1) else { return Ok(None) };
     Ok(tables.get(META, KEY)?.and_then(|stored| decode(before, &stored)))
