@@ -14,7 +14,7 @@ use crate::{cmd, dev, exit, load, verify};
 #[command(
     name = "atoll",
     version,
-    about = "Atoll: an always-writeable, eventually consistent key-value store after Amazon's Dynamo",
+    about = "Atoll: an always-writeable, eventually consistent key-value store based on Amazon's Dynamo",
     after_help = exit::HELP,
     propagate_version = true
 )]
@@ -33,8 +33,8 @@ const CONNECTION: &str = "Connection";
 /// Options of every command.
 #[derive(Debug, Clone, Args)]
 pub struct Global {
-    /// Router to talk to. Give several, so that commands work if one is down [default: all those of
-    /// `atoll dev` in this folder, or else http://127.0.0.1:7700].
+    /// Router to connect to. Specify several for failover [default: the routers of `atoll dev` in
+    /// this directory, otherwise http://127.0.0.1:7700].
     #[arg(
         long = "endpoint",
         value_name = "URL",
@@ -49,7 +49,7 @@ pub struct Global {
     #[arg(long, global = true)]
     pub json: bool,
 
-    /// Time for one request in milliseconds, retries included.
+    /// Request timeout in milliseconds, including retries.
     #[arg(
         long,
         value_name = "MS",
@@ -61,16 +61,16 @@ pub struct Global {
     )]
     pub timeout_ms: u64,
 
-    /// Route of requests for objects.
+    /// How object requests are routed.
     #[arg(long, value_enum, default_value_t = Way::Routed, help_heading = CONNECTION, global = true)]
     pub mode: Way,
 
-    /// API key to present.
+    /// API key to authenticate with.
     #[arg(long, value_name = "KEY", env = "ATOLL_API_KEY", hide_env_values = true, help_heading = CONNECTION, global = true)]
     pub api_key: Option<String>,
 
-    /// File with the API key to present; `-` for standard input. Other users can see an argument,
-    /// but not the file.
+    /// File containing the API key; `-` for stdin. Safer than an argument, which other users can
+    /// see.
     #[arg(long, value_name = "FILE", env = "ATOLL_API_KEY_FILE", help_heading = CONNECTION, global = true)]
     pub api_key_file: Option<PathBuf>,
 
@@ -84,9 +84,9 @@ pub struct Global {
 pub enum Way {
     /// Through a router.
     Routed,
-    /// Straight to a node of the object's preference list.
+    /// Directly to a node in the object's preference list.
     PartitionAware,
-    /// Gets from the replicas themselves, puts as in partition-aware.
+    /// Read directly from the replicas; write as in partition-aware.
     ClientDriven,
 }
 
@@ -112,7 +112,8 @@ pub enum Command {
     Put(cmd::put::Put),
     /// Change a counter, set, register or map
     ///
-    /// Such values merge by themselves. docs/types.md has all changes.
+    /// These types are CRDTs: concurrent updates merge automatically. See docs/types.md for all
+    /// operations.
     #[command(
         after_help = "Example:\n  atoll change carts alice '{\"update\":{\"book\":{\"increment\":1}}}'"
     )]
@@ -122,64 +123,62 @@ pub enum Command {
     /// A touch never undoes a delete or a newer write. A plain value needs a lww bucket.
     #[command(after_help = "Example:\n  atoll touch sessions s1 --ttl-s 30m")]
     Touch(cmd::change::Touch),
-    /// Delete an object, or all that begin alike
+    /// Delete an object, or all objects with a key prefix
     ///
     /// Deletes the versions that the context covers, or without one those that the coordinator
     /// sees. A concurrent put survives.
     ///
-    /// With --prefix, deletes all objects with keys that begin alike; with --all, every object. If
-    /// it stops half way, run it again.
+    /// With --prefix, deletes all objects whose keys have that prefix; with --all, every object. If
+    /// interrupted, run it again.
     #[command(visible_alias = "rm")]
     Delete(cmd::delete::Delete),
     /// Print the keys of a bucket
     ///
-    /// One a line, in the order of their bytes. Keys with control characters, or with bytes that
-    /// are no text, are quoted as for a shell: $'a\nb'. For xargs, use -0. With --json all keys are exact: text in
-    /// "keys", the others in "keys_base64".
+    /// Prints one key per line, in byte order. Keys with control characters or non-text bytes are
+    /// shell-quoted: $'a\nb'. For xargs, use -0. With --json all keys are exact: text in "keys",
+    /// the others in "keys_base64".
     #[command(visible_alias = "ls", alias = "list-keys", alias = "scan")]
     List(cmd::list::List),
-    /// Print an object's value, and each new one
+    /// Print an object's value, then watch for changes
     ///
-    /// Until Ctrl-C. Values without a line end get one. Several changes at once may show as one.
-    /// Hosts that stop are waited out. With --json each state is one line, with all its versions.
+    /// Runs until Ctrl-C, and retries if hosts go down. Appends a newline to values that lack one.
+    /// Rapid changes may be coalesced. With --json, prints one line per update, with all siblings.
     Watch(cmd::watch::Watch),
-    /// Store the records of a file: JSON, CSV or TSV
+    /// Load records from a JSON, CSV or TSV file
     ///
-    /// Each JSON object is stored unchanged, under the key in one of its fields. The objects follow
-    /// each other, or are the elements of an array. Each row of a table becomes a JSON object of
-    /// strings, named by the header. The file may be packed with gzip, and in UTF-16. Loading a
-    /// file again makes no concurrent versions of values that are still the same.
+    /// Each JSON object is stored unchanged, under the key in one of its fields. The input is a
+    /// sequence or an array of objects. Each row of a table becomes a JSON object of strings, with
+    /// field names from the header. The file may be gzip-compressed and may use UTF-16. Reloading a
+    /// file creates no siblings for unchanged values.
     ///
-    /// The lines of one key are stored in the order of the file. With --replace, or in a
-    /// last-write-wins bucket, the last one stays. Otherwise they become concurrent versions.
+    /// Lines with the same key are stored in file order. With --replace, or in a last-write-wins
+    /// bucket, the last line wins. Otherwise they become siblings.
     #[command(
         override_usage = "atoll load [OPTIONS] --key <FIELD> <BUCKET> [FILE]",
         after_help = "Examples:\n  atoll load people people.csv --key email\n  atoll load orders orders.json --key '_id.$oid'"
     )]
     Load(load::args::Load),
-    /// Print the objects of a bucket, for `atoll import`
+    /// Export the objects of a bucket, for `atoll import`
     ///
-    /// One a line, as JSON: key, value, content type, metadata and expiry. An object with several
-    /// concurrent versions has a line for each. `atoll import` stores them all, and the object has
-    /// concurrent versions again.
+    /// Writes one JSON object per line: key, value, content type, metadata and expiry. Each sibling
+    /// has its own line, and `atoll import` restores all siblings.
     ///
-    /// It has every object that exists all the time, or it fails. It is no snapshot: objects that
-    /// are written meanwhile may be missing. For a whole cluster, use `atoll backup`.
-    /// `atoll load --key key` takes the lines as well, and stores each as it is.
+    /// A successful export contains every object that existed throughout the run. It is not a
+    /// snapshot: objects written during the run may be missing. For a whole cluster, use `atoll
+    /// backup`. `atoll load --key key` also accepts an export, and stores each line verbatim.
     #[command(alias = "dump")]
     Export(cmd::export::Export),
-    /// Store the objects of an export, or the keys of a running Redis
+    /// Import objects from an export, or keys from a running Redis
     ///
-    /// With their content types, metadata and expiry. An object with several concurrent versions
-    /// has them again. Objects that have expired are left out. The file may be packed with gzip.
-    /// Importing it again makes no concurrent versions of values that are still the same.
+    /// Preserves content types, metadata, expiry and siblings. Expired objects are skipped. The
+    /// file may be gzip-compressed. Importing it again creates no siblings for unchanged values.
     ///
-    /// With --replace, each object of the file has all its versions of the file afterwards, and no
-    /// other. An expiry comes before the bucket's time to live, which is for lines without one.
+    /// With --replace, each imported object ends up with exactly the versions in the file. The
+    /// bucket's TTL applies only to lines without an expiry.
     ///
-    /// From Redis or Valkey it copies strings, hashes and sets with their expiries, and leaves alone
-    /// every key that Atoll has, has deleted, or has imported before. The password is taken from
-    /// the URL, or from the variable REDISCLI_AUTH.
+    /// From Redis or Valkey it copies strings, hashes and sets with their expiries, and skips every
+    /// key that Atoll has, has deleted, or has imported before. The password is read from the URL
+    /// or the environment variable REDISCLI_AUTH.
     Import(load::args::Import),
 
     /// Show the members and their states
@@ -187,9 +186,9 @@ pub enum Command {
     Status,
     /// Show the ring: the number of partitions that each node owns
     Ring(cmd::ring::Ring),
-    /// Show the nodes that an object belongs on, and the versions that each replica has
+    /// Show an object's placement and the versions on each replica
     Explain(cmd::explain::Explain),
-    /// Stage a change of the membership, or drop what is staged
+    /// Stage a membership change, or discard staged changes
     #[command(subcommand)]
     Stage(cmd::stage::Stage),
     /// Show the effect of committing the staged changes
@@ -198,18 +197,18 @@ pub enum Command {
     Commit(cmd::commit::Commit),
     /// Check that every partition can be read and written
     Health(cmd::health::Health),
-    /// Show the hints that wait for delivery
+    /// Show pending hints (hinted handoff)
     Hints(cmd::hints::Hints),
-    /// Show the partitions that are being moved
+    /// Show partition transfers (rebalancing)
     Transfers(cmd::transfers::Transfers),
-    /// Show the progress of the comparison of all replicas, or pause the workers
+    /// Show anti-entropy progress, or pause the workers
     AntiEntropy(cmd::anti_entropy::AntiEntropy),
     /// Show the busiest keys, buckets and API keys
     ///
-    /// Rates are those of the last 15 to 30 seconds, summed over all routers, with batches and
-    /// Redis commands. It needs the scope admin.
+    /// Rates cover the last 15 to 30 seconds, are summed over all routers, and include batches and
+    /// Redis commands. Requires the admin scope.
     Top(cmd::top::TopArgs),
-    /// Show the response times of the nodes as their peers see them, to find a slow host
+    /// Show each node's latency as measured by its peers, to find a slow host
     Peers,
     /// Show and finalize an upgrade
     #[command(subcommand)]
@@ -217,27 +216,27 @@ pub enum Command {
     /// Link, list and forget other regions
     #[command(subcommand)]
     Region(cmd::region::RegionCommand),
-    /// Compare all replicas now, and make them equal
+    /// Compare all replicas now and repair differences
     Repair(cmd::repair::Repair),
-    /// Return the free space in the files to the file system
+    /// Compact the data files to reclaim disk space
     Compact(cmd::compact::Compact),
-    /// Read all replicas of everything, and report those that differ
+    /// Read all replicas and report differences
     Verify(verify::Verify),
     /// Back up to object storage or a directory; list, verify and prune backups
     Backup(backup::Backup),
     /// Merge a backup into the cluster, or roll a bucket back to it
     Restore(restore::Restore),
-    /// Check that a node may stop without harm
+    /// Check whether a node can be stopped safely
     SafeToStop(cmd::safe_to_stop::SafeToStop),
-    /// Add a running node to the cluster: stage, plan and commit in one
+    /// Add a running node to the cluster: stage, plan and commit in one step
     Join(membership::join::Join),
-    /// Remove a member from the cluster: stage, plan and commit in one
+    /// Remove a member from the cluster: stage, plan and commit in one step
     Leave(membership::leave::Leave),
-    /// Replace a member with another node: stage, plan and commit in one
+    /// Replace a member with another node: stage, plan and commit in one step
     Replace(membership::replace::Replace),
     /// Remove several members at once
     Decommission(membership::decommission::Decommission),
-    /// Test a cluster with one key, from its client's side
+    /// Smoke-test a cluster as a client, using one key
     Smoke(cmd::smoke::Smoke),
     /// Show or change the log levels of the processes
     LogLevel(cmd::log_level::LogLevel),
@@ -245,15 +244,15 @@ pub enum Command {
     #[command(subcommand)]
     Bucket(cmd::bucket::BucketCommand),
 
-    /// Manage the API keys of clients, in a file that routers read
+    /// Manage client API keys in the routers' key file
     #[command(subcommand)]
     Keys(cmd::keys::Keys),
 
-    /// Check the log of changes that a router keeps
+    /// Verify a router's audit log
     #[command(subcommand)]
     Audit(cmd::audit::Audit),
 
-    /// Measure a cluster
+    /// Benchmark a cluster
     Bench(cmd::bench::Bench),
 
     /// Run a request router
@@ -265,11 +264,11 @@ pub enum Command {
     /// Run an anti-entropy worker
     AntiEntropyWorker(cmd::service::AntiEntropyWorker),
 
-    /// Move away the data of a removed node, so that its host can start as a new node
+    /// Set aside the data of a removed node, so that its host can start as a new node
     SetAside(cmd::set_aside::SetAside),
     /// Write the zone of a Kubernetes node to a file, for the membership agent of its pod
     KubeZone(cmd::kube_zone::KubeZone),
-    /// Do nothing until told to stop, for containers
+    /// Sleep until terminated, for containers
     Idle,
     /// Print a completion script for a shell
     Completions(cmd::completions::Completions),

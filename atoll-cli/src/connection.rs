@@ -20,8 +20,7 @@ const KEY_FILE_BYTES_MAX: u64 = 4096;
 
 /// The options, with the key from `--api-key-file` as the API key.
 ///
-/// # Errors
-/// If the file cannot be read, or has no key.
+/// Fails if the file cannot be read, or has no key.
 pub(crate) fn with_key(global: Global) -> Result<Global, Failure> {
     let Some(file) = &global.api_key_file else { return Ok(global) };
     Ok(Global { api_key: Some(key_of("--api-key-file", file)?), ..global })
@@ -64,8 +63,7 @@ fn read_key(file: &Path) -> io::Result<String> {
 
 /// A client of the endpoints on the command line. Must be called within the runtime.
 ///
-/// # Errors
-/// If an endpoint is not a URL or the timeout is out of range.
+/// Fails if an endpoint is not a URL or the timeout is out of range.
 pub(crate) fn client(global: &Global) -> Result<Client, Failure> {
     let mut builder = Client::builder()
         .endpoints(&global.endpoints)
@@ -80,7 +78,7 @@ pub(crate) fn client(global: &Global) -> Result<Client, Failure> {
         })?;
         builder = builder.ca_pem(pem);
     } else if global.endpoints.iter().any(|endpoint| endpoint.starts_with("https://")) {
-        let reason = "https:// needs the CA of the routers: name its file with --ca";
+        let reason = "https:// requires the routers' CA certificate: specify it with --ca";
         return Err(atoll_client::Error::Config(reason.to_owned()).into());
     }
     Ok(builder.build()?)

@@ -18,7 +18,8 @@ pub const USAGE: Exit = Exit(2);
 pub const NOT_FOUND: Exit = Exit(3);
 /// There are concurrent versions to be merged, or a condition did not hold.
 pub const CONFLICT: Exit = Exit(4);
-/// No answer, too few answers, or answers that came too late: try again later (`EX_TEMPFAIL`).
+/// No response, too few responses, or responses that came too late: try again later
+/// (`EX_TEMPFAIL`).
 pub const UNAVAILABLE: Exit = Exit(75);
 /// A configuration or a data directory is not valid (`EX_CONFIG`).
 pub const CONFIG: Exit = Exit(78);
@@ -66,7 +67,7 @@ pub(crate) mod tests {
 
     use super::*;
 
-    /// A refusal with this status. Those of an unavailable server may be repeated.
+    /// An error response with this status. Retryable if the server is unavailable.
     pub(crate) fn refusal(status: u16) -> Error {
         let problem = serde_json::json!({
             "status": status, "code": "x", "outcome": "not_applied", "retryable": status == 503,

@@ -1,4 +1,4 @@
-//! Numbers and times in a form for people.
+//! Human-readable numbers and durations.
 
 use std::time::SystemTime;
 

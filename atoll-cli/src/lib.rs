@@ -39,8 +39,8 @@ pub fn main() -> ExitCode {
     let cli = match args::Cli::try_parse() {
         Ok(cli) => cli,
         Err(error) => {
-            // Help and version go to stdout with code 0, mistakes to stderr with code 2. If neither
-            // can be written, nobody can be told.
+            // Help and version go to stdout with code 0, errors to stderr with code 2. If neither
+            // can be written, the failure cannot be reported.
             let has_controls = |word: OsString| word.to_string_lossy().contains(char::is_control);
             if error.use_stderr() && std::env::args_os().any(has_controls) {
                 output::complain(error.render().to_string().trim_end());

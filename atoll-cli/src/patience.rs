@@ -1,5 +1,5 @@
-//! Retries of bulk calls. Each bulk call is refused now and then, because background work has to
-//! wait for its share. Each may be repeated.
+//! Retries of bulk calls. Admission control for background work occasionally rejects them, and all
+//! are safe to retry.
 
 use std::time::Duration;
 

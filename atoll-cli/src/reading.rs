@@ -1,13 +1,13 @@
-//! Gets of many objects within a budget of memory.
+//! Reads many objects within a memory budget.
 //!
-//! The size of a value is unknown before it is read. So each batch has as many gets as the answers
-//! before it suggest, and is made again with fewer if its answer turns out too long.
+//! Value sizes are unknown in advance, so each batch is sized from earlier responses, and is
+//! retried with fewer gets if its response is too large.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use atoll_client::{Client, Error, Get, GetResult};
 
-/// Bytes of the answer to a batch. Only an object that is read alone may have more.
+/// Bytes of the response to a batch. Only an object that is read alone may have more.
 const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Bytes of values that a batch aims at. The rest is for base64, and for values that grow.

@@ -1,6 +1,6 @@
-//! Users' text on its way to a terminal, and small files as editors save them.
+//! Escapes user data for terminals, and decodes small text files.
 //!
-//! Invariant: no text that this module makes has a character that a terminal obeys.
+//! Invariant: escaped text contains no terminal control characters.
 
 use std::borrow::Cow;
 use std::ffi::OsString;
@@ -94,7 +94,7 @@ pub(crate) fn printable(bytes: &[u8]) -> Cow<'_, str> {
     text.into()
 }
 
-/// Reads a file of text without its byte-order mark. UTF-16 with such a mark becomes UTF-8.
+/// Reads a text file without its byte-order mark. UTF-16 with such a mark becomes UTF-8.
 ///
 /// # Errors
 /// Errors of reading, and `InvalidData` for any other encoding and for invalid bytes.

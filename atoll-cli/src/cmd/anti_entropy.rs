@@ -148,7 +148,7 @@ fn print(state: &ClusterAntiEntropy, output: Output) -> std::io::Result<()> {
     }
     output.table(&rows)?;
     for node in state.nodes.iter().filter(|node| node.report.is_none()) {
-        let why = node.refused.as_deref().unwrap_or("its worker does not answer");
+        let why = node.refused.as_deref().unwrap_or("its worker does not respond");
         output.note(format!("{}: {why}; it is not counted", node.name));
     }
     if state.paused > 0 {

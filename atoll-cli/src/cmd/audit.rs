@@ -1,4 +1,4 @@
-//! `atoll audit`: the log of changes that a router keeps.
+//! `atoll audit`: verifies a router's audit log.
 
 use std::path::PathBuf;
 
@@ -11,9 +11,9 @@ use crate::output::{Done, Failure, Output};
 /// The log of changes that a router keeps (its setting `audit_file`).
 #[derive(Debug, Subcommand)]
 pub enum Audit {
-    /// Check that every line follows from the one before it
+    /// Verify the log's hash chain
     Verify {
-        /// The file.
+        /// The audit log file.
         file: PathBuf,
     },
 }

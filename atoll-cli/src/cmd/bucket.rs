@@ -37,7 +37,8 @@ pub enum BucketCommand {
     Set(Set),
     /// Show the default properties, or make buckets region-local by default
     Defaults {
-        /// Regions that get the objects of buckets without properties: all, or none but this one.
+        /// Cross-region replication for buckets with default properties: all, or none
+        /// (region-local).
         #[arg(long, value_parser = regions)]
         regions: Option<Regions>,
         /// Do not ask for confirmation if such buckets have objects.
@@ -53,8 +54,8 @@ pub enum BucketCommand {
     },
     /// Delete a bucket: all its objects, then its properties
     ///
-    /// Hosts that are away learn of it when they are back. If it stops half way, run it again.
-    /// Objects that are written meanwhile may stay.
+    /// Hosts that are down apply the deletes when they recover. If interrupted, run it again.
+    /// Objects written concurrently may remain.
     Delete {
         /// Bucket
         bucket: String,
@@ -73,7 +74,7 @@ pub struct Wait {
     /// Wait until every object has as many replicas as the bucket's n.
     #[arg(long)]
     pub wait: bool,
-    /// Seconds to wait at most.
+    /// Maximum time to wait, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 3600, requires = "wait")]
     pub timeout_s: u64,
 }
@@ -99,7 +100,7 @@ impl Wait {
         loop {
             let left = match copies_to_move(client, bucket).await {
                 Ok(0) => break,
-                Ok(left) => format!("{left} copies of partitions have not moved"),
+                Ok(left) => format!("{left} partition replicas have not moved"),
                 Err(why) => why,
             };
             if Instant::now() >= end {
@@ -123,7 +124,7 @@ async fn copies_to_move(client: &Client, bucket: &BucketDocument) -> Result<usiz
     let name = bucket.bucket.parse::<Bucket>().map_err(|error| error.to_string())?;
     match view.bucket(&name).n {
         n if n == bucket.props.n => Ok(Moves::of_bucket(&view, &name).of_members(&view).len()),
-        n => Err(format!("the host that was asked has n={n}")),
+        n => Err(format!("the queried host has n={n}")),
     }
 }
 
@@ -132,37 +133,37 @@ async fn copies_to_move(client: &Client, bucket: &BucketDocument) -> Result<usiz
 pub struct Set {
     /// Bucket
     pub bucket: String,
-    /// Replicas of each object. Existing objects get more or fewer, in the background.
+    /// Replication factor. Existing objects are adjusted in the background.
     #[arg(long)]
     pub n: Option<u8>,
-    /// Replies that a get waits for.
+    /// Read quorum: replica responses required for a get.
     #[arg(long)]
     pub r: Option<Quorum>,
-    /// Acknowledgements that a put waits for.
+    /// Write quorum: acknowledgements required for a put.
     #[arg(long)]
     pub w: Option<WriteQuorum>,
-    /// Replies of primaries that a get insists on.
+    /// Responses from primaries required for a get.
     #[arg(long)]
     pub pr: Option<u8>,
-    /// Acknowledgements of primaries that a put insists on.
+    /// Acknowledgements from primaries required for a put.
     #[arg(long)]
     pub pw: Option<u8>,
-    /// Reconciler of concurrent versions: siblings (the application) or lww (the store).
+    /// Conflict resolution: siblings (the application merges) or lww (last write wins).
     #[arg(long, value_parser = reconciliation)]
     pub reconciliation: Option<Reconciliation>,
     /// For sessions: a delete wins over every write that has not seen it. Implies lww.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub delete_wins: Option<bool>,
-    /// Durability that an acknowledgement stands for: fsync or buffered.
+    /// Durability required before a write is acknowledged: fsync or buffered.
     #[arg(long)]
     pub durability: Option<Durability>,
     /// Time until a new value expires: seconds, or 5m, 12h, 7d; 0 for never.
     #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     pub ttl_s: Option<u64>,
-    /// Allow the answer "not there" without confirmation by enough primaries: true or false.
+    /// Allow a "not found" response without confirmation by enough primaries: true or false.
     #[arg(long)]
     pub notfound_ok: Option<bool>,
-    /// Regions that get the objects: all, or none but this one.
+    /// Cross-region replication: all, or none (region-local).
     #[arg(long, value_parser = regions)]
     pub regions: Option<Regions>,
     #[command(flatten)]

@@ -73,7 +73,7 @@ fn doubt(buckets: &BucketList) -> Option<String> {
     let mut reasons: Vec<_> =
         named.map(|(reason, names)| format!("{reason} {}", names.join(", "))).collect();
     if buckets.truncated {
-        reasons.push("there are more buckets than hosts count".to_owned());
+        reasons.push("too many buckets for hosts to count".to_owned());
     }
     if reasons.is_empty() {
         reasons.push("not all partitions are counted".to_owned());

@@ -26,10 +26,10 @@ pub struct Change {
     write: WriteArgs,
     #[command(flatten)]
     context: ContextArgs,
-    /// Time until the object expires: seconds, or 5m, 12h, 7d [default: as before].
+    /// Time until the object expires: seconds, or 5m, 12h, 7d [default: unchanged].
     #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     pub ttl_s: Option<u64>,
-    /// Take over a plain JSON number, array of strings or object.
+    /// Convert an existing plain JSON number, array of strings or object to a CRDT.
     #[arg(long)]
     pub convert: bool,
 }
@@ -40,7 +40,7 @@ impl Change {
             return Err(unreadable(path, &std::io::ErrorKind::NotFound.into()));
         }
         let json = read_text(&value(&self.change)?[..])
-            .map_err(|_| Failure::new(exit::USAGE, "the change is not in UTF-8"))?;
+            .map_err(|_| Failure::new(exit::USAGE, "the change is not valid UTF-8"))?;
         let change = client.bucket(&self.bucket).change_json(&self.key, json);
         let mut change =
             self.write.apply(change).context(self.context.read()?).convert(self.convert);

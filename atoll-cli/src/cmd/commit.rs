@@ -12,9 +12,9 @@ use crate::output::{Done, Failure, Output};
 /// are committed. Otherwise the present plan is shown and committed.
 #[derive(Debug, Args)]
 pub struct Commit {
-    /// Name of the plan, as `atoll plan` shows it.
+    /// Plan ID, as shown by `atoll plan`.
     pub plan: Option<String>,
-    /// Do not ask for confirmation. Implied when a plan is named, or input is not a terminal.
+    /// Do not ask for confirmation. Implied when a plan is given, or input is not a terminal.
     #[arg(long, short)]
     pub yes: bool,
 }

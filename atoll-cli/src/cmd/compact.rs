@@ -24,7 +24,7 @@ pub struct Compact {
     /// Only this node, by name or id.
     #[arg(long, value_name = "NODE")]
     pub node: Option<String>,
-    /// Only show the size of the files, the part in use, and the room that a compaction needs.
+    /// Only show file sizes, space in use, and the free space that compaction needs.
     #[arg(long)]
     pub dry_run: bool,
 }
@@ -85,7 +85,7 @@ async fn compact(
         let all = cluster.compaction().await.into_iter().flat_map(|all| all.nodes);
         let Some(report) = all.filter(|one| one.node == node).find_map(|one| one.report) else {
             if heard.elapsed() > SILENCE_MAX {
-                break Err("it has stopped answering; its compaction may go on".to_owned());
+                break Err("it stopped responding; compaction may still be running".to_owned());
             }
             continue;
         };
@@ -104,9 +104,9 @@ async fn compact(
 /// The reason why a node has no report.
 fn absence(files: &Files) -> String {
     match files.refused.as_deref() {
-        None => "it does not answer".to_owned(),
+        None => "it does not respond".to_owned(),
         Some("unknown_route") => "it runs an earlier release".to_owned(),
-        Some(code) => format!("it refuses with {code}"),
+        Some(code) => format!("request rejected with {code}"),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Questions to the person at the terminal, and Ctrl-C as an answer.
+//! Interactive confirmation prompts and Ctrl-C handling.
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::Arc;
@@ -10,13 +10,12 @@ pub(crate) const COMMIT: &str = "commit this plan?";
 /// Exit code of a process that ends at the second Ctrl-C, as shells give it.
 const KILLED_BY_INTERRUPT: i32 = 130;
 
-/// True if a person sees questions and can answer them.
+/// True if the session is interactive.
 pub(crate) fn can_ask() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
-/// Asks a question that has yes and no as answers. True without asking if input or stderr is not a
-/// terminal.
+/// Asks a yes/no question. True without asking if input or stderr is not a terminal.
 pub(crate) fn is_agreed(question: &str) -> io::Result<bool> {
     if !can_ask() {
         return Ok(true);

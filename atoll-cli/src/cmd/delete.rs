@@ -20,7 +20,7 @@ pub struct Delete {
     /// Key
     #[arg(required_unless_present_any = ["prefix", "all"])]
     pub key: Option<Key>,
-    /// Delete all objects with keys that begin with this.
+    /// Delete all objects with this key prefix.
     #[arg(
         long,
         value_name = "TEXT",
@@ -28,7 +28,7 @@ pub struct Delete {
         conflicts_with_all = ["key", "context", "context_file", "if_match", "idempotency_key"]
     )]
     pub prefix: Option<String>,
-    /// Delete all objects of the bucket. Its properties stay.
+    /// Delete all objects of the bucket. Its properties are kept.
     #[arg(
         long,
         conflicts_with_all = ["key", "prefix", "context", "context_file", "if_match", "idempotency_key"]
@@ -37,7 +37,8 @@ pub struct Delete {
     /// Do not ask for confirmation. With --prefix, implied when input is not a terminal.
     #[arg(long, short)]
     pub yes: bool,
-    /// Print the keys that would be deleted, and delete nothing. It tries no condition or context.
+    /// Print the keys that would be deleted, and delete nothing. Conditions and contexts are not
+    /// checked.
     #[arg(long, conflicts_with_all = ["context", "context_file", "if_match"])]
     pub dry_run: bool,
     #[command(flatten)]
@@ -58,7 +59,7 @@ impl Delete {
         }
         if let Some(path) = self.context.missing_file() {
             output.note(format!(
-                "warning: there is no {}, so the delete takes all that it finds",
+                "warning: there is no {}, so the delete removes all versions it finds",
                 path.display()
             ));
         }

@@ -1,4 +1,4 @@
-//! Deleting all objects of a bucket, or all that begin alike.
+//! Deleting all objects of a bucket, or all with a key prefix.
 
 use atoll_client::{Bucket, Client, Error, Keys, Outcome};
 use bytes::Bytes;
@@ -30,7 +30,7 @@ pub(crate) struct DeleteMany {
 }
 
 impl DeleteMany {
-    /// Deletes the objects. Asks first, unless told `yes`.
+    /// Deletes the objects. Asks for confirmation unless `yes` is set.
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
         let bucket = client.bucket(&self.bucket);
         let mut keys = bucket.keys();
@@ -161,7 +161,7 @@ impl DeleteMany {
         Ok(exit::OK)
     }
 
-    /// Deletes `next` and the rest of `keys`, and tells `note` how many so far.
+    /// Deletes `next` and the rest of `keys`, and reports the running count to `note`.
     async fn delete_all(
         &self,
         client: &Client,

@@ -14,7 +14,7 @@ use crate::text::Key;
 /// Rule that chooses one of several versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Resolve {
-    /// The latest by its coordinator's time.
+    /// The version with the latest coordinator timestamp.
     Lww,
 }
 
@@ -26,13 +26,13 @@ pub struct Get {
     pub bucket: String,
     /// Key
     pub key: Key,
-    /// Replies to wait for: a number, one, quorum or all.
+    /// Read quorum: a number, one, quorum or all.
     #[arg(long)]
     pub r: Option<Quorum>,
-    /// Replies of primaries to insist on.
+    /// Responses required from primaries.
     #[arg(long)]
     pub pr: Option<Quorum>,
-    /// Accept the answer "not there" without confirmation by enough primaries.
+    /// Accept a "not found" response without confirmation by enough primaries.
     #[arg(long)]
     pub notfound_ok: bool,
     /// Print the version with this etag if there are several.
@@ -41,7 +41,7 @@ pub struct Get {
     /// Print one of several versions, chosen by this rule.
     #[arg(long, value_name = "HOW")]
     pub resolve: Option<Resolve>,
-    /// File to keep the context in, for the put that follows.
+    /// File to save the causal context in, for a subsequent put.
     #[arg(long, value_name = "FILE")]
     pub context_file: Option<PathBuf>,
     /// Print the context on stderr.

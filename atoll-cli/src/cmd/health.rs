@@ -15,7 +15,7 @@ use crate::output::{Done, Output, table};
 /// ready.
 #[derive(Debug, Args)]
 pub struct Health {
-    /// Exit with 75 while degraded, too.
+    /// Also exit with 75 if the cluster is degraded.
     #[arg(long, conflicts_with_all = ["process", "local"])]
     pub strict: bool,
     /// Check instead that the process with this metrics listener is ready. May be repeated.
@@ -97,7 +97,7 @@ pub(super) fn note_regions(health: &atoll_client::Health, output: Output) {
         .for_each(|text| output.note(text));
 }
 
-/// The nodes answer within a second, so a smaller difference means nothing.
+/// The nodes respond within a second, so a smaller difference means nothing.
 fn clocks_apart(ms: u64) -> String {
     match ms / 1000 {
         0 | 1 => "no".to_owned(),

@@ -19,7 +19,7 @@ pub struct Hints {
     /// within --wait-s.
     #[arg(long)]
     pub wait: bool,
-    /// Seconds to wait at most.
+    /// Maximum time to wait, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     pub wait_s: u64,
 }

@@ -1,5 +1,5 @@
-//! `atoll keys`: the file of API keys. It is only ever replaced as a whole. Routers reload it by
-//! themselves.
+//! `atoll keys`: manages the API key file. The file is always replaced atomically, and routers
+//! reload it automatically.
 
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt;
@@ -28,7 +28,7 @@ pub enum Keys {
     New(New),
     /// List the keys and their versions
     List(File),
-    /// Refuse a key from now on
+    /// Revoke a key
     // `--version` is the version of the key here.
     #[command(disable_version_flag = true)]
     Revoke(Revoke),
@@ -37,7 +37,7 @@ pub enum Keys {
 /// The file.
 #[derive(Debug, Args)]
 pub struct File {
-    /// The file of keys (`auth.keys_file` of the routers).
+    /// The key file (`auth.keys_file` of the routers).
     #[arg(long, value_name = "FILE")]
     pub file: PathBuf,
 }
@@ -45,24 +45,24 @@ pub struct File {
 /// A key to make.
 #[derive(Debug, Args)]
 pub struct New {
-    /// Name of the key. An existing key gets a further version, valid beside the others.
+    /// Name of the key. An existing key gets a new version; its other versions remain valid.
     pub id: KeyId,
     #[command(flatten)]
     pub(crate) file: File,
     /// Permissions of the key: read, write, delete, list, admin, replicate (new keys only).
     #[arg(long = "scope", value_name = "SCOPE", value_delimiter = ',')]
     pub scopes: Vec<Scope>,
-    /// Buckets that the key may use: names with * and ? (new keys only). They do not limit the
+    /// Buckets that the key may use: patterns with * and ? (new keys only). They do not limit the
     /// scopes admin and replicate [default: *].
     #[arg(long = "bucket", value_name = "PATTERN", value_delimiter = ',')]
     pub buckets: Vec<BucketPattern>,
-    /// Requests per second that the key may make (new keys only).
+    /// Rate limit in requests per second (new keys only).
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub requests_per_s: Option<u32>,
-    /// Requests that the key may have in flight (new keys only).
+    /// Maximum concurrent requests (new keys only).
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub requests_at_once: Option<u32>,
-    /// End of the version's validity: 30d, 12h, or a time such as 2027-01-31T12:00:00Z.
+    /// Expiry of this version: 30d, 12h, or a time such as 2027-01-31T12:00:00Z.
     #[arg(long, value_name = "WHEN", value_parser = parse_end)]
     pub expires: Option<End>,
 }
@@ -171,7 +171,7 @@ impl New {
                 || self.requests_at_once.is_some();
             if changed {
                 return Err(usage(format!(
-                    "key '{}' exists: a new version has the same permissions, so leave out these \
+                    "key '{}' exists: a new version has the same permissions, so omit these \
                      options",
                     self.id
                 )));
@@ -323,7 +323,7 @@ fn change<T>(
     };
     let name = path.file_name().ok_or_else(|| broken(&"must name a file"))?;
     // The lock is beside the file, because the file itself is replaced. It is hidden, so that it is
-    // not taken for a file of keys.
+    // not mistaken for a key file.
     let lock_path = path.with_file_name(format!(".{}.lock", name.to_string_lossy()));
     let lock = OpenOptions::new()
         .create(true)

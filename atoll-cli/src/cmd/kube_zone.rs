@@ -12,12 +12,12 @@ use service_kit::kubernetes::{ACCOUNT_DIR, Kubernetes};
 use crate::exit;
 use crate::output::{Done, Failure, Output};
 
-/// Time for the answer. The caller starts the command again if it fails.
+/// Response timeout. The caller starts the command again if it fails.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Reads a label of a Kubernetes node, with the rights of this pod's service account. Writes it
 /// into a file for the setting `zone_file` of the membership agent. The file is empty if the node
-/// has no such label. Exit code 75 if Kubernetes does not answer with the node.
+/// has no such label. Exit code 75 if Kubernetes does not respond with the node.
 #[derive(Debug, Args)]
 pub struct KubeZone {
     /// The node.

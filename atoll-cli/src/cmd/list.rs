@@ -18,7 +18,7 @@ use crate::text::{Key, printable};
 pub struct List {
     /// Bucket
     pub bucket: String,
-    /// Only keys that begin with this.
+    /// Only keys with this prefix.
     pub prefix: Option<String>,
     /// Only this key and those after it.
     #[arg(long, value_name = "KEY")]
@@ -26,13 +26,13 @@ pub struct List {
     /// Only keys before this one.
     #[arg(long, value_name = "KEY")]
     pub end: Option<String>,
-    /// Keys to print at most.
+    /// Maximum number of keys to print.
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
-    /// Replicas to ask about each key: a number, one, quorum or all.
+    /// Replicas to query for each key: a number, one, quorum or all.
     #[arg(long)]
     pub r: Option<Quorum>,
-    /// Print the exact bytes of each key, ended by a zero byte, for `xargs -0`.
+    /// Print the exact bytes of each key, NUL-terminated, for `xargs -0`.
     #[arg(long, short = '0')]
     pub null: bool,
 }
@@ -41,7 +41,7 @@ impl List {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
         let bucket: Bucket = self.bucket.parse().map_err(atoll_client::Error::Name)?;
         if self.null && output.is_json() {
-            return Err(Failure::new(exit::USAGE, "--null and --json exclude each other"));
+            return Err(Failure::new(exit::USAGE, "--null and --json are mutually exclusive"));
         }
         let mut keys = client.bucket(&self.bucket).keys();
         if let Some(prefix) = &self.prefix {
@@ -109,7 +109,7 @@ impl Printer {
         Ok(Self { flow, is_json, is_null, count: 0, odd: Vec::new(), quoted: 0, left_out: 0 })
     }
 
-    /// Prints one key. False if nobody reads on.
+    /// Prints one key. False if the output pipe is closed.
     fn key(&mut self, key: Key) -> io::Result<bool> {
         self.count += 1;
         if self.is_null && key.0.contains(&0) {
@@ -149,11 +149,11 @@ impl Printer {
         }
         let Self { quoted, left_out, .. } = self;
         if quoted > 0 {
-            output.note(format!("{quoted} keys are quoted as for a shell; -0 prints them exactly"));
+            output.note(format!("{quoted} keys are shell-quoted; -0 prints them exactly"));
         }
         if left_out > 0 {
             let message =
-                format!("{left_out} keys with a zero byte are left out; --json prints them");
+                format!("{left_out} keys with a NUL byte were omitted; --json prints them");
             return Err(Failure::new(exit::FAILURE, message));
         }
         Ok(exit::OK)

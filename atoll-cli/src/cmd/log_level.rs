@@ -12,16 +12,17 @@ use crate::output::{Done, Failure, Output, table};
 /// Shows the log levels of the processes, or changes them until the processes end.
 #[derive(Debug, Args)]
 pub struct LogLevel {
-    /// A level for everything, levels for parts, or both: info,storage_node=debug.
+    /// A global level, per-module levels, or both: info,storage_node=debug.
     #[arg(conflicts_with = "reset")]
     pub level: Option<String>,
-    /// Return to the level of the settings.
+    /// Reset to the configured level.
     #[arg(long)]
     pub reset: bool,
     /// Only the processes of this node, by name or id. Routers belong to no node.
     #[arg(long, value_name = "NODE")]
     pub node: Option<String>,
-    /// Only this kind of process. Of the routers, only the one that is asked changes.
+    /// Only this kind of process. Only the router that receives the request is affected, not other
+    /// routers.
     #[arg(long, value_name = "PROCESS",
         value_parser = PossibleValuesParser::new(ProcessName::ALL.map(ProcessName::as_str)))]
     pub process: Option<String>,
@@ -50,7 +51,7 @@ impl LogLevel {
         show(&levels, output)?;
         let silent = levels.processes.iter().filter(|one| one.report.is_none()).count();
         if silent > 0 {
-            let message = format!("{silent} processes did not answer, or refused");
+            let message = format!("{silent} processes did not respond, or refused");
             return Err(Failure::new(exit::UNAVAILABLE, message));
         }
         Ok(exit::OK)

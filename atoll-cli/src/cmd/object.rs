@@ -17,7 +17,7 @@ use crate::text::read_text;
 /// The context of a put or delete.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ContextArgs {
-    /// Causal context of an earlier answer.
+    /// Causal context from an earlier response.
     #[arg(long, value_name = "TOKEN", conflicts_with = "context_file")]
     pub(crate) context: Option<String>,
     /// File that keeps the context: read before the request if it exists, written after it.
@@ -28,8 +28,7 @@ pub(crate) struct ContextArgs {
 impl ContextArgs {
     /// The context to send.
     ///
-    /// # Errors
-    /// If the file exists and cannot be read.
+    /// Fails if the file exists and cannot be read.
     pub(crate) fn read(&self) -> Result<Option<Context>, Failure> {
         if let Some(token) = &self.context {
             return Ok(Some(Context::from_token(token.trim())));
@@ -43,15 +42,12 @@ impl ContextArgs {
         }
     }
 
-    /// The file of the context, if there is no such file.
+    /// The path of the context file, if that file does not exist.
     pub(crate) fn missing_file(&self) -> Option<&Path> {
         self.context_file.as_deref().filter(|path| !path.exists())
     }
 
-    /// Keeps the context of the answer in the file.
-    ///
-    /// # Errors
-    /// If the file cannot be written.
+    /// Keeps the context of the response in the file.
     pub(crate) fn write(&self, context: Option<&Context>) -> Result<(), Failure> {
         keep_context(self.context_file.as_deref(), context)
     }

@@ -27,7 +27,7 @@ pub(crate) async fn run(client: &Client, output: Output) -> Done {
     output.table(&rows)?;
     if peers.silent > 0 {
         output
-            .note(format!("{} nodes do not answer; their measurements are missing", peers.silent));
+            .note(format!("{} nodes do not respond; their measurements are missing", peers.silent));
     }
     Ok(exit::OK)
 }

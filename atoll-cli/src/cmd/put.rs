@@ -20,19 +20,19 @@ use crate::text::Key;
 /// Conditions of a put or delete.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct WriteArgs {
-    /// Acknowledgements to wait for: a number, any, one, quorum or all.
+    /// Write quorum: a number, any, one, quorum or all.
     #[arg(long)]
     pub w: Option<WriteQuorum>,
-    /// Acknowledgements of primaries to insist on.
+    /// Acknowledgements required from primaries.
     #[arg(long)]
     pub pw: Option<Quorum>,
-    /// Durability that an acknowledgement must stand for: fsync or buffered.
+    /// Durability required before a write is acknowledged: fsync or buffered.
     #[arg(long)]
     pub durability: Option<Durability>,
-    /// Write only if the present versions have this etag.
+    /// Write only if the current versions have this etag.
     #[arg(long, value_name = "ETAG")]
     pub if_match: Option<String>,
-    /// Name of the write. A write that is sent again under the same name is applied once.
+    /// Idempotency key. A write retried with the same key is applied once.
     #[arg(long, value_name = "NAME", value_parser = |name: &str| put_id_of(name.as_bytes()))]
     pub idempotency_key: Option<PutId>,
 }
@@ -153,7 +153,7 @@ pub(crate) fn value(argument: &str) -> Result<Bytes, Failure> {
         bytes = argument.as_bytes().to_vec();
     }
     if bytes.len() > VALUE_BYTES_MAX {
-        let message = format!("a value has at most {VALUE_BYTES_MAX} bytes");
+        let message = format!("the value exceeds {VALUE_BYTES_MAX} bytes");
         return Err(Failure::new(exit::USAGE, message));
     }
     Ok(bytes.into())

@@ -26,7 +26,7 @@ const SHOWN_CHARS: usize = 200;
 /// in the services, so that a check beside them uses their settings.
 #[derive(Debug, Args)]
 pub struct MetricsTls {
-    /// With --process or --local: metrics listeners speak TLS (`tls.metrics` of the services).
+    /// With --process or --local: metrics listeners use TLS (`tls.metrics` of the services).
     #[arg(
         long,
         env = "ATOLL_TLS__METRICS",
@@ -36,7 +36,7 @@ pub struct MetricsTls {
         action = clap::ArgAction::Set
     )]
     pub metrics_tls: bool,
-    /// The name in their certificates.
+    /// Server name expected in their certificates.
     #[arg(long, value_name = "NAME", env = "ATOLL_TLS__CLUSTER_NAME", default_value = "atoll")]
     pub cluster_name: String,
 }
@@ -84,7 +84,7 @@ pub(crate) async fn local(looks: &Looks, output: Output) -> Done {
         }
     }
     if ready.is_empty() {
-        return Err(Failure::new(exit::UNAVAILABLE, "no process of Atoll listens here"));
+        return Err(Failure::new(exit::UNAVAILABLE, "no Atoll process is listening here"));
     }
     tell(&ready, &format!("{} processes are ready", ready.len()), output)
 }
@@ -107,7 +107,7 @@ impl Looks {
             // A certificate names the cluster, not the address of the process.
             let met = match tokio::net::lookup_host(address).await.map(|mut found| found.next()) {
                 Ok(Some(met)) => met,
-                Ok(None) => return Ok(Look::NotReady("the name has no address".to_owned())),
+                Ok(None) => return Ok(Look::NotReady("the hostname does not resolve".to_owned())),
                 Err(error) => return Ok(Look::NotReady(error.to_string())),
             };
             client = client.resolve(name, met);
@@ -127,7 +127,7 @@ impl Looks {
 async fn look(client: &Client, url: &str) -> Look {
     let response = match client.get(url).send().await {
         Ok(response) => response,
-        Err(error) if error.is_timeout() => return Look::NotReady("no answer in time".to_owned()),
+        Err(error) if error.is_timeout() => return Look::NotReady("request timed out".to_owned()),
         Err(error) if is_refusal(&error) => return Look::Nobody,
         Err(error) => return Look::NotReady(cause(&error).to_string()),
     };

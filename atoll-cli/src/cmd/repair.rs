@@ -25,7 +25,7 @@ pub struct Repair {
     /// Wait until it is done.
     #[arg(long)]
     pub wait: bool,
-    /// Seconds to wait at most.
+    /// Maximum time to wait, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
     pub timeout_s: u64,
 }
@@ -81,6 +81,6 @@ fn report(repair: &ClusterRepair, output: Output) -> Done {
         Some(report) => report.error.as_ref().map(|error| format!("{}: {error}", node.name)),
     });
     let failures: Vec<String> = failures.collect();
-    let message = format!("not all replicas could be made equal: {}", failures.join("; "));
+    let message = format!("not all replicas could be repaired: {}", failures.join("; "));
     Err(Failure::new(exit::FAILURE, message))
 }

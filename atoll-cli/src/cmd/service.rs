@@ -19,7 +19,7 @@ const ORPHANED: i32 = 70;
 /// Options that a supervisor gives to its children.
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct Supervised {
-    /// End when standard input ends: the supervisor that held it is gone.
+    /// Exit when stdin closes, which means that the supervisor has exited.
     #[arg(long, hide = true)]
     exit_on_stdin_eof: bool,
 }

@@ -1,9 +1,9 @@
 //! `atoll set-aside`: a host whose node was removed from the ring begins as a new one.
 //!
 //! A removed node never comes back under its id, and its directories are bound to that id. A host
-//! may come back with these directories: for example a pod that was scaled away and is wanted
-//! again, on its old volume. This command moves them out of the way before any process of the host
-//! runs.
+//! may come back with these directories: for example a pod that was removed by a scale-down and
+//! later recreated, on its old volume. This command moves them out of the way before any process of
+//! the host runs.
 //!
 //! Invariants: nothing is deleted. The agent's directory is moved last. Until then the next run
 //! still finds the node removed, and continues.
@@ -54,7 +54,7 @@ impl SetAside {
             output.document(&json!({ "removed": removed, "set_aside": aside }))?;
         } else if let (Some(node), Some(aside)) = (removed, aside) {
             output.line(format!(
-                "node {node} was removed for good: its data was moved to {}, and this host \
+                "node {node} was permanently removed: its data was moved to {}, and this host \
                  starts as a new node",
                 aside.display()
             ))?;

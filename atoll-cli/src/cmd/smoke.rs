@@ -17,10 +17,10 @@ const POLL: Duration = Duration::from_millis(500);
 
 /// Tests a cluster from its client's side, with one key of its own: put, get, concurrent versions
 /// and their merge, delete. Exit code 75 if the cluster is not reachable or healthy in time, 1 for
-/// a wrong answer.
+/// a wrong response.
 #[derive(Debug, Args)]
 pub struct Smoke {
-    /// Seconds to wait until the cluster serves.
+    /// Seconds to wait for the cluster to become available.
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     pub wait_s: u64,
 }

@@ -16,10 +16,10 @@ pub enum Stage {
         /// The nodes.
         #[arg(required = true)]
         nodes: Vec<String>,
-        /// Failure domain, in place of the announced one.
+        /// Failure domain; overrides the zone that the node advertises.
         #[arg(long)]
         zone: Option<String>,
-        /// Capacity in relation to the others, in place of the announced one.
+        /// Relative capacity; overrides the weight that the node advertises.
         #[arg(long)]
         weight: Option<u32>,
     },
@@ -32,7 +32,7 @@ pub enum Stage {
     Replace {
         /// The member.
         node: String,
-        /// The node that takes its place.
+        /// The replacement node.
         #[arg(long)]
         with: String,
     },
@@ -55,7 +55,7 @@ pub enum Stage {
         #[arg(long)]
         zone: Option<String>,
     },
-    /// Drop everything that is staged
+    /// Discard all staged changes
     Clear,
 }
 

@@ -6,7 +6,7 @@ use dynamo_core::membership::member::MemberStatus;
 use crate::output::{Done, Output, table};
 use crate::{exit, human};
 
-/// Prints the members with their disks, and the number of nodes that the answering router reaches.
+/// Prints the members with their disks, and the number of nodes that the responding router reaches.
 pub(crate) async fn run(client: &Client, output: Output) -> Done {
     let asked = client.cluster();
     let cluster = asked.status().await?;
@@ -43,7 +43,7 @@ pub(crate) async fn run(client: &Client, output: Output) -> Done {
     for member in cluster.members.iter().filter(|member| member.status == MemberStatus::Removed) {
         let name = &member.name;
         output.note(format!(
-            "{name} was removed for good and gets no data; to use its host again, run `atoll \
+            "{name} was permanently removed and gets no data; to use its host again, run `atoll \
              set-aside` there"
         ));
     }

@@ -20,7 +20,7 @@ const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 /// Shows the busiest keys, buckets and API keys.
 #[derive(Debug, Args)]
 pub struct TopArgs {
-    /// Rows of each list.
+    /// Number of rows per list.
     #[arg(long, short = 'n', value_name = "N", default_value_t = TOP_ROWS_DEFAULT,
         value_parser = clap::value_parser!(u16).range(1..=i64::from(TOP_ROWS_MAX)))]
     pub limit: u16,
@@ -30,7 +30,7 @@ pub struct TopArgs {
     /// Update every two seconds, until Ctrl-C.
     #[arg(long)]
     pub watch: bool,
-    /// Sum the routers of --endpoint, instead of those of all hosts.
+    /// Aggregate only the routers given by --endpoint, instead of all routers.
     #[arg(long)]
     pub direct: bool,
 }
@@ -82,7 +82,7 @@ impl TopArgs {
     }
 }
 
-/// False if nobody reads the output any more.
+/// False if the output pipe is closed.
 fn print(top: &Top, clears: bool, output: Output) -> io::Result<bool> {
     let text = if output.is_json() { serde_json::to_string(top)? } else { tables(top) };
     if clears {

@@ -106,7 +106,7 @@ impl Transfers {
             output.note(format!("and {hidden} more; --all lists them"));
         }
         for report in transfers.nodes.iter().filter(|report| report.report.is_none()) {
-            let why = report.refused.as_deref().unwrap_or("its worker does not answer");
+            let why = report.refused.as_deref().unwrap_or("its worker does not respond");
             output.note(format!("{}: {why}; it is not counted", report.name));
         }
         if let Some(lost) = transfers.totals.get(&TransferState::NoHolder) {
@@ -162,7 +162,7 @@ async fn watch(client: &Client, output: Output) -> Done {
             let line = serde_json::to_string(&transfers).map_err(std::io::Error::from)?;
             output.line(line)?;
         }
-        // The workers hear of a change a moment after the router does.
+        // The workers receive a change a moment after the router does.
         if transfers.is_settled() && client.cluster().health().await?.pending_moves == 0 {
             progress.finish_and_clear();
             output.note("nothing moves");

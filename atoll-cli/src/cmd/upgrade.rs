@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub enum UpgradeCommand {
     /// Show the cluster version, the release of each process, and the next step
     Status,
-    /// Allow the formats of the new release, and end downgrades
+    /// Enable the new release's formats; you cannot downgrade afterwards
     ///
     /// Refused while a host runs an older release or does not respond. Afterwards older releases
     /// do not start on the data and cannot join. Repeating the command changes nothing.

@@ -18,10 +18,10 @@ pub struct Watch {
     pub bucket: String,
     /// Key
     pub key: Key,
-    /// States to print before the end. The present one is the first.
+    /// Exit after this many updates, counting the initial value.
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     pub count: Option<u64>,
-    /// Replies to wait for: a number, one, quorum or all.
+    /// Read quorum: a number, one, quorum or all.
     #[arg(long)]
     pub r: Option<Quorum>,
 }

@@ -29,7 +29,7 @@ pub struct Dev {
 /// The cluster to run.
 #[derive(Debug, Clone, Args)]
 pub struct ClusterArgs {
-    /// Number of hosts [default: 3, or those of the data].
+    /// Number of hosts [default: 3, or the saved cluster's].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=i64::from(HOSTS_MAX)))]
     pub hosts: Option<u16>,
     /// Port of the first host's router. Host K starts at this port + 100 × (K−1). Default: 7700, or
@@ -39,22 +39,22 @@ pub struct ClusterArgs {
     /// Directory of the cluster.
     #[arg(long, value_name = "DIR", default_value = DATA_DEFAULT)]
     pub data: PathBuf,
-    /// Protect the cluster with API keys, signed messages between hosts, and TLS. This stays so as
-    /// long as the directory's cluster exists.
+    /// Protect the cluster with API keys, signed messages between hosts, and TLS. The setting
+    /// persists for the life of the cluster.
     #[arg(long)]
     pub secure: bool,
-    /// Number of linked clusters, 1 or 2. The second has its ports 2,000 higher, and its data in the
-    /// folder region-2 of the directory. Default: 1, or that of the data.
+    /// Number of linked clusters, 1 or 2. The second has its ports 2,000 higher, and its data in
+    /// the subdirectory region-2. Default: 1, or the saved cluster's.
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=2))]
     pub regions: Option<u8>,
-    /// Milliseconds that a round trip between the regions takes in this run.
+    /// Simulated round-trip time between the regions in milliseconds, for this run.
     #[arg(long, value_name = "MS", default_value_t = 0)]
     pub round_trip_ms: u16,
-    /// Let web pages of this origin use the cluster in this run. May be repeated.
+    /// Allow CORS requests from this origin, for this run. May be repeated.
     #[arg(long, value_name = "ORIGIN")]
     pub allow_origin: Vec<String>,
-    /// Let Redis commands that are not atomic work on keys with this prefix in this run, besides those
-    /// of sessions. May be repeated.
+    /// Allow non-atomic Redis commands on keys with this prefix, in addition to session keys, for
+    /// this run. May be repeated.
     #[arg(long, value_name = "PREFIX")]
     pub relaxed_prefix: Vec<String>,
     /// Delete the directory's cluster first.
@@ -69,15 +69,15 @@ pub enum Action {
     Stop(StopArgs),
     /// Start a stopped host
     Start(HostArgs),
-    /// Freeze a host: it keeps its connections and does not answer
+    /// Freeze a host: it keeps its connections and does not respond
     Pause(HostArgs),
-    /// Wake a frozen host
+    /// Resume a frozen host
     Resume(HostArgs),
-    /// Start one host more, for `atoll stage join`
+    /// Start another host, for `atoll stage join`
     AddHost(DataArgs),
-    /// Cut the link between the two regions
+    /// Simulate a network partition between the two regions
     Cut(DataArgs),
-    /// Heal the link between the two regions
+    /// Heal the network partition between the two regions
     Heal(DataArgs),
     /// List hosts and processes
     List(DataArgs),

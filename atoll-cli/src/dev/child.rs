@@ -61,8 +61,7 @@ impl ChildHandle {
 
 /// Starts the process of `place`, and sends a message to `ended` when it ends.
 ///
-/// # Errors
-/// If its files cannot be written or it cannot be started.
+/// Fails if its files cannot be written or it cannot be started.
 pub(crate) fn start(
     place: &Place,
     cluster: &ClusterFile,
@@ -95,7 +94,7 @@ pub(crate) fn start(
         }
     }
     let child = command.spawn()?;
-    let pid = child.id().ok_or_else(|| io::Error::other("the process ended at once"))?;
+    let pid = child.id().ok_or_else(|| io::Error::other("the process exited immediately"))?;
     let (orders, inbox) = mpsc::channel(ORDERS_MAX);
     tokio::spawn(watch(child, pid, place.clone(), inbox, ended));
     Ok(ChildHandle { pid, orders })

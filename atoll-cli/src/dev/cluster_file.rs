@@ -88,8 +88,7 @@ pub struct DataDir {
 impl DataDir {
     /// Opens the directory that `args` names, for this process alone, and creates missing parts.
     ///
-    /// # Errors
-    /// If another process uses the directory, if it does not belong to `atoll dev`, or if its
+    /// Fails if another process uses the directory, if it does not belong to `atoll dev`, or if its
     /// cluster is not the one that `args` asks for.
     pub(crate) fn open(args: &ClusterArgs) -> Result<Self, Failure> {
         Origins::parse("--allow-origin", &args.allow_origin).map_err(|e| config(e.to_string()))?;
@@ -144,9 +143,6 @@ impl DataDir {
 
     /// Writes the description of the cluster. Only the owner may read it, because it has the
     /// secret.
-    ///
-    /// # Errors
-    /// Those of writing.
     pub fn save(&self) -> io::Result<()> {
         let mut text = serde_json::to_vec_pretty(&self.cluster)?;
         text.push(b'\n');
@@ -163,8 +159,7 @@ impl DataDir {
 
     /// Adds one host to the description and returns its number.
     ///
-    /// # Errors
-    /// If there are [`HOSTS_MAX`] hosts already, or the file cannot be written.
+    /// Fails if there are [`HOSTS_MAX`] hosts already, or the file cannot be written.
     pub(crate) fn add_host(&mut self) -> Result<u16, Failure> {
         if self.cluster.hosts >= HOSTS_MAX {
             return Err(Failure::new(exit::FAILURE, format!("at most {HOSTS_MAX} hosts")));
@@ -225,10 +220,13 @@ pub(super) fn read(path: &Path) -> Result<ClusterFile, Failure> {
         fs::File::open(&file).and_then(crate::text::read_text).map_err(|error| invalid(&error))?;
     let cluster: ClusterFile = serde_json::from_str(&text).map_err(|error| invalid(&error))?;
     if cluster.kind != MARKER {
-        return Err(invalid(&"not the description of a development cluster"));
+        return Err(invalid(&"not a development cluster file"));
     }
     if cluster.format != FORMAT {
-        return Err(invalid(&format!("format {} is not known to this version", cluster.format)));
+        return Err(invalid(&format!(
+            "format {} is not supported by this version",
+            cluster.format
+        )));
     }
     let hosts_fit =
         (1..=HOSTS_MAX).contains(&cluster.hosts) && (1..=cluster.hosts).contains(&cluster.founders);

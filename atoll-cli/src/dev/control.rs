@@ -75,7 +75,7 @@ pub(crate) struct ProcessView {
     pub(crate) log: PathBuf,
 }
 
-/// The answer to a request.
+/// The response to a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Reply {
@@ -102,9 +102,6 @@ fn socket_path(dir: &Path) -> io::Result<(PathBuf, Option<std::fs::File>)> {
 
 /// Serves requests until the receiver of `asked` is gone. The caller holds the directory's lock, so
 /// an existing socket is no longer in use.
-///
-/// # Errors
-/// If the socket cannot be created.
 pub(crate) fn serve(dir: &Path, asked: mpsc::Sender<ControlCall>) -> io::Result<()> {
     let (path, _open) = socket_path(dir)?;
     match std::fs::remove_file(&path) {
@@ -156,8 +153,7 @@ async fn converse(mut stream: UnixStream, asked: mpsc::Sender<ControlCall>) -> i
 
 /// Sends a request to the supervisor of the cluster in `dir`.
 ///
-/// # Errors
-/// If no supervisor is running there, or it refuses.
+/// Fails if no supervisor is running there, or it refuses.
 pub(crate) async fn ask(
     dir: &Path,
     request: &Request,

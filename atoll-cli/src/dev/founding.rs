@@ -1,6 +1,6 @@
-//! The founding of a fresh cluster, with the steps of an operator: wait until the hosts know each
-//! other, stage them all, look at the plan, commit it, and wait until every router agrees and the link
-//! to another region is up.
+//! Bootstraps a new cluster as an operator would: wait until the hosts discover each other, stage
+//! them all, look at the plan, commit it, and wait until every router agrees and the link to
+//! another region is up.
 
 use std::time::{Duration, Instant};
 
@@ -122,7 +122,7 @@ async fn try_to_found(
     }
     let plan: PlanDocument = get(http, &format!("{router}{PLAN_PATH}")).await?;
     if let Some(refusal) = plan.refusals.first() {
-        return Err(format!("the founding is refused: {}", refusal.detail));
+        return Err(format!("cluster bootstrap rejected: {}", refusal.detail));
     }
     let commit =
         http.post(format!("{router}{COMMIT_PATH}")).header(IF_MATCH, format!("\"{}\"", plan.plan));
@@ -140,7 +140,7 @@ async fn sees_all(http: &reqwest::Client, router: &str, names: &[String]) -> Res
         })
     });
     match missing {
-        Some(name) => Err(format!("the router at {router} does not see {name} hold data yet")),
+        Some(name) => Err(format!("the router at {router} does not see {name} holding data yet")),
         None => Ok(()),
     }
 }

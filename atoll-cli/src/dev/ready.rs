@@ -15,7 +15,7 @@ pub(super) const POLL: Duration = Duration::from_millis(25);
 /// Time for one poll.
 pub(super) const LOOK: Duration = Duration::from_secs(1);
 
-/// Waits until every place answers `/readyz` with success, over TLS if there is a `ca_file`.
+/// Waits until every place responds to `/readyz` with success, over TLS if there is a `ca_file`.
 ///
 /// # Errors
 /// The process that is not ready, and the reason, when `patience` is over.
@@ -57,7 +57,7 @@ pub(super) fn http(
 async fn look(http: &reqwest::Client, scheme: &str, place: &Place) -> Result<(), String> {
     let url = format!("{scheme}://{}/readyz", place.metrics);
     let response = http.get(url).send().await.map_err(|error| {
-        if error.is_connect() { "does not listen yet".to_owned() } else { error.to_string() }
+        if error.is_connect() { "not listening yet".to_owned() } else { error.to_string() }
     })?;
     if response.status().is_success() {
         return Ok(());

@@ -1,4 +1,4 @@
-//! `atoll dev`: starts a cluster, waits until it answers, and stops it.
+//! `atoll dev`: starts a cluster, waits until it responds, and stops it.
 
 use std::time::{Duration, Instant};
 
@@ -150,7 +150,8 @@ impl Cluster {
         }
     }
 
-    /// Waits for the link, if there is one. A late one is only reported: each region answers alone.
+    /// Waits for the link, if there is one. A delay is only reported: each region serves requests
+    /// independently.
     async fn link_up(&self, output: Output) {
         let other = self.supervisor.dir().cluster.other_region.as_ref();
         if let Some((other, router)) = other.zip(self.routers().next())
@@ -192,7 +193,7 @@ impl Cluster {
 }
 
 /// Waits until a new cluster is founded and all processes are ready. In an older cluster, a late
-/// process is only reported: the others answer without it.
+/// process is only reported: the others respond without it.
 async fn found_and_wait(
     places: &[Place],
     founders: u16,

@@ -27,7 +27,7 @@ const LINK: &str = "region";
 /// Validity of certificates: longer than anybody keeps a development cluster.
 const LIFETIME: time::Duration = time::Duration::days(3650);
 
-/// The file of API keys.
+/// The API key file.
 pub(super) fn keys_file(root: &Path) -> PathBuf {
     root.join("keys.json")
 }
@@ -68,9 +68,6 @@ pub(super) struct Access {
 
 impl Access {
     /// The credentials for the cluster with `--secure` in `root`.
-    ///
-    /// # Errors
-    /// If the file of the key cannot be read.
     pub(super) fn to(root: &Path) -> std::io::Result<Self> {
         let key = std::fs::read_to_string(admin_key_file(root))?.trim().to_owned();
         Ok(Self { api_key: Some(key), ca_file: Some(ca_file(root)) })

@@ -22,7 +22,7 @@ use crate::output::{Failure, Output};
 /// File that lists the processes for other programs.
 const PROCESSES_FILE: &str = "dev.json";
 
-/// Time that a started host has to become ready. After it, the request is answered anyway.
+/// Time that a started host has to become ready. After it, the response is sent anyway.
 const START_PATIENCE: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
@@ -46,12 +46,12 @@ pub(crate) struct Supervisor {
     ended: mpsc::UnboundedReceiver<Ended>,
 }
 
-/// The time and the content of the answer to an action.
+/// The time and the content of the response to an action.
 enum Answer {
     Now(Reply),
-    /// Answer when these processes have ended.
+    /// Respond when these processes have exited.
     AfterEnd(Vec<oneshot::Receiver<()>>, String),
-    /// Answer when these processes are ready.
+    /// Respond when these processes are ready.
     AfterReady(Vec<Place>, String),
 }
 
@@ -100,8 +100,7 @@ impl Supervisor {
 
     /// Starts every process that does not run.
     ///
-    /// # Errors
-    /// If a process cannot be started. The processes started before it keep running.
+    /// Fails if a process cannot be started. The processes started before it keep running.
     pub(crate) fn start_all(&mut self) -> Result<(), Failure> {
         for place in self.places() {
             self.start(place)?;
@@ -155,7 +154,7 @@ impl Supervisor {
                     let host = ended.place.host;
                     self.note_end(&ended);
                     return format!(
-                        "the {name} of host {host} ended with {how}; see {}",
+                        "the {name} of host {host} exited with {how}; see {}",
                         log.display()
                     );
                 }
@@ -250,7 +249,7 @@ impl Supervisor {
             }
         }
         if ends.is_empty() {
-            return Answer::Now(refused(format!("nothing of host {host} is running")));
+            return Answer::Now(refused(format!("no process of host {host} is running")));
         }
         Answer::AfterEnd(ends, format!("stopped {}", named(host, service)))
     }
@@ -268,7 +267,7 @@ impl Supervisor {
             .map(|process| process.place.clone())
             .collect();
         if places.is_empty() {
-            return Answer::Now(refused(format!("{} is running already", named(host, service))));
+            return Answer::Now(refused(format!("{} is already running", named(host, service))));
         }
         if let Err(failure) = self.start_checked(&places) {
             return Answer::Now(refused(failure.message));
@@ -304,7 +303,7 @@ impl Supervisor {
             }
         }
         if count == 0 {
-            let reason = format!("nothing of host {host} is {}", from.as_str());
+            let reason = format!("no process of host {host} is {}", from.as_str());
             return Answer::Now(refused(reason));
         }
         Answer::Now(self.done(format!("{} is {}", named(host, service), to.as_str())))
@@ -339,7 +338,7 @@ impl Supervisor {
     }
 
     fn answer(&self, answer: Answer, back: oneshot::Sender<Reply>) {
-        // The caller may have gone away. Then nobody waits for the answer.
+        // The caller may have disconnected.
         match answer {
             Answer::Now(reply) => drop(back.send(reply)),
             Answer::AfterEnd(ends, message) => {
@@ -402,7 +401,7 @@ impl Supervisor {
     }
 }
 
-/// Tells a process to end. `None` if it has ended already.
+/// Signals a process to stop. `None` if it has already exited.
 async fn end(process: &mut Process, kill: bool) -> Option<oneshot::Receiver<()>> {
     let child = process.child.as_ref()?;
     let (done, ended) = oneshot::channel();

@@ -22,8 +22,8 @@ pub struct Load {
     /// Bucket to store into, in the form `atoll load FILE --bucket BUCKET`.
     #[arg(long)]
     pub bucket: Option<String>,
-    /// Field or column that has the key: a string, or a number as it is spelled. Dots lead into
-    /// nested objects.
+    /// Field or column containing the key: a string, or a number as written. Use dots for nested
+    /// fields.
     #[arg(long, value_name = "FIELD")]
     pub key: String,
     /// Further options.
@@ -49,7 +49,7 @@ pub struct TableOptions {
     /// Accept rows that lack their last cells, and store these cells as empty strings.
     #[arg(long)]
     pub pad_rows: bool,
-    /// Store rows that look like a ruler or a header as data.
+    /// Store rows that look like a separator line or a header as data.
     #[arg(long)]
     pub all_rows: bool,
 }
@@ -57,7 +57,7 @@ pub struct TableOptions {
 /// The meaning of `"` in a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Quoting {
-    /// A cell in quotes may contain separators, line ends and doubled quotes.
+    /// A cell in quotes may contain separators, newlines and doubled quotes.
     Csv,
     /// A quote is an ordinary character, and each line is one row.
     None,
@@ -66,8 +66,7 @@ pub enum Quoting {
 impl Load {
     /// The bucket and the file.
     ///
-    /// # Errors
-    /// If one of them seems to be forgotten.
+    /// Fails if one of them seems to be forgotten.
     pub(super) fn operands(&self) -> Result<(String, PathBuf), Failure> {
         let first = self.first.to_string_lossy().into_owned();
         match (&self.bucket, &self.file) {
@@ -78,7 +77,7 @@ impl Load {
             }
             (None, None) => {
                 let message =
-                    "name the bucket and the file: atoll load BUCKET FILE, with - for stdin";
+                    "specify the bucket and the file: atoll load BUCKET FILE, with - for stdin";
                 Err(Failure::new(exit::USAGE, message))
             }
         }
@@ -145,13 +144,13 @@ pub struct RedisOptions {
 /// Options of both commands.
 #[derive(Debug, Clone, Args)]
 pub struct Options {
-    /// Lines in flight, as far as 8 MiB allow. They are sent in batches; those of one key one after the other.
+    /// Maximum lines in flight, capped at 8 MiB. Lines are sent in batches, in order for each key.
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub concurrency: u16,
-    /// Acknowledgements to wait for: a number, any, one, quorum or all.
+    /// Write quorum: a number, any, one, quorum or all.
     #[arg(long)]
     pub w: Option<WriteQuorum>,
-    /// Durability that an acknowledgement must stand for: fsync or buffered.
+    /// Durability required before a write is acknowledged: fsync or buffered.
     #[arg(long)]
     pub durability: Option<Durability>,
     /// Read each object first, and supersede the versions found. Otherwise a line whose key has

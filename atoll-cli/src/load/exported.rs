@@ -21,7 +21,7 @@ use super::line::{LineError, with_cause};
 use super::object::Object;
 use crate::human::{parse_rfc3339, rfc3339};
 
-/// Content type that a get answers if none is stored. It is left out.
+/// Content type that a get returns if none is stored. It is omitted.
 pub(crate) const NO_TYPE: &str = "application/octet-stream";
 
 /// Ends the lines of a last-write-wins bucket. It is no field, as earlier releases refuse those that
@@ -128,7 +128,7 @@ pub fn read(bucket: &str, line: &[u8]) -> Result<(Object, Reconciliation), LineE
 pub(crate) fn check_new_state(json: &[u8]) -> Result<(), String> {
     let change = check_change(json).map_err(|problem| problem.detail().to_owned())?;
     if !change.adds() {
-        return Err("it makes no value".to_owned());
+        return Err("it produces no value".to_owned());
     }
     check_first_change(&change, VALUE_BYTES_MAX).map_err(|refusal| refusal.to_string())
 }

@@ -1,5 +1,5 @@
-//! Accepted forms of files: JSON or a table, with a byte-order mark, in UTF-16 or a named encoding,
-//! packed with gzip. For any other file, the error names its format.
+//! Accepted file formats: JSON or a table, with a byte-order mark, in UTF-16 or a named encoding,
+//! optionally compressed with gzip. For any other file, the error names its format.
 
 use std::io::{self, BufRead, Cursor, Read};
 
@@ -27,9 +27,9 @@ const PACKED_MAX: usize = 2;
 const FOREIGN: [(&[u8], &str); 10] = [
     (b"PK\x03\x04", "a ZIP archive or a spreadsheet: unpack it, or save it as CSV"),
     (b"\xd0\xcf\x11\xe0", "a spreadsheet or a document: save it as CSV"),
-    (b"\x28\xb5\x2f\xfd", "packed with zstd: unpack it"),
-    (b"\xfd7zX", "packed with xz: unpack it"),
-    (b"BZh", "packed with bzip2: unpack it"),
+    (b"\x28\xb5\x2f\xfd", "compressed with zstd: decompress it"),
+    (b"\xfd7zX", "compressed with xz: decompress it"),
+    (b"BZh", "compressed with bzip2: decompress it"),
     (b"PAR1\x15", "a Parquet file"),
     (b"SQLite f", "an SQLite database"),
     (b"%PDF-", "a PDF document"),
@@ -99,8 +99,8 @@ pub(super) fn recognize(input: impl Read + 'static, expected: Expected<'_>) -> i
         (Some((Candidate { separator, line, .. }, key)), _) => {
             if has_preamble {
                 notes.push(format!(
-                    "the header is in line {line}, and the lines above it are left out; \
-                     --header-line names another"
+                    "the header is in line {line}, and the lines above it are skipped; \
+                     --header-line overrides this"
                 ));
             }
             skip_lines(&mut text, line - 1)?;
@@ -125,7 +125,8 @@ fn find_header(
     let found = match expected.column {
         Some(column) => header::find(head, column, expected.table, encoding),
         None => {
-            Err("this is not JSON, so it is no export; `atoll load` takes CSV and TSV".to_owned())
+            Err("this is not JSON, so it is not an export; `atoll load` accepts CSV and TSV"
+                .to_owned())
         }
     };
     found.map_err(|reason| {

@@ -174,17 +174,17 @@ fn why_not(
              columns {names}; if line {line} is the header, use --header-line {line}"
         ),
         (.., Some(line)) if header.width < 2 => format!(
-            "a quote in line {line} is not closed; if the header is below it, name its line with \
-             --header-line"
+            "a quote in line {line} is not closed; if the header is below it, specify its line \
+             with --header-line"
         ),
         _ if samples[0].iter().any(|row| row.cells.len() == 1 && is_spaced_ruler(row)) => {
-            "only blanks separate the columns of this table; export it with a separator, as in \
+            "only spaces separate the columns of this table; export it with a separator, as in \
              `sqlcmd -s,`"
                 .to_owned()
         }
         _ if header.width < 2 => format!(
             "this is neither JSON nor a table (CSV, TSV) with a column {key:?}; it begins with \
-             {names}{similar}; --separator names an unusual separator"
+             {names}{similar}; --separator sets a custom separator"
         ),
         _ if similar.is_empty() => format!(
             "this is a table (CSV, TSV), but its header has no column {key:?}; its columns: \

@@ -1,7 +1,8 @@
 //! Stores the lines of some keys, one batch after the other.
 //!
-//! Invariants: all lines of a key take the same lane. A line is sent only after the line of its key
-//! before it has been answered. Each put has a random name, so no run is taken for another.
+//! Invariants: all lines with the same key use the same lane. A line is sent only after the
+//! previous write of its key has completed. Each put has a random idempotency key, so separate runs
+//! are never deduplicated against each other.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -29,7 +30,7 @@ const STATES_AT_ONCE: usize = 16;
 pub(super) struct Job {
     pub(super) client: Client,
     pub(super) bucket: Bucket,
-    /// `None` if the cluster does not tell them. Then any of them may be set.
+    /// `None` if the cluster does not report them. Then any of them may be set.
     pub(super) props: Option<BucketProps>,
     pub(super) reader: BatchReader,
     pub(super) options: Options,
@@ -71,7 +72,7 @@ impl Job {
 
     fn put(&self, object: &Object, context: Option<Context>) -> Put {
         let mut put = object.put(&self.bucket).context(context);
-        // The bucket's time to live comes before an expiry, but after that of the put.
+        // Precedence: the put's TTL, then the bucket's TTL, then an absolute expiry.
         if (object.is_change || self.props.is_none_or(|props| props.ttl_s > 0))
             && let Some(left) = object.time_left(SystemTime::now())
         {

@@ -35,7 +35,7 @@ pub enum LineError {
     #[error("longer than {VALUE_BYTES_MAX} bytes")]
     TooLong,
     /// With bytes that are invalid in the encoding that was assumed.
-    #[error("not in {}: name the file's encoding with --encoding, such as windows-1252", .0.name())]
+    #[error("not in {}: set the file's encoding with --encoding, such as windows-1252", .0.name())]
     Encoding(&'static Encoding),
     /// Not one JSON object.
     #[error("not a JSON object: {0}")]
@@ -62,7 +62,7 @@ pub enum LineError {
     )]
     EnclosedRows,
     /// A row whose quotes the parser would keep as text.
-    #[error("a blank stands before a quote: remove it, or keep the quotes with --quoting none")]
+    #[error("whitespace precedes a quote: remove it, or keep the quotes with --quoting none")]
     BlankBeforeQuote,
     /// A row with fewer cells than the header.
     #[error(
@@ -86,7 +86,7 @@ pub enum LineError {
     #[error("{0} (this affects all lines up to {1})")]
     Spanning(Box<Self>, u64),
     /// Not a line of an export.
-    #[error("not a line of an export: {0}")]
+    #[error("not a valid export line: {0}")]
     Exported(String),
     /// With a key of no bytes, or too many.
     #[error("field \"{0}\" is empty, or longer than {KEY_BYTES_MAX} bytes")]
@@ -96,7 +96,9 @@ pub enum LineError {
 /// What the user should know about a line that is no error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub(super) enum Warning {
-    #[error("stored as the named encoding, but valid as UTF-8; if it is UTF-8, omit --encoding")]
+    #[error(
+        "stored using the specified encoding, but valid as UTF-8; if it is UTF-8, omit --encoding"
+    )]
     Utf8,
     #[error(
         "quotes enclose lines that look like rows, and were read as one cell; use --quoting none \
@@ -107,7 +109,7 @@ pub(super) enum Warning {
         "quotes around a cell were removed; use --quoting none to keep them, or --quoting csv to confirm"
     )]
     QuotesRemoved,
-    #[error("blanks around unquoted cells were trimmed, because the header has such blanks too")]
+    #[error("spaces around unquoted cells were trimmed, because the header has them too")]
     Trimmed,
     #[error("skipped as a ruler or a row count; if it is data, use --all-rows")]
     RulerSkipped,
@@ -129,7 +131,7 @@ pub(super) enum Warning {
     TitleStored,
     #[error("too few cells; --pad-rows stored the missing ones as empty strings")]
     Padded,
-    #[error("more cells than the header; the extra ones are empty and were left out")]
+    #[error("more cells than the header; the extra ones are empty and were ignored")]
     ExtraCells,
     #[error("a cell after the last named column was stored as \"column N\", by its position")]
     UnnamedColumn,
@@ -154,9 +156,6 @@ pub enum Next {
 /// The records of a file, one at a time, each at most as long as allowed.
 pub(super) trait Records {
     /// The next record.
-    ///
-    /// # Errors
-    /// If the rest of the file cannot be read.
     fn next_record(&mut self) -> io::Result<Next>;
 
     /// Number of the line that was read last.
@@ -198,7 +197,7 @@ pub fn key(bytes: &[u8], field: &str) -> Result<String, LineError> {
         _ => {
             let inner = fields(raw).into_keys().next();
             let hint =
-                inner.map(|inner| format!("; a path leads into it: --key '{field}.{inner}'"));
+                inner.map(|inner| format!("; select a nested field: --key '{field}.{inner}'"));
             return Err(LineError::KeyType(name(), hint.unwrap_or_default()));
         }
     };
@@ -254,7 +253,7 @@ fn other_fields(object: &str, wanted: &str) -> String {
     };
     match fields.iter().find(|(_, raw)| wraps(raw)) {
         Some((name, _)) => {
-            format!("{names}; the array in {name:?} has it: take that out with jq -c '.{name:?}[]'")
+            format!("{names}; the array in {name:?} has it: extract it with jq -c '.{name:?}[]'")
         }
         None if wanted.ends_with('.') => {
             format!("{names}; a shell needs quotes around a path with $")
@@ -285,15 +284,15 @@ pub(super) fn with_cause(error: &serde_json::Error, line: &[u8]) -> String {
     let at_error = bad_line.and_then(|line| line.get(error.column().saturating_sub(1)..));
     let at_error = at_error.unwrap_or_default();
     let cause = if text.starts_with("```") {
-        "remove the fences of Markdown"
+        "remove the Markdown code fences"
     } else if text.starts_with('#') || text.starts_with("//") || at_error.starts_with(b"//") {
-        "JSON has no comments"
+        "JSON does not allow comments"
     } else if text.contains("}\r{") {
         "lines end with CR alone: convert them with tr '\\r' '\\n'"
     } else if at_error.starts_with(b"NaN") || at_error.starts_with(b"Infinity") {
-        "JSON has no NaN and no Infinity"
+        "JSON does not allow NaN or Infinity"
     } else if at_error.starts_with(b"{") && error.to_string().starts_with("trailing") {
-        "each object must begin on a new line: jq -c writes one a line"
+        "each object must begin on a new line: jq -c writes one per line"
     } else if error.is_eof() {
         "the object is cut off"
     } else {

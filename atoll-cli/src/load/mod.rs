@@ -23,7 +23,7 @@
 //!
 //! Nothing is skipped silently. Every line is stored, or reported as an error with its number, or
 //! counted as blank, expired, a ruler or a header. If a command stops early, it names the line to
-//! go on with.
+//! resume from.
 
 pub mod args;
 mod decode;

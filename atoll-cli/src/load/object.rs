@@ -36,8 +36,7 @@ pub struct Object {
 impl Object {
     /// The same object, if a bucket can have it.
     ///
-    /// # Errors
-    /// [`LineError`] for a key or value that is too long, or an empty key.
+    /// Fails with [`LineError`] for a key or value that is too long, or an empty key.
     pub fn check(self, bucket: &str) -> Result<Self, LineError> {
         if self.value.len() > VALUE_BYTES_MAX {
             return Err(LineError::TooLong);

@@ -1,7 +1,7 @@
-//! Puts that are repeated while their outcome is unknown.
+//! Retries puts whose outcome is unknown.
 //!
-//! The client repeats a batch at once, which does not outlast the restart of a host. These attempts
-//! take some seconds. Each put keeps its name, so it is applied once.
+//! The client's immediate retries do not outlast a host restart, so these attempts span several
+//! seconds. Each put keeps its idempotency key, so it is applied once.
 
 use std::time::Duration;
 

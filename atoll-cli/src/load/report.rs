@@ -1,6 +1,6 @@
 //! The results of all lines, and the report about them.
 //!
-//! Invariant: the line that the report names to go on with is not after any line that is missing.
+//! Invariant: resuming from the reported line never skips a missing line.
 
 use std::collections::BTreeMap;
 use std::path::Path;

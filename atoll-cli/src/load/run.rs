@@ -1,4 +1,4 @@
-//! Deals the lines of a file out to lanes, by their keys.
+//! Distributes the lines of a file to lanes by key.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -95,7 +95,7 @@ async fn run(
     }
     let (sender, items) = mpsc::channel(lines_max);
     let (bar, runtime) = (progress.clone(), tokio::runtime::Handle::current());
-    // Nobody joins it: it may wait for standard input for ever.
+    // The thread is never joined: it may block on stdin forever.
     std::thread::Builder::new().spawn(move || source.read(&sender, &runtime, &bar))?;
     let mut ending = deal(items, lanes, &job, &progress, output).await;
     while let Some(ended) = running.join_next().await {
@@ -138,7 +138,7 @@ async fn deal(
     output: Output,
 ) -> Result<Ending, Failure> {
     let interrupt = Interrupt::listen();
-    let abnormal = || Failure::new(exit::FAILURE, "the reading of the file ended abnormally");
+    let abnormal = || Failure::new(exit::FAILURE, "the file reader ended abnormally");
     loop {
         let item = tokio::time::timeout(SILENCE_MAX, items.recv()).await;
         let mut counts = job.counts.lock().await;

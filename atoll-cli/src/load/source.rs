@@ -21,8 +21,8 @@ use super::line::{Line, LineError, Next, Warning, key};
 use super::object::{JSON, KeyHash, Object};
 use crate::cmd::object::unreadable;
 
-/// Bytes of the lines that are read and not yet answered. The longest line fits. Their
-/// requests take about four times as much again.
+/// Bytes of the lines that are read and not yet acknowledged. The longest line fits. Their requests
+/// take about four times as much again.
 const IN_FLIGHT_BYTES_MAX: usize = EXPORTED_BYTES_MAX + VALUE_BYTES_MAX;
 
 /// Bytes of one line of an export. Of a value of control characters JSON makes six times as many.
@@ -75,7 +75,8 @@ pub(super) struct Source {
     pub(super) meaning: Meaning,
     pub(super) encoding: Option<&'static Encoding>,
     pub(super) start_line: u64,
-    /// That of the bucket, if it is known and no line has been found to differ from it.
+    /// The bucket's conflict resolution mode, if it is known and no line has been found to differ
+    /// from it.
     pub(super) reconciliation: Option<Reconciliation>,
 }
 
@@ -199,8 +200,8 @@ impl Source {
                  change that: atoll bucket set {bucket} --reconciliation lww"
             ),
             Reconciliation::Siblings => format!(
-                "{bucket} is a last-write-wins bucket, but the export does not say that its source \
-                 was: of the versions of a key only the last stays"
+                "{bucket} is a last-write-wins bucket, but the export does not say that its \
+                 source was: only the last version of each key is kept"
             ),
         })
     }

@@ -1,7 +1,7 @@
 //! The rows of a CSV or TSV file, each as a JSON object of strings.
 //!
-//! No type is guessed: `007` and `1,5` stay the texts that they are. A row that may be meant in two
-//! ways is either refused, or gets a warning that names the option for the other reading.
+//! Types are not inferred: `007` and `1,5` remain strings. An ambiguous row is either rejected, or
+//! produces a warning with the option that selects the other interpretation.
 
 #[cfg(test)]
 mod tests;

@@ -21,7 +21,7 @@ pub(super) struct Stretch {
     pub(super) leaves: RangeInclusive<u16>,
 }
 
-/// Sends requests to nodes, and remembers the ones that do not answer. These are not asked again:
+/// Sends requests to nodes, and remembers the ones that do not respond. These are not asked again:
 /// otherwise every partition would wait for a dead node.
 pub(super) struct Nodes {
     pub(super) cluster: Cluster,
@@ -33,7 +33,7 @@ impl Nodes {
         Self { cluster, silent: Mutex::default() }
     }
 
-    /// The nodes that did not answer, each with its error.
+    /// The nodes that did not respond, each with its error.
     pub(super) fn silent(&self) -> BTreeMap<NodeId, String> {
         self.silent.lock().clone()
     }
@@ -51,7 +51,7 @@ impl Nodes {
         self.silent.lock().contains_key(&node)
     }
 
-    /// The keys that each of these nodes has in a range. Nodes that do not answer are left out.
+    /// The keys that each of these nodes has in a range. Nodes that do not respond are left out.
     pub(super) async fn list(
         &self,
         owners: &BTreeSet<NodeId>,

@@ -20,7 +20,7 @@ pub struct Verify {
     /// tree does not record.
     #[arg(long)]
     pub quick: bool,
-    /// Partitions compared at once.
+    /// Number of partitions to compare concurrently.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=64))]
     pub concurrency: u16,
 }

@@ -218,7 +218,7 @@ fn report(found: &Comparison, job: &Job, output: Output) -> Done {
         }
         if found.pending > 0 {
             let count = found.pending;
-            output.note(format!("{count} replicas of partitions are still being copied"));
+            output.note(format!("{count} partition replicas are still being copied"));
         }
         if !found.building.is_empty() {
             let count = found.building.len();

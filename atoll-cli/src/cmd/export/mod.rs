@@ -23,7 +23,7 @@ use crate::output::{Done, Failure, Flow, Output};
 use crate::patience::patiently;
 use crate::reading::{BatchReader, GETS_MAX};
 
-/// Runs of keys that are read at the same time. They are written in order. Each holds the answers
+/// Runs of keys that are read at the same time. They are written in order. Each holds the responses
 /// to at most two batches.
 const RUNS_MAX: usize = 3;
 
@@ -32,11 +32,11 @@ const RUNS_MAX: usize = 3;
 pub struct Export {
     /// Bucket
     pub bucket: String,
-    /// Only objects with keys that begin with this.
+    /// Only objects with this key prefix.
     #[arg(long, value_name = "TEXT")]
     pub prefix: Option<String>,
-    /// File to write, or - for stdout. It appears when the export is complete. A name that ends
-    /// with .gz is packed with gzip.
+    /// File to write, or - for stdout. It appears when the export is complete. A .gz suffix enables
+    /// gzip compression.
     #[arg(long, short, value_name = "FILE", default_value = "-")]
     pub out: PathBuf,
 }
@@ -117,8 +117,8 @@ struct Writer<'t> {
 }
 
 impl Writer<'_> {
-    /// Writes all objects, and tells `note` how many so far. False if the reader has closed the
-    /// pipe.
+    /// Writes all objects, and reports the running count to `note`. False if the reader has closed
+    /// the pipe.
     async fn write_all(
         &mut self,
         client: &Client,
@@ -215,8 +215,8 @@ fn is_plain(read: &GetResult) -> bool {
     !versions.is_empty() && (0..versions.len()).all(|index| versions.kind(index).is_none())
 }
 
-/// Reads a key that was listed, and takes no unconfirmed absence for an answer, whatever the bucket
-/// allows. Without a trace of a delete, it is absent only if all replicas say so.
+/// Reads a listed key, rejecting an unconfirmed "not found" even if the bucket allows it. Without a
+/// tombstone, the key counts as absent only if all replicas agree.
 async fn read_strictly(bucket: &Bucket, key: &[u8]) -> Result<GetResult, Error> {
     let get = || bucket.get(key).as_change().notfound_ok(false);
     patiently(|| async {

@@ -1,6 +1,6 @@
-//! The place that an export is written to.
+//! The destination of an export.
 //!
-//! Invariant: a regular file changes only if the export is whole, and no other file changes.
+//! Invariant: a regular file changes only if the export is complete, and no other file changes.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Write};
@@ -55,7 +55,7 @@ impl Target {
         let file = File::options().write(true).create_new(true).mode(mode).open(&unfinished)?;
         let target = Self { file, packer, names: Some((unfinished, path)) };
         if let Some(former) = former {
-            // Only root may give a file away, and others only to their own groups.
+            // Only root can change a file's owner. Other users can only assign their own groups.
             drop(fchown(&target.file, None, Some(former.gid())));
             drop(fchown(&target.file, Some(former.uid()), None));
             target.file.set_permissions(former.permissions())?;

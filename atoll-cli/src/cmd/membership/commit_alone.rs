@@ -111,7 +111,6 @@ impl From<NotCommitted> for Failure {
 
 /// Commits exactly `wishes`. Starts again while others change the cluster in between.
 ///
-/// # Errors
 /// Exit 4 if the plan is refused, would leave too few nodes or is declined, or if somebody else's
 /// changes are staged. Exit 75 if the commit does not succeed in time.
 pub(crate) async fn commit_alone(
@@ -166,7 +165,7 @@ async fn attempt(
         Staged::Ours => {}
         Staged::Foreign => return Err(NotCommitted::Foreign),
         Staged::Incomplete => {
-            let message = "the staged changes were dropped by somebody else";
+            let message = "another client discarded the staged changes";
             return Err(NotCommitted::Stale(Failure::new(exit::CONFLICT, message)));
         }
     }

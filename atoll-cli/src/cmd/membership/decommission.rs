@@ -34,7 +34,7 @@ pub struct Decommission {
     /// Lowest number to remove. Members with lower numbers stay.
     #[arg(long, value_name = "NUMBER", requires = "prefix")]
     pub ordinals_from: Option<u64>,
-    /// Succeed if no endpoint's name exists, because there is no cluster yet.
+    /// Succeed if no endpoint's hostname resolves, because there is no cluster yet.
     #[arg(long)]
     pub absent_ok: bool,
     #[command(flatten)]

@@ -1,6 +1,6 @@
-//! Changes of the membership in one command: `join`, `leave`, `replace`, `decommission`. Each
-//! stages, plans and commits in one go, and shows the plan. None commits changes that others have
-//! staged. Each starts again if somebody else committed in between.
+//! Membership changes in one command: `join`, `leave`, `replace`, `decommission`. Each stages,
+//! plans and commits in one go, and shows the plan. None commits changes that others have staged.
+//! Each retries if another client committed in between.
 
 pub(crate) mod commit_alone;
 pub(crate) mod decommission;
@@ -24,13 +24,13 @@ pub struct Apply {
     /// Do not ask for confirmation. Implied when input is not a terminal.
     #[arg(long, short)]
     pub yes: bool,
-    /// Commit even if fewer nodes would be left than objects have copies.
+    /// Commit even if fewer nodes than the replication factor would remain.
     #[arg(long)]
     pub force: bool,
     /// Wait until the data has moved.
     #[arg(long)]
     pub wait: bool,
-    /// Seconds to wait at most. This covers the changes of others as well as the data [default:
+    /// Maximum seconds to wait, for both other membership changes and data transfers [default:
     /// 3600].
     #[arg(long, value_name = "SECONDS")]
     pub timeout_s: Option<u64>,
@@ -49,7 +49,7 @@ fn check_asked(cluster: &ClusterDocument) -> Result<(), Failure> {
     let removed = cluster.members.iter().find(|member| member.status == MemberStatus::Removed);
     removed.map_or(Ok(()), |member| {
         let message = format!(
-            "{} was removed from the cluster and cannot change it: ask another host (--endpoint)",
+            "{} was removed from the cluster and cannot change it: use another host (--endpoint)",
             member.name
         );
         Err(Failure::new(exit::CONFLICT, message))

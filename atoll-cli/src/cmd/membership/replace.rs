@@ -23,7 +23,7 @@ use crate::output::{Done, Failure, Output};
 pub struct Replace {
     /// The member, by name or id.
     pub node: String,
-    /// The node that takes its place.
+    /// The replacement node.
     #[arg(long, value_name = "NODE")]
     pub with: String,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! Waiting until a change of the membership has moved its data.
+//! Waits for rebalancing after a membership change.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -37,15 +37,15 @@ impl Goal {
         let to_give_up: u64 = gone.map(|member| u64::from(member.holds.max(1))).sum();
         let to_copy = |node| match listed(node) {
             Some(member) if member.status != MemberStatus::Candidate => u64::from(member.pending),
-            // The host that was asked has not heard of the commit yet.
+            // The queried host has not received the commit yet.
             _ => 1,
         };
         to_give_up + self.complete.iter().map(to_copy).sum::<u64>()
     }
 }
 
-/// The views that count. A removed host hears of nothing that happens after its removal, so its
-/// view counts only if there is no other. The error is that of a host that does not answer.
+/// The views that count. A removed host receives no updates after its removal, so its view counts
+/// only if there is no other. The error comes from a host that does not respond.
 fn views(answers: Vec<Result<ClusterDocument, Error>>) -> Result<Vec<ClusterDocument>, Error> {
     let (mut current, mut removed, mut silent) = (Vec::new(), Vec::new(), None);
     for answer in answers {
@@ -62,12 +62,11 @@ fn views(answers: Vec<Result<ClusterDocument, Error>>) -> Result<Vec<ClusterDocu
     }
 }
 
-/// Waits until each endpoint that answers says that `goal` is reached: the next command may ask any
-/// of them. Requests that fail for a while are repeated: the router that was asked may belong to a
-/// node that leaves.
+/// Waits until each endpoint that responds says that `goal` is reached: the next command may ask
+/// any of them. Requests that fail for a while are repeated: the router that was asked may belong
+/// to a node that leaves.
 ///
-/// # Errors
-/// Exit 75 when `patience` is over.
+/// Exit 75 when `patience` elapses.
 pub(crate) async fn wait_for(
     client: &Client,
     goal: &Goal,

@@ -1,4 +1,4 @@
-//! What became of each key.
+//! The import outcome of each key.
 
 use std::collections::BTreeMap;
 

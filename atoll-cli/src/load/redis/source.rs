@@ -172,7 +172,7 @@ fn optional<T>(reply: RedisResult<T>) -> RedisResult<Option<T>> {
 }
 
 fn too_large() -> Fate {
-    Fate::Skipped(format!("a value has at most {VALUE_BYTES_MAX} bytes"))
+    Fate::Skipped(format!("the value exceeds {VALUE_BYTES_MAX} bytes"))
 }
 
 impl Reader {
@@ -216,14 +216,14 @@ impl Reader {
                 },
                 "hash" | "set" => self.read_collection(&key, kind == "hash")?,
                 "none" => Err(Fate::Expired),
-                other => Err(Fate::Skipped(format!("Atoll has no type {other}"))),
+                other => Err(Fate::Skipped(format!("Atoll does not support type {other}"))),
             };
             if left_ms == -2 {
                 value = Err(Fate::Expired);
             } else if key == "." || key == ".." {
                 value = Err(Fate::Skipped("URLs cannot carry the keys . and ..".to_owned()));
             } else if !(1..=KEY_BYTES_MAX).contains(&key.len()) {
-                value = Err(Fate::Skipped(format!("a key has 1 to {KEY_BYTES_MAX} bytes")));
+                value = Err(Fate::Skipped(format!("a key must be 1 to {KEY_BYTES_MAX} bytes")));
             }
             let left = u64::try_from(left_ms).ok().map(|ms| ms.min(TTL_S_MAX * 1000));
             let object = value.map(|value| Object {
@@ -263,13 +263,13 @@ impl Reader {
             }
         }
         if is_hash && self.has_field_expiries(key, &items)? {
-            return Ok(Err(Fate::Skipped("Atoll has no expiries of hash fields".to_owned())));
+            return Ok(Err(Fate::Skipped("Atoll does not support hash field expiry".to_owned())));
         }
         Ok(match if is_hash { hash_change(items) } else { set_change(items) } {
             Some(change) if change.len() > VALUE_BYTES_MAX => Err(too_large()),
             Some(change) => check_new_state(&change).map(|()| change).map_err(Fate::Skipped),
             None => Err(Fate::Skipped(format!(
-                "field names and members are UTF-8 of at most {STATE_NAME_BYTES_MAX} bytes"
+                "field names and members must be UTF-8 of at most {STATE_NAME_BYTES_MAX} bytes"
             ))),
         })
     }

@@ -209,7 +209,7 @@ impl<'a> Target<'a> {
             && let Some(key) = listing.next().await?
         {
             let matches = key_matches(pattern.as_bytes(), &key)
-                .ok_or_else(|| Failure::new(exit::USAGE, "the pattern of --match is too long"))?;
+                .ok_or_else(|| Failure::new(exit::USAGE, "the --match pattern is too long"))?;
             keys.extend(matches.then_some(key));
             if keys.len() == BATCH_KEYS_MAX {
                 self.delete_missing(std::mem::take(&mut keys), source, report).await?;
