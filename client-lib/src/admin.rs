@@ -15,16 +15,12 @@ impl Cluster {
     /// The busiest keys, buckets and API keys of all routers, at most `limit` of each. With
     /// `bucket`, keys of other buckets are left out. Needs the scope `admin`.
     ///
-    /// # Errors
-    /// Those of any call. Routers that do not respond are no error: see [`Top::missing`].
+    /// Routers that do not respond are not an error: see [`Top::missing`].
     pub async fn top(&self, limit: u16, bucket: Option<&str>) -> Result<Top, Error> {
         self.read(&format!("{TOP_PATH}?limit={limit}{}", parameter("&bucket", bucket))).await
     }
 
     /// Like [`Self::top`], with all rows of the one router that responds.
-    ///
-    /// # Errors
-    /// Those of any call.
     pub async fn top_of_router(&self, bucket: Option<&str>) -> Result<Top, Error> {
         let only = parameter("&bucket", bucket);
         self.read(&format!("{TOP_PATH}?local=true&limit={TOP_ROWS_MAX}{only}")).await
@@ -32,8 +28,7 @@ impl Cluster {
 
     /// The scopes that this client's API key has for `bucket`, such as `read` or `admin`.
     ///
-    /// # Errors
-    /// Those of any call; 404 from a router before 0.4.0.
+    /// Fails with 404 from a router before 0.4.0.
     pub async fn permissions(&self, bucket: &str) -> Result<Vec<String>, Error> {
         #[derive(Deserialize)]
         struct Permissions {
@@ -46,8 +41,7 @@ impl Cluster {
     /// Pauses or resumes the worker of `node`, or all workers. A node without a report in the
     /// result has not confirmed it.
     ///
-    /// # Errors
-    /// Those of any call; 404 for an unknown node, 503 if no worker has confirmed.
+    /// Fails with 404 for an unknown node, 503 if no worker has confirmed.
     pub async fn set_workers_paused(
         &self,
         paused: bool,

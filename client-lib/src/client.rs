@@ -1,4 +1,4 @@
-//! The client: its builder, and the route of its calls.
+//! The client, its builder and request routing.
 
 use std::fmt;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ pub enum Mode {
     /// hop, but needs a network path to the storage nodes.
     PartitionAware,
     /// As [`Mode::PartitionAware`], and the client itself coordinates gets. It asks the replicas,
-    /// counts their answers, and has stale ones repaired.
+    /// counts their responses, and has stale ones repaired.
     ClientDriven,
 }
 
@@ -129,9 +129,8 @@ impl ClientBuilder {
     /// Builds the client. It sends nothing yet, so an unreachable cluster shows only with the first
     /// call.
     ///
-    /// # Errors
-    /// [`Error::Config`] for no endpoint, one that is not an HTTP URL, `https://` without a CA, a
-    /// timeout out of range, or if there is no tokio runtime to run in.
+    /// Fails with [`Error::Config`] for no endpoint, one that is not an HTTP URL, `https://`
+    /// without a CA, a timeout out of range, or if there is no tokio runtime to run in.
     pub fn build(self) -> Result<Client, Error> {
         let runtime = tokio::runtime::Handle::try_current()
             .map_err(|_| Error::Config("must be built within a tokio runtime".to_owned()))?;
@@ -145,7 +144,7 @@ impl ClientBuilder {
         }
         let secured = bases.iter().chain(&fallback).any(|base| base.starts_with(HTTPS));
         if self.ca.is_none() && secured {
-            let reason = "https:// needs the CA of the routers: set ca_pem";
+            let reason = "https:// requires the routers' CA certificate: set ca_pem";
             return Err(Error::Config(reason.to_owned()));
         }
         let http = Http::new(self.api_key.as_deref(), self.ca.as_deref(), secured)?;

@@ -42,7 +42,7 @@ pub struct Health {
     pub status: String,
     /// Number of members.
     pub nodes: u64,
-    /// Members that the answering host reaches.
+    /// Members that the responding host reaches.
     pub nodes_reachable: u64,
     /// Partitions of the ring.
     pub partitions: u64,
@@ -55,7 +55,7 @@ pub struct Health {
     /// Writes that wait on fallbacks for their owners. Absent if the number is not known.
     #[serde(default)]
     pub hints: Option<u64>,
-    /// Other fields of the answer.
+    /// Other fields of the response.
     #[serde(flatten)]
     pub more: BTreeMap<String, Value>,
 }
@@ -69,7 +69,7 @@ pub struct Preference {
     pub n: u8,
     /// The nodes, in the order of the preference list.
     pub list: Vec<PreferenceEntry>,
-    /// Other fields of the answer.
+    /// Other fields of the response.
     #[serde(flatten)]
     pub more: BTreeMap<String, Value>,
 }
@@ -85,9 +85,9 @@ pub struct PreferenceEntry {
     pub role: String,
     /// True if it holds the partition completely.
     pub holder: bool,
-    /// True if the answering router reaches it.
+    /// True if the responding router reaches it.
     pub reachable: bool,
-    /// Other fields of the answer.
+    /// Other fields of the response.
     #[serde(flatten)]
     pub more: BTreeMap<String, Value>,
 }
@@ -109,22 +109,18 @@ impl Cluster {
 
     /// The ring as one router sees it.
     ///
-    /// # Errors
-    /// Those of any call; `not_ready` before the cluster is founded.
+    /// Fails with `not_ready` before the cluster is founded.
     pub async fn ring(&self) -> Result<RingSnapshot, Error> {
         self.read(RING_PATH).await
     }
 
     /// Members with their states.
-    ///
-    /// # Errors
-    /// Those of any call.
     pub async fn status(&self) -> Result<ClusterDocument, Error> {
         self.read(CLUSTER_PATH).await
     }
 
-    /// Members with their states, as each endpoint sees them, in no order. Hosts hear of a change
-    /// one after the other.
+    /// Members with their states, as each endpoint sees them, in no order. Hosts receive a change
+    /// at different times.
     pub async fn views(&self) -> Vec<Result<ClusterDocument, Error>> {
         let mut asked = JoinSet::new();
         for base in self.client.endpoints() {
@@ -138,9 +134,6 @@ impl Cluster {
     }
 
     /// Health of the cluster.
-    ///
-    /// # Errors
-    /// Those of any call.
     pub async fn health(&self) -> Result<Health, Error> {
         self.read("/v1/cluster/health").await
     }
@@ -148,8 +141,7 @@ impl Cluster {
     /// The nodes of an object: its partition and its preference list. Each node has its role, and
     /// says if it holds the partition and is reachable.
     ///
-    /// # Errors
-    /// Those of any call, and [`Error::Name`].
+    /// Fails with [`Error::Name`] for an invalid name.
     pub async fn preference(
         &self,
         bucket: &str,
@@ -162,8 +154,7 @@ impl Cluster {
 
     /// The versions that each replica of an object has.
     ///
-    /// # Errors
-    /// Those of any call, and [`Error::Name`].
+    /// Fails with [`Error::Name`] for an invalid name.
     pub async fn explain(&self, bucket: &str, key: impl AsRef<[u8]>) -> Result<Value, Error> {
         let path = object_path(&object(bucket, key.as_ref())?)?;
         let mut request = Request::new(Method::GET, format!("{path}?explain"), Kind::Read);
@@ -174,8 +165,7 @@ impl Cluster {
 
     /// Stages a change, beside those staged already. No data moves before [`Cluster::commit`].
     ///
-    /// # Errors
-    /// Those of any call; 4xx if the change makes no sense.
+    /// Fails with 4xx if the change is invalid.
     pub async fn stage(&self, change: &Stage) -> Result<StagedDocument, Error> {
         let mut request = Request::new(Method::POST, STAGE_PATH, Kind::Write);
         json_body(&mut request, change)?;
@@ -183,9 +173,6 @@ impl Cluster {
     }
 
     /// Drops all staged changes.
-    ///
-    /// # Errors
-    /// Those of any call.
     pub async fn unstage(&self) -> Result<(), Error> {
         let request = Request::new(Method::DELETE, STAGE_PATH, Kind::NamedWrite);
         self.send::<Value>(request).await.map(drop)
@@ -193,16 +180,14 @@ impl Cluster {
 
     /// The effect of committing the staged changes.
     ///
-    /// # Errors
-    /// Those of any call; `conflict` if nothing is staged.
+    /// Fails with `conflict` if nothing is staged.
     pub async fn plan(&self) -> Result<PlanDocument, Error> {
         self.read(PLAN_PATH).await
     }
 
     /// Commits the plan with this hash.
     ///
-    /// # Errors
-    /// Those of any call; `stale_plan` if the membership has changed since the plan was made.
+    /// Fails with `stale_plan` if the membership has changed since the plan was made.
     pub async fn commit(&self, plan_hash: &str) -> Result<CommitDocument, Error> {
         let mut request = Request::new(Method::POST, COMMIT_PATH, Kind::Write);
         request.header("if-match", &format!("\"{}\"", plan_hash.trim_matches('"')))?;
@@ -210,25 +195,18 @@ impl Cluster {
     }
 
     /// Hints that wait for delivery.
-    ///
-    /// # Errors
-    /// Those of any call.
     pub async fn hints(&self) -> Result<Value, Error> {
         self.read("/v1/hints").await
     }
 
     /// Creates a sync point. The returned id names the hints that exist now.
-    ///
-    /// # Errors
-    /// Those of any call.
     pub async fn hint_sync_point(&self) -> Result<Value, Error> {
         self.send(Request::new(Method::POST, "/v1/hints/sync-point", Kind::Write)).await
     }
 
     /// The delivery state of the hints of a sync point.
     ///
-    /// # Errors
-    /// Those of any call; 404 for an id that is unknown or has expired.
+    /// Fails with 404 for an id that is unknown or has expired.
     pub async fn hint_sync_status(&self, id: &str) -> Result<Value, Error> {
         let id = percent_encode(id.as_bytes(), NON_ALPHANUMERIC);
         self.read(&format!("/v1/hints/sync-point/{id}")).await
@@ -236,17 +214,15 @@ impl Cluster {
 
     /// The properties of a bucket: its own, or the defaults.
     ///
-    /// # Errors
-    /// Those of any call, and [`Error::Name`].
+    /// Fails with [`Error::Name`] for an invalid name.
     pub async fn bucket_props(&self, bucket: &str) -> Result<BucketDocument, Error> {
         self.read(&bucket_path(bucket)?).await
     }
 
     /// Sets the properties of a bucket.
     ///
-    /// # Errors
-    /// Those of any call, and [`Error::Name`]; 4xx if the properties contradict each other or do
-    /// not fit the cluster.
+    /// Fails with [`Error::Name`] for an invalid name; 4xx if the properties contradict each other
+    /// or do not fit the cluster.
     pub async fn set_bucket_props(
         &self,
         bucket: &str,
@@ -277,8 +253,7 @@ impl Cluster {
 
     /// Gives a bucket the default properties again. Its objects stay.
     ///
-    /// # Errors
-    /// Those of any call, and [`Error::Name`].
+    /// Fails with [`Error::Name`] for an invalid name.
     pub async fn reset_bucket_props(&self, bucket: &str) -> Result<(), Error> {
         let request = Request::new(Method::DELETE, bucket_path(bucket)?, Kind::NamedWrite);
         self.send::<Value>(request).await.map(drop)
@@ -286,8 +261,7 @@ impl Cluster {
 
     /// Chooses if the objects of a bucket go to other regions.
     ///
-    /// # Errors
-    /// Those of any call, and [`Error::Name`]; 501 if some host runs an earlier release.
+    /// Fails with [`Error::Name`] for an invalid name; 501 if some host runs an earlier release.
     pub async fn set_bucket_regions(
         &self,
         bucket: &str,
@@ -301,8 +275,7 @@ impl Cluster {
 
     /// Chooses if the objects of buckets without properties go to other regions.
     ///
-    /// # Errors
-    /// Those of any call; 501 if the upgrade is not finalized.
+    /// Fails with 501 if the upgrade is not finalized.
     pub async fn set_default_regions(&self, regions: Regions) -> Result<(), Error> {
         let mut request = Request::new(Method::PUT, DEFAULT_REGIONS_PATH, Kind::NamedWrite);
         json_body(&mut request, &BucketRegions { regions })?;
@@ -330,15 +303,12 @@ impl Cluster {
     }
 
     /// The other regions, and how far each is behind.
-    ///
-    /// # Errors
-    /// Those of any call.
     pub async fn regions(&self) -> Result<Vec<RegionStatus>, Error> {
         self.read(REGIONS_PATH).await
     }
 
-    /// Tells whether this region and the region `name` have each other's writes. With `start`, both
-    /// first begin a comparison.
+    /// Returns whether this region and the region `name` have each other's writes. With `start`,
+    /// both first begin a comparison.
     pub async fn sync_region(&self, name: &str, start: bool) -> Result<SyncProgress, Error> {
         let path =
             format!("{REGIONS_PATH}/{}/sync", percent_encode(name.as_bytes(), NON_ALPHANUMERIC));
@@ -350,26 +320,19 @@ impl Cluster {
 
     /// Gives up a region for good. Its cluster is refused from then on.
     ///
-    /// # Errors
-    /// Those of any call; 404 if no region has this name.
+    /// Fails with 404 if no region has this name.
     pub async fn forget_region(&self, name: &str) -> Result<(), Error> {
         let path = format!("{REGIONS_PATH}/{}", percent_encode(name.as_bytes(), NON_ALPHANUMERIC));
         self.send::<Value>(Request::new(Method::DELETE, path, Kind::NamedWrite)).await.map(drop)
     }
 
     /// Buckets that have properties of their own.
-    ///
-    /// # Errors
-    /// Those of any call.
     pub async fn buckets(&self) -> Result<BucketsDocument, Error> {
         self.read(BUCKETS_PATH).await
     }
 
     /// Each bucket that has objects or properties of its own, with its approximate size. A router of
     /// an earlier release knows only the latter buckets, and no sizes: that list is not `complete`.
-    ///
-    /// # Errors
-    /// Those of any call.
     pub async fn bucket_list(&self) -> Result<BucketList, Error> {
         let answer: BucketList = self.read(BUCKETS_PATH).await?;
         if !answer.list.is_empty() || answer.buckets.is_empty() {
@@ -381,24 +344,21 @@ impl Cluster {
 
     /// The cluster version, the release of each process, and what prevents finalizing an upgrade.
     ///
-    /// # Errors
-    /// Those of any call; 404 from a router of a release before 0.4.0.
+    /// Fails with 404 from a router of a release before 0.4.0.
     pub async fn upgrade_status(&self) -> Result<UpgradeStatus, Error> {
         self.read(UPGRADE_PATH).await
     }
 
     /// Finalizes an upgrade. Hosts cannot be downgraded afterwards. Repeating it changes nothing.
     ///
-    /// # Errors
-    /// Those of any call; `conflict` while a host runs an older release or does not respond.
+    /// Fails with `conflict` while a host runs an older release or does not respond.
     pub async fn finalize_upgrade(&self) -> Result<FinalizeDocument, Error> {
         self.send(Request::new(Method::POST, FINALIZE_PATH, Kind::NamedWrite)).await
     }
 
     /// Version, capacity and objects of each host.
     ///
-    /// # Errors
-    /// Those of any call; 404 from a router of an earlier release.
+    /// Fails with 404 from a router of an earlier release.
     pub async fn hosts(&self) -> Result<ClusterHosts, Error> {
         self.read(HOSTS_PATH).await
     }
@@ -430,14 +390,14 @@ pub(crate) fn json_body(request: &mut Request, body: &impl Serialize) -> Result<
     Ok(())
 }
 
-/// The JSON of an answer; `null` for an empty one.
+/// The JSON of a response; `null` for an empty one.
 pub(crate) fn parse<T: DeserializeOwned>(answer: &Answer, kind: Kind) -> Result<T, Error> {
     if !answer.status.is_success() {
         return Err(Error::refused(answer, kind));
     }
     let body: &[u8] = if answer.body.is_empty() { b"null" } else { &answer.body };
     serde_json::from_slice(body).map_err(|error| Error::BadAnswer {
-        reason: format!("not the documented JSON: {error}"),
+        reason: format!("unexpected JSON response: {error}"),
         // The call succeeded, so the requested change has been made.
         outcome: if kind == Kind::Read { Outcome::NotApplied } else { Outcome::Unknown },
     })

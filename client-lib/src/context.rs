@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// An opaque token from an answer. Send it with the next put, so that the put supersedes exactly
+/// An opaque token from a response. Send it with the next put, so that the put supersedes exactly
 /// the versions that its author has seen. The cluster signs it and binds it to bucket and key. A
 /// token that was altered, or belongs to another key, is refused.
 ///

@@ -1,5 +1,5 @@
 //! Errors, and their meaning for a write. A client of an eventually consistent store must always be
-//! able to answer one question: may the write have happened?
+//! able to determine whether a write may have been applied.
 
 use std::fmt;
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// The answer of one replica, in a refusal because of a missed quorum.
+/// The response of one replica, in a refusal because of a missed quorum.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaResult {
     /// Node id of the replica.
@@ -55,18 +55,18 @@ pub struct Problem {
     /// One sentence about this occurrence.
     #[serde(default)]
     pub detail: String,
-    /// `Unknown` if the refused write may have happened, as far as this answer knows.
+    /// `Unknown` if the refused write may have happened, as far as this response knows.
     pub outcome: Outcome,
     /// True if the same request may succeed later.
     #[serde(default)]
     pub retryable: bool,
-    /// Number of answers that were needed, if a quorum was missed.
+    /// Number of responses that were needed, if a quorum was missed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub required: Option<u32>,
-    /// Number of answers that came.
+    /// Number of responses that came.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub got: Option<u32>,
-    /// The answer of each replica, if the server sends them.
+    /// The response of each replica, if the server sends them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replicas: Vec<ReplicaResult>,
     /// The id of the request in the server's log.
@@ -95,8 +95,8 @@ impl fmt::Display for Problem {
 }
 
 impl Problem {
-    /// Reads the refusal in an answer. This never fails. An answer without a readable document (for
-    /// example from a proxy) becomes a problem with the code `http_<status>`. Its outcome is
+    /// Reads the refusal in a response. This never fails. A response without a readable document
+    /// (for example from a proxy) becomes a problem with the code `http_<status>`. Its outcome is
     /// unknown unless the status is below 500.
     pub(crate) fn of(answer: &Answer) -> Self {
         let status = answer.status.as_u16();
@@ -116,7 +116,7 @@ impl Problem {
         problem
     }
 
-    /// The problem document of an answer, if it has one.
+    /// The problem document of a response, if it has one.
     pub(crate) fn document(answer: &Answer) -> Option<Self> {
         answer.text("content-type").filter(|name| name.starts_with(PROBLEM_JSON))?;
         serde_json::from_slice(&answer.body).ok()
@@ -127,7 +127,8 @@ impl Problem {
             status,
             code: format!("http_{status}"),
             title: String::new(),
-            detail: "the answer carries no problem document; is this an Atoll endpoint?".to_owned(),
+            detail: "the response carries no problem document; is this an Atoll endpoint?"
+                .to_owned(),
             outcome: Outcome::Unknown,
             retryable: matches!(status, 429 | 502..=504),
             required: None,
@@ -166,19 +167,19 @@ pub enum Error {
         /// `Unknown` if the write may have happened, earlier attempts of the same call included.
         outcome: Outcome,
     },
-    /// No endpoint answered.
-    #[error("no endpoint answered after {attempts} attempts; the last one, {endpoint}: {reason}")]
+    /// No endpoint responded.
+    #[error("no endpoint responded after {attempts} attempts; the last one, {endpoint}: {reason}")]
     Unreachable {
         /// The endpoint that was tried last.
         endpoint: String,
-        /// The reason why it did not answer.
+        /// The reason why it did not respond.
         reason: String,
         /// Number of attempts.
         attempts: usize,
         /// `Unknown` if the write may have happened.
         outcome: Outcome,
     },
-    /// The call's own timeout passed without an answer.
+    /// The call's own timeout passed without a response.
     #[error("no answer within {} ms", timeout.as_millis())]
     Timeout {
         /// The timeout.
@@ -186,10 +187,10 @@ pub enum Error {
         /// `Unknown` if the write may have happened.
         outcome: Outcome,
     },
-    /// An answer that this client does not understand.
+    /// A response that this client does not understand.
     #[error("unexpected answer: {reason}")]
     BadAnswer {
-        /// The reason why the answer is not understood.
+        /// The reason why the response is not understood.
         reason: String,
         /// `Unknown` if the write may have happened.
         outcome: Outcome,
@@ -304,7 +305,7 @@ impl Error {
         Self::Refused { problem: Box::new(problem), outcome }
     }
 
-    /// The failure to get an answer from `endpoint` to a request of `kind`.
+    /// The failure to get a response from `endpoint` to a request of `kind`.
     pub(crate) fn unanswered(endpoint: &str, error: &ExchangeError, kind: Kind) -> Self {
         let applied = match error {
             ExchangeError::Connect(_) | ExchangeError::Url(_) => false,
@@ -354,7 +355,7 @@ fn summary(error: &dyn std::error::Error) -> String {
     if text == cause { text } else { format!("{text}: {cause}") }
 }
 
-/// At most 64 escaped bytes of a server's answer, safe to show in a message.
+/// At most 64 escaped bytes of a server's response, safe to show in a message.
 pub(crate) fn echo(bytes: &[u8]) -> String {
     let mut text = String::new();
     for byte in bytes {

@@ -1,4 +1,4 @@
-//! The Rust client of Atoll, an always-writeable key-value store after Amazon's Dynamo.
+//! The Rust client of Atoll, an always-writeable key-value store based on Amazon's Dynamo.
 //!
 //! ```no_run
 //! use atoll_client::{Client, Error};
@@ -14,15 +14,16 @@
 //! ```
 //!
 //! In short:
-//! - A get may return several concurrent versions ([`Siblings`]). Put one value with the context
-//!   of that get, and it supersedes them all. [`Bucket::update`] is that loop, and [`merge`] has
-//!   merge functions that keep their laws.
-//! - Every put has an id, so the client may repeat it, even at another host: it is applied once.
-//!   Atoll's `docs/retries.md` has the rules. A host that does not answer is avoided until it does.
+//! - A get may return several concurrent versions ([`Siblings`]). Put one value with the context of
+//!   that get, and it supersedes them all. [`Bucket::update`] is that loop, and [`merge`] has merge
+//!   functions for common cases.
+//! - Every put has an idempotency key, so the client may retry it, even at another host: it is
+//!   applied once. Atoll's `docs/retries.md` has the rules. A host that does not respond is avoided
+//!   until it does.
 //! - Every failure says if the write may have happened: [`Error::outcome`].
 //! - [`Client::batch`] makes many calls in one request, [`Bucket::keys`] lists a bucket, and
-//!   [`Bucket::watch`] gives each new state of an object. In every mode they go to routers.
-//! - [`Mode`] chooses the route of calls. In two of the three modes the client knows the ring.
+//!   [`Bucket::watch`] reports changes to an object. In every mode they go to routers.
+//! - [`Mode`] selects how requests are routed. In two of the three modes the client knows the ring.
 //!
 //! Architecture invariants: `dynamo-core`, which the servers use too, decides about placement,
 //! quorums and versions. This library does not depend on any service.

@@ -10,10 +10,10 @@ pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 pub const TIMEOUT_MAX: Duration = Duration::from_millis(dynamo_core::limits::TIMEOUT_MS_MAX);
 
 /// Time that a call waits beyond the deadline that it sent to the server. So the server's own
-/// answer ("deadline exceeded", with the outcome) arrives, and the client need not guess.
+/// response ("deadline exceeded", with the outcome) arrives, and the client need not guess.
 pub const ANSWER_GRACE: Duration = Duration::from_millis(100);
 
-/// Time for a TCP connection. A host that is up answers in one round trip. One that drops packets
+/// Time for a TCP connection. A host that is up responds in one round trip. One that drops packets
 /// must not use up the whole deadline.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -47,15 +47,15 @@ pub const PROBE_PAUSE_MIN: Duration = Duration::from_millis(200);
 /// Longest pause between two probes of a suspect endpoint.
 pub const PROBE_PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// Time that a probe waits for any answer at all.
+/// Time that a probe waits for any response at all.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time after which a silent probe counts as a failure. It is a little more than [`FALLBACK_AFTER`],
 /// so a call with the default timeout still has time for the fallback.
 pub const PROBE_SILENCE: Duration = Duration::from_millis(600);
 
-/// Time for which all endpoints of a region must fail before calls go to the other one. Behind
-/// one URL, the restart of one host breaks connections too, but the next attempts are answered.
+/// Time for which all endpoints of a region must fail before calls go to the other one. Behind one
+/// URL, the restart of one host breaks connections too, but the next attempts succeed.
 pub const FALLBACK_AFTER: Duration = Duration::from_millis(500);
 
 /// Pause of a call between its rounds at a region that fails, and not yet gone.
@@ -82,8 +82,8 @@ pub const FALLBACK_HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum endpoints of one client. More are a mistake: use a load balancer or a direct mode.
 pub const ENDPOINTS_MAX: usize = 256;
 
-/// Maximum bytes of one answer. It fits the largest sibling set of a key (100 values of 1 MiB), in
-/// base64, with room for its metadata. Larger answers are refused while they arrive.
+/// Maximum bytes of one response. It fits the largest sibling set of a key (100 values of 1 MiB),
+/// in base64, with room for its metadata. Larger responses are refused while they arrive.
 pub const ANSWER_BYTES_MAX: usize = 160 * 1024 * 1024;
 
 /// Idle connections that are kept open to one address. Further ones are closed after use.
@@ -111,8 +111,8 @@ pub const PAGE_ROUNDS_MAX: usize = 4;
 /// this time. Each poll costs the cluster one get.
 pub const WATCH_POLL: Duration = Duration::from_secs(20);
 
-/// Time of silence after which the kernel probes the connection of a watch. A firewall forgets
-/// silent connections, and tells neither side.
+/// TCP keepalive idle time for a watch. Firewalls drop idle connections without notifying either
+/// side.
 pub const WATCH_PROBE_IDLE: Duration = Duration::from_secs(3);
 
 /// Time between two such probes.
@@ -122,7 +122,7 @@ pub const WATCH_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 pub const WATCH_UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(6);
 
 /// Time that a batch or a watch waits beyond the deadline that it sent to the server. The last
-/// answer comes at the deadline, and slow networks need time for it. Without it the router would
+/// response comes at the deadline, and slow networks need time for it. Without it the router would
 /// count as failed.
 pub const SLOW_ANSWER_GRACE: Duration = Duration::from_secs(2);
 

@@ -45,59 +45,42 @@ const BULK_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Cluster {
     /// Partitions that are being transferred, at all nodes.
-    ///
-    /// # Errors
-    /// Those of any call.
     pub async fn transfers(&self) -> Result<ClusterTransfers, Error> {
         self.read(TRANSFERS_PATH).await
     }
 
     /// Progress of the comparison of replicas at all nodes.
-    ///
-    /// # Errors
-    /// Those of any call.
     pub async fn anti_entropy(&self) -> Result<ClusterAntiEntropy, Error> {
         self.read(ANTI_ENTROPY_PATH).await
     }
 
     /// Response times of the nodes as their peers see them, to find a slow node.
-    ///
-    /// # Errors
-    /// Those of any call.
     pub async fn peers(&self) -> Result<ClusterPeers, Error> {
         self.read("/v1/cluster/peers").await
     }
 
     /// The sizes of the files of all nodes, and the state of their compaction.
-    ///
-    /// # Errors
-    /// Those of any call.
     pub async fn compaction(&self) -> Result<ClusterCompaction, Error> {
         self.read(COMPACTION_PATH).await
     }
 
     /// Starts the compaction of one node, by name or id. One that runs already goes on.
     ///
-    /// # Errors
-    /// Those of any call; `store_full` if the node's disk lacks the room.
+    /// Fails with `store_full` if the node's disk lacks the room.
     pub async fn start_compaction(&self, node: &str) -> Result<ClusterCompaction, Error> {
         let mut request = Request::new(Method::POST, COMPACTION_PATH, Kind::NamedWrite);
         json_body(&mut request, &CompactionRequest { node: node.to_owned() })?;
         self.send(request).await
     }
 
-    /// The log levels of all processes. Of the routers, only the one that answers is included.
-    ///
-    /// # Errors
-    /// Those of any call.
+    /// The log levels of all processes. Of the routers, only the one that responds is included.
     pub async fn log_levels(&self) -> Result<ClusterLogLevels, Error> {
         self.read(LOG_LEVEL_PATH).await
     }
 
     /// Changes log levels until each process ends.
     ///
-    /// # Errors
-    /// Those of any call; 422 for an invalid level.
+    /// Fails with 422 for an invalid level.
     pub async fn set_log_level(&self, change: &LogLevelChange) -> Result<ClusterLogLevels, Error> {
         let mut request = Request::new(Method::PUT, LOG_LEVEL_PATH, Kind::NamedWrite);
         json_body(&mut request, change)?;
@@ -107,8 +90,7 @@ impl Cluster {
     /// Starts comparing all replicas at once and making them equal. The scope is one partition, one
     /// bucket, or everything.
     ///
-    /// # Errors
-    /// Those of any call; 422 for a scope that makes no sense.
+    /// Fails with 422 for a scope that is invalid.
     pub async fn start_repair(&self, scope: &RepairRequest) -> Result<ClusterRepair, Error> {
         let mut request = Request::new(Method::POST, REPAIR_PATH, Kind::Write);
         json_body(&mut request, scope)?;
@@ -117,8 +99,7 @@ impl Cluster {
 
     /// The progress of a repair.
     ///
-    /// # Errors
-    /// Those of any call; 404 if no node knows the repair.
+    /// Fails with 404 if no node knows the repair.
     pub async fn repair(&self, id: &str) -> Result<ClusterRepair, Error> {
         let id = percent_encode(id.as_bytes(), NON_ALPHANUMERIC);
         self.read(&format!("{REPAIR_PATH}/{id}")).await
@@ -126,8 +107,7 @@ impl Cluster {
 
     /// Accepts the loss of partitions that no node holds. Their owners start over, empty.
     ///
-    /// # Errors
-    /// Those of any call; 409 if a partition is not known to be without holder.
+    /// Fails with 409 if a partition is not known to be without holder.
     pub async fn accept_loss(&self, partitions: &[PartitionId]) -> Result<LossAccepted, Error> {
         let mut request = Request::new(Method::POST, ACCEPT_LOSS_PATH, Kind::Write);
         json_body(&mut request, &AcceptLossRequest { partitions: partitions.to_vec() })?;
@@ -137,8 +117,7 @@ impl Cluster {
     /// Checks if `node` may stop now without any partition losing its quorum, and gives the reasons
     /// against it.
     ///
-    /// # Errors
-    /// Those of any call; 404 for an unknown node.
+    /// Fails with 404 for an unknown node.
     pub async fn safe_to_stop(&self, node: &str) -> Result<SafeToStop, Error> {
         let node = percent_encode(node.as_bytes(), NON_ALPHANUMERIC);
         self.read(&format!("/v1/cluster/safe-to-stop?node={node}")).await
@@ -146,8 +125,7 @@ impl Cluster {
 
     /// A page of all records of a partition, with all versions, merged from its holders.
     ///
-    /// # Errors
-    /// Those of any call; `quorum_unavailable` if too few holders answer.
+    /// Fails with `quorum_unavailable` if too few holders respond.
     pub async fn records(
         &self,
         partition: PartitionId,
@@ -188,8 +166,7 @@ impl Cluster {
 
     /// Merges a page of records into all their replicas.
     ///
-    /// # Errors
-    /// Those of any call. A page that was merged only in part is not an error: the answer says so.
+    /// A page that was merged only in part is not an error: the response says so.
     pub async fn merge(&self, page: &Page) -> Result<MergedDocument, Error> {
         let encoded = encode_page(page).map_err(|error| Error::Parameter {
             name: "page".to_owned(),
@@ -202,9 +179,6 @@ impl Cluster {
     }
 
     /// The keys that one node has of a partition, page by page.
-    ///
-    /// # Errors
-    /// Those of any call.
     pub async fn keys_at(
         &self,
         partition: PartitionId,
@@ -214,9 +188,6 @@ impl Cluster {
     }
 
     /// The digest of all records that one node has of a partition.
-    ///
-    /// # Errors
-    /// Those of any call.
     pub async fn digest_at(
         &self,
         partition: PartitionId,

@@ -2,8 +2,8 @@
 //! `dynamo_core::requests::quorum` over the replicas. It has no replica of its own, and cannot sign
 //! contexts. So each replica sends the token of its record, and the joined tokens are the context.
 //!
-//! A driver continues after its answer, to find stale replicas. It does not repair them itself, as
-//! only nodes may send records. Instead it asks one of the stale replicas to coordinate a read.
+//! A driver continues after its response, to find stale replicas. It does not repair them itself,
+//! as only nodes may send records. Instead it asks one of the stale replicas to coordinate a read.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -45,7 +45,7 @@ pub(super) struct ReadDriver {
     peers: Arc<Mutex<FailureDetector>>,
 }
 
-/// The result of a get: the merged replicas, with the tokens of those that answered in time.
+/// The result of a get: the merged replicas, with the tokens of those that responded in time.
 type Ended = Result<(GetOutcome, Vec<String>), GetFailure>;
 
 impl ReadDriver {
@@ -144,11 +144,11 @@ impl ReadDriver {
             timer: None,
             repaired: false,
         };
-        // This task is not joined: its work after the answer must not delay the call.
+        // This task is not joined: its work after the response must not delay the call.
         tokio::spawn(drive.run(effects));
         answered.await.map_err(|_| Error::Unreachable {
             endpoint: "the replicas".to_owned(),
-            reason: "the read ended without an answer".to_owned(),
+            reason: "the read ended without a response".to_owned(),
             attempts: 1,
             outcome: Outcome::NotApplied,
         })
@@ -281,7 +281,7 @@ fn result(outcome: &GetOutcome, tokens: &[String]) -> Result<GetResult, Error> {
     let bad =
         |reason: &str| Error::BadAnswer { reason: reason.to_owned(), outcome: Outcome::NotApplied };
     if tokens.len() > CONTEXT_TOKENS_MAX {
-        return Err(bad("more distinct replicas than a context can name"));
+        return Err(bad("more distinct replicas than a context can hold"));
     }
     let token = |_: &_| Ok::<_, Infallible>(tokens.join("."));
     let (view, values) = match read_view(&outcome.record, wall_now(), true, outcome.fastest, token)
@@ -333,7 +333,7 @@ fn refusal(failure: &GetFailure) -> Error {
         status,
         code: code.to_owned(),
         title: String::new(),
-        detail: "the client asked the replicas itself".to_owned(),
+        detail: "the client queried the replicas directly".to_owned(),
         outcome: Outcome::NotApplied,
         retryable: denial.is_none(),
         required: Some(u32::from(failure.required)),

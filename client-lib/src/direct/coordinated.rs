@@ -1,4 +1,4 @@
-//! Calls sent straight to a coordinator. It is an owner of a replica, if one answers.
+//! Calls sent directly to a coordinator, preferably a reachable replica owner.
 
 use std::time::{Duration, SystemTime};
 
@@ -146,7 +146,7 @@ fn content(content: &PutContent, ttl_s: u64) -> (ContentDto, Option<Bytes>) {
     }
 }
 
-/// The versions of an answer, each with its value.
+/// The versions of a response, each with its value.
 fn versions(view: VersionsView, mut parts: Parts) -> Result<Siblings, FrameError> {
     let values = view
         .siblings
@@ -181,5 +181,5 @@ fn unencodable(error: &FrameError) -> Error {
 }
 
 fn bad_frame(error: &FrameError, outcome: Outcome) -> Error {
-    Error::BadAnswer { reason: format!("not the documented frame: {error}"), outcome }
+    Error::BadAnswer { reason: format!("invalid response frame: {error}"), outcome }
 }

@@ -30,8 +30,7 @@ impl Sender {
 
     /// A request to `POST` a frame to `path`.
     ///
-    /// # Errors
-    /// Those of [`Request::header`]; all values here are plain text.
+    /// Returns the errors of [`Request::header`]; all values here are plain text.
     pub(super) fn request(
         &self,
         path: &str,

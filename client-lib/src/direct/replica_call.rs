@@ -65,8 +65,8 @@ impl Replicas {
         node: NodeId,
         remaining: Duration,
     ) -> Result<(), ReplicaFailure> {
-        // Only a get that needs all replicas asks all of them. If one is away, it is refused. Then any
-        // get asks the others.
+        // Only a get that needs all replicas asks all of them. If one is down, that get fails. Then
+        // any get asks the others.
         let mut end = Ok(());
         for r in [Some(Quorum::All), None] {
             let message = GetMessage {
@@ -100,7 +100,7 @@ impl Replicas {
         results.into_iter().next().ok_or(ReplicaFailure::Refused("bad_frame".to_owned()))
     }
 
-    /// The answer of `node` to a frame, if it is a success.
+    /// The response of `node` to a frame, if it is a success.
     async fn exchange(
         &self,
         node: NodeId,

@@ -2,8 +2,8 @@
 //! they keep no state for their clients, and each client costs them only the poll (paper section
 //! 6.4). A sign of staleness causes an earlier poll.
 //!
-//! The routers of the ring's members are asked beside the configured ones. So a client that was
-//! given one endpoint survives the loss of its host.
+//! The routers of the ring's members are polled in addition to the configured ones. So a client
+//! that was given one endpoint survives the loss of its host.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -71,8 +71,7 @@ impl RingView {
 
     /// The ring. It is fetched now if it has never been seen.
     ///
-    /// # Errors
-    /// [`Error::NoRing`] if no router sends it.
+    /// Fails with [`Error::NoRing`] if no router sends it.
     pub(super) async fn current(&self) -> Result<Arc<ClusterView>, Error> {
         if let Some(seen) = self.seen() {
             return Ok(seen.view);
@@ -80,11 +79,11 @@ impl RingView {
         self.look().await.map_err(Error::NoRing)?;
         self.seen()
             .map(|seen| seen.view)
-            .ok_or_else(|| Error::NoRing("no router has answered yet".to_owned()))
+            .ok_or_else(|| Error::NoRing("no router has responded yet".to_owned()))
     }
 
     /// Notes a sign that the ring is out of date: a refusal by a node that should have a replica, a
-    /// member that does not answer, or an unknown node. The next poll happens at once.
+    /// member that does not respond, or an unknown node. The next poll happens at once.
     pub(super) fn mark_stale(&self) {
         self.wake.notify_one();
     }
@@ -100,9 +99,6 @@ impl RingView {
 
     /// Fetches the ring of the next router. Concurrent polls are merged into one. A poll right
     /// after another does nothing and returns the same result.
-    ///
-    /// # Errors
-    /// The reason why the ring could not be refreshed.
     async fn look(&self) -> Result<(), String> {
         let mut last = self.looking.lock().await;
         if let Some(look) = last.as_ref().filter(|look| look.at.elapsed() < RING_REFRESH_PAUSE) {
@@ -133,7 +129,7 @@ impl RingView {
         if let Some(old) = &before {
             if old.view.cluster() != view.cluster() {
                 return Err(Error::NoRing(
-                    "a router belongs to another cluster than before".to_owned(),
+                    "a router now belongs to a different cluster".to_owned(),
                 ));
             }
             // Ignore an older ring from a router that lags behind.

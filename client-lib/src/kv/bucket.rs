@@ -54,8 +54,7 @@ impl Bucket {
 
     /// Reads an object that is expected to have one version. `None` if it is absent or deleted.
     ///
-    /// # Errors
-    /// [`Error::Siblings`] if there are several, and those of a get.
+    /// Fails with [`Error::Siblings`] if there are several, and the errors of a get.
     pub async fn get_one(&self, key: impl AsRef<[u8]>) -> Result<Option<Version>, Error> {
         self.get(key).await?.into_one()
     }
@@ -118,8 +117,7 @@ impl Bucket {
     /// # Ok(()) }
     /// ```
     ///
-    /// # Errors
-    /// Those of get, put and `merge`; [`Error::Contention`] after several rounds.
+    /// Returns the errors of get, put and `merge`; [`Error::Contention`] after several rounds.
     pub async fn update<F>(&self, key: impl AsRef<[u8]>, merge: F) -> Result<PutResult, Error>
     where
         F: FnMut(&Siblings) -> Result<Update, Error>,
@@ -129,8 +127,7 @@ impl Bucket {
 
     /// Like [`Bucket::update`], but the result expires after `ttl` (whole seconds, rounded up).
     ///
-    /// # Errors
-    /// Those of [`Bucket::update`].
+    /// Returns the errors of [`Bucket::update`].
     pub async fn update_with_ttl<F>(
         &self,
         key: impl AsRef<[u8]>,
@@ -148,8 +145,7 @@ impl Bucket {
     /// all of it is repeated if they have changed. Fewer siblings under contention, at the
     /// price of refusals while a quorum cannot be read.
     ///
-    /// # Errors
-    /// Those of [`Bucket::update`].
+    /// Returns the errors of [`Bucket::update`].
     pub async fn update_exclusive<F>(
         &self,
         key: impl AsRef<[u8]>,

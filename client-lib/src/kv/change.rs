@@ -1,4 +1,4 @@
-//! Changes of values that merge by themselves.
+//! CRDT updates.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Details about the work of the cluster for an answer.
+//! Diagnostics on how the cluster served the request.
 
 use dynamo_core::versions::messages::coordinate;
 use dynamo_core::wire::headers;
@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::transport::exchange::Answer;
 
-/// Details from the headers of an answer. Every field is optional: an answer that needed no
+/// Details from the headers of a response. Every field is optional: a response that needed no
 /// replicas has no counts.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Evidence {
-    /// Replies or acknowledgements that counted when the answer was given.
+    /// Replies or acknowledgements that counted when the response was given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub acks: Option<u8>,
     /// Replies or acknowledgements that were needed.
@@ -37,8 +37,8 @@ pub struct Evidence {
 }
 
 impl Evidence {
-    /// Reads the headers of an answer. Missing or unreadable ones are left out: they are only for
-    /// information, and must not make an answer fail.
+    /// Reads the headers of a response. Missing or unreadable ones are left out: they are only for
+    /// information, and must not make a response fail.
     pub(crate) fn of_headers(answer: &Answer) -> Self {
         let pair = |name: &str| {
             let (left, right) = answer.text(name)?.split_once('/')?;

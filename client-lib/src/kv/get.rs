@@ -28,15 +28,14 @@ pub struct GetResult {
     pub deleted: bool,
     /// Entity tag of the set of versions, for [`if_match`](crate::Put::if_match).
     pub etag: Option<String>,
-    /// Details about the work of the cluster for the answer.
+    /// Diagnostics on how the cluster served the request.
     pub evidence: Evidence,
 }
 
 impl GetResult {
     /// The only version, or `None` if the object is absent or deleted.
     ///
-    /// # Errors
-    /// [`Error::Siblings`] if there are several.
+    /// Fails with [`Error::Siblings`] if there are several.
     pub fn into_one(self) -> Result<Option<Version>, Error> {
         let count = self.versions.len();
         if count > 1 {
@@ -84,7 +83,7 @@ impl Get {
         self
     }
 
-    /// Allows the answer "absent" without confirmation by enough primaries.
+    /// Allows a "not found" response without confirmation by enough primaries.
     pub fn notfound_ok(mut self, yes: bool) -> Self {
         self.notfound_ok = Some(yes);
         self

@@ -106,9 +106,8 @@ impl Keys {
     /// The next key, or `None` after the last one. It may be dropped at any time without losing a
     /// key.
     ///
-    /// # Errors
-    /// Those of a get. If [`Error::retryable`] is true, the next call asks for the same page again.
-    /// Otherwise the listing has ended.
+    /// Returns the errors of a get. If [`Error::retryable`] is true, the next call asks for the
+    /// same page again. Otherwise the listing has ended.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         std::future::poll_fn(|wakeup| self.poll_key(wakeup)).await.transpose()
     }
@@ -141,7 +140,7 @@ impl Keys {
     fn take(&mut self, page: Page) -> Result<(), Error> {
         let next = page.cursor.map_or(Place::End, Place::After);
         if page.keys.is_empty() && next == self.place {
-            return Err(bad_page("a page without keys leads to itself"));
+            return Err(bad_page("an empty page did not advance the cursor"));
         }
         let keys = page.keys.iter().map(|text| decode_key(text)).collect::<Result<_, _>>();
         self.found = keys.map_err(|_| bad_page("a key is not percent-encoded"))?;
@@ -158,7 +157,7 @@ impl Keys {
         query.add("end", options.end.as_deref().map(Escaped));
         query.add("limit", options.page_size);
         query.add("r", options.r);
-        // Some buckets permit answers with gaps unless told otherwise.
+        // Some buckets allow incomplete listings by default.
         query.add("notfound_ok", Some(false));
         if let Place::After(cursor) = &self.place {
             query.add("cursor", Some(Escaped(cursor.as_bytes())));
@@ -171,7 +170,7 @@ impl Keys {
     }
 }
 
-/// One page of the router's answer.
+/// One page of the router's response.
 #[derive(Debug, Deserialize)]
 struct Page {
     /// The keys, percent-encoded as in a path.
@@ -198,7 +197,7 @@ async fn fetch(
                     && round < PAGE_ROUNDS_MAX
                     && error.retry_after() < timeout =>
             {
-                tracing::debug!(round, %error, "a page of keys failed; asking again");
+                tracing::debug!(round, %error, "cannot fetch a page of keys; retrying");
                 tokio::time::sleep(error.retry_after()).await;
                 client.pause(round - 1).await;
                 round += 1;

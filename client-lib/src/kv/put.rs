@@ -24,14 +24,14 @@ pub struct PutResult {
     /// The context for the next put to the same key. It covers the writer's own context and its own
     /// write, but no sibling that the writer has not read.
     pub context: Option<Context>,
-    /// Entity tag of the set of versions after the put, if the answer has one.
+    /// Entity tag of the set of versions after the put, if the response has one.
     pub etag: Option<String>,
     /// Number of versions of the object after the put, as the coordinator sees them. If it is more
     /// than one, a get will show concurrent versions.
     pub siblings: Option<usize>,
     /// The id of the put. It may be repeated under this id.
     pub put_id: Option<PutId>,
-    /// Details about the work of the cluster for the answer.
+    /// Diagnostics on how the cluster served the request.
     pub evidence: Evidence,
 }
 
@@ -139,9 +139,9 @@ impl Put {
         self
     }
 
-    /// Time at which the value expires, for example that of an earlier read
-    /// ([`Siblings::expiry`](crate::Siblings::expiry)). A time to live, of the put or of the bucket,
-    /// comes before it. No effect on deletes.
+    /// Time at which the value expires, for example from an earlier read
+    /// ([`Siblings::expiry`](crate::Siblings::expiry)). A time to live, of the put or of the
+    /// bucket, takes precedence. No effect on deletes.
     pub fn expires_at(self, at: SystemTime) -> Self {
         let since = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         self.keep_expiry(Some(WallMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))))

@@ -1,4 +1,4 @@
-//! Objects on the router's HTTP API: turns calls into requests, and answers into results.
+//! Objects on the router's HTTP API: turns calls into requests, and responses into results.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -28,8 +28,7 @@ use crate::transport::exchange::{Answer, DeadlineHeader, Kind, Request};
 
 /// The request of a get.
 ///
-/// # Errors
-/// [`Error::Parameter`] for a key that no URL can carry.
+/// Fails with [`Error::Parameter`] for a key that no URL can carry.
 pub(crate) fn get_request(operation: &GetOperation) -> Result<Request, Error> {
     let mut query = Query::default();
     query.add("r", operation.r);
@@ -44,8 +43,7 @@ pub(crate) fn get_request(operation: &GetOperation) -> Result<Request, Error> {
 
 /// The request of a put or delete.
 ///
-/// # Errors
-/// [`Error::Parameter`] for a key, content type or metadata that HTTP cannot carry.
+/// Fails with [`Error::Parameter`] for a key, content type or metadata that HTTP cannot carry.
 pub(crate) fn put_request(operation: &PutOperation) -> Result<Request, Error> {
     let mut query = Query::default();
     query.add("w", operation.w);
@@ -102,10 +100,9 @@ pub(crate) fn put_request(operation: &PutOperation) -> Result<Request, Error> {
     Ok(request)
 }
 
-/// The result in the answer to a get.
+/// The result in the response to a get.
 ///
-/// # Errors
-/// [`Error::Refused`] and [`Error::BadAnswer`].
+/// Fails with [`Error::Refused`] and [`Error::BadAnswer`].
 pub(crate) fn get_result(answer: &Answer) -> Result<GetResult, Error> {
     let evidence = Evidence::of_headers(answer);
     let context = answer.text(headers::CONTEXT).map(Context::from_token);
@@ -133,10 +130,9 @@ pub(crate) fn get_result(answer: &Answer) -> Result<GetResult, Error> {
     }
 }
 
-/// The result in the answer to a put or delete.
+/// The result in the response to a put or delete.
 ///
-/// # Errors
-/// [`Error::Refused`] and [`Error::BadAnswer`].
+/// Fails with [`Error::Refused`] and [`Error::BadAnswer`].
 pub(crate) fn put_result(answer: &Answer) -> Result<PutResult, Error> {
     if !answer.status.is_success() {
         return Err(Error::refused(answer, Kind::NamedWrite));
@@ -215,18 +211,17 @@ struct SiblingDto {
 
 fn siblings(body: &[u8]) -> Result<(Option<Context>, Siblings), Error> {
     let dto: SiblingsDto = serde_json::from_slice(body)
-        .map_err(|error| bad(format!("the siblings are not the documented JSON: {error}")))?;
+        .map_err(|error| bad(format!("invalid JSON for siblings: {error}")))?;
     let versions: Result<Vec<_>, Error> = dto.siblings.into_iter().map(version).collect();
     Ok((dto.context, Siblings::read(versions?)))
 }
 
 /// The version that a JSON document describes, with its expiry and type.
 ///
-/// # Errors
-/// [`Error::BadAnswer`].
+/// Fails with [`Error::BadAnswer`].
 pub(crate) fn one_version(document: &[u8]) -> Result<(Version, About), Error> {
     let dto = serde_json::from_slice(document)
-        .map_err(|error| bad(format!("a version is not the documented JSON: {error}")))?;
+        .map_err(|error| bad(format!("invalid JSON for a version: {error}")))?;
     version(dto)
 }
 
@@ -237,7 +232,7 @@ fn version(sibling: SiblingDto) -> Result<(Version, About), Error> {
             .decode(&text)
             .map(Bytes::from)
             .map_err(|_| bad(format!("a sibling is not base64: {}", echo(text.as_bytes()))))?,
-        _ => return Err(bad("a sibling without exactly one form of its value".to_owned())),
+        _ => return Err(bad("a sibling must have exactly one value encoding".to_owned())),
     };
     let last_modified = sibling
         .last_modified

@@ -37,8 +37,7 @@ impl Update {
 
     /// Writes `value` as JSON.
     ///
-    /// # Errors
-    /// [`Error::Merge`] if it cannot be written as JSON.
+    /// Fails with [`Error::Merge`] if it cannot be written as JSON.
     pub fn json(value: &impl Serialize) -> Result<Self, Error> {
         let value = serde_json::to_vec(value)
             .map_err(|error| Error::Merge(format!("cannot be written as JSON: {error}")))?;
@@ -103,7 +102,7 @@ where
                 if round >= UPDATE_ROUNDS_MAX {
                     return Err(Error::Contention { rounds: round, last: Box::new(error) });
                 }
-                tracing::debug!(round, %error, "update meets a concurrent writer; reading again");
+                tracing::debug!(round, %error, "update hit a concurrent write; retrying");
                 bucket.client().pause(round - 1).await;
             }
             done => return done,

@@ -16,7 +16,7 @@ use crate::error::Error;
 pub struct Version {
     /// The value, exactly as it was put.
     pub value: Bytes,
-    /// The stored content type. `None` if the answer has none.
+    /// The stored content type. `None` if the response has none.
     pub content_type: Option<String>,
     /// User metadata, names in lower case.
     pub meta: BTreeMap<String, String>,
@@ -30,9 +30,8 @@ pub struct Version {
 impl Version {
     /// The value as JSON.
     ///
-    /// # Errors
-    /// [`Error::Merge`] if the value is not the JSON that `T` expects. The name fits because this
-    /// is mostly called from merge functions.
+    /// Fails with [`Error::Merge`] if the value is not the JSON that `T` expects. The name fits
+    /// because this is mostly called from merge functions.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
         serde_json::from_slice(&self.value)
             .map_err(|error| Error::Merge(format!("a version is not the expected JSON: {error}")))

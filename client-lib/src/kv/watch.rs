@@ -1,8 +1,8 @@
-//! Watching an object: each new state as it appears.
+//! Watching an object for changes.
 //!
 //! There is no log of events. Each poll sends the context of the last state, and the cluster
-//! answers as soon as it has anything that this context does not cover. So nothing is missed while
-//! a connection is lost, but several changes may come as one.
+//! responds as soon as it has anything that this context does not cover. So nothing is missed while
+//! a connection is lost, but several changes may be coalesced.
 
 use std::fmt;
 use std::pin::Pin;
@@ -26,9 +26,9 @@ use crate::transport::exchange::{DeadlineHeader, Kind, Pace, Request};
 /// The states of one object: first the present one, then each new one. Take them with
 /// [`Watch::next`], or use it as a [`Stream`].
 ///
-/// An expiry is a new state, and so is an older value after a restore. Hosts and connections that
-/// are lost, and a cluster that cannot answer for a while, are waited out.
-#[must_use = "a watch does nothing until it is asked for a state"]
+/// An expiry counts as a change, as does an older value after a restore. The watch retries through
+/// host failures, lost connections and temporary unavailability.
+#[must_use = "a watch does nothing until it is polled"]
 pub struct Watch {
     client: Client,
     object: Result<ObjectKey, NameError>,
@@ -59,7 +59,7 @@ impl Watch {
         self
     }
 
-    /// Leaves out the present state if this context covers it, for example that of an earlier get.
+    /// Skips the current value if this context, for example from an earlier get, covers it.
     pub fn after(mut self, context: Context) -> Self {
         self.known = Known::State(Some(context));
         self
@@ -69,9 +69,8 @@ impl Watch {
     /// exist. Each further call waits until there is something new. It may be dropped at any time
     /// without losing a state.
     ///
-    /// # Errors
-    /// For the first state, those of a get. Later only those that will not pass, such as a missing
-    /// permission. The call after an error begins with the present state again.
+    /// The first call returns the errors of a get. Later calls return only permanent errors, such
+    /// as a missing permission. The call after an error begins with the present state again.
     pub async fn next(&mut self) -> Result<GetResult, Error> {
         if self.known == Known::Failure {
             self.known = Known::Nothing;

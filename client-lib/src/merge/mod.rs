@@ -23,8 +23,7 @@ use crate::kv::version::{Siblings, Version};
 /// This is the shopping cart of the paper's section 4.4, with its flaw: an element that one sibling
 /// has deleted and another still has comes back. If that matters, use [`Cart`].
 ///
-/// # Errors
-/// [`Error::Merge`] if a version is not a JSON array.
+/// Fails with [`Error::Merge`] if a version is not a JSON array.
 pub fn union(versions: &Siblings) -> Result<Vec<Value>, Error> {
     let mut all: Vec<Value> = Vec::new();
     for version in versions {

@@ -1,5 +1,5 @@
-//! Pauses between attempts: full jitter over an exponentially growing span. So clients that failed
-//! together do not come back together.
+//! Exponential backoff with full jitter, so that clients that failed together do not retry
+//! together.
 
 use std::time::Duration;
 

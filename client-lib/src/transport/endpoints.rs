@@ -1,6 +1,6 @@
 //! The addresses that a client uses, and the suspect ones among them. A suspect endpoint gets no
 //! user requests while another one is left. It is probed in the background, and is trusted again
-//! after its first answer.
+//! after its first response.
 //!
 //! Suspicion is local to this client: nobody declares a node dead for others (paper section 4.8.3).
 
@@ -18,18 +18,18 @@ use crate::limits::{
 };
 use crate::transport::outage::Outage;
 
-/// Number of answers that the average latency covers.
+/// Number of responses that the average latency covers.
 const LATENCY_MEMORY: u32 = 8;
 
 #[derive(Debug)]
 struct Endpoint {
     base: Arc<str>,
     in_flight: u32,
-    /// Moving average of the response time. Zero while there is no answer yet.
+    /// Moving average of the response time. Zero while there is no response yet.
     latency: Duration,
     answered_at: Instant,
     health: Health,
-    /// The next ping, until the endpoint answers.
+    /// The next ping, until the endpoint responds.
     probe: Option<Probe>,
     /// Limits the requests in flight.
     slots: Arc<Semaphore>,
@@ -187,7 +187,7 @@ impl Endpoints {
         let at = now + if self.serve() { FALLBACK_AFTER } else { FALLBACK_RETURN_POLL };
         self.with(base, |endpoint| {
             if endpoint.health != Health::NotServing {
-                tracing::warn!(endpoint = %base, "endpoint cannot serve; it is avoided until it can");
+                tracing::warn!(endpoint = %base, "endpoint is unavailable; avoiding it until it recovers");
             }
             endpoint.health = Health::NotServing;
             endpoint.probe = Some(Probe { at, pause: PROBE_PAUSE_MIN });
@@ -255,13 +255,13 @@ impl Endpoints {
             was_trusted
         });
         if was_trusted == Some(true) {
-            tracing::warn!(endpoint = %base, "endpoint does not answer; it is avoided until it does");
+            tracing::warn!(endpoint = %base, "endpoint is not responding; avoiding it until it recovers");
             self.probe_scheduled.notify_one();
         }
     }
 
-    /// Has every endpoint pinged now, to find out if they are gone. An endpoint that has been pinged
-    /// since its last answer keeps its schedule.
+    /// Has every endpoint pinged now, to find out if they are gone. An endpoint that has been
+    /// pinged since its last response keeps its schedule.
     pub(crate) fn probe_all(&self, now: Instant) {
         for endpoint in self.list.lock().iter_mut() {
             if endpoint.probe.is_none_or(|probe| probe.pause == PROBE_PAUSE_MIN) {
@@ -326,7 +326,7 @@ pub(crate) struct InFlight {
 }
 
 impl InFlight {
-    /// Notes the answer to the request.
+    /// Notes the response to the request.
     pub(crate) fn answered(&self, required_serving: bool) {
         let took = self.sent_at.elapsed();
         self.endpoints.answered(&self.base, self.sent_at, required_serving);

@@ -1,5 +1,5 @@
-//! One HTTP exchange with one address: its request, its answer and its errors. It does not retry,
-//! and does not interpret the answer.
+//! One HTTP exchange with one address: its request, its response and its errors. It does not retry,
+//! and does not interpret the response.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -22,7 +22,7 @@ const REQUIRE_SERVING: &str = "x-atoll-require-serving";
 /// The effect of a request, which decides if it may be repeated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Changes nothing. A refusal or a lost answer has no effect on the store.
+    /// Changes nothing. A refusal or a lost response has no effect on the store.
     Read,
     /// Changes something, and names the change so that a repetition is applied once.
     NamedWrite,
@@ -63,7 +63,7 @@ pub(crate) struct Request {
     pub(crate) kind: Kind,
     pub(crate) deadline: DeadlineHeader,
     pub(crate) pace: Pace,
-    /// A longer answer is refused while it arrives.
+    /// A longer response is refused while it arrives.
     pub(crate) answer_bytes_max: usize,
 }
 
@@ -93,12 +93,11 @@ impl Request {
 
     /// Adds the header `name`.
     ///
-    /// # Errors
-    /// [`Error::Parameter`] if `value` cannot be a header value.
+    /// Fails with [`Error::Parameter`] if `value` cannot be a header value.
     pub(crate) fn header(&mut self, name: &'static str, value: &str) -> Result<(), Error> {
         let value = HeaderValue::from_str(value).map_err(|_| Error::Parameter {
             name: name.to_owned(),
-            reason: "has characters that a header cannot carry".to_owned(),
+            reason: "contains characters not allowed in a header".to_owned(),
         })?;
         self.headers.insert(name, value);
         Ok(())
@@ -111,7 +110,7 @@ pub(crate) fn wall_now() -> WallMs {
     WallMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// A complete answer.
+/// A complete response.
 #[derive(Debug, Clone)]
 pub(crate) struct Answer {
     pub(crate) status: StatusCode,
@@ -139,7 +138,7 @@ impl Answer {
     }
 }
 
-/// The reason why there is no answer.
+/// The reason why there is no response.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ExchangeError {
     /// No connection: the request certainly did not arrive.
@@ -148,8 +147,8 @@ pub(crate) enum ExchangeError {
     /// The connection broke after it was made: the request may have arrived.
     #[error("connection lost")]
     Broken(#[source] reqwest::Error),
-    /// The answer is larger than allowed.
-    #[error("the answer is longer than {0} bytes")]
+    /// The response is larger than allowed.
+    #[error("the response is longer than {0} bytes")]
     TooLarge(usize),
     /// The address and path are not a URL.
     #[error("not a valid URL")]
@@ -169,10 +168,9 @@ pub(crate) struct Http {
 impl Http {
     /// An empty pool. It ignores proxies of the environment and does not follow redirects: neither
     /// belongs between a store and its clients. Set `secured` if any endpoint uses TLS. Then the
-    /// key and the values are never sent in clear.
+    /// key and the values are never sent in plaintext.
     ///
-    /// # Errors
-    /// [`Error::Config`] if `ca` has no valid CA, or the HTTP library does not start.
+    /// Fails with [`Error::Config`] if `ca` has no valid CA, or the HTTP library does not start.
     pub(crate) fn new(
         bearer: Option<&str>,
         ca: Option<&[u8]>,
@@ -204,7 +202,7 @@ impl Http {
             builder().tcp_keepalive(WATCH_PROBE_IDLE).tcp_keepalive_interval(WATCH_PROBE_INTERVAL);
         #[cfg(target_os = "linux")]
         let probed = probed.tcp_user_timeout(WATCH_UNACKNOWLEDGED_MAX);
-        let failed = |error| Error::Config(format!("the HTTP client does not start: {error}"));
+        let failed = |error| Error::Config(format!("cannot create the HTTP client: {error}"));
         Ok(Self {
             pool: builder().build().map_err(failed)?,
             watches: probed.build().map_err(failed)?,
@@ -219,10 +217,7 @@ impl Http {
     }
 
     /// Sends `request` to `base` (`http://host:port` or `https://host:port`) and reads the whole
-    /// answer. `remaining` is the time left until the deadline. The caller must enforce it.
-    ///
-    /// # Errors
-    /// [`ExchangeError`].
+    /// response. `remaining` is the time left until the deadline. The caller must enforce it.
     pub(crate) async fn exchange(
         &self,
         base: Arc<str>,
@@ -261,7 +256,7 @@ impl Http {
         }
         let status = response.status();
         let headers = std::mem::take(response.headers_mut());
-        // Most bodies are one chunk, which becomes the answer's body without a copy. The body is
+        // Most bodies are one chunk, which becomes the response's body without a copy. The body is
         // always read to its end, so that the connection can be used again.
         let mut body = Bytes::new();
         let mut joined = BytesMut::new();

@@ -12,7 +12,7 @@ use crate::transport::call::Caller;
 use crate::transport::endpoints::Role;
 use crate::transport::exchange::{Kind, Request};
 
-/// The path of a probe. Every listener either knows it or answers 404, and both are enough.
+/// The path of a probe. Every listener either knows it or returns 404, and both are enough.
 const PROBE_PATH: &str = "/v1/ping";
 
 /// Pings the endpoints of `caller` whenever that is due.

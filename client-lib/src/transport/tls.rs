@@ -13,13 +13,12 @@ use crate::error::Error;
 
 /// The configuration that trusts the CAs in `pem`. Without `pem` it trusts no server.
 ///
-/// # Errors
-/// [`Error::Config`] if `pem` has no certificate of a CA.
+/// Fails with [`Error::Config`] if `pem` has no certificate of a CA.
 pub(crate) fn config(pem: Option<&[u8]>) -> Result<ClientConfig, Error> {
     let mut roots = RootCertStore::empty();
     if let Some(pem) = pem {
         let bad = |reason: &dyn std::fmt::Display| {
-            Error::Config(format!("the CA is not a certificate in PEM: {reason}"))
+            Error::Config(format!("the CA is not a PEM certificate: {reason}"))
         };
         // Some editors put a byte-order mark before the text.
         let pem = pem.strip_prefix(b"\xef\xbb\xbf").unwrap_or(pem);
@@ -32,7 +31,7 @@ pub(crate) fn config(pem: Option<&[u8]>) -> Result<ClientConfig, Error> {
     }
     let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_protocol_versions(&[&TLS13])
-        .map_err(|error| Error::Config(format!("TLS does not start: {error}")))?;
+        .map_err(|error| Error::Config(format!("cannot initialize TLS: {error}")))?;
     Ok(config.with_root_certificates(roots).with_no_client_auth())
 }
 

@@ -42,7 +42,7 @@ export interface BatchOptions extends Omit<WriteOptions, 'pw'> {
   r?: Quorum | undefined;
 }
 
-/** That of a touch is `false` if the key has no value. */
+/** The result of a touch is `false` if the key has no value. */
 type ResultOf<Operation> = Operation extends { op: 'get' }
   ? ReadResult
   : Operation extends { op: 'touch' }
@@ -126,7 +126,7 @@ async function sendLines(
   for (const [index, line] of lines.entries()) {
     const fields = parseObject<AnswerLine>(texts[index]);
     if (texts.length !== lines.length || typeof fields?.status !== 'number') {
-      throw badAnswer('the answer has not one line for each operation', idempotencyKey);
+      throw badAnswer('the response does not have one line per operation', idempotencyKey);
     }
     line.inDoubt ||= answer.inDoubt;
     line.result = decodeLine(line, { ...fields, status: fields.status }, idempotencyKey);
@@ -180,7 +180,7 @@ function decodeLine(line: Line, fields: AnswerLine, batchKey: string | undefined
   return { ok: false, error: new AtollError({ ...failure, outcome: outcomeOf(line, failure) }, line.idempotencyKey) };
 }
 
-/** The error of a whole request, as that of one of its lines. */
+/** The error of a whole request, converted to the error of one line. */
 function lineError(line: Line, error: AtollError): AtollError {
   const detail = error.message.slice(`${error.code}: `.length);
   return new AtollError({ ...error, detail, cause: error, outcome: outcomeOf(line, error) }, line.idempotencyKey);

@@ -48,7 +48,7 @@ export function invalid(detail: string, code = 'invalid_argument'): AtollError {
   return new AtollError({ code, detail, outcome: 'not_applied', retryable: false });
 }
 
-/** An answer that Atoll would not give. With a key, it is the answer to that write. */
+/** An invalid response. With an idempotency key, it is the response to that write. */
 export function badAnswer(what: string, idempotencyKey?: string): AtollError {
   const detail = `${what}; is the endpoint an Atoll router?`;
   const outcome = idempotencyKey === undefined ? 'not_applied' : 'unknown';
@@ -69,7 +69,7 @@ export interface Problem {
 export function refusal(status: number, problem: Problem): Failure {
   return {
     code: problem.code ?? `http_${status}`,
-    detail: problem.detail ?? 'the answer has no problem document; is the endpoint an Atoll router?',
+    detail: problem.detail ?? 'the response has no problem document; is the endpoint an Atoll router?',
     outcome: status < 500 || problem.outcome === 'not_applied' ? 'not_applied' : 'unknown',
     retryable: problem.retryable ?? [429, 502, 503, 504].includes(status),
     status,

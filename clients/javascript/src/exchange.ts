@@ -69,7 +69,7 @@ function unreachable(url: URL, error: unknown): FailedAttempt {
   const text = String(reason instanceof AggregateError ? reason.errors[0] : reason);
   const failure: Failure = {
     code: 'unreachable',
-    detail: `${url.origin} did not answer: ${text.replaceAll(url.pathname + url.search, '')}`,
+    detail: `${url.origin} did not respond: ${text.replaceAll(url.pathname + url.search, '')}`,
     outcome: neverConnected(reason) ? 'not_applied' : 'unknown',
     retryable: true,
     cause: quotesRequest(error, url.pathname) ? undefined : error,
@@ -86,7 +86,7 @@ function quotesRequest(error: unknown, path: string, depth = 4): boolean {
   return Boolean(data) || [message, cause, ...Object.values(error)].some((one) => quotesRequest(one, path, depth - 1));
 }
 
-/** True if the request certainly did not leave. Only Node.js tells: in a browser all failures look alike. */
+/** True if the request certainly did not leave. Only Node.js reports this: in a browser all failures look alike. */
 function neverConnected(reason: unknown): boolean {
   if (reason instanceof AggregateError) return reason.errors.every(neverConnected);
   const { code, syscall } = Object(reason);

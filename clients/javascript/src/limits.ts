@@ -9,7 +9,7 @@ export const TIMEOUT_MS_MAX = 60_000;
 /** Wait beyond the deadline, so that the server's own refusal arrives with its outcome. */
 export const GRACE_MS = 250;
 
-/** The same for batches and watches, whose answers often come at the deadline. */
+/** The same for batches and watches, whose responses often come at the deadline. */
 export const SLOW_GRACE_MS = 2_000;
 
 /** Attempts of one call, unless there are more endpoints. More only add load to a cluster in trouble. */
@@ -51,10 +51,10 @@ export const SEND_MARGIN_MS_MAX = 200;
 /** Time for which a failed endpoint is asked last. If it is still frozen then, calls pay the hedge delay. */
 export const AVOID_MS = 30_000;
 
-/** A region is left only if it fails for this long. The restart of a host behind a balancer moves nobody. */
+/** A region is left only if it fails for this long. The restart of a host behind a balancer causes no failover. */
 export const GONE_AFTER_MS = 500;
 
-/** The pause between attempts at a region that does not answer. A call notices soon that it is back, or gone. */
+/** The pause between attempts at a region that does not respond. A call notices soon that it is back, or gone. */
 export const UNANSWERED_PAUSE_MS = 100;
 
 /** A router notices an outage within about 2 s. With a fallback, a call that lacks a quorum is retried this long. */
@@ -66,10 +66,10 @@ export const OUTAGE_PAUSE_MS = 500;
 /** A ping is silent after this time, a little more than `GONE_AFTER_MS`. A call still has time for the fallback. */
 export const PING_PATIENCE_MS = 600;
 
-/** A later answer counts until this time, which is enough for a TLS handshake with another continent. */
+/** A late response counts until this time, which is enough for a TLS handshake with another continent. */
 export const PING_TIMEOUT_MS = 2_000;
 
-/** The same for a ping that asks for the health. A router tells that only after a second or two if a node hangs. */
+/** The same for a ping that asks for the health. A router reports that only after a second or two if a node hangs. */
 export const HEALTH_TIMEOUT_MS = 5_000;
 
 /** A region that is gone gets a ping this often. So the client is back within seconds, at almost no cost. */

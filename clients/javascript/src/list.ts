@@ -30,7 +30,7 @@ async function fetchPage(transport: Transport, request: ApiRequest, options: Lis
   for (let round = 1; ; round++) {
     try {
       const page = parseObject<Page>(textOf((await transport.send(request, options)).body));
-      if (!Array.isArray(page?.keys)) throw badAnswer('the answer is no page of keys');
+      if (!Array.isArray(page?.keys)) throw badAnswer('the response is not a page of keys');
       return { keys: page.keys, cursor: page.cursor };
     } catch (error) {
       if (!(error instanceof AtollError && error.retryable) || round === ROUNDS) throw error;

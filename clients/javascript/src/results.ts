@@ -1,4 +1,4 @@
-// The results of reads and writes, from single answers and from the JSON of siblings and batches.
+// The results of reads and writes, from single responses and from the JSON of siblings and batches.
 
 import type { ValueType } from './change.js';
 import { type Bytes, fromBase64, parseObject, textOf, utf8 } from './encoding.js';
@@ -96,7 +96,7 @@ export class ReadResult {
 }
 
 export interface WriteResult {
-  /** Covers this write and the context that came with it. That of a change covers only the latter. */
+  /** Covers this write and the context that came with it. After a change, it covers only the latter. */
   readonly context: string | undefined;
   /** For `ifMatch`. Deletes, changes, lines of a batch and writes that leave siblings may have none. */
   readonly etag: string | undefined;
@@ -106,12 +106,12 @@ export function contextOf(answer: Answer): string | undefined {
   return answer.headers.get('x-atoll-context') ?? undefined;
 }
 
-/** With a key, `answer` is that of a write which returns the value. */
+/** With a key, `answer` is the response to a write that returns the value. */
 export function readResult(answer: Answer, idempotencyKey?: string): ReadResult {
   const context = contextOf(answer);
-  // 204 answers a change that leaves no object.
+  // A change that leaves no object returns 204.
   if (answer.status === 404 || answer.status === 204) return new ReadResult([], context);
-  if (context === undefined) throw badAnswer('the answer has no context', idempotencyKey);
+  if (context === undefined) throw badAnswer('response has no context', idempotencyKey);
   if (answer.status !== 300) return new ReadResult([new Version(headerFields(answer.headers), answer.body)], context);
   const siblings = parseObject<{ siblings: unknown }>(textOf(answer.body))?.siblings;
   return new ReadResult(versionsOf(siblings, idempotencyKey), context);
@@ -119,13 +119,13 @@ export function readResult(answer: Answer, idempotencyKey?: string): ReadResult 
 
 export function writeResult(answer: Answer, idempotencyKey: string): WriteResult {
   const context = contextOf(answer);
-  if (answer.status !== 204 && context === undefined) throw badAnswer('the answer has no context', idempotencyKey);
+  if (answer.status !== 204 && context === undefined) throw badAnswer('response has no context', idempotencyKey);
   return { context, etag: unquoted(answer.headers.get('etag')) };
 }
 
 /** True if the key has a value. */
 export function touchResult({ status }: Answer, idempotencyKey: string): boolean {
-  if (status !== 204 && status !== 404) throw badAnswer(`a touch was answered with ${status}`, idempotencyKey);
+  if (status !== 204 && status !== 404) throw badAnswer(`a touch returned status ${status}`, idempotencyKey);
   return status === 204;
 }
 
@@ -134,7 +134,7 @@ export function versionsOf(siblings: unknown, idempotencyKey: string | undefined
   try {
     return (siblings as VersionFields[]).map((fields) => new Version(fields));
   } catch {
-    throw badAnswer('the versions in the answer cannot be parsed', idempotencyKey);
+    throw badAnswer('the versions in the response cannot be parsed', idempotencyKey);
   }
 }
 

@@ -11,7 +11,7 @@ import { Regions } from './regions.js';
 const REQUIRE_SERVING = 'x-atoll-require-serving';
 
 export interface ClientOptions {
-  /** URLs of routers. With several, calls go on while a host is away. */
+  /** URLs of routers. With several, calls fail over when a host is down. */
   endpoints: readonly string[];
   /** URLs of routers of a second region. Calls go there when `endpoints` cannot serve, until they have caught up. */
   fallbackEndpoints?: readonly string[] | undefined;
@@ -58,7 +58,7 @@ export class Transport {
     this.#ca = ca;
   }
 
-  /** The answer to `request`. A refusal is thrown. */
+  /** Returns the response to `request`. Throws on an error response. */
   async send(request: ApiRequest, options: CallOptions): Promise<CallAnswer> {
     const { method, idempotencyKey, kind = 'call', body = null } = request;
     const timeoutMs = checkedTimeout(options.timeoutMs ?? this.timeoutMs);

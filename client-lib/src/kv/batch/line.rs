@@ -1,4 +1,4 @@
-//! One call as a line of a batch, and the line that answers it.
+//! The request and response lines of one call in a batch.
 
 use std::collections::BTreeMap;
 
@@ -115,7 +115,7 @@ pub(super) fn write(operation: &Operation) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-/// Fields that are headers in the answer to a single call.
+/// Fields that are headers in the response to a single call.
 #[derive(Deserialize)]
 struct Head {
     status: u16,
@@ -130,16 +130,13 @@ struct Head {
     retry_after_s: Option<u32>,
 }
 
-/// The result in the line that answers `operation`.
-///
-/// # Errors
-/// Those of the single call.
+/// The result in the response line for `operation`.
 pub(super) fn read(operation: &Operation, line: Bytes) -> Result<BatchAnswer, Error> {
     let answer = answer(line)?;
     match operation {
         Operation::Put(put) => {
             let mut done = put_result(&answer)?;
-            // A line tells the number only if there are several.
+            // A line includes the count only if there are several.
             let one = matches!(put.content, PutContent::Value { .. }).then_some(1);
             done.siblings = done.siblings.or(one);
             Ok(BatchAnswer::Put(done))
@@ -158,13 +155,13 @@ pub(super) fn read(operation: &Operation, line: Bytes) -> Result<BatchAnswer, Er
     }
 }
 
-/// The line in the form of the answer to the single call.
+/// The line in the form of the response to the single call.
 fn answer(line: Bytes) -> Result<Answer, Error> {
     let bad = |reason: String| Error::BadAnswer { reason, outcome: Outcome::Unknown };
     let head: Head = serde_json::from_slice(&line)
-        .map_err(|error| bad(format!("a line of a batch is not the documented JSON: {error}")))?;
+        .map_err(|error| bad(format!("invalid JSON in a batch response line: {error}")))?;
     let status = StatusCode::from_u16(head.status)
-        .map_err(|_| bad(format!("a line of a batch has the status {}", head.status)))?;
+        .map_err(|_| bad(format!("a batch response line has status {}", head.status)))?;
     let deleted = head.deleted.then(|| "true".to_owned());
     let mut headers = HeaderMap::new();
     for (name, value) in [

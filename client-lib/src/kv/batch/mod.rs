@@ -44,7 +44,7 @@ impl From<Put> for BatchCall {
     }
 }
 
-/// The answer to one call of a [`Batch`].
+/// The response to one call of a [`Batch`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BatchAnswer {
     /// The result of a get.
@@ -67,7 +67,7 @@ impl BatchAnswer {
     }
 }
 
-/// Answers to the calls of a batch, in their order.
+/// Responses to the calls of a batch, in their order.
 pub type BatchAnswers = Vec<Result<BatchAnswer, Error>>;
 
 /// Builder of a batch: add calls, then `.await` it. It gives one result for each call, in the same
@@ -77,8 +77,8 @@ pub type BatchAnswers = Vec<Result<BatchAnswer, Error>>;
 /// one after the other. A batch may have any number of calls: it is sent in several requests if
 /// they are too many for one.
 ///
-/// Puts and deletes are repeated under the same [idempotency key](Put::idempotency_key) after a lost
-/// answer, as single ones are.
+/// Puts and deletes are retried with the same [idempotency key](Put::idempotency_key) after a lost
+/// response, as single ones are.
 ///
 /// Calls with options that a batch cannot carry are made alone: conditions, `pr`, `pw`,
 /// `notfound_ok`, `as_change` and `convert`.
@@ -110,9 +110,9 @@ impl Batch {
         self
     }
 
-    /// Bytes of the answer to each request of the batch, to bound the memory that gets take. The
-    /// calls of a request with a longer answer fail with [`Error::BadAnswer`]: make them in smaller
-    /// batches. It does not limit calls that are made alone.
+    /// Bytes of the response to each request of the batch, to bound the memory that gets take. The
+    /// calls of a request with a longer response fail with [`Error::BadAnswer`]: make them in
+    /// smaller batches. It does not limit calls that are made alone.
     pub fn answer_bytes_max(mut self, bytes: usize) -> Self {
         self.answer_bytes_max = Some(bytes);
         self
@@ -141,7 +141,7 @@ impl Batch {
 }
 
 fn unanswered() -> Error {
-    Error::BadAnswer { reason: "the call has no answer".to_owned(), outcome: Outcome::Unknown }
+    Error::BadAnswer { reason: "the call has no response".to_owned(), outcome: Outcome::Unknown }
 }
 
 impl IntoFuture for Batch {

@@ -1,4 +1,4 @@
-//! One group of calls on its way: sent, answered line by line, and repeated if that is safe.
+//! Sends one group of calls, parses the response line by line, and retries when safe.
 //!
 //! | failure | next step |
 //! |---|---|
@@ -6,7 +6,7 @@
 //! | a call fails for a while, applied or not | a request with only such calls |
 //! | the request is refused for good | each call alone, so that each has its own result |
 //!
-//! The last one also serves routers of earlier releases, which know no batches.
+//! The last one also serves routers of earlier releases, which do not support batches.
 
 use std::time::{Duration, Instant};
 
@@ -23,10 +23,10 @@ use crate::kv::query::Query;
 use crate::limits::{ALONE_MAX, BATCH_ROUNDS_MAX, OUTAGE_NOTICE_TIME};
 use crate::transport::exchange::{Answer, DeadlineHeader, Kind, Pace, Request};
 
-/// Answers by the index of their call.
+/// Responses by the index of their call.
 type Answers = [Option<Result<BatchAnswer, Error>>];
 
-/// Makes the calls of `group`, and puts their answers in place.
+/// Makes the calls of `group`, and puts their responses in place.
 pub(super) async fn send(
     client: &Client,
     group: Group,
@@ -136,8 +136,8 @@ fn is_in_doubt(call: &Planned, answers: &Answers) -> bool {
     error_of(call, answers).is_some_and(|error| error.outcome() == Outcome::Unknown)
 }
 
-/// Puts the answer of `call` in place. A write that was in doubt stays so unless it succeeds, and a
-/// read never changes anything.
+/// Puts the response of `call` in place. A write that was in doubt stays so unless it succeeds, and
+/// a read never changes anything.
 fn settle(call: &Planned, answer: Result<BatchAnswer, Error>, answers: &mut Answers) {
     let was_in_doubt = is_in_doubt(call, answers);
     answers[call.index] = Some(answer.map_err(|error| match call.operation {
@@ -147,7 +147,7 @@ fn settle(call: &Planned, answer: Result<BatchAnswer, Error>, answers: &mut Answ
 }
 
 /// True if the `error` of a whole request may not hit its calls when they are made alone.
-/// `is_bounded` is true if the caller has limited the size of the answer.
+/// `is_bounded` is true if the caller has limited the size of the response.
 fn may_succeed_alone(error: &Error, is_bounded: bool) -> bool {
     match error {
         _ if error.retryable() => false,
@@ -170,8 +170,8 @@ async fn make_alone(client: &Client, calls: Vec<Planned>, answers: &mut Answers)
         }
         match running.join_next().await {
             Some(Ok((index, answer))) => answers[index] = Some(answer),
-            // The call has no answer, and its result says so.
-            Some(Err(error)) => tracing::error!(%error, "a call of a batch ended abnormally"),
+            // The call has no response, and its result says so.
+            Some(Err(error)) => tracing::error!(%error, "a batch call ended abnormally"),
             None => return,
         }
     }

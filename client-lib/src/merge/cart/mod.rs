@@ -73,8 +73,7 @@ impl Default for Cart {
 impl Cart {
     /// The merged cart of all `versions`. Empty if there is none.
     ///
-    /// # Errors
-    /// [`Error::Merge`] if a version is not a cart in a format that this build knows.
+    /// Fails with [`Error::Merge`] if a version is not a cart in a format that this build knows.
     pub fn of(versions: &Siblings) -> Result<Self, Error> {
         let mut merged = Self::default();
         for version in versions {
@@ -154,8 +153,7 @@ impl Cart {
 
     /// The cart in the form that an [`update`](crate::Bucket::update) writes.
     ///
-    /// # Errors
-    /// [`Error::Merge`], in theory only: a cart can always be written as JSON.
+    /// Fails with [`Error::Merge`], in theory only: a cart can always be written as JSON.
     pub fn into_update(self) -> Result<Update, Error> {
         Update::json(&self)
     }

@@ -38,7 +38,7 @@ class Operation(ABC, Generic[T_co]):
 
     @abstractmethod
     def _parse(self, line: Mapping[str, Any]) -> T_co:
-        """The result in the line that answers it. Raises `AtollError` for a refusal."""
+        """The result in its response line. Raises `AtollError` for a refusal."""
 
 
 @dataclass(frozen=True)
@@ -176,7 +176,7 @@ def batch(
     """Does any number of operations in few requests, and returns their results in the same order. Raises `BatchError` if any fails.
 
     A batch is not atomic and has no order, so it may name a key only once.
-    `timeout` is for each request of up to 1,000 operations, with its retries. The default is ten times that of the client, and at most 60 seconds.
+    `timeout` is for each request of up to 1,000 operations, with its retries. The default is ten times the client's timeout, and at most 60 seconds.
     """
     lines = [_Line(operation) for operation in operations]
     positions: dict[tuple[str, str], int] = {}

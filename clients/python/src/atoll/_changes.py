@@ -70,7 +70,7 @@ def change_and_get(bucket: BaseBucket, key: Key, change: AnyChange, **options: U
 def touch(bucket: BaseBucket, key: Key, *, ttl: Duration | None = None, **options: Unpack[Options]) -> Plan[bool]:
     """Sets the expiry and nothing else. Returns false if the key has no value. It never undoes a delete or a newer write.
 
-    A `ttl` of 0 takes the expiry away, and the default is that of the bucket. A plain value can be touched only in a `lww` bucket.
+    A `ttl` of 0 removes the expiry; the default is the bucket's TTL. A plain value can be touched only in a `lww` bucket.
     """
     query = {"ttl_s": encode_touch_ttl(ttl)}
     return _send(bucket, key, None, parse_touch, query, None, False, **options)

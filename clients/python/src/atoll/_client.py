@@ -41,7 +41,7 @@ class BaseClient:
         Args:
             endpoints: URLs of routers. With several, calls go on if a host fails.
             fallback_endpoints: URLs of routers of a second region. Calls go there when no router of `endpoints` can serve, until they have caught up.
-            api_key: The API key to present.
+            api_key: The API key to authenticate with.
             ca_file: A PEM file with the CAs of `https://` endpoints. No other CA is trusted.
             timeout: Seconds for a call, with all its attempts. At most 60.
         """

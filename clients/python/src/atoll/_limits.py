@@ -31,10 +31,10 @@ BACKOFF_MAX = 1.0
 # An endpoint that failed is tried last for this long. If it is frozen, calls wait for it no more often than that.
 AVOID_TIME = 30.0
 
-# A region is left only if its endpoints fail for this long. So the restart of one host behind a load balancer moves nobody.
+# A region is left only if its endpoints fail for this long. So the restart of one host behind a load balancer causes no failover.
 GONE_AFTER = 0.5
 
-# The pause between attempts at a region that does not answer. A call notices soon that it is back, or gone.
+# The pause between attempts at a region that does not respond. A call notices soon that it is back, or gone.
 UNANSWERED_PAUSE = 0.1
 
 # A router notices an outage of its region within about 2 s. With a fallback, a call that lacks a quorum is retried for this long.
@@ -49,7 +49,7 @@ PING_INTERVAL = 2.0
 # A router answers a ping at once. This is time for a round trip to another continent.
 PING_TIMEOUT = 1.0
 
-# A router tells its health only after a second or two if a node hangs.
+# A router reports its health only after a second or two if a node hangs.
 HEALTH_TIMEOUT = 5.0
 
 # Connections to one endpoint: for calls, for watches that wait, for checks of further watches, and for pings.
@@ -114,7 +114,7 @@ WATCH_POLL = 20.0
 # The same with a fallback. A watch follows the client to the other region after it.
 WATCH_POLL_WITH_FALLBACK = 5.0
 
-# A firewall forgets silent connections and tells neither side. With these TCP options the kernel notices in six seconds.
+# A firewall drops idle connections without notifying either side. With these TCP options the kernel notices in six seconds.
 WATCH_KEEPALIVE = {"TCP_KEEPIDLE": 3, "TCP_KEEPINTVL": 1, "TCP_KEEPCNT": 3}
 
 # Routers take no larger batch in one request.

@@ -95,7 +95,7 @@ def _has_caught_up(regions: Regions, headers: Mapping[str, str]) -> Plan[bool]:
 
 
 def _health(region: Region, headers: Mapping[str, str], required: str) -> Plan[dict[str, Any] | None]:
-    """The health document. It is empty if a proxy hides the route, which must not keep the client away for ever."""
+    """The health document. It is empty if a proxy hides the route, which must not prevent failback."""
     send = _probe(_HEALTH.path, region.route()[0], headers, limits.HEALTH_TIMEOUT, required)
     yield Wait(send.deadline, [send])
     result = None if send.reply is None else judge(_HEALTH, send)

@@ -98,7 +98,7 @@ class WriteResult:
     """A write that the cluster has acknowledged.
 
     Attributes:
-        context: Covers this write and the context that came with it. That of a change covers only the latter.
+        context: Covers this write and the context that came with it. After a change, it covers only the latter.
         etag: For `if_match`. `None` if the write left siblings, for a change, and in a batch.
         sibling_count: The number of versions that the key has now, as far as the coordinator knows.
     """

@@ -89,7 +89,7 @@ class Queue:
 
 @dataclass(frozen=True)
 class Resolve:
-    """The reply is that of `socket.getaddrinfo`."""
+    """The reply is the result of `socket.getaddrinfo`."""
 
     host: str
     port: int
