@@ -24,15 +24,12 @@ use crate::progress::ProgressFile;
 pub const RING_READY: &str = "ring";
 
 /// Reads a ring snapshot.
-///
-/// # Errors
-/// A description of the error in the snapshot.
 pub fn parse_view(json: &[u8]) -> Result<ClusterView, String> {
     let snapshot: RingSnapshot = serde_json::from_slice(json).map_err(|e| e.to_string())?;
     ClusterView::for_process(snapshot).map_err(|e| e.to_string())
 }
 
-/// Asks the local agent for the identity of this host, until it answers or the process stops
+/// Asks the local agent for the identity of this host, until it responds or the process stops
 /// (`None`).
 pub async fn learn_node(client: &PeerClient, agent: &str, shutdown: &Shutdown) -> Option<NodeId> {
     let mut told = false;
@@ -86,8 +83,7 @@ pub struct Follower {
 impl Follower {
     /// Takes over every new ring, until shutdown.
     ///
-    /// # Errors
-    /// If the ring and the progress belong to different clusters.
+    /// Fails if the ring and the progress belong to different clusters.
     pub async fn run(
         self,
         mut rings: watch::Receiver<Option<Arc<ClusterView>>>,

@@ -13,7 +13,7 @@ use crate::service::WorkerService;
 pub struct Args {
     #[command(flatten)]
     common: CommonFlags,
-    /// Directory of the progress of transfers
+    /// Directory for transfer progress
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Membership agent of this host
@@ -24,7 +24,7 @@ pub struct Args {
     storage: Option<String>,
 }
 
-/// Runs the service until it is told to stop.
+/// Runs the service until shutdown.
 pub fn main(args: Args) -> ExitCode {
     let named = [
         ("data_dir", args.data_dir.map(|path| path.display().to_string())),

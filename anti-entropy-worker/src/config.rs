@@ -27,30 +27,31 @@ use crate::limits::{
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct WorkerConfig {
-    /// `address:port` of the API for status and control.
+    /// `address:port` of the status and control API.
     pub listen: String,
     /// `address:port` of metrics and health.
     pub metrics_listen: String,
-    /// Directory for the progress of transfers. No other process may use it.
+    /// Directory for transfer progress. No other process may use it.
     pub data_dir: PathBuf,
     /// `host:port` of the membership agent of this host.
     pub membership: String,
     /// `host:port` of the storage node of this host.
     pub storage: String,
-    /// Seconds between two comparisons of a pair of nodes.
+    /// Anti-entropy interval: seconds between comparisons of a pair of nodes.
     pub exchange_interval_s: u64,
-    /// Minimum number of seconds for which a tombstone or an expired object is kept. At least 90.
+    /// Grace period: minimum seconds to keep a tombstone or an expired object. At least 90.
     pub tombstone_grace_s: u64,
-    /// Seconds between two comparisons with another region. The loss of a host starts one at once.
+    /// Seconds between comparisons with another region. Losing a host triggers a comparison
+    /// immediately.
     pub region_interval_s: u64,
-    /// The other regions by their names: a table `[regions.NAME]` for each, with `routers`, `ca_file`,
-    /// `key_file` and `merge_data`.
+    /// Remote regions: one `[regions.NAME]` table each, with `routers`, `ca_file`, `key_file` and
+    /// `merge_data`.
     pub regions: BTreeMap<String, RegionSettings>,
     /// The `[limits]` table.
     pub limits: LimitSettings,
-    /// Authentication of peers.
+    /// Peer authentication.
     pub peer_auth: PeerAuthConfig,
-    /// Encryption of connections.
+    /// TLS settings.
     pub tls: TlsConfig,
     /// The `[runtime]` table.
     pub runtime: RuntimeConfig,
@@ -58,15 +59,15 @@ pub struct WorkerConfig {
     pub telemetry: TelemetryConfig,
 }
 
-/// The way to another region.
+/// Connection settings for a remote region.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RegionSettings {
-    /// URLs of its routers, or of a load balancer before them.
+    /// URLs of the region's routers, or of a load balancer in front of them.
     pub routers: Vec<String>,
-    /// PEM file with the CA of their certificates; needed for `https`.
+    /// PEM file with the CA certificate of the routers; required for `https`.
     pub ca_file: Option<PathBuf>,
-    /// File with an API key of that cluster that has the scope `replicate`.
+    /// File with an API key of the remote cluster that has the `replicate` scope.
     pub key_file: Option<PathBuf>,
     /// Confirms a new link although both clusters hold data. Counters that exist in both add up.
     #[serde(default)]
@@ -109,17 +110,20 @@ impl RegionSettings {
         check_name(name).map_err(|error| invalid("", error.to_string()))?;
         check_urls(&self.routers).map_err(|why| invalid(".routers", why))?;
         if self.ca_file.is_none() && self.routers.iter().any(|url| url.starts_with("https")) {
-            return Err(invalid(".ca_file", "https needs the CA of the routers".to_owned()));
+            return Err(invalid(
+                ".ca_file",
+                "https requires the routers' CA certificate".to_owned(),
+            ));
         }
         Ok(())
     }
 }
 
-/// Limits of concurrent work.
+/// Concurrency limits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LimitSettings {
-    /// Maximum number of comparisons that run at once.
+    /// Maximum number of concurrent comparisons.
     pub exchanges: usize,
 }
 

@@ -1,5 +1,5 @@
-//! The anti-entropy worker (paper sections 4.7 and 4.9): keeps the replicas of a node equal to
-//! those of the others, moves partitions to their owners, and removes data that nobody needs.
+//! The anti-entropy worker (paper sections 4.7 and 4.9): keeps a node's replicas in sync with its
+//! peers, rebalances partitions, and reaps tombstones.
 //!
 //! It has no data of its own: it reads and repairs everything through the storage nodes, the local
 //! one and those of the other hosts. Killing it only delays repair.

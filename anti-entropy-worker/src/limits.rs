@@ -77,12 +77,12 @@ pub const OWN_INTERVAL_IDLE: Duration = Duration::from_secs(5);
 /// Time without progress of a running transfer after which it is logged.
 pub const STALL_WARN_AFTER: Duration = Duration::from_secs(60);
 
-/// Pause between two checks for partitions to scan for dead records, if no comparison has ended
-/// meanwhile.
+/// Pause between two checks for partitions to scan for deleted or expired records, if no comparison
+/// has ended meanwhile.
 pub const REAP_TICK: Duration = Duration::from_secs(5);
 
-/// Longest pause between two scans of a partition for dead records. A scan lists all keys, for
-/// which the store must read all records.
+/// Longest pause between two scans of a partition for deleted or expired records. A scan lists all
+/// keys, for which the store must read all records.
 pub const DEAD_INTERVAL_MAX: Duration = Duration::from_secs(60 * 60);
 
 /// Pause between two scans of a partition for long clocks. A scan reads all its records. A clock
@@ -90,7 +90,7 @@ pub const DEAD_INTERVAL_MAX: Duration = Duration::from_secs(60 * 60);
 /// old.
 pub const CLOCKS_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Pause before a partition is scanned again if not every node answered.
+/// Pause before a partition is scanned again if not every node responded.
 pub const REAP_RETRY: Duration = Duration::from_secs(30);
 
 /// Share of these pauses by which they are shortened at random, in percent.
@@ -118,7 +118,8 @@ pub const REGION_INTERVAL_S_MAX: u64 = 7 * 24 * 60 * 60;
 /// first is short, as a tree that is being built is the usual cause.
 pub const REGION_COMPARE_RETRY_MAX: Duration = Duration::from_secs(30);
 
-/// Time between two greetings of a region whose link is up. A changed bucket is noticed by then.
+/// Interval between handshakes with a region whose link is up. Bucket changes are detected within
+/// this time.
 pub const REGION_GREET_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Time between two looks at the ring for new links and for changed bucket properties.
@@ -127,8 +128,8 @@ pub const REGION_RING_POLL: Duration = Duration::from_millis(250);
 /// Time to connect to a router of another region, TLS included; then the next one is tried.
 pub const REGION_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time for the whole greeting of such a router, which asks nobody for its answer; then the next one
-/// is tried.
+/// Timeout for the whole handshake with such a router, which responds without contacting other
+/// hosts. After it, the next router is tried.
 pub const REGION_GREET_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Time that such a router may be silent in a call. It waits up to 20 s for its storage nodes.

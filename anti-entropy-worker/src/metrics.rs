@@ -34,29 +34,30 @@ metrics! {
             "1 while this host serves no replicated bucket, until it has synced with the region.",
             by(&["region"]);
         lag: GaugeVec = "atoll_region_lag_seconds",
-            "Age of the oldest write that is being sent to the region.", by(&["region"]);
+            "Age of the oldest write that is being replicated to the region.", by(&["region"]);
         waiting: IntGaugeVec = "atoll_region_waiting",
             "Keys in the outbox for the region.", by(&["region"]);
         last_equal: GaugeVec = "atoll_region_last_equal_timestamp_seconds",
-            "The region has all that this host had at this time; 0 if no comparison has shown that.",
+            "Time up to which the region has all of this host's data; 0 if not yet confirmed.",
             by(&["region"]);
         dead_kept: IntGaugeVec = "atoll_region_dead_kept",
-            "Dead records beyond their grace that stay, as some region cannot be asked.",
+            "Tombstones and expired objects kept past the grace period because a region is \
+             unreachable.",
             by(&["region"]);
         clock_skew: GaugeVec = "atoll_region_clock_offset_seconds",
-            "How far the clock of the region is at least ahead; negative if it is behind.",
+            "Lower bound on the region's clock offset: positive if ahead, negative if behind.",
             by(&["region"]);
         secrets_differ: IntGaugeVec = "atoll_region_secrets_differ",
-            "1 if contexts from the region are refused, because it has another cluster secret.",
+            "1 if contexts from the region are rejected because its cluster secret differs.",
             by(&["region"]);
         mismatched: IntGaugeVec = "atoll_region_mismatched_buckets",
-            "Buckets that have other properties in the region.", by(&["region"]);
+            "Buckets whose properties differ in the region.", by(&["region"]);
         revoked: IntGaugeVec = "atoll_region_mismatched_api_keys",
             "API keys that are revoked in one of the two regions and valid in the other.",
             by(&["region"]);
         sent: IntCounterVec = "atoll_region_sent_total",
-            "Records for the region: ok or refused from the outbox, repaired by a comparison. Also \
-             messages that failed.", by(&["region", "result"]);
+            "Records sent to the region, by result: ok or refused (outbox), repaired \
+             (anti-entropy). Also counts failed messages.", by(&["region", "result"]);
         delivery: HistogramVec = "atoll_region_delivery_seconds",
             "Time from the first unsent write of a key until a quorum of the region has it.",
             by(&["region"]);
@@ -65,31 +66,31 @@ metrics! {
     /// Calls to the storage nodes of other hosts.
     pub struct CallMetrics {
         let traffic: IntCounterVec = "atoll_worker_bytes_total",
-            "Bytes of messages to and from storage nodes of other hosts, by what for.",
+            "Bytes exchanged with remote storage nodes, by kind of work and direction.",
             by(&["kind", "direction"]);
         bytes: [(Kind, IntCounter, IntCounter); KINDS.len()] => KINDS.map(|kind| {
             let of = |direction| traffic.with_label_values(&[kind.as_str(), direction]);
             (kind, of("sent"), of("received"))
         });
         pub overloaded: IntCounter = "atoll_worker_overloaded_total",
-            "Calls that a storage node put off for want of a slice.";
+            "Calls that a storage node deferred because no background permit was free.";
     }
 
     pub struct ExchangeMetrics {
         let rounds: IntCounterVec = "atoll_anti_entropy_rounds_total",
-            "Comparisons with another node, by how they ended.", by(&["result"]);
+            "Anti-entropy exchanges with another node, by result.", by(&["result"]);
         agreed: IntCounter = rounds["agreed"];
         left: IntCounter = rounds["differences_left"];
         failed: IntCounter = rounds["failed"];
-        /// Turns in which a partner was not reachable.
+        /// Rounds skipped because the peer was unreachable.
         pub skipped: IntCounter = rounds["skipped"];
         seconds: Histogram = "atoll_anti_entropy_round_seconds", "Duration of comparisons.";
         compared: IntCounter = "atoll_anti_entropy_keys_compared_total",
-            "Keys compared one by one.";
+            "Keys compared individually.";
         differing: IntCounter = "atoll_anti_entropy_keys_differing_total",
-            "Keys that differed at first sight.";
+            "Keys that differed on the first check.";
         settled: IntCounter = "atoll_anti_entropy_keys_settled_total",
-            "Keys that differed only because a write was on its way.";
+            "Keys that differed only because a write was in flight.";
         refused: IntCounter = "atoll_anti_entropy_keys_refused_total",
             "Keys that differ and could not be read or merged.";
         let repaired: IntCounterVec = "atoll_anti_entropy_keys_repaired_total",
@@ -102,26 +103,26 @@ metrics! {
         bytes_pulled: IntCounter = bytes["pulled"];
         bytes_pushed: IntCounter = bytes["pushed"];
         pub running: IntGauge = "atoll_anti_entropy_rounds_running", "Comparisons under way.";
-        pub partners: IntGauge = "atoll_anti_entropy_partners", "Nodes with partitions in common.";
+        pub partners: IntGauge = "atoll_anti_entropy_partners", "Peers that share partitions.";
         pub agreed_age: GaugeVec = "atoll_anti_entropy_agreed_age_seconds",
-            "Seconds since everything in common was found equal; -1 for never.", by(&["peer"]);
+            "Seconds since all shared partitions were last in sync; -1 if never.", by(&["peer"]);
         pub lag: Gauge = "atoll_anti_entropy_lag_seconds",
-            "Seconds since every partition was found equal with every other owner that holds it: \
-             how stale a replica may be at most; -1 before the first full round.", starts_at(-1.0);
+            "Upper bound on replica staleness: seconds since every partition was in sync with \
+             every other owner that holds it; -1 before the first full round.", starts_at(-1.0);
         pub keys_behind: IntGauge = "atoll_anti_entropy_keys_behind",
-            "Keys that the last comparisons found different and left so.";
+            "Keys still out of sync after the latest exchanges.";
         pub partitions_behind: IntGauge = "atoll_anti_entropy_partitions_behind",
-            "Partitions that the last comparisons did not find equal with some partner.";
+            "Partitions out of sync with a peer after the latest exchanges.";
         behind: GaugeVec = "atoll_anti_entropy_partition_behind_seconds",
-            "Seconds since a partition was found equal with a peer, for those furthest behind; -1 \
-             for never. None while all are equal.", by(&["partition", "peer_name"]);
+            "Seconds since a partition was in sync with a peer, for the stalest partitions; -1 if \
+             never. Absent while all are in sync.", by(&["partition", "peer_name"]);
         pub paused: IntGauge = "atoll_anti_entropy_paused",
-            "1 while the worker is halted by an operator.";
+            "1 while the worker is paused by an operator.";
     }
 
     pub struct TransferMetrics {
         let by_state: IntGaugeVec = "atoll_transfer_partitions",
-            "Partitions on the move, by their state.", by(&["state"]);
+            "Partitions being transferred, by state.", by(&["state"]);
         states: BTreeMap<TransferState, IntGauge> =>
             TransferState::ALL.map(|state| (state, by_state.with_label_values(&[state.as_str()]))).into();
         pub records: IntCounter = "atoll_transfer_records_total", "Records copied.";
@@ -132,22 +133,22 @@ metrics! {
         pub released: IntCounter = "atoll_transfer_released_partitions_total",
             "Partitions given up.";
         pub dropped: IntCounter = "atoll_transfer_dropped_records_total",
-            "Records deleted of partitions given up.";
+            "Records deleted from released partitions.";
         pub failures: IntCounter = "atoll_transfer_failures_total",
-            "Steps of transfers that failed and are tried again.";
+            "Transfer steps that failed and will be retried.";
         pub stalled: Gauge = "atoll_transfer_stalled_seconds",
-            "Seconds for which a running transfer has made no progress at most.";
+            "Longest time that a running transfer has been stalled, in seconds.";
     }
 
     pub struct ReapMetrics {
         pub examined: IntCounter = "atoll_reap_examined_keys_total",
             "Keys that were old enough to be removed.";
         pub removed: IntCounter = "atoll_reap_removed_keys_total",
-            "Dead keys removed at all their owners.";
+            "Deleted or expired keys reaped on all owners.";
         pub truncated: IntCounter = "atoll_reap_truncated_keys_total",
-            "Keys whose clock lost its oldest entries.";
+            "Keys whose vector clock was truncated.";
         pub postponed: IntCounter = "atoll_reap_postponed_keys_total",
-            "Keys for which the evidence was not complete.";
+            "Keys not confirmed safe to reap.";
         pub overdue: IntGauge = "atoll_reap_overdue_seconds",
             "Longest time for which a partition has waited for a scan that removes all its old \
              tombstones.";
@@ -180,7 +181,7 @@ impl RegionMetrics {
         {
             [
                 &self.up,
-&self.recovering,
+                &self.recovering,
                 &self.waiting,
                 &self.dead_kept,
                 &self.secrets_differ,

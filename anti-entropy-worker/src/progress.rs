@@ -46,11 +46,10 @@ pub struct ProgressFile {
 }
 
 impl ProgressFile {
-    /// Opens or creates the file of `directory`.
+    /// Opens or creates the file in `directory`.
     ///
-    /// # Errors
-    /// [`StateFileError`]. A foreign or newer directory is left as it is; a damaged file is set
-    /// aside and is no error.
+    /// Fails with [`StateFileError`]. A foreign or newer directory is left as it is; a damaged file
+    /// is set aside and is not an error.
     pub fn open(directory: &Path) -> Result<Self, StateFileError> {
         let read = |file: &StateFile| read(file, directory);
         let (file, (), damage) =
@@ -65,17 +64,11 @@ impl ProgressFile {
     }
 
     /// The node that the file belongs to; `None` for a new file.
-    ///
-    /// # Errors
-    /// If it cannot be read.
     pub fn node(&self) -> Result<Option<NodeId>, StateFileError> {
         Ok(self.identity()?.map(|identity| identity.node_id))
     }
 
     /// The cluster that the file belongs to, if known.
-    ///
-    /// # Errors
-    /// If it cannot be read.
     pub fn cluster(&self) -> Result<Option<ClusterId>, StateFileError> {
         Ok(self.identity()?.and_then(|identity| identity.cluster_id))
     }
@@ -84,8 +77,7 @@ impl ProgressFile {
     /// every earlier one and at least `floor`. So peers accept the worker as newer even if this
     /// file was lost.
     ///
-    /// # Errors
-    /// If the file belongs to another node, or cannot be written.
+    /// Fails if the file belongs to another node, or cannot be written.
     pub fn begin(&self, node: NodeId, floor: Incarnation) -> Result<Incarnation, StateFileError> {
         let (cluster_id, lived) = match self.identity()? {
             Some(known) if known.node_id != node => {
@@ -106,8 +98,7 @@ impl ProgressFile {
 
     /// Notes that the progress belongs to `cluster`.
     ///
-    /// # Errors
-    /// If it belongs to another cluster, or cannot be written.
+    /// Fails if it belongs to another cluster, or cannot be written.
     pub fn join_cluster(&self, cluster: ClusterId) -> Result<(), StateFileError> {
         let Some(known) = self.identity()? else {
             return Err(StateFileError::Damaged("identity"));
@@ -124,8 +115,7 @@ impl ProgressFile {
 
     /// Saves the progress of a partition.
     ///
-    /// # Errors
-    /// If it cannot be written; the earlier progress then remains.
+    /// Fails if it cannot be written; the earlier progress then remains.
     pub fn save(&self, partition: PartitionId, checkpoint: &[u8]) -> Result<(), StateFileError> {
         self.file.write(|transaction| {
             let mut table = transaction.open_table(CHECKPOINTS)?;
@@ -136,9 +126,6 @@ impl ProgressFile {
     }
 
     /// Deletes the progress of a partition.
-    ///
-    /// # Errors
-    /// If it cannot be written.
     pub fn forget(&self, partition: PartitionId) -> Result<(), StateFileError> {
         self.file.write(|transaction| {
             transaction.open_table(CHECKPOINTS)?.remove(partition.0)?;
@@ -148,9 +135,6 @@ impl ProgressFile {
 
     /// The saved progress of all partitions. Damaged entries are left out: their transfers start
     /// again from the beginning.
-    ///
-    /// # Errors
-    /// If the file cannot be read.
     pub fn checkpoints(&self) -> Result<Vec<(PartitionId, Vec<u8>)>, StateFileError> {
         self.file.read(read_checkpoints)
     }
@@ -197,7 +181,7 @@ fn read_checkpoints(
                 tracing::warn!(
                     partition = partition.0,
                     %error,
-                    "the progress of a transfer is damaged; it starts over"
+                    "transfer progress is corrupt; restarting the transfer"
                 );
             }
         }

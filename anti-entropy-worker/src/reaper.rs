@@ -2,9 +2,9 @@
 //! [`dynamo_core::repair::reap`] for the partitions of which this node is the first owner. It takes
 //! one partition at a time, after comparisons have found its owners equal.
 //!
-//! A partition is scanned regularly. The scan for dead records reads only the keys of its leaves.
-//! The scan for long clocks reads all records, which is more work, so it is rare. An interrupted
-//! scan starts again from the beginning.
+//! A partition is scanned regularly. The scan for deleted or expired records reads only the keys of
+//! its leaves. The scan for long clocks reads all records, which is more work, so it is rare. An
+//! interrupted scan starts again from the beginning.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ use crate::regions::Regions;
 /// The reason why the scan of a partition was aborted.
 #[derive(Debug, thiserror::Error)]
 enum Interrupted {
-    /// The local store did not answer.
+    /// The local store did not respond.
     #[error("own store: {0}")]
     Store(#[from] CallError),
     /// Nothing can be removed now.
@@ -46,7 +46,7 @@ enum Interrupted {
     Panicked(#[from] tokio::task::JoinError),
 }
 
-/// The times of the next scans of a partition: for dead records, and for long clocks.
+/// The times of the next scans of a partition: for deleted or expired records, and for long clocks.
 #[derive(Debug, Clone, Copy)]
 struct Visit {
     dead: Mono,
@@ -55,15 +55,15 @@ struct Visit {
     blocked_since: Option<Mono>,
 }
 
-/// Removes records and clock entries that nobody needs.
+/// Garbage-collects tombstones, expired objects and old vector clock entries.
 #[derive(Debug)]
 pub struct Reaper {
     runner: Runner,
     rounds: Arc<Rounds>,
     regions: Arc<Regions>,
-    /// Dead records that the present scan has left, as a region cannot be asked.
+    /// Deleted or expired records that the current scan kept because a region is unreachable.
     kept: AtomicU64,
-    /// True if the present scan has left a dead record, for any reason.
+    /// True if the current scan kept a deleted or expired record, for any reason.
     has_left_dead: AtomicBool,
     grace: Duration,
     /// Maximum age of the comparison that found the owners equal.
@@ -73,8 +73,8 @@ pub struct Reaper {
 }
 
 impl Reaper {
-    /// Removes records that have been dead for `grace`, if the owners were found equal at most
-    /// `fresh` ago.
+    /// Removes records that have been deleted or expired for `grace`, if the owners were in sync at
+    /// most `fresh` ago.
     pub fn new(
         runner: Runner,
         (rounds, regions): (Arc<Rounds>, Arc<Regions>),
@@ -144,7 +144,7 @@ impl Reaper {
         let due = |visit: &Visit| visit.dead.min(visit.clocks) <= now;
         let due: Vec<PartitionId> =
             self.visits.iter().filter(|(_, visit)| due(visit)).map(|(p, _)| *p).collect();
-        // A removal needs an answer from every node that may hold data. So do nothing while one of
+        // A removal needs a response from every node that may hold data. So do nothing while one of
         // them is unreachable.
         let reach = self.runner.stores.caller().reach();
         let holders = view.nodes().filter(|node| node.status.may_hold());
@@ -168,8 +168,8 @@ impl Reaper {
         })
     }
 
-    /// Pause between two scans for dead records: short, so that they are removed soon after the
-    /// grace period.
+    /// Pause between two scans for deleted or expired records: short, so that they are removed soon
+    /// after the grace period.
     fn dead_interval(&self) -> Duration {
         (self.grace / 4).min(DEAD_INTERVAL_MAX)
     }
@@ -186,7 +186,7 @@ impl Reaper {
         let blocked_since =
             (has_left_dead || looked.is_err()).then(|| visit.blocked_since.unwrap_or(visit.dead));
         let visit = match looked {
-            // The scan for long clocks also finds dead records.
+            // The scan for long clocks also finds deleted or expired records.
             Ok(()) => Visit {
                 dead: next(self.dead_interval()),
                 clocks: if clocks { next(CLOCKS_INTERVAL) } else { visit.clocks },
@@ -196,7 +196,7 @@ impl Reaper {
                 tracing::debug!(
                     partition = partition.0,
                     %error,
-                    "nothing was removed from a partition; it is tried again later"
+                    "nothing was reaped from a partition; will retry later"
                 );
                 let retry = next(REAP_RETRY);
                 Visit {
@@ -231,7 +231,7 @@ impl Reaper {
         }
     }
 
-    /// Looks for dead records by the keys of the leaves.
+    /// Looks for deleted or expired records by the keys of the leaves.
     async fn look_at_keys(
         &self,
         view: &Arc<ClusterView>,
@@ -262,7 +262,7 @@ impl Reaper {
         self.reap(view, partition, found).await
     }
 
-    /// Reads all records, and looks for dead ones and for long clocks.
+    /// Reads all records, and looks for deleted or expired records and for long clocks.
     async fn look_at_records(
         &self,
         view: &Arc<ClusterView>,
@@ -304,7 +304,7 @@ impl Reaper {
         Ok(())
     }
 
-    /// Performs a round for the candidates that stay here, and one for those of all regions.
+    /// Runs one round for region-local candidates, and one for replicated candidates.
     async fn reap(
         &self,
         view: &Arc<ClusterView>,

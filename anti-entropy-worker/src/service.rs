@@ -1,5 +1,5 @@
-//! The life of the process: learn the identity, open the progress, follow the ring, work, serve,
-//! stop.
+//! Process lifecycle: get the node identity, open the progress file, follow the ring, run, shut
+//! down.
 //!
 //! All work can be interrupted at any point. Comparisons leave no state, and transfers continue
 //! from their last saved progress. So a shutdown waits only for the API.
@@ -57,8 +57,7 @@ impl Service for WorkerService {
 
 /// Runs until shutdown. `on_bound` gets the addresses on which it listens.
 ///
-/// # Errors
-/// [`RunError`]; a data directory of another node or cluster is a configuration error.
+/// Fails with [`RunError`]; a data directory of another node or cluster is a configuration error.
 pub async fn run(
     context: Context,
     on_bound: impl FnOnce(&Listeners) + Send,
@@ -85,7 +84,7 @@ struct Parts {
 }
 
 impl Parts {
-    /// `None` if the process is told to stop before it knows its identity.
+    /// `None` if the process shuts down before it knows its identity.
     async fn build(context: &Context) -> Result<Option<Self>, RunError> {
         let Some((progress, identity)) = identity_of(context).await? else { return Ok(None) };
         let config = &context.config;
@@ -259,7 +258,7 @@ async fn identity_of(
     let opening = tokio::task::spawn_blocking(move || ProgressFile::open(&directory));
     let progress = opening
         .await
-        .map_err(|error| RunError::Failed(format!("opening the progress: {error}")))??;
+        .map_err(|error| RunError::Failed(format!("opening the progress file: {error}")))??;
     let known = progress.node()?;
     let me = match known {
         Some(node) => node,

@@ -18,10 +18,10 @@ use service_kit::peer::auth::PeerAuthConfig;
 use service_kit::telemetry::TelemetryConfig;
 use service_kit::tls::config::TlsConfig;
 
-/// Largest number of listed seeds. One that answers is enough.
+/// Maximum number of configured seeds. One reachable seed is enough.
 const SEEDS_MAX: usize = 64;
 
-/// Shortest gossip interval. Below it the rate alarm of a seed would never rest.
+/// Shortest gossip interval. Below it the rate alarm of a seed would fire constantly.
 const GOSSIP_INTERVAL_MS_MIN: u64 = 10;
 
 /// Longest gossip interval. Above it changes take minutes to arrive.
@@ -43,8 +43,9 @@ pub struct AdvertiseConfig {
     pub worker: String,
 }
 
-/// Parameters for founding a cluster. They only matter when the founding is committed. All founders
-/// need the same values, so that a plan made at one can be committed at another.
+/// Parameters for founding (bootstrapping) a cluster. They only matter when the founding is
+/// committed. All founders need the same values, so that a plan made at one can be committed at
+/// another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct FoundingConfig {
@@ -74,15 +75,15 @@ impl FoundingConfig {
     }
 }
 
-/// Joining without an administrator, for setups in which a new node is started only to join.
+/// Automatic joining, for setups in which a new node is started only to join.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct JoinConfig {
     /// Join the ring automatically, unless this node is or was a member.
     pub auto: bool,
-    /// Names of the nodes that found a cluster if there is none. The list must be the same on all
-    /// of them. The first one founds the cluster once it knows all. Empty: only join an existing
-    /// cluster.
+    /// Names of the nodes that bootstrap a cluster if there is none. The list must be the same on
+    /// all of them. The first node creates the cluster once it has discovered all the others.
+    /// Empty: only join an existing cluster.
     pub founders: Vec<String>,
 }
 
@@ -94,15 +95,15 @@ pub struct Config {
     pub listen: String,
     /// `address:port` of metrics and health.
     pub metrics_listen: String,
-    /// Directory of this agent's file. No other process may use it.
+    /// Data directory of this agent. No other process may use it.
     pub data_dir: PathBuf,
-    /// Name of this node, unique in the cluster. Empty: a name made of its id.
+    /// Name of this node, unique in the cluster. Empty: derived from its id.
     pub name: String,
     /// Failure domain of this node. Empty: unknown.
     pub zone: String,
     /// File with the failure domain, instead of `zone`. An empty file means unknown.
     pub zone_file: Option<PathBuf>,
-    /// Capacity of this node in relation to the others.
+    /// Capacity of this node relative to the others.
     pub weight: u32,
     /// Addresses of seeds, `host:port` of their membership agents.
     pub seeds: Vec<String>,
@@ -112,13 +113,13 @@ pub struct Config {
     pub gossip_interval_ms: u64,
     /// Addresses at which other hosts reach the processes of this host.
     pub advertise: AdvertiseConfig,
-    /// Parameters for founding a cluster.
+    /// Cluster bootstrap parameters.
     pub founding: FoundingConfig,
-    /// Joining without an administrator.
+    /// Automatic joining.
     pub join: JoinConfig,
     /// Authentication between the hosts of the cluster.
     pub peer_auth: PeerAuthConfig,
-    /// Encryption of connections.
+    /// TLS settings.
     pub tls: TlsConfig,
     /// The `[runtime]` table.
     pub runtime: RuntimeConfig,
@@ -193,10 +194,7 @@ impl Validate for AdvertiseConfig {
         for (key, address) in addresses.into_iter().filter(|(_, address)| !address.is_empty()) {
             checks::host_port(key, address)?;
             if address.parse().is_ok_and(|at: std::net::SocketAddr| at.ip().is_unspecified()) {
-                return Err(Invalid::new(
-                    key,
-                    "must be an address at which others reach this host",
-                ));
+                return Err(Invalid::new(key, "must be an address that other hosts can reach"));
             }
         }
         Ok(())

@@ -42,7 +42,7 @@ enum RoundError {
     Decode(#[from] GossipDecodeError),
 }
 
-/// Time that a change of a bucket waits for the other hosts. Clients wait 2 s for its answer.
+/// Time that a change of a bucket waits for the other hosts. Clients wait 2 s for its response.
 const ANNOUNCE_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// Gossips until the stop. All rounds have ended when it returns.
@@ -86,8 +86,8 @@ pub(crate) async fn run(
     }
 }
 
-/// Tells all members of a change, so that the next request finds it at any host. Those that do not
-/// answer in time hear of it by the ordinary rounds.
+/// Broadcasts a change to all members, so that the next request sees it on any host. Members that
+/// do not respond in time receive it through regular gossip.
 pub(crate) async fn announce(agent: &Arc<Agent>, client: &PeerClient) {
     let nodes = audience(&agent.view());
     let mut rounds = JoinSet::new();
@@ -147,7 +147,7 @@ async fn round(agent: Arc<Agent>, client: PeerClient, mut effects: Vec<GossipEff
     }
 }
 
-/// Returns the answer, and the latest version of gossip that the peer reads.
+/// Returns the response, and the latest version of gossip that the peer reads.
 async fn send(
     agent: &Agent,
     client: &PeerClient,
@@ -214,7 +214,7 @@ async fn after(
             agent.fence(*newer).await;
         }
         RoundError::Refused { problem, .. } if problem.code() == ErrorCode::WrongCluster => {
-            tracing::warn!(peer = peer.address, %error, "a peer refuses this node as part of its cluster");
+            tracing::warn!(peer = peer.address, %error, "a peer rejected this node as not part of its cluster");
         }
         // The peer is down or restarting, which is ordinary, or this node reached itself through a
         // seed address.

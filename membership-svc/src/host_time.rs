@@ -67,7 +67,7 @@ impl HostTime {
                     "the clock of this host is wrong: the time of the other hosts is used instead"
                 );
             } else {
-                tracing::info!("the clock of this host is right again");
+                tracing::info!("the clock of this host is correct again");
             }
         }
     }

@@ -1,5 +1,5 @@
-//! Joins the ring without an administrator, if the settings say so. Asks the core for the next step
-//! again and again, until nothing is left to do.
+//! Joins the ring automatically, if configured. Runs the steps chosen by the core until none
+//! remain.
 
 use std::sync::Arc;
 use std::time::Duration;

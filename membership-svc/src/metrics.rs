@@ -19,23 +19,23 @@ const GOSSIP_CODES: [ErrorCode; 8] = [
 metrics! {
     pub struct Metrics {
         pub history_events: IntGauge = "atoll_membership_history_events",
-            "Events in the history: the number of the ring.";
+            "Ring version: the number of membership events.";
         pub history_incomplete: IntGauge = "atoll_membership_history_incomplete",
-            "1 while a lost history has not come back from the other nodes.";
+            "1 until a lost membership history is recovered from peers.";
         pub nodes: IntGaugeVec = "atoll_membership_nodes",
             "Nodes that are known, by status.", by(&["status"]);
         pub violations: IntGaugeVec = "atoll_membership_placement_violations",
             "Partitions with copies on too few nodes or zones, and nodes whose share does not fit \
              their weight.", by(&["kind"]);
         pub partitions_pending: IntGauge = "atoll_membership_partitions_pending",
-            "Partitions of which an owner does not hold the data yet.";
-        pub staged: IntGauge = "atoll_membership_staged_changes", "Changes that are staged.";
+            "Partitions with an owner that does not hold the data yet.";
+        pub staged: IntGauge = "atoll_membership_staged_changes", "Staged membership changes.";
         pub cluster_version: IntGauge = "atoll_membership_cluster_version",
             "The cluster version, which decides the formats that are written.";
         pub upgrade_unfinalized: IntGauge = "atoll_membership_upgrade_unfinalized",
             "1 while this host supports a higher cluster version than the cluster has.";
         let rounds: IntCounterVec = "atoll_membership_gossip_rounds_total",
-            "Gossip rounds opened here, by how they ended.", by(&["result"]);
+            "Gossip rounds initiated by this node, by result.", by(&["result"]);
         pub rounds_equal: IntCounter = rounds["equal"];
         pub rounds_exchanged: IntCounter = rounds["exchanged"];
         pub rounds_failed: IntCounter = rounds["failed"];
@@ -44,27 +44,26 @@ metrics! {
         pub bytes_sent: IntCounter = bytes["sent"];
         pub bytes_received: IntCounter = bytes["received"];
         pub refused: IntCounterVec = "atoll_membership_gossip_refused_total",
-            "Gossip messages refused as a whole, by reason.",
+            "Gossip messages rejected entirely, by reason.",
             by(&["reason"]), values(GOSSIP_CODES.map(ErrorCode::as_str));
         pub refused_parts: IntCounter = "atoll_membership_gossip_refused_parts_total",
             "Events, states and registers in gossip that were invalid.";
         /// Replays and normal overlap cause them.
         pub known_parts: IntCounter = "atoll_membership_gossip_known_parts_total",
-            "Parts of gossip that were known already or outdated.";
+            "Duplicate or outdated gossip entries.";
         pub rate_alarm: IntGauge = "atoll_membership_gossip_rate_alarm",
-            "1 while more gossip arrives than a healthy cluster sends.";
+            "1 while the incoming gossip rate is abnormally high.";
         pub convergence_age: Gauge = "atoll_membership_convergence_age_seconds",
-            "Seconds since a gossip round found both sides equal; -1 before the first.",
+            "Seconds since a gossip round found both sides in sync; -1 before the first.",
             starts_at(-1.0);
         pub fenced: IntGauge = "atoll_membership_fenced",
-            "1 once a newer process speaks for this node.";
+            "1 once fenced by a newer process of this node.";
         pub removed: IntGauge = "atoll_membership_removed",
-            "1 once this node was removed from the ring for good.";
+            "1 once this node is permanently removed from the ring.";
         pub storage_report_age: Gauge = "atoll_membership_storage_report_age_seconds",
             "Seconds since the storage node of this host last reported; -1 before it did.",
             starts_at(-1.0);
         pub clock_ahead: Gauge = "atoll_clock_offset_seconds",
-            "Seconds by which the clock of this host is ahead of the median of the cluster; \
-             negative if behind.";
+            "Offset of this host's clock from the cluster median, in seconds; negative if behind.";
     }
 }

@@ -59,8 +59,8 @@ impl Seeds {
         };
         // One line at the start and one at the end of an outage, not one per look-up.
         match (&failed, self.failing) {
-            (Some(error), false) => tracing::warn!(name, error, "seeds cannot be looked up"),
-            (None, true) => tracing::info!(name, "seeds can be looked up again"),
+            (Some(error), false) => tracing::warn!(name, error, "seed DNS lookup failed"),
+            (None, true) => tracing::info!(name, "seed DNS lookup recovered"),
             _ => {}
         }
         self.failing = failed.is_some();

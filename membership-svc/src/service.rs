@@ -28,7 +28,7 @@ use crate::store::{Identity, Store};
 pub struct Args {
     #[command(flatten)]
     common: CommonFlags,
-    /// Directory of the agent's file
+    /// Data directory of the agent
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
     /// Name of this node

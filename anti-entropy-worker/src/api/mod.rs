@@ -30,8 +30,7 @@ use crate::worker::Worker;
 
 /// The routes.
 ///
-/// # Errors
-/// If metrics cannot be registered, which is a bug.
+/// Fails if metrics cannot be registered, which is a bug.
 pub fn router(
     worker: Arc<Worker>,
     gate: &PeerGate,

@@ -1,4 +1,4 @@
-//! Comparisons on request.
+//! On-demand repairs.
 
 use std::sync::Arc;
 
@@ -16,9 +16,8 @@ use crate::worker::Worker;
 
 /// `POST /v1/anti-entropy/repair`.
 ///
-/// # Errors
-/// 422 for an invalid scope, 503 `not_ready` without a ring, 503 `overloaded` while too many are
-/// waiting.
+/// Fails with 422 for an invalid scope, 503 `not_ready` without a ring, 503 `overloaded` while too
+/// many are waiting.
 pub async fn ask(
     State(worker): State<Arc<Worker>>,
     StrictJson(scope): StrictJson<RepairRequest>,
@@ -38,7 +37,7 @@ pub async fn ask_as(
 ) -> Result<(StatusCode, JsonAnswer<RepairDocument>), Problem> {
     let id: Uuid = id
         .parse()
-        .map_err(|_| Problem::new(ErrorCode::Unprocessable, "the id of a repair is a UUID"))?;
+        .map_err(|_| Problem::new(ErrorCode::Unprocessable, "a repair ID must be a UUID"))?;
     match worker.repairs.get(&id.to_string()) {
         Some(known) => Ok((StatusCode::ACCEPTED, JsonAnswer(known))),
         None => take(&worker, id, scope),
@@ -73,8 +72,7 @@ fn take(
 
 /// `GET /v1/anti-entropy/repair/{id}`.
 ///
-/// # Errors
-/// 404 for an id that this process does not know.
+/// Fails with 404 for an id that this process does not know.
 pub async fn get(
     State(worker): State<Arc<Worker>>,
     Path(id): Path<String>,

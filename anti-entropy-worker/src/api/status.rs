@@ -1,4 +1,4 @@
-//! The state of the comparisons, and pausing them.
+//! Anti-entropy status, pause and resume.
 
 use std::sync::Arc;
 

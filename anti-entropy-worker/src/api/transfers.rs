@@ -16,8 +16,7 @@ pub async fn all(State(worker): State<Arc<Worker>>) -> JsonAnswer<TransfersDocum
 
 /// `POST /v1/transfers/accept-loss`.
 ///
-/// # Errors
-/// 422 for an invalid list, 409 if a partition is not known to be without a holder.
+/// Fails with 422 for an invalid list, 409 if a partition is not known to be without a holder.
 pub async fn accept_loss(
     State(worker): State<Arc<Worker>>,
     StrictJson(request): StrictJson<AcceptLossRequest>,

@@ -1,6 +1,6 @@
-//! Comparisons on request, outside the schedule. They run one after the other, each with every
-//! partner that has partitions of its scope in common with this node. They are kept in memory only,
-//! so a restart forgets them. Repeating a request costs little if nothing differs.
+//! On-demand repairs, outside the schedule. They run sequentially, each with every peer that shares
+//! a requested partition with this node. They are kept in memory only, so a restart forgets them.
+//! Repeating a request costs little if nothing differs.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::limits::REPAIRS_MAX;
 
 /// The list of repairs is full, and none of them has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("{REPAIRS_MAX} repairs are waiting already")]
+#[error("{REPAIRS_MAX} repairs are already queued")]
 pub struct TooManyRepairs;
 
 /// The repairs of this process.
@@ -126,7 +126,7 @@ impl Repairs {
             };
             let result = rounds.compare(runner, node, scope, note).await;
             drop(turn);
-            let result = result.ok_or("no ring is known any more")?;
+            let result = result.ok_or("the ring is no longer available")?;
             match result.end {
                 ExchangeEnd::Agreed => return Ok(()),
                 ExchangeEnd::DifferencesLeft if has_repaired(&result.counts) => {}

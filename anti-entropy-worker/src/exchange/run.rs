@@ -24,8 +24,8 @@ pub struct Runner {
 }
 
 impl Runner {
-    /// Compares the local store with that of `far`. `on_step` gets the counts so far after every
-    /// step. Dropping the future aborts the comparison.
+    /// Compares the local store with the store of `far`. `on_step` gets the counts so far after
+    /// every step. Dropping the future aborts the comparison.
     pub async fn run(
         &self,
         far: NodeId,
@@ -51,14 +51,14 @@ impl Runner {
                     continue;
                 }
                 Some(Err(error)) => failed(Side::Near, &error),
-                None => failed(Side::Near, &"nothing is waited for"),
+                None => failed(Side::Near, &"no request is pending"),
             };
             effects = exchange.on_event(event, self.clock.mono());
             on_step(exchange.counts());
         }
     }
 
-    /// Performs one effect; `None` for one that has no answer.
+    /// Performs one effect; `None` if it has no result.
     async fn perform(
         &self,
         (near, far): (NodeId, NodeId),

@@ -42,7 +42,7 @@ pub struct Movement {
     view: Arc<ArcSwapOption<ClusterView>>,
     metrics: TransferMetrics,
     state: Mutex<State>,
-    /// Notified of changes that are no answer to a step.
+    /// Notified of changes other than step results.
     news: Notify,
 }
 
@@ -58,9 +58,6 @@ struct State {
 
 impl Movement {
     /// Continues the transfers that are saved in `progress`.
-    ///
-    /// # Errors
-    /// If the progress cannot be read.
     pub fn new(
         runner: Runner,
         view: Arc<ArcSwapOption<ClusterView>>,
@@ -76,7 +73,7 @@ impl Movement {
                     tracing::warn!(
                         partition = partition.0,
                         %error,
-                        "the progress of a transfer cannot be read; it starts over"
+                        "cannot read transfer progress; restarting it"
                     );
                 }
             }
@@ -106,8 +103,7 @@ impl Movement {
 
     /// Accepts, for an operator, the loss of partitions that no node holds.
     ///
-    /// # Errors
-    /// [`AcceptLossError`]; nothing changes then.
+    /// Fails with [`AcceptLossError`]; nothing changes then.
     pub fn accept_loss(&self, partitions: &[PartitionId]) -> Result<(), AcceptLossError> {
         self.state().scheduler.accept_loss(partitions)?;
         self.news.notify_one();
@@ -226,7 +222,7 @@ impl Movement {
             MoveEvent::Failed { ticket, reason } => {
                 self.metrics.failures.inc();
                 let partition = ticket.partition.0;
-                tracing::debug!(partition, reason, "a step of a transfer failed");
+                tracing::debug!(partition, reason, "transfer step failed");
             }
             MoveEvent::Dropped { dropped, .. } => self.metrics.dropped.inc_by(*dropped),
             MoveEvent::Page { page, .. } => self.metrics.unreadable.inc_by(page.unreadable),
@@ -254,7 +250,7 @@ impl Movement {
                 state = view.state.as_str(),
                 seconds = time.as_secs(),
                 error = view.error.as_deref().unwrap_or_default(),
-                "a transfer makes no progress"
+                "transfer stalled"
             );
         }
         let count = |state: TransferState| document.totals.get(&state).copied().unwrap_or(0);
@@ -266,11 +262,7 @@ impl Movement {
                 no_holder = count(TransferState::NoHolder),
                 records = document.records,
                 "{}",
-                if moving > 0 {
-                    "partitions are being moved"
-                } else {
-                    "all partitions are in place"
-                }
+                if moving > 0 { "rebalancing partitions" } else { "all partitions are in place" }
             );
         }
     }

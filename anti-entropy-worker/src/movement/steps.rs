@@ -30,14 +30,14 @@ pub struct Steps {
     /// The saved progress, which survives the process.
     pub progress: Arc<ProgressFile>,
     pub metrics: TransferMetrics,
-    /// The metrics of comparisons, which also count those of transfers.
+    /// Exchange metrics, which include the exchanges run by transfers.
     pub exchanges: ExchangeMetrics,
     /// The time at which the comparison of a partition last made progress.
     pub compared: Mutex<BTreeMap<PartitionId, Mono>>,
 }
 
 impl Steps {
-    /// The inventory of the local store; `None` if it does not answer.
+    /// The inventory of the local store; `None` if it does not respond.
     pub async fn own(&self) -> Option<PartitionsDocument> {
         self.offer(self.runner.stores.caller().me()).await
     }
@@ -61,7 +61,7 @@ impl Steps {
                     tracing::warn!(
                         partition = partition.0,
                         %error,
-                        "the saved progress of a transfer could not be deleted"
+                        "cannot delete saved transfer progress"
                     );
                 }
                 return None;

@@ -1,5 +1,5 @@
-//! Running effects, each in a task of its own. Every task gives one answer, even if it panics.
-//! Otherwise the transfer scheduler would wait forever for the step.
+//! Runs each effect in its own task. Every task yields one result, even if it panics. Otherwise the
+//! transfer scheduler would wait forever for the step.
 
 use std::collections::HashMap;
 
@@ -11,7 +11,7 @@ use tokio::task::{Id, JoinSet};
 
 #[derive(Debug)]
 pub(super) enum TaskResult {
-    /// An answer to an effect.
+    /// The result of an effect.
     Event(MoveEvent),
     /// The inventory of the local store, and the value of [`Tasks::changes`] when it was asked.
     Own(Option<PartitionsDocument>, u64),
@@ -53,7 +53,7 @@ impl Task {
         match self {
             Self::Step(ticket) => TaskResult::Event(MoveEvent::Failed { ticket, reason }),
             Self::Offer(node) => TaskResult::Event(MoveEvent::Offer { node, document: None }),
-            // With 0 changes the answer counts as outdated, so the store is asked again.
+            // With 0 changes the result counts as outdated, so the store is queried again.
             Self::Own => TaskResult::Own(None, 0),
             Self::Forget => TaskResult::Nothing,
         }
@@ -93,7 +93,7 @@ impl Tasks {
         };
         let task = self.whose.remove(&id);
         Some(found.unwrap_or_else(|reason| {
-            tracing::error!(reason, ?task, "a step of a transfer ended abnormally");
+            tracing::error!(reason, ?task, "transfer step ended abnormally");
             task.map_or(TaskResult::Nothing, |task| task.failed(reason))
         }))
     }

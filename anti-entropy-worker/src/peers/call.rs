@@ -1,6 +1,6 @@
 //! One call to a storage node. Background work must never slow down client requests. So every call
-//! names its kind of work, and the node may make it wait for admission. A call that is refused as
-//! `overloaded` is repeated after growing pauses.
+//! declares its kind of work, and the node may make it wait for admission. A call that is refused
+//! as `overloaded` is retried with backoff.
 //!
 //! Another region is called like a node, under the id that its link gives it.
 //!
@@ -50,31 +50,31 @@ const X_ATOLL_RING: HeaderName = HeaderName::from_static(RING_VERSION);
 /// The path that is used to probe a storage node.
 const PING_PATH: &str = "/v1/ping";
 
-/// The reason why a call has no usable answer.
+/// The reason why a call has no usable response.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
     /// The ring has no address of the node, or there is no ring.
     #[error("its address is not known")]
     NoAddress,
-    /// No answer.
+    /// No response.
     #[error(transparent)]
     Call(#[from] PeerError),
-    /// No router of another region answered.
+    /// No router of another region responded.
     #[error("{0}")]
     Region(String),
     /// The node refused.
     #[error("{0}")]
     Refused(Problem),
     /// The request is larger than a message may be.
-    #[error("the request is larger than a message may be")]
+    #[error("the request exceeds the message size limit")]
     TooLarge,
-    /// The answer does not fit the request.
+    /// The response does not fit the request.
     #[error("invalid answer: {0}")]
     BadAnswer(String),
 }
 
 impl CallError {
-    /// An answer that does not fit the request, with the reason.
+    /// A response that does not fit the request, with the reason.
     pub fn bad(error: impl fmt::Display) -> Self {
         Self::BadAnswer(error.to_string())
     }
@@ -87,13 +87,13 @@ impl CallError {
         }
     }
 
-    /// True if the request or the answer is larger than a message may be.
+    /// True if the request or the response is larger than a message may be.
     pub fn is_too_large(&self) -> bool {
         matches!(self, Self::TooLarge | Self::Call(PeerError::TooLarge { .. }))
             || self.code() == Some(ErrorCode::PayloadTooLarge)
     }
 
-    /// True if the call got no answer from the node.
+    /// True if the call got no response from the node.
     pub fn is_unreachable(&self) -> bool {
         matches!(self, Self::NoAddress | Self::Call(_) | Self::Region(_))
     }
@@ -249,7 +249,7 @@ impl Caller {
             }
             CallError::Call(error)
         })?;
-        // A refusal is an answer too, so the node is alive.
+        // A refusal is a response too, so the node is alive.
         self.reach.on_success(node, now, waited);
         if let Some(work) = ask.work.filter(|_| node != self.me) {
             self.metrics.count(work, ask.body.len(), answer.body.len());

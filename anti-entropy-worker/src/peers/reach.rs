@@ -32,7 +32,7 @@ impl Reach {
         self.view().reachable(node)
     }
 
-    /// Notes that a node answered.
+    /// Notes that a node responded.
     pub fn on_success(&self, node: NodeId, now: Mono, latency: Duration) {
         let change = self.view().on_success(node, now, latency);
         self.note(change);

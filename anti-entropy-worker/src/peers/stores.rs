@@ -1,5 +1,5 @@
 //! The calls from a worker to storage nodes, with their messages. This module encodes and sends
-//! requests, and checks the answers. Other modules decide which calls to make.
+//! requests, and checks the responses. Other modules decide which calls to make.
 
 use bytes::Bytes;
 use dynamo_core::class::Class;
@@ -210,7 +210,7 @@ impl Stores {
         decode_page(self.caller.call(node, &ask).await?).map_err(CallError::bad)
     }
 
-    /// Tells a store that partitions are complete.
+    /// Marks partitions as complete in a store.
     pub async fn hold(&self, node: NodeId, request: &PartitionsRequest) -> Result<(), CallError> {
         self.send(node, PARTITIONS_HOLD_PATH, json(request)?).await.map(drop)
     }
@@ -304,7 +304,7 @@ fn parsed<T: DeserializeOwned>(answer: &[u8]) -> Result<T, CallError> {
     serde_json::from_slice(answer).map_err(CallError::bad)
 }
 
-/// True if a record did not fit into the answer. The caller must then ask for fewer at once.
+/// True if a record did not fit into the response. The caller must then ask for fewer at once.
 fn is_too_large(result: &ReplicaResult) -> bool {
     let ReplicaResult::Refused { code } = result else { return false };
     code == ErrorCode::PayloadTooLarge.as_str()

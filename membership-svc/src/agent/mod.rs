@@ -1,6 +1,6 @@
 //! The only module that changes the view. A commit here, gossip from a peer and a report of the
-//! storage node take the same path: decide on the present view, make the delta durable, apply it,
-//! publish the new ring snapshot. Changes take turns. Readers never wait for the disk.
+//! storage node take the same path: decide on the current view, make the delta durable, apply it,
+//! publish the new ring snapshot. Changes are serialized. Readers never wait for the disk.
 
 mod published;
 
@@ -166,8 +166,7 @@ impl Agent {
     /// Applies the delta that `decide` derives from the present view. Returns true if anything
     /// changed.
     ///
-    /// # Errors
-    /// [`ChangeError`]; then nothing changed.
+    /// Fails with [`ChangeError`]; then nothing changed.
     pub async fn change<E>(
         self: &Arc<Self>,
         decide: impl FnOnce(&Membership) -> Result<Option<Delta>, E>,
@@ -182,8 +181,8 @@ impl Agent {
         Ok(true)
     }
 
-    /// Answers a gossip message that came from `ip`. Takes the turn first if the message may bring
-    /// a delta.
+    /// Handles a gossip message from `ip`. Acquires the change lock first if the message may
+    /// contain a delta.
     ///
     /// # Errors
     /// The refusal, or the delta could not be made durable.
@@ -246,9 +245,6 @@ impl Agent {
 
     /// Periodic upkeep: repeats the state of this node, forgets silent nodes and updates the rate
     /// alarm.
-    ///
-    /// # Errors
-    /// The file cannot be written.
     pub async fn maintain(self: &Arc<Self>) -> Result<(), StateFileError> {
         let now = self.clock.mono();
         self.time.follow(&self.view().peers());
@@ -261,7 +257,7 @@ impl Agent {
             self.view.write().forget_silent(now)
         };
         if forgotten > 0 {
-            tracing::info!(forgotten, "silent nodes that are no members were forgotten");
+            tracing::info!(forgotten, "removed unresponsive non-member nodes");
             let agent = Arc::clone(self);
             self.blocking(move || {
                 let known: Vec<NodeId> =
@@ -285,7 +281,7 @@ impl Agent {
             node = %self.identity.node(),
             mine = self.identity.incarnation().0,
             newer = newer.0,
-            "a newer process of this node is running: this one stops taking part until it is \
+            "a newer process of this node is running: this process is fenced until it is \
              restarted"
         );
         self.metrics.fenced.set(1);
@@ -395,7 +391,7 @@ impl Agent {
             (gossip.rate_alarm(now), gossip.age(now))
         };
         if alarm && self.metrics.rate_alarm.get() == 0 {
-            tracing::error!("too much gossip arrives: more than a healthy cluster sends");
+            tracing::error!("incoming gossip rate is abnormally high");
         }
         self.metrics.rate_alarm.set(i64::from(alarm));
         self.metrics.convergence_age.set(age.map_or(-1.0, |age| age.as_secs_f64()));

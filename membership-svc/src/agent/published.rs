@@ -18,7 +18,7 @@ pub struct Published {
 }
 
 impl Agent {
-    /// The addresses at which other hosts have answered.
+    /// The addresses at which other hosts have responded.
     pub fn host_addresses(&self, view: &Membership) -> HostAddresses {
         let gossip = self.gossip.lock();
         HostAddresses { host_addresses: gossip.host_addresses(view) }
@@ -64,8 +64,8 @@ impl Agent {
         if news && (starts || view.fold().is_some_and(|fold| fold.is_given_up(node))) {
             tracing::error!(
                 %node,
-                "this node was removed from the ring for good and gets no data; to use this host \
-                 again, run `atoll set-aside` and start it as a new node"
+                "this node was permanently removed from the ring and gets no data; to use this \
+                 host again, run `atoll set-aside` and start it as a new node"
             );
         } else if news {
             tracing::info!(%node, "this node has left the ring and may be switched off");

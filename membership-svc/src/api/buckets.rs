@@ -19,8 +19,7 @@ use super::{ApiState, no_query, problem};
 
 /// `GET /v1/buckets`.
 ///
-/// # Errors
-/// 503 `not_ready` before the founding.
+/// Fails with 503 `not_ready` before the founding.
 pub async fn list(
     State(state): State<ApiState>,
     RawQuery(query): RawQuery,
@@ -36,8 +35,7 @@ pub async fn list(
 
 /// `GET /v1/buckets/{bucket}`.
 ///
-/// # Errors
-/// 400 for an invalid name, 503 `not_ready` before the founding.
+/// Fails with 400 for an invalid name, 503 `not_ready` before the founding.
 pub async fn get(
     State(state): State<ApiState>,
     Path(name): Path<String>,
@@ -50,8 +48,7 @@ pub async fn get(
 /// `PUT /v1/buckets/{bucket}`: replaces all properties. Absent ones get their documented default.
 /// With `?unless_set` they are only [proposed](buckets::propose). `?delete_wins=` sets that too.
 ///
-/// # Errors
-/// 400 for an invalid name, 422 for properties that do not fit together or the cluster.
+/// Fails with 400 for an invalid name, 422 for properties that do not fit together or the cluster.
 pub async fn put(
     State(state): State<ApiState>,
     Path(name): Path<String>,
@@ -78,8 +75,7 @@ pub async fn put(
 
 /// `DELETE /v1/buckets/{bucket}`: returns the bucket to the defaults.
 ///
-/// # Errors
-/// 400 for an invalid name, 503 `not_ready` before the founding.
+/// Fails with 400 for an invalid name, 503 `not_ready` before the founding.
 pub async fn delete(
     State(state): State<ApiState>,
     Path(name): Path<String>,
@@ -93,8 +89,7 @@ pub async fn delete(
 
 /// `PUT /v1/buckets/{bucket}/regions`.
 ///
-/// # Errors
-/// 400 for an invalid name, 501 if a host runs an earlier release.
+/// Fails with 400 for an invalid name, 501 if a host runs an earlier release.
 pub async fn put_regions(
     State(state): State<ApiState>,
     Path(name): Path<String>,
@@ -105,7 +100,7 @@ pub async fn put_regions(
     let wall = agent.clock.wall();
     let setting = agent.change(|view| buckets::set_regions(view, &bucket, regions, wall));
     if setting.await.map_err(|error| problem(error, |error| refused(&error)))? {
-        tracing::info!(target: "audit", %bucket, ?regions, "the regions of a bucket are set");
+        tracing::info!(target: "audit", %bucket, ?regions, "bucket regions updated");
         crate::gossip::announce(agent, &state.client).await;
     }
     document(&agent.view(), &bucket).map(Json)

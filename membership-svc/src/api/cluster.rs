@@ -20,8 +20,7 @@ use crate::agent::{Agent, describe};
 
 /// `GET /v1/cluster`.
 ///
-/// # Errors
-/// 400 for any query parameter.
+/// Fails with 400 for any query parameter.
 pub async fn document(
     State(state): State<ApiState>,
     RawQuery(query): RawQuery,
@@ -32,8 +31,8 @@ pub async fn document(
 
 /// `POST /v1/cluster/stage`.
 ///
-/// # Errors
-/// 404 for an unknown node, 409 if the change is impossible at present, 422 for invalid values.
+/// Fails with 404 for an unknown node, 409 if the change is impossible at present, 422 for invalid
+/// values.
 pub async fn stage(
     State(state): State<ApiState>,
     RawQuery(query): RawQuery,
@@ -52,8 +51,7 @@ pub async fn stage(
 
 /// `DELETE /v1/cluster/stage`.
 ///
-/// # Errors
-/// 400 for any query parameter, 503 if the change cannot be made durable.
+/// Fails with 400 for any query parameter, 503 if the change cannot be made durable.
 pub async fn drop_staged(
     State(state): State<ApiState>,
     RawQuery(query): RawQuery,
@@ -68,8 +66,7 @@ pub async fn drop_staged(
 
 /// `GET /v1/cluster/plan`.
 ///
-/// # Errors
-/// 409 if nothing is staged.
+/// Fails with 409 if nothing is staged.
 pub async fn plan(
     State(state): State<ApiState>,
     RawQuery(query): RawQuery,
@@ -90,9 +87,8 @@ pub async fn plan(
 
 /// `POST /v1/cluster/commit` with the plan's name in `If-Match`.
 ///
-/// # Errors
-/// 400 without `If-Match`, 412 `stale_plan` if the plan is not the present one, 409 if there is
-/// nothing to commit or the plan has refusals.
+/// Fails with 400 without `If-Match`, 412 `stale_plan` if the plan is not the present one, 409 if
+/// there is nothing to commit or the plan has refusals.
 pub async fn commit(
     State(state): State<ApiState>,
     RawQuery(query): RawQuery,
@@ -151,7 +147,10 @@ fn audit(agent: &Agent, plan: &str) {
 /// The plan's name, with or without the quotes of an entity tag.
 fn tag_of(headers: &HeaderMap) -> Result<String, Problem> {
     let missing = || {
-        Problem::new(ErrorCode::BadHeader, "If-Match must name the plan, see GET /v1/cluster/plan")
+        Problem::new(
+            ErrorCode::BadHeader,
+            "If-Match must contain the plan ID; see GET /v1/cluster/plan",
+        )
     };
     let mut given = headers.get_all(IF_MATCH).iter();
     let value = given.next().ok_or_else(missing)?;

@@ -83,7 +83,7 @@ async fn read(state: &ApiState, request: Request) -> Result<GossipMessage, Probl
     if let Some(supports) = sender_supports(&parts.headers) {
         let admitted = state.agent.view().cluster_version().admit(supports);
         admitted.map_err(|error| {
-            tracing::warn!(node = %message.from, %error, "gossip of an older release was refused");
+            tracing::warn!(node = %message.from, %error, "rejected gossip from an older release");
             // Earlier releases log the detail of a refusal only if it has this code.
             Problem::new(ErrorCode::WrongCluster, error.to_string())
         })?;
@@ -95,11 +95,11 @@ fn refused(refusal: GossipRefusal) -> Problem {
     let detail = refusal.to_string();
     match refusal {
         GossipRefusal::WrongCluster { mine, theirs } => {
-            tracing::warn!(%mine, %theirs, "gossip of another cluster was refused");
+            tracing::warn!(%mine, %theirs, "rejected gossip from another cluster");
             Problem::new(ErrorCode::WrongCluster, detail)
         }
         GossipRefusal::StaleIncarnation { newer } => {
-            tracing::warn!(newer = newer.incarnation.0, "gossip of an older process was refused");
+            tracing::warn!(newer = newer.incarnation.0, "rejected gossip from an older process");
             Problem::new(ErrorCode::StaleIncarnation, detail)
                 .header(X_ATOLL_INCARNATION, HeaderValue::from(newer.incarnation.0))
         }

@@ -114,7 +114,7 @@ fn problem<E>(error: ChangeError<E>, refused: impl FnOnce(E) -> Problem) -> Prob
         ChangeError::Refused(error) => refused(error),
         ChangeError::Fenced => Problem::new(
             ErrorCode::StaleIncarnation,
-            "a newer process of this node is running; ask another node",
+            "a newer process of this node is running; use another node",
         ),
         ChangeError::Store(error) => {
             tracing::error!(%error, "a change could not be saved");

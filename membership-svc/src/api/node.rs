@@ -12,8 +12,7 @@ use super::{ApiState, no_query, problem};
 
 /// `GET /v1/node`.
 ///
-/// # Errors
-/// 400 for any query parameter.
+/// Fails with 400 for any query parameter.
 pub async fn view(
     State(state): State<ApiState>,
     RawQuery(query): RawQuery,
@@ -25,9 +24,8 @@ pub async fn view(
 /// `POST /v1/local/storage`: takes the storage node's report on its store. The agent gossips it
 /// from then on. Only a process on this host may report.
 ///
-/// # Errors
-/// 403 from another host, 422 for another node, 409 `stale_incarnation` if a newer storage process
-/// has reported.
+/// Fails with 403 from another host, 422 for another node, 409 `stale_incarnation` if a newer
+/// storage process has reported.
 pub async fn storage(
     State(state): State<ApiState>,
     ConnectInfo(from): ConnectInfo<SocketAddr>,

@@ -16,11 +16,10 @@ use service_kit::peer::gate::PeerContext;
 use super::ApiState;
 use crate::agent::Published;
 
-/// `GET /v1/ring`: the snapshot, or 304 if `If-None-Match` names it. With `wait_ms` the answer
+/// `GET /v1/ring`: the snapshot, or 304 if `If-None-Match` names it. With `wait_ms` the response
 /// waits for a snapshot that the header does not name.
 ///
-/// # Errors
-/// 400 for a bad query, 503 `not_ready` before the founding.
+/// Fails with 400 for a bad query, 503 `not_ready` before the founding.
 pub async fn snapshot(
     State(state): State<ApiState>,
     RawQuery(query): RawQuery,
@@ -56,7 +55,7 @@ fn is_named(published: &Published, tag: Option<&str>) -> bool {
     tag == Some(published.etag.as_str())
 }
 
-/// The answer for a client that has the snapshot with the tag `known`, or none.
+/// The response for a client that has the snapshot with the tag `known`, or none.
 fn answer(present: Option<Published>, known: Option<&str>) -> Result<Response, Problem> {
     let Some(present) = present else {
         return Err(Problem::new(

@@ -77,8 +77,7 @@ pub async fn version(
 
 /// `POST /v1/cluster/upgrade/finalize`, from a router that has checked all hosts.
 ///
-/// # Errors
-/// 409 if this agent knows a host that was not checked, or does not support the version.
+/// Fails with 409 if this agent knows a host that was not checked, or does not support the version.
 pub async fn finalize(
     State(state): State<ApiState>,
     RawQuery(query): RawQuery,

@@ -87,9 +87,8 @@ impl Store {
     /// is larger. The clock matters after a start on a full disk: its incarnation was not saved,
     /// and this one must still be newer.
     ///
-    /// # Errors
-    /// [`StateFileError`]. A foreign or newer directory is left unchanged. A damaged or missing
-    /// file is no error.
+    /// Fails with [`StateFileError`]. A foreign or newer directory is left unchanged. A damaged or
+    /// missing file is not an error.
     pub fn open(
         directory: &Path,
         now: WallMs,
@@ -211,9 +210,6 @@ impl Store {
     }
 
     /// Deletes the states of forgotten nodes.
-    ///
-    /// # Errors
-    /// The database cannot write.
     pub fn forget(&self, keep: &dyn Fn(NodeId) -> bool) -> Result<(), StateFileError> {
         self.file.write(|transaction| {
             let mut states = transaction.open_table(STATES)?;
@@ -224,9 +220,6 @@ impl Store {
 
     /// Records that another process of this node used `incarnation`, so that the next start is
     /// newer.
-    ///
-    /// # Errors
-    /// The database cannot write.
     pub fn outlive(&self, incarnation: Incarnation) -> Result<(), StateFileError> {
         let node_id = {
             let mut named = self.named();

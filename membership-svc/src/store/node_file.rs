@@ -103,8 +103,7 @@ impl NodeFile {
 
     /// Writes and syncs the file of `directory`.
     ///
-    /// # Errors
-    /// [`StateFileError::Io`]. The old content is then still there.
+    /// Fails with [`StateFileError::Io`]. The old content is then still there.
     pub(super) fn write(&self, directory: &Path) -> Result<(), StateFileError> {
         let path = directory.join(NODE_FILE);
         let text = checked_json::encode(self).expect("ids and numbers are always JSON");
