@@ -63,8 +63,10 @@ def licences(out: pathlib.Path, linked: set[tuple[str, str]]) -> int:
             listed[name, version] = (licence, numbers.split(", "))
     foreign = {p for p in linked if p[0] not in OWN | {"atoll-cli"}}
     assert foreign == {p for p in listed if p[1]}, foreign ^ set(listed)
-    allowed = set(tomllib.loads((ROOT / "deny.toml").read_text())["licenses"]["allow"])
+    rules = tomllib.loads((ROOT / "deny.toml").read_text())["licenses"]
+    exceptions = {rule["crate"]: rule["allow"] for rule in rules["exceptions"]}
     for package, (licence, numbers) in listed.items():
+        allowed = rules["allow"] + exceptions.get(package[0], [])
         # One of the choices, with each of its parts.
         choices = re.split(r" OR | ?/ ?", licence.replace("(", "").replace(")", ""))
         fits = [c for c in choices if all(part.split(" WITH ")[0] in allowed for part in c.split(" AND "))]
