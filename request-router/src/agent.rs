@@ -75,7 +75,7 @@ impl Router {
             idempotent: reads,
         };
         let response = self.peers.call(request).await.map_err(|error| {
-            tracing::warn!(%error, "the membership agent of this host did not answer");
+            tracing::warn!(%error, "the membership agent of this host did not respond");
             let outcome = if reads { Outcome::NotApplied } else { error.outcome() };
             let detail = "the membership agent of this host does not answer";
             Problem::new(ErrorCode::NotReady, detail).outcome(outcome)

@@ -179,7 +179,7 @@ impl App {
         let response = match self.peers.call(request).await {
             Ok(response) => response,
             Err(error) => {
-                tracing::debug!(address, %error, "a node did not answer");
+                tracing::debug!(address, %error, "a node did not respond");
                 return NodeResponse::Unreachable;
             }
         };
@@ -188,7 +188,7 @@ impl App {
             Ok(response) => match serde_json::from_slice(&response.body) {
                 Ok(json) => NodeResponse::Ok(json),
                 Err(error) => {
-                    tracing::warn!(address, %error, "a node's answer is not JSON");
+                    tracing::warn!(address, %error, "a node's response is not JSON");
                     NodeResponse::Unreachable
                 }
             },

@@ -224,8 +224,8 @@ async fn merge_batch(
     let (path, form) = (REPLICA_BATCH_PATH, FRAME_CONTENT_TYPE);
     let answer = app.ask_bulk(ring, node, work, path, (form, body)).await?;
     decode_response(answer, expected).map_err(|error| {
-        tracing::warn!(%node, %error, "the answer to a batch of records cannot be read");
-        Problem::new(ErrorCode::BadFrame, "a storage node gave an unreadable answer")
+        tracing::warn!(%node, %error, "the response to a batch of records cannot be read");
+        Problem::new(ErrorCode::BadFrame, "a storage node sent an unreadable response")
     })
 }
 

@@ -19,15 +19,15 @@ metrics! {
         pub hedges: IntCounter = "atoll_router_hedges_total",
             "Requests sent to a further coordinator because one was late.";
         pub hedges_won: IntCounter = "atoll_router_hedges_won_total",
-            "Hedges whose answer came first.";
+            "Hedged requests that completed first.";
         pub hedges_denied: IntCounter = "atoll_router_hedges_denied_total",
             "Hedges that the hedge budget did not allow.";
         pub not_owner: IntCounter = "atoll_router_not_owner_total",
-            "Answers of storage nodes that are no replica of the key under their ring.";
+            "Responses from storage nodes that are not a replica of the key under their ring.";
         pub message_operations: Histogram = "atoll_router_message_operations",
             "Operations in each message to a coordinator.", buckets(&COUNT_BUCKETS);
         pub coordination_seconds: Histogram = "atoll_router_coordination_seconds",
-            "Time from the choice of a coordinator to its answer.";
+            "Time from the choice of a coordinator to its response.";
         pub siblings: Histogram = "atoll_router_siblings",
             "Versions that reads returned.", buckets(&COUNT_BUCKETS);
         pub value_bytes_in: Histogram = "atoll_router_value_bytes_in",

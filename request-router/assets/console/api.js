@@ -77,7 +77,7 @@ export async function jsonOf(response) {
   try {
     return await response.json();
   } catch {
-    throw new Failure('the answer broke off or is not JSON', { status: response.status });
+    throw new Failure('the response was interrupted or is not JSON', { status: response.status });
   }
 }
 

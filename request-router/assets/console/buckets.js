@@ -45,7 +45,7 @@ export function doubt() {
   const { complete = true, truncated, counting = [], silent = [], outdated = [] } = sources.buckets.data ?? {};
   if (truncated) return 'There are more buckets than the hosts count: some are missing here.';
   if (complete) return null;
-  const reasons = [['No answer', silent], ['Still counting', counting], ['Earlier release without counts', outdated]];
+  const reasons = [['No response', silent], ['Still counting', counting], ['Earlier release without counts', outdated]];
   return `The numbers are estimates, and buckets may be missing.${reasons.map(([words, hosts]) => (hosts.length > 0 ? ` ${words}: ${listed(hosts)}.` : '')).join('')}`;
 }
 

@@ -18,7 +18,7 @@ const AFTER_SLASH = '0';
 
 const BY_NAME = ' A key can still be opened by its name.';
 const TROUBLE = {
-  absence_unconfirmed: 'Too few replicas of some keys answer, so keys could be missing here.',
+  absence_unconfirmed: 'Too few replicas of some keys respond, so keys could be missing here.',
   not_ready: `The lists of keys are not built yet. Each host builds its own after an upgrade.${BY_NAME}`,
   not_implemented: `Some hosts run a release that cannot list keys. Upgrade all hosts first.${BY_NAME}`,
   forbidden: `This API key may not list the keys of this bucket: it needs the scope 'list'.${BY_NAME}`,
@@ -207,7 +207,7 @@ function trouble({ failure, complete, undescribed }) {
     return undescribed.status === 403 ? h('p.quiet.small', {}, "Size, age, expiry and siblings need the scope 'read'.")
       : h('div.note.warn', {}, h('p', {}, `Size, age, expiry and siblings are missing: ${undescribed.message}.`), button('Try again', again(false)));
   }
-  if (!failure) return !complete && h('div.note.warn', {}, h('p', {}, 'Keys may be missing: too few replicas of some keys answer.'), button('Try again', again(false)));
+  if (!failure) return !complete && h('div.note.warn', {}, h('p', {}, 'Keys may be missing: too few replicas of some keys respond.'), button('Try again', again(false)));
   const known = TROUBLE[failure.code];
   return h('div.note', { class: known ? 'warn' : 'bad' }, h('p', {}, known ?? failure.message),
     h('div.buttons', {},

@@ -64,7 +64,7 @@ function moves(byId) {
   const silent = data.nodes.filter((report) => !report.report && byId.get(report.node)?.reachable !== false);
   return [
     head,
-    silent.length > 0 && note('warn', `${plural(silent.length, 'worker')} did not answer and ${silent.length === 1 ? 'is' : 'are'} not counted: ${silent.slice(0, 8).map((report) => report.name).join(', ')}${silent.length > 8 ? ', …' : ''}`),
+    silent.length > 0 && note('warn', `${plural(silent.length, 'worker')} did not respond and ${silent.length === 1 ? 'is' : 'are'} not counted: ${silent.slice(0, 8).map((report) => report.name).join(', ')}${silent.length > 8 ? ', …' : ''}`),
     data.paused > 0 && note('warn', `${plural(data.paused, 'worker')} told to pause.`),
     busy(data, byId),
     rows.length > 0 && h('h3', {}, 'Partitions on the move'),
@@ -121,7 +121,7 @@ function hints(byId) {
   rows.sort((a, b) => b.hints - a.hints);
   return [
     head,
-    data.unreachable > away(byId).length && note('warn', `${plural(data.unreachable, 'node')} did not answer; what ${data.unreachable === 1 ? 'it keeps' : 'they keep'} is not counted.`),
+    data.unreachable > away(byId).length && note('warn', `${plural(data.unreachable, 'node')} did not respond; what ${data.unreachable === 1 ? 'it keeps' : 'they keep'} is not counted.`),
     table({
       caption: 'Hints by keeper and owner', compact: true,
       columns: [{ head: 'Kept at' }, { head: 'For' }, { head: 'Hints', num: true }, { head: 'Size', num: true }],

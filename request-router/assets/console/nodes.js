@@ -84,10 +84,10 @@ export function reach(node) {
   if (node.status === 'removed') return state('none', 'not asked', 'It is no part of the cluster any more');
   if (node.reachable === null) return state('wait', 'asking');
   if (!node.reachable) return state(awayKind(), 'unreachable');
-  if (node.refused) return state('warn', node.refused, 'It answered with a refusal');
+  if (node.refused) return state('warn', node.refused, 'It returned an error');
   if (node.sight?.slow) return state('warn', 'slow', slowWords(node.sight));
   // What it says of itself, as the word for it in the runbooks.
-  if (node.sight?.store && node.sight.store !== 'healthy') return state('warn', `store ${node.sight.store}`, 'It answers, and takes no values');
+  if (node.sight?.store && node.sight.store !== 'healthy') return state('warn', `store ${node.sight.store}`, 'It responds, but accepts no values');
   const kept = node.hints?.hints;
   return state('ok', 'reachable', kept ? `keeps ${plural(kept, 'hint')} for others, ${bytes(node.hints.bytes)}` : null);
 }

@@ -8,7 +8,7 @@ import { ago, bytes, duration, number, plural } from './format.js';
 
 const STATES = {
   healthy: ['ok', 'Healthy', 'every replica in place', 'Every replica is in its place and reachable.'],
-  degraded: ['warn', 'Degraded', 'a replica is missing', 'A replica is away or on its way; every partition has its quorum.'],
+  degraded: ['warn', 'Degraded', 'a replica is missing', 'A replica is down or being transferred; every partition has its quorum.'],
   unavailable: ['bad', 'Unavailable', 'a quorum is lost', 'Some partition has lost its quorum of primaries; fallbacks may still take writes.'],
 };
 

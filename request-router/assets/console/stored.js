@@ -55,7 +55,7 @@ export async function read(bucket, key) {
     else if (status === 300) found.versions = (await response.json()).siblings.map(ofSibling).sort((one, other) => other.written - one.written);
     else found.versions = [ofResponse(response, new Uint8Array(await response.arrayBuffer()))];
   } catch {
-    throw new Failure('the answer broke off');
+    throw new Failure('the response was interrupted');
   }
   if (found.count === 1 && found.versions[0]?.type === 'map') found.fieldTypes = fieldTypesOf(await askJson(`${path}&as_change`, { quiet: true }));
   return found;

@@ -28,7 +28,7 @@ use crate::state::App;
 /// Progress of the comparison of replicas on all nodes, and the time since all were equal.
 #[utoipa::path(get, path = "/v1/anti-entropy", tag = "cluster",
     params(("summary" = Option<bool>, Query, description = "leave out partners and partitions")),
-    responses((status = 200, description = "The state of all workers that answer", body = Object)))]
+    responses((status = 200, description = "The state of all workers that respond", body = Object)))]
 pub async fn anti_entropy(State(app): State<App>, request: Request) -> Response {
     let (call, _) = Call::begin(&app, request);
     let result = status(&call).await.map(fresh_json);

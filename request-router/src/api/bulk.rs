@@ -55,10 +55,10 @@ use crate::state::App;
 #[utoipa::path(post, path = "/v1/admin/partitions/{partition}/records", tag = "admin",
     params(("partition" = u32, Path, description = "the partition")),
     request_body(content = Object, description = "{} or {\"after\":{\"bucket\":\"b\",\"key\":\"k\"}}"),
-    responses((status = 200, description = "A frame; X-Atoll-Acks: holders that answered/asked",
+    responses((status = 200, description = "A frame; X-Atoll-Acks: holders that responded/were queried",
                   content_type = "application/vnd.atoll.frame"),
               (status = 422, description = "No such partition"),
-              (status = 503, description = "Too few holders answer")))]
+              (status = 503, description = "Too few holders respond")))]
 pub async fn records(
     State(app): State<App>,
     Path(partition): Path<String>,
@@ -160,7 +160,7 @@ pub(super) fn too_few(got: usize, quorum: usize, problem: Option<Problem>) -> Pr
         return problem;
     }
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-    Problem::new(ErrorCode::QuorumUnavailable, "too few nodes that hold the partition answer")
+    Problem::new(ErrorCode::QuorumUnavailable, "too few nodes that hold the partition respond")
         .counts(count(quorum), count(got))
         .outcome(Outcome::NotApplied)
 }
@@ -339,7 +339,7 @@ pub(super) fn read_json<T: serde::de::DeserializeOwned>(
 pub(super) fn unreadable(node: NodeId, error: &dyn std::error::Error) -> Problem {
     tracing::warn!(%node, %error, "an answer is not the expected document");
     let status = StatusCode::INTERNAL_SERVER_ERROR;
-    Problem::new(ErrorCode::for_status(status), "a storage node gave an unreadable answer")
+    Problem::new(ErrorCode::for_status(status), "a storage node sent an unreadable response")
 }
 
 /// The class with a number that a client sent.

@@ -115,7 +115,7 @@ async fn links(call: &Call<'_>, view: &ClusterView) -> Vec<RegionStatus> {
 /// the partitions that they hold, and unfinished transfers.
 #[utoipa::path(get, path = "/v1/cluster/safe-to-stop", tag = "cluster",
     params(("node" = String, Query, description = "id or name")),
-    responses((status = 200, description = "The answer, with the reasons if it is not safe", body = Object),
+    responses((status = 200, description = "The response, with the reasons if it is not safe", body = Object),
               (status = 404, description = "No such node")))]
 pub async fn safe_to_stop(State(app): State<App>, request: Request) -> Response {
     let (call, _) = Call::begin(&app, request);

@@ -30,7 +30,7 @@ pub async fn stats(State(app): State<App>, request: Request) -> Response {
 /// Operations of every member over a minute and over half an hour, compared with its fair share by
 /// weight. A node that deviates by 15 % or more is out of balance.
 #[utoipa::path(get, path = "/v1/cluster/load", tag = "cluster",
-    responses((status = 200, description = "The load of all members that answer", body = Object)))]
+    responses((status = 200, description = "The load of all members that respond", body = Object)))]
 pub async fn load(State(app): State<App>, request: Request) -> Response {
     let (call, _) = Call::begin(&app, request);
     let result = compare(&call).await.map(fresh_json);
@@ -52,7 +52,7 @@ async fn compare(call: &Call<'_>) -> Result<ClusterLoad, Problem> {
 /// node slow or do not reach it. The latency is that of the peer that sees the node best. `slow` is
 /// true if this latency stands out against the other nodes.
 #[utoipa::path(get, path = "/v1/cluster/peers", tag = "cluster",
-    responses((status = 200, description = "The view of each member that answers", body = Object)))]
+    responses((status = 200, description = "The view of each member that responds", body = Object)))]
 pub async fn peers(State(app): State<App>, request: Request) -> Response {
     let (call, _) = Call::begin(&app, request);
     let result = see(&call).await.map(fresh_json);

@@ -75,7 +75,7 @@ fn visible(call: &Call<'_>) -> Result<EncodedRing, Problem> {
     }
     ring.restricted(|bucket| call.sees(bucket)).map_err(|error| {
         tracing::error!(%error, "the ring could not be encoded");
-        Problem::new(ErrorCode::Internal, "the answer could not be encoded")
+        Problem::new(ErrorCode::Internal, "the response could not be encoded")
     })
 }
 

@@ -25,7 +25,7 @@ use crate::state::App;
 /// The partitions that every worker copies, compares and gives up, with totals and an estimate of
 /// the time left.
 #[utoipa::path(get, path = "/v1/transfers", tag = "cluster",
-    responses((status = 200, description = "The movements of all nodes that answer", body = Object)))]
+    responses((status = 200, description = "The transfers of all nodes that respond", body = Object)))]
 pub async fn transfers(State(app): State<App>, request: Request) -> Response {
     let (call, _) = Call::begin(&app, request);
     let result = all(&call).await.map(|nodes| fresh_json(ClusterTransfers::of(nodes)));
@@ -62,7 +62,7 @@ async fn accept(call: &Call<'_>, body: Body) -> Result<LossAccepted, Problem> {
     let waited: BTreeSet<PartitionId> = waiting.values().flatten().copied().collect();
     if let Some(partition) = named.difference(&waited).next() {
         let detail = format!(
-            "no node that answers reports partition {} as lost; accept lost ones only",
+            "no reachable node reports partition {} as lost; accept lost ones only",
             partition.0
         );
         return Err(Problem::new(ErrorCode::Conflict, detail));

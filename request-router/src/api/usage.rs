@@ -71,7 +71,7 @@ async fn properties(call: &Call<'_>) -> Result<BucketsDocument, Refused> {
     let response = call.app.call_agent(request).await?;
     serde_json::from_slice(&response.body).map_err(|error| {
         tracing::warn!(%error, "the agent's list of buckets cannot be read");
-        Problem::new(ErrorCode::Internal, "the answer of the membership agent cannot be read")
+        Problem::new(ErrorCode::Internal, "the response of the membership agent cannot be read")
             .into()
     })
 }

@@ -233,11 +233,11 @@ impl<'a> Attempts<'a> {
         let mut refused: Refused = match failure {
             RaceFailure::Refused(refused) => refused,
             RaceFailure::Deadline => {
-                let detail = "no coordinator answered before the deadline";
+                let detail = "no coordinator responded before the deadline";
                 Problem::new(ErrorCode::DeadlineExceeded, detail).into()
             }
             RaceFailure::Silent => {
-                no_quorum("the nodes that were asked to coordinate did not answer")
+                no_quorum("the nodes that were asked to coordinate did not respond")
             }
             RaceFailure::Unreachable => {
                 no_quorum("no node that may coordinate this key could be reached")

@@ -98,7 +98,7 @@ impl Messages {
         let (reply, replied) = oneshot::channel();
         let _interest = self.join(node, ring, encoded, reply, deadline);
         replied.await.unwrap_or_else(|_| {
-            Some(Reply::Failed(PeerError::Unknown("the answer lacks this operation".to_owned())))
+            Some(Reply::Failed(PeerError::Unknown("the response lacks this operation".to_owned())))
         })
     }
 

@@ -135,14 +135,14 @@ pub(crate) fn note_failure(
         PeerError::NotSent(NotSentReason::ConnectTimeout) => FailureKind::Timeout { waited },
         PeerError::NotSent(NotSentReason::Deadline) => FailureKind::Overloaded,
         PeerError::NotSent(NotSentReason::Invalid(text)) => {
-            tracing::warn!(%node, reason = text, "a coordinator cannot be asked");
+            tracing::warn!(%node, reason = text, "a coordinator cannot be contacted");
             return;
         }
         PeerError::Unknown(_) => FailureKind::ConnectionLost,
         // It may wait for replicas that are down, see `Balance::overdue`.
         PeerError::Deadline => return,
         PeerError::TooLarge { .. } | PeerError::BadResponse(_) => {
-            tracing::warn!(%node, %error, "unusable answer of a coordinator");
+            tracing::warn!(%node, %error, "invalid response from a coordinator");
             return;
         }
     };

@@ -179,7 +179,7 @@ impl Router {
     /// The refusal if no node has answered.
     fn unanswered(&self, forward: &Forward<'_>) -> Problem {
         let problem = if self.clock.remaining(forward.deadline).is_zero() {
-            let detail = "no replica of the key answered before the deadline";
+            let detail = "no replica of the key responded before the deadline";
             Problem::new(ErrorCode::DeadlineExceeded, detail)
         } else {
             let detail = "no replica of the key could be reached";
@@ -198,7 +198,7 @@ fn read(frame: Bytes) -> Result<Option<Answer>, FrameError> {
 }
 
 fn failed(error: &FrameError) -> Problem {
-    tracing::warn!(%error, "a watch or its answer is no frame");
-    Problem::new(ErrorCode::Internal, "the watch or its answer could not be passed on")
+    tracing::warn!(%error, "a watch or its response is not a valid frame");
+    Problem::new(ErrorCode::Internal, "the watch or its response could not be forwarded")
         .outcome(Outcome::NotApplied)
 }

@@ -121,7 +121,7 @@ async fn ask(
         idempotent: true,
     };
     let response = app.peers.call(request).await.map_err(|error| {
-        tracing::debug!(%node, %error, "a node did not answer with its names");
+        tracing::debug!(%node, %error, "a node did not return its keys");
         NoPage::Silent
     })?;
     let PeerResponse { body, .. } = response.into_success().map_err(|problem| refusal(&problem))?;

@@ -108,8 +108,8 @@ fn refused(refusal: Refusal) -> Problem {
             Problem::new(ErrorCode::Overloaded, detail).retry_after_s(1)
         }
         NoPage::Silent => {
-            let detail = "too few replicas of some partition answer; with notfound_ok the page \
-                 lacks their keys";
+            let detail = "too few replicas of some partition respond; with notfound_ok the page lacks \
+                 their keys";
             Problem::new(ErrorCode::AbsenceUnconfirmed, detail)
         }
     };

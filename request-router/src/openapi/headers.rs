@@ -81,7 +81,7 @@ const EVIDENCE: Headers = &[
     ("last-modified", "Time at which the latest version was accepted."),
     (SIBLINGS, "Number of versions."),
     (DELETED, "`true` if the key had a value that was deleted or has expired."),
-    (ACKS, "Replies or acknowledgements that came, of those that were asked for: `2/2`."),
+    (ACKS, "Replies or acknowledgements received, out of those requested: `2/2`."),
     (PRIMARIES, "Primaries among them, of the N of the bucket: `2/3`."),
     (HINTED, "Replicas that fallbacks keep for nodes that were not reached."),
     (COORDINATOR, "The node that coordinated the request."),

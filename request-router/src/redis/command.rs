@@ -199,7 +199,7 @@ impl Command {
     pub(super) fn race(&self) -> Option<&'static str> {
         match self {
             Self::Key(_, Verb::SetNew { .. } | Verb::Expire { only_first: true, .. }) => {
-                Some("with NX two clients can both succeed, so it is no lock")
+                Some("with NX two clients can both succeed, so it is not a lock")
             }
             Self::Key(_, Verb::Add(Addition::Increment(_) | Addition::FieldIncrement(..), _)) => {
                 Some("two clients can get the same number, so it makes no id, lock or exact limit")

@@ -315,7 +315,7 @@ impl<'a> Run<'a> {
                 Ok(false)
             }
             Err(problem) if problem.code() == ErrorCode::WrongType => {
-                let detail = "a host has not heard yet that the bucket is lww";
+                let detail = "a host has not yet received the bucket's lww setting";
                 Err(Problem::new(ErrorCode::NotReady, detail).into())
             }
             Err(problem) => Err(problem.into()),

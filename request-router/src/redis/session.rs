@@ -284,8 +284,8 @@ impl<'r> Session<'r> {
         let password = String::from_utf8_lossy(password);
         keys.authenticate_password(&password, self.source).map_err(|problem| {
             if problem.code() == ErrorCode::Unauthorized {
-                let reason = "the password is no valid API key of Atoll; in a URL it follows a \
-                              colon: rediss://:API_KEY@HOST";
+                let reason = "the password is not a valid Atoll API key; in a URL it follows a colon: \
+                              rediss://:API_KEY@HOST";
                 Failure::denied("WRONGPASS", reason)
             } else {
                 problem.into()

@@ -46,7 +46,7 @@ pub fn parse(headers: &HeaderMap) -> Result<Option<Condition>, Problem> {
             let strong: Vec<String> = strong.collect();
             if strong.is_empty() {
                 // Without this text the client would suspect another writer.
-                let why = "a weak entity tag never matches If-Match; proxies that compress answers make tags weak";
+                let why = "a weak entity tag never matches If-Match; proxies that compress responses make tags weak";
                 return Err(Problem::new(ErrorCode::PreconditionFailed, why));
             }
             Ok(Some(Condition::Matches(strong)))

@@ -249,7 +249,7 @@ impl Acceptor {
             if self.handshakes.is_none()
                 && let Err(error) = SockRef::from(&stream).send(&refusal.bytes(exceeded))
             {
-                tracing::debug!(%error, "a refused client did not read its answer");
+                tracing::debug!(%error, "a refused client did not read its response");
             }
             return None;
         };

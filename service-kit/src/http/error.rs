@@ -118,10 +118,10 @@ error_table! {
         "Use a shorter key, for example a hash of the long one.";
     BadContext "bad_context" 400 false "Invalid causal context",
         "X-Atoll-Context is not a token that this cluster issued for this bucket and key.",
-        "Read the key again and use the context of that answer, unchanged and for this key only. Regions need the same cluster secret.";
+        "Read the key again and use the context from that response, unchanged and for this key only. Regions need the same cluster secret.";
     ContextVersion "context_version" 400 false "Causal context of another version",
         "X-Atoll-Context was issued by a version of Atoll that this node does not understand.",
-        "Read the key again and use the context of that answer; finish a rolling upgrade.";
+        "Read the key again and use the context from that response; finish a rolling upgrade.";
     BadJson "bad_json" 400 false "Invalid JSON",
         "The body is not one JSON value, repeats a key, or is nested too deeply.",
         "Send one JSON value in UTF-8, each key once.";
@@ -162,8 +162,8 @@ error_table! {
         "The request conflicts with the current state; the detail says how.",
         "Read the current state and decide anew.";
     TooManySiblings "too_many_siblings" 409 false "Too many siblings",
-        "The key has as many concurrent versions as are kept; write with the context of this answer to merge them.",
-        "Read the siblings, merge them, and write the result with the context of this answer.";
+        "The key has as many concurrent versions as are kept; write with the context of this response to merge them.",
+        "Read the siblings, merge them, and write the result with the context of this response.";
     KeyDeleted "key_deleted" 409 false "Key deleted",
         "The bucket has delete_wins, and the key was deleted after the read that this write is based on.",
         "Treat the session as ended. To create the key again, read it and use the new context, or send none.";
@@ -189,13 +189,13 @@ error_table! {
         "If-Match or If-None-Match does not hold.",
         "Read the object again and decide anew.";
     PayloadTooLarge "payload_too_large" 413 false "Body too large",
-        "The body is larger than this route takes.",
+        "The body is larger than this route accepts.",
         "Send a smaller body; split large values.";
     UriTooLong "uri_too_long" 414 false "Request line too long",
         "The request line is larger than a whole request head may be.",
         "Shorten path and query.";
     UnsupportedMediaType "unsupported_media_type" 415 false "Unsupported media type",
-        "Content-Type or Content-Encoding is not one that this route takes.",
+        "Content-Type or Content-Encoding is not one that this route accepts.",
         "Send the documented Content-Type, and the body without Content-Encoding.";
     ExpectationFailed "expectation_failed" 417 false "Unknown expectation",
         "Expect knows 100-continue only.",
@@ -219,7 +219,7 @@ error_table! {
         "The caller is over its own limit; Retry-After says when to try again.",
         "Wait as long as Retry-After says; send less.";
     HeaderTooLarge "header_too_large" 431 false "Request head too large",
-        "The request head has more bytes or lines than are taken. The connection is closed.",
+        "The request head has more bytes or lines than allowed. The connection is closed.",
         "Send fewer or shorter headers.";
     Internal "internal" 500 false "Internal error",
         "The server failed in a way it did not foresee; its log has the request id.",
@@ -228,10 +228,10 @@ error_table! {
         "Some host runs a release that lacks this feature, or the upgrade is not finalized.",
         "Upgrade all hosts, then run `atoll upgrade finalize`, also in linked regions.";
     QuorumUnavailable "quorum_unavailable" 503 true "Quorum not reached",
-        "Fewer replicas answered than the request asked for; required and got give the counts.",
+        "Fewer replicas responded than the request asked for; required and got give the counts.",
         "Try again, or ask for fewer replicas; if the outcome is unknown, repeat with the same idempotency key.";
     AbsenceUnconfirmed "absence_unconfirmed" 503 true "Absence not confirmed",
-        "The key was not found, but too few primaries answered to say that it does not exist.",
+        "The key was not found, but too few primaries responded to confirm that it does not exist.",
         "Try again, or take an unconfirmed answer with notfound_ok.";
     Overloaded "overloaded" 503 true "Overloaded",
         "The node sheds load; Retry-After says when to try again.",
@@ -240,13 +240,13 @@ error_table! {
         "The node has not finished starting, or is stopping.",
         "Try again, or use another node.";
     StoreUnavailable "store_unavailable" 503 true "Store unavailable",
-        "The node's store does not take this operation now.",
+        "The node's store does not accept this operation now.",
         "Try again elsewhere; look at the node's disk and log.";
     StoreFull "store_full" 503 true "Disk full",
         "The node's disk is full; it still reads and deletes.",
         "Try again elsewhere; give the node's disk more space, or remove data.";
     DeadlineExceeded "deadline_exceeded" 504 true "Deadline exceeded",
-        "The deadline of the request passed before its quorum was reached, or before every node that was asked answered.",
+        "The deadline of the request passed before its quorum was reached, or before every queried node responded.",
         "Allow more time with timeout_ms; if the outcome is unknown, repeat with the same idempotency key.";
     VersionNotSupported "version_not_supported" 505 false "HTTP version not supported",
         "HTTP/1.1 and HTTP/1.0 are spoken here.",

@@ -115,7 +115,8 @@ impl<T: Serialize> IntoResponse for JsonAnswer<T> {
                 .into_response(),
             Err(error) => {
                 tracing::error!(%error, "an answer could not be encoded");
-                Problem::new(ErrorCode::Internal, "the answer could not be encoded").into_response()
+                Problem::new(ErrorCode::Internal, "the response could not be encoded")
+                    .into_response()
             }
         }
     }

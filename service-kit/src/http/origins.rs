@@ -44,8 +44,8 @@ impl Origins {
             return Ok(Self(entries.into()));
         };
         let reason = format!(
-            "'{}' is no origin: write https://app.example or http://localhost:3000, in lower case, \
-             without a path or a default port",
+            "'{}' is not an origin: write https://app.example or http://localhost:3000, in \
+             lower case, without a path or a default port",
             escape_echo(wrong.as_bytes())
         );
         Err(Invalid::new(key, reason))

@@ -136,7 +136,7 @@ impl Problem {
             return self.outcome(Outcome::Unknown);
         }
         let detail = format!(
-            "one node refused the write with {}; another may have applied it but did not answer",
+            "one node refused the write with {}; another may have applied it but did not respond",
             self.0.code.as_str()
         );
         Self::new(ErrorCode::DeadlineExceeded, detail).outcome(Outcome::Unknown)
@@ -253,7 +253,7 @@ impl Problem {
             Some(wire) => Self::from_wire(status, wire),
             None => {
                 let code = ErrorCode::for_status(status);
-                let mut problem = Self::new(code, format!("a peer answered {}", status.as_u16()));
+                let mut problem = Self::new(code, format!("a peer returned {}", status.as_u16()));
                 problem.0.status = status;
                 problem.outcome(Outcome::Unknown)
             }

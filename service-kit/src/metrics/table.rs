@@ -31,7 +31,7 @@ metrics! {
         pub(super) response_bytes: IntCounterVec = "atoll_http_response_bytes_total",
             "Bytes of answers of known length.", by(&["route", "method"]);
         pub(super) in_flight: IntGauge = "atoll_http_requests_in_flight",
-            "Requests that are being answered.";
+            "Requests in progress.";
     }
 
     pub(crate) struct AdmissionMetrics(pool) {
@@ -80,7 +80,7 @@ metrics! {
             "Calls to peers by how they ended.", by(&["result"]);
         pub(crate) ok: IntCounter = calls["answered"];
         let durations: Histogram = "atoll_peer_call_seconds",
-            "Duration of answered calls to peers.";
+            "Duration of peer calls that received a response.";
         /// `None` for calls whose duration says nothing.
         pub(crate) seconds: Option<Histogram> => Some(durations);
         pub(crate) connects: IntCounter = "atoll_peer_connects_total",

@@ -88,7 +88,7 @@ pub enum PeerError {
     #[error("sent, no answer before the deadline")]
     Deadline,
     /// The answer is larger than the cap.
-    #[error("the answer is larger than {limit} bytes")]
+    #[error("the response is larger than {limit} bytes")]
     TooLarge {
         /// The cap.
         limit: usize,

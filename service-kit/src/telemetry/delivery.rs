@@ -12,7 +12,7 @@ use prometheus::IntCounter;
 /// Counter of undelivered spans. It is global because the exporter is created before any registry.
 static UNDELIVERED: LazyLock<IntCounter> = LazyLock::new(|| {
     let name = "atoll_spans_undelivered_total";
-    let counter = IntCounter::new(name, "Spans of traces that the collector did not take.");
+    let counter = IntCounter::new(name, "Trace spans that the collector did not accept.");
     counter.expect("a constant and valid name")
 });
 

@@ -99,7 +99,7 @@ struct BatchHeaders {
         (status = 200, description = "A line for each item, whatever became of it",
             body = BatchAnswerLine, content_type = "application/x-ndjson"),
         (status = 400, description = "Malformed request; the detail names the line, and nothing happened"),
-        (status = 406, description = "Accept does not take application/x-ndjson"),
+        (status = 406, description = "Accept does not allow application/x-ndjson"),
         (status = 413, description = "The body or a value is too large; nothing happened"),
         (status = 415, description = "The body is of another media type"),
         (status = 503, description = "not_ready or overloaded; nothing happened"),

@@ -85,7 +85,7 @@ pub async fn head(state: State<App>, request: Request) -> Response {
         (status = 204, description = "Stored; the new context covers this write and what the given one covered"),
         (status = 300, description = "return_body: the resulting siblings", body = Siblings),
         (status = 400, description = "Malformed request; nothing happened"),
-        (status = 406, description = "return_body: Accept does not take the value's type; nothing happened"),
+        (status = 406, description = "return_body: Accept does not allow the value's type; nothing happened"),
         (status = 409, description = "too_many_siblings, with the context that resolves them"),
         (status = 412, description = "The condition does not hold"),
         (status = 413, description = "The value is too large"),

@@ -46,7 +46,7 @@ impl NamesFile {
             Ok(Some(text)) => decode(&text).unwrap_or_else(|| {
                 tracing::warn!(
                     ?path,
-                    "the file of peer addresses has an unknown format and is replaced"
+                    "the peer address file has an unknown format and is replaced"
                 );
                 Led::new()
             }),
@@ -55,7 +55,7 @@ impl NamesFile {
                 tracing::warn!(
                     ?path,
                     %error,
-                    "the file of peer addresses cannot be read and is replaced"
+                    "the peer address file cannot be read and is replaced"
                 );
                 Led::new()
             }
