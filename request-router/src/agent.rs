@@ -32,10 +32,10 @@ pub struct AgentRequest<'a> {
 }
 
 impl Router {
-    /// Asks the agent and passes on its answer.
+    /// Asks the agent and passes on its response.
     ///
     /// # Errors
-    /// The agent's refusal; 503 if it does not answer.
+    /// The agent's refusal; 503 if it does not respond.
     pub async fn ask_agent(&self, ask: AgentRequest<'_>) -> Result<Response, Refused> {
         let response = self.call_agent(ask).await?;
         let mut answer = Response::new(Body::from(response.body));
@@ -49,9 +49,6 @@ impl Router {
     }
 
     /// Asks the agent.
-    ///
-    /// # Errors
-    /// As [`Self::ask_agent`].
     pub async fn call_agent(&self, ask: AgentRequest<'_>) -> Result<PeerResponse, Refused> {
         let mut headers = HeaderMap::new();
         if !ask.body.is_empty() {

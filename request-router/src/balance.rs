@@ -156,7 +156,7 @@ impl Balance {
         report(change);
     }
 
-    /// `node` did not answer.
+    /// `node` did not respond.
     pub fn failed(&self, node: NodeId, now: Mono, kind: FailureKind) {
         let mut inner = self.inner.lock();
         // The next answer is news, however soon it comes.

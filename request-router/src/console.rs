@@ -1,8 +1,8 @@
 //! The web console: pages for people, built into the binary. They use the same API as all clients,
 //! so this module only serves files.
 //!
-//! The policy in the answers lets pages load from this router and talk to it, but to nothing else.
-//! No other page can embed them.
+//! The policy in the responses lets pages load from this router and talk to it, but to nothing
+//! else. No other page can embed them.
 
 use std::sync::OnceLock;
 

@@ -1,6 +1,6 @@
 //! Questions of operators that only all nodes together can answer. The number of parallel calls and
 //! their time are limited, and simultaneous questions about hints share one round. The result lists
-//! nodes that did not answer.
+//! nodes that did not respond.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -79,7 +79,7 @@ impl Question {
     }
 }
 
-/// Parses the documents in the answers. An unexpected document counts as a refusal.
+/// Parses the documents in the responses. An unexpected document counts as a refusal.
 pub fn reports<T: DeserializeOwned>(answers: Vec<NodeAnswer>) -> Vec<NodeReport<T>> {
     answers
         .into_iter()
@@ -109,14 +109,14 @@ impl App {
         self.hints.join(&self.clock, self.ask_all(ring, question)).await
     }
 
-    /// Asks a process of every node that may hold data; the answers come in the order of the
+    /// Asks a process of every node that may hold data; the responses come in the order of the
     /// nodes.
     pub async fn ask_all(&self, ring: &Arc<RingView>, question: Question) -> Vec<NodeAnswer> {
         let nodes = ring.view.nodes().filter(|node| node.status.may_hold());
         self.ask_each(nodes.map(|node| (node, question.clone()))).await
     }
 
-    /// Asks each of these nodes its question; the answers come in the order of the questions.
+    /// Asks each of these nodes its question; the responses come in the order of the questions.
     pub async fn ask_each<'a>(
         &self,
         questions: impl Iterator<Item = (&'a NodeInfo, Question)>,

@@ -82,7 +82,7 @@ impl Guard {
             Some(Need::Replicate) if !principal.may_replicate() => {
                 return Err(self.keys.forbidden(&principal, Scope::Replicate));
             }
-            // If there is no such route or method, the answer says so to any caller with a key.
+            // If there is no such route or method, the response says so to any caller with a key.
             Some(Need::Nothing | Need::Known | Need::Items | Need::Admin | Need::Replicate)
             | None => {}
         }

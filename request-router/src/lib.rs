@@ -1,4 +1,4 @@
-//! The stateless, partition-aware front door of Atoll.
+//! The stateless, partition-aware entry point of Atoll.
 //!
 //! A client request is parsed and checked here, sent once to a node that may coordinate it, and
 //! the coordinator's answer is put into the HTTP that the API promises. The router owns no data:

@@ -105,8 +105,8 @@ pub const CATCH_UP_VALIDITY: Duration = Duration::from_secs(3);
 /// it may be spent waiting for a background permit.
 pub const BULK_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Time for a storage node to merge writes of another region. The answer to that region does not wait
-/// for more than a quorum, so this bounds what piles up for a frozen node.
+/// Time for a storage node to merge writes of another region. The response to that region does not
+/// wait for more than a quorum, so this bounds what piles up for a frozen node.
 pub const LINK_MERGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Bytes of the JSON of another region: a thousand of the longest keys, escaped. More: 413.
@@ -187,7 +187,7 @@ pub const FETCH_BODY_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes of the JSON body of an administrative request; more: 413.
 pub const ADMIN_BODY_BYTES_MAX: usize = 64 * 1024;
 
-/// Bytes that are reserved for the head of each part in the buffer of an answer. The store limits
+/// Bytes that are reserved for the head of each part in the buffer of a response. The store limits
 /// the number of siblings in one multipart or JSON answer.
 pub const PART_HEAD_BYTES: usize = 256;
 
@@ -235,7 +235,7 @@ pub const BATCH_READ_AHEAD_DIVISOR: usize = 4;
 /// Bytes from which on lines are sent without waiting for more, so that small lines share a write.
 pub const BATCH_WRITE_BYTES: usize = 64 * 1024;
 
-/// Bytes of the answer to a batch that is sent as a whole, with its length. A longer one is
+/// Bytes of the response to a batch that is sent as a whole, with its length. A longer one is
 /// streamed, so that it is never in memory at once.
 pub const BATCH_WHOLE_BYTES_MAX: usize = 256 * 1024;
 

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-/// The stateless, partition-aware front door of Atoll
+/// The stateless, partition-aware entry point of Atoll
 #[derive(Debug, Parser)]
 #[command(name = "request-router", version)]
 struct Cli {

@@ -126,8 +126,8 @@ fn spreads(sets: &[ReplicaSets], taken: &[MergeOutcome]) -> impl Iterator<Item =
     })
 }
 
-/// Merges the records with these indexes at one node, batch after batch. If a batch gets no answer,
-/// the rest is not tried: the caller repeats the page anyway.
+/// Merges the records with these indexes at one node, batch after batch. If a batch gets no
+/// response, the rest is not tried: the caller repeats the page anyway.
 async fn merge_at(
     app: &App,
     ring: &RingView,
@@ -231,9 +231,6 @@ async fn merge_batch(
 
 impl App {
     /// One request of background work to one storage node, with a JSON body.
-    ///
-    /// # Errors
-    /// As [`App::ask_bulk`].
     pub async fn ask_bulk_json(
         &self,
         ring: &RingView,
@@ -252,7 +249,7 @@ impl App {
     /// One request to one storage node. With a `kind` it is background work, and waits for a permit.
     ///
     /// # Errors
-    /// The node's refusal; 503 `not_ready` if it does not answer. Repeating the request is safe.
+    /// The node's refusal; 503 `not_ready` if it does not respond. Repeating the request is safe.
     pub async fn ask_bulk(
         &self,
         ring: &RingView,

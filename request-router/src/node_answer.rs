@@ -1,4 +1,4 @@
-//! The answers of all nodes to one question of an operator ([`crate::fan_out`]).
+//! The responses of all nodes to one question of an operator ([`crate::fan_out`]).
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub enum NodeResponse {
     /// The JSON it answered.
     Ok(serde_json::Value),
     Error(Problem),
-    /// It did not answer.
+    /// It did not respond.
     Unreachable,
 }
 
@@ -36,7 +36,7 @@ impl NodeAnswer {
         }
     }
 
-    /// The number in the field `name` of its answer.
+    /// The number in the field `name` of its response.
     pub fn number(&self, name: &str) -> Option<u64> {
         match &self.said {
             NodeResponse::Ok(json) => json.get(name)?.as_u64(),
@@ -45,7 +45,7 @@ impl NodeAnswer {
     }
 }
 
-/// The answers of all nodes to one question, as of a moment.
+/// The responses of all nodes to one question, as of a moment.
 pub type Answers = Arc<Vec<NodeAnswer>>;
 
 /// The last round of questions about hints, and the time at which it began.
@@ -55,7 +55,7 @@ pub struct HintsRound {
 }
 
 impl HintsRound {
-    /// The answers of one round, which `ask` gets. Simultaneous callers share a round, so a crowd
+    /// The responses of one round, which `ask` gets. Simultaneous callers share a round, so a crowd
     /// costs no more than one. A round that began before this call is not reused, so that the
     /// answers are never outdated.
     pub async fn join(&self, clock: &Clock, ask: impl Future<Output = Vec<NodeAnswer>>) -> Answers {

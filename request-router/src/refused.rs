@@ -16,7 +16,7 @@ pub struct Refused {
 }
 
 impl Refused {
-    /// The refusal in the answer of another process.
+    /// The refusal in the response of another process.
     pub fn by_peer(response: PeerResponse) -> Self {
         let problem = Problem::from_response(response.status, &response.headers, &response.body);
         Self { problem, headers: response.headers, by_peer: true }

@@ -48,7 +48,7 @@ pub enum Pool {
 pub enum Need {
     /// No key: the route serves pages for people, without any data.
     Nothing,
-    /// Any valid key: the answers show no stored data, and no buckets of others.
+    /// Any valid key: the responses show no stored data, and no buckets of others.
     Known,
     /// Any valid key. The body has many requests, and the handler checks and counts each of them.
     Items,

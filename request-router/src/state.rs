@@ -51,8 +51,7 @@ pub struct Watches {
 impl Watches {
     /// Places within `limits`, and connections like those of `peers`.
     ///
-    /// # Errors
-    /// If the metrics are registered already.
+    /// Fails if the metrics are registered already.
     pub fn register(
         limits: &LimitsConfig,
         peers: &PeerClient,
@@ -68,8 +67,7 @@ impl Watches {
 
     /// Takes a place.
     ///
-    /// # Errors
-    /// 503 `overloaded` if none is free.
+    /// Fails with 503 `overloaded` if none is free.
     pub fn enter(&self) -> Result<Slot, Problem> {
         self.places.enter()
     }
@@ -127,8 +125,7 @@ impl std::fmt::Debug for Router {
 impl Router {
     /// The newest ring.
     ///
-    /// # Errors
-    /// 503 `not_ready` if the router has not seen one yet.
+    /// Fails with 503 `not_ready` if the router has not seen one yet.
     pub fn ring(&self) -> Result<Arc<RingView>, Problem> {
         self.watch.current().ok_or_else(|| {
             let detail = "this router has not learned the ring yet";

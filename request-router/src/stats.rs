@@ -54,8 +54,8 @@ pub struct OperationStats {
     errors: u64,
     /// Requests per second.
     per_s: f64,
-    /// Half of them took at most this long, from the head of the request to that of the answer, in
-    /// milliseconds; rounded up to a bucket of the histogram. Null without requests.
+    /// Half of them took at most this long, from the head of the request to that of the response,
+    /// in milliseconds; rounded up to a bucket of the histogram. Null without requests.
     p50_ms: Option<f64>,
     /// 99 of 100 took at most this long.
     p99_ms: Option<f64>,

@@ -83,8 +83,7 @@ impl AuditLog {
 
     /// Continues the file at `path`, or creates it with mode 0600.
     ///
-    /// # Errors
-    /// If the file cannot be opened, or does not end with a line of an audit log.
+    /// Fails if the file cannot be opened, or does not end with a line of an audit log.
     pub fn open(path: &Path, clock: Clock) -> io::Result<Self> {
         let tail = Mutex::new(Tail::open(path)?);
         Ok(Self(Some(Arc::new(AuditState { path: path.to_owned(), clock, tail }))))
@@ -92,8 +91,7 @@ impl AuditLog {
 
     /// Listens for SIGHUP from now on. The returned future reopens the file at each signal.
     ///
-    /// # Errors
-    /// If the operating system refuses the handler.
+    /// Fails if the operating system refuses the handler.
     pub fn reopen_on_hangup(self) -> io::Result<impl Future<Output = ()>> {
         let mut hangup = signal(SignalKind::hangup())?;
         Ok(async move {
@@ -118,8 +116,7 @@ impl AuditLog {
 
     /// Writes an entry; it is on disk when this returns.
     ///
-    /// # Errors
-    /// If writing fails. Nothing of the entry is kept then.
+    /// Fails if writing fails. Nothing of the entry is kept then.
     pub async fn record(&self, event: Event) -> io::Result<()> {
         let Some(shared) = self.0.clone() else { return Ok(()) };
         let entered = tokio::task::spawn_blocking(move || {

@@ -24,8 +24,7 @@ pub struct Kubernetes {
 impl Kubernetes {
     /// A client of `server`, or of the API in the pod's environment.
     ///
-    /// # Errors
-    /// If there is no server, or `account` has no CA.
+    /// Fails if there is no server, or `account` has no CA.
     pub fn new(server: Option<&str>, account: &Path, timeout: Duration) -> Result<Self, String> {
         let server = match server {
             Some(url) => url.trim_end_matches('/').to_owned(),
@@ -39,8 +38,7 @@ impl Kubernetes {
 
     /// The object at `path`; `None` if it does not exist.
     ///
-    /// # Errors
-    /// If the API is unreachable or refuses the request.
+    /// Fails if the API is unreachable or refuses the request.
     pub async fn get(&self, path: &str) -> Result<Option<Value>, String> {
         let url = format!("{}{path}", self.server);
         self.send(self.client.get(&url), &url).await
@@ -48,8 +46,7 @@ impl Kubernetes {
 
     /// Creates the object at `path` or sets its `fields`, by server-side apply. Returns the object.
     ///
-    /// # Errors
-    /// If the API is unreachable or refuses the request.
+    /// Fails if the API is unreachable or refuses the request.
     pub async fn apply(&self, path: &str, manager: &str, fields: &Value) -> Result<Value, String> {
         let url = format!("{}{path}?force=true&fieldManager={manager}", self.server);
         let request = self.client.patch(&url).header(CONTENT_TYPE, "application/apply-patch+yaml");

@@ -23,7 +23,7 @@ pub const REFUSALS_FILE_DIVISOR: usize = 32;
 /// Time for which such a connection may be silent, before and after its refusal.
 pub const REFUSAL_SILENCE: Duration = HEADER_READ_TIMEOUT;
 
-/// Time in which a request head must arrive; beyond it the connection is closed without an answer
+/// Time in which a request head must arrive; beyond it the connection is closed without a response
 /// (slow senders would otherwise hold connections for free).
 pub const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -31,20 +31,20 @@ pub const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// balancers keep theirs for 60 or 600 seconds: the one that closes last loses no request.
 pub const KEEP_ALIVE_IDLE: Duration = Duration::from_secs(620);
 
-/// Time that a client may take to read an answer, counted from the last byte it accepted. Beyond it
-/// the connection is closed.
+/// Time that a client may take to read a response, counted from the last byte it accepted. Beyond
+/// it the connection is closed.
 pub const ANSWER_READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Silence of a connection without an idle limit after which the system probes its client, as
 /// Redis does. So a client that has vanished gives its slot back.
 pub const SILENCE_BEFORE_PROBES: Duration = Duration::from_secs(300);
 
-/// Time after the request to stop in which a connection still gets an answer to its next request,
+/// Time after the request to stop in which a connection still gets a response to its next request,
 /// with `Connection: close`. If it were closed at once, a request might already be on its way.
 pub const LAST_REQUEST_GRACE: Duration = Duration::from_millis(500);
 
 /// Time for which a refused client may go on sending. Many libraries send a whole body before they
-/// read the answer, and would otherwise see a reset connection instead of it.
+/// read the response, and would otherwise see a reset connection instead of it.
 pub const LINGER: Duration = Duration::from_secs(30);
 
 /// Time of silence after which the server stops waiting for a refused client.
@@ -60,7 +60,7 @@ pub const PEER_HEAD_BYTES_MAX: usize = 64 * 1024;
 /// Header lines of a request; more: 431 and close.
 pub const HEADERS_MAX: usize = 64;
 
-/// Seconds for which a browser may keep the answer to a preflight. It saves a round trip for each
+/// Seconds for which a browser may keep the response to a preflight. It saves a round trip for each
 /// write. An origin that is no longer listed is refused all the same.
 pub const PREFLIGHT_MAX_AGE_S: u32 = 600;
 
@@ -170,7 +170,7 @@ pub const NAMES_FILE_BYTES_MAX: u64 = 4 << 20;
 /// Age at which a pooled connection is replaced, so that a changed DNS answer takes effect.
 pub const PEER_CONNECTION_AGE_MAX: Duration = Duration::from_secs(300);
 
-/// Bytes of a request through a pipe, and of one frame of an answer. Larger requests go their own
+/// Bytes of a request through a pipe, and of one frame of a response. Larger requests go their own
 /// way: the others would wait behind them, a millisecond in a network of 1 Gbit/s.
 pub const PIPE_BODY_BYTES_MAX: usize = 64 * 1024;
 
@@ -181,7 +181,7 @@ pub const PIPE_FRAME_BYTES_MAX: usize = PIPE_BODY_BYTES_MAX + PEER_HEAD_BYTES_MA
 /// Bytes of frames that wait to be written. Beyond it further frames stay in their queue.
 pub const PIPE_UNWRITTEN_BYTES: usize = 256 * 1024;
 
-/// Frames of answers that wait for a pipe. Beyond it their requests wait.
+/// Frames of responses that wait for a pipe. Beyond it their requests wait.
 pub const PIPE_ANSWERS_WAITING_MAX: usize = 64;
 
 /// Requests of one pipe at a time, as many as a listener has connections; more: 503 `overloaded`.
@@ -192,7 +192,7 @@ pub const PIPE_REQUESTS_MAX: usize = CONNECTIONS_MAX;
 pub const PIPE_SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// The same for requests that wait for a change: the longest deadline that a request may have, and
-/// time for the answer.
+/// time for the response.
 pub const PIPE_LONG_SILENCE_MAX: Duration = Duration::from_secs(65);
 
 /// Open a pipe once an address gets this many requests a second. For fewer it does not pay.
@@ -237,7 +237,7 @@ pub const LOG_LEVEL_BYTES_MAX: usize = 512;
 /// names of a node and a process.
 pub const LOG_LEVEL_BODY_BYTES_MAX: usize = 8 * 1024;
 
-/// Bytes of one file of API keys; larger ones are a mistake in the path. About ten thousand keys.
+/// Bytes of one API key file; larger ones are a mistake in the path. About ten thousand keys.
 pub const API_KEY_FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// Files in a directory of API keys; more: the directory is refused.

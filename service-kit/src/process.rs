@@ -12,8 +12,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// Raises the limit of open files of this process to the allowed maximum. Each connection takes
 /// one, and the usual soft limit of 1,024 is for programs that use `select`.
 ///
-/// # Errors
-/// If the operating system refuses.
+/// Fails if the operating system refuses.
 pub(crate) fn raise_file_limit() -> rustix::io::Result<()> {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })

@@ -1,6 +1,6 @@
 //! Follows a snapshot that another process publishes. It long-polls with the ETag of the last
 //! snapshot, and hands each new one to its subscribers. The newest is kept on disk, so that a
-//! restart while the publisher is away begins with the last known one.
+//! restart while the publisher is down begins with the last known one.
 //!
 //! It is generic over the snapshot: the parser and the publisher define its content, and which of
 //! two is newer. Only the addresses of hosts that come with it are used here, for calls to peers. A
@@ -332,7 +332,7 @@ impl<T: Send + Sync + 'static, C: Connector> Poller<T, C> {
     }
 }
 
-/// The time that a header of an answer states.
+/// The time that a header of a response states.
 pub fn stated_time(headers: &HeaderMap, name: &str) -> Option<WallMs> {
     headers.get(name).and_then(|time| number(time.to_str().ok()?)).map(WallMs)
 }

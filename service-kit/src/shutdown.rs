@@ -46,8 +46,7 @@ impl Shutdown {
 
     /// Handles SIGTERM, SIGINT and SIGHUP from now on. Must be called inside the runtime, once.
     ///
-    /// # Errors
-    /// If the operating system refuses the handlers.
+    /// Fails if the operating system refuses the handlers.
     pub fn listen_to_signals(&self) -> std::io::Result<()> {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;

@@ -1,4 +1,4 @@
-//! The answer to `?explain`: the location of the key, the coordinator, and the version that each
+//! The response to `?explain`: the location of the key, the coordinator, and the version that each
 //! replica has.
 
 use axum::response::Response;
@@ -31,15 +31,15 @@ pub struct Explanation<'a> {
     preference_list: Vec<&'a str>,
     /// Routing of the request.
     routing: Routing,
-    /// Replies that the answer is based on.
+    /// Replies that the response is based on.
     evidence: EvidenceView,
     /// The versions that were found.
     versions: Vec<Version<'a>>,
     /// True if the key was deleted or has expired.
     deleted: bool,
-    /// The context of the answer.
+    /// The context of the response.
     context: Option<&'a str>,
-    /// The answer of each replica that was asked.
+    /// The response of each replica that was asked.
     #[schema(value_type = Vec<Object>)]
     replicas: Vec<Replica<'a>>,
 }
@@ -80,8 +80,7 @@ struct Replica<'a> {
 
 /// 200 with the explanation, also if no version was found.
 ///
-/// # Errors
-/// 500 if it cannot be encoded.
+/// Fails with 500 if it cannot be encoded.
 pub fn respond(
     ring: &RingView,
     object: &ObjectKey,

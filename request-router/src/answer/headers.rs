@@ -1,4 +1,4 @@
-//! The headers of every answer about an object: its versions, the replies of replicas, and the
+//! The headers of every response about an object: its versions, the replies of replicas, and the
 //! times.
 
 use std::fmt::Write;
@@ -19,7 +19,7 @@ use http::{HeaderMap, HeaderValue};
 use super::siblings::rfc3339;
 use super::{Coordinated, Trip};
 
-/// Room for all headers of an answer, so that the map grows once.
+/// Room for all headers of a response, so that the map grows once.
 const HEADERS_TYPICAL: usize = 24;
 
 const X_ATOLL_CONTEXT: HeaderName = HeaderName::from_static(CONTEXT);
@@ -44,7 +44,7 @@ pub fn common(found: &Coordinated) -> HeaderMap {
     headers
 }
 
-/// Adds the headers of answers with a body. The answer may differ for another client (`Vary`).
+/// Adds the headers of responses with a body. The response may differ for another client (`Vary`).
 /// Caches must ask before they reuse it. A browser must not run it as a page of this origin.
 pub fn body(headers: &mut HeaderMap) {
     headers.insert(VARY, HeaderValue::from_static("accept"));

@@ -4,7 +4,7 @@
 //!
 //! | module | builds |
 //! |---|---|
-//! | [`headers`] | the evidence that every answer about an object carries |
+//! | [`headers`] | the evidence that every response about an object carries |
 //! | [`read`], [`mod@write`] | answers of GET and HEAD; of PUT, POST and DELETE |
 //! | [`value`], [`siblings`], [`multipart`] | the representations of one and of several versions |
 //! | [`explain`] | what each replica has |
@@ -35,7 +35,7 @@ pub struct Coordinated {
     pub values: Vec<Bytes>,
     /// The replies that the result is based on.
     pub evidence: Evidence,
-    /// The answer of each replica, if an explanation was asked for.
+    /// The response of each replica, if an explanation was asked for.
     pub replicas: Vec<ReplicaView>,
     pub trip: Trip,
 }
@@ -49,9 +49,9 @@ pub struct Trip {
     pub reason: ChoiceReason,
     /// Coordinators that it was sent to.
     pub attempts: usize,
-    /// Time from the choice of a coordinator to its answer.
+    /// Time from the choice of a coordinator to its response.
     pub coordination: Duration,
-    /// Time in the router up to the answer, coordination included.
+    /// Time in the router up to the response, coordination included.
     pub total: Duration,
 }
 

@@ -17,7 +17,7 @@ pub fn boundary(entropy: &mut impl Entropy) -> String {
     format!("atoll-{:016x}{:016x}", entropy.next_u64(), entropy.next_u64())
 }
 
-/// The media type of an answer with this boundary.
+/// The media type of a response with this boundary.
 pub fn content_type(boundary: &str) -> HeaderValue {
     // Letters, digits and '-' are always a valid header value.
     HeaderValue::try_from(format!("multipart/mixed; boundary={boundary}"))

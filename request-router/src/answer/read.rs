@@ -14,7 +14,7 @@ use crate::request::accept::{Accept, JSON, MULTIPART, not_acceptable};
 use crate::request::conditions::{ReadVerdict, on_read};
 use crate::request::params::GetParams;
 
-/// The options of a read that decide the form of its answer.
+/// The options of a read that decide the form of its response.
 #[derive(Debug, Clone, Copy)]
 pub struct Wish<'a> {
     /// The parameters.
@@ -25,7 +25,7 @@ pub struct Wish<'a> {
     pub condition: Option<&'a Condition>,
 }
 
-/// The answer to a read.
+/// The response to a read.
 ///
 /// # Errors
 /// The refusal, with the headers of the versions that were found: 404, 406, 412.

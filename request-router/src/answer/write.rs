@@ -25,8 +25,7 @@ pub fn created(found: &Coordinated, location: HeaderValue) -> Response {
 /// 200 or 300 with the resulting versions. The write has happened, so this is never a 406: the
 /// client gets the default form even if it does not accept it.
 ///
-/// # Errors
-/// 500 if they cannot be encoded.
+/// Fails with 500 if they cannot be encoded.
 pub fn with_versions(found: &Coordinated, accept: &Accept) -> Result<Response, Problem> {
     let mut all = found.siblings();
     match (all.next(), all.next()) {

@@ -76,7 +76,7 @@ async fn page(call: &Call<'_>, partition: &str, body: Body) -> Result<Response, 
     let sources = Sources::of(&ring.view, partition);
     let holders = to_ask(call.app, &sources);
     let asked = sources.nodes().len();
-    // Held until the answer is ready, because the pages of all holders may be in memory at once.
+    // Held until the response is ready, because the pages of all holders may be in memory at once.
     let _room = call.app.budget.reserve(asked.saturating_mul(TRANSFER_PAGE_BYTES_MAX))?;
     let (pages, problem) = pages(call.app, &ring, partition, holders, &request).await;
     let (answered, pages): (Vec<NodeId>, Vec<Page>) = pages.into_iter().unzip();

@@ -1,5 +1,5 @@
 //! The parts of a client request that all routes share: its head, its time of arrival, its body as
-//! JSON, and its answer.
+//! JSON, and its response.
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -69,7 +69,7 @@ impl<'a> Call<'a> {
         self.head.into_owned()
     }
 
-    /// The answer.
+    /// The response.
     pub(crate) fn conclude(
         self,
         result: Result<impl IntoResponse, impl Into<Refused>>,
@@ -86,7 +86,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// The answer to a request for objects; refusals are counted on the way out.
+    /// The response to a request for objects; refusals are counted on the way out.
     pub(super) fn conclude_object(self, result: Result<Response, impl Into<Refused>>) -> Response {
         let result = result.map_err(Into::into);
         if let Err(refused) = &result {

@@ -28,9 +28,9 @@ pub struct Hints {
     hints: u64,
     /// Their bytes.
     bytes: u64,
-    /// Nodes that did not answer; their hints are not counted.
+    /// Nodes that did not respond; their hints are not counted.
     unreachable: usize,
-    /// The answer of each node.
+    /// The response of each node.
     nodes: Vec<NodeHints>,
 }
 
@@ -121,7 +121,7 @@ pub struct NodePoint {
 
 /// Set a sync point for hints
 ///
-/// Every reachable node remembers the hints that it has now. The answer names the sync point.
+/// Every reachable node remembers the hints that it has now. The response names the sync point.
 #[utoipa::path(post, path = "/v1/hints/sync-point", tag = "cluster",
     responses((status = 201, description = "The sync point; Location has its path", body = SyncPoint),
               (status = 503, description = "No storage node could be reached")))]

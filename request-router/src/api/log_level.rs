@@ -58,7 +58,7 @@ async fn set(call: &Call<'_>, body: Body) -> Result<ClusterLogLevels, Problem> {
     ask(call, Method::PUT, &change, || log_level::apply(change.level.as_deref())).await
 }
 
-/// Asks the selected processes. The answer of this router comes from `own`.
+/// Asks the selected processes. The response of this router comes from `own`.
 async fn ask(
     call: &Call<'_>,
     method: Method,

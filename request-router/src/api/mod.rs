@@ -1,5 +1,5 @@
 //! The routes of the client port. Handlers parse, forward and answer. The coordinator, the
-//! membership agent or `dynamo-core` decides the answer.
+//! membership agent or `dynamo-core` decides the response.
 //!
 //! | module | routes |
 //! |---|---|

@@ -25,8 +25,8 @@ use crate::state::App;
 
 /// The ring
 ///
-/// The whole snapshot by which requests are routed. With If-None-Match and wait_ms the answer waits
-/// for a change. A key without the scope `admin` sees only its own buckets.
+/// The whole snapshot by which requests are routed. With If-None-Match and wait_ms the response
+/// waits for a change. A key without the scope `admin` sees only its own buckets.
 #[utoipa::path(get, path = "/v1/ring", tag = "cluster",
     params(
         ("wait_ms" = Option<u64>, Query, description = "longest wait for a change, 0 to 60,000"),
@@ -112,7 +112,7 @@ pub struct Preference {
     partition: u32,
     /// Replicas of each object of the bucket.
     n: u8,
-    /// The version of the ring that this answer is based on.
+    /// The version of the ring that this response is based on.
     ring_version: String,
     /// The preference list in order, then former holders that still answer reads.
     list: Vec<Place>,

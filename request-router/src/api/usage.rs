@@ -111,7 +111,7 @@ pub(super) async fn ask(
 
 /// The hosts
 ///
-/// Version, capacity, objects and requests of each host that may hold data. A host that is away, or
+/// Version, capacity, objects and requests of each host that may hold data. A host that is down, or
 /// runs an earlier release, has no `report`.
 #[utoipa::path(get, operation_id = "list_hosts", path = "/v1/cluster/hosts", tag = "cluster",
     responses((status = 200, description = "The hosts", body = Object)))]

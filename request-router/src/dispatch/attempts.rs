@@ -42,12 +42,13 @@ struct Attempts<'a> {
     /// Time at which a write began. The coordinators compare it with their own clocks.
     began: Option<WallMs>,
     running: Vec<Running<'a>>,
-    /// The answer of the attempt that has just ended, and its node.
+    /// The response of the attempt that has just ended, and its node.
     answer: Option<(NodeId, Answer)>,
 }
 
 impl Router {
-    /// Sends `message` with its `value` to one coordinator after the other until an answer is final.
+    /// Sends `message` with its `value` to one coordinator after the other until a response is
+    /// final.
     ///
     /// No `async fn`: that would keep a second copy of the arguments.
     pub(crate) fn forward<'a>(

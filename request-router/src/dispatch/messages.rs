@@ -2,7 +2,7 @@
 //! answer as soon as that comes.
 //!
 //! Invariants: no operation waits for an earlier message, so there is no queue. Every operation gets
-//! one reply. A message is given up once nobody waits for any of its answers.
+//! one reply. A message is given up once nobody waits for any of its responses.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -177,7 +177,7 @@ impl Messages {
                 if answers.0.lock().replies.iter().any(Option::is_some) {
                     return;
                 }
-                // All have their answers. The connection serves again once the body has ended.
+                // All have their responses. The connection serves again once the body has ended.
                 call.await
             }
         };
@@ -197,7 +197,7 @@ impl Messages {
     }
 }
 
-/// Takes the body of the answer to one message.
+/// Takes the body of the response to one message.
 struct Answers(Mutex<Waiting>);
 
 struct Waiting {

@@ -1,4 +1,4 @@
-//! Sends one operation to a coordinator and brings back its answer: the only hop that a request
+//! Sends one operation to a coordinator and brings back its response: the only hop that a request
 //! takes inside the ring (paper section 4.5).
 //!
 //! If a coordinator cannot be reached, refuses without an effect, or is late, the router asks the
@@ -107,7 +107,7 @@ impl Answer {
 #[derive(Debug)]
 enum Reply {
     Answered(Answer),
-    /// `is_resent` if it is the answer to a second copy of the message, after the first was lost.
+    /// `is_resent` if it is the response to a second copy of the message, after the first was lost.
     Refused {
         refusal: Refused,
         is_resent: bool,

@@ -85,7 +85,7 @@ pub(super) fn request<'a>(
     }
 }
 
-/// The answer to a write has the fields of that to a get, as far as the router needs them.
+/// The response to a write has the fields of that to a get, as far as the router needs them.
 fn read(frame: Bytes) -> Result<Answer, FrameError> {
     let (GetAnswer { versions, evidence, replicas }, parts) = decode_frame(frame)?;
     Ok(Answer { values: values(&versions, parts)?, versions, evidence, replicas })
@@ -104,7 +104,7 @@ pub(super) fn unsendable(error: &FrameError) -> PeerError {
     PeerError::NotSent(NotSentReason::Invalid(error.to_string()))
 }
 
-/// The error of an answer that cannot be decoded.
+/// The error of a response that cannot be decoded.
 pub(super) fn unreadable(error: &FrameError) -> PeerError {
     PeerError::BadResponse(error.to_string())
 }

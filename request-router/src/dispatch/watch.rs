@@ -1,6 +1,6 @@
 //! Sends a watch to one node at a time until one of them answers.
 //!
-//! A node may take a minute for its answer, so silence proves nothing here. Nobody else is asked
+//! A node may take a minute for its response, so silence proves nothing here. Nobody else is asked
 //! beside it, and its time says nothing about its speed. Instead, a node that is silent for a while
 //! gets a ping now and then. If it is gone, the next one is asked with the time that is left. It
 //! begins with a read, so no change is missed.
@@ -48,8 +48,8 @@ enum AfterAttempt {
 }
 
 impl Router {
-    /// Sends the watch of `get` to one node after the other until an answer is final. `None` if the
-    /// time is over, and there is nothing new.
+    /// Sends the watch of `get` to one node after the other until a response is final. `None` if
+    /// the time is over, and there is nothing new.
     ///
     /// # Errors
     /// The first refusal, or the router's own if no node answered.
@@ -190,7 +190,7 @@ impl Router {
     }
 }
 
-/// The news in the answer to a watch.
+/// The news in the response to a watch.
 fn read(frame: Bytes) -> Result<Option<Answer>, FrameError> {
     let (WatchAnswer { news, versions, evidence }, parts) = decode_frame(frame)?;
     let values = single::values(&versions, parts)?;

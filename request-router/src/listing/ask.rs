@@ -28,7 +28,7 @@ pub(super) struct Asked<'c> {
     app: &'c App,
     origin: Origin<'c>,
     until: Mono,
-    /// Those without an answer.
+    /// Those without a response.
     calls: JoinSet<(NodeId, Answer)>,
     /// Memory of the pages, until they are joined.
     held: Vec<ByteReservation>,

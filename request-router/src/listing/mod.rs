@@ -1,6 +1,6 @@
 //! One page of a listing. Asks all holders at once, and reads the keys on which they differ.
 //!
-//! Not here: the answers that count, and the names that follow from them
+//! Not here: the responses that count, and the names that follow from them
 //! ([`dynamo_core::requests::listing`]).
 
 mod ask;
@@ -24,9 +24,6 @@ use crate::request::list::ListParams;
 use crate::state::App;
 
 /// The page that begins where the range of `params` does.
-///
-/// # Errors
-/// The refusal for the client.
 pub(crate) async fn page(
     app: &App,
     origin: Origin<'_>,

@@ -52,7 +52,7 @@ enum Operation {
     Touch,
 }
 
-/// The answer to one line of a batch.
+/// The response to one line of a batch.
 #[derive(ToSchema)]
 pub(crate) struct BatchAnswerLine<'a> {
     /// The status that the single request would have.
@@ -93,7 +93,7 @@ pub(crate) struct BatchAnswerLine<'a> {
     required: Option<u32>,
     /// Refusal: replies or acknowledgements that came.
     got: Option<u32>,
-    /// Refusal: the answer of each replica; for administrators.
+    /// Refusal: the response of each replica; for administrators.
     replicas: Option<Vec<ReplicaResult>>,
     /// 404: true if there was a value.
     deleted: Option<bool>,
@@ -107,7 +107,7 @@ pub(crate) enum ListingLine {
     End(ListingEnd),
 }
 
-/// The last line of a listing. Without it the answer was cut off.
+/// The last line of a listing. Without it the response was cut off.
 #[derive(serde::Serialize, ToSchema)]
 pub(crate) struct ListingEnd {
     /// Always true.

@@ -41,7 +41,8 @@ pub(super) struct Problem {
     code: String,
     /// One sentence for people.
     detail: String,
-    /// `unknown` if a refused write may have been applied, otherwise `not_applied`. An answer below
+    /// `unknown` if a refused write may have been applied, otherwise `not_applied`. A response
+    /// below
     /// 500 is always `not_applied`.
     outcome: String,
     /// True if the same request may succeed later.
@@ -50,13 +51,13 @@ pub(super) struct Problem {
     required: Option<u32>,
     /// Replies or acknowledgements that came.
     got: Option<u32>,
-    /// The answer of each replica; for administrators.
+    /// The response of each replica; for administrators.
     replicas: Option<Vec<ReplicaResult>>,
     /// The id of the request in the logs.
     request_id: Option<String>,
 }
 
-/// The answer of one replica.
+/// The response of one replica.
 #[derive(Debug, ToSchema)]
 #[expect(dead_code, reason = "described, never built: `service_kit::http::error` writes it")]
 pub(super) struct ReplicaResult {
@@ -105,7 +106,7 @@ impl Modify for SharedComponents {
     }
 }
 
-/// Adds the shared headers and refusals to the answers of one operation. Answers to HEAD have no
+/// Adds the shared headers and refusals to the responses of one operation. Answers to HEAD have no
 /// body.
 fn describe(operation: &mut Operation, has_body: bool) {
     if let Some(RefOr::T(body)) = &mut operation.request_body {

@@ -125,9 +125,6 @@ impl Write {
 
 impl Router {
     /// Writes an object.
-    ///
-    /// # Errors
-    /// As for [`Self::run`].
     pub async fn write(
         &self,
         write: &Write,

@@ -83,8 +83,7 @@ pub struct Redis {
 impl Redis {
     /// A listener with the settings of `app`.
     ///
-    /// # Errors
-    /// If a database is no bucket.
+    /// Fails if a database is no bucket.
     pub fn new(app: App, requests: AdmissionPool, rate: AddressRate) -> Result<Self, Invalid> {
         let commands = &app.metrics.redis.commands;
         // Create each result at the start, so that alerts see the first failure as an increase.

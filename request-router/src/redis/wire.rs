@@ -57,8 +57,7 @@ pub struct Parser {
 impl Parser {
     /// Takes the next command from the front of `input`; `None` if it is not complete yet.
     ///
-    /// # Errors
-    /// If the bytes are no command. The parser is of no use afterwards.
+    /// Fails if the bytes are no command. The parser is unusable afterwards.
     pub fn next(
         &mut self,
         input: &mut BytesMut,

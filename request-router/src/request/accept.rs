@@ -37,8 +37,7 @@ struct Range {
 impl Accept {
     /// Reads all `Accept` headers.
     ///
-    /// # Errors
-    /// 400 `bad_header` if they do not follow the grammar.
+    /// Fails with 400 `bad_header` if they do not follow the grammar.
     pub fn parse(headers: &HeaderMap) -> Result<Self, Problem> {
         let mut ranges = Vec::new();
         for value in headers.get_all(ACCEPT) {
@@ -89,7 +88,7 @@ impl Accept {
     }
 }
 
-/// The form of an answer with several siblings.
+/// The form of a response with several siblings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SiblingForm {
     /// One JSON document.

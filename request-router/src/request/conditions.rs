@@ -1,7 +1,7 @@
 //! `If-Match` and `If-None-Match` (RFC 9110 section 13.1). For writes, the coordinator checks them
 //! against the versions that it sees at that moment. This is no lock: two writers with the same
 //! condition may both succeed at two coordinators, and leave siblings. For reads, the router
-//! compares them with the answer.
+//! compares them with the response.
 
 use dynamo_core::versions::messages::coordinate::Condition;
 use http::HeaderMap;
@@ -31,9 +31,8 @@ pub fn on_write(headers: &HeaderMap) -> Result<Option<Condition>, Problem> {
 
 /// The condition of a request.
 ///
-/// # Errors
-/// 400 `bad_header` if both headers are given, or if tags are malformed or too many; 412 if
-/// `If-Match` has only weak tags.
+/// Fails with 400 `bad_header` if both headers are given, or if tags are malformed or too many; 412
+/// if `If-Match` has only weak tags.
 pub fn parse(headers: &HeaderMap) -> Result<Option<Condition>, Problem> {
     match (named(headers, &IF_MATCH)?, named(headers, &IF_NONE_MATCH)?) {
         (None, None) => Ok(None),
@@ -69,7 +68,7 @@ pub enum ReadVerdict {
     Failed,
 }
 
-/// Applies `condition` to a read whose answer has the version set `etag`; `None` if there is no
+/// Applies `condition` to a read whose response has the version set `etag`; `None` if there is no
 /// value.
 pub fn on_read(condition: Option<&Condition>, etag: Option<&str>) -> ReadVerdict {
     let among = |tags: &[String]| etag.is_some_and(|etag| tags.iter().any(|tag| tag == etag));

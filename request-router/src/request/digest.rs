@@ -18,8 +18,7 @@ const FIELD_DIGESTS: [&str; 2] = ["content-digest", "repr-digest"];
 
 /// Checks all digests in `headers` against `body`.
 ///
-/// # Errors
-/// 400 `digest_mismatch`, or `bad_header` if one cannot be read.
+/// Fails with 400 `digest_mismatch`, or `bad_header` if one cannot be read.
 pub fn check(headers: &HeaderMap, body: &[u8]) -> Result<(), Problem> {
     if let Some(text) = text(headers, "x-content-length")? {
         let announced = digits(text).ok_or_else(|| bad_header("X-Content-Length", "no number"))?;

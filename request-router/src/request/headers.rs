@@ -24,8 +24,7 @@ use crate::limits::IDEMPOTENCY_KEY_BYTES_MAX;
 /// The causal context as the client sent it. A text that cannot be a token is refused here. Only
 /// the coordinator can tell if a token is genuine.
 ///
-/// # Errors
-/// 400 `bad_context`.
+/// Fails with 400 `bad_context`.
 pub fn context(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let Some(value) = headers.get(CONTEXT) else { return Ok(None) };
     let text = value.to_str().map_err(|_| not_base64url())?;
@@ -34,8 +33,7 @@ pub fn context(headers: &HeaderMap) -> Result<Option<String>, Problem> {
 
 /// The causal context in `text`.
 ///
-/// # Errors
-/// 400 `bad_context`.
+/// Fails with 400 `bad_context`.
 pub fn context_text(text: &str) -> Result<String, Problem> {
     let mut tokens = 0usize;
     for token in text.split('.') {
@@ -58,8 +56,7 @@ fn not_base64url() -> Problem {
 /// The client's own id of a put. A UUID is used as it is, and any other text is hashed. Two texts
 /// share an id with a probability of 2^-128.
 ///
-/// # Errors
-/// 400 `bad_header`.
+/// Fails with 400 `bad_header`.
 pub fn put_id(headers: &HeaderMap) -> Result<Option<PutId>, Problem> {
     let Some(value) = headers.get(IDEMPOTENCY_KEY) else { return Ok(None) };
     put_id_of(value.as_bytes()).map(Some).map_err(|why| bad_header("Idempotency-Key", why))
@@ -90,8 +87,7 @@ pub fn is_repeated(headers: &HeaderMap) -> bool {
 
 /// The deadline of `X-Atoll-Timeout-Ms`.
 ///
-/// # Errors
-/// 400 `bad_header`.
+/// Fails with 400 `bad_header`.
 pub fn timeout_ms(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
     let Some(value) = headers.get(TIMEOUT_MS) else { return Ok(None) };
     let number = value.to_str().ok().and_then(digits);
@@ -102,8 +98,7 @@ pub fn timeout_ms(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
 
 /// The expiry of the versions that the client has read, from `X-Atoll-Expires-At`.
 ///
-/// # Errors
-/// 400 `bad_header`.
+/// Fails with 400 `bad_header`.
 pub fn expires_at(headers: &HeaderMap) -> Result<Option<WallMs>, Problem> {
     let Some(value) = headers.get(EXPIRES_AT) else { return Ok(None) };
     let time = value.to_str().ok().and_then(|text| OffsetDateTime::parse(text, &Rfc3339).ok());
@@ -117,8 +112,7 @@ pub fn expires_at(headers: &HeaderMap) -> Result<Option<WallMs>, Problem> {
 /// The media type to store, checked by its grammar. `None` if the header is absent; reads then
 /// answer `application/octet-stream`.
 ///
-/// # Errors
-/// 400 `bad_header`.
+/// Fails with 400 `bad_header`.
 pub fn content_type(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let Some(value) = headers.get(CONTENT_TYPE) else { return Ok(None) };
     let refuse = |why: String| Err(bad_header("Content-Type", why));
@@ -145,8 +139,8 @@ pub fn content_type(headers: &HeaderMap) -> Result<Option<String>, Problem> {
 
 /// User metadata, names in lower case without their prefix, sorted by name.
 ///
-/// # Errors
-/// 400 `bad_header` for values that are not visible ASCII, 431 if there is too much metadata.
+/// Fails with 400 `bad_header` for values that are not visible ASCII, 431 if there is too much
+/// metadata.
 pub fn meta(headers: &HeaderMap) -> Result<Vec<(String, String)>, Problem> {
     let mut entries = Vec::new();
     let mut bytes = 0usize;

@@ -57,7 +57,7 @@ pub struct GetParams {
     pub resolve_lww: bool,
     /// Entity tag of the one sibling to answer.
     pub sibling: Option<String>,
-    /// True if the answer shows what each replica has.
+    /// True if the response shows what each replica has.
     pub explain: bool,
     /// True if the request waits for versions newer than its context.
     pub watch: bool,
@@ -127,7 +127,7 @@ pub struct PutParams {
     pub durability: Option<Durability>,
     /// Time for the whole request.
     pub timeout: Duration,
-    /// True if the answer carries the resulting versions.
+    /// True if the response carries the resulting versions.
     pub return_body: bool,
     /// Time to live in seconds; 0 for ever. Default: the value of the bucket.
     pub ttl_s: u64,
@@ -200,8 +200,7 @@ impl PutParams {
 
 /// The time to live that a touch sets: the one `given`, or else that of the bucket.
 ///
-/// # Errors
-/// 400 if there is neither.
+/// Fails with 400 if there is neither.
 pub fn touch_ttl_s(given: Option<u64>, props: &BucketProps) -> Result<u64, Problem> {
     given.or((props.ttl_s > 0).then_some(props.ttl_s)).ok_or_else(|| {
         bad_parameter("ttl_s", "a touch needs the seconds until the value expires, or 0 for never")

@@ -20,8 +20,8 @@ pub const BUCKETS_PREFIX: &str = "/v1/buckets/";
 
 /// The object that `/v1/kv/{bucket}/{key…}` names.
 ///
-/// # Errors
-/// 400 `bad_bucket`, `empty_key`, `key_too_long`, `bad_percent_encoding`; 403 `reserved_bucket`.
+/// Fails with 400 `bad_bucket`, `empty_key`, `key_too_long`, `bad_percent_encoding`; 403
+/// `reserved_bucket`.
 pub fn object(path: &str) -> Result<ObjectKey, Problem> {
     let rest = path.strip_prefix(KV_PREFIX).ok_or_else(no_route)?;
     let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
@@ -32,25 +32,18 @@ pub fn object(path: &str) -> Result<ObjectKey, Problem> {
 
 /// The bucket that `/v1/kv/{bucket}` or `/v1/buckets/{bucket}` names.
 ///
-/// # Errors
-/// 400 `bad_bucket`, `bad_percent_encoding`; 403 `reserved_bucket`.
+/// Fails with 400 `bad_bucket`, `bad_percent_encoding`; 403 `reserved_bucket`.
 pub fn bucket(path: &str, prefix: &str) -> Result<Bucket, Problem> {
     bucket_name(path.strip_prefix(prefix).ok_or_else(no_route)?)
 }
 
 /// The bucket in any path that names one, whatever follows it.
-///
-/// # Errors
-/// As [`bucket`].
 pub fn bucket_of(path: &str) -> Result<Bucket, Problem> {
     let rest = path.strip_prefix(KV_PREFIX).ok_or_else(no_route)?;
     bucket_name(rest.split_once('/').map_or(rest, |(bucket, _)| bucket))
 }
 
 /// A bucket and the bytes of a key as an object.
-///
-/// # Errors
-/// As [`object`].
 pub fn named(bucket: &str, key: Bytes) -> Result<ObjectKey, Problem> {
     ObjectKey::new(bucket.parse().map_err(refuse)?, key).map_err(refuse)
 }

@@ -25,8 +25,7 @@ pub struct Query<'a> {
 impl<'a> Query<'a> {
     /// Parses `raw`, the query without its '?'. `known` has the parameters of the route.
     ///
-    /// # Errors
-    /// 400 `unknown_parameter`, `duplicate_parameter` or `bad_percent_encoding`.
+    /// Fails with 400 `unknown_parameter`, `duplicate_parameter` or `bad_percent_encoding`.
     pub fn parse(raw: Option<&'a str>, known: &[&'static str]) -> Result<Self, Problem> {
         let raw = match raw {
             None | Some("") => return Ok(Self::default()),
@@ -59,8 +58,7 @@ impl<'a> Query<'a> {
 
     /// The text given for `name`.
     ///
-    /// # Errors
-    /// 400 `bad_parameter` if it is not UTF-8.
+    /// Fails with 400 `bad_parameter` if it is not UTF-8.
     pub fn text(&self, name: &'static str) -> Result<Option<&str>, Problem> {
         self.bytes(name)
             .map(|value| std::str::from_utf8(value).map_err(|_| bad_parameter(name, "not UTF-8")))
@@ -69,8 +67,7 @@ impl<'a> Query<'a> {
 
     /// The value of `name`, parsed by its type.
     ///
-    /// # Errors
-    /// 400 `bad_parameter` with the error of the type's parser.
+    /// Fails with 400 `bad_parameter` with the error of the type's parser.
     pub fn parsed<T>(&self, name: &'static str) -> Result<Option<T>, Problem>
     where
         T: std::str::FromStr<Err: std::fmt::Display>,
@@ -81,8 +78,7 @@ impl<'a> Query<'a> {
 
     /// A number in plain digits within `range`.
     ///
-    /// # Errors
-    /// 400 `bad_parameter` with the range.
+    /// Fails with 400 `bad_parameter` with the range.
     pub fn number(
         &self,
         name: &'static str,
@@ -97,8 +93,7 @@ impl<'a> Query<'a> {
 
     /// A switch: `name` alone and `name=true` turn it on, `name=false` off.
     ///
-    /// # Errors
-    /// 400 `bad_parameter` for anything else.
+    /// Fails with 400 `bad_parameter` for anything else.
     pub fn switch(&self, name: &'static str) -> Result<Option<bool>, Problem> {
         match self.bytes(name) {
             None => Ok(None),

@@ -37,8 +37,7 @@ struct AddressBudgets {
 impl AddressRate {
     /// Allows `per_s` requests a second for each address, and as many at once. 0 means no limit.
     ///
-    /// # Errors
-    /// If its metric is registered already.
+    /// Fails if its metric is registered already.
     pub fn register(per_s: u32, clock: Clock, registry: &Registry) -> Result<Self, MetricsError> {
         let AddressRateMetrics { refused } = AddressRateMetrics::register(registry)?;
         let rate = Rate { burst: per_s, per_s };
@@ -53,8 +52,7 @@ impl AddressRate {
 
     /// Counts a request of `source`.
     ///
-    /// # Errors
-    /// 429 if it has sent too many.
+    /// Fails with 429 if it has sent too many.
     pub fn admit(&self, source: IpAddr) -> Result<(), Problem> {
         let Some(addresses) = &self.0.addresses else { return Ok(()) };
         if source.to_canonical().is_loopback() {
@@ -84,8 +82,7 @@ pub struct CountedAddress {
 impl CountedAddress {
     /// Counts one more request of the address.
     ///
-    /// # Errors
-    /// 429 if it has sent too many.
+    /// Fails with 429 if it has sent too many.
     pub fn count_request(&self) -> Result<(), Problem> {
         self.rate.admit(self.source)
     }

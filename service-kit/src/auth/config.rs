@@ -22,7 +22,7 @@ pub enum AuthMode {
 pub struct AuthConfig {
     /// `keys`, or `none` for a network that authenticates its clients itself.
     pub mode: Option<AuthMode>,
-    /// The file of API keys, or a directory of such files.
+    /// The API key file, or a directory of such files.
     pub keys_file: Option<PathBuf>,
 }
 

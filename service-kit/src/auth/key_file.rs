@@ -113,8 +113,7 @@ impl KeyFile {
 
     /// The content as JSON.
     ///
-    /// # Errors
-    /// If it cannot be represented, which is a bug.
+    /// Fails if it cannot be represented, which is a bug.
     pub fn to_json(&self) -> Result<Vec<u8>, serde_json::Error> {
         let mut json = serde_json::to_vec_pretty(self)?;
         json.push(b'\n');

@@ -10,8 +10,7 @@ use super::Invalid;
 
 /// Checks that a number is within its bounds.
 ///
-/// # Errors
-/// If `value` is outside of `range`; the refusal states the range.
+/// Fails if `value` is outside of `range`; the refusal states the range.
 pub fn within<T: PartialOrd + Display>(
     key: &str,
     value: T,
@@ -26,16 +25,14 @@ pub fn within<T: PartialOrd + Display>(
 /// Checks the address of another process, `host:port`. A name is resolved when a connection is
 /// made, so a name that does not resolve yet is valid.
 ///
-/// # Errors
-/// If it is no host name or IP address with a port.
+/// Fails if it is no host name or IP address with a port.
 pub fn host_port(key: &str, address: &str) -> Result<(), Invalid> {
     cluster_view::check_address(address).map_err(|_| Invalid::new(key, "expected host:port"))
 }
 
 /// Checks a directory that a process owns; it need not exist yet.
 ///
-/// # Errors
-/// If it is empty, which would mean the current directory.
+/// Fails if it is empty, which would mean the current directory.
 pub fn directory(key: &str, path: &Path) -> Result<(), Invalid> {
     if path.as_os_str().is_empty() {
         return Err(Invalid::new(key, "must name a directory"));

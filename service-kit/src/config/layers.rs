@@ -91,8 +91,7 @@ impl Override {
 
     /// Parses the `key=value` of `--set`.
     ///
-    /// # Errors
-    /// If there is no `=`.
+    /// Fails if there is no `=`.
     pub fn parse_set(text: &str) -> Result<Self, Invalid> {
         let (key, value) =
             text.split_once('=').ok_or_else(|| Invalid::new("--set", "expected key=value"))?;
@@ -179,8 +178,7 @@ fn add_brackets(value: &mut Value) {
 
 /// The settings as a TOML document; secrets are redacted by their type.
 ///
-/// # Errors
-/// If they cannot be represented, which is a bug.
+/// Fails if they cannot be represented, which is a bug.
 pub fn print_effective<T: Serialize>(settings: &T) -> Result<String, ConfigError> {
     toml::to_string_pretty(settings).map_err(|e| ConfigError::Defaults(e.to_string()))
 }

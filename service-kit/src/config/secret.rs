@@ -59,8 +59,7 @@ impl Secret {
     /// The secret given inline, or the content of `file` without its last line end. `key` names the
     /// inline setting; the setting of the file is `{key}_file`.
     ///
-    /// # Errors
-    /// If both are given, or the file is missing, empty, too large, or readable by others.
+    /// Fails if both are given, or the file is missing, empty, too large, or readable by others.
     pub fn resolve(inline: &Self, file: Option<&Path>, key: &str) -> Result<Self, Invalid> {
         let Some(path) = file else { return Ok(inline.clone()) };
         let file_key = format!("{key}_file");

@@ -17,8 +17,7 @@ const DIGITS: usize = 8;
 
 /// The text of `value`, an object with at least one member.
 ///
-/// # Errors
-/// If `value` cannot be represented as JSON.
+/// Fails if `value` cannot be represented as JSON.
 pub fn encode(value: &impl Serialize) -> serde_json::Result<Vec<u8>> {
     let mut text = serde_json::to_vec_pretty(value)?;
     text.truncate(text.len().saturating_sub("\n}".len()));

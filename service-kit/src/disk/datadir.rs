@@ -9,8 +9,7 @@ use std::path::Path;
 /// Creates `path` and its missing parents, each with mode 0700. An existing directory is kept as
 /// it is.
 ///
-/// # Errors
-/// If it cannot be created, or the path is no directory.
+/// Fails if it cannot be created, or the path is no directory.
 pub fn create_private_dir(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
 }

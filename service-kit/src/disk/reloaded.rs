@@ -33,8 +33,7 @@ pub struct Reloaded<T> {
 impl<T: Send + Sync + 'static> Reloaded<T> {
     /// Reads `path` for the first time. `name` is the name of the file in metrics and logs.
     ///
-    /// # Errors
-    /// If it cannot be read or is invalid: a process must not start with it.
+    /// Fails if it cannot be read or is invalid: a process must not start with it.
     pub fn load(
         name: &'static str,
         path: &Path,
@@ -46,9 +45,6 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
     }
 
     /// As [`Self::load`], for content that `read` makes of all files at `paths`.
-    ///
-    /// # Errors
-    /// As [`Self::load`].
     pub fn load_all(
         name: &'static str,
         paths: Vec<PathBuf>,
@@ -181,8 +177,7 @@ impl Fingerprint {
 /// The file itself, or the files of a directory, sorted by name. Hidden files are left out: editors
 /// and Kubernetes keep their own files there.
 ///
-/// # Errors
-/// If nothing exists at the path.
+/// Fails if nothing exists at the path.
 pub(crate) fn files_of(path: &Path) -> Result<Vec<PathBuf>, String> {
     let wrong = |error: std::io::Error| format!("{}: {error}", path.display());
     if !std::fs::metadata(path).map_err(wrong)?.is_dir() {

@@ -91,16 +91,14 @@ impl Mark {
 
     /// Creates the mark, durably.
     ///
-    /// # Errors
-    /// If its file cannot be written.
+    /// Fails if its file cannot be written.
     pub fn make(&self) -> io::Result<()> {
         File::create(&self.0)?.sync_all()
     }
 
     /// Removes the mark, because the file was checked or is no longer in use.
     ///
-    /// # Errors
-    /// If the mark exists and cannot be removed.
+    /// Fails if the mark exists and cannot be removed.
     pub fn remove(&self) -> io::Result<()> {
         match std::fs::remove_file(&self.0) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

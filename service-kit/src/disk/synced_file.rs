@@ -67,8 +67,7 @@ impl Unsynced {
     /// Wraps `file`, and first writes the data that it may have lost. A full disk is no error here,
     /// because the file can still be read.
     ///
-    /// # Errors
-    /// If writing fails for another reason than a full disk.
+    /// Fails if writing fails for another reason than a full disk.
     pub fn guard<F: StorageBackend>(&self, file: F) -> io::Result<SyncedFile<F>> {
         let mut kept = self.kept();
         if kept.is_lost
@@ -83,8 +82,7 @@ impl Unsynced {
 
     /// Opens the file at `path`, or creates it.
     ///
-    /// # Errors
-    /// If it cannot be opened.
+    /// Fails if it cannot be opened.
     pub fn open(&self, path: &Path) -> Result<SyncedFile<FileBackend>, DatabaseError> {
         let file = open_private(path)?;
         Ok(self.guard(FileBackend::new(file)?)?)
@@ -92,16 +90,14 @@ impl Unsynced {
 
     /// Opens the database at `path`, or creates it.
     ///
-    /// # Errors
-    /// If it cannot be opened.
+    /// Fails if it cannot be opened.
     pub fn database(&self, builder: &Builder, path: &Path) -> Result<Database, DatabaseError> {
         builder.create_with_backend(self.open_paged(path)?)
     }
 
     /// As [`Self::open`], for a file that is read page by page.
     ///
-    /// # Errors
-    /// If it cannot be opened.
+    /// Fails if it cannot be opened.
     pub fn open_paged(&self, path: &Path) -> Result<SyncedFile<FileBackend>, DatabaseError> {
         let file = open_private(path)?;
         // Neighbours in the file are no neighbours in the tree, so reading ahead only keeps the disk

@@ -39,8 +39,7 @@ pub struct BoundListener {
 impl BoundListener {
     /// Binds `address`; port 0 takes a free one. Must be called inside the runtime.
     ///
-    /// # Errors
-    /// If the address is in use or does not belong to this host.
+    /// Fails if the address is in use or does not belong to this host.
     pub fn bind(address: SocketAddr) -> io::Result<Self> {
         let domain = socket2::Domain::for_address(address);
         let socket = socket2::Socket::new(domain, socket2::Type::STREAM, None)?;
@@ -102,7 +101,7 @@ impl Endpoint {
 
 /// A protocol other than HTTP.
 pub trait Protocol: std::fmt::Debug + Send + Sync {
-    /// The answer to a connection beyond the limit.
+    /// The response to a connection beyond the limit.
     fn full(&self) -> &'static [u8];
 
     /// Runs one connection to its end. It must end soon after the process is asked to stop.

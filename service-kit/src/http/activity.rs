@@ -21,7 +21,7 @@ enum Phase {
     Head = 0,
     /// A request is being handled.
     Busy = 1,
-    /// The answer is on its way, or the connection is idle after it.
+    /// The response is on its way, or the connection is idle after it.
     Answered = 2,
     /// The last answer is written; further input is dropped.
     Closing = 3,
@@ -63,9 +63,9 @@ pub(super) struct Activity {
     /// End of the time in which such a client may go on.
     lingers_until_us: AtomicU64,
     /// Some of our answer is not written yet. Only if this is false can a write come from hyper
-    /// itself: a body may contain text that looks like an answer of hyper.
+    /// itself: a body may contain text that looks like a response of hyper.
     answer_open: AtomicBool,
-    /// hyper has the last byte of the answer; the next flush writes it.
+    /// hyper has the last byte of the response; the next flush writes it.
     answer_ended: AtomicBool,
 }
 
@@ -94,7 +94,7 @@ impl Activity {
         self.framing().request_begins()
     }
 
-    /// Marks the answer as written. hyper flushes the stream only after it has written everything
+    /// Marks the response as written. hyper flushes the stream only after it has written everything
     /// it holds.
     pub(super) fn flushed(&self) {
         if self.answer_ended.load(Ordering::Relaxed) {

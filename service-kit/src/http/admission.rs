@@ -31,8 +31,7 @@ pub struct AdmissionPool {
 impl AdmissionPool {
     /// A pool of `limit` requests, its metrics labelled `pool="name"`.
     ///
-    /// # Errors
-    /// If the registry already has a pool of this name.
+    /// Fails if the registry already has a pool of this name.
     pub fn register(
         name: &'static str,
         limit: usize,
@@ -46,8 +45,7 @@ impl AdmissionPool {
 
     /// Takes a slot for one request.
     ///
-    /// # Errors
-    /// 503 `overloaded` if none is free.
+    /// Fails with 503 `overloaded` if none is free.
     pub fn enter(&self) -> Result<Slot, Problem> {
         let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
             self.shed.inc();

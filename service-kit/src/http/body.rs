@@ -48,8 +48,7 @@ impl ByteBudget {
     /// Reserves `bytes` immediately or fails. A request waiting for memory would hold a connection
     /// and a deadline for nothing.
     ///
-    /// # Errors
-    /// 503 `overloaded` if the budget has too few bytes left.
+    /// Fails with 503 `overloaded` if the budget has too few bytes left.
     pub fn reserve(&self, bytes: usize) -> Result<ByteReservation, Problem> {
         let overloaded =
             || Problem::new(ErrorCode::Overloaded, "too many request bytes are in flight").close();
@@ -131,10 +130,9 @@ impl BodyReader {
 
     /// Reads the whole body.
     ///
-    /// # Errors
-    /// 413 if the body is too large: before the first byte if Content-Length says so, else at the
-    /// limit. 503 if the budget is used up. 408 if the sender is too slow. 400 `truncated_body` if
-    /// the connection ends first. All of them close the connection.
+    /// Fails with 413 if the body is too large: before the first byte if Content-Length says so,
+    /// else at the limit. 503 if the budget is used up. 408 if the sender is too slow. 400
+    /// `truncated_body` if the connection ends first. All of them close the connection.
     pub async fn read(&self, headers: &HeaderMap, body: Body) -> Result<HeldBody, Problem> {
         let announced = announced_length(headers, &body)?;
         if announced.is_some_and(|bytes| bytes > self.limits.bytes_max as u64) {
@@ -232,8 +230,7 @@ fn announced_length(headers: &HeaderMap, body: &Body) -> Result<Option<u64>, Pro
 
 /// Reads and drops the body of a request that does not use it.
 ///
-/// # Errors
-/// 413 if it is larger than `IGNORED_BODY_BYTES_MAX`, 408 and 400 as for any body.
+/// Fails with 413 if it is larger than `IGNORED_BODY_BYTES_MAX`, 408 and 400 as for any body.
 pub(crate) async fn discard(headers: &HeaderMap, body: Body) -> Result<(), Problem> {
     let reader =
         BodyReader::new(BodyLimits::up_to(IGNORED_BODY_BYTES_MAX), ByteBudget::new(1 << 30));

@@ -22,7 +22,7 @@ use super::refusal::{full_refusal, is_bare_refusal};
 /// Bytes of a refused client that are read and dropped in one read.
 const DROPPED_AT_ONCE: usize = 16 * 1024;
 
-/// The body of an answer. It notes when hyper has taken all of it.
+/// The body of a response. It notes when hyper has taken all of it.
 pub(super) struct AnswerBody {
     body: Body,
     activity: Arc<Activity>,
@@ -80,7 +80,7 @@ impl<S> ConnectionIo<S> {
     }
 
     /// Only if none of our answers is being written can a write come from hyper itself: a body may
-    /// contain text that looks like an answer of hyper.
+    /// contain text that looks like a response of hyper.
     fn is_refusal_of_hyper(&self, bytes: &[u8]) -> bool {
         self.activity.is_answered() && is_bare_refusal(bytes)
     }

@@ -4,8 +4,8 @@
 //! One layer does all of this, because axum copies and boxes every layer for every request.
 //!
 //! Invariants: refused requests are measured as well. A request is counted in a pool only after its
-//! check has passed. A request releases everything it holds with its answer, and also if its caller
-//! goes away.
+//! check has passed. A request releases everything it holds with its response, and also if its
+//! caller goes away.
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -25,21 +25,21 @@ use super::error::Problem;
 use crate::metrics::{HttpMetrics, RouteMetrics};
 use crate::telemetry::trace::name_request;
 
-/// Marks the answer to a request that has waited for a change. Its duration says nothing about the
-/// service, so it is not measured.
+/// Marks the response to a request that has waited for a change. Its duration says nothing about
+/// the service, so it is not measured.
 #[derive(Debug, Clone, Copy)]
 pub struct LongPoll;
 
 /// Decides which requests are let in.
 pub trait Check: Clone + Send + Sync + 'static {
-    /// The value that is held until the answer.
+    /// The value that is held until the response.
     type Pass: Send + 'static;
 
     /// Lets a request in. The check may add facts about the caller to the extensions, for the
     /// handler.
     ///
     /// # Errors
-    /// The refusal, as the answer to the request.
+    /// The refusal, as the response to the request.
     fn check(&self, request: Request) -> Result<(Request, Self::Pass), Problem>;
 }
 
@@ -141,7 +141,7 @@ where
     }
 }
 
-/// The values that a request holds until its answer.
+/// The values that a request holds until its response.
 type Held<C> = (<C as Check>::Pass, Option<Slot>);
 
 impl<C: Check> Way<C> {
@@ -152,7 +152,7 @@ impl<C: Check> Way<C> {
     }
 }
 
-/// One request from its head to the head of its answer. Dropped early if its caller goes away.
+/// One request from its head to the head of its response. Dropped early if its caller goes away.
 struct Visit<C> {
     way: Arc<Way<C>>,
     method: usize,

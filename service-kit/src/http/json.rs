@@ -74,9 +74,8 @@ pub fn require_json(headers: &HeaderMap) -> Result<(), Problem> {
 /// Reads exactly one JSON value that is no array. Every body is an object, and the JSON library
 /// would take an array with its fields in order.
 ///
-/// # Errors
-/// 400 `bad_json` if it is not one well-formed value without repeated keys; 422 `unprocessable` if
-/// it is, but not of the expected type.
+/// Fails with 400 `bad_json` if it is not one well-formed value without repeated keys; 422
+/// `unprocessable` if it is, but not of the expected type.
 pub fn parse_strict<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
     let bytes = without_bom(bytes);
     let mut deserializer = serde_json::Deserializer::from_slice(bytes);
@@ -104,7 +103,7 @@ fn refuse(code: ErrorCode, error: &serde_json::Error) -> Problem {
     Problem::new(code, shown + &place)
 }
 
-/// An answer with a JSON body.
+/// A response with a JSON body.
 #[derive(Debug, Clone, Copy)]
 pub struct JsonAnswer<T>(pub T);
 

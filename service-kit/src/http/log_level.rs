@@ -14,16 +14,14 @@ use crate::telemetry::level::{self, LogLevel, LogLevelError};
 
 /// Handles `GET`.
 ///
-/// # Errors
-/// 503 if the process has no log of its own.
+/// Fails with 503 if the process has no log of its own.
 pub async fn read() -> Result<Json<LogLevelDocument>, Problem> {
     level::log_level().map(Json)
 }
 
 /// Handles `PUT`.
 ///
-/// # Errors
-/// 422 if the text is no level, and those of [`read`].
+/// Fails with 422 if the text is no level, and those of [`read`].
 pub async fn change(headers: HeaderMap, body: Body) -> Result<Json<LogLevelDocument>, Problem> {
     require_json(&headers)?;
     let limits = BodyLimits::up_to(LOG_LEVEL_BODY_BYTES_MAX);
@@ -33,9 +31,6 @@ pub async fn change(headers: HeaderMap, body: Body) -> Result<Json<LogLevelDocum
 }
 
 /// Changes the level of this process. `None` restores the level of the settings.
-///
-/// # Errors
-/// As [`change`].
 pub fn apply(text: Option<&str>) -> Result<LogLevelDocument, Problem> {
     let level = text.map(checked).transpose()?;
     level::set_log_level(level.as_ref()).map_err(Problem::from)
@@ -43,8 +38,7 @@ pub fn apply(text: Option<&str>) -> Result<LogLevelDocument, Problem> {
 
 /// Parses a log level.
 ///
-/// # Errors
-/// 422 if the text is no level.
+/// Fails with 422 if the text is no level.
 pub fn checked(text: &str) -> Result<LogLevel, Problem> {
     text.parse().map_err(|error: level::InvalidLogLevel| {
         Problem::new(ErrorCode::Unprocessable, error.to_string())

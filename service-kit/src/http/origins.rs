@@ -37,8 +37,7 @@ pub struct Origins(Arc<[String]>);
 impl Origins {
     /// The origins in the setting `key`.
     ///
-    /// # Errors
-    /// If an entry is not written as browsers send it, and so would never match.
+    /// Fails if an entry is not written as browsers send it, and so would never match.
     pub fn parse(key: &str, entries: &[String]) -> Result<Self, Invalid> {
         let Some(wrong) = entries.iter().find(|entry| *entry != ANY && !is_origin(entry)) else {
             return Ok(Self(entries.into()));
@@ -57,10 +56,9 @@ impl Origins {
         self.0.iter().any(|entry| entry == ANY || origin == entry).then(|| origin.clone())
     }
 
-    /// Checks the origin of a request. Returns the answer if the request is a preflight.
+    /// Checks the origin of a request. Returns the response if the request is a preflight.
     ///
-    /// # Errors
-    /// 403 `foreign_origin`.
+    /// Fails with 403 `foreign_origin`.
     pub(super) fn admit(&self, request: &Parts) -> Result<Option<Response>, Problem> {
         let Some(origin) = request.headers.get(ORIGIN) else { return Ok(None) };
         if self.listed(&request.headers).is_some() {
@@ -75,7 +73,7 @@ impl Origins {
         Err(Problem::new(ErrorCode::ForeignOrigin, detail))
     }
 
-    /// Lets a page of the origin `listed` read an answer.
+    /// Lets a page of the origin `listed` read a response.
     pub(super) fn share(&self, listed: Option<HeaderValue>, answer: &mut HeaderMap) {
         if !self.0.is_empty() {
             answer.append(VARY, HeaderValue::from_static("origin"));
@@ -102,7 +100,7 @@ fn is_own(origin: &HeaderValue, headers: &HeaderMap) -> bool {
     is_origin(HOST.as_str()) || is_origin("x-forwarded-host") || headers.contains_key(CONSOLE)
 }
 
-/// The answer to a browser that asks which requests it may send. It needs no API key.
+/// The response to a browser that asks which requests it may send. It needs no API key.
 fn preflight(request: &Parts) -> Option<Response> {
     let asked = &request.headers;
     if request.method != Method::OPTIONS || !asked.contains_key(ACCESS_CONTROL_REQUEST_METHOD) {

@@ -1,7 +1,7 @@
 //! One refusal: a code of the table, and the details of this occurrence. On the wire it is
 //! `application/problem+json` (RFC 9457), and it can be read back from a peer's answer.
 //!
-//! Invariants: an answer has at most `ERROR_BYTES_MAX` bytes. A 4xx is always `not_applied`. Input
+//! Invariants: a response has at most `ERROR_BYTES_MAX` bytes. A 4xx is always `not_applied`. Input
 //! of the caller is repeated only through [`escape_echo`].
 
 use std::fmt;
@@ -32,7 +32,7 @@ const TYPE_PREFIX: &str = "https://atoll.example/errors#";
 /// Default number of seconds after which a refused caller may try again.
 const RETRY_AFTER_S_DEFAULT: u32 = 1;
 
-/// The answer of one replica, in a refusal for want of a quorum.
+/// The response of one replica, in a refusal for want of a quorum.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaResult {
     /// Node id of the replica.
@@ -161,7 +161,7 @@ impl Problem {
         self
     }
 
-    /// Adds the answer of each replica. For operators only; the caller decides who is one.
+    /// Adds the response of each replica. For operators only; the caller decides who is one.
     pub fn replicas(mut self, replicas: Vec<ReplicaResult>) -> Self {
         self.0.replicas = replicas;
         self
@@ -183,12 +183,12 @@ impl Problem {
         self.header(RETRY_AFTER, HeaderValue::from(seconds))
     }
 
-    /// Closes the connection after the answer.
+    /// Closes the connection after the response.
     pub fn close(self) -> Self {
         self.header(CONNECTION, HeaderValue::from_static("close"))
     }
 
-    /// Adds a header to the answer, for example the current context beside `too_many_siblings`.
+    /// Adds a header to the response, for example the current context beside `too_many_siblings`.
     pub fn header(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.0.headers.insert(name, value);
         self
@@ -223,7 +223,7 @@ impl Problem {
         self.0.required.zip(self.0.got)
     }
 
-    /// The answer of each replica; empty if not stated.
+    /// The response of each replica; empty if not stated.
     pub fn known_replicas(&self) -> &[ReplicaResult] {
         &self.0.replicas
     }
@@ -233,7 +233,7 @@ impl Problem {
         self.0.request_id.as_deref()
     }
 
-    /// Extra headers of the answer.
+    /// Extra headers of the response.
     pub fn headers(&self) -> &HeaderMap {
         &self.0.headers
     }
@@ -243,7 +243,7 @@ impl Problem {
         serde_json::from_slice::<Wire<'_>>(body).is_ok()
     }
 
-    /// Reads the refusal in a peer's answer. It never fails: an answer without a readable problem
+    /// Reads the refusal in a peer's answer. It never fails: a response without a readable problem
     /// becomes the nearest code for its status, with `unknown` effect unless it is a 4xx. Of the
     /// peer's headers only `Retry-After` is kept.
     pub fn from_response(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Self {
@@ -327,7 +327,7 @@ impl fmt::Display for Problem {
 
 impl std::error::Error for Problem {}
 
-/// The problem behind an answer, kept in its extensions so that the server can add the request id.
+/// The problem behind a response, kept in its extensions so that the server can add the request id.
 #[derive(Clone)]
 pub(crate) struct ResponseProblem(pub(crate) Arc<Problem>);
 

@@ -8,7 +8,7 @@ use super::error::{ErrorCode, Problem};
 use super::framing::Framing;
 use super::request_id::RequestId;
 
-/// True for the answer that hyper itself writes to a head it cannot parse.
+/// True for the response that hyper itself writes to a head it cannot parse.
 pub(super) fn is_bare_refusal(bytes: &[u8]) -> bool {
     bytes.starts_with(b"HTTP/1.1 4")
         && !bytes.windows(12).any(|window| window == b"x-request-id")

@@ -20,7 +20,7 @@ pub struct RequestId(HeaderValue);
 
 impl RequestId {
     /// The caller's id if it is given once and has at most 64 letters, digits, `-`, `_`, `.`; else
-    /// a generated one. It never fails: a bad id must not prevent an answer.
+    /// a generated one. It never fails: a bad id must not prevent a response.
     pub fn accept_or_mint(headers: &HeaderMap) -> Self {
         let mut given = headers.get_all(X_REQUEST_ID).iter();
         match (given.next(), given.next()) {

@@ -185,7 +185,7 @@ impl HttpServer {
         self.watch(connection, &activity, &shutdown).await;
         let pipe = context.pipe.as_ref().and_then(|pipe| pipe.lock().take());
         let Some(pipe) = pipe else { return };
-        // Ready now; an error if the connection ended before its answer was written.
+        // Ready now; an error if the connection ended before its response was written.
         let Ok(Ok(upgraded)) = pipe.await.map(Upgraded::downcast::<TokioIo<ConnectionIo<S>>>)
         else {
             return;

@@ -1,5 +1,5 @@
 //! The steps around every request of a connection, before and after the router: strict checks,
-//! origins, request id, unused bodies, panics, and final headers of the answer.
+//! origins, request id, unused bodies, panics, and final headers of the response.
 //!
 //! It is one function instead of a stack of layers: each layer would box a future per request.
 
@@ -59,7 +59,7 @@ pub(super) struct ConnectionContext {
 }
 
 impl ConnectionContext {
-    /// Handles one request. It cannot fail: every error becomes an answer.
+    /// Handles one request. It cannot fail: every error becomes a response.
     pub(super) async fn handle(
         &self,
         mut request: Request<Incoming>,
@@ -194,7 +194,7 @@ fn takes_body(method: &Method) -> bool {
     !matches!(*method, Method::GET | Method::HEAD | Method::DELETE | Method::OPTIONS)
 }
 
-/// Adds the request id to the answer, also inside a problem.
+/// Adds the request id to the response, also inside a problem.
 fn finish(response: &mut Response, id: &RequestId) {
     if let Some(ResponseProblem(problem)) = response.extensions_mut().remove::<ResponseProblem>()
         && problem.known_request_id().is_none()

@@ -125,8 +125,7 @@ impl BaseSettings<'_> {
 
     /// The address of a listener in the setting `key`.
     ///
-    /// # Errors
-    /// If it is no address, or one that strangers can reach without authentication.
+    /// Fails if it is no address, or one that strangers can reach without authentication.
     pub fn address(&self, key: &str, text: &str) -> Result<SocketAddr, Invalid> {
         let address: SocketAddr = text.parse().map_err(|_| {
             Invalid::new(key, "expected an IP address and a port, 127.0.0.1:7700").with_value(text)
@@ -183,8 +182,7 @@ impl Listeners {
     /// Adds a listener for `protocol`, whose name in metrics is `name`. It has the certificates of
     /// the API, and shares its limit of connections.
     ///
-    /// # Errors
-    /// If the operating system refuses the address.
+    /// Fails if the operating system refuses the address.
     pub fn add(
         &mut self,
         name: &'static str,
@@ -240,8 +238,7 @@ impl<C: ServiceConfig> ServiceContext<C> {
     /// Serves `api` and the metrics and health routes until the process stops. The API is drained
     /// first, so that health and metrics answer to the end.
     ///
-    /// # Errors
-    /// If metrics cannot be registered or the ports file cannot be written.
+    /// Fails if metrics cannot be registered or the ports file cannot be written.
     pub async fn serve_pair(
         &self,
         listeners: Listeners,

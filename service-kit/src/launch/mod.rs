@@ -117,8 +117,8 @@ pub struct ServiceContext<C> {
 impl<C: ServiceConfig> ServiceContext<C> {
     /// A context with a registry and readiness conditions of its own.
     ///
-    /// # Errors
-    /// If the keys of peers or the certificates are unusable, or a metric cannot be registered.
+    /// Fails if the keys of peers or the certificates are unusable, or a metric cannot be
+    /// registered.
     pub fn new(name: &'static str, config: C, shutdown: Shutdown) -> Result<Self, RunError> {
         let registry = Registry::new();
         metrics::register_process(&registry)?;
@@ -169,8 +169,7 @@ impl<C> ServiceContext<C> {
 
     /// The check of incoming messages for `identity`. It requires certificates if peers have them.
     ///
-    /// # Errors
-    /// If there is one already.
+    /// Fails if there is one already.
     pub fn peer_gate(&self, identity: PeerIdentity) -> Result<PeerGate, MetricsError> {
         PeerGate::register(identity, &self.tls, self.clock.clone(), &self.registry)
     }

@@ -50,8 +50,7 @@ const fn exponential<const N: usize>(first: f64, factor: f64) -> [f64; N] {
 
 /// Everything in `registry` in the text format of Prometheus.
 ///
-/// # Errors
-/// If a metric family is inconsistent, which is a bug.
+/// Fails if a metric family is inconsistent, which is a bug.
 pub fn encode(registry: &Registry) -> Result<String, MetricsError> {
     TextEncoder::new().encode_to_string(&registry.gather())
 }
@@ -93,8 +92,7 @@ pub struct HttpMetrics {
 impl HttpMetrics {
     /// Registers the metrics of the listener called `listener`.
     ///
-    /// # Errors
-    /// If the registry already has a listener of this name.
+    /// Fails if the registry already has a listener of this name.
     pub fn register(
         registry: &Registry,
         listener: &'static str,
@@ -164,7 +162,7 @@ impl RouteMetrics {
         self.request_bytes.inc_by(bytes.unwrap_or(0));
     }
 
-    /// Counts the answer of a request, and its duration if that is known.
+    /// Counts the response of a request, and its duration if that is known.
     pub(crate) fn answered(&self, status: StatusCode, took: Option<Duration>, bytes: Option<u64>) {
         let class = usize::from(status.as_u16() / 100).saturating_sub(1);
         if let Some(counter) = self.by_class.get(class) {

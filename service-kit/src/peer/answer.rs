@@ -57,7 +57,7 @@ pub(super) async fn read(
     Ok(PeerResponse::new(parts.status, parts.headers, body))
 }
 
-/// True for a redirect, and for anything that comes before an answer.
+/// True for a redirect, and for anything that comes before a response.
 pub(super) fn is_no_answer(status: StatusCode) -> bool {
     matches!(status.as_u16(), 301 | 302 | 303 | 305 | 306 | 307 | 308) || status.is_informational()
 }
@@ -66,14 +66,14 @@ pub(super) fn no_answer(status: StatusCode) -> PeerError {
     PeerError::BadResponse(format!("status {}", status.as_u16()))
 }
 
-/// The answer, unless it is a refusal without a problem document. That comes from a proxy, as in a
-/// service mesh, and is no sign of life. The proxy may have passed the request on.
+/// The response, unless it is a refusal without a problem document. That comes from a proxy, as in
+/// a service mesh, and is no sign of life. The proxy may have passed the request on.
 ///
 /// # Errors
 /// [`PeerError::Unknown`], as if the connection had broken.
 pub(super) fn of_peer(answer: PeerResponse) -> Result<PeerResponse, PeerError> {
     let status = answer.status.as_u16();
-    // The answer to HEAD has only the type of its document.
+    // The response to HEAD has only the type of its document.
     let is_bare_problem =
         answer.body.is_empty() && answer.headers.get(CONTENT_TYPE) == Some(&PROBLEM_JSON);
     if status < 400 || is_bare_problem || Problem::is_document(&answer.body) {
@@ -89,7 +89,7 @@ pub(super) fn is_elsewhere(answer: &PeerResponse) -> bool {
             == ErrorCode::WrongNode
 }
 
-/// True if the peer or the kernel closed the connection before the first byte of an answer.
+/// True if the peer or the kernel closed the connection before the first byte of a response.
 pub(super) fn is_closed(error: &hyper::Error) -> bool {
     if error.is_closed() || error.is_canceled() || error.is_incomplete_message() {
         return true;

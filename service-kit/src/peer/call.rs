@@ -1,4 +1,4 @@
-//! One call to a peer as values: the request, the answer, and the outcome that an error implies.
+//! One call to a peer as values: the request, the response, and the outcome that an error implies.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ pub struct PeerRequest<'a> {
     pub idempotent: bool,
 }
 
-/// The answer of a peer, with any status.
+/// The response of a peer, with any status.
 #[derive(Debug, Clone)]
 pub struct PeerResponse {
     pub status: StatusCode,
@@ -46,10 +46,10 @@ impl PeerResponse {
         Self { status, headers, body, is_resent: false }
     }
 
-    /// Returns the answer if its status is 2xx, else the peer's refusal.
+    /// Returns the response if its status is 2xx, else the peer's refusal.
     ///
     /// # Errors
-    /// The problem in the answer.
+    /// The problem in the response.
     pub fn into_success(self) -> Result<Self, Problem> {
         if self.status.is_success() {
             return Ok(self);
@@ -75,7 +75,7 @@ pub enum NotSentReason {
     Deadline,
 }
 
-/// Error of a call that got no answer.
+/// Error of a call that got no response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PeerError {
     /// Nothing left this process: certainly not applied.
@@ -87,13 +87,13 @@ pub enum PeerError {
     /// Sent, and the deadline passed before a whole answer.
     #[error("sent, no answer before the deadline")]
     Deadline,
-    /// The answer is larger than the cap.
+    /// The response is larger than the cap.
     #[error("the response is larger than {limit} bytes")]
     TooLarge {
         /// The cap.
         limit: usize,
     },
-    /// The answer is not allowed between peers (a redirect).
+    /// The response is not allowed between peers (a redirect).
     #[error("not an answer of a peer: {0}")]
     BadResponse(String),
 }

@@ -1,5 +1,5 @@
 //! The client side of calls between processes: HTTP/1.1 over pooled keep-alive connections. Every
-//! call has a deadline, every answer a size limit, and redirects are never followed.
+//! call has a deadline, every response a size limit, and redirects are never followed.
 //!
 //! Invariant: a call fails with [`PeerError::NotSent`] only if the peer cannot have acted on any
 //! byte of it. Every other error leaves the outcome unknown.
@@ -172,7 +172,7 @@ impl<C: Connector> PeerClient<C> {
         pools.get(address).map_or(0, |pool| pool.idle_len())
     }
 
-    /// Calls a peer and reads its whole answer. A redirect is no answer, nor is the refusal of a
+    /// Calls a peer and reads its whole answer. A redirect is no response, nor is the refusal of a
     /// proxy.
     ///
     /// # Errors

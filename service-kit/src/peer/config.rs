@@ -22,7 +22,7 @@ pub struct PeerConfig {
     pub idle_timeout: Duration,
     /// Age at which a connection is replaced.
     pub connection_age_max: Duration,
-    /// Bytes of an answer.
+    /// Bytes of a response.
     pub response_bytes_max: usize,
     /// True if an address that is called often gets a pipe.
     pub pipes: bool,

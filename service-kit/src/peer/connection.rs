@@ -34,7 +34,7 @@ pub(super) struct Connection {
     pub(super) opened: Mono,
 }
 
-/// A message that got no answer.
+/// A message that got no response.
 pub(super) struct SendFailure {
     /// The message, if it was not sent.
     pub(super) unsent: Option<Box<Message>>,
@@ -80,10 +80,10 @@ impl Connection {
         .await
     }
 
-    /// Sends a message and waits for the head of its answer.
+    /// Sends a message and waits for the head of its response.
     ///
     /// # Errors
-    /// [`SendFailure`] if there is no answer.
+    /// [`SendFailure`] if there is no response.
     pub(super) fn send(
         &self,
         message: Box<Message>,

@@ -67,7 +67,7 @@ impl TcpConnector {
     }
 
     /// As [`Self::new`], but also stores the addresses of names in `data_dir`. The next process can
-    /// use them if it starts while the name service does not answer.
+    /// use them if it starts while the name service does not respond.
     pub fn remembering(tls: Tls, metrics: PeerMetrics, data_dir: &Path) -> Self {
         Self {
             names: Arc::new(Names::new(metrics).kept_in(data_dir)),

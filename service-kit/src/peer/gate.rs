@@ -41,7 +41,7 @@ use crate::tls::{PeerCertificate, Tls};
 pub struct PeerContext {
     /// The sender, `None` for a plain request of an operator.
     pub sender: Option<PeerSender>,
-    /// Time until which the sender waits for the answer, if stated.
+    /// Time until which the sender waits for the response, if stated.
     pub deadline: Option<Mono>,
 }
 
@@ -84,8 +84,7 @@ impl PeerGate {
     /// A gate that requires an identified sender on every message. It also requires a certificate
     /// on every connection if `tls` is mutual.
     ///
-    /// # Errors
-    /// If the registry already has a gate.
+    /// Fails if the registry already has a gate.
     pub fn register(
         identity: PeerIdentity,
         tls: &Tls,
@@ -154,8 +153,7 @@ impl PeerGate {
     /// Checks the headers of a client that authenticates in another way. Its protocol and cluster
     /// have to fit. Its claimed sender is ignored, because a client is no peer.
     ///
-    /// # Errors
-    /// 409 `wrong_cluster`, 421 `wrong_node`, 426 `protocol_version`, 400 `bad_header`.
+    /// Fails with 409 `wrong_cluster`, 421 `wrong_node`, 426 `protocol_version`, 400 `bad_header`.
     pub fn check_client(&self, headers: &HeaderMap) -> Result<PeerContext, Problem> {
         if headers.contains_key(X_ATOLL_SENDER) {
             self.check_cluster(sender_line(headers)?.cluster)?;
@@ -313,8 +311,7 @@ fn stated<T>(
 impl PeerCertificate {
     /// Refuses a message of `node` if the certificate is not valid for that node.
     ///
-    /// # Errors
-    /// 401 if it is not.
+    /// Fails with 401 if it is not.
     pub fn check(&self, node: NodeId) -> Result<(), Problem> {
         if self.is_valid_for(node) {
             return Ok(());

@@ -21,9 +21,9 @@ pub const X_ATOLL_SENDER: HeaderName = HeaderName::from_static(SENDER);
 pub(super) const X_ATOLL_SUPPORTS: HeaderName = HeaderName::from_static(SUPPORTS);
 /// The node that the message is for, if that matters; another node refuses it.
 pub const X_ATOLL_RECEIVER: HeaderName = HeaderName::from_static(RECEIVER);
-/// In the answer to an agent with an old incarnation: the incarnation that is accepted.
+/// In the response to an agent with an old incarnation: the incarnation that is accepted.
 pub const X_ATOLL_INCARNATION: HeaderName = HeaderName::from_static("x-atoll-incarnation");
-/// Milliseconds that the receiver has for its answer.
+/// Milliseconds that the receiver has for its response.
 pub const X_ATOLL_DEADLINE_MS: HeaderName = HeaderName::from_static(DEADLINE_MS);
 
 /// Lowest supported protocol version of a message.

@@ -1,5 +1,5 @@
 //! Calls through a pipe. An address that is called often gets one. Until it is open, and wherever it
-//! is of no use, calls have connections of their own.
+//! is unusable, calls have connections of their own.
 
 use std::sync::Arc;
 
@@ -51,7 +51,7 @@ impl Piped {
             State::Open(pipe) if pipe.is_usable(now) && now.since(pipe.opened()) < age_max => {
                 Choice::Pipe(Arc::clone(pipe))
             }
-            // Requests in it still get their answers.
+            // Requests in it still get their responses.
             State::Open(_) => {
                 *state = State::Closed { from: now, counted: (0, 0) };
                 Choice::Alone

@@ -61,7 +61,7 @@ impl Pool {
         None
     }
 
-    /// Returns a connection after its answer was read to the end.
+    /// Returns a connection after its response was read to the end.
     pub(super) fn put(&self, connection: Connection, clock: &Clock, config: &PeerConfig) {
         if connection.is_closed() {
             return;

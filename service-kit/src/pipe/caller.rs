@@ -30,14 +30,14 @@ pub trait BodySink: Send + Sync {
     fn note_resent(&self);
 }
 
-/// A request that got no answer.
+/// A request that got no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PipeError {
     /// The pipe had ended before; certainly not sent.
     Ended,
     /// The pipe ended meanwhile.
     Lost,
-    /// The answer is larger than the cap.
+    /// The response is larger than the cap.
     TooLarge,
 }
 
@@ -53,7 +53,7 @@ enum Order {
     Drop { id: u32 },
 }
 
-/// An open pipe. It ends when this is dropped and every answer has come.
+/// An open pipe. It ends when this is dropped and every response has come.
 #[derive(Debug)]
 pub(crate) struct Pipe {
     orders: mpsc::UnboundedSender<Order>,
@@ -110,7 +110,7 @@ impl Pipe {
         !self.orders.is_closed() && !is_silent
     }
 
-    /// Sends a request that [`fits`], and waits for its answer.
+    /// Sends a request that [`fits`], and waits for its response.
     pub(crate) async fn ask<B>(
         &self,
         request: &Request<B>,
@@ -133,7 +133,7 @@ impl Pipe {
     }
 }
 
-/// Tells the other side if nobody waits for an answer any more.
+/// Tells the other side if nobody waits for a response any more.
 struct Interest<'a> {
     pipe: &'a Pipe,
     id: u32,
@@ -149,7 +149,7 @@ impl Drop for Interest<'_> {
     }
 }
 
-/// A request whose answer has not come as a whole.
+/// A request whose response has not come as a whole.
 struct Waiting {
     reply: Reply,
     sink: Option<Arc<dyn BodySink>>,

@@ -25,7 +25,7 @@ use crate::shutdown::Shutdown;
 
 /// Handles the requests of a connection.
 pub(crate) trait Answer: Send + Sync + 'static {
-    /// Answers one request. It cannot fail: every error becomes an answer.
+    /// Answers one request. It cannot fail: every error becomes a response.
     fn answer(&self, request: Request<Bytes>) -> impl Future<Output = Response> + Send;
 
     /// The refusal of a request beyond the limit.
@@ -33,7 +33,7 @@ pub(crate) trait Answer: Send + Sync + 'static {
 }
 
 /// Answers the requests of a pipe until its other side ends it, or is silent for `idle_max` without
-/// waiting for an answer. After the request to stop it takes no new ones.
+/// waiting for a response. After the request to stop it takes no new ones.
 pub(crate) async fn serve<S, A>(
     (io, first): (S, Bytes),
     way: Arc<A>,
@@ -143,7 +143,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, A: Answer> Work<S, A> {
     }
 }
 
-/// Sends an answer in frames, so that a large one does not hold up the others. False if its end
+/// Sends a response in frames, so that a large one does not hold up the others. False if its end
 /// cannot be sent.
 async fn send(id: u32, answer: Response, frames: &mpsc::Sender<Frame>) -> bool {
     let (parts, mut body) = answer.into_parts();

@@ -104,8 +104,7 @@ fn logs() -> Result<&'static Logs, LogLevelError> {
 
 /// The current level.
 ///
-/// # Errors
-/// If other code set up the logs of this process.
+/// Fails if other code set up the logs of this process.
 pub fn log_level<E: From<LogLevelError>>() -> Result<LogLevelDocument, E> {
     let logs = logs()?;
     let level = logs.current.lock().clone();
@@ -114,8 +113,7 @@ pub fn log_level<E: From<LogLevelError>>() -> Result<LogLevelDocument, E> {
 
 /// Changes the level. `None` restores the level of the settings.
 ///
-/// # Errors
-/// If other code set up the logs of this process.
+/// Fails if other code set up the logs of this process.
 pub fn set_log_level(level: Option<&LogLevel>) -> Result<LogLevelDocument, LogLevelError> {
     let logs = logs()?;
     let mut current = logs.current.lock();

@@ -121,8 +121,7 @@ impl Drop for TelemetryGuard {
 /// Sets up the logs and traces of the process. Only the first call has an effect, later ones
 /// (tests, several services in one process) change nothing. Must be called outside the runtime.
 ///
-/// # Errors
-/// If the filter or the endpoint is invalid.
+/// Fails if the filter or the endpoint is invalid.
 pub fn init(
     config: &TelemetryConfig,
     service: &'static str,

@@ -2,7 +2,7 @@
 //! each message that it causes.
 //!
 //! Spans are named by the pattern of the route, never by the path, because a path contains the key
-//! of an object. Work that continues after the answer is not traced.
+//! of an object. Work that continues after the response is not traced.
 
 use std::collections::HashMap;
 use std::fmt::Display;
@@ -96,7 +96,7 @@ pub fn end_request(span: &Span, status: StatusCode, request_id: &str) {
 }
 
 /// A span for a message to another process on behalf of the current request; `None` if the request
-/// is not recorded. It lasts until it is dropped, even if that is after the answer.
+/// is not recorded. It lasts until it is dropped, even if that is after the response.
 pub fn message_span(name: &'static str, to: impl Display) -> Option<Span> {
     if !EXPORTING.load(Ordering::Relaxed) {
         return None;

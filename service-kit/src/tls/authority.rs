@@ -25,8 +25,7 @@ pub struct Issued {
 impl Authority {
     /// A new CA, valid for `lifetime` from now on.
     ///
-    /// # Errors
-    /// If no key can be created.
+    /// Fails if no key can be created.
     pub fn new(name: &str, lifetime: Duration) -> Result<Self, rcgen::Error> {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -45,8 +44,7 @@ impl Authority {
     /// connection. It is valid for `lifetime` from now on; with a negative one it has already
     /// expired.
     ///
-    /// # Errors
-    /// If a name is invalid.
+    /// Fails if a name is invalid.
     pub fn issue(&self, names: &[&str], lifetime: Duration) -> Result<Issued, rcgen::Error> {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let mut params = CertificateParams::new(names)?;

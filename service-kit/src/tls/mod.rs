@@ -92,8 +92,7 @@ impl Tls {
 
     /// Reads the files that `config` names.
     ///
-    /// # Errors
-    /// If a file is unreadable, invalid, readable by others, or expired.
+    /// Fails if a file is unreadable, invalid, readable by others, or expired.
     pub fn load(
         config: &TlsConfig,
         callers: Callers,
@@ -198,8 +197,7 @@ pub fn plain_client(ca_file: Option<&Path>) -> Result<ClientConfig, String> {
 
 /// As [`plain_client`], with the CAs in PEM.
 ///
-/// # Errors
-/// If a certificate is invalid.
+/// Fails if a certificate is invalid.
 pub fn client_of_pem(pem: &str) -> Result<ClientConfig, String> {
     let mut roots = RootCertStore::empty();
     for ca in CertificateDer::pem_slice_iter(pem.as_bytes()) {

@@ -88,7 +88,7 @@ struct BatchHeaders {
 
 /// Do many operations
 ///
-/// The body has one JSON object a line, and the answer has one line for each of them, in the same
+/// The body has one JSON object a line, and the response has one line for each of them, in the same
 /// order, with the status of the single request. Nothing is atomic, and the order of execution is
 /// open, so each key may be named once. The schemas are those of one line.
 #[utoipa::path(post, operation_id = "batch", path = "/v1/batch", tag = "objects",
@@ -196,7 +196,7 @@ fn joined(mut lines: Vec<Vec<u8>>) -> Bytes {
     if lines.len() > 1 { lines.concat() } else { lines.pop().unwrap_or_default() }.into()
 }
 
-/// An answer that is too long to be held in memory.
+/// A response that is too long to be held in memory.
 struct Streamed {
     first: Option<Vec<Vec<u8>>>,
     batch: Batch,

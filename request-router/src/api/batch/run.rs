@@ -39,7 +39,7 @@ struct Line {
 
 /// An item that has not begun.
 struct Waiting {
-    /// The place of its line in the answer.
+    /// The place of its line in the response.
     index: usize,
     item: Operation,
     /// True for a get whose value was dropped for lack of room.

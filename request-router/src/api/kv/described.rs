@@ -39,7 +39,7 @@ pub(super) struct ReadQuery {
     resolve: Option<String>,
     /// Entity tag of the one sibling to answer.
     sibling: Option<String>,
-    /// Answer with a JSON document that shows the answer of each replica. For administrators.
+    /// Answer with a JSON document that shows the response of each replica. For administrators.
     explain: Option<bool>,
     /// Wait until there is something that the context does not cover, or until the key exists if
     /// there is no context. 304 if nothing changes in time.

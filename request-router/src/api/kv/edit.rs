@@ -63,8 +63,7 @@ fn respond(write: &Write, found: &Coordinated, accept: &Accept) -> Result<Respon
 
 /// Checks that `json` is a change, and returns it.
 ///
-/// # Errors
-/// If it is not strict JSON, or no change.
+/// Fails if it is not strict JSON, or no change.
 pub fn check_change(json: &[u8]) -> Result<Change, Problem> {
     parse_strict::<IgnoredAny>(json).map_err(|problem| {
         let detail =

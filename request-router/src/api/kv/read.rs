@@ -18,7 +18,7 @@ pub(super) async fn read(call: &Call<'_>) -> Result<Response, Refused> {
     let props = ring.view.bucket(object.bucket());
     let params = GetParams::read(call.query(), call.headers(), &props)?;
     if params.explain {
-        // An explanation shows nodes, and the answer of each of them.
+        // An explanation shows nodes, and the response of each of them.
         call.permit_admin()?;
     }
     if params.watch {

@@ -33,7 +33,7 @@ use crate::request::{bad_header, bad_parameter, conditions, headers};
 struct WatchParams {
     /// The versions that the client has seen.
     context: Option<String>,
-    /// Longest time until the answer.
+    /// Longest time until the response.
     timeout: Duration,
 }
 
@@ -129,8 +129,8 @@ fn unchanged(context: Option<&str>) -> Response {
     with_status(StatusCode::NOT_MODIFIED, head, Body::empty())
 }
 
-/// The answer to a request that has waited. A refusal becomes one here, as a change may also be a
-/// 404. No cache may keep the answer: the same request gets another one later.
+/// The response to a request that has waited. A refusal becomes one here, as a change may also be a
+/// 404. No cache may keep the response: the same request gets another one later.
 fn waited(call: &Call<'_>, result: Result<Response, Refused>) -> Response {
     let mut response = result.unwrap_or_else(|refused| {
         call.app.metrics.refused(&refused.problem);

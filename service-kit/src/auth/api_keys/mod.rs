@@ -1,7 +1,7 @@
 //! The API keys in use. Every request is checked against them.
 //!
-//! Invariants: neither the answer nor its time shows whether an id is known. Every refusal has the
-//! same text, whatever was wrong. Valid keys are never refused because other requests failed.
+//! Invariants: neither the response nor its time shows whether an id is known. Every refusal has
+//! the same text, whatever was wrong. Valid keys are never refused because other requests failed.
 
 mod regions;
 
@@ -86,7 +86,7 @@ impl Principal {
     }
 }
 
-/// Reason for refusing credentials. For metrics and the log, never for the answer.
+/// Reason for refusing credentials. For metrics and the log, never for the response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Denial {
     /// No credentials were given.
@@ -213,8 +213,7 @@ pub struct Admitted(
 impl ApiKeys {
     /// Reads the keys for the first time.
     ///
-    /// # Errors
-    /// If the file is unusable, or metrics are registered already.
+    /// Fails if the file is unusable, or metrics are registered already.
     pub fn load(
         path: &Path,
         clock: Clock,
@@ -247,9 +246,6 @@ impl ApiKeys {
     }
 
     /// The keys that the settings name; `None` if clients need no key.
-    ///
-    /// # Errors
-    /// As [`Self::load`].
     pub fn of_config(
         config: &AuthConfig,
         clock: Clock,
@@ -287,17 +283,13 @@ impl ApiKeys {
     }
 
     /// Authenticates a client that gives its key as a password.
-    ///
-    /// # Errors
-    /// As [`Self::authenticate`].
     pub fn authenticate_password(&self, password: &str, source: IpAddr) -> Result<(), Problem> {
         self.verify(Ok(password)).map(drop).map_err(|denial| self.denied(denial, source))
     }
 
     /// The permissions of a password that was accepted earlier, by the keys that are in force now.
     ///
-    /// # Errors
-    /// 401 if the key is no longer valid.
+    /// Fails with 401 if the key is no longer valid.
     pub fn principal_now(&self, password: &str) -> Result<Arc<Principal>, Problem> {
         self.verify_again(Ok(password))
     }
@@ -305,8 +297,7 @@ impl ApiKeys {
     /// Checks a request that was admitted earlier against the keys that are in force now. A refusal
     /// does not count against the source: it presented a valid key.
     ///
-    /// # Errors
-    /// 401 if the key is no longer valid; 403 if it does not have `scope` in `bucket`.
+    /// Fails with 401 if the key is no longer valid; 403 if it does not have `scope` in `bucket`.
     pub fn permit_again(
         &self,
         headers: &HeaderMap,
@@ -335,8 +326,7 @@ impl ApiKeys {
 
     /// Counts a request towards the limits of its key.
     ///
-    /// # Errors
-    /// 429 if the key is over one of them.
+    /// Fails with 429 if the key is over one of them.
     pub fn admit(&self, principal: &Principal) -> Result<Admitted, Problem> {
         self.count_request(principal)?;
         self.slot(principal).ok_or_else(|| self.no_slot())
@@ -344,8 +334,7 @@ impl ApiKeys {
 
     /// Counts a request towards the rate of its key, but not towards those in flight.
     ///
-    /// # Errors
-    /// 429 if the key has sent too many.
+    /// Fails with 429 if the key has sent too many.
     pub fn count_request(&self, principal: &Principal) -> Result<(), Problem> {
         let Some(rate) = principal.rate else { return Ok(()) };
         let now = self.0.clock.mono();

@@ -17,7 +17,7 @@
 //! Invariant: a handler behind a gate with keys never sees a message, nor the end of a body, with
 //! an unchecked signature. A message that is refused here had no effect.
 //!
-//! Not here: secrecy, and proof that an answer comes from the peer: both come from [`crate::tls`].
+//! Not here: secrecy, and proof that a response comes from the peer: both come from [`crate::tls`].
 //! Anybody with a key can send messages in the name of any node.
 
 mod body;
@@ -161,7 +161,7 @@ impl Distrust {
         }
     }
 
-    /// The answer. It reveals nothing about keys or the reason, except that the receiver's random
+    /// The response. It reveals nothing about keys or the reason, except that the receiver's random
     /// number is missing. That number is no secret.
     fn problem(self) -> Problem {
         match self {
@@ -188,8 +188,7 @@ impl PeerAuth {
 
     /// Reads the keys for the first time, if the settings enable them.
     ///
-    /// # Errors
-    /// If the file is unusable, or metrics are registered already.
+    /// Fails if the file is unusable, or metrics are registered already.
     pub fn load(
         config: &PeerAuthConfig,
         clock: Clock,

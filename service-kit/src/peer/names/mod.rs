@@ -4,7 +4,7 @@
 //! keep the old address of a restarted host for a while. A name is looked up only if no address is
 //! known, or if nobody answers there.
 //!
-//! A cluster must keep working without the name service. If there is no answer in time, the
+//! A cluster must keep working without the name service. If there is no response in time, the
 //! addresses of the last answer are used. The next process can use them too (see [`mod@file`]). "No
 //! such name" is also an answer.
 //!
@@ -40,7 +40,7 @@ pub(super) enum Outcome {
     Found,
     /// The name has no addresses.
     Absent,
-    /// There was no answer.
+    /// There was no response.
     Unanswered,
 }
 
@@ -81,7 +81,7 @@ struct Name {
 }
 
 impl Name {
-    /// Time to wait for an answer before the last addresses are used.
+    /// Time to wait for a response before the last addresses are used.
     fn patience(&self) -> Duration {
         match (self.addresses.is_empty(), self.late) {
             (true, _) => Duration::MAX,
@@ -181,8 +181,7 @@ impl Names {
 
     /// The current or last known addresses of `address` (`host:port`). The caller limits the time.
     ///
-    /// # Errors
-    /// If it is no address, there is no such name, or no look-up has ever been answered.
+    /// Fails if it is no address, there is no such name, or no look-up has ever been answered.
     pub(super) async fn resolve(&self, address: &str) -> io::Result<Vec<SocketAddr>> {
         if let Ok(address) = address.parse() {
             return Ok(vec![address]);

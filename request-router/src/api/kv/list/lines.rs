@@ -26,7 +26,7 @@ use crate::refused::Refused;
 use crate::request::list::ListParams;
 use crate::state::App;
 
-/// The answer that begins with the page `first`.
+/// The response that begins with the page `first`.
 pub(super) fn respond(
     app: &App,
     parts: Parts,
@@ -48,9 +48,6 @@ pub(super) fn respond(
 }
 
 /// Writes page after page until the last one.
-///
-/// # Errors
-/// The refusal of a page.
 async fn write(
     call: &Call<'_>,
     bucket: &Bucket,
