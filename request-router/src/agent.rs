@@ -74,7 +74,7 @@ impl Router {
         let response = self.peers.call(request).await.map_err(|error| {
             tracing::warn!(%error, "the membership agent of this host did not respond");
             let outcome = if reads { Outcome::NotApplied } else { error.outcome() };
-            let detail = "the membership agent of this host does not answer";
+            let detail = "the membership agent of this host does not respond";
             Problem::new(ErrorCode::NotReady, detail).outcome(outcome)
         })?;
         if !response.status.is_success() && response.status != StatusCode::NOT_MODIFIED {

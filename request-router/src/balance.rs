@@ -265,7 +265,7 @@ impl Drop for Watching<'_> {
 fn report(change: Option<dynamo_core::requests::failure_detector::PeerChange>) {
     match change {
         Some(change) if change.up => tracing::info!(node = %change.node, "storage node is back"),
-        Some(change) => tracing::warn!(node = %change.node, "storage node does not answer"),
+        Some(change) => tracing::warn!(node = %change.node, "storage node does not respond"),
         None => {}
     }
 }

@@ -38,7 +38,7 @@ pub struct RouterConfig {
     pub membership: String,
     /// Directory for the last ring seen; without one a restart needs the membership agent.
     pub data_dir: Option<PathBuf>,
-    /// Show in refusals what each replica answered. For development: clients learn node ids.
+    /// Include each replica's response in errors. For development: it exposes node ids.
     pub expose_replicas: bool,
     /// The audit log: a file to which every change of the cluster is written, before and after it
     /// is made.
@@ -69,7 +69,7 @@ pub struct RouterConfig {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LimitsConfig {
-    /// Bytes of one value.
+    /// Maximum size of a value in bytes.
     pub value_bytes: usize,
     /// Object requests in flight.
     pub requests: usize,
@@ -80,7 +80,7 @@ pub struct LimitsConfig {
     /// Bytes of request bodies in memory. Each body is sent on from a second buffer, so the bodies
     /// take up to twice as much. A quarter as much again holds values that batches read ahead.
     pub body_bytes: usize,
-    /// Connections of one client address. Raise it if clients share an address behind a proxy or
+    /// Connections per client address. Raise it if clients share an address behind a proxy or
     /// NAT.
     pub connections_per_address: usize,
     /// Requests per second of one client address, and the size of a burst; 0 for no limit. Loopback
@@ -100,12 +100,12 @@ pub struct RedisConfig {
     pub advertise: Option<String>,
     /// The master name that Sentinel clients ask for.
     pub sentinel_name: String,
-    /// The bucket of each database, from number 0 on.
+    /// The bucket of each database, starting with database 0.
     pub databases: Vec<String>,
-    /// Beginnings of the keys on which commands work although they are not atomic: `SET NX`,
-    /// `RENAME`, `INCR` and their like. `*` stands for all keys.
+    /// Prefixes of the keys on which commands work although they are not atomic: `SET NX`,
+    /// `RENAME`, `INCR` and similar. `*` matches all keys.
     pub relaxed_prefixes: Vec<String>,
-    /// Milliseconds for each read or write of a command.
+    /// Timeout in milliseconds for each read or write of a command.
     pub timeout_ms: u64,
 }
 

@@ -89,7 +89,7 @@ pub fn reports<T: DeserializeOwned>(answers: Vec<NodeAnswer>) -> Vec<NodeReport<
                 NodeResponse::Ok(json) => match serde_json::from_value(json) {
                     Ok(report) => (None, Some(report)),
                     Err(error) => {
-                        tracing::warn!(%node, %error, "an answer is not the expected document");
+                        tracing::warn!(%node, %error, "a response is not the expected document");
                         (Some(ErrorCode::ProtocolVersion.as_str().to_owned()), None)
                     }
                 },

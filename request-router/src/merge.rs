@@ -259,7 +259,7 @@ impl App {
         (form, body): (&'static str, Bytes),
     ) -> Result<Bytes, Problem> {
         let silent = || {
-            let detail = "a storage node that is needed does not answer";
+            let detail = "a storage node that is needed does not respond";
             Problem::new(ErrorCode::NotReady, detail).outcome(Outcome::Unknown).retry_after_s(1)
         };
         let address = ring.view.node(node).and_then(|info| info.addresses.storage.as_deref());
@@ -284,7 +284,7 @@ impl App {
         };
         let began = self.clock.mono();
         let response = self.peers.call(request).await.map_err(|error| {
-            tracing::warn!(%node, %error, "a storage node did not answer a bulk request");
+            tracing::warn!(%node, %error, "a storage node did not respond to a bulk request");
             note_failure(
                 &self.balance,
                 node,

@@ -4,7 +4,7 @@
 //! Nothing here knows about replication, versions or ownership. A decision of the protocol belongs
 //! in `dynamo-core`, a route in the service that serves it.
 //!
-//! The modules are floors. Each imports only from those that come before it in this table.
+//! The modules are layers. Each imports only from those that come before it in this table.
 //!
 //! | module | contents |
 //! |---|---|

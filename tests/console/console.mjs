@@ -333,7 +333,7 @@ step('hundreds of nodes and 1,024 partitions stay usable', async () => {
   await page.evaluate(() => scrollTo(0, 0));
   await shoot('large', {});
   await goTo('keys');
-  await sees('#bucket-table .note', /estimates, and buckets may be missing. No answer: node-6, node-78, node-211. Earlier release without counts: node-9/);
+  await sees('#bucket-table .note', /estimates, and buckets may be missing. No response: node-6, node-78, node-211. Earlier release without counts: node-9/);
   assert.equal(await page.locator('#bucket-table tbody tr').count(), 100);
   await shoot('large-buckets', {});
   await browser.press('Show all 1,000');

@@ -240,7 +240,7 @@ async fn unless_outdated(
     responses((status = 200, description = "A page of keys with digests", body = Object),
               (status = 404, description = "No such node"),
               (status = 422, description = "The leaves do not belong to the partition"),
-              (status = 503, description = "The node does not answer or is overloaded")))]
+              (status = 503, description = "The node does not respond or is overloaded")))]
 pub async fn keys(
     State(app): State<App>,
     Path(partition): Path<String>,
@@ -286,7 +286,7 @@ async fn list(call: &Call<'_>, partition: &str, body: Body) -> Result<KeysAnswer
     request_body(content = Object, description = "{\"node\":\"host-1\",\"n\":3}"),
     responses((status = 200, description = "The digest, or that the tree is being built", body = Object),
               (status = 404, description = "No such node"),
-              (status = 503, description = "The node does not answer or is overloaded")))]
+              (status = 503, description = "The node does not respond or is overloaded")))]
 pub async fn digest(
     State(app): State<App>,
     Path(partition): Path<String>,
@@ -337,7 +337,7 @@ pub(super) fn read_json<T: serde::de::DeserializeOwned>(
 }
 
 pub(super) fn unreadable(node: NodeId, error: &dyn std::error::Error) -> Problem {
-    tracing::warn!(%node, %error, "an answer is not the expected document");
+    tracing::warn!(%node, %error, "a response is not the expected document");
     let status = StatusCode::INTERNAL_SERVER_ERROR;
     Problem::new(ErrorCode::for_status(status), "a storage node sent an unreadable response")
 }

@@ -26,7 +26,7 @@ const CHANGES: [&str; 5] = ["join", "leave", "replace", "set", "force_remove"];
 /// Its id, members with state, address, zone and weight, ring version and defaults.
 #[utoipa::path(get, path = "/v1/cluster", tag = "cluster",
     responses((status = 200, description = "The cluster", body = Object),
-              (status = 503, description = "The membership agent does not answer")))]
+              (status = 503, description = "The membership agent does not respond")))]
 pub async fn cluster(State(app): State<App>, request: Request) -> Response {
     pass(&app, request, Takes::Nothing).await
 }

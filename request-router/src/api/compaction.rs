@@ -39,7 +39,7 @@ pub async fn status(State(app): State<App>, request: Request) -> Response {
     responses((status = 200, description = "The compaction runs; the state of that node", body = Object),
               (status = 422, description = "There is no such node"),
               (status = 501, description = "The node runs an earlier release"),
-              (status = 503, description = "The node does not answer, or its disk lacks the room")))]
+              (status = 503, description = "The node does not respond, or its disk has too little free space")))]
 pub async fn start(State(app): State<App>, request: Request) -> Response {
     let (call, body) = Call::begin(&app, request);
     let result = start_one(&call, body).await.map(fresh_json);
@@ -60,7 +60,7 @@ async fn start_one(call: &Call<'_>, body: Body) -> Result<ClusterCompaction, Pro
         }
         Some(NodeResponse::Error(problem)) => Err(problem.clone()),
         Some(NodeResponse::Unreachable) | None => {
-            let problem = Problem::new(ErrorCode::NotReady, "the storage node does not answer");
+            let problem = Problem::new(ErrorCode::NotReady, "the storage node does not respond");
             Err(problem.outcome(Outcome::Unknown))
         }
     }

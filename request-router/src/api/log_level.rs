@@ -40,8 +40,8 @@ pub async fn read(State(app): State<App>, request: Request) -> Response {
 ///
 /// A change lasts until the process ends. The next start follows the settings again.
 #[utoipa::path(put, operation_id = "put_log_level", path = "/v1/admin/log-level", tag = "admin",
-    request_body(content = Object, description = "level (absent: that of the settings), and which \
-        processes: node, process (absent: all)"),
+    request_body(content = Object, description = "level (absent: the configured level), and which processes: node, process \
+        (absent: all)"),
     responses((status = 200, description = "The new level of each process that was named", body = Object),
               (status = 422, description = "The level is not known, or there is no such node")))]
 pub async fn change(State(app): State<App>, request: Request) -> Response {

@@ -244,7 +244,7 @@ impl<'a> Attempts<'a> {
                 no_quorum("no node that may coordinate this key could be reached")
             }
             RaceFailure::Unusable => {
-                let detail = "a storage node gave an answer that cannot be read";
+                let detail = "a storage node sent an unreadable response";
                 Problem::new(ErrorCode::Internal, detail).into()
             }
         };

@@ -6,7 +6,7 @@ use super::failure::Failure;
 use super::table::is;
 
 const COMPARES: &str =
-    "hosts take writes without agreeing, so there is no lock and no compare-and-set";
+    "hosts accept writes without consensus, so there is no lock and no compare-and-set";
 
 /// Reasons, and the commands that they are for.
 const REFUSED: &[(&str, &str)] = &[

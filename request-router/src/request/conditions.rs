@@ -1,5 +1,5 @@
 //! `If-Match` and `If-None-Match` (RFC 9110 section 13.1). For writes, the coordinator checks them
-//! against the versions that it sees at that moment. This is no lock: two writers with the same
+//! against the versions that it sees at that moment. This is not a lock: two writers with the same
 //! condition may both succeed at two coordinators, and leave siblings. For reads, the router
 //! compares them with the response.
 

@@ -232,7 +232,7 @@ error_table! {
         "Try again, or ask for fewer replicas; if the outcome is unknown, repeat with the same idempotency key.";
     AbsenceUnconfirmed "absence_unconfirmed" 503 true "Absence not confirmed",
         "The key was not found, but too few primaries responded to confirm that it does not exist.",
-        "Try again, or take an unconfirmed answer with notfound_ok.";
+        "Try again, or accept an unconfirmed result with notfound_ok.";
     Overloaded "overloaded" 503 true "Overloaded",
         "The node sheds load; Retry-After says when to try again.",
         "Wait as long as Retry-After says, with jitter; add nodes if it lasts.";

@@ -113,7 +113,7 @@ impl<T: Serialize> IntoResponse for JsonAnswer<T> {
             Ok(json) => ([(CONTENT_TYPE, HeaderValue::from_static("application/json"))], json)
                 .into_response(),
             Err(error) => {
-                tracing::error!(%error, "an answer could not be encoded");
+                tracing::error!(%error, "a response could not be encoded");
                 Problem::new(ErrorCode::Internal, "the response could not be encoded")
                     .into_response()
             }

@@ -14,7 +14,7 @@ metrics! {
             "Connections refused because the listener or the address had too many.";
         pub(crate) accept_errors: IntCounter = "atoll_http_accept_errors_total", "Failed accepts.";
         pub(crate) dropped: IntCounter = "atoll_http_connections_dropped_total",
-            "Connections dropped because a head or the taking of an answer was too slow.";
+            "Connections dropped because the client sent headers or read the response too slowly.";
         pub(crate) panics: IntCounter = "atoll_http_panics_total",
             "Requests whose handler panicked.";
         pub(crate) refused: IntCounterVec = "atoll_http_refused_total",
@@ -25,11 +25,11 @@ metrics! {
         pub(super) requests: IntCounterVec = "atoll_http_requests_total",
             "Requests by route, method and class of status.", by(&["route", "method", "status"]);
         pub(super) seconds: HistogramVec = "atoll_http_request_seconds",
-            "Time from the head of a request to the head of its answer.", by(&["route", "method"]);
+            "Time from request headers to response headers.", by(&["route", "method"]);
         pub(super) request_bytes: IntCounterVec = "atoll_http_request_bytes_total",
             "Announced bytes of request bodies.", by(&["route", "method"]);
         pub(super) response_bytes: IntCounterVec = "atoll_http_response_bytes_total",
-            "Bytes of answers of known length.", by(&["route", "method"]);
+            "Bytes of responses of known length.", by(&["route", "method"]);
         pub(super) in_flight: IntGauge = "atoll_http_requests_in_flight",
             "Requests in progress.";
     }
@@ -58,7 +58,7 @@ metrics! {
         pub(crate) failed: IntCounterVec = "atoll_tls_handshakes_failed_total",
             "TLS handshakes that failed.", by(&["reason"]);
         pub(crate) in_clear: IntCounter = "atoll_tls_clear_connections_total",
-            "Connections in clear that were accepted because tls.optional is set.";
+            "Plaintext connections that were accepted because tls.optional is set.";
     }
 
     pub(crate) struct CertificateMetrics {
@@ -86,7 +86,7 @@ metrics! {
         pub(crate) connects: IntCounter = "atoll_peer_connects_total",
             "Connections opened to peers.";
         pub(crate) retries: IntCounter = "atoll_peer_stale_retries_total",
-            "Calls sent again because a pooled connection was dead.";
+            "Calls sent again because a pooled connection had closed.";
         pub(crate) pipes: IntCounter = "atoll_peer_pipes_total",
             "Connections to peers that carry many calls at a time.";
         pub(crate) lookups: IntCounterVec = "atoll_peer_lookups_total",

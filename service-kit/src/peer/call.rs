@@ -94,7 +94,7 @@ pub enum PeerError {
         limit: usize,
     },
     /// The response is not allowed between peers (a redirect).
-    #[error("not an answer of a peer: {0}")]
+    #[error("not a peer response: {0}")]
     BadResponse(String),
 }
 

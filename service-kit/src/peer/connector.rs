@@ -111,7 +111,7 @@ impl TcpConnector {
             Ok(stream) => PeerStream::Tls(Box::new(stream)),
             Err(error) if self.tls.is_optional() => {
                 if !is_no_tls(&error) {
-                    tracing::warn!(%address, %error, "TLS with a peer fails; it is spoken to in clear");
+                    tracing::warn!(%address, %error, "TLS with a peer failed; falling back to plaintext");
                 }
                 PeerStream::Clear(self.plain(&[address]).await?)
             }

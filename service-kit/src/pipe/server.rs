@@ -150,7 +150,7 @@ async fn send(id: u32, answer: Response, frames: &mpsc::Sender<Frame>) -> bool {
     let length = body.size_hint().exact();
     let mut head = Some(Response::from_parts(parts, Bytes::new()));
     if let Some(answer) = head.take_if(|answer| !frame::fits(answer.headers())) {
-        tracing::error!(status = answer.status().as_u16(), "the head of an answer is too large");
+        tracing::error!(status = answer.status().as_u16(), "the head of a response is too large");
         return false;
     }
     let mut sent = 0;
@@ -158,7 +158,7 @@ async fn send(id: u32, answer: Response, frames: &mpsc::Sender<Frame>) -> bool {
         let part = match next(&mut body).await {
             Ok(part) => part,
             Err(error) => {
-                tracing::debug!(%error, "an answer broke off");
+                tracing::debug!(%error, "an response was interrupted");
                 return false;
             }
         };

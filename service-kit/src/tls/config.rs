@@ -34,10 +34,10 @@ pub struct TlsConfig {
     /// PEM file with the CAs that issue the certificates of hosts. If it is given, all processes of
     /// the cluster speak TLS with each other, and both sides present a certificate.
     pub ca_file: Option<PathBuf>,
-    /// The DNS name that the certificate of every host of the cluster has, besides others.
+    /// A DNS name that every host certificate in the cluster must include.
     pub cluster_name: String,
     /// Also accepts connections without TLS, and connects without TLS to peers that have none. Use
-    /// it while the hosts of a running cluster get certificates, or lose them, one after the other.
+    /// it while enabling or disabling TLS host by host in a running cluster.
     pub optional: bool,
     /// Serves metrics and health over TLS too. Callers need no certificate, because scrapers and
     /// probes present none.

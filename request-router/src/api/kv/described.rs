@@ -130,12 +130,12 @@ pub(super) struct KeyHeaders {
     context: Option<String>,
     /// Answer 412 unless the version set has one of these entity tags. `*` stands for any existing
     /// value. The coordinator compares with the versions that a quorum of replicas has at that
-    /// moment. This is no lock: two writers with the same condition can both succeed, and leave two
+    /// moment. This is not a lock: two writers with the same condition can both succeed, and leave two
     /// siblings.
     #[param(rename = "If-Match")]
     if_match: Option<String>,
     /// Answer 412 if the version set has one of these entity tags. `*` stands for any existing
-    /// value. This is no lock either: two writers can both create a key.
+    /// value. This is not a lock either: two writers can both create a key.
     #[param(rename = "If-None-Match")]
     if_none_match: Option<String>,
 }

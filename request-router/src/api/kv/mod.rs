@@ -76,7 +76,7 @@ pub async fn head(state: State<App>, request: Request) -> Response {
 /// context it is a blind write, concurrent with the stored versions. The body is stored as it is.
 #[utoipa::path(put, operation_id = "put_object", path = "/v1/kv/{bucket}/{key}", tag = "objects",
     params(ObjectPath, WriteQuery, ValueQuery,
-        ("return_body" = Option<bool>, Query, description = "Answer with the resulting versions."),
+        ("return_body" = Option<bool>, Query, description = "Return the resulting versions."),
         KeyHeaders, WriteHeaders, TimeoutHeader, ValueHeaders, DigestHeaders, RepeatedHeader),
     request_body(content = Vec<u8>, content_type = "application/octet-stream",
         description = "At most 1 MiB; the Content-Type is stored with it"),
@@ -105,7 +105,7 @@ pub async fn put(State(app): State<App>, request: Request) -> Response {
 /// context, `remove` and `drop` take only what that answer has shown.
 #[utoipa::path(post, operation_id = "change_object", path = "/v1/kv/{bucket}/{key}", tag = "objects",
     params(ObjectPath, WriteQuery, ChangeQuery, ValueQuery,
-        ("return_body" = Option<bool>, Query, description = "Answer with the new value."),
+        ("return_body" = Option<bool>, Query, description = "Return the new value."),
         KeyHeaders, WriteHeaders, TimeoutHeader, DigestHeaders, RepeatedHeader),
     request_body(content = Change),
     responses(
@@ -116,7 +116,7 @@ pub async fn put(State(app): State<App>, request: Request) -> Response {
         (status = 409, description = "wrong_type, or a counter would overflow; nothing happened"),
         (status = 412, description = "The condition does not hold"),
         (status = 413, description = "The object would be too large"),
-        (status = 422, description = "The body is no change, or the idempotency key was used with another"),
+        (status = 422, description = "The body is not a valid change, or the idempotency key was used for another change"),
         (status = 501, description = "Some hosts are not upgraded yet"),
         (status = 503, description = "quorum_unavailable or overloaded; outcome says whether it may be applied"),
         (status = 504, description = "deadline_exceeded; outcome says whether it may be applied"),

@@ -1,7 +1,7 @@
 //! A GET that waits until there is something that its client has not seen.
 //!
 //! The wait happens at a storage node. Here the request is checked and counted, and the node's
-//! answer becomes that of a GET. If there is nothing new in time, it is 304.
+//! response is returned as for a GET. If there is nothing new in time, it is 304.
 
 use std::time::Duration;
 

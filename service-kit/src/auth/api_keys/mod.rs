@@ -264,7 +264,7 @@ impl ApiKeys {
     /// Reloads the file when it changes, until the process stops.
     pub async fn follow(self, shutdown: Shutdown) {
         let changed = || {
-            let action = "the file of API keys has changed".to_owned();
+            let action = "the API key file has changed".to_owned();
             self.0.audit.note(Event { action, outcome: "in use".into(), ..Event::default() });
         };
         Arc::clone(&self.0.file).follow(shutdown, changed).await;

@@ -1,6 +1,6 @@
 //! Accepts each signed message only once. The messages of a stream are numbered. A window below the
 //! highest number records the received ones, as in IPsec. So the memory depends on the number of
-//! senders and not on that of messages.
+//! senders and not on the number of messages.
 
 use std::collections::HashMap;
 use std::time::Duration;

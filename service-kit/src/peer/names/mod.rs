@@ -1,6 +1,6 @@
 //! The IP addresses of peers.
 //!
-//! Hosts tell each other their current addresses ([`Names::found`]), because a name service may
+//! Hosts send each other their current addresses ([`Names::found`]), because a name service may
 //! keep the old address of a restarted host for a while. A name is looked up only if no address is
 //! known, or if nobody answers there.
 //!
