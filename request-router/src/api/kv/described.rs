@@ -130,7 +130,7 @@ pub(super) struct KeyHeaders {
     context: Option<String>,
     /// Answer 412 unless the version set has one of these entity tags. `*` stands for any existing
     /// value. The coordinator compares with the versions that a quorum of replicas has at that
-    /// moment. This is not a lock: two writers with the same condition can both succeed, and leave two
+    /// moment. It is not a lock: two writers with the same condition can both succeed and leave two
     /// siblings.
     #[param(rename = "If-Match")]
     if_match: Option<String>,
