@@ -68,6 +68,20 @@ def rollback(args):
         live.expect("plain", damaged)
 
 
+def renewed(args):
+    """A rollback keeps objects that were renewed after the backup, although they have expired in it."""
+    with cluster(args.bin, 1) as live:
+        out, ttl_s = live.folder / "backups", 15
+        live.write("change", "carts", ["active", "idle"], change={"increment": 1}, ttl_s=ttl_s)
+        live.run("backup", "--out", out)
+        live.write("change", "carts", ["active"], change={"increment": 100}, ttl_s=7200)
+        time.sleep(ttl_s)
+        done = roll_back(live, out, "carts")
+        assert (done["restored"], done["expired"], done["deleted"]) == (1, 1, 0), done
+        assert [json.loads(line)["expires_at"] for line in live.state("carts")] == [2]
+        assert live.run("get", "carts", "active").strip() == "1"
+
+
 def files(args):
     """Large and odd records, many layers, damaged files, and a scratch cluster."""
     with cluster(args.bin) as live:
@@ -192,13 +206,14 @@ def reaped(args):
     with cluster(args.bin, 1) as live:
         live.dev("stop", 1, "--service", "anti-entropy-worker")
         command = [args.bin, "anti-entropy-worker", "--config", live.folder / "data/host-1/anti-entropy-worker.toml", "--set", "tombstone_grace_s=90"]
-        with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as worker:
+        with subprocess.Popen(command, env=live.env, stderr=subprocess.DEVNULL) as worker:
             try:
                 out, saved = live.folder / "backups", prepare(live, 50, ["plain", "sessions"])
                 live.write("put", "other", names("stays", 500), value="here")
                 first = live.json("backup", "--out", out)["id"]
                 for bucket in saved:
                     live.run("delete", bucket, "--all", "--yes")
+                assert worker.poll() is None
                 dead = live.json("backup", "--out", out)["records"] - 500
                 eventually("the tombstones are gone", lambda: live.metric("atoll_reap_removed_keys_total", 31) >= dead, 1200, 5)
                 eventually("the backup lacks them", lambda: live.json("backup", "--out", out)["records"] == 500, 600, 30)
@@ -292,7 +307,7 @@ def scale(args):
 
 
 def main():
-    scenarios = {it.__name__: it for it in (rollback, files, s3, stalled, hosts, reaped, regions, secured, earlier, scale)}
+    scenarios = {it.__name__: it for it in (rollback, renewed, files, s3, stalled, hosts, reaped, regions, secured, earlier, scale)}
     parser = argparse.ArgumentParser()
     parser.add_argument("--bin", required=True, type=os.path.abspath)
     parser.add_argument("--old", type=os.path.abspath)

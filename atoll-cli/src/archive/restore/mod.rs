@@ -111,6 +111,11 @@ impl Restore {
             return Err(Failure::new(exit::CONFLICT, message));
         }
         output.note(format!("reading backup {}", backup.id));
+        if self.deletes() && backup.hints != Some(0) {
+            output.note(
+                "this backup lacks writes that existed only as hints; --keep-new keeps such keys",
+            );
+        }
         let view = ClusterView::from_snapshot(ring.clone()).map_err(failed)?;
         let (parts, target) = (self.parts(source)?, Buckets::of(ring));
         let mut job = Job { options: self, source, parts, client, target, output };
@@ -166,6 +171,12 @@ impl Restore {
 }
 
 impl Job<'_> {
+    /// The time at which the objects of the backup were current.
+    fn saved_at(&self) -> WallMs {
+        let since = self.source.summary.ended().duration_since(SystemTime::UNIX_EPOCH);
+        WallMs::default().plus(since.unwrap_or_default()).min(now())
+    }
+
     fn records(&self, part: usize) -> Records<'_> {
         let all = self.source.records(part);
         all.try_filter(|(object, _)| ready(self.options.selects(object))).boxed_local()
@@ -198,7 +209,7 @@ impl Job<'_> {
             let mut records = self.records(part);
             while let Some((object, record)) = records.try_next().await? {
                 let rule = self.source.buckets.props(object.bucket().as_str()).reconciliation;
-                if !reconciled(record, rule).is_deleted(now()) {
+                if !reconciled(record, rule).is_deleted(self.saved_at()) {
                     has_values = true;
                     saved.iter_mut().try_for_each(|saved| saved.push(&object))?;
                 }

@@ -115,7 +115,8 @@ impl Rollback<'_> {
 
     async fn restore(&self, (object, record): (ObjectKey, Record)) -> Result<(), Failure> {
         let (now, key) = (now(), object.key());
-        self.counts.borrow_mut().expired += u64::from(has_expired(&record, now));
+        let is_expired = has_expired(&record, now);
+        let now = if is_expired { self.job.saved_at() } else { now };
         let rules = [self.job.source.buckets.props(self.from.as_str()), self.props];
         let versions = saved_versions(record, rules.map(|props| props.reconciliation), now);
         let time = |ms| SystemTime::UNIX_EPOCH + Duration::from_millis(ms);
@@ -127,8 +128,22 @@ impl Rollback<'_> {
             meta: view.meta.into_iter().collect(),
             expires_at: view.expires_at.map(|at| time(at.0)),
         });
-        let versions: Vec<Object> = versions.collect();
+        let mut versions: Vec<Object> = versions.collect();
+        if is_expired && (versions.is_empty() || !self.renew(key, &mut versions).await?) {
+            self.counts.borrow_mut().expired += 1;
+            return Ok(());
+        }
         if versions.is_empty() { Ok(()) } else { self.settle(key, &versions).await }
+    }
+
+    /// Gives versions that have expired since the backup the current expiry of their key, so that
+    /// a rollback keeps a renewed cart or session. False if the key is absent.
+    async fn renew(&self, key: &Bytes, versions: &mut [Object]) -> Result<bool, Error> {
+        let get = || async { self.bucket.get(key).r(self.read_quorum()).notfound_ok(false).await };
+        let present = patiently(get).await?.versions;
+        let expiry = (0..present.len()).filter_map(|at| present.expiry(at)).max();
+        versions.iter_mut().for_each(|version| version.expires_at = expiry);
+        Ok(!present.is_empty())
     }
 
     async fn delete_others(&self, mut saved: SavedKeys) -> Result<(), Failure> {
