@@ -38,7 +38,7 @@ compat:
     tests/compat/run upgrade
     tests/compat/run names
 
-# What a request costs: `just cost ATOLL --beside OTHER --peers etcd,cassandra,valkey`, or `just cost tail|changes|redis|cold|hosts|buckets|large ATOLL`. Takes minutes.
+# What a request costs: `just cost ATOLL --beside OTHER --peers etcd,cassandra,valkey`, or `just cost instructions|paper|tail|changes|redis|cold|hosts|buckets|large ATOLL`. Takes minutes.
 cost *ARGS:
     tests/cost/run {{ARGS}}
 

@@ -1,0 +1,84 @@
+"""The measurements of the Dynamo paper, on three hosts with default bucket properties, at 500 requests a second.
+
+Half of the requests are gets, and half are puts with a context. Latency counts from the time at which a request was due."""
+
+import argparse
+import collections
+import json
+import os
+import pathlib
+import re
+import statistics
+import subprocess
+import tempfile
+import urllib.request
+from unittest import mock
+
+from atoll import Atoll
+from harness import PORTS_PER_HOST
+
+RATE, KEYS, ROUNDS = 500, 2_000, 3
+FIELDS = ("p50_ms", "p99_ms", "p999_ms")
+
+
+def bench(cluster: Atoll, bucket: str, seconds: int, *options: str) -> list[dict]:
+    """The latencies of one run, by operation."""
+    command = [cluster.binary, "bench", "--json", f"--target=127.0.0.1:{cluster.port}", f"--bucket={bucket}", f"--rate={RATE}", f"--keys={KEYS}"]
+    report = json.loads(subprocess.run([*command, f"--duration={seconds}", *options], check=False, stdout=subprocess.PIPE).stdout)
+    if any(report["errors"].values()):
+        raise SystemExit(f"{bucket}: {report['errors']}")
+    return report["latency"]
+
+
+def compare(cluster: Atoll, title: str, seconds: int, variants: dict[str, str]) -> None:
+    """Runs the variants in turns, and prints their medians."""
+    runs = collections.defaultdict(list)
+    for turn in range(ROUNDS):
+        for name, option in variants.items():
+            for kind in bench(cluster, f"{name}-{turn}", seconds, option):
+                runs[f"{kind['operation']}, {name}"].append(kind)
+    print(f"{title:50}{'p50 ms':>9}{'p99 ms':>9}{'p99.9 ms':>9}")
+    for name, kinds in sorted(runs.items()):
+        print(f"  {name:48}" + "".join(f"{statistics.median(kind[field] for kind in kinds):9.1f}" for field in FIELDS), flush=True)
+
+
+def reads(cluster: Atoll) -> collections.Counter[str]:
+    """Reads so far that have returned at most so many versions."""
+    found: collections.Counter[str] = collections.Counter()
+    for host in range(cluster.hosts):
+        with urllib.request.urlopen(f"http://127.0.0.1:{cluster.port + PORTS_PER_HOST * host + 11}/metrics", timeout=10) as response:
+            for bound, count in re.findall(r'atoll_versions_per_read_bucket{.*le="(.+)"} (\d+)', response.read().decode()):
+                found[bound] += int(count)
+    return found
+
+
+def versions(cluster: Atoll, seconds: int) -> None:
+    """Clients read, modify and write keys concurrently."""
+    print("section 6.3: reads that see one version")
+    for distribution in ("uniform", "zipfian"):
+        before = reads(cluster)
+        bench(cluster, distribution, seconds, "--mix=read=1,rmw=1", f"--distribution={distribution}")
+        seen = reads(cluster) - before
+        one, found = seen["1"] - seen["0"], seen["+Inf"] - seen["0"]
+        print(f"  {distribution}: {one / found:.2%} of {found:,}", flush=True)
+
+
+def main() -> None:
+    """See `run`."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("atoll", type=pathlib.Path, help="a release build with shared libraries")
+    parser.add_argument("--seconds", type=int, default=15, help="duration of each run")
+    args = parser.parse_args()
+    with tempfile.TemporaryDirectory(prefix="atoll-paper-") as name:
+        folder, binary = pathlib.Path(name), args.atoll.resolve()
+        with Atoll(binary, folder / "fast") as cluster:
+            compare(cluster, "section 2.2 and table 2: coordination", args.seconds, {mode: f"--mode={mode}" for mode in ("routed", "client-driven")})
+            versions(cluster, args.seconds)
+        library = folder / "slow_sync.so"
+        subprocess.run(["cc", "-shared", "-fPIC", "-Wall", "-Werror", "-o", library, pathlib.Path(__file__).with_name("slow_sync.c")], check=True)
+        with mock.patch.dict(os.environ, LD_PRELOAD=str(library)), Atoll(binary, folder / "slow") as cluster:
+            compare(cluster, "figure 5: a sync takes 5 ms more", args.seconds, {mode: f"--write-query=durability={mode}" for mode in ("fsync", "buffered")})
+
+
+if __name__ == "__main__":
+    main()
