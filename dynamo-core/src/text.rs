@@ -25,6 +25,11 @@ impl Hex {
         std::str::from_utf8(&self.0).expect("digits are ASCII")
     }
 
+    /// The last 16 digits, for a number of 64 bits.
+    pub(crate) fn low_half(&self) -> &str {
+        self.as_str().split_at(DIGITS / 2).1
+    }
+
     /// The bits behind exactly 32 digits.
     pub(crate) fn parse(text: &str) -> Option<u128> {
         // Only the form without hyphens has this length.

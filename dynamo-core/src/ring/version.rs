@@ -10,6 +10,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::text;
+use crate::text::Hex;
 
 /// Version of a ring; the text form `number-hash` serves as its entity tag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -27,7 +28,7 @@ pub struct ParseRingVersionError;
 
 impl fmt::Display for RingVersion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{:016x}", self.number, self.hash)
+        write!(f, "{}-{}", self.number, Hex::of(self.hash.into()).low_half())
     }
 }
 

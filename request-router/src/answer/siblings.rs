@@ -48,7 +48,7 @@ pub struct Sibling<'a> {
     meta: BTreeMap<&'a str, &'a str>,
     /// The value, if it is UTF-8 text.
     #[serde(skip_serializing_if = "Option::is_none")]
-    value: Option<&'a str>,
+    pub(crate) value: Option<&'a str>,
     /// The value in base64, if it is not UTF-8 text.
     #[serde(skip_serializing_if = "Option::is_none")]
     value_base64: Option<String>,

@@ -146,7 +146,8 @@ impl Router {
     ) -> Result<Coordinated, Refused> {
         match operation {
             Operation::Get(get) => self.get(&get, origin).await,
-            Operation::Write(write, action) => self.write(&write, action, origin).await,
+            // Boxed: inline it would enlarge the future of every get.
+            Operation::Write(write, action) => Box::pin(self.write(&write, action, origin)).await,
         }
     }
 

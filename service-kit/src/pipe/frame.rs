@@ -200,7 +200,7 @@ fn put_headers(headers: &HeaderMap, out: &mut BytesMut) {
     out.put_u8(number(headers.len()));
     for (name, value) in headers {
         match NAMES.iter().position(|known| known == name) {
-            Some(place) => out.put_u8(number(place + 1)),
+            Some(place) => out.extend_from_slice(&[number(place + 1)]),
             None => {
                 out.put_u8(0);
                 out.put_u8(number(name.as_str().len()));
@@ -212,8 +212,8 @@ fn put_headers(headers: &HeaderMap, out: &mut BytesMut) {
 }
 
 fn put_value(value: &[u8], out: &mut BytesMut) {
-    out.put_u16(u16::try_from(value.len()).unwrap_or(u16::MAX));
-    out.put_slice(value);
+    out.extend_from_slice(&u16::try_from(value.len()).unwrap_or(u16::MAX).to_be_bytes());
+    out.extend_from_slice(value);
 }
 
 fn number(value: usize) -> u8 {

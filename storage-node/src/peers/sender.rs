@@ -83,8 +83,8 @@ impl Lane {
     /// sender. This is counted under the same lock, so no operation is left without a sender. If a
     /// sender ends and leaves some operations, another sender is running.
     fn take(&mut self, now: Mono) -> (Vec<Pending>, Vec<Pending>) {
-        let (mut batch, mut expired) = (Vec::new(), Vec::new());
-        let mut bytes = 0usize;
+        let mut batch = Vec::with_capacity(self.pending.len().min(REPLICA_BATCH_MAX));
+        let (mut expired, mut bytes) = (Vec::new(), 0usize);
         let due = self.is_due(self.in_flight.saturating_sub(1));
         while let Some(next) = self.pending.front().filter(|_| due) {
             if next.deadline > now {
@@ -317,7 +317,8 @@ impl Inner {
             headers.insert(X_ATOLL_RING, ring);
         }
         if let Some(changed) = view.buckets_changed() {
-            headers.insert(BUCKETS_CHANGED, changed.into());
+            headers
+                .insert(const { http::HeaderName::from_static(BUCKETS_CHANGED) }, changed.into());
         }
         if let Some(span) = &span {
             trace::position(span, &mut headers);

@@ -150,9 +150,11 @@ pub fn coordinator_order(
         Purpose::Write => (&sets.fallbacks, &sets.holders),
         Purpose::Watch => (&sets.holders, &[]),
     };
+    let others = sets.owners.iter().chain(second).chain(third).filter(|node| !nodes.contains(node));
+    let others: Vec<_> = others.map(|node| (*node, load(*node).state)).collect();
     for wanted in [PeerState::Up, PeerState::Suspect, PeerState::Down] {
-        for node in sets.owners.iter().chain(second).chain(third) {
-            if !nodes.contains(node) && load(*node).state == wanted {
+        for (node, state) in &others {
+            if *state == wanted && !nodes.contains(node) {
                 nodes.push(*node);
             }
         }

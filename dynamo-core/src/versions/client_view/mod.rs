@@ -25,7 +25,10 @@ use crate::versions::state::stored::{has_second_format, is_state, joined, shown_
 
 /// The entity tag of the versions that a reader at `now` is shown; `None` if there are none.
 pub fn version_set_etag(record: &Record, now: WallMs) -> Option<Etag> {
-    let visible = record.visible(now);
+    etag_of(&record.visible(now))
+}
+
+fn etag_of(visible: &[&Sibling]) -> Option<Etag> {
     (!visible.is_empty()).then(|| Etag::of(visible.iter().map(|sibling| sibling.dot)))
 }
 
@@ -217,16 +220,18 @@ struct Shown {
 }
 
 fn view(record: &Record, now: WallMs, shown: Shown) -> (VersionsView, Vec<Bytes>) {
-    let distinct = distinct(record.visible(now));
-    let etag = version_set_etag(record, now).map(|etag| etag.to_string());
+    let visible = record.visible(now);
+    let etag = etag_of(&visible).map(|etag| etag.to_string());
+    let distinct = distinct(visible);
     let mut siblings = Vec::new();
     let mut values = Vec::new();
     for sibling in distinct.iter().filter(|_| shown.siblings) {
-        let Some((mut view, bytes)) = sibling_view(sibling, record) else { continue };
         // A single value has one tag, even if it stands for several equal siblings.
-        if let (Some(etag), 1) = (&etag, distinct.len()) {
-            view.etag.clone_from(etag);
-        }
+        let tag = match (&etag, distinct.len()) {
+            (Some(etag), 1) => etag.clone(),
+            _ => Etag::of([sibling.dot]).to_string(),
+        };
+        let Some((view, bytes)) = sibling_view(sibling, tag, record) else { continue };
         siblings.push(view);
         if shown.values {
             values.push(bytes);
@@ -271,10 +276,10 @@ fn distinct(visible: Vec<&Sibling>) -> Vec<&Sibling> {
 
 /// A sibling as clients see it, and its bytes; `None` for a tombstone, which no client is shown. A
 /// CRDT is shown as the JSON of all CRDTs of `record`.
-fn sibling_view(sibling: &Sibling, record: &Record) -> Option<(SiblingView, Bytes)> {
+fn sibling_view(sibling: &Sibling, etag: String, record: &Record) -> Option<(SiblingView, Bytes)> {
     let Content::Value(value) = &sibling.content else { return None };
     let view = SiblingView {
-        etag: Etag::of([sibling.dot]).to_string(),
+        etag,
         last_modified: sibling.stamp.wall(),
         len: value.bytes.len(),
         content_type: value.content_type.clone(),

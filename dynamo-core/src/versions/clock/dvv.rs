@@ -112,9 +112,11 @@ impl Dvv {
         if last == 0 || first > last {
             return;
         }
-        if first <= self.contiguous(actor).saturating_add(1) {
+        if first == 1 || first <= self.contiguous(actor).saturating_add(1) {
             self.raise(actor, Entry { counter: last, at });
-            self.sink(actor);
+            if !self.loose.is_empty() {
+                self.sink(actor);
+            }
             return;
         }
         // Runs that overlap or touch the new one become one run with it.

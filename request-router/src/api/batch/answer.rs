@@ -75,9 +75,18 @@ pub(super) fn written(found: &Coordinated) -> Result<Vec<u8>, Problem> {
 pub(super) fn read(found: &Coordinated) -> Result<Vec<u8>, Problem> {
     let bytes = found.values.iter().map(Bytes::len).sum();
     match only_version(found) {
-        Some(version) => {
-            let context = found.versions.context.as_deref();
-            line(&Value { status: StatusCode::OK.as_u16(), context, version }, bytes)
+        Some(mut version) => {
+            let (context, text) = (found.versions.context.as_deref(), version.value.take());
+            let mut line =
+                line(&Value { status: StatusCode::OK.as_u16(), context, version }, bytes)?;
+            if let Some(text) = text {
+                // serde_json escapes byte by byte, which would be the largest cost of the get.
+                line.truncate(line.len() - b"}\n".len());
+                line.extend_from_slice(b",\"value\":");
+                push_string(text, &mut line);
+                line.extend_from_slice(b"}\n");
+            }
+            Ok(line)
         }
         None => {
             let status = StatusCode::MULTIPLE_CHOICES.as_u16();
@@ -114,4 +123,54 @@ fn line(document: &impl Serialize, bytes: usize) -> Result<Vec<u8>, Problem> {
     write_json(document, &mut line)?;
     line.push(b'\n');
     Ok(line)
+}
+
+/// Appends `text` as a JSON string. Blocks without special characters are checked and copied whole.
+fn push_string(text: &str, out: &mut Vec<u8>) {
+    let is_special = |byte: &u8| (*byte < b' ') | (*byte == b'"') | (*byte == b'\\');
+    let (blocks, rest) = text.as_bytes().as_chunks::<16>();
+    out.push(b'"');
+    for block in blocks {
+        // Without an early exit, the compiler uses vector instructions.
+        if block.iter().fold(false, |any, byte| any | is_special(byte)) {
+            push_escaped(block, out);
+        } else {
+            out.extend_from_slice(block);
+        }
+    }
+    push_escaped(rest, out);
+    out.push(b'"');
+}
+
+fn push_escaped(bytes: &[u8], out: &mut Vec<u8>) {
+    for &byte in bytes {
+        match byte {
+            b'"' | b'\\' => out.extend([b'\\', byte]),
+            b' '.. => out.push(byte),
+            b'\n' => out.extend(b"\\n"),
+            b'\r' => out.extend(b"\\r"),
+            b'\t' => out.extend(b"\\t"),
+            0x08 => out.extend(b"\\b"),
+            0x0c => out.extend(b"\\f"),
+            _ => {
+                out.extend(b"\\u00");
+                out.extend([byte >> 4, byte & 15].map(|n| b"0123456789abcdef"[usize::from(n)]));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn strings_are_escaped_as_by_serde_json() {
+        for special in ('\0'..='\u{100}').chain(['\u{2028}', '🛒']) {
+            for before in 0..40 {
+                let text = format!("{}{special}{}", "a".repeat(before), "z".repeat(40 - before));
+                let mut out = Vec::new();
+                super::push_string(&text, &mut out);
+                assert_eq!(out, serde_json::to_vec(&text).unwrap(), "{text:?}");
+            }
+        }
+    }
 }

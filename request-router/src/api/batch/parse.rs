@@ -129,9 +129,12 @@ impl Parser<'_> {
         if body.is_empty() {
             return Err(bad_request("the body is empty: send one JSON object a line"));
         }
-        let (mut items, mut keys) = (Vec::new(), HashMap::new());
-        let mut parsed = 0;
-        for (line, number) in body.split(|byte| *byte == b'\n').zip(1..) {
+        let ends = memchr::memchr_iter(b'\n', body).chain([body.len()]);
+        let count = ends.clone().count().min(BATCH_ITEMS_MAX);
+        let (mut items, mut keys) = (Vec::with_capacity(count), HashMap::with_capacity(count));
+        let (mut start, mut parsed) = (0, 0);
+        for (end, number) in ends.zip(1..) {
+            let line = &body[std::mem::replace(&mut start, end + 1)..end];
             if number > BATCH_ITEMS_MAX {
                 let detail = format!("a batch has at most {BATCH_ITEMS_MAX} lines");
                 return Err(bad_request(&detail));
@@ -265,10 +268,14 @@ fn head(line: &Line) -> Result<HeaderMap, Problem> {
     };
     let mut head = HeaderMap::new();
     let fields = [
-        ("context", HeaderName::from_static(CONTEXT), &line.context),
+        ("context", const { HeaderName::from_static(CONTEXT) }, &line.context),
         ("content_type", CONTENT_TYPE, &line.content_type),
-        ("expires_at", HeaderName::from_static(EXPIRES_AT), &line.expires_at),
-        ("idempotency_key", HeaderName::from_static(IDEMPOTENCY_KEY), &line.idempotency_key),
+        ("expires_at", const { HeaderName::from_static(EXPIRES_AT) }, &line.expires_at),
+        (
+            "idempotency_key",
+            const { HeaderName::from_static(IDEMPOTENCY_KEY) },
+            &line.idempotency_key,
+        ),
     ];
     for (field, name, text) in fields {
         if let Some(text) = text {
