@@ -11,7 +11,6 @@
 //! | [`limits`], [`text`] | limits with their reasons; bytes as text |
 //! | [`time`], [`rng`] | the only clock and the only random generator of a process |
 //! | [`readiness`], [`shutdown`] | start and stop of a process |
-//! | [`dormant`] | a future that is polled only after its own wake |
 //! | `allocator` | jemalloc, behind the feature `jemalloc` that every program has by default |
 //! | [`config`] | defaults < file < environment < flags, refused with one clear line |
 //! | `process` | CPU, memory and file descriptors of the process |
@@ -35,7 +34,6 @@ pub mod audit;
 pub mod auth;
 pub mod config;
 pub mod disk;
-pub mod dormant;
 pub mod http;
 pub mod kubernetes;
 pub mod launch;

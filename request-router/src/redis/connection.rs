@@ -5,10 +5,10 @@
 
 use std::io;
 use std::net::IpAddr;
+use std::pin::pin;
 
 use bytes::BytesMut;
 use dynamo_core::time::Mono;
-use service_kit::dormant::WakeOnNotify;
 use service_kit::http::accept::{Endpoint, OpenConnection, Stream};
 use service_kit::http::body::ByteReservation;
 use service_kit::limits::LAST_REQUEST_GRACE;
@@ -40,8 +40,8 @@ pub(super) async fn serve(
     let _open = OpenConnection::enter(&redis.app.metrics.redis.connections);
     let (mut reader, mut writer) = tokio::io::split(stream);
     let mut connection = Connection::new(redis, source, dialed);
-    let mut stop = WakeOnNotify::new(redis.dismissal(source));
-    let mut check = WakeOnNotify::new(sleep(REDIS_CHECK_INTERVAL));
+    let mut stop = pin!(redis.dismissal(source));
+    let mut check = pin!(sleep(REDIS_CHECK_INTERVAL));
     loop {
         connection.advance();
         let Connection { session, pipeline, input, backlog, dropped, output, is_reading, .. } =
@@ -66,7 +66,7 @@ pub(super) async fn serve(
             }
             () = &mut check => {
                 connection.check();
-                check.change().reset(Instant::now() + REDIS_CHECK_INTERVAL);
+                check.as_mut().reset(Instant::now() + REDIS_CHECK_INTERVAL);
             }
             Some((arrival, task)) = session.event(), if pipeline.has_room() => {
                 pipeline.push(arrival, Ok(task));

@@ -22,7 +22,6 @@ use tokio_util::task::TaskTracker;
 use super::over_limit::Refusal;
 use super::slots::Exceeded;
 pub(crate) use super::slots::Slots;
-use crate::dormant::WakeOnNotify;
 use crate::limits::{ACCEPT_RETRY, LISTEN_BACKLOG, SILENCE_BEFORE_PROBES};
 use crate::metrics::ServerMetrics;
 use crate::shutdown::Shutdown;
@@ -184,7 +183,7 @@ impl Acceptor {
                         tokio::select! {
                             biased;
                             () = connection => {}
-                            () = WakeOnNotify::new(abort.cancelled()) => {}
+                            () = abort.cancelled() => {}
                         }
                         drop(slot);
                     });

@@ -6,6 +6,7 @@
 //! Not here: the number of connections, and their handshakes ([`super::accept`]).
 
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -26,7 +27,6 @@ use super::origins::Origins;
 use super::over_limit::Refusal;
 use super::service::{ConnectionContext, Way};
 use super::slots::Slots;
-use crate::dormant::WakeOnNotify;
 use crate::limits::{
     CLIENT_CONNECTION_LIFETIME, CLIENT_REQUESTS_PER_CONNECTION_MAX, CONNECTIONS_MAX,
     CONNECTIONS_PER_IP_MAX, HEAD_BYTES_MAX, HEADER_READ_TIMEOUT, KEEP_ALIVE_IDLE,
@@ -178,10 +178,10 @@ impl HttpServer {
         // for both.
         builder.header_read_timeout(None).max_buf_size(self.limits.head_bytes_max);
         if !self.limits.pipes {
-            let connection = std::pin::pin!(builder.serve_connection(io, service));
+            let connection = pin!(builder.serve_connection(io, service));
             return self.watch(connection, &activity, &shutdown).await;
         }
-        let connection = std::pin::pin!(builder.serve_connection(io, service).with_upgrades());
+        let connection = pin!(builder.serve_connection(io, service).with_upgrades());
         self.watch(connection, &activity, &shutdown).await;
         let pipe = context.pipe.as_ref().and_then(|pipe| pipe.lock().take());
         let Some(pipe) = pipe else { return };
@@ -209,8 +209,8 @@ impl HttpServer {
             self.clock.deadline(jittered(life, LIFETIME_JITTER_PERCENT, &mut OsEntropy))
         });
         let mut draining = false;
-        let mut timer = WakeOnNotify::new(tokio::time::sleep(limits.head));
-        let mut stop = WakeOnNotify::new(shutdown.requested());
+        let mut timer = pin!(tokio::time::sleep(limits.head));
+        let mut stop = pin!(shutdown.requested());
         loop {
             tokio::select! {
                 biased;
@@ -226,7 +226,7 @@ impl HttpServer {
                     // A connection that has been quiet for that long will hardly send a request
                     // right now.
                     let grace = LAST_REQUEST_GRACE.saturating_sub(activity.quiet());
-                    timer.change().reset(tokio::time::Instant::now() + grace);
+                    timer.as_mut().reset(tokio::time::Instant::now() + grace);
                 }
                 () = &mut timer => {
                     if draining {
@@ -247,7 +247,7 @@ impl HttpServer {
                         end_of_life = None;
                         activity.end_soon();
                     }
-                    timer.change().reset(tokio::time::Instant::now() + wait);
+                    timer.as_mut().reset(tokio::time::Instant::now() + wait);
                 }
             }
         }

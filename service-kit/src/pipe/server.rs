@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -19,7 +20,6 @@ use tokio::task::AbortHandle;
 
 use super::frame::{self, Frame};
 use super::wire::Wire;
-use crate::dormant::WakeOnNotify;
 use crate::limits::{PIPE_ANSWERS_WAITING_MAX, PIPE_BODY_BYTES_MAX, PIPE_REQUESTS_MAX};
 use crate::shutdown::Shutdown;
 
@@ -46,9 +46,9 @@ pub(crate) async fn serve<S, A>(
     let (sender, answers) = mpsc::channel(PIPE_ANSWERS_WAITING_MAX);
     let mut work =
         Work { wire: Wire::new(io, &first), way, sender, answers, running: HashMap::new() };
-    let mut stop = WakeOnNotify::new(shutdown.requested());
+    let mut stop = pin!(shutdown.requested());
     let mut is_stopping = false;
-    let mut look = WakeOnNotify::new(tokio::time::sleep(idle_max));
+    let mut look = pin!(tokio::time::sleep(idle_max));
     loop {
         tokio::select! {
             biased;
@@ -67,7 +67,7 @@ pub(crate) async fn serve<S, A>(
                 if !work.wire.take_activity() && is_idle {
                     return;
                 }
-                look.change().reset(tokio::time::Instant::now() + idle_max);
+                look.as_mut().reset(tokio::time::Instant::now() + idle_max);
             }
         }
     }

@@ -51,7 +51,7 @@ const CHAPTERS: &[&str] =
 /// Floors of the kit, the lowest first. A module imports only from lower floors.
 const KIT_FLOORS: &[&[&str]] = &[
     &["allocator", "limits"],
-    &["dormant", "readiness", "rng", "shutdown", "text", "time"],
+    &["readiness", "rng", "shutdown", "text", "time"],
     &["config", "process"],
     &["metrics", "window"],
     // A macro of `disk`, which is exported at the root.
