@@ -125,7 +125,18 @@ impl Reader {
     ///
     /// Rejects overlong encodings and values beyond 64 bits.
     #[inline]
+    #[inline]
     pub fn varint(&mut self) -> Result<u64, DecodeError> {
+        match self.rest.first() {
+            Some(&byte @ ..0x80) => {
+                self.rest.advance(1);
+                Ok(byte.into())
+            }
+            _ => self.long_varint(),
+        }
+    }
+
+    fn long_varint(&mut self) -> Result<u64, DecodeError> {
         let mut value = 0u64;
         for (index, &byte) in self.rest.iter().take(VARINT_BYTES_MAX).enumerate() {
             if index == VARINT_BYTES_MAX - 1 && byte > 1 || index > 0 && byte == 0 {

@@ -12,6 +12,7 @@ use dynamo_core::wire::headers::{
 };
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue};
+use service_kit::header_name;
 use service_kit::http::error::{ErrorCode, Problem};
 use sha2::{Digest, Sha256};
 use time::OffsetDateTime;
@@ -26,7 +27,7 @@ use crate::limits::IDEMPOTENCY_KEY_BYTES_MAX;
 ///
 /// Fails with 400 `bad_context`.
 pub fn context(headers: &HeaderMap) -> Result<Option<String>, Problem> {
-    let Some(value) = headers.get(CONTEXT) else { return Ok(None) };
+    let Some(value) = headers.get(header_name!(CONTEXT)) else { return Ok(None) };
     let text = value.to_str().map_err(|_| not_base64url())?;
     context_text(text).map(Some)
 }
@@ -58,7 +59,7 @@ fn not_base64url() -> Problem {
 ///
 /// Fails with 400 `bad_header`.
 pub fn put_id(headers: &HeaderMap) -> Result<Option<PutId>, Problem> {
-    let Some(value) = headers.get(IDEMPOTENCY_KEY) else { return Ok(None) };
+    let Some(value) = headers.get(header_name!(IDEMPOTENCY_KEY)) else { return Ok(None) };
     put_id_of(value.as_bytes()).map(Some).map_err(|why| bad_header("Idempotency-Key", why))
 }
 
@@ -89,7 +90,7 @@ pub fn is_repeated(headers: &HeaderMap) -> bool {
 ///
 /// Fails with 400 `bad_header`.
 pub fn timeout_ms(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
-    let Some(value) = headers.get(TIMEOUT_MS) else { return Ok(None) };
+    let Some(value) = headers.get(header_name!(TIMEOUT_MS)) else { return Ok(None) };
     let number = value.to_str().ok().and_then(digits);
     number.filter(|ms| (1..=TIMEOUT_MS_MAX).contains(ms)).map(Some).ok_or_else(|| {
         bad_header("X-Atoll-Timeout-Ms", format!("a number from 1 to {TIMEOUT_MS_MAX} expected"))
@@ -100,7 +101,7 @@ pub fn timeout_ms(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
 ///
 /// Fails with 400 `bad_header`.
 pub fn expires_at(headers: &HeaderMap) -> Result<Option<WallMs>, Problem> {
-    let Some(value) = headers.get(EXPIRES_AT) else { return Ok(None) };
+    let Some(value) = headers.get(header_name!(EXPIRES_AT)) else { return Ok(None) };
     let time = value.to_str().ok().and_then(|text| OffsetDateTime::parse(text, &Rfc3339).ok());
     let ms = time.and_then(|time| u64::try_from(time.unix_timestamp_nanos() / 1_000_000).ok());
     ms.map(|ms| Some(WallMs(ms))).ok_or_else(|| {

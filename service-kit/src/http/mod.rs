@@ -23,3 +23,11 @@ pub mod server;
 mod service;
 mod slots;
 pub mod strict;
+
+/// A header name that is parsed at compile time. A lookup by `&str` parses it for every request.
+#[macro_export]
+macro_rules! header_name {
+    ($name:expr) => {
+        const { ::http::HeaderName::from_static($name) }
+    };
+}

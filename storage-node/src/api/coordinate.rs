@@ -19,6 +19,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderValue};
 use serde::Serialize;
 use service_kit::auth::scope::Scope;
+use service_kit::header_name;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 
 use super::caller::Caller;
@@ -63,8 +64,11 @@ pub(super) fn attempt(caller: &Caller, headers: &HeaderMap) -> Attempt {
         group: Arc::default(),
         deadline: caller.peer().deadline,
         ring: senders_ring(headers),
-        is_repeated: headers.contains_key(REPEATED),
-        sent: headers.get(SENT).and_then(|sent| number(sent.to_str().ok()?)).map(WallMs),
+        is_repeated: headers.contains_key(header_name!(REPEATED)),
+        sent: headers
+            .get(header_name!(SENT))
+            .and_then(|sent| number(sent.to_str().ok()?))
+            .map(WallMs),
     }
 }
 

@@ -47,6 +47,7 @@ use dynamo_core::wire::headers::RING_VERSION;
 use http::HeaderMap;
 use prometheus::Registry;
 use service_kit::auth::api_keys::ApiKeys;
+use service_kit::header_name;
 use service_kit::http::admission::AdmissionPool;
 use service_kit::http::body::{BodyLimits, BodyReader, ByteBudget};
 use service_kit::http::entrance::Entrance;
@@ -111,7 +112,7 @@ pub fn router(
 
 /// The ring that a message was made with, if the header is present and readable.
 fn senders_ring(headers: &HeaderMap) -> Option<RingVersion> {
-    headers.get(RING_VERSION)?.to_str().ok()?.parse().ok()
+    headers.get(header_name!(RING_VERSION))?.to_str().ok()?.parse().ok()
 }
 
 /// Runs large reads on a thread that may block.

@@ -109,7 +109,8 @@ async fn run_all(
     let running = operations.into_iter().map(|(line, value)| {
         let (deadline, is_repeated) = (deadlines.of(line.timeout_ms), line.repeated);
         let attempt = Attempt { deadline, is_repeated, sent: line.sent, ..shared.clone() };
-        run_one(&api, attempt, line, value)
+        // Boxed, because it is moved several times until it runs.
+        Box::pin(run_one(&api, attempt, line, value))
     });
     runner.run(answer_all(running, parts)).await;
     drop(held);

@@ -11,6 +11,7 @@ use dynamo_core::wire::frame::FrameError;
 use dynamo_core::wire::headers::{BACKGROUND, BUCKETS_CHANGED, SUPPORTS, number};
 use http::request::Parts;
 use service_kit::auth::scope::Scope;
+use service_kit::header_name;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 
 use super::caller::Caller;
@@ -44,10 +45,13 @@ pub async fn batch(
         ));
     }
     let slice = api.node.slices.admit(&headers, peer.deadline).await?;
-    let supports = headers.get(SUPPORTS).and_then(|version| version.to_str().ok()?.parse().ok());
+    let supports =
+        headers.get(header_name!(SUPPORTS)).and_then(|version| version.to_str().ok()?.parse().ok());
     let terms = Terms {
         senders_ring: senders_ring(&headers),
-        senders_buckets: headers.get(BUCKETS_CHANGED).and_then(|at| number(at.to_str().ok()?)),
+        senders_buckets: headers
+            .get(header_name!(BUCKETS_CHANGED))
+            .and_then(|at| number(at.to_str().ok()?)),
         deadline: peer.deadline,
         stored_only: slice.is_some(),
         reads_second_crdt: supports.is_some_and(|n| ClusterVersion(n).allows(Format::SecondCrdt)),

@@ -27,6 +27,7 @@ use dynamo_core::time::Mono;
 use dynamo_core::wire::headers::BACKGROUND;
 use http::HeaderMap;
 use parking_lot::Mutex;
+use service_kit::header_name;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::time::Clock;
 use tokio::sync::oneshot;
@@ -135,7 +136,7 @@ impl Permits {
         headers: &HeaderMap,
         deadline: Option<Mono>,
     ) -> Result<Option<Permit>, Problem> {
-        let Some(value) = headers.get(BACKGROUND) else { return Ok(None) };
+        let Some(value) = headers.get(header_name!(BACKGROUND)) else { return Ok(None) };
         let kind = value.to_str().ok().and_then(|text| text.parse::<Kind>().ok());
         let kind = kind.ok_or_else(|| {
             Problem::new(ErrorCode::BadRequest, format!("{BACKGROUND}: no such kind of work"))

@@ -26,6 +26,7 @@ use dynamo_core::wire::headers::{BUCKETS_CHANGED, RING_VERSION};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use parking_lot::{Mutex, MutexGuard, RwLock};
+use service_kit::header_name;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::peer::{NotSentReason, PeerClient, PeerError, PeerRequest};
 use service_kit::telemetry::trace;
@@ -317,8 +318,7 @@ impl Inner {
             headers.insert(X_ATOLL_RING, ring);
         }
         if let Some(changed) = view.buckets_changed() {
-            headers
-                .insert(const { http::HeaderName::from_static(BUCKETS_CHANGED) }, changed.into());
+            headers.insert(header_name!(BUCKETS_CHANGED), changed.into());
         }
         if let Some(span) = &span {
             trace::position(span, &mut headers);

@@ -165,7 +165,8 @@ impl Record {
 
     /// Joins two records: a sibling stays unless the other side has seen and superseded it.
     pub fn sync(&self, other: &Self) -> Self {
-        let (mut siblings, mut clock) = (Vec::new(), self.clock.clone());
+        let mut siblings = Vec::with_capacity(self.siblings.len().max(other.siblings.len()));
+        let mut clock = self.clock.clone();
         clock.merge(&other.clock);
         for (from, to) in [(self, other), (other, self)] {
             for sibling in &from.siblings {

@@ -20,6 +20,7 @@ use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde::{Deserialize, de};
 use serde_json::value::RawValue;
+use service_kit::header_name;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::parse_strict;
 use service_kit::text::without_bom;
@@ -268,14 +269,10 @@ fn head(line: &Line) -> Result<HeaderMap, Problem> {
     };
     let mut head = HeaderMap::new();
     let fields = [
-        ("context", const { HeaderName::from_static(CONTEXT) }, &line.context),
+        ("context", header_name!(CONTEXT), &line.context),
         ("content_type", CONTENT_TYPE, &line.content_type),
-        ("expires_at", const { HeaderName::from_static(EXPIRES_AT) }, &line.expires_at),
-        (
-            "idempotency_key",
-            const { HeaderName::from_static(IDEMPOTENCY_KEY) },
-            &line.idempotency_key,
-        ),
+        ("expires_at", header_name!(EXPIRES_AT), &line.expires_at),
+        ("idempotency_key", header_name!(IDEMPOTENCY_KEY), &line.idempotency_key),
     ];
     for (field, name, text) in fields {
         if let Some(text) = text {

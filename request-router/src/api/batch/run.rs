@@ -174,7 +174,7 @@ impl Batch {
                         (index, progress)
                     };
                     // Boxed, because a task is copied several times until it runs.
-                    self.running.spawn(Box::pin(work.instrument(self.span.clone())));
+                    self.running.spawn(Box::pin(work).instrument(self.span.clone()));
                 }
                 Err(problem) => {
                     self.writes_left -= usize::from(is_write);

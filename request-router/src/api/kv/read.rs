@@ -3,6 +3,7 @@
 use axum::response::Response;
 use dynamo_core::wire::headers::CONTEXT;
 use http::Method;
+use service_kit::header_name;
 
 use crate::answer;
 use crate::api::call::Call;
@@ -30,7 +31,7 @@ pub(super) async fn read(call: &Call<'_>) -> Result<Response, Refused> {
         return Err(not_acceptable(JSON).into());
     }
     let condition = conditions::parse(call.headers())?;
-    let context = call.headers().get(CONTEXT).and_then(|value| value.to_str().ok());
+    let context = call.headers().get(header_name!(CONTEXT)).and_then(|value| value.to_str().ok());
     let is_head = *call.method() == Method::HEAD;
     let mut get = params.get(object, context, call.started());
     get.values = (!is_head || params.as_change) && !params.explain;

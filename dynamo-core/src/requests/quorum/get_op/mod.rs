@@ -335,6 +335,9 @@ impl GetOp {
         if !self.asks_others || matches!(self.phase, Phase::Failed | Phase::Done) {
             return;
         }
+        if self.enough.is_some_and(|enough| self.participants.asked() >= enough.into()) {
+            return;
+        }
         let mut planned = self.participants.planned();
         if let Some(enough) = self.enough {
             let after_me = |node: &NodeId| self.participants.distance(self.me, *node);
