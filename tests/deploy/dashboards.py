@@ -345,8 +345,8 @@ NODE = {
         Panel("Clocks", "s", "Each host's clock offset from the median; negative if it is behind.",
               ("{{pod}}", "max by (pod) (atoll_clock_offset_seconds{@})"), minimum=None, alerts=("AtollClockWrong",)),
         Panel("Certificate expiry", "s", "Time until the certificate in use expires.",
-              ("{{pod}} {{container}}", "min by (pod, container) (atoll_tls_certificate_expires_timestamp_seconds{@}) - time()"), minimum=None,
-              alerts=("AtollCertificateExpires",)),
+              ("{{pod}} {{container}}", "min by (pod, container) (atoll_tls_certificate_expires_timestamp_seconds{@}) - time()"),
+              ("lifetime", "min(atoll_tls_certificate_lifetime_seconds{@})"), minimum=None, alerts=("AtollCertificateExpires",)),
     ]],
     "Background work": [[
         Panel("Background permits", "none", "Background work permits: total, in use and awaited.",

@@ -629,6 +629,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'atoll_tls_certificate_expires_timestamp_seconds{namespace="shop",pod="atoll-0",container="storage-node"}', values: '174000x30'}
+      - {series: 'atoll_tls_certificate_lifetime_seconds{namespace="shop",pod="atoll-0",container="storage-node"}', values: '864000x30'}
       - {series: 'atoll_tls_certificate_expires_timestamp_seconds{namespace="shop",pod="atoll-1",container="storage-node"}', values: '8640000x30'}
     alert_rule_test:
       - eval_time: 20m
@@ -643,6 +644,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'atoll_tls_certificate_expires_timestamp_seconds{namespace="shop",pod="atoll-0",container="storage-node"}', values: '8640000x30'}
+      - {series: 'atoll_tls_certificate_expires_timestamp_seconds{namespace="shop",pod="atoll-1",container="storage-node"}', values: '40000x30'}
+      - {series: 'atoll_tls_certificate_lifetime_seconds{namespace="shop",pod="atoll-1",container="storage-node"}', values: '86400x30'}
     alert_rule_test:
       - eval_time: 20m
         alertname: AtollCertificateExpires

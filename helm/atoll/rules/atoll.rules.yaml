@@ -475,7 +475,10 @@ groups:
           description: "{{ $labels.pod }} failed to reload {{ $labels.file }}, and uses the last valid version. Its log has the error."
           runbook_url: docs/runbooks/AtollKeysStale.md
       - alert: AtollCertificateExpires
-        expr: min by (namespace, pod, container) (atoll_tls_certificate_expires_timestamp_seconds) - time() < 7 * 86400
+        expr: |
+          min by (namespace, pod, container) (atoll_tls_certificate_expires_timestamp_seconds) - time() < 7 * 86400
+          unless on (namespace, pod, container)
+          atoll_tls_certificate_expires_timestamp_seconds - time() > atoll_tls_certificate_lifetime_seconds / 4
         for: 10m
         labels: {severity: critical}
         annotations:

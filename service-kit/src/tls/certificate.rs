@@ -16,7 +16,7 @@ const NODE_PREFIX: &str = "node-";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Certificate {
     /// Start of its validity, in seconds since 1970.
-    not_before_s: i64,
+    pub(super) not_before_s: i64,
     /// End of its validity, in seconds since 1970.
     pub(super) not_after_s: i64,
     names: Vec<String>,

@@ -38,6 +38,8 @@ pub(super) struct Material {
     pub(super) client: Option<Arc<ClientConfig>>,
     /// Seconds since 1970 at which the first certificate of our chain expires.
     pub(super) expires_s: i64,
+    /// The validity period of that certificate.
+    pub(super) lifetime_s: i64,
 }
 
 impl Material {
@@ -47,11 +49,14 @@ impl Material {
         };
         let of_cert = |reason: String| wrong("tls.cert_file", &files.cert, &reason);
         let chain = certificates(&files.cert).map_err(|r| Invalid::new("tls.cert_file", r))?;
-        let mut expires_s = i64::MAX;
+        let (mut expires_s, mut lifetime_s) = (i64::MAX, 0);
         for one in &chain {
             let parsed = Certificate::parse(one).map_err(of_cert)?;
             parsed.check_time(clock.wall()).map_err(of_cert)?;
-            expires_s = expires_s.min(parsed.not_after_s);
+            if parsed.not_after_s < expires_s {
+                expires_s = parsed.not_after_s;
+                lifetime_s = expires_s - parsed.not_before_s;
+            }
         }
         let pem = read_private(&files.key, TLS_FILE_BYTES_MAX)
             .map_err(|reason| Invalid::new("tls.key_file", reason))?;
@@ -82,7 +87,7 @@ impl Material {
         };
         // The settings already refuse a port of peers without a CA.
         let asked = verifier.filter(|_| callers != Callers::Clients);
-        Ok(Self { api: server(asked)?, admin: server(None)?, client, expires_s })
+        Ok(Self { api: server(asked)?, admin: server(None)?, client, expires_s, lifetime_s })
     }
 }
 

@@ -83,6 +83,7 @@ struct TlsState {
     cluster_name: ServerName<'static>,
     optional: bool,
     expires: IntGauge,
+    lifetime: IntGauge,
 }
 
 impl Tls {
@@ -114,13 +115,15 @@ impl Tls {
             move || Material::read(&files, callers, &clock).map_err(|invalid| invalid.to_string());
         let material = Reloaded::load_all(FILE, paths, read, reloads)
             .map_err(|reason| Invalid::new("tls", reason))?;
-        let CertificateMetrics { expires } = CertificateMetrics::register(registry)?;
+        let CertificateMetrics { expires, lifetime } = CertificateMetrics::register(registry)?;
         expires.set(material.current().expires_s);
+        lifetime.set(material.current().lifetime_s);
         Ok(Self(Some(Arc::new(TlsState {
             material: Arc::new(material),
             cluster_name,
             optional,
             expires,
+            lifetime,
         }))))
     }
 
@@ -144,7 +147,11 @@ impl Tls {
     pub async fn follow(self, shutdown: Shutdown) {
         if let Some(shared) = self.0 {
             let material = Arc::clone(&shared.material);
-            let show = move || shared.expires.set(shared.material.current().expires_s);
+            let show = move || {
+                let current = shared.material.current();
+                shared.expires.set(current.expires_s);
+                shared.lifetime.set(current.lifetime_s);
+            };
             material.follow(shutdown, show).await;
         }
     }
@@ -184,9 +191,6 @@ impl std::fmt::Debug for Tls {
 
 /// A TLS configuration for an HTTP client of another library. It has the same protocol settings as
 /// our clients, and trusts only the CAs of `ca_file`. Without a file it trusts nobody.
-///
-/// # Errors
-/// One line that names the file.
 pub fn plain_client(ca_file: Option<&Path>) -> Result<ClientConfig, String> {
     let roots = match ca_file {
         Some(path) => material::roots(path)?,
@@ -208,9 +212,6 @@ pub fn client_of_pem(pem: &str) -> Result<ClientConfig, String> {
 }
 
 /// The certificates of a PEM file, without any private key that it also has.
-///
-/// # Errors
-/// One line that names the file.
 pub fn read_certificates(path: &Path) -> Result<String, String> {
     let pem = |text| format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n");
     Ok(material::certificates(path)?.iter().map(|der| pem(STANDARD.encode(der))).collect())
