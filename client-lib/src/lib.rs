@@ -1,20 +1,22 @@
 //! The Rust client of Atoll, an always-writeable key-value store based on Amazon's Dynamo.
 //!
 //! ```no_run
-//! use atoll_client::{Client, Error};
+//! use atoll_client::{Change, Client, Error};
 //!
 //! # async fn example() -> Result<(), Error> {
 //! let client = Client::builder().endpoints(["http://127.0.0.1:7700"]).build()?;
 //! let carts = client.bucket("carts");
 //!
+//! carts.change("alice", Change::update([("book", Change::increment(1))])).await?;
 //! let read = carts.get("alice").await?;
-//! println!("{} versions", read.versions.len());
-//! carts.put("alice", "{\"book\":1}").content_type("application/json").context(read.context).await?;
+//! // Checkout removes only what was read.
+//! carts.delete("alice").context(read.context).await?;
 //! # Ok(()) }
 //! ```
 //!
 //! In short:
-//! - A get may return several concurrent versions ([`Siblings`]). Put one value with the context of
+//! - Concurrent [`Change`]s to a counter, set or map merge on the server. Use them for carts.
+//! - A get of a plain value may return several concurrent versions ([`Siblings`]). Put one value with the context of
 //!   that get, and it supersedes them all. [`Bucket::update`] is that loop, and [`merge`] has merge
 //!   functions for common cases.
 //! - Every put has an idempotency key, so the client may retry it, even at another host: it is

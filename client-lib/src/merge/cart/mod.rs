@@ -55,7 +55,9 @@ impl CartActor {
 /// An add that is in force: actor, number, quantity.
 type Add = (String, u64, u64);
 
-/// Items and their quantities.
+/// Items and their quantities, merged by the client.
+///
+/// Superseded by [`Change`](crate::Change). It remains for carts that are stored in this format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cart {
