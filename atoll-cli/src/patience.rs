@@ -15,9 +15,6 @@ const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// Repeats a call until it succeeds, fails for good, or all attempts are made.
-///
-/// # Errors
-/// The last failure.
 pub(crate) async fn patiently<T, F>(mut call: impl FnMut() -> F) -> Result<T, Error>
 where
     F: Future<Output = Result<T, Error>>,

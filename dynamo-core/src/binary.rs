@@ -125,7 +125,6 @@ impl Reader {
     ///
     /// Rejects overlong encodings and values beyond 64 bits.
     #[inline]
-    #[inline]
     pub fn varint(&mut self) -> Result<u64, DecodeError> {
         match self.rest.first() {
             Some(&byte @ ..0x80) => {

@@ -9,7 +9,7 @@
 //! | [`request`] | bytes of a request to checked values |
 //! | [`operations`] | get, put, delete, change and touch, whoever asks for them |
 //! | `listing` | one page of the keys of a bucket |
-//! | [`dispatch`], [`balance`], [`hedge_budget`], [`probe`] | the hop to a coordinator |
+//! | [`dispatch`] | the hop to a coordinator |
 //! | [`answer`], [`refused`] | a coordinator's answer to bytes for the client |
 //! | [`guard`], [`audit`] | API keys and what each route needs; the log of changes |
 //! | [`api`], [`routes`], [`openapi`] | the routes and their description |
@@ -32,13 +32,11 @@ pub mod agent;
 pub mod answer;
 pub mod api;
 pub mod audit;
-pub mod balance;
 pub mod config;
 pub mod console;
 pub mod dispatch;
 pub mod fan_out;
 pub mod guard;
-pub mod hedge_budget;
 pub mod limits;
 mod listing;
 pub mod merge;
@@ -46,7 +44,6 @@ pub mod metrics;
 pub mod node_answer;
 pub mod openapi;
 pub mod operations;
-pub mod probe;
 pub mod redis;
 pub mod refused;
 mod regions;

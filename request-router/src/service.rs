@@ -27,14 +27,14 @@ use tower::util::MapResponseLayer;
 
 use crate::audit::deletes::BulkDeletes;
 use crate::audit::{Changes, enter_changes};
-use crate::balance::Balance;
 use crate::config::RouterConfig;
 use crate::dispatch::Messages;
+use crate::dispatch::balance::Balance;
+use crate::dispatch::probe;
 use crate::guard::Guard;
 use crate::limits::BATCH_READ_AHEAD_DIVISOR;
 use crate::metrics::RouterMetrics;
 use crate::node_answer::HintsRound;
-use crate::probe;
 use crate::redis::Redis;
 use crate::ring_view::RingView;
 use crate::routes::{self, Pool};

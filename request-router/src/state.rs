@@ -18,9 +18,9 @@ use service_kit::time::Clock;
 use tokio::sync::watch;
 
 use crate::audit::deletes::BulkDeletes;
-use crate::balance::Balance;
 use crate::config::{LimitsConfig, RouterConfig};
 use crate::dispatch::Messages;
+use crate::dispatch::balance::Balance;
 use crate::metrics::RouterMetrics;
 use crate::node_answer::HintsRound;
 use crate::ring_view::RingView;

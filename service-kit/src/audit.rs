@@ -252,9 +252,6 @@ pub enum BrokenChain {
 }
 
 /// Reads a file from its beginning and checks every link.
-///
-/// # Errors
-/// The first line that does not follow from the one before it.
 pub fn verify(path: &Path) -> Result<Verified, BrokenChain> {
     let mut reader = BufReader::new(File::open(path)?);
     let mut verified = Verified { entries: 0, last_hash: hash_of_nothing() };

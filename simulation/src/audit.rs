@@ -143,9 +143,6 @@ impl Audit {
     }
 
     /// Checks a record that was stored or is about to be sent.
-    ///
-    /// # Errors
-    /// The first rule that the record breaks.
     pub fn record(&self, key: Key, record: &Record) -> Result<(), String> {
         let known = |actor: ActorId| self.highest.get(&(key, actor)).copied().unwrap_or(0);
         let vector = record.clock().vector().map(|(actor, entry)| (actor, entry.counter));

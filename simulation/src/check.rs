@@ -23,9 +23,6 @@ pub struct Promises {
 }
 
 /// Runs all checks, and returns the known issues that the history shows.
-///
-/// # Errors
-/// The first broken invariant, with details.
 pub fn check(history: &History, promises: Promises) -> Result<Findings, String> {
     let mut findings = Findings::new();
     check_ended(history)?;

@@ -102,9 +102,6 @@ fn is_promised(put: &PutEntry) -> bool {
 }
 
 /// Runs all checks, and returns the known issues that the history shows.
-///
-/// # Errors
-/// The first broken promise, with details.
 pub fn check_edits(history: &History, promises: Promises) -> Result<Findings, String> {
     let mut findings = Findings::new();
     for (key, value) in &history.values {

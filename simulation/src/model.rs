@@ -51,9 +51,6 @@ impl History {
     /// Compares a record with the set of events that it ought to know. `twins` gives the other
     /// events of the put that made an event. The record may lack a sibling if another event of the
     /// same put is superseded.
-    ///
-    /// # Errors
-    /// The difference, in words.
     pub fn check(
         &self,
         record: &Record,

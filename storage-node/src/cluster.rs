@@ -21,7 +21,7 @@ use service_kit::shutdown::Shutdown;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::age::AgeKeeper;
+use crate::background::age::AgeKeeper;
 use crate::limits::{ADVERTISE_INTERVAL, AGENT_RETRY, AGENT_TIMEOUT, SIZE_INTERVAL};
 use crate::node::Node;
 use crate::node_file::NodeFileError;

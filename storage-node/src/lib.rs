@@ -16,20 +16,18 @@
 //! | [`cluster`] | follows the ring, and reports the store to the membership agent |
 //! | [`store`], [`engine`] | records and hints; below them the files, one writer each |
 //! | [`data_dir`], [`node_file`], [`epoch`] | the owner of the data, and the actor that mints |
-//! | [`age`] | noticing a store from an old snapshot |
+//! | [`background::age`] | noticing a store from an old snapshot |
 //! | [`metrics`], [`limits`] | metrics for operators, and all limits |
 //!
 //! Decisions about replication, versions or ownership are in `dynamo-core`. This crate performs
 //! them.
 
-pub mod age;
 pub mod api;
 pub mod args;
 pub mod background;
 pub mod cluster;
 pub mod config;
 pub mod coordinator;
-mod counting;
 pub mod data_dir;
 pub mod engine;
 pub mod epoch;
@@ -37,7 +35,6 @@ pub mod freshness;
 pub mod handoff;
 pub mod last_backup;
 pub mod limits;
-mod measure;
 pub mod metrics;
 pub mod node;
 pub mod node_file;

@@ -21,6 +21,7 @@ use tokio::task::JoinSet;
 use tokio_util::task::TaskTracker;
 
 use crate::background::load::RecentLoad;
+use crate::background::measure;
 use crate::background::{self, Permits};
 use crate::cluster::{ClusterError, RING_READY, advertise, follow, learn_node, parse_view};
 use crate::config::{BackgroundSettings, StorageConfig};
@@ -35,7 +36,6 @@ use crate::freshness::ResponseTimes;
 use crate::handoff;
 use crate::handoff::schedule::Handoff;
 use crate::last_backup::LastBackup;
-use crate::measure;
 use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::node_file::{NodeFileError, read_node_file};

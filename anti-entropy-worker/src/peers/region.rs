@@ -103,7 +103,7 @@ impl Routers {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
-            let is_routers = match &error {
+            let try_next_router = match &error {
                 // A router may not have received a new key yet.
                 CallError::Refused(problem) => {
                     problem.status().is_server_error()
@@ -111,13 +111,13 @@ impl Routers {
                 }
                 _ => true,
             };
-            if is_routers {
+            if try_next_router {
                 let next = turn.wrapping_add(1);
                 self.current
                     .compare_exchange(turn, next, Ordering::Relaxed, Ordering::Relaxed)
                     .ok();
             }
-            if !is_routers || tries == routers.len() {
+            if !try_next_router || tries == routers.len() {
                 return Err(error);
             }
             tries += 1;

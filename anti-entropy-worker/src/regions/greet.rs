@@ -8,7 +8,7 @@ use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::links::notes_second_crdt;
 use dynamo_core::operators::messages::usage::{USAGE_PATH, UsageRequest};
 use dynamo_core::operators::usage::estimate::buckets_in_use;
-use dynamo_core::regions::far::Unwelcome;
+use dynamo_core::regions::far::LinkRefusal;
 use dynamo_core::regions::linking::{LINK_PROFILE_PATH, Probe, Profile, clock_skew_ms};
 use dynamo_core::regions::messages::{Greeting, Hello, LINK_HELLO_PATH, LinkRequest, REGIONS_PATH};
 use dynamo_core::regions::mismatch;
@@ -78,7 +78,7 @@ impl Regions {
             self.link(region, request).await?;
         }
         if !hello.is_linked {
-            return Err(format!("it refuses: {}", Unwelcome::Unlinked(view.cluster())));
+            return Err(format!("it refuses: {}", LinkRefusal::Unlinked(view.cluster())));
         }
         let Hello { cluster, partitions, cluster_version, .. } = hello;
         let hello = Arc::new(hello);
@@ -126,9 +126,6 @@ impl Regions {
     }
 
     /// Checks that this host reaches a region at each of its URLs.
-    ///
-    /// # Errors
-    /// The first failure.
     pub async fn probe(&self, probe: Probe) -> Result<(), String> {
         let view = self.view.load_full().ok_or("this host has no ring yet")?;
         let mut calls = JoinSet::new();

@@ -51,9 +51,6 @@ struct Exported<'a> {
 }
 
 /// The line of one version, with its end.
-///
-/// # Errors
-/// Only a bug can cause one.
 pub fn write(
     key: &[u8],
     version: &Version,

@@ -18,7 +18,7 @@ use crate::versions::state::stored::is_state;
 
 /// Why a request of another region is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Unwelcome {
+pub enum LinkRefusal {
     #[error("the request is for the cluster {0}, and this is another one")]
     OtherCluster(ClusterId),
     #[error(
@@ -46,26 +46,23 @@ pub fn mesh(view: &ClusterView) -> u64 {
 /// Checks that `cluster` was not forgotten here.
 ///
 /// # Errors
-/// [`Unwelcome::Forgotten`].
-pub fn check_remembered(view: &ClusterView, cluster: ClusterId) -> Result<(), Unwelcome> {
+/// [`LinkRefusal::Forgotten`].
+pub fn check_remembered(view: &ClusterView, cluster: ClusterId) -> Result<(), LinkRefusal> {
     let is_gone = view.forgotten_links().any(|link| link.cluster == cluster);
-    if is_gone { Err(Unwelcome::Forgotten(cluster)) } else { Ok(()) }
+    if is_gone { Err(LinkRefusal::Forgotten(cluster)) } else { Ok(()) }
 }
 
 /// Checks that `caller` may use the link. A removal must also have asked every region that this one
 /// knows.
-///
-/// # Errors
-/// [`Unwelcome`].
-pub fn admit(view: &ClusterView, caller: Caller, is_removal: bool) -> Result<(), Unwelcome> {
+pub fn admit(view: &ClusterView, caller: Caller, is_removal: bool) -> Result<(), LinkRefusal> {
     if caller.to != view.cluster() {
-        return Err(Unwelcome::OtherCluster(caller.to));
+        return Err(LinkRefusal::OtherCluster(caller.to));
     }
     check_remembered(view, caller.from)?;
     if !view.links().any(|link| link.cluster == caller.from) {
-        return Err(Unwelcome::Unlinked(caller.from));
+        return Err(LinkRefusal::Unlinked(caller.from));
     }
-    if is_removal && caller.mesh != mesh(view) { Err(Unwelcome::OtherLinks) } else { Ok(()) }
+    if is_removal && caller.mesh != mesh(view) { Err(LinkRefusal::OtherLinks) } else { Ok(()) }
 }
 
 /// The answer to a greeting of the cluster `from`.
@@ -95,7 +92,7 @@ pub(super) fn bucket_rules(view: &ClusterView, bucket: Option<&Bucket>) -> Rules
 
 /// Why a record of another region is not merged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Unwanted {
+pub enum RecordRefusal {
     /// Its bucket stays in this region.
     LocalBucket,
     /// It has a plain value beyond the limit of this region.
@@ -103,21 +100,22 @@ pub enum Unwanted {
 }
 
 /// Checks a record of another region. States are exempt from `value_bytes`: merges let them grow.
-///
-/// # Errors
-/// [`Unwanted`].
 pub fn check_record(
     view: &ClusterView,
     (object, record): (&ObjectKey, &Record),
     value_bytes: usize,
-) -> Result<(), Unwanted> {
+) -> Result<(), RecordRefusal> {
     if view.class(object.bucket()).is_local() {
-        return Err(Unwanted::LocalBucket);
+        return Err(RecordRefusal::LocalBucket);
     }
     let mut plain = record.siblings().filter(|sibling| !is_state(sibling));
     let is_large =
         |content: &Content| matches!(content, Content::Value(v) if v.bytes.len() > value_bytes);
-    if plain.any(|sibling| is_large(&sibling.content)) { Err(Unwanted::TooLarge) } else { Ok(()) }
+    if plain.any(|sibling| is_large(&sibling.content)) {
+        Err(RecordRefusal::TooLarge)
+    } else {
+        Ok(())
+    }
 }
 
 /// Why a question of another region gets no answer.
@@ -148,9 +146,6 @@ pub fn check_removals(view: &ClusterView, items: &[ReapItem]) -> Result<(), NoAn
 }
 
 /// The node that tells another region the digest of a subtree.
-///
-/// # Errors
-/// [`NoAnswer`].
 pub fn subtree_holder(
     view: &ClusterView,
     class: Class,
@@ -166,9 +161,6 @@ pub fn subtree_holder(
 }
 
 /// The node that shows another region the record of `object`.
-///
-/// # Errors
-/// [`NoAnswer`].
 pub fn record_holder(
     view: &ClusterView,
     object: &ObjectKey,

@@ -12,7 +12,7 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::links::Link;
 use dynamo_core::params::{BucketProps, Reconciliation, Regions};
-use dynamo_core::regions::far::{self, NoAnswer, Unwelcome};
+use dynamo_core::regions::far::{self, LinkRefusal, NoAnswer};
 use dynamo_core::regions::messages::{
     BucketRegions, CALLER_HEADER, Caller, Greeting, LINK_HELLO_PATH, LinkRequest, OutboxPage,
     OutboxRequest, RegionStatus, Rules, Waiting, link_path,
@@ -194,10 +194,10 @@ fn only_a_linked_cluster_is_admitted() {
     let stranger = ClusterId(9);
     let cases = [
         (good, None),
-        (Caller { to: stranger, ..good }, Some(Unwelcome::OtherCluster(stranger))),
-        (Caller { from: stranger, ..good }, Some(Unwelcome::Unlinked(stranger))),
-        (Caller { from: FORGOTTEN, ..good }, Some(Unwelcome::Forgotten(FORGOTTEN))),
-        (Caller { mesh: 0, ..good }, Some(Unwelcome::OtherLinks)),
+        (Caller { to: stranger, ..good }, Some(LinkRefusal::OtherCluster(stranger))),
+        (Caller { from: stranger, ..good }, Some(LinkRefusal::Unlinked(stranger))),
+        (Caller { from: FORGOTTEN, ..good }, Some(LinkRefusal::Forgotten(FORGOTTEN))),
+        (Caller { mesh: 0, ..good }, Some(LinkRefusal::OtherLinks)),
     ];
     for (caller, refusal) in cases {
         assert_eq!(far::admit(&view, caller, true).err(), refusal);

@@ -48,9 +48,6 @@ pub async fn forget(
 }
 
 /// `POST /v1/links`.
-///
-/// # Errors
-/// As [`link`].
 pub async fn registers(
     State(state): State<ApiState>,
     headers: HeaderMap,

@@ -117,18 +117,12 @@ pub fn encode(document: &impl Serialize) -> Result<Body, Problem> {
 }
 
 /// Encodes a document as bytes.
-///
-/// # Errors
-/// As [`encode`].
 pub fn to_json(document: &impl Serialize) -> Result<Vec<u8>, Problem> {
     let mut json = Vec::new();
     write_json(document, &mut json).map(|()| json)
 }
 
 /// Adds a document to `out`.
-///
-/// # Errors
-/// As [`encode`].
 pub fn write_json(document: &impl Serialize, out: &mut Vec<u8>) -> Result<(), Problem> {
     serde_json::to_writer(out, document).map_err(|error| {
         tracing::error!(%error, "an answer could not be encoded");

@@ -8,6 +8,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `attempts` | performs the effects of the race of one operation |
+//! | [`balance`], [`hedge_budget`], [`probe`] | the load and health of coordinators |
 //! | `messages` | operations for one coordinator, many in one message |
 //! | `single` | one operation as a request of its own, for hosts of earlier releases |
 //! | `watch` | a get that waits for a change, at one node at a time |
@@ -16,7 +17,10 @@
 //! ([`dynamo_core::requests::routing`]).
 
 mod attempts;
+pub mod balance;
+pub mod hedge_budget;
 mod messages;
+pub mod probe;
 mod single;
 mod watch;
 
@@ -36,7 +40,7 @@ use service_kit::peer::{NotSentReason, PeerError, PeerResponse};
 
 pub use self::messages::Messages;
 use crate::answer::{Coordinated, Trip};
-use crate::balance::Balance;
+use crate::dispatch::balance::Balance;
 use crate::limits::CANDIDATES_MAX;
 use crate::operations::{Get, Origin, Write};
 use crate::refused::Refused;

@@ -50,9 +50,6 @@ enum AfterAttempt {
 impl Router {
     /// Sends the watch of `get` to one node after the other until a response is final. `None` if
     /// the time is over, and there is nothing new.
-    ///
-    /// # Errors
-    /// The first refusal, or the router's own if no node answered.
     pub(crate) async fn watch(
         &self,
         get: &Get,

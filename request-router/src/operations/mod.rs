@@ -152,9 +152,6 @@ impl Router {
     }
 
     /// Reads an object. An absent one is a result without siblings.
-    ///
-    /// # Errors
-    /// As for [`Self::run`].
     pub async fn get(&self, get: &Get, origin: Origin<'_>) -> Result<Coordinated, Refused> {
         let forward = Forward::read(get, self.ring()?, origin);
         let message = OperationMessage::Get(get.message());

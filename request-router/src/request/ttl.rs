@@ -6,9 +6,6 @@ use super::query::digits;
 use crate::limits::TTL_S_MAX;
 
 /// The seconds in a text, if they are at least `least`.
-///
-/// # Errors
-/// What is expected instead.
 pub fn seconds(text: &str, least: u64) -> Result<u64, String> {
     // The number is as strict as the other numbers of a query.
     let number = digits(text.trim_end_matches(char::is_alphabetic));

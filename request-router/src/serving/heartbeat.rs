@@ -21,11 +21,11 @@ use service_kit::peer::{PeerClient, PeerRequest, PeerResponse};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::http::REQUIRE_SERVING;
+use crate::dispatch::probe::PING;
 use crate::limits::{
     HEARTBEAT_INTERVAL_TICKS, HEARTBEAT_LOST_TICKS, HEARTBEAT_NODES_MAX, HEARTBEAT_RECENT_TICKS,
     HEARTBEAT_TICK, HEARTBEAT_TIMEOUT,
 };
-use crate::probe::PING;
 use crate::ring_view::RingView;
 
 /// The process that is pinged.

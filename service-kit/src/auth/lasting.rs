@@ -7,9 +7,6 @@ use crate::limits::RELOAD_INTERVAL;
 
 /// Waits for `work` as long as `permitted` holds. It is checked at intervals, and before the result
 /// is given out.
-///
-/// # Errors
-/// The first refusal of `permitted`.
 pub async fn while_permitted<T>(
     permitted: impl Fn() -> Result<(), Problem>,
     work: impl Future<Output = T>,

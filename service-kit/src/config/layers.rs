@@ -111,9 +111,6 @@ pub struct Sources {
 }
 
 /// The settings that result from defaults and `sources`.
-///
-/// # Errors
-/// The first key that is unknown or wrong.
 pub fn load<T>(sources: &Sources) -> Result<T, ConfigError>
 where
     T: Serialize + DeserializeOwned + Default + Validate,

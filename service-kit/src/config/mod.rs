@@ -38,9 +38,6 @@ impl Invalid {
 /// Settings that check which of their values are valid together.
 pub trait Validate {
     /// Checks ranges and combinations.
-    ///
-    /// # Errors
-    /// The first setting that is wrong.
     fn validate(&self) -> Result<(), Invalid>;
 }
 

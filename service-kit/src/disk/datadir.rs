@@ -15,9 +15,6 @@ pub fn create_private_dir(path: &Path) -> io::Result<()> {
 }
 
 /// The first `bytes_max` bytes of `path`; `None` if there is no such file.
-///
-/// # Errors
-/// Any other failure to open or read it.
 pub fn read_bounded(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
     let file = match File::open(path) {
         Ok(file) => file,

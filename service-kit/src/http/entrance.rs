@@ -37,9 +37,6 @@ pub trait Check: Clone + Send + Sync + 'static {
 
     /// Lets a request in. The check may add facts about the caller to the extensions, for the
     /// handler.
-    ///
-    /// # Errors
-    /// The refusal, as the response to the request.
     fn check(&self, request: Request) -> Result<(Request, Self::Pass), Problem>;
 }
 

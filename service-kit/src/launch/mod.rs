@@ -222,9 +222,6 @@ fn runtime(name: &'static str, workers: usize) -> std::io::Result<tokio::runtime
 }
 
 /// The settings from flags, environment and file.
-///
-/// # Errors
-/// The first key that is unknown or wrong.
 pub fn settings<C: ServiceConfig>(
     flags: &CommonFlags,
     extra: Vec<Override>,

@@ -47,9 +47,6 @@ impl PeerResponse {
     }
 
     /// Returns the response if its status is 2xx, else the peer's refusal.
-    ///
-    /// # Errors
-    /// The problem in the response.
     pub fn into_success(self) -> Result<Self, Problem> {
         if self.status.is_success() {
             return Ok(self);

@@ -44,9 +44,6 @@ pub(super) struct SendFailure {
 
 impl Connection {
     /// Starts HTTP over `stream`.
-    ///
-    /// # Errors
-    /// An error of the HTTP library.
     pub(super) async fn start<S>(stream: S, opened: Mono) -> Result<Self, hyper::Error>
     where
         S: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,

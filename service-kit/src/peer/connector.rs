@@ -136,7 +136,7 @@ impl Connector for TcpConnector {
         let named = async { self.by_name(address).await.map(|stream| (stream, false)) };
         let (stream, was_there) = first_success(direct, PEER_NAME_DELAY, named).await?;
         if !was_there {
-            self.names.doubt(address);
+            self.names.mark_stale(address);
         }
         Ok(stream)
     }
@@ -148,7 +148,7 @@ impl Connector for TcpConnector {
     }
 
     fn doubt_host(&self, address: &str) {
-        self.names.doubt(address);
+        self.names.mark_stale(address);
     }
 }
 

@@ -100,9 +100,6 @@ pub struct AgedConfig {
 }
 
 /// Runs one seed to its end.
-///
-/// # Errors
-/// The first violation that no known issue explains.
 pub fn run(config: AgedConfig) -> Result<AgedReport, String> {
     let AgedConfig { seed, days, finalized_on, counters } = config;
     let shape = [(1, 5), (2, 3), (1, 3), (2, 5)][(seed % 4) as usize];

@@ -61,9 +61,6 @@ pub const MUST_COVER: &[&str] = &[
 ];
 
 /// Runs one seed. Returns the behaviours that it has reached.
-///
-/// # Errors
-/// The first rule that was broken.
 pub fn run(seed: u64, mutant: Option<RegionMutant>) -> Result<BTreeSet<&'static str>, String> {
     let count = if seed.is_multiple_of(3) { 3 } else { 2 };
     let loses_disks = seed % 2 == 1;

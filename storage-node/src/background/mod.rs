@@ -13,8 +13,11 @@
 //!
 //! [`SliceController`]: dynamo_core::repair::admission::SliceController
 
+pub mod age;
 pub mod control;
+mod counting;
 pub mod load;
+pub(crate) mod measure;
 pub mod scrub;
 pub mod shed;
 

@@ -13,7 +13,7 @@ use service_kit::rng::OsEntropy;
 use service_kit::shutdown::Shutdown;
 use tokio::task::spawn_blocking;
 
-use crate::age::horizon_of;
+use crate::background::age::horizon_of;
 use crate::limits::SLICE_WAIT_MAX;
 use crate::node::Node;
 

@@ -6,7 +6,7 @@
 //! | [`put`], [`merge`] | the two ways in which a record changes |
 //! | [`preload`] | the rows that reads and writes will need |
 //! | [`applied`] | deduplication: the puts of the last minutes, so that a repeated one is not applied twice |
-//! | [`hints`], [`hint_form`] | replicas kept for other nodes, in a file of their own |
+//! | [`hints`] | replicas kept for other nodes, in a file of their own |
 //! | [`tree`], [`keys`] | the Merkle tree over the records, and the keys of its leaves |
 //! | [`names`] | the key index, for listings |
 //! | [`expiries`] | the expiry index, by which expired values release their space |
@@ -28,7 +28,6 @@
 mod age;
 pub mod applied;
 pub mod expiries;
-pub mod hint_form;
 pub mod hints;
 pub mod keys;
 pub mod merge;
@@ -46,8 +45,6 @@ pub mod tree;
 pub mod watchers;
 
 mod corrupt;
-mod hint_accounts;
-mod hint_jobs;
 mod replacement;
 pub mod seal;
 mod seal_row;

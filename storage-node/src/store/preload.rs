@@ -11,7 +11,7 @@ use dynamo_core::versions::clock::expired::next_shed;
 use dynamo_core::versions::codec::record::decode_record;
 use dynamo_core::versions::name_state::NameState;
 
-use super::hint_form::{hint_key, index_key};
+use super::hints::form::{hint_key, index_key};
 use super::hints::{BY_TARGET, HINTS, HintStore, hints_of};
 use super::names::row_key;
 use super::tables::{EXPIRIES, NAMES, RECORDS, TREE};

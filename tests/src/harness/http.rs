@@ -93,9 +93,6 @@ impl Http {
     }
 
     /// Sends one request. `Err` is a failure of the connection, as text.
-    ///
-    /// # Errors
-    /// Connection failures.
     pub fn send(
         &self,
         method: &str,
@@ -136,9 +133,6 @@ impl Http {
 }
 
 /// Sends one request. Every status counts as an answer.
-///
-/// # Errors
-/// Connection failures, as text.
 pub async fn send(
     client: &reqwest::Client,
     method: &str,

@@ -23,7 +23,7 @@ enum Fault {
     /// An empty store replaces that of the destination.
     DestinationWiped,
     /// The node leaves again, and then comes back.
-    Unwanted,
+    RecordRefusal,
     /// The ring changes elsewhere.
     OtherOwners,
 }
@@ -34,7 +34,7 @@ const FAULTS: [Fault; 7] = [
     Fault::HolderAway,
     Fault::HolderWiped,
     Fault::DestinationWiped,
-    Fault::Unwanted,
+    Fault::RecordRefusal,
     Fault::OtherOwners,
 ];
 
@@ -82,7 +82,7 @@ fn run(fault: Option<(Fault, usize)>) -> (usize, World) {
             Some(Fault::HolderAway) => world.hosts[1].up = false,
             Some(Fault::HolderWiped) => world.wipe(1),
             Some(Fault::DestinationWiped) => world.wipe(JOINER),
-            Some(Fault::Unwanted) => {
+            Some(Fault::RecordRefusal) => {
                 world.change(&BEFORE);
                 (0..world.hosts.len()).for_each(|at| world.poll(at));
                 world.change(&AFTER);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
-use dynamo_core::regions::far::{self, Unwelcome};
+use dynamo_core::regions::far::{self, LinkRefusal};
 use dynamo_core::regions::messages::{CALLER_HEADER, Caller, Greeting, Hello};
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::time::WallMs;
@@ -167,7 +167,7 @@ pub(super) fn admitted<'a>(call: &Call<'a>, is_removal: bool) -> Result<Nodes<'a
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "used as the function of map_err")]
-fn unwelcome(why: Unwelcome) -> Problem {
+fn unwelcome(why: LinkRefusal) -> Problem {
     Problem::new(ErrorCode::Conflict, why.to_string())
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use dynamo_core::id::{ClusterId, NodeId, StoreId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::operators::health::{HealthStatus, PartitionHealth};
-use dynamo_core::regions::far::{self, NoAnswer, Unwanted};
+use dynamo_core::regions::far::{self, NoAnswer, RecordRefusal};
 use dynamo_core::regions::recovery::{horizon, without_removed};
 use dynamo_core::regions::sync::{SyncRequest, SyncState};
 use dynamo_core::repair::admission::Kind;
@@ -165,8 +165,8 @@ impl Nodes<'_> {
                 }
                 ReplicaOp::Merge { object, record, .. } => {
                     match far::check_record(view, (&object, &record), value_bytes) {
-                        Err(Unwanted::LocalBucket) => {}
-                        Err(Unwanted::TooLarge) => {
+                        Err(RecordRefusal::LocalBucket) => {}
+                        Err(RecordRefusal::TooLarge) => {
                             results[place] = refused(ErrorCode::Unprocessable)
                         }
                         Ok(()) => {

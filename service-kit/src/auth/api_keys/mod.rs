@@ -159,9 +159,6 @@ impl KeySet {
     }
 
     /// Finds the key that `text` is, and its permissions.
-    ///
-    /// # Errors
-    /// The reason, if `text` is no valid key.
     pub fn verify(&self, text: &str, now: WallMs) -> Result<&Arc<Principal>, Denial> {
         let presented = KeyDigest::of(text);
         let id = id_of(text).ok_or(Denial::Malformed)?;

@@ -172,7 +172,7 @@ impl Names {
 
     /// Forgets the last address of the host in `address` (`host:port`), because it is not there any
     /// more.
-    pub(super) fn doubt(&self, address: &str) {
+    pub(super) fn mark_stale(&self, address: &str) {
         let Some((host, _)) = address.rsplit_once(':') else { return };
         if let Some(name) = self.names.lock().get(host) {
             name.send_modify(|name| name.found = None);

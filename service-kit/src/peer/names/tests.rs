@@ -106,7 +106,7 @@ async fn the_next_process_knows_the_addresses_of_hosts() {
     }
     let next = process();
     assert_eq!(next.known("h2:7710"), at(2));
-    next.doubt("h2:7710");
+    next.mark_stale("h2:7710");
     assert_eq!(next.known("h2:7710"), None);
     assert_eq!(next.resolve("h2:7710").await.unwrap(), Vec::from_iter(at(1)));
 }

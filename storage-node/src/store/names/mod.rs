@@ -114,7 +114,7 @@ impl NamesKeeper {
     ) -> Result<(), EngineError> {
         if before.is_none() && !is_new {
             // The part that the unreadable record had in the counts is unknown.
-            self.usage.doubt();
+            self.usage.schedule_recount();
         }
         if after.is_some() && before == after {
             return Ok(());
@@ -142,8 +142,8 @@ impl NamesKeeper {
     }
 
     /// Has the index built again, because it may differ from the records.
-    pub(super) fn doubt(&self, why: &str) {
-        self.usage.doubt();
+    pub(super) fn invalidate(&self, why: &str) {
+        self.usage.schedule_recount();
         let mut progress = self.progress.lock();
         self.is_doubted.store(true, Ordering::Release);
         if *progress == Progress::Complete {

@@ -17,7 +17,7 @@ use prometheus::Registry;
 use proptest::prelude::*;
 use service_kit::time::{Clock, ManualClock};
 
-use super::super::hint_form::{
+use super::super::hints::form::{
     Hint, HintEntry, decode_entry, decode_hint, encode_entry, encode_hint, from_index_key,
     hint_key, index_key, parse_hint_key,
 };

@@ -114,12 +114,12 @@ impl UsageKeeper {
             let mut counts = self.0.lock();
             (counts.whole, counts.recount) = (Some(Tally::default()), None);
         } else {
-            self.doubt();
+            self.schedule_recount();
         }
     }
 
     /// Has the records counted again.
-    pub(super) fn doubt(&self) {
+    pub(super) fn schedule_recount(&self) {
         self.0.lock().recount = Some(Recount::default());
     }
 

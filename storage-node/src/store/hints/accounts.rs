@@ -1,7 +1,7 @@
 //! Number and size of the hints per target. Counted when the file is opened, and updated with every
 //! hint.
 //!
-//! Not here: the hints themselves ([`super::hints`]), and the jobs that change them.
+//! Not here: the hints themselves ([`super`]), and the jobs that change them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use dynamo_core::id::NodeId;
 use parking_lot::Mutex;
 use service_kit::time::Clock;
 
-use super::hints::{HintCaps, HintTotal};
+use super::{HintCaps, HintTotal};
 use crate::engine::writer::{ReplacementPolicy, SuspectedDamage};
 use crate::metrics::HintMetrics;
 

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use service_kit::shutdown::Shutdown;
 
+use super::counting;
+use crate::freshness;
 use crate::limits::FRESHNESS_INTERVAL;
 use crate::node::Node;
-use crate::{counting, freshness};
 
 /// Pause between two readings of the counters.
 const TICK: Duration = Duration::from_secs(1);

@@ -18,7 +18,7 @@ use dynamo_core::time::Mono;
 use parking_lot::Mutex;
 use service_kit::rng::OsEntropy;
 
-use crate::hedge_budget::HedgeBudget;
+use crate::dispatch::hedge_budget::HedgeBudget;
 use crate::limits::WATCH_CHECK;
 
 /// The state and traffic of all storage nodes, as this process sees them.

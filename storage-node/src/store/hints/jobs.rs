@@ -10,11 +10,11 @@ use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::replica::reconciled;
 use tokio::sync::oneshot;
 
-use super::hint_accounts::Accounts;
-use super::hint_form::{
+use super::accounts::Accounts;
+use super::form::{
     Hint, HintEntry, decode_entry, decode_hint, encode_entry, encode_hint, hint_key, index_key,
 };
-use super::hints::{BY_TARGET, HINTS, HintTotal, KeepRequest, KeepWhat};
+use super::{BY_TARGET, HINTS, HintTotal, KeepRequest, KeepWhat};
 use crate::engine::Tables;
 use crate::engine::error::{EngineError, StoreError};
 use crate::engine::writer::WriteJob;

@@ -5,6 +5,10 @@
 //! at its cap, it drops and counts new hints, and the write goes on without them. There is one hint
 //! per object and target.
 
+mod accounts;
+pub mod form;
+mod jobs;
+
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::path::Path;
@@ -20,11 +24,9 @@ use dynamo_core::versions::clock::record::Record;
 use service_kit::time::Clock;
 use tokio::sync::oneshot;
 
-use super::hint_accounts::{Accounts, HintsSuccessor};
-use super::hint_form::{
-    Hint, HintEntry, decode_entry, decode_hint, from_index_key, parse_hint_key,
-};
-use super::hint_jobs::{KeepJob, RemoveJob};
+use self::accounts::{Accounts, HintsSuccessor};
+use self::form::{Hint, HintEntry, decode_entry, decode_hint, from_index_key, parse_hint_key};
+use self::jobs::{KeepJob, RemoveJob};
 use super::merge::has_values;
 use super::{EngineKind, open_engine};
 use crate::engine::KeyRange;
@@ -35,7 +37,7 @@ use crate::engine::{Engine, TableId};
 use crate::limits::{HINT_CACHE_BYTES, SCAN_BYTES_MAX, SCAN_ROWS_MAX};
 use crate::metrics::{FileMetrics, HintMetrics};
 
-/// Hints by object and target, see [`super::hint_form`].
+/// Hints by object and target, see [`self::form`].
 pub(crate) const HINTS: TableId = TableId(0);
 /// Their index by target.
 pub(crate) const BY_TARGET: TableId = TableId(1);
