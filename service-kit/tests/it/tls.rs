@@ -422,7 +422,7 @@ async fn good_changed_files_are_used_and_bad_ones_are_ignored() {
     let expires = "atoll_tls_certificate_expires_timestamp_seconds";
     let first = served.metric(expires);
     let lifetime: u64 = served.metric("atoll_tls_certificate_lifetime_seconds").parse().unwrap();
-    assert!((DAY.as_secs()..=2 * DAY.as_secs()).contains(&lifetime), "{lifetime}");
+    assert!((86_400..=2 * 86_400).contains(&lifetime), "{lifetime}");
     let reloads = |result: &str| {
         served.metric(&format!("atoll_file_reloads_total{{file=\"tls\",result=\"{result}\"}}"))
     };
