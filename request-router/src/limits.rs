@@ -98,6 +98,10 @@ pub const CATCH_UP_WORKERS_MAX: usize = 3;
 /// Time between two such questions, however many clients wait to return.
 pub const CATCH_UP_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Time for which a region waits after an outage for another that is unreachable. That one may be
+/// lost, and a load balancer would then have no target at all.
+pub const CATCH_UP_PATIENCE: Duration = Duration::from_secs(60);
+
 /// Time for which the result holds. Clients that wait to return ask more often.
 pub const CATCH_UP_VALIDITY: Duration = Duration::from_secs(3);
 

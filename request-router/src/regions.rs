@@ -5,17 +5,19 @@ use std::time::Duration;
 
 use dynamo_core::id::ClusterId;
 use dynamo_core::operators::messages::operations::NodeReport;
+use dynamo_core::params::Regions;
 use dynamo_core::regions::messages::{REGIONS_PATH, RegionStatus};
 use dynamo_core::regions::recovery::RecoveryUpdate;
 use dynamo_core::regions::sync::{
-    CATCH_UP_PATH, COMPARE_PATH, RECOVERY_PATH, StoreReport, SyncRequest,
+    CATCH_UP_PATH, COMPARE_PATH, RECOVERY_PATH, StoreReport, SyncRequest, SyncState,
 };
 use dynamo_core::requests::failure_detector::PeerState;
 use http::Method;
 use serde::Serialize;
+use service_kit::http::error::{ErrorCode, Problem};
 
 use crate::fan_out::{Question, reports};
-use crate::limits::{CATCH_UP_TIMEOUT, CATCH_UP_WORKERS_MAX};
+use crate::limits::{CATCH_UP_TIMEOUT, CATCH_UP_WORKERS_MAX, WORKER_TIMEOUT};
 use crate::ring_view::RingView;
 use crate::state::App;
 
@@ -30,6 +32,16 @@ impl Survey {
     /// True if the region has the writes of this cluster.
     pub(crate) fn is_sent(&self, region: ClusterId) -> bool {
         self.statuses.iter().any(|status| status.cluster == Some(region) && status.is_sent())
+    }
+
+    pub(crate) fn is_partial(&self, region: ClusterId) -> bool {
+        self.statuses.iter().any(|status| status.cluster == Some(region) && status.is_partial())
+    }
+
+    /// True if some store serves no replicated bucket.
+    pub(crate) fn is_fenced(&self) -> bool {
+        let mut gaps = self.stores.iter().filter_map(|store| store.report.as_ref()?.recovery.gap);
+        gaps.any(|gap| gap.is_fenced)
     }
 }
 
@@ -61,6 +73,22 @@ impl App {
         Survey { statuses, stores }
     }
 
+    /// Refuses to start the replication of a bucket during a recovery, which would take its old
+    /// objects for ones that the other region has deleted.
+    pub(crate) async fn check_replication(&self, regions: Regions) -> Result<(), Problem> {
+        let ring = self.ring()?;
+        if !regions.is_all() || ring.view.links().next().is_none() {
+            return Ok(());
+        }
+        let stores = self.survey_regions(&ring, WORKER_TIMEOUT).await.stores;
+        if stores.iter().flat_map(|store| &store.report).all(|store| store.recovery.gap.is_none()) {
+            return Ok(());
+        }
+        let detail =
+            "a restarted host has not synced with all regions yet; see `atoll region list`";
+        Err(Problem::new(ErrorCode::NotReady, detail))
+    }
+
     /// Makes all workers compare their nodes with one region, or with all. A worker that is down
     /// does so when it starts.
     pub(crate) async fn compare_regions(&self, ring: &Arc<RingView>, region: Option<ClusterId>) {
@@ -72,8 +100,12 @@ impl App {
         }
     }
 
-    /// True if this cluster has the writes of other regions; `None` if one cannot be asked.
-    pub(crate) async fn catch_up(&self, ring: &RingView, request: SyncRequest) -> Option<bool> {
+    /// Whether this cluster has the writes of other regions; `None` if one cannot be asked.
+    pub(crate) async fn catch_up(
+        &self,
+        ring: &RingView,
+        request: SyncRequest,
+    ) -> Option<SyncState> {
         let question = Question::workers(Method::POST, CATCH_UP_PATH);
         let question = with_json(question, &request, CATCH_UP_TIMEOUT);
         let mut hosts: Vec<_> = ring.view.members().collect();
@@ -81,8 +113,8 @@ impl App {
         hosts.truncate(CATCH_UP_WORKERS_MAX);
         for host in hosts {
             let response = self.ask_each([(host, question.clone())].into_iter()).await;
-            if let Some(has_all) = reports(response).pop().and_then(|worker| worker.report) {
-                return Some(has_all);
+            if let Some(state) = reports(response).pop().and_then(|worker| worker.report) {
+                return Some(state);
             }
         }
         None

@@ -106,10 +106,15 @@ def send_backlog(eu, line):
 
 def run(eu, us, line):
     fill(eu, us)
-    restart(us, lambda folder: shutil.copytree(folder, f"{folder}.snapshot"))
+    # The snapshots lack deletes that are older than themselves.
+    line.cut()
     deleted = ("notes/gone", "sessions/gone", "sessions/again", "carts/gone")
     for prefix in deleted:
         write(eu, "DELETE", prefix)
+    time.sleep(30)
+    restart(us, lambda folder: shutil.copytree(folder, f"{folder}.snapshot"))
+    line.heal()
+    eventually("in sync", lambda: "in sync" in eu.atoll("region", "sync", "--wait", check=False))
     add(eu, "carts/kept", "pen")
     send_backlog(eu, line)
     # The tombstones of sessions take two rounds.

@@ -7,7 +7,7 @@ use dynamo_core::id::{ClusterId, Incarnation, NodeId, PartitionId};
 use dynamo_core::operators::messages::upgrade::ProcessVersion;
 use dynamo_core::regions::linking::{Probe, ProbeResult};
 use dynamo_core::regions::messages::RegionStatus;
-use dynamo_core::regions::sync::SyncRequest;
+use dynamo_core::regions::sync::{SyncRequest, SyncState};
 use dynamo_core::repair::messages::worker::{
     AntiEntropyDocument, PartitionAgreement, PeerExchange,
 };
@@ -51,7 +51,7 @@ pub async fn compare(
 pub async fn catch_up(
     State(worker): State<Arc<Worker>>,
     StrictJson(request): StrictJson<SyncRequest>,
-) -> Result<JsonAnswer<bool>, Problem> {
+) -> Result<JsonAnswer<SyncState>, Problem> {
     let result = worker.regions.catch_up(request).await;
     result.map(JsonAnswer).map_err(|error| Problem::new(ErrorCode::NotReady, error.to_string()))
 }

@@ -1,13 +1,13 @@
 //! Closes the gap of this host's store ([`dynamo_core::regions::recovery`]), and finds out whether
 //! this region has caught up with the others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dynamo_core::limits::REGION_RETRY;
 use dynamo_core::membership::cluster_view::ClusterView;
-use dynamo_core::regions::recovery::{Gap, RecoveryUpdate, horizon};
+use dynamo_core::regions::recovery::{Gap, Horizon, RecoveryUpdate, horizon};
 use dynamo_core::regions::sync::{StoreReport, SyncRequest, SyncState};
 use dynamo_core::time::WallMs;
 use tokio::task::JoinSet;
@@ -24,7 +24,7 @@ impl Regions {
         let me = self.runner.stores.caller().me();
         let update =
             RecoveryUpdate { grace_ms: grace.as_millis().try_into().ok(), ..Default::default() };
-        let mut announced = BTreeMap::new();
+        let (mut announced, mut inherited) = (BTreeMap::new(), BTreeSet::new());
         loop {
             sleep(REGION_RETRY).await;
             let Some(view) = self.view.load_full().filter(|view| view.links().next().is_some())
@@ -32,6 +32,7 @@ impl Regions {
                 self.is_fenced.store(false, Ordering::Relaxed);
                 continue;
             };
+            let update = RecoveryUpdate { has_unsent: Some(self.has_unsent(&view)), ..update };
             let Ok(store) = self.update_store(update).await else { continue };
             let gap = store.recovery.gap;
             self.is_fenced.store(gap.is_some_and(|gap| gap.is_fenced), Ordering::Relaxed);
@@ -42,7 +43,15 @@ impl Regions {
             }
             // A store that has restarted may have lost records that other regions count as sent.
             let process = view.node(me).map(|node| (node.store_id, node.incarnation));
-            for (_, far) in self.reachable().collect::<Vec<_>>() {
+            for (region, far) in self.reachable().collect::<Vec<_>>() {
+                // The first comparison of a new region ends before it has received everything.
+                if !inherited.contains(&far.cluster)
+                    && !self.is_syncing(&region)
+                    && let Ok(state @ SyncState { is_sent: true, .. }) = self.sync(far, false).await
+                    && self.raise_horizon(far, state.inherited()).await.is_ok()
+                {
+                    inherited.insert(far.cluster);
+                }
                 if announced.get(&far.cluster) != Some(&process)
                     && self.sync(far, true).await.is_ok()
                 {
@@ -52,18 +61,35 @@ impl Regions {
         }
     }
 
+    fn has_unsent(&self, view: &ClusterView) -> bool {
+        let is_partial = |region: &Region| {
+            let progress = region.progress.lock();
+            progress.skips_shared_bucket || progress.comparisons.has_refusals
+        };
+        !self.are_up(view)
+            || self.reachable().any(|(region, _)| self.is_syncing(&region) || is_partial(&region))
+    }
+
     async fn close_gap(&self, view: &ClusterView, gap: Gap) -> Result<(), CallError> {
         let regions: Vec<_> = self.reachable().collect();
         if !view.links().all(|link| regions.iter().any(|(_, far)| far.cluster == link.cluster)) {
             return Err(CallError::NoAddress);
         }
-        for (region, far) in regions {
-            if gap.has_missed(self.sync(far, false).await?.horizon) {
+        for (region, far) in &regions {
+            let horizon = self.sync(*far, false).await?.horizon;
+            if gap.has_missed(horizon) {
                 tracing::warn!(
                     region.name,
                     "this store is from an old snapshot; applying the deletes that it has missed"
                 );
-                self.sync_both_ways(&region, far).await?;
+                self.sync_both_ways(region, *far).await?;
+                // A third region may be from snapshots too, and may have sent deleted values here.
+                for (_, other) in &regions {
+                    self.raise_horizon(*other, horizon.unwrap_or_default()).await?;
+                }
+                if regions.len() > 1 {
+                    self.sync_both_ways(region, *far).await?;
+                }
             }
         }
         self.update_store(RecoveryUpdate { closes_gap: Some(gap.since), ..Default::default() })
@@ -96,27 +122,30 @@ impl Regions {
         let horizon = self.sync(far, false).await?.horizon;
         // The horizon proves something only about a gap that is still open after it was read.
         let has_missed = self.gaps().await?.iter().any(|gap| gap.has_missed(horizon));
-        Ok(horizon.filter(|_| has_missed))
+        Ok(horizon.filter(|_| has_missed).map(|horizon| horizon.died))
     }
 
-    /// True if this region has the writes of one other region, or of all.
-    pub async fn catch_up(&self, request: SyncRequest) -> Result<bool, CallError> {
+    /// Whether this region has the writes of one other region, or of all.
+    pub async fn catch_up(&self, request: SyncRequest) -> Result<SyncState, CallError> {
         let view = self.view.load_full().ok_or(CallError::NoAddress)?;
-        let mut has_all = true;
+        let mut all = SyncState { is_sent: true, ..SyncState::default() };
         for link in view.links().filter(|link| request.region.is_none_or(|id| id == link.cluster)) {
             let far = self.reachable().map(|(_, far)| far).find(|far| far.cluster == link.cluster);
             let far =
                 far.ok_or_else(|| CallError::Region(format!("the link to {} is down", link.name)))?;
-            has_all &= self.sync(far, request.start).await?.is_sent;
+            let state = self.sync(far, request.start).await?;
+            all.is_sent &= state.is_sent;
+            all.is_partial |= state.is_partial;
         }
-        Ok(has_all && !self.gaps().await?.iter().any(|gap| gap.is_fenced))
+        all.is_sent &= !self.gaps().await?.iter().any(|gap| gap.is_fenced);
+        Ok(all)
     }
 
     async fn sync(&self, far: Far, start: bool) -> Result<SyncState, CallError> {
         match self.runner.stores.sync(far.cluster, start).await {
             // From a finalized region, a 404 is the fault of a proxy.
             Err(error) if far.cluster_version.is_first() && is_of_earlier_release(&error) => {
-                Ok(SyncState { horizon: None, is_sent: true })
+                Ok(SyncState { is_sent: true, ..SyncState::default() })
             }
             other => other,
         }
@@ -129,7 +158,12 @@ impl Regions {
         stores: &[StoreReport],
     ) -> Result<(), CallError> {
         let horizon = horizon(stores.iter().map(|store| &store.recovery), far.cluster);
-        let compared = Some((far.cluster, horizon.unwrap_or_default()));
+        let inherited = self.sync(far, false).await.unwrap_or_default().inherited();
+        self.raise_horizon(far, horizon.unwrap_or_default().join(inherited)).await
+    }
+
+    async fn raise_horizon(&self, far: Far, horizon: Horizon) -> Result<(), CallError> {
+        let compared = Some((far.cluster, horizon));
         self.update_store(RecoveryUpdate { compared, ..Default::default() }).await.map(drop)
     }
 

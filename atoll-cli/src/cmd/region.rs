@@ -1,9 +1,10 @@
 //! `atoll region`.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use atoll_client::{Client, RegionStatus};
 use clap::Subcommand;
+use dynamo_core::limits::REGION_TROUBLE_MAX;
 use serde_json::json;
 
 use super::confirm::{can_ask, is_agreed};
@@ -62,6 +63,12 @@ impl RegionCommand {
             Self::Sync { name, wait } => return sync(client, name, wait, output).await,
             Self::Forget { name, yes, force } => (name, yes, force),
         };
+        if !client.cluster().ring().await?.links.iter().any(|link| link.name == name) {
+            return Err(Failure::new(
+                exit::NOT_FOUND,
+                format!("no region is named {name} here; see `atoll region list`"),
+            ));
+        }
         let is_up = |region: &RegionStatus| region.region == name && region.reachable;
         if !force && client.cluster().regions().await?.iter().any(is_up) {
             let message = format!("the link to {name} is up; to give it up for good, add --force");
@@ -112,21 +119,37 @@ pub(super) async fn wait_for_sync(
     name: &str,
     output: Output,
 ) -> Result<(), Failure> {
+    if client.cluster().health().await.is_ok_and(|health| health.status == "unavailable") {
+        output.note(
+            "some partitions have no quorum, and the sync may wait for them; see `atoll health`",
+        );
+    }
     let (cluster, bar) = (client.cluster(), output.progress(None, "{spinner} {msg} {elapsed}"));
-    let (mut sent, mut received) = (false, false);
+    let (mut sent, mut received, mut partial) = (false, false, false);
     while !(sent && received) {
         let state = |is_done| if is_done { "done" } else { "running" };
         bar.set_message(format!("to {name}: {}, from {name}: {}", state(sent), state(received)));
         tokio::time::sleep(SYNC_POLL).await;
         let progress = patiently(|| cluster.sync_region(name, false)).await?;
         (sent, received) = (sent || progress.sent, received || progress.received);
+        partial = progress.partial;
+    }
+    // A region that is recovering refuses some records at first.
+    let end = Instant::now() + REGION_TROUBLE_MAX;
+    while partial && Instant::now() < end {
+        tokio::time::sleep(SYNC_POLL).await;
+        partial = patiently(|| cluster.sync_region(name, false)).await?.partial;
     }
     bar.finish_and_clear();
-    let is_held_back = |of: &RegionStatus| {
-        of.region == name && (of.refusing || !of.held_back.is_empty() || !of.unlike.is_empty())
-    };
+    let is_held_back =
+        |of: &RegionStatus| of.region == name && (of.is_partial() || !of.unlike.is_empty());
     match cluster.regions().await?.into_iter().find(is_held_back) {
         Some(status) => Err(Failure::new(exit::UNAVAILABLE, status.warnings().join("; "))),
+        None if partial => {
+            let message =
+                format!("some records of {name} do not arrive here; see `atoll region list` there");
+            Err(Failure::new(exit::UNAVAILABLE, message))
+        }
         None => Ok(()),
     }
 }
@@ -161,7 +184,7 @@ fn row(region: &RegionStatus, is_forgotten: bool) -> Vec<String> {
     let link = match (region.reachable, region.syncing) {
         (false, _) => "down",
         (true, true) => "syncing",
-        (true, false) if region.refusing || !region.held_back.is_empty() => "partial",
+        (true, false) if region.is_partial() => "partial",
         (true, false) => "up",
     };
     let equal = region.last_equal_ms.map(|at| rfc3339(UNIX_EPOCH + Duration::from_millis(at.0)));

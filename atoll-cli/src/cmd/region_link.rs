@@ -126,7 +126,13 @@ impl Side {
     async fn step(&self, other: &Self, step: Step) -> Result<(), Failure> {
         let done =
             self.client.cluster().link_region(&other.name, other.profile.cluster, step).await;
-        done.map_err(|error| failed(&self.name, error))
+        done.map_err(|error| {
+            let mut failure = failed(&self.name, error);
+            if failure.exit == exit::CONFLICT {
+                failure.message += &format!(" (with an endpoint of {})", self.name);
+            }
+            failure
+        })
     }
 
     async fn grant(&self, other: &Self, exclusive: bool) -> Result<(), Failure> {
@@ -200,6 +206,11 @@ impl Link {
                 output.note(format!("warning in {}: {warning}", side.name));
             }
             other.grant(side, true).await?;
+            if let [url] = &other.access.routers[..] {
+                output.note(format!(
+                    "the link depends on {url}; unless that is a load balancer, list more routers"
+                ));
+            }
             let others = side.profile.links.iter().filter(|of| of.cluster != other.profile.cluster);
             for third in others.filter(|of| other.profile.link_to(of.cluster).is_none()) {
                 let (name, third) = (&other.name, &third.name);
@@ -241,6 +252,11 @@ impl Link {
                 exit::USAGE,
                 "https:// needs the CA of that region: add --remote-ca",
             ));
+        }
+        if remote.ca.is_some()
+            && !self.urls.iter().chain(&self.local_url).all(|url| url.contains("://"))
+        {
+            return Err(Failure::new(exit::USAGE, "begin each URL with https:// or http://"));
         }
         let mut here =
             Side::open("this region", global, &or(&self.local_url, &global.endpoints)).await?;

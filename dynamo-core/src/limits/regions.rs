@@ -80,3 +80,7 @@ pub const REGION_CLOCK_SKEW_MS_MAX: u64 = 2_000;
 
 /// API keys that a status names as revoked in only one region. The next ones show when these are fixed.
 pub const REVOKED_KEYS_SHOWN_MAX: usize = 20;
+
+/// Time between a store's consent to a removal and the removal in another region, including clock
+/// skew. A store that crashes in between has missed nothing.
+pub const REGION_REMOVAL_DELAY_MAX: Duration = Duration::from_secs(5);

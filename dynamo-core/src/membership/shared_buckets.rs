@@ -198,6 +198,10 @@ impl Judge<'_> {
                 return false;
             }
         }
+        if !mine.regions.is_all() && theirs.regions.is_all() && !self.is_unused(name) {
+            // So are the objects of a region-local bucket.
+            return false;
+        }
         let is_successor = match mine.version.is_empty() {
             true => theirs.version.contains_key(&self.me),
             false => theirs.descends_from(mine) && !mine.descends_from(theirs),

@@ -317,6 +317,11 @@ impl RegionStatus {
         self.reachable && !self.syncing && self.lag_ms <= REGION_LAG_MS_MAX
     }
 
+    /// True if some records do not reach the region, although the link is up.
+    pub fn is_partial(&self) -> bool {
+        self.refusing || !self.held_back.is_empty()
+    }
+
     /// Adds the outbox of a host whose worker does not respond.
     pub fn add_unsent(&mut self, host: &str, outbox: Backlog) {
         self.waiting = self.waiting.saturating_add(outbox.waiting);

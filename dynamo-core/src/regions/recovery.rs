@@ -5,10 +5,13 @@
 //!
 //! 1. A store that starts after a pause has a [`Gap`]. Until that is closed, the store refuses to
 //!    take part in removals, so the horizons of the other regions stand still.
-//! 2. If no region has a horizon after the start of the gap, the store was merely down.
+//! 2. If no region has removed anything since the start of the gap, the store was merely down.
 //! 3. Otherwise its region sends that horizon with its records. The receiver supersedes each version
 //!    from before the horizon that it no longer has ([`without_removed`]).
 //! 4. The gap is closed when the store has been compared in both directions.
+//!
+//! Step 3 relies on the receiver having had all such versions. So a store also refuses removals
+//! while another region may lack some of its records.
 //!
 //! Nothing is wiped: region-local buckets stay, and only differences are transferred.
 
@@ -18,11 +21,27 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::ClusterId;
 use crate::key::Bucket;
-use crate::limits::{TOMBSTONE_GRACE_MS_DEFAULT, TOMBSTONE_GRACE_MS_MIN};
+use crate::limits::{REGION_REMOVAL_DELAY_MAX, TOMBSTONE_GRACE_MS_DEFAULT, TOMBSTONE_GRACE_MS_MIN};
 use crate::membership::cluster_view::ClusterView;
 use crate::regions::outbox::destinations;
 use crate::time::WallMs;
 use crate::versions::clock::record::Record;
+
+/// How far two regions have removed tombstones together.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Horizon {
+    /// The latest time at which a removed record was deleted or expired.
+    pub died: WallMs,
+    /// The time of the latest removal. A snapshot from during a network partition lacks deletes
+    /// that are older than itself, so `died` alone does not show what it has missed.
+    pub removed: WallMs,
+}
+
+impl Horizon {
+    pub fn join(self, other: Self) -> Self {
+        Self { died: self.died.max(other.died), removed: self.removed.max(other.removed) }
+    }
+}
 
 /// A time in which a store was down, or which it has lost by a restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,8 +55,8 @@ pub struct Gap {
 
 impl Gap {
     /// True if a region with this horizon has removed tombstones that the store has never seen.
-    pub fn has_missed(self, horizon: Option<WallMs>) -> bool {
-        horizon > Some(self.since)
+    pub fn has_missed(self, horizon: Option<Horizon>) -> bool {
+        horizon.is_some_and(|horizon| horizon.removed > self.since.plus(REGION_REMOVAL_DELAY_MAX))
     }
 
     /// True if the store must not serve `bucket`.
@@ -52,9 +71,10 @@ pub struct Recovery {
     pub gap: Option<Gap>,
     /// The grace period of tombstones, once the worker has stated it.
     pub grace_ms: Option<u64>,
-    /// For each region: the latest time at which a record died that was removed together with it.
     /// A region has an entry once this store has sent it everything.
-    pub horizons: BTreeMap<ClusterId, WallMs>,
+    pub horizons: BTreeMap<ClusterId, Horizon>,
+    /// True while some region may lack records of this store.
+    pub has_unsent: bool,
 }
 
 impl Recovery {
@@ -80,24 +100,26 @@ impl Recovery {
     /// True if the store may take part in a removal in `bucket`. A region that is still being
     /// filled must get no horizon: it lacks old versions that nobody has deleted.
     pub fn allows_removal(&self, view: &ClusterView, bucket: &Bucket) -> bool {
-        destinations(view, bucket)
-            .all(|region| self.gap.is_none() && self.horizons.contains_key(&region))
+        destinations(view, bucket).all(|region| {
+            self.gap.is_none() && !self.has_unsent && self.horizons.contains_key(&region)
+        })
     }
 
-    /// Notes the removal of a record of `bucket` that died at `died`.
-    pub fn note_removal(&mut self, view: &ClusterView, bucket: &Bucket, died: WallMs) {
+    /// Notes the removal of a record of `bucket`.
+    pub fn note_removal(&mut self, view: &ClusterView, bucket: &Bucket, removal: Horizon) {
         for region in destinations(view, bucket) {
-            self.horizons.entry(region).and_modify(|horizon| *horizon = died.max(*horizon));
+            self.horizons.entry(region).and_modify(|horizon| *horizon = removal.join(*horizon));
         }
     }
 
     /// Applies an update from the worker.
     pub fn update(&mut self, update: RecoveryUpdate) {
         self.grace_ms = update.grace_ms.or(self.grace_ms);
+        self.has_unsent = update.has_unsent.unwrap_or(self.has_unsent);
         self.gap.take_if(|gap| Some(gap.since) == update.closes_gap);
         if let Some((region, horizon)) = update.compared {
             let known = self.horizons.entry(region).or_default();
-            *known = horizon.max(*known);
+            *known = horizon.join(*known);
         }
     }
 }
@@ -106,19 +128,28 @@ impl Recovery {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryUpdate {
     pub grace_ms: Option<u64>,
+    pub has_unsent: Option<bool>,
     /// The start of the gap to close.
     pub closes_gap: Option<WallMs>,
     /// A region that has received everything, with the [`horizon`] of this cluster for it. So a
     /// horizon outlives the hosts that have noted it.
-    pub compared: Option<(ClusterId, WallMs)>,
+    pub compared: Option<(ClusterId, Horizon)>,
 }
 
 /// The horizon of a cluster with these stores for `region`.
 pub fn horizon<'a>(
     stores: impl IntoIterator<Item = &'a Recovery>,
     region: ClusterId,
-) -> Option<WallMs> {
-    stores.into_iter().filter_map(|store| store.horizons.get(&region).copied()).max()
+) -> Option<Horizon> {
+    stores
+        .into_iter()
+        .filter_map(|store| store.horizons.get(&region).copied())
+        .reduce(Horizon::join)
+}
+
+/// The horizon of a cluster with these stores for any region, including forgotten ones.
+pub fn overall_horizon<'a>(stores: impl IntoIterator<Item = &'a Recovery>) -> Option<Horizon> {
+    stores.into_iter().flat_map(|store| store.horizons.values().copied()).reduce(Horizon::join)
 }
 
 /// The record to store for `restored`, which comes from a region that has missed removals up to

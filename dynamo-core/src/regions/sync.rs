@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::recovery::Recovery;
+use super::recovery::{Horizon, Recovery};
 use crate::id::ClusterId;
-use crate::time::WallMs;
 
 /// `POST` of a [`SyncRequest`] to a router of another region. The response is a [`SyncState`].
 pub const LINK_SYNC_PATH: &str = "/v1/link/sync";
@@ -20,7 +19,7 @@ pub const LINK_RESTORED_PATH: &str = "/v1/link/restored";
 pub const COMPARE_PATH: &str = "/v1/regions/compare";
 
 /// `POST` of a [`SyncRequest`] to a worker, which passes it on to other regions. The response is
-/// `true` if this region has received all their writes.
+/// a [`SyncState`] for all of them, without horizons.
 pub const CATCH_UP_PATH: &str = "/v1/regions/catch-up";
 
 /// `POST` of a [`RecoveryUpdate`](super::recovery::RecoveryUpdate) to a storage node. The response is
@@ -36,12 +35,24 @@ pub struct SyncRequest {
 }
 
 /// What a region reports to the region that asks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SyncState {
     /// See [`horizon`](super::recovery::horizon).
-    pub horizon: Option<WallMs>,
+    pub horizon: Option<Horizon>,
+    /// See [`overall_horizon`](super::recovery::overall_horizon).
+    pub overall: Option<Horizon>,
     /// See [`RegionStatus::is_sent`](super::messages::RegionStatus::is_sent).
     pub is_sent: bool,
+    /// True if that excludes held-back buckets or refused records.
+    pub is_partial: bool,
+}
+
+impl SyncState {
+    /// The horizon that the asking region takes over, once it has all records of the other. A
+    /// region that replaces a lost one thus recognizes snapshots from before its own time.
+    pub fn inherited(&self) -> Horizon {
+        self.overall.filter(|_| self.is_sent && !self.is_partial).unwrap_or_default()
+    }
 }
 
 /// The response of `/v1/regions/{name}/sync`.
@@ -51,6 +62,8 @@ pub struct SyncProgress {
     pub sent: bool,
     /// True if this region has the writes of the other.
     pub received: bool,
+    /// True if either direction excludes held-back buckets or refused records.
+    pub partial: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,9 @@
 use dynamo_core::id::{ActorId, NodeId, PutId};
 use dynamo_core::limits::{BACKLOG_STALL_MAX, TOMBSTONE_GRACE_MS_DEFAULT as GRACE};
 use dynamo_core::regions::compare::{BacklogWait, is_complete};
-use dynamo_core::regions::recovery::{Gap, Recovery, RecoveryUpdate, must_wait, without_removed};
+use dynamo_core::regions::recovery::{
+    Gap, Horizon, Recovery, RecoveryUpdate, must_wait, without_removed,
+};
 use dynamo_core::regions::sync::{Backlog, StoreReport, SyncProgress, SyncRequest, SyncState};
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::clock::dot::Dot;
@@ -14,6 +16,7 @@ use dynamo_core::versions::generation::Generation;
 use crate::merkle::golden::check;
 use crate::regions::{LINKED, line, view};
 
+const REMOVAL: Horizon = Horizon { died: HORIZON, removed: WallMs(500_000) };
 const HORIZON: WallMs = WallMs(100);
 
 fn version(node: u128, at: u64) -> Sibling {
@@ -71,13 +74,37 @@ fn a_horizon_stands_still_while_it_could_mislead() {
     let (view, mut store) = (view(), Recovery::default());
     let (shared, local) = ("carts".parse().unwrap(), "drafts".parse().unwrap());
     assert!(!store.allows_removal(&view, &shared), "the region is not filled yet");
-    store.update(RecoveryUpdate { compared: Some((LINKED, WallMs(0))), ..Default::default() });
+    store.update(RecoveryUpdate {
+        compared: Some((LINKED, Horizon::default())),
+        ..Default::default()
+    });
     assert!(store.allows_removal(&view, &shared));
-    store.note_removal(&view, &shared, HORIZON);
-    store.note_removal(&view, &local, WallMs(200));
-    assert_eq!(store.horizons[&LINKED], HORIZON);
+    store.note_removal(&view, &shared, REMOVAL);
+    store.note_removal(&view, &local, Horizon { died: WallMs(200), ..REMOVAL });
+    assert_eq!(store.horizons[&LINKED], REMOVAL);
+    for has_unsent in [true, false] {
+        store.update(RecoveryUpdate { has_unsent: Some(has_unsent), ..Default::default() });
+        assert_eq!(store.allows_removal(&view, &shared), !has_unsent);
+    }
     store.gap = Some(Gap { since: HORIZON, is_fenced: false });
     assert!(!store.allows_removal(&view, &shared) && store.allows_removal(&view, &local));
+}
+
+#[test]
+fn a_snapshot_can_miss_a_delete_that_is_older_than_itself() {
+    let has_missed =
+        |since| Gap { since: WallMs(since), is_fenced: false }.has_missed(Some(REMOVAL));
+    assert_eq!([0, 400_000, 499_000, 600_000].map(has_missed), [true, true, false, false]);
+}
+
+#[test]
+fn only_a_region_with_all_records_inherits_a_horizon() {
+    let whole = SyncState { overall: Some(REMOVAL), is_sent: true, ..Default::default() };
+    assert_eq!(whole.inherited(), REMOVAL);
+    for lacking in [SyncState { is_sent: false, ..whole }, SyncState { is_partial: true, ..whole }]
+    {
+        assert_eq!(lacking.inherited(), Horizon::default());
+    }
 }
 
 #[test]
@@ -108,7 +135,8 @@ fn region_sync_v1() {
     let update = RecoveryUpdate {
         grace_ms: Some(GRACE),
         closes_gap: Some(WallMs(1)),
-        compared: Some((LINKED, HORIZON)),
+        compared: Some((LINKED, REMOVAL)),
+        has_unsent: Some(true),
     };
     let mut recovery =
         Recovery { gap: Some(Gap { since: WallMs(2), is_fenced: true }), ..Default::default() };
@@ -116,8 +144,8 @@ fn region_sync_v1() {
     let outboxes = [(LINKED, Backlog { waiting: 3, lag_ms: 4 })].into();
     let text = [
         line("request", &SyncRequest { region: Some(LINKED), start: true }),
-        line("state", &SyncState { horizon: Some(HORIZON), is_sent: true }),
-        line("progress", &SyncProgress { sent: true, received: false }),
+        line("state", &SyncState { horizon: Some(REMOVAL), is_sent: true, ..Default::default() }),
+        line("progress", &SyncProgress { sent: true, received: false, partial: false }),
         line("update", &update),
         line("report", &StoreReport { recovery, outboxes }),
     ];

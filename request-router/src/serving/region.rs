@@ -15,7 +15,9 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 use super::heartbeat::serves_region;
-use crate::limits::{CATCH_UP_INTERVAL, CATCH_UP_VALIDITY, FAN_OUT_PARALLEL_MAX};
+use crate::limits::{
+    CATCH_UP_INTERVAL, CATCH_UP_PATIENCE, CATCH_UP_TIMEOUT, CATCH_UP_VALIDITY, FAN_OUT_PARALLEL_MAX,
+};
 use crate::ring_view::RingView;
 use crate::state::App;
 
@@ -65,14 +67,20 @@ pub(crate) async fn run(app: App) {
 /// Waits until the region has caught up. Then it checks again whenever clients ask.
 async fn follow(app: &App) {
     let mut request = SyncRequest { region: None, start: true };
+    let mut last_contact = app.clock.mono();
     while let Some(ring) = app.ring().ok().filter(|_| has_links(app)) {
         if has_current_router(app, &ring).await {
             break;
         }
         match app.catch_up(&ring, request).await {
-            Some(true) => break,
-            Some(false) => request.start = false,
-            None => {}
+            Some(state) if state.is_sent => break,
+            Some(_) => (request.start, last_contact) = (false, app.clock.mono()),
+            None if app.clock.mono().since(last_contact) < CATCH_UP_PATIENCE => {}
+            None if app.survey_regions(&ring, CATCH_UP_TIMEOUT).await.is_fenced() => {}
+            None => {
+                tracing::warn!("another region is unreachable; serving without its latest writes");
+                break;
+            }
         }
         sleep(CATCH_UP_INTERVAL).await;
     }
@@ -80,7 +88,8 @@ async fn follow(app: &App) {
     loop {
         app.region.asked.notified().await;
         let Ok(ring) = app.ring() else { continue };
-        let has_all = app.catch_up(&ring, SyncRequest::default()).await == Some(true);
+        let has_all =
+            app.catch_up(&ring, SyncRequest::default()).await.is_some_and(|state| state.is_sent);
         app.region.last_check.send_replace(Some((app.clock.mono(), has_all)));
         sleep(CATCH_UP_INTERVAL).await;
     }

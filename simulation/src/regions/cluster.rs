@@ -78,7 +78,7 @@ impl Region {
         // Empty regions are equal.
         for node in &mut nodes {
             node.disk.recovery.horizons =
-                (0..count).map(|other| (cluster_id(other), WallMs(0))).collect();
+                (0..count).map(|other| (cluster_id(other), Default::default())).collect();
         }
         let link = |other| Link {
             name: format!("r{other}"),

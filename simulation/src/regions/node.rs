@@ -8,7 +8,7 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::Reconciliation;
 use dynamo_core::regions::outbox::{Row, destinations};
-use dynamo_core::regions::recovery::{Recovery, must_wait};
+use dynamo_core::regions::recovery::{Horizon, Recovery, must_wait};
 use dynamo_core::repair::merkle::{KeyEntry, Leaf, Prefix, TreeDigest, entry_digest, scan_order};
 use dynamo_core::repair::messages::reap::{
     ReapAction, ReapCheckAnswer, ReapItem, ReapPresence, ReapResult,
@@ -315,7 +315,7 @@ impl Node {
                 self.disk.recovery.note_removal(
                     view,
                     item.object.bucket(),
-                    since.unwrap_or_default(),
+                    Horizon { died: since.unwrap_or_default(), removed: now },
                 );
                 match retired(&stored.record, now) {
                     Some(tombstone) => self.store(&item.object, tombstone, now),
@@ -331,7 +331,7 @@ impl Node {
                 self.disk.recovery.note_removal(
                     view,
                     item.object.bucket(),
-                    since.unwrap_or_default(),
+                    Horizon { died: since.unwrap_or_default(), removed: now },
                 );
                 truncate(&mut stored.record, actors);
                 stored.digest = RecordDigest::of(&stored.record);

@@ -1,16 +1,15 @@
 //! Records on their way to another region, and the return of a region from snapshots.
 
 use dynamo_core::key::ObjectKey;
-use dynamo_core::regions::recovery::{RecoveryUpdate, horizon, without_removed};
+use dynamo_core::regions::recovery::{Horizon, RecoveryUpdate, horizon, without_removed};
 use dynamo_core::repair::merkle::exchange::MergeAnswer;
-use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::record::Record;
 
 use super::world::World;
 
 impl World {
     /// The horizon that the region `of` has for the region `about`.
-    fn horizon(&self, of: usize, about: usize) -> Option<WallMs> {
+    fn horizon(&self, of: usize, about: usize) -> Option<Horizon> {
         let stores = self.regions[of].nodes.iter().filter(|node| node.is_up);
         horizon(stores.map(|node| &node.disk.recovery), self.regions[about].view.cluster())
     }
@@ -30,7 +29,7 @@ impl World {
         for (object, sent) in records {
             let mut record = sent.clone();
             if let Some(horizon) = missed {
-                record = without_removed(record, &self.read_at_quorum(to, object)?, horizon);
+                record = without_removed(record, &self.read_at_quorum(to, object)?, horizon.died);
                 self.covered
                     .extend((record.sibling_count() == 0).then_some("missed delete applied"));
             }

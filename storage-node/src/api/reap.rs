@@ -33,7 +33,7 @@ pub async fn check(
     let node = Arc::clone(&api.node);
     let (view, recovery) = (node.ring()?, node.store.recovery().map_err(store_problem)?);
     if !objects.iter().all(|object| recovery.allows_removal(&view, object.bucket())) {
-        let detail = "this node has not been compared with the other regions yet";
+        let detail = "this node is not in sync with the other regions";
         return Err(Problem::new(ErrorCode::NotReady, detail));
     }
     let ring = view.version();

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use dynamo_core::key::Bucket;
-use dynamo_core::regions::recovery::{Gap, Recovery, RecoveryUpdate};
+use dynamo_core::regions::recovery::{Gap, Horizon, Recovery, RecoveryUpdate};
 use dynamo_core::time::WallMs;
 use tokio::sync::oneshot;
 
@@ -59,7 +59,8 @@ impl StoreShared {
     ) -> Result<(), EngineError> {
         super::age::note_removal(tables, died)?;
         let Some(view) = self.outbox.linked.load_full() else { return Ok(()) };
-        self.write_recovery(tables, |recovery| recovery.note_removal(&view, bucket, died))
+        let removal = Horizon { died, removed: self.clock.wall() };
+        self.write_recovery(tables, |recovery| recovery.note_removal(&view, bucket, removal))
     }
 }
 
@@ -140,7 +141,8 @@ mod tests {
         let recovery = Recovery {
             gap: Some(Gap { since: WallMs(5), is_fenced: true }),
             grace_ms: Some(90_000),
-            horizons: [(ClusterId(7), WallMs(3))].into(),
+            horizons: [(ClusterId(7), Horizon { died: WallMs(3), removed: WallMs(4) })].into(),
+            has_unsent: false,
         };
         let golden = include_str!("recovery_v1.txt").trim_end();
         assert_eq!(encode(&recovery), golden);

@@ -97,7 +97,8 @@ async fn set_regions(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
     let bucket = call.path().strip_suffix("/regions").unwrap_or_default();
     let bucket = path::bucket(bucket, path::BUCKETS_PREFIX)?;
     let path = format!("{}{bucket}/regions", path::BUCKETS_PREFIX);
-    let (_, body) = call.json::<BucketRegions>(body).await?;
+    let (wanted, body) = call.json::<BucketRegions>(body).await?;
+    call.app.check_replication(wanted.regions).await?;
     let ask =
         AgentRequest { method: Method::PUT, path: &path, body, if_match: None, id: call.id() };
     call.app.ask_agent(ask).await

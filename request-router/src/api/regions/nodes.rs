@@ -7,7 +7,7 @@ use dynamo_core::id::{ClusterId, NodeId, StoreId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::operators::health::{HealthStatus, PartitionHealth};
 use dynamo_core::regions::far::{self, NoAnswer, RecordRefusal};
-use dynamo_core::regions::recovery::{horizon, without_removed};
+use dynamo_core::regions::recovery::{horizon, overall_horizon, without_removed};
 use dynamo_core::regions::sync::{SyncRequest, SyncState};
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::merkle::{Prefix, TreeDigest};
@@ -272,7 +272,9 @@ impl Nodes<'_> {
         let stores =
             survey.stores.iter().filter_map(|store| Some(&store.report.as_ref()?.recovery));
         Ok(SyncState {
-            horizon: horizon(stores, self.caller),
+            horizon: horizon(stores.clone(), self.caller),
+            overall: overall_horizon(stores),
+            is_partial: survey.is_partial(self.caller),
             is_sent: survey.is_sent(self.caller),
         })
     }

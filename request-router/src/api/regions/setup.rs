@@ -69,6 +69,7 @@ pub async fn bucket_defaults(State(app): State<App>, request: Request) -> Respon
     let result = async {
         call.no_parameters()?;
         let (regions, _) = call.json::<BucketRegions>(body).await?;
+        app.check_replication(regions.regions).await?;
         agent(&app, (Method::PUT, DEFAULT_REGIONS_PATH), &regions).await
     };
     let result = result.await;

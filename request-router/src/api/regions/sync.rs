@@ -16,7 +16,7 @@ use crate::state::App;
 /// Each of the two regions sends what the other lacks.
 #[utoipa::path(post, operation_id = "sync_region", path = "/v1/regions/{name}/sync", tag = "regions",
     params(("name" = String, Path, description = "The name of the region")),
-    responses((status = 200, description = "`sent` and `received`", body = Object),
+    responses((status = 200, description = "`sent`, `received` and `partial`", body = Object),
               (status = 404, description = "No region has this name"),
               (status = 503, description = "The link is down")))]
 pub async fn start(State(app): State<App>, Path(name): Path<String>, request: Request) -> Response {
@@ -28,7 +28,7 @@ pub async fn start(State(app): State<App>, Path(name): Path<String>, request: Re
 /// Check whether two regions have each other's writes
 #[utoipa::path(get, operation_id = "region_sync_progress", path = "/v1/regions/{name}/sync", tag = "regions",
     params(("name" = String, Path, description = "The name of the region")),
-    responses((status = 200, description = "`sent` and `received`", body = Object),
+    responses((status = 200, description = "`sent`, `received` and `partial`", body = Object),
               (status = 404, description = "No region has this name"),
               (status = 503, description = "The link is down")))]
 pub async fn progress(
@@ -56,5 +56,9 @@ async fn sync(call: &Call<'_>, name: &str, start: bool) -> Result<SyncProgress, 
     );
     let detail = format!("the link to {name} is down, or that region has no quorum");
     let received = received.ok_or_else(|| Problem::new(ErrorCode::NotReady, detail))?;
-    Ok(SyncProgress { sent: survey.is_sent(cluster), received })
+    Ok(SyncProgress {
+        sent: survey.is_sent(cluster),
+        received: received.is_sent,
+        partial: received.is_partial || survey.is_partial(cluster),
+    })
 }
