@@ -219,7 +219,7 @@ mod tests {
             (r#"{"key":"a","value":"b","expires_at":"soon"}"#, "no time"),
             (r#"{"key":"a","value":"b","change":"{}"}"#, "a change has no value"),
             (r#"{"key":"a","change":"{\"incremnt\":1}"}"#, "a change is a JSON object"),
-            (r#"{"key":"a","change":"{\"drop\":[]}"}"#, "makes no value"),
+            (r#"{"key":"a","change":"{\"drop\":[]}"}"#, "produces no value"),
             (r#"{"Package":"a"}"#, "unknown field `Package`"),
             (r#"["a",null,null,{},null,"b"]"#, "an array"),
         ];

@@ -117,10 +117,11 @@ async fn play(
     }
 }
 
-/// An address without a listener.
+/// An address without a listener. Its port stays bound, so that no other test's server gets it.
 pub(crate) async fn nobody() -> String {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    format!("http://{}", listener.local_addr().unwrap())
+    let socket = Box::leak(Box::new(tokio::net::TcpSocket::new_v4().unwrap()));
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    format!("http://{}", socket.local_addr().unwrap())
 }
 
 pub(crate) fn client(endpoints: &[String]) -> Client {

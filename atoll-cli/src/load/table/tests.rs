@@ -115,7 +115,7 @@ fn a_stray_quote_is_refused_with_all_lines_that_it_takes() {
             ("id,v\n1,\"a\n2,b\n", &["2 a quote is not closed…--quoting none…up to 3)"]),
             ("id,v\n1,\"a\n2,\"b\"\n3,c", &["2 a quote is not closed…up to 3)", "4 {id:3,v:c}"]),
             ("id\tv\n1\t\"Big\" Ben", &["2 a quote is not closed…"]),
-            ("id, v\n1, \"a\"", &["2 a blank stands before a quote…"]),
+            ("id, v\n1, \"a\"", &["2 whitespace precedes a quote…"]),
             ("id,\"v\n1,a\n2,b\n", &["the header in line 1: a quote is not closed…"]),
             ("\"Title\nid,v\n1,a\n", &["a quote in line 1 is not closed…--header-line"]),
         ],
@@ -374,7 +374,7 @@ fn a_table_without_the_column_is_refused() {
             ),
             ("No,v\n1,a\n2,b,c", &["this is a table…its columns: [No, v]"]),
             ("1\tAnn\n2\tBob", &["this is a table…add a header line"]),
-            ("id  v\n--- --\n  1 a,b", &["only blanks separate…sqlcmd -s,"]),
+            ("id  v\n--- --\n  1 a,b", &["only spaces separate…sqlcmd -s,"]),
             ("id:v\n", &["this is neither…--separator"]),
         ],
     );
