@@ -108,8 +108,8 @@ class Cluster:
         self.write("put", bucket, [*names("order", count // 2), "new", "gone"], value="garbage")
         self.write("change", bucket, names("cart", count), change={"update": {"book": {"increment": 5}, "junk": {"set": 1}}}, ttl_s=3600)
         self.write("delete", bucket, ["twice", "likes", "expiring", "empty", "%FF%00", "cart-0"])
-        self.write("put", bucket, ["likes"], value="no counter")
-        self.write("change", bucket, ["twice"], change={"increment": 1})
+        self.write("put", bucket, ["likes"], value="no counter", ttl_s=7200)
+        self.write("change", bucket, ["twice"], change={"increment": 1}, ttl_s=7200)
 
     @contextlib.contextmanager
     def load(self):

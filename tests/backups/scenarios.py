@@ -69,17 +69,26 @@ def rollback(args):
 
 
 def renewed(args):
-    """A rollback keeps objects that were renewed after the backup, although they have expired in it."""
+    """A restore shortens no lifetime, and changes no property of a bucket that is in use."""
     with cluster(args.bin, 1) as live:
         out, ttl_s = live.folder / "backups", 15
         live.write("change", "carts", ["active", "idle"], change={"increment": 1}, ttl_s=ttl_s)
+        live.write("change", "carts", ["recent"], change={"increment": 1}, ttl_s=600)
+        live.write("put", "notes", ["permanent"], value="good")
+        live.run("bucket", "set", "notes", "--reconciliation", "lww", "--ttl-s", 600, "--wait")
         live.run("backup", "--out", out)
-        live.write("change", "carts", ["active"], change={"increment": 100}, ttl_s=7200)
+        live.write("change", "carts", ["active", "recent"], change={"increment": 100}, ttl_s=7200)
         time.sleep(ttl_s)
         done = roll_back(live, out, "carts")
-        assert (done["restored"], done["expired"], done["deleted"]) == (1, 1, 0), done
-        assert [json.loads(line)["expires_at"] for line in live.state("carts")] == [2]
+        assert (done["restored"], done["expired"], done["deleted"]) == (2, 1, 0), done
+        assert [json.loads(line)["expires_at"] for line in live.state("carts")] == [2, 2]
         assert live.run("get", "carts", "active").strip() == "1"
+        live.write("put", "notes", ["permanent"], value="bad")
+        assert [roll_back(live, out, "notes")["restored"] for _ in range(2)] == [1, 0]
+        assert json.loads(*live.state("notes"))["expires_at"] > 99 * 365 * 24
+        props = live.run("bucket", "get", "carts")
+        live.run("restore", out, "--bucket", "notes", "--into", "carts", "--yes")
+        assert live.run("bucket", "get", "carts") == props
 
 
 def files(args):

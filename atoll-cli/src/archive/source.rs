@@ -69,6 +69,25 @@ impl Selection {
         done
     }
 
+    /// Refuses to restore the newest backup by default if it was probably made after the loss.
+    pub(super) async fn check_default(&self, source: &Source) -> Result<(), Failure> {
+        if self.backup.is_some()
+            || self.before.is_some()
+            || !matches!(source.parts, Parts::Shards(_))
+        {
+            return Ok(());
+        }
+        let ((all, _), newest) = (source.repository.summaries().await?, &source.summary);
+        let Some(larger) = all.iter().rfind(|it| it.records > 2 * newest.records) else {
+            return Ok(());
+        };
+        let message = format!(
+            "the newest backup, {}, has {} records, and {} has {}; choose one with --backup",
+            newest.id, newest.records, larger.id, larger.records
+        );
+        Err(Failure::new(exit::USAGE, message))
+    }
+
     async fn snapshot(&self, repository: &Repository) -> Result<Snapshot, Failure> {
         if let Some(id) = &self.backup {
             return repository.snapshot(id).await;

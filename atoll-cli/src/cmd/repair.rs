@@ -37,6 +37,9 @@ impl Repair {
             bucket: self.bucket.clone(),
         };
         let mut repair = client.cluster().start_repair(&scope).await?;
+        if client.cluster().anti_entropy().await.is_ok_and(|state| state.paused > 0) {
+            output.note("the repair waits for paused workers; run `atoll anti-entropy resume`");
+        }
         if !self.wait {
             if output.is_json() {
                 output.document(&repair)?;

@@ -38,6 +38,9 @@ pub struct TopArgs {
 impl TopArgs {
     pub(crate) async fn run(self, client: &Client, global: &Global, output: Output) -> Done {
         let clears = self.watch && !output.is_json() && io::stdout().is_terminal();
+        if self.bucket.is_some() {
+            output.note("--bucket filters only the keys; API keys are ranked across all buckets");
+        }
         loop {
             let top = if self.direct {
                 self.of_endpoints(global).await

@@ -9,6 +9,9 @@ pub mod deletes;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use dynamo_core::operators::messages::backup::{
+    BACKUP_KEYS_PATH, BACKUP_RECORDS_PATH, BACKUP_SUMS_PATH,
+};
 use http::Method;
 use service_kit::audit::{AuditLog, Event};
 use service_kit::auth::api_keys::{Principal, source_of};
@@ -34,7 +37,9 @@ impl Changes {
 
     /// The entry of a request; `None` if the request does not change the cluster.
     fn event(&self, request: &Request) -> Option<Event> {
-        let reads = matches!(*request.method(), Method::GET | Method::HEAD);
+        let reads = matches!(*request.method(), Method::GET | Method::HEAD)
+            || [BACKUP_SUMS_PATH, BACKUP_KEYS_PATH, BACKUP_RECORDS_PATH]
+                .contains(&request.uri().path());
         if reads || self.needs.of(request) != Some(Need::Admin) {
             return None;
         }

@@ -93,6 +93,11 @@ impl Backup {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
         match (&self.command, &self.out) {
             (None, Some(out)) => self.create(&client.cluster(), out, output).await,
+            (Some(Command::Prune { prune, .. }), None)
+                if !prune.retention.is_set() && prune.backup.is_empty() =>
+            {
+                Err(Failure::new(exit::USAGE, "prune needs --keep-last, --keep-days or --backup"))
+            }
             (Some(command), None) if !self.retention.is_set() => command.run(output).await,
             _ => Err(Failure::new(exit::USAGE, "options belong after list, verify or prune")),
         }
@@ -117,6 +122,12 @@ impl Backup {
         let (bytes, summary) = written?;
         self.report(cluster, !summary.partial).await;
         let mut document = describe(&job, &summary, bytes)?;
+        if repository.summaries().await.is_ok_and(|(all, _)| all.iter().any(|it| it.cluster != id))
+        {
+            output.note(format!(
+                "{out} also has backups of another cluster, so restore and verify need --backup"
+            ));
+        }
         if self.retention.is_set() {
             let prune = Prune { retention: self.retention, backup: Vec::new(), dry_run: false };
             let pruned = prune.run(repository, output).await.map_err(|failure| Failure {

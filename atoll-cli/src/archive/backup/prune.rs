@@ -51,12 +51,7 @@ pub(super) struct Prune {
     #[command(flatten)]
     pub(super) retention: Retention,
     /// Delete this backup, also if it is damaged or the newest. May be repeated.
-    #[arg(
-        long,
-        value_name = "ID",
-        conflicts_with = "Retention",
-        required_unless_present = "Retention"
-    )]
+    #[arg(long, value_name = "ID", conflicts_with = "Retention")]
     pub(super) backup: Vec<String>,
     /// Show what would be deleted.
     #[arg(long)]

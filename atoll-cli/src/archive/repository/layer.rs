@@ -43,7 +43,7 @@ impl Column {
     fn chunk_bytes(self) -> usize {
         match self {
             Self::Keys => 256 * 1024,
-            Self::Records => 2 * 1024 * 1024,
+            Self::Records => 1024 * 1024,
         }
     }
 }

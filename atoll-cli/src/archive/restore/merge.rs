@@ -5,9 +5,10 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use atoll_client::{Error, MergedDocument};
-use dynamo_core::id::{ClusterId, StoreId};
+use dynamo_core::id::StoreId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{FRAME_HEADER_BYTES_MAX, TRANSFER_PAGE_RECORDS_MAX};
+use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::repair::messages::partition::Page;
 use dynamo_core::repair::survey::restore::{MergeEffect, merge_effect};
 use dynamo_core::ring::RingVersion;
@@ -53,7 +54,7 @@ struct Merge<'a> {
     compares: Cell<bool>,
 }
 
-pub(super) async fn run(job: &Job<'_>, target: ClusterId) -> Done {
+pub(super) async fn run(job: &Job<'_>, target: &ClusterView) -> Done {
     let (options, output) = (job.options, job.output);
     let target = Some(target).filter(|_| options.bucket.is_none() && !options.dry_run);
     let mut journal = Journal::open(job.source, target, options.again).await;

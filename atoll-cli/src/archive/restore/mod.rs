@@ -99,6 +99,7 @@ impl Restore {
         if self.check {
             return source.verify(output).await;
         }
+        self.source.check_default(source).await?;
         let (backup, ring) = (&source.summary, client.cluster().ring().await?);
         if ring.cluster_version < backup.cluster_version {
             let message = "this backup has formats that the cluster does not allow yet; upgrade it \
@@ -124,7 +125,7 @@ impl Restore {
             job.confirm(self.into.as_ref().unwrap_or(from)).await?;
         }
         let saved = job.check().await?;
-        if !self.no_buckets {
+        if !self.no_buckets && !job.keeps_properties().await? {
             if !self.dry_run {
                 job.restore_locality().await?;
             }
@@ -132,7 +133,7 @@ impl Restore {
         }
         match rewritten {
             Some(from) => rollback::run(&job, from, saved).await,
-            None => merge::run(&job, view.cluster()).await,
+            None => merge::run(&job, &view).await,
         }
     }
 
@@ -223,10 +224,33 @@ impl Job<'_> {
         };
         let (id, what) = (&self.source.summary.id, self.options.describe(bucket));
         let message = format!(
-            "backup {id} has no live object for {what}; nothing was changed. Choose an earlier \
-             backup with --backup or --before"
+            "backup {id} has no live object for {what}; nothing was changed. Check the name \
+             (a prefix has no wildcards), or choose an earlier backup with --backup or --before"
         );
         Err(Failure::new(exit::NOT_FOUND, message))
+    }
+
+    /// True if one bucket is restored, and its target has objects. Other properties could drop
+    /// their siblings, expire them, or stop their replication.
+    async fn keeps_properties(&self) -> Result<bool, Failure> {
+        let Some(from) = self.options.bucket.as_ref().map(Bucket::as_str) else { return Ok(false) };
+        let (saved, bucket) = (&self.source.buckets, self.options.target_of(from).unwrap_or(from));
+        if self.client.bucket(bucket).keys().next().await?.is_none() {
+            return Ok(false);
+        }
+        if saved.is_local(from) && !self.target.is_local(bucket) {
+            let message = format!(
+                "{from} is region-local in the backup, and {bucket} is replicated; to restore it \
+                 anyway, add --no-buckets"
+            );
+            return Err(Failure::new(exit::CONFLICT, message));
+        }
+        if saved.props(from) != self.target.props(bucket) {
+            self.output.note(format!(
+                "bucket {bucket} keeps its present properties, which differ from the backup"
+            ));
+        }
+        Ok(true)
     }
 
     /// Makes region-local what is region-local in the backup, so that no restore sends data to a
@@ -267,6 +291,7 @@ impl Job<'_> {
                 let (n, was) = (props.n, original.n);
                 output.note(format!("bucket {bucket} gets n={n} instead of {was}: too few hosts"));
             }
+            output.note(format!("bucket {bucket} gets the properties in the backup"));
             if !options.dry_run {
                 cluster.set_bucket(bucket, &props, wins.then_some(true)).await?;
             }

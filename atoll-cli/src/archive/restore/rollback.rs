@@ -37,6 +37,9 @@ const CONFLICTS_MAX: u32 = 8;
 /// Expiries that differ by less are equal. A write states a time to live in whole seconds.
 const EXPIRY_TOLERANCE: Duration = Duration::from_secs(5);
 
+/// The time to live of an object without an expiry, in a bucket where every write gets one.
+const PERMANENT: Duration = Duration::from_secs(request_router::limits::TTL_S_MAX);
+
 #[derive(Debug, Default, Serialize)]
 struct Counts {
     restored: u64,
@@ -82,6 +85,15 @@ pub(super) async fn run(job: &Job<'_>, from: &BucketName, saved: Option<SavedKey
          {failed} failed"
     );
     job.report(json!(counts), &text)?;
+    if restored + deleted + failed == 0 {
+        job.output.note("nothing differs from this backup; --before selects an earlier one");
+    }
+    if !job.client.cluster().health().await.is_ok_and(|health| health.status == "healthy") {
+        job.output.note(
+            "the cluster is not healthy: unwanted writes may still arrive from unreachable hosts \
+             or regions. Check again with --dry-run when they are back",
+        );
+    }
     Ok(if failed == 0 { exit::OK } else { exit::FAILURE })
 }
 
@@ -129,20 +141,30 @@ impl Rollback<'_> {
             expires_at: view.expires_at.map(|at| time(at.0)),
         });
         let mut versions: Vec<Object> = versions.collect();
-        if is_expired && (versions.is_empty() || !self.renew(key, &mut versions).await?) {
+        let exists = self.keep_renewal(key, &mut versions, is_expired).await?;
+        if is_expired && !exists {
             self.counts.borrow_mut().expired += 1;
             return Ok(());
         }
         if versions.is_empty() { Ok(()) } else { self.settle(key, &versions).await }
     }
 
-    /// Gives versions that have expired since the backup the current expiry of their key, so that
-    /// a rollback keeps a renewed cart or session. False if the key is absent.
-    async fn renew(&self, key: &Bytes, versions: &mut [Object]) -> Result<bool, Error> {
+    /// Extends expiring versions to the current expiry of their key, so that a rollback does not
+    /// end a cart or session that is in use. True if they expire, and the key exists.
+    async fn keep_renewal(
+        &self,
+        key: &Bytes,
+        versions: &mut [Object],
+        is_expired: bool,
+    ) -> Result<bool, Error> {
+        let expiries: Option<Vec<_>> = versions.iter().map(|version| version.expires_at).collect();
+        let Some(saved) = expiries.into_iter().flatten().max() else { return Ok(false) };
         let get = || async { self.bucket.get(key).r(self.read_quorum()).notfound_ok(false).await };
         let present = patiently(get).await?.versions;
         let expiry = (0..present.len()).filter_map(|at| present.expiry(at)).max();
-        versions.iter_mut().for_each(|version| version.expires_at = expiry);
+        if is_expired || expiry > Some(saved + EXPIRY_TOLERANCE) {
+            versions.iter_mut().for_each(|version| version.expires_at = expiry);
+        }
         Ok(!present.is_empty())
     }
 
@@ -222,6 +244,13 @@ impl Rollback<'_> {
             return Ok(true);
         }
         let (mut context, mut exists) = (present.context, !present.versions.is_empty());
+        for version in crdt.iter().filter(|_| exists) {
+            // This fails its condition, unless a limit of the router refuses it first.
+            match self.put(version, None).await {
+                Err(error) if !matches!(status(&error), 409 | 412) => return Err(error),
+                _ => {}
+            }
+        }
         if let (None, [_], [first, ..]) = (&context, &crdt[..], &plain[..]) {
             // A plain value becomes the sibling of a CRDT only with a context from before that.
             (context, exists) = (self.put(first, None).await?.context, true);
@@ -243,6 +272,7 @@ impl Rollback<'_> {
         // The time to live of a bucket overrides an expiry, but not the time to live of a put.
         match version.time_left(SystemTime::now()) {
             Some(left) if version.is_change || self.props.ttl_s > 0 => put.ttl(left),
+            None if self.props.ttl_s > 0 => put.ttl(PERMANENT),
             _ => put,
         }
     }
@@ -253,7 +283,7 @@ impl Rollback<'_> {
             let [one, other] = types.map(|name| name.as_deref().unwrap_or(NO_TYPE));
             let expires_alike = match (saved.expires_at, present.expiry(at)) {
                 (Some(a), Some(b)) => a.max(b) < a.min(b) + EXPIRY_TOLERANCE,
-                (None, Some(_)) => self.props.ttl_s > 0,
+                (None, Some(at)) => self.props.ttl_s > 0 && at > SystemTime::now() + PERMANENT / 2,
                 (saved, None) => saved.is_none(),
             };
             (&saved.value, &saved.meta, one) == (&version.value, &version.meta, other)
