@@ -17,13 +17,13 @@ async fn main() -> Result<(), Error> {
     let add = |item, quantity| Change::update([(item, Change::increment(quantity))]);
 
     // The phone shows a book, and the laptop then adds pens.
-    carts.change("alice", add("book", 1)).await?;
-    let on_phone = carts.get("alice").await?;
-    carts.change("alice", add("pen", 3)).await?;
+    carts.change("erin", add("book", 1)).await?;
+    let on_phone = carts.get("erin").await?;
+    carts.change("erin", add("pen", 3)).await?;
 
     // Checkout on the phone removes only what the phone has shown.
-    carts.delete("alice").context(on_phone.context).await?;
-    for cart in &carts.get("alice").await?.versions {
+    carts.delete("erin").context(on_phone.context).await?;
+    for cart in &carts.get("erin").await?.versions {
         println!("after checkout: {}", String::from_utf8_lossy(&cart.value));
     }
     Ok(())

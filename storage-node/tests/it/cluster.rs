@@ -168,6 +168,13 @@ impl Cluster {
         let running = self.nodes[id - 1].take().expect("runs");
         let ending = move || running.runtime.shutdown_timeout(Duration::from_secs(10));
         tokio::task::spawn_blocking(ending).await.unwrap();
+        // The writer threads outlive the runtime for a moment.
+        let dir = self.data_dir(id);
+        until("the files are closed", || {
+            let open = std::fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
+            !open.filter_map(|fd| fd.path().read_link().ok()).any(|file| file.starts_with(&dir))
+        })
+        .await;
     }
 
     /// Replaces node `id` by a port that accepts connections and never answers, until it is

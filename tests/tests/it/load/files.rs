@@ -122,7 +122,7 @@ fn doubts_about_lines_reach_the_user() {
     assert_eq!((&said["stored"], &said["rulers"]), (&json!(1), &json!(1)));
     let warnings = said["warnings"].to_string();
     assert!(warnings.contains("line 2: skipped as a ruler"), "{warnings}");
-    assert!(warnings.contains("line 3: stored as the named encoding"), "{warnings}");
+    assert!(warnings.contains("line 3: stored using the specified encoding"), "{warnings}");
     for file in [&b"id\n\xff\n"[..], b"\n{\"id\":\"\xff\"}\n"] {
         let failure = &report("shift_jis", file)["failures"][0];
         assert_eq!(failure["line"], 2);
