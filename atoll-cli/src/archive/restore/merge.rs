@@ -5,10 +5,9 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use atoll_client::{Error, MergedDocument};
-use dynamo_core::id::StoreId;
+use dynamo_core::id::{ClusterId, StoreId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{FRAME_HEADER_BYTES_MAX, TRANSFER_PAGE_RECORDS_MAX};
-use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::repair::messages::partition::Page;
 use dynamo_core::repair::survey::restore::{MergeEffect, merge_effect};
 use dynamo_core::ring::RingVersion;
@@ -49,15 +48,23 @@ struct Counts {
 
 struct Merge<'a> {
     job: &'a Job<'a>,
+    dry_run: bool,
     counts: RefCell<Counts>,
     /// False after the present records could not be read. The merge does not depend on them.
     compares: Cell<bool>,
 }
 
-pub(super) async fn run(job: &Job<'_>, target: &ClusterView) -> Done {
+pub(super) async fn run(job: &Job<'_>, target: ClusterId) -> Done {
     let (options, output) = (job.options, job.output);
     let target = Some(target).filter(|_| options.bucket.is_none() && !options.dry_run);
     let mut journal = Journal::open(job.source, target, options.again).await;
+    for part in journal.done.clone() {
+        // The cluster may have lost it since, for example by a return to disk snapshots.
+        let check = Merge::new(job, true);
+        if check.part(part).await.is_err() || check.counts.borrow().changed > 0 {
+            journal.done.remove(&part);
+        }
+    }
     let skipped = journal.done.len() * job.source.summary.partitions as usize / job.source.parts();
     if skipped > 0 {
         output.note(format!(
@@ -67,7 +74,7 @@ pub(super) async fn run(job: &Job<'_>, target: &ClusterView) -> Done {
     }
     let left: Vec<_> = job.parts.clone().filter(|part| !journal.done.contains(part)).collect();
     let progress = output.progress(Some(left.len() as u64), "{bar:30} {elapsed} eta {eta}");
-    let merge = Merge { job, counts: RefCell::default(), compares: Cell::new(true) };
+    let merge = Merge::new(job, options.dry_run);
     let parts = stream::iter(left).map(async |part| merge.part(part).await.map(|()| part));
     let mut parts = parts.buffer_unordered(options.concurrency.into());
     while let Some(part) = parts.try_next().await? {
@@ -79,7 +86,11 @@ pub(super) async fn run(job: &Job<'_>, target: &ClusterView) -> Done {
     merge.report(skipped)
 }
 
-impl Merge<'_> {
+impl<'a> Merge<'a> {
+    fn new(job: &'a Job<'a>, dry_run: bool) -> Self {
+        Self { job, dry_run, counts: RefCell::default(), compares: Cell::new(true) }
+    }
+
     async fn part(&self, part: usize) -> Result<(), Failure> {
         let (mut records, mut page, mut bytes) = (self.job.records(part), Vec::new(), 0);
         while let Some((object, record)) = records.try_next().await? {
@@ -97,7 +108,7 @@ impl Merge<'_> {
 
     async fn page(&self, records: Vec<(ObjectKey, Record)>) -> Result<(), Failure> {
         self.counts.borrow_mut().records += records.len() as u64;
-        if self.job.options.dry_run || records.is_empty() {
+        if self.dry_run || records.is_empty() {
             return Ok(self.compare(&records).await?);
         }
         if self.compares.get() && self.compare(&records).await.is_err() {

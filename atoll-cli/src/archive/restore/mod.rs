@@ -133,7 +133,7 @@ impl Restore {
         }
         match rewritten {
             Some(from) => rollback::run(&job, from, saved).await,
-            None => merge::run(&job, &view).await,
+            None => merge::run(&job, view.cluster()).await,
         }
     }
 
@@ -240,7 +240,7 @@ impl Job<'_> {
         }
         if saved.is_local(from) && !self.target.is_local(bucket) {
             let message = format!(
-                "{from} is region-local in the backup, and {bucket} is replicated; to restore it \
+                "the saved bucket is region-local, and {bucket} is replicated; to restore it \
                  anyway, add --no-buckets"
             );
             return Err(Failure::new(exit::CONFLICT, message));
