@@ -134,6 +134,9 @@ impl Regions {
             let far =
                 far.ok_or_else(|| CallError::Region(format!("the link to {} is down", link.name)))?;
             let state = self.sync(far, request.start).await?;
+            if state.inherited() != Horizon::default() {
+                self.raise_horizon(far, state.inherited()).await?;
+            }
             all.is_sent &= state.is_sent;
             all.is_partial |= state.is_partial;
         }

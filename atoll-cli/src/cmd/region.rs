@@ -146,8 +146,9 @@ pub(super) async fn wait_for_sync(
     match cluster.regions().await?.into_iter().find(is_held_back) {
         Some(status) => Err(Failure::new(exit::UNAVAILABLE, status.warnings().join("; "))),
         None if partial => {
-            let message =
-                format!("some records of {name} do not arrive here; see `atoll region list` there");
+            let message = format!(
+                "{name} is recovering, or cannot send some records; see `atoll region list` there"
+            );
             Err(Failure::new(exit::UNAVAILABLE, message))
         }
         None => Ok(()),

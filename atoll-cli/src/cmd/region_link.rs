@@ -221,7 +221,9 @@ impl Link {
         }
         if !self.no_wait {
             output.note("the link is up; waiting for the first sync, which continues after Ctrl-C");
-            wait_for_sync(&here.client, &there.name, output).await?;
+            for (side, other) in both {
+                wait_for_sync(&side.client, &other.name, output).await?;
+            }
         }
         let (name, local) = (&there.name, &here.name);
         if output.is_json() {

@@ -274,7 +274,7 @@ impl Nodes<'_> {
         Ok(SyncState {
             horizon: horizon(stores.clone(), self.caller),
             overall: overall_horizon(stores),
-            is_partial: survey.is_partial(self.caller),
+            is_partial: survey.is_partial(self.caller) || survey.is_fenced(),
             is_sent: survey.is_sent(self.caller),
         })
     }
