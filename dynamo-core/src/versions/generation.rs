@@ -32,6 +32,9 @@ const REAPER: NodeId = NodeId(u128::MAX - 1);
 /// The time of a retirement is rounded up to this, so that replicas nearly always make the same version.
 const RETIREMENT_MS: u64 = 60_000;
 
+/// A retired tombstone is dated this much earlier, so that a login during the retirement wins.
+const BACKDATED_MS: u64 = 2 * RETIREMENT_MS;
+
 /// The stamp of the latest winning delete that a version has seen. Unlike a count, it lets a delete
 /// win at a coordinator that knows nothing of the key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
@@ -122,7 +125,8 @@ pub(crate) fn check(local: &Record, command: &PutCommand, now: WallMs) -> Result
 /// It has a grace period of its own: a snapshot may still have the later generation. `None` if
 /// `record` can be removed at once.
 pub fn retired(record: &Record, now: WallMs) -> Option<Record> {
-    let stamp = Hlc::after(record.latest_stamp(), WallMs(now.0.next_multiple_of(RETIREMENT_MS)));
+    let dated = now.0.next_multiple_of(RETIREMENT_MS).saturating_sub(BACKDATED_MS);
+    let stamp = Hlc::after(record.latest_stamp(), WallMs(dated));
     let tombstone = Sibling {
         dot: Dot { actor: ActorId { node: REAPER, epoch: stamp.0 }, counter: 1 },
         put_id: PutId(0),
@@ -131,6 +135,12 @@ pub fn retired(record: &Record, now: WallMs) -> Option<Record> {
         content: Content::Tombstone,
     };
     (!record.generation().is_first()).then(|| Record::new(record.clock().clone(), [tombstone]))
+}
+
+/// The time at which a version was written. For a retired tombstone that is after its stamp.
+pub(crate) fn written_at(version: &Sibling) -> WallMs {
+    let backdated = if version.dot.actor.node == REAPER { BACKDATED_MS } else { 0 };
+    WallMs(version.stamp.wall().0.saturating_add(backdated))
 }
 
 /// True if `record` has gone back to the first generation. A replica may still have the later one,

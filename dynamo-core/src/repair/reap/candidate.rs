@@ -14,6 +14,7 @@ use crate::versions::clock::digest::RecordDigest;
 use crate::versions::clock::expired::written_expiry;
 use crate::versions::clock::record::Record;
 use crate::versions::clock::truncate::truncatable;
+use crate::versions::generation::written_at;
 
 /// The reason why a record is a candidate.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -102,7 +103,7 @@ pub fn dead_since(record: &Record, now: WallMs) -> Option<WallMs> {
         return None;
     }
     let ends = record.siblings().map(|sibling| {
-        written_expiry(&sibling.content).unwrap_or_default().max(sibling.stamp.wall())
+        written_expiry(&sibling.content).unwrap_or_default().max(written_at(sibling))
     });
     // A write that meets a half-retired generation can leave no version at all.
     ends.max().or_else(|| record.clock().vector().map(|(_, entry)| entry.at).max())

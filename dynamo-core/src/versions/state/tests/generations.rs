@@ -107,6 +107,21 @@ fn a_tombstone_that_is_half_reaped_removes_no_new_value() {
 }
 
 #[test]
+fn a_login_wins_over_a_retirement_that_it_has_not_seen() {
+    let mut all = Replicas::logged_out();
+    all.heal();
+    all.now.0 += crate::limits::TOMBSTONE_GRACE_MS_DEFAULT;
+    // The last replica retires the tombstone in the next minute.
+    all.now.0 = all.now.0.next_multiple_of(60_000) - 1;
+    for at in 0..3 {
+        all.records[at] = retired(&all.records[at], all.now).unwrap();
+        all.now.0 += 1;
+    }
+    all.save(0, "2").unwrap();
+    assert_eq!(all.converged(), Some(json!(2)));
+}
+
+#[test]
 fn generations_have_fixed_forms_on_disk_on_the_wire_and_in_contexts() {
     let [record, ..] = Replicas::logged_out().records;
     let disk = encode_record(b"k", &record);
