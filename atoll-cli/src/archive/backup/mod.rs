@@ -93,11 +93,6 @@ impl Backup {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
         match (&self.command, &self.out) {
             (None, Some(out)) => self.create(&client.cluster(), out, output).await,
-            (Some(Command::Prune { prune, .. }), None)
-                if !prune.retention.is_set() && prune.backup.is_empty() =>
-            {
-                Err(Failure::new(exit::USAGE, "prune needs --keep-last, --keep-days or --backup"))
-            }
             (Some(command), None) if !self.retention.is_set() => command.run(output).await,
             _ => Err(Failure::new(exit::USAGE, "options belong after list, verify or prune")),
         }

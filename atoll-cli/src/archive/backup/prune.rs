@@ -47,6 +47,9 @@ impl Retention {
 }
 
 #[derive(Debug, Args)]
+#[command(group(
+    clap::ArgGroup::new("which").required(true).multiple(true).args(["keep_last", "keep_days", "backup"])
+))]
 pub(super) struct Prune {
     #[command(flatten)]
     pub(super) retention: Retention,
