@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use dynamo_core::id::PartitionId;
 use dynamo_core::operators::messages::backup::{
-    BACKUP_KEYS_PATH, BACKUP_RECORDS_PATH, BACKUP_REPORT_PATH, BACKUP_SUMS_PATH, BackupReport,
-    FetchRequest, LeafKeys, LeafKeysRequest, LeafSums, SumsRequest,
+    BACKUP_KEYS_PATH, BACKUP_RECORDS_PATH, BACKUP_REPORT_PATH, BACKUP_ROLLBACK_PREFIX,
+    BACKUP_SUMS_PATH, BackupReport, FetchRequest, LeafKeys, LeafKeysRequest, LeafSums, SumsRequest,
 };
 use dynamo_core::operators::messages::compaction::{
     COMPACTION_PATH, ClusterCompaction, CompactionRequest,
@@ -147,6 +147,17 @@ impl Cluster {
     /// The records of some objects. If the page has `next`, the objects after it were not read.
     pub async fn fetch_records(&self, request: &FetchRequest) -> Result<Page, Error> {
         self.bulk_page(BACKUP_RECORDS_PATH.to_owned(), request).await
+    }
+
+    /// Records in the audit log that `bucket` is about to be overwritten from a backup.
+    pub async fn audit_rollback(&self, bucket: &str) -> Result<(), Error> {
+        let bucket: dynamo_core::key::Bucket = bucket.parse()?;
+        let request = Request::new(
+            Method::POST,
+            format!("{BACKUP_ROLLBACK_PREFIX}{bucket}"),
+            Kind::NamedWrite,
+        );
+        self.send::<serde::de::IgnoredAny>(request).await.map(drop)
     }
 
     /// Reports a backup for the metrics of the cluster.

@@ -75,6 +75,7 @@ fn of_backups() -> Vec<Route> {
         route(BACKUP_KEYS_PATH).post(Need::Admin, backup::keys),
         route(BACKUP_RECORDS_PATH).post(Need::Admin, backup::records),
         route(BACKUP_REPORT_PATH).post(Need::Admin, backup::report),
+        route("/v1/admin/backup/rollback/{bucket}").post(Need::Admin, backup::rollback),
     ]
 }
 

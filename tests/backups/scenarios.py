@@ -9,7 +9,7 @@ import signal
 import subprocess
 import time
 
-from harness import PORTS_PER_REGION, eventually
+from harness import PORTS_PER_HOST, PORTS_PER_REGION, eventually
 from lab import BUCKETS, Cluster, cluster, minio, names
 
 S3 = "s3://backups/atoll"
@@ -268,6 +268,26 @@ def secured(args):
         assert live.run("get", "plain", "likes").strip() == "2"
         roll_back(live, out, "plain")
         assert live.run("get", "plain", "likes").strip() == "1"
+        audit = (data / "host-1/audit.log").read_text()
+        assert "backup/rollback/plain" in audit and "backup/sums" not in audit, audit
+
+
+def unseen(args):
+    """A rollback fails while the only replica with a bad write is down."""
+    with cluster(args.bin) as live:
+        out = live.folder / "backups"
+        live.run("bucket", "set", "fast", "--r", 1, "--w", 1, "--wait")
+        live.run("change", "fast", "likes", '{"increment":1}', "--w", "all")
+        live.run("backup", "--out", out)
+        live.dev("stop", 1)
+        live.dev("stop", 2)
+        Cluster(args.bin, live.folder, live.port + 2 * PORTS_PER_HOST).run("change", "fast", "likes", '{"increment":100}')
+        for step in (("stop", 3), ("start", 1), ("start", 2)):
+            live.dev(*step)
+        assert "incomplete" in live.run("restore", out, "--bucket", "fast", "--key", "likes", "--rollback", "--yes", code=75)
+        live.dev("start", 3)
+        roll_back(live, out, "fast")
+        assert live.run("get", "fast", "likes", "--r", "all").strip() == "1"
 
 
 def earlier(args):
@@ -316,7 +336,7 @@ def scale(args):
 
 
 def main():
-    scenarios = {it.__name__: it for it in (rollback, renewed, files, s3, stalled, hosts, reaped, regions, secured, earlier, scale)}
+    scenarios = {it.__name__: it for it in (rollback, renewed, files, s3, stalled, hosts, reaped, regions, secured, unseen, earlier, scale)}
     parser = argparse.ArgumentParser()
     parser.add_argument("--bin", required=True, type=os.path.abspath)
     parser.add_argument("--old", type=os.path.abspath)

@@ -24,6 +24,10 @@ use super::{CONCURRENCY_DEFAULT, failed};
 use crate::output::{Done, Failure, Output};
 use crate::{exit, human};
 
+/// A backup that is smaller than an older one by more than this factor is not restored by default.
+/// Expiry and deletes seldom explain that, and a loss of data does.
+const SHRINK_FACTOR_MAX: u64 = 2;
+
 pub(super) type Records<'a> = LocalBoxStream<'a, Result<(ObjectKey, Record), Failure>>;
 
 #[derive(Debug, Args)]
@@ -78,7 +82,8 @@ impl Selection {
             return Ok(());
         }
         let ((all, _), newest) = (source.repository.summaries().await?, &source.summary);
-        let Some(larger) = all.iter().rfind(|it| it.records > 2 * newest.records) else {
+        let Some(larger) = all.iter().rfind(|it| it.records > SHRINK_FACTOR_MAX * newest.records)
+        else {
             return Ok(());
         };
         let message = format!(

@@ -10,8 +10,8 @@ use dynamo_core::id::{NodeId, PartitionId, StoreId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{PEER_MESSAGE_BYTES_MAX, REPLICA_BATCH_MAX, TRANSFER_PAGE_BYTES_MAX};
 use dynamo_core::operators::messages::backup::{
-    BACKUP_REPORT_PATH, BackupReport, FetchRequest, LeafKeys, LeafKeysRequest, LeafSums,
-    SumsRequest,
+    BACKUP_REPORT_PATH, BACKUP_ROLLBACK_PREFIX, BackupReport, FetchRequest, LeafKeys,
+    LeafKeysRequest, LeafSums, SumsRequest,
 };
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::merkle::{Leaf, Prefix};
@@ -37,6 +37,7 @@ use super::call::Call;
 use super::fresh_json;
 use crate::fan_out::{Question, reports};
 use crate::limits::{FAN_OUT_PARALLEL_MAX, FETCH_BODY_BYTES_MAX};
+use crate::request::path;
 use crate::state::App;
 
 /// The responses of the nodes that gave one, and the failure of another.
@@ -235,6 +236,19 @@ async fn fetch(app: &App, objects: &[ObjectKey]) -> Result<Page, Problem> {
         page.records.extend(record.map(|record| (object.clone(), record)));
     }
     Ok(page)
+}
+
+/// Announce a rollback
+///
+/// A rollback consists of ordinary writes. This request changes nothing, but appears in the audit log.
+#[utoipa::path(post, operation_id = "announce_rollback", path = "/v1/admin/backup/rollback/{bucket}", tag = "admin",
+    params(("bucket" = String, Path, description = "The bucket that will be overwritten")),
+    responses((status = 200, description = "The bucket", body = Object)))]
+pub async fn rollback(State(app): State<App>, request: Request) -> Response {
+    let (call, _) = Call::begin(&app, request);
+    let bucket =
+        call.no_parameters().and_then(|()| path::bucket(call.path(), BACKUP_ROLLBACK_PREFIX));
+    call.conclude(bucket.map(|bucket| fresh_json(json!({ "bucket": bucket.as_str() }))))
 }
 
 /// Report a backup

@@ -47,7 +47,7 @@ use crate::api::{
         bulk::records, bulk::keys, bulk::digest, bulk::merge,
         regions::setup::profile, regions::setup::step, regions::setup::bucket_defaults,
         regions::setup::link_profile, regions::setup::config, regions::setup::buckets,
-        backup::sums, backup::keys, backup::records, backup::report,
+        backup::sums, backup::keys, backup::records, backup::report, backup::rollback,
         regions::list, regions::forget, regions::of_bucket, regions::link::hello, regions::link::digests,
         regions::link::keys, regions::link::records, regions::link::check, regions::link::reap,
         regions::link::restored, regions::link::sync, regions::sync::start, regions::sync::progress,

@@ -28,7 +28,7 @@ const REPLICATE: Needed = &[Scope::Replicate];
 
 /// The scopes that each route needs. They are written by hand, so that a change of the router's
 /// table is noticed.
-const ROUTES: [(&str, &str, Needed); 72] = [
+const ROUTES: [(&str, &str, Needed); 73] = [
     ("GET", "/v1/kv/{bucket}/{*key}", READ),
     ("HEAD", "/v1/kv/{bucket}/{*key}", READ),
     ("PUT", "/v1/kv/{bucket}/{*key}", WRITE),
@@ -76,6 +76,7 @@ const ROUTES: [(&str, &str, Needed); 72] = [
     ("POST", "/v1/admin/backup/keys", ADMIN),
     ("POST", "/v1/admin/backup/records", ADMIN),
     ("POST", "/v1/admin/backup/report", ADMIN),
+    ("POST", "/v1/admin/backup/rollback/{bucket}", ADMIN),
     ("GET", "/v1/admin/compaction", ADMIN),
     ("POST", "/v1/admin/compaction", ADMIN),
     ("GET", "/v1/admin/log-level", ADMIN),

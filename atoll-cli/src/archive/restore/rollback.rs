@@ -7,10 +7,10 @@
 use std::cell::RefCell;
 use std::time::{Duration, SystemTime};
 
-use atoll_client::{Bucket, BucketProps, Context, Error, Put, Quorum, Siblings};
+use atoll_client::{Bucket, BucketProps, Context, Error, Put, Siblings};
 use bytes::Bytes;
 use dynamo_core::key::{Bucket as BucketName, ObjectKey};
-use dynamo_core::repair::survey::restore::{has_expired, saved_versions};
+use dynamo_core::repair::survey::restore::{has_expired, rollback_quorum, saved_versions};
 use dynamo_core::versions::clock::record::Record;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
@@ -65,6 +65,13 @@ pub(super) async fn run(job: &Job<'_>, from: &BucketName, saved: Option<SavedKey
     let progress = job.output.progress(None, "{spinner} {pos} objects {elapsed}");
     let rollback = Rollback { job, from, bucket, props, counts: RefCell::default(), progress };
     rollback.check_permissions(saved.is_some()).await?;
+    if !job.options.dry_run {
+        match patiently(|| async { job.client.cluster().audit_rollback(into).await }).await {
+            // Releases before 0.4.0 lack the route.
+            Err(error) if status(&error) != 404 => return Err(error.into()),
+            _ => {}
+        }
+    }
     let done = async {
         let records = stream::iter(job.parts.clone()).flat_map(|part| job.records(part));
         records.try_for_each_concurrent(rollback.width(), |it| rollback.restore(it)).await?;
@@ -159,7 +166,9 @@ impl Rollback<'_> {
     ) -> Result<bool, Error> {
         let expiries: Option<Vec<_>> = versions.iter().map(|version| version.expires_at).collect();
         let Some(saved) = expiries.into_iter().flatten().max() else { return Ok(false) };
-        let get = || async { self.bucket.get(key).r(self.read_quorum()).notfound_ok(false).await };
+        let get = || async {
+            self.bucket.get(key).r(rollback_quorum(self.props)).notfound_ok(false).await
+        };
         let present = patiently(get).await?.versions;
         let expiry = (0..present.len()).filter_map(|at| present.expiry(at)).max();
         if is_expired || expiry > Some(saved + EXPIRY_TOLERANCE) {
@@ -169,7 +178,7 @@ impl Rollback<'_> {
     }
 
     async fn delete_others(&self, mut saved: SavedKeys) -> Result<(), Failure> {
-        let mut keys = self.bucket.keys().r(self.read_quorum());
+        let mut keys = self.bucket.keys().r(rollback_quorum(self.props));
         if let Some(prefix) = &self.job.options.prefix {
             keys = keys.prefix(prefix);
         }
@@ -184,12 +193,6 @@ impl Rollback<'_> {
             Ok(None)
         });
         others.try_for_each_concurrent(self.width(), async |key| self.settle(&key, &[]).await).await
-    }
-
-    /// At least a majority: a version that the read misses would survive the rollback.
-    fn read_quorum(&self) -> u8 {
-        let count = |quorum: Quorum| quorum.resolve(self.props.n).unwrap_or(1);
-        count(self.props.r).max(count(Quorum::Quorum))
     }
 
     /// Gives a key these versions, and counts the result. A refusal of this object alone does not
@@ -226,8 +229,10 @@ impl Rollback<'_> {
 
     /// False if the key has these versions already.
     async fn write(&self, key: &Bytes, versions: &[Object]) -> Result<bool, Error> {
-        let get = self.bucket.get(key).as_change().r(self.read_quorum()).notfound_ok(false);
-        let present = get.await?;
+        let get =
+            self.bucket.get(key).as_change().r(rollback_quorum(self.props)).notfound_ok(false);
+        // A fallback host does not have the versions of the replica that it replaces.
+        let present = get.pr(rollback_quorum(self.props)).await?;
         let is_present = |version| self.is_among(version, &present.versions);
         if versions.len() == present.versions.len() && versions.iter().all(is_present) {
             return Ok(false);

@@ -21,6 +21,9 @@ pub const BACKUP_RECORDS_PATH: &str = "/v1/admin/backup/records";
 /// `POST` of a [`BackupReport`], to a router and from there to every storage node.
 pub const BACKUP_REPORT_PATH: &str = "/v1/admin/backup/report";
 
+/// `POST` to this path and a bucket records the start of a rollback in the audit log.
+pub const BACKUP_ROLLBACK_PREFIX: &str = "/v1/admin/backup/rollback/";
+
 /// Asks for the leaf sums of the partitions from `first` to `last`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -74,6 +74,17 @@ pub fn saved_versions(
     view.siblings.into_iter().zip(values).collect()
 }
 
+/// The replicas that a rollback reads: at least a majority, and enough to overlap every write
+/// quorum. A version that the read misses would survive the rollback.
+pub fn rollback_quorum(props: BucketProps) -> u8 {
+    let count = |quorum: Quorum| quorum.resolve(props.n).unwrap_or(1);
+    let w = match props.w {
+        WriteQuorum::Of(quorum) => count(quorum),
+        WriteQuorum::Any => 1,
+    };
+    count(props.r).max(count(Quorum::Quorum)).max(props.n - w + 1)
+}
+
 /// Lowers N and the quorums to what a cluster of `hosts` can provide.
 pub fn fitted(props: BucketProps, hosts: usize) -> BucketProps {
     let n = props.n.min(u8::try_from(hosts.max(1)).unwrap_or(u8::MAX));
