@@ -12,7 +12,7 @@ use crate::key::Bucket;
 use crate::limits::BUCKETS_MAX;
 
 /// A value for every bucket. Methods take `None` for any bucket that is not named.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ByBucket<T> {
     others: T,
     /// The other values, each once, in the order of their first buckets.
@@ -84,6 +84,27 @@ impl<T: PartialEq> ByBucket<T> {
             self.values.push(value);
             Some(self.values.len() - 1)
         })
+    }
+}
+
+/// A set of buckets. The default is empty.
+pub type BucketSet = ByBucket<bool>;
+
+impl BucketSet {
+    pub fn is_empty(&self) -> bool {
+        self.values().all(|is_member| !is_member)
+    }
+
+    pub fn is_subset(&self, other: &Self) -> bool {
+        self.intersection(other) == *self
+    }
+
+    pub fn union(&self, other: &Self) -> Self {
+        self.zip(other).map(|(one, other)| **one || **other)
+    }
+
+    pub fn intersection(&self, other: &Self) -> Self {
+        self.zip(other).map(|(one, other)| **one && **other)
     }
 }
 

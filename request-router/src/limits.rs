@@ -95,15 +95,20 @@ pub const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(6);
 /// Workers that are tried for that question. If all of them fail, the link is taken to be down.
 pub const CATCH_UP_WORKERS_MAX: usize = 3;
 
-/// Time between two such questions, however many clients wait to return.
+/// Time until that question is repeated after a no, however many clients wait to return.
 pub const CATCH_UP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time for which a region waits after an outage for another that is unreachable. That one may be
 /// lost, and a load balancer would then have no target at all.
 pub const CATCH_UP_PATIENCE: Duration = Duration::from_secs(60);
 
-/// Time for which the result holds. Clients that wait to return ask more often.
-pub const CATCH_UP_VALIDITY: Duration = Duration::from_secs(3);
+/// The shortest time for which a yes holds. It is less than a client needs to fail over, so that
+/// the client does not return on a result from before it left.
+pub const CATCH_UP_VALIDITY_MIN: Duration = Duration::from_millis(200);
+
+/// The time for which the result of a slow check holds. A client whose health check has timed out
+/// asks again within it.
+pub const CATCH_UP_VALIDITY_MAX: Duration = Duration::from_secs(3);
 
 /// Time for one node's part of a bulk request: reading a page, merging one, listing keys. Most of
 /// it may be spent waiting for a background permit.

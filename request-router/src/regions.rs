@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use dynamo_core::by_bucket::BucketSet;
 use dynamo_core::id::ClusterId;
 use dynamo_core::operators::messages::operations::NodeReport;
 use dynamo_core::params::Regions;
 use dynamo_core::regions::messages::{REGIONS_PATH, RegionStatus};
-use dynamo_core::regions::recovery::RecoveryUpdate;
+use dynamo_core::regions::recovery::{Gap, RecoveryUpdate};
 use dynamo_core::regions::sync::{
     CATCH_UP_PATH, COMPARE_PATH, RECOVERY_PATH, StoreReport, SyncRequest, SyncState,
 };
@@ -25,6 +26,8 @@ use crate::state::App;
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     pub(crate) statuses: Vec<RegionStatus>,
+    /// The statuses of each host.
+    reports: Vec<RegionStatus>,
     pub(crate) stores: Vec<NodeReport<StoreReport>>,
 }
 
@@ -38,10 +41,14 @@ impl Survey {
         self.statuses.iter().any(|status| status.cluster == Some(region) && status.is_partial())
     }
 
-    /// True if some store serves no replicated bucket.
-    pub(crate) fn is_fenced(&self) -> bool {
-        let mut gaps = self.stores.iter().filter_map(|store| store.report.as_ref()?.recovery.gap);
-        gaps.any(|gap| gap.is_fenced)
+    /// The buckets that the last comparison of some host with the region has left out.
+    pub(crate) fn omitted(&self, region: ClusterId) -> BucketSet {
+        let reports = self.reports.iter().filter(|report| report.cluster == Some(region));
+        reports.fold(BucketSet::default(), |all, report| all.union(&report.omitted))
+    }
+
+    pub(crate) fn gaps(&self) -> impl Iterator<Item = &Gap> {
+        self.stores.iter().filter_map(|store| store.report.as_ref()?.recovery.gap.as_ref())
     }
 }
 
@@ -70,7 +77,8 @@ impl App {
                 }
             }
         }
-        Survey { statuses, stores }
+        let reports = hosts.into_iter().filter_map(|(_, reports)| reports).flatten().collect();
+        Survey { statuses, reports, stores }
     }
 
     /// Refuses to start the replication of a bucket during a recovery, which would take its old
@@ -80,12 +88,28 @@ impl App {
         if !regions.is_all() || ring.view.links().next().is_none() {
             return Ok(());
         }
-        let stores = self.survey_regions(&ring, WORKER_TIMEOUT).await.stores;
-        if stores.iter().flat_map(|store| &store.report).all(|store| store.recovery.gap.is_none()) {
+        if self.survey_regions(&ring, WORKER_TIMEOUT).await.gaps().next().is_none() {
             return Ok(());
         }
         let detail =
             "a restarted host has not synced with all regions yet; see `atoll region list`";
+        Err(Problem::new(ErrorCode::NotReady, detail))
+    }
+
+    /// Refuses to change bucket properties in a region that may be from old snapshots, until it has
+    /// reached the other regions. The change would revert those that the region has forgotten.
+    pub(crate) async fn check_properties_current(&self) -> Result<(), Problem> {
+        let Some(ring) = self.ring().ok().filter(|ring| ring.view.links().next().is_some()) else {
+            return Ok(());
+        };
+        let survey = self.survey_regions(&ring, WORKER_TIMEOUT).await;
+        let responding = survey.stores.iter().filter(|store| store.report.is_some()).count();
+        let fenced = survey.gaps().filter(|gap| gap.fences_most()).count();
+        if fenced < responding.max(1) || survey.statuses.iter().all(|status| status.reachable) {
+            return Ok(());
+        }
+        let detail = "this region may have outdated bucket properties, and cannot reach the other \
+            regions; see `atoll region list`";
         Err(Problem::new(ErrorCode::NotReady, detail))
     }
 

@@ -5,8 +5,9 @@ use dynamo_core::id::ClusterId;
 use dynamo_core::limits::REGION_RETRY;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::compare::{
-    BacklogWait, disruption, is_complete, occasion, plans, refused,
+    BacklogWait, Remainder, disruption, is_complete, occasion, plans, refused,
 };
+use dynamo_core::regions::mismatch;
 use dynamo_core::repair::merkle::exchange::ExchangeCounts;
 use tokio::time::sleep;
 
@@ -24,8 +25,8 @@ pub(super) struct Comparisons {
     pub(super) requested: u64,
     /// The premise of the last complete comparison.
     complete: Option<Premise>,
-    /// True if the region has refused records in it.
-    pub(super) has_refusals: bool,
+    /// What that comparison has not delivered.
+    pub(super) remainder: Remainder,
 }
 
 impl Regions {
@@ -74,14 +75,18 @@ impl Regions {
             }
             backlog = BacklogWait::default();
             let (began, before) = (clock.wall(), refusals);
-            refusals = self.compare_once(&view, region, far).await;
-            if is_complete(before, refusals) && self.note_compared(far, &stores).await.is_ok() {
+            let remainder = self.compare_once(&view, region, far).await;
+            refusals = remainder.as_ref().map(|left| left.refused);
+            if let Some(remainder) = remainder
+                && is_complete(before, refusals)
+                && self.note_compared(far, &stores).await.is_ok()
+            {
                 let mut progress = region.progress.lock();
                 progress.comparisons.complete = Some(premise);
-                progress.comparisons.has_refusals = refusals != Some(0);
-                if refusals == Some(0) {
+                if remainder.is_empty() {
                     progress.last_equal = Some((far.cluster, began));
                 }
+                progress.comparisons.remainder = remainder;
             }
             retry = if present == last { 2 * retry } else { REGION_RETRY };
             retry = retry.min(REGION_COMPARE_RETRY_MAX);
@@ -91,15 +96,22 @@ impl Regions {
         }
     }
 
-    /// Offers the region all that this node holds. Returns the number of records that it has refused,
-    /// or `None` after a failure.
-    async fn compare_once(&self, view: &ClusterView, region: &Region, far: Far) -> Option<u64> {
-        let stores = self.runner.stores.having_missed(self.missed(far).await.ok()?);
+    /// Offers the region all that this node holds. Returns `None` after a failure.
+    async fn compare_once(
+        &self,
+        view: &ClusterView,
+        region: &Region,
+        far: Far,
+    ) -> Option<Remainder> {
+        let hello = region.hello.load_full()?;
+        let omitted = mismatch::omitted(view, &hello);
+        let stores = self.runner.stores.having_missed(self.missed(far, &omitted).await.ok()?);
         let runner = Runner { stores, ..self.runner.clone() };
         let (mut results, metrics) = (Vec::new(), self.metrics.of(&region.name));
-        for plan in plans(view, runner.stores.caller().me(), far.partitions) {
+        for plan in plans(view, runner.stores.caller().me(), far.partitions, &hello.without_quorum)
+        {
             // Without a limit of bytes: a new region gets everything this way.
-            let plan = plan.with_bytes_max(u64::MAX).skipping(region.held_back(view));
+            let plan = plan.with_bytes_max(u64::MAX).skipping(mismatch::held_back(view, &hello));
             let mut counted = 0;
             let count = |counts: ExchangeCounts| {
                 metrics
@@ -110,6 +122,6 @@ impl Regions {
             tracing::debug!(region.name, end = ?result.end, "compared with a region");
             results.push(result);
         }
-        refused(&results)
+        Some(Remainder { refused: refused(&results)?, omitted })
     }
 }

@@ -75,7 +75,7 @@ impl Regions {
         progress.config_failure = failure;
         let held_back = mismatch::names(&mismatch::held_back(view, hello));
         let unlike = mismatch::names(&mismatch::unlike(view, hello));
-        progress.skips_shared_bucket = !held_back.is_disjoint(&unlike);
+        progress.without_quorum.clone_from(&hello.without_quorum);
         let unlike: Vec<_> =
             unlike.union(&progress.conflicts).take(UNLIKE_BUCKETS_MAX).cloned().collect();
         if progress.unlike != unlike && !unlike.is_empty() {

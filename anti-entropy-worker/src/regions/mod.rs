@@ -20,14 +20,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use dynamo_core::by_bucket::ByBucket;
 use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::{ClusterId, NodeId, PartitionId};
 use dynamo_core::limits::REGION_TROUBLE_MAX;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::linking::Access;
 use dynamo_core::regions::messages::{Hello, RegionStatus};
-use dynamo_core::regions::mismatch;
 use dynamo_core::regions::outbox::Lane;
 use dynamo_core::ring::Partitions;
 use dynamo_core::time::{Mono, WallMs};
@@ -49,7 +47,7 @@ struct Far {
     cluster: ClusterId,
     partitions: Partitions,
     cluster_version: ClusterVersion,
-    /// [`mismatch::rules_digest`].
+    /// [`dynamo_core::regions::mismatch::rules_digest`].
     rules: u64,
 }
 
@@ -87,8 +85,7 @@ struct Progress {
     /// Buckets whose properties the region has not adopted.
     conflicts: BTreeSet<String>,
     held_back: BTreeSet<String>,
-    /// True if a bucket that both regions replicate is held back.
-    skips_shared_bucket: bool,
+    without_quorum: BTreeSet<u8>,
     clock_skew_ms: Option<i64>,
     secrets_differ: bool,
     revoked_only_here: BTreeSet<String>,
@@ -100,12 +97,6 @@ struct Progress {
 }
 
 impl Region {
-    /// The buckets that are not sent. A change in `view` counts before the next handshake.
-    fn held_back(&self, view: &ClusterView) -> ByBucket<bool> {
-        let hello = self.hello.load();
-        hello.as_deref().map_or(ByBucket::all(true), |hello| mismatch::held_back(view, hello))
-    }
-
     fn far(&self) -> Option<Far> {
         self.link.borrow().as_ref().ok().copied()
     }
@@ -122,7 +113,7 @@ pub struct Regions {
     interval: Duration,
     /// Dead records that the reaper has left in each partition, as a region could not be asked.
     dead_kept: Mutex<BTreeMap<PartitionId, u64>>,
-    /// True while this host's store serves no replicated bucket.
+    /// True while this host's store refuses replicated buckets.
     is_fenced: AtomicBool,
     /// Since when each link has had warnings, by name.
     troubled: Mutex<BTreeMap<String, Mono>>,
@@ -259,6 +250,8 @@ impl Regions {
             |p: PartitionId| view.as_ref().is_some_and(|v| v.wanting(p).first() == Some(&me));
         dead_kept.retain(|partition, count| *count > 0 && is_led(*partition));
         let status = |region: &Arc<Region>| {
+            // Read first, so that the remainder is not of an earlier comparison.
+            let syncing = self.is_syncing(region);
             let (progress, link) = (region.progress.lock().clone(), region.link.borrow().clone());
             let cluster = view.as_deref().and_then(|view| self.linked(view, region));
             let lag = progress.oldest.map(|at| now.0.saturating_sub(at.0));
@@ -271,8 +264,10 @@ impl Regions {
                 problem,
                 lag_ms: lag.unwrap_or(0),
                 waiting: progress.waiting,
-                refusing: progress.is_refusing || progress.comparisons.has_refusals,
-                syncing: self.is_syncing(region),
+                refusing: progress.is_refusing || progress.comparisons.remainder.refused > 0,
+                omitted: progress.comparisons.remainder.omitted,
+                without_quorum: progress.without_quorum,
+                syncing,
                 last_equal_ms: progress.last_equal.filter(|e| Some(e.0) == cluster).map(|e| e.1),
                 dead_kept: dead_kept.values().sum(),
                 unlike: progress.unlike,

@@ -5,10 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use dynamo_core::by_bucket::BucketSet;
+use dynamo_core::id::ClusterId;
 use dynamo_core::limits::REGION_RETRY;
 use dynamo_core::membership::cluster_view::ClusterView;
-use dynamo_core::regions::recovery::{Gap, Horizon, RecoveryUpdate, horizon};
-use dynamo_core::regions::sync::{StoreReport, SyncRequest, SyncState};
+use dynamo_core::regions::compare::{Remainder, has_unsent};
+use dynamo_core::regions::recovery::{Gap, Horizon, RecoveryUpdate};
+use dynamo_core::regions::sync::{StoreReport, SyncRequest, SyncState, may_close_partly};
 use dynamo_core::time::WallMs;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -22,8 +25,7 @@ impl Regions {
     /// Runs until it is dropped. `grace` is the grace period of tombstones.
     pub(super) async fn recover(&self, grace: Duration) {
         let me = self.runner.stores.caller().me();
-        let update =
-            RecoveryUpdate { grace_ms: grace.as_millis().try_into().ok(), ..Default::default() };
+        let grace_ms = grace.as_millis().try_into().ok();
         let (mut announced, mut inherited) = (BTreeMap::new(), BTreeSet::new());
         loop {
             sleep(REGION_RETRY).await;
@@ -32,9 +34,10 @@ impl Regions {
                 self.is_fenced.store(false, Ordering::Relaxed);
                 continue;
             };
-            let update = RecoveryUpdate { has_unsent: Some(self.has_unsent(&view)), ..update };
+            let has_unsent = Some(has_unsent(&view, |cluster| self.remainder(cluster)));
+            let update = RecoveryUpdate { grace_ms, has_unsent, ..Default::default() };
             let Ok(store) = self.update_store(update).await else { continue };
-            let gap = store.recovery.gap;
+            let gap = store.recovery.gap.as_ref();
             self.is_fenced.store(gap.is_some_and(|gap| gap.is_fenced), Ordering::Relaxed);
             if let Some(gap) = gap
                 && let Err(error) = self.close_gap(&view, gap).await
@@ -61,52 +64,73 @@ impl Regions {
         }
     }
 
-    fn has_unsent(&self, view: &ClusterView) -> bool {
-        let is_partial = |region: &Region| {
-            let progress = region.progress.lock();
-            progress.skips_shared_bucket || progress.comparisons.has_refusals
-        };
-        !self.are_up(view)
-            || self.reachable().any(|(region, _)| self.is_syncing(&region) || is_partial(&region))
+    /// The remainder of the last comparison with a region, if that comparison still holds.
+    fn remainder(&self, cluster: ClusterId) -> Option<Remainder> {
+        let (region, _) = self.reachable().find(|(_, far)| far.cluster == cluster)?;
+        (!self.is_syncing(&region)).then(|| region.progress.lock().comparisons.remainder.clone())
     }
 
-    async fn close_gap(&self, view: &ClusterView, gap: Gap) -> Result<(), CallError> {
+    async fn close_gap(&self, view: &ClusterView, gap: &Gap) -> Result<(), CallError> {
         let regions: Vec<_> = self.reachable().collect();
         if !view.links().all(|link| regions.iter().any(|(_, far)| far.cluster == link.cluster)) {
             return Err(CallError::NoAddress);
         }
+        let (mut states, mut ahead, mut stuck) = (Vec::new(), Vec::new(), BucketSet::default());
         for (region, far) in &regions {
-            let horizon = self.sync(*far, false).await?.horizon;
-            if gap.has_missed(horizon) {
-                tracing::warn!(
-                    region.name,
-                    "this store is from an old snapshot; applying the deletes that it has missed"
-                );
-                self.sync_both_ways(region, *far).await?;
-                // A third region may be from snapshots too, and may have sent deleted values here.
-                for (_, other) in &regions {
-                    self.raise_horizon(*other, horizon.unwrap_or_default()).await?;
-                }
-                if regions.len() > 1 {
-                    self.sync_both_ways(region, *far).await?;
-                }
+            let state = self.sync(*far, false).await?;
+            if gap.has_missed(state.horizon) {
+                ahead.push((region, *far, state.horizon.unwrap_or_default()));
+                let sent = &region.progress.lock().comparisons.remainder;
+                stuck = stuck.union(&state.omitted).union(&sent.omitted);
+            }
+            states.push(state);
+        }
+        let makes_progress = |omitted: &BucketSet| {
+            omitted.is_empty() || (gap.exceeds(omitted) && may_close_partly(gap, &states))
+        };
+        if !makes_progress(&stuck) {
+            return Ok(());
+        }
+        let mut omitted = BucketSet::default();
+        for (region, far, horizon) in ahead {
+            tracing::warn!(
+                region.name,
+                "this store is from an old snapshot; applying the deletes that it has missed"
+            );
+            omitted = omitted.union(&self.sync_both_ways(region, far).await?);
+            // A third region may be from snapshots too, and may have sent deleted values here.
+            for (_, other) in regions.iter().filter(|_| omitted.is_empty()) {
+                self.raise_horizon(*other, horizon).await?;
+            }
+            if regions.len() > 1 {
+                omitted = omitted.union(&self.sync_both_ways(region, far).await?);
             }
         }
-        self.update_store(RecoveryUpdate { closes_gap: Some(gap.since), ..Default::default() })
-            .await?;
-        tracing::info!("this store is checked against the other regions");
+        if !makes_progress(&omitted) {
+            return Ok(());
+        }
+        let is_complete = omitted.is_empty();
+        self.update_store(RecoveryUpdate {
+            closes_gap: Some(gap.since),
+            omitted,
+            ..Default::default()
+        })
+        .await?;
+        tracing::info!(is_complete, "this store is checked against the other regions");
         Ok(())
     }
 
-    async fn sync_both_ways(&self, region: &Region, far: Far) -> Result<(), CallError> {
+    /// Returns the buckets that either direction has left out.
+    async fn sync_both_ways(&self, region: &Region, far: Far) -> Result<BucketSet, CallError> {
         self.request_comparison(Some(far.cluster));
         let mut is_started = false;
         while region.far() == Some(far) {
-            // A bucket with other properties may have been left out.
-            if self.is_syncing(region) || region.progress.lock().skips_shared_bucket {
-                is_started = false;
-            } else if self.sync(far, !std::mem::replace(&mut is_started, true)).await?.is_sent {
-                return Ok(());
+            let sent = self.remainder(far.cluster);
+            let start = !std::mem::replace(&mut is_started, sent.is_some());
+            if let Some(sent) = sent
+                && let SyncState { is_sent: true, omitted, .. } = self.sync(far, start).await?
+            {
+                return Ok(omitted.union(&sent.omitted));
             }
             sleep(REGION_RETRY).await;
         }
@@ -114,21 +138,26 @@ impl Regions {
     }
 
     /// The horizon of the region, if some store here has missed it. That concerns all hosts, as they
-    /// copy from each other.
-    pub(super) async fn missed(&self, far: Far) -> Result<Option<WallMs>, CallError> {
-        if self.gaps().await?.is_empty() {
+    /// copy from each other. The caller sends no record of the `omitted` buckets.
+    pub(super) async fn missed(
+        &self,
+        far: Far,
+        omitted: &BucketSet,
+    ) -> Result<Option<WallMs>, CallError> {
+        if !self.gaps().await?.iter().any(|gap| gap.exceeds(omitted)) {
             return Ok(None);
         }
         let horizon = self.sync(far, false).await?.horizon;
         // The horizon proves something only about a gap that is still open after it was read.
-        let has_missed = self.gaps().await?.iter().any(|gap| gap.has_missed(horizon));
+        let has_missed =
+            self.gaps().await?.iter().any(|gap| gap.exceeds(omitted) && gap.has_missed(horizon));
         Ok(horizon.filter(|_| has_missed).map(|horizon| horizon.died))
     }
 
     /// Whether this region has the writes of one other region, or of all.
     pub async fn catch_up(&self, request: SyncRequest) -> Result<SyncState, CallError> {
         let view = self.view.load_full().ok_or(CallError::NoAddress)?;
-        let mut all = SyncState { is_sent: true, ..SyncState::default() };
+        let mut states = Vec::new();
         for link in view.links().filter(|link| request.region.is_none_or(|id| id == link.cluster)) {
             let far = self.reachable().map(|(_, far)| far).find(|far| far.cluster == link.cluster);
             let far =
@@ -137,11 +166,9 @@ impl Regions {
             if state.inherited() != Horizon::default() {
                 self.raise_horizon(far, state.inherited()).await?;
             }
-            all.is_sent &= state.is_sent;
-            all.is_partial |= state.is_partial;
+            states.push(state);
         }
-        all.is_sent &= !self.gaps().await?.iter().any(|gap| gap.is_fenced);
-        Ok(all)
+        Ok(SyncState::of_receiver(&states, &self.gaps().await?))
     }
 
     async fn sync(&self, far: Far, start: bool) -> Result<SyncState, CallError> {
@@ -160,9 +187,8 @@ impl Regions {
         far: Far,
         stores: &[StoreReport],
     ) -> Result<(), CallError> {
-        let horizon = horizon(stores.iter().map(|store| &store.recovery), far.cluster);
-        let inherited = self.sync(far, false).await.unwrap_or_default().inherited();
-        self.raise_horizon(far, horizon.unwrap_or_default().join(inherited)).await
+        let state = self.sync(far, false).await.unwrap_or_default();
+        self.raise_horizon(far, state.horizon_after_comparison(stores, far.cluster)).await
     }
 
     async fn raise_horizon(&self, far: Far, horizon: Horizon) -> Result<(), CallError> {
@@ -175,7 +201,7 @@ impl Regions {
     }
 
     async fn gaps(&self) -> Result<Vec<Gap>, CallError> {
-        Ok(self.ask_stores().await?.iter().filter_map(|store| store.recovery.gap).collect())
+        Ok(self.ask_stores().await?.into_iter().filter_map(|store| store.recovery.gap).collect())
     }
 
     /// The reports of this host's store, and of the others that respond.

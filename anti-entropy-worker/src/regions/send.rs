@@ -7,10 +7,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dynamo_core::by_bucket::BucketSet;
 use dynamo_core::id::{ClusterId, NodeId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{OUTBOX_PAGE_ROWS_MAX, OUTBOX_ROWS_MAX, REGION_RETRY};
 use dynamo_core::regions::messages::{OutboxPage, OutboxRequest, Waiting};
+use dynamo_core::regions::mismatch;
 use dynamo_core::regions::outbox::{Lane, Row, messages};
 use dynamo_core::regions::sending::{Page, Sorted};
 use dynamo_core::repair::merkle::exchange::{MergeAnswer, ReadAnswer, RecordRead};
@@ -77,10 +79,13 @@ impl Regions {
         };
         let is_empty = rows.is_empty();
         let view = self.view.load_full().ok_or(CallError::NoAddress)?;
-        let Sorted { wanted, dropped, hopeless } =
-            Sorted::of(rows, &view, &region.held_back(&view));
+        let hello = region.hello.load_full().ok_or(CallError::NoAddress)?;
+        // During a recovery, one record without a quorum would fail its whole message.
+        let omitted = if has_gap { mismatch::omitted(&view, &hello) } else { BucketSet::default() };
+        let held_back = mismatch::held_back(&view, &hello).union(&omitted);
+        let Sorted { wanted, dropped, hopeless } = Sorted::of(rows, &view, &held_back);
         report.sent = dropped;
-        let missed = if has_gap && !is_empty { self.missed(far).await? } else { None };
+        let missed = if has_gap && !is_empty { self.missed(far, &omitted).await? } else { None };
         let stores = &stores.having_missed(missed);
         let began = self.runner.clock.mono();
         let failure = self.deliver_all(stores, (region, far), wanted, &mut report).await?;

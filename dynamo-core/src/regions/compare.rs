@@ -4,11 +4,15 @@
 //! Every node compares all that it holds, as a write may be on any replica. It begins with the
 //! partitions that it owns first. So a new region gets each record about once.
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::sync::Backlog;
-use crate::id::{NodeId, PartitionId};
+use crate::by_bucket::BucketSet;
+use crate::class::Class;
+use crate::id::{ClusterId, NodeId, PartitionId};
 use crate::limits::{BACKLOG_STALL_MAX, EXCHANGE_REQUESTS_MAX, REGION_LAG_MS_MAX};
 use crate::membership::cluster_view::ClusterView;
 use crate::repair::merkle::exchange::{
@@ -17,13 +21,20 @@ use crate::repair::merkle::exchange::{
 use crate::ring::Partitions;
 use crate::time::Mono;
 
-/// The exchanges of `me` with a region of `far` partitions, in their order.
-pub fn plans(view: &ClusterView, me: NodeId, far: Partitions) -> [ExchangePlan; 2] {
+/// The exchanges of `me` with a region of `far` partitions, in their order. They leave out each
+/// `n` that is `without_quorum` there.
+pub fn plans(
+    view: &ClusterView,
+    me: NodeId,
+    far: Partitions,
+    without_quorum: &BTreeSet<u8>,
+) -> [ExchangePlan; 2] {
     // By the smaller partitions of the two, so that one node on either side has each subtree.
     let finer = view.partitions().max(far);
     let pieces = finer.get() / view.partitions().get();
     let (mut first, mut others) = (Vec::<ClassPart>::new(), Vec::new());
-    for class in view.classes().iter().filter(|class| !class.is_local()) {
+    let is_compared = |class: &&Class| !class.is_local() && !without_quorum.contains(&class.n());
+    for class in view.classes().iter().filter(is_compared) {
         let is_held = |partition: &PartitionId| view.holds_class(me, *partition, class.n());
         for partition in view.partitions().iter().filter(is_held) {
             let is_first = view.wanting(partition).first() == Some(&me);
@@ -70,6 +81,27 @@ pub fn refused(results: &[ExchangeResult]) -> Option<u64> {
 /// for the last two. One refusal may be temporary.
 pub fn is_complete(before: Option<u64>, last: Option<u64>) -> bool {
     last == Some(0) || before.is_some_and(|before| before > 0 && last >= Some(before))
+}
+
+/// What a complete comparison has not delivered.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Remainder {
+    /// The number of records that the region has refused.
+    pub refused: u64,
+    /// See [`omitted`](super::mismatch::omitted).
+    pub omitted: BucketSet,
+}
+
+impl Remainder {
+    pub fn is_empty(&self) -> bool {
+        self.refused == 0 && self.omitted.is_empty()
+    }
+}
+
+/// True if some region may lack records of a node. `compared` returns `None` for a region whose
+/// link is down, or whose last comparison no longer holds.
+pub fn has_unsent(view: &ClusterView, compared: impl Fn(ClusterId) -> Option<Remainder>) -> bool {
+    view.links().any(|link| compared(link.cluster).is_none_or(|left| !left.is_empty()))
 }
 
 /// Holds a comparison back while outboxes send a backlog, as it would send the same records.

@@ -1,6 +1,6 @@
 //! A whole cluster that answers another region as if it were one node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -12,6 +12,7 @@ use crate::limits::TREE_KEYS_MAX;
 use crate::membership::cluster_view::ClusterView;
 use crate::repair::merkle::{KeyEntry, Leaf, Prefix};
 use crate::repair::messages::reap::{ReapCheckAnswer, ReapItem, ReapPresence, ReapResult};
+use crate::ring::ReplicaSets;
 use crate::versions::clock::digest::RecordDigest;
 use crate::versions::clock::record::{Content, Record};
 use crate::versions::state::stored::is_state;
@@ -73,10 +74,27 @@ pub fn hello(view: &ClusterView, from: ClusterId) -> Hello {
         partitions: view.partitions(),
         defaults: bucket_rules(view, None),
         time_ms: None,
+        without_quorum: BTreeSet::new(),
         buckets: view.buckets().map(rules).collect(),
         is_linked: view.links().any(|link| link.cluster == from),
         cluster_version: view.cluster_version(),
     }
+}
+
+/// True if the nodes that respond are a majority of the replicas.
+pub fn has_majority(sets: &ReplicaSets, responds: impl Fn(NodeId) -> bool) -> bool {
+    sets.is_read_quorum(u8::try_from(sets.owners.len() / 2 + 1).unwrap_or(u8::MAX), responds)
+}
+
+/// Each `n`, other than the default, at which some partition of a replicated bucket lacks a majority.
+/// Other regions leave those buckets out, so that they do not block the rest.
+pub fn without_quorum(view: &ClusterView, is_up: impl Fn(NodeId) -> bool) -> BTreeSet<u8> {
+    let lacks_quorum = view.replication().map(|replication| {
+        replication.n != view.defaults().n
+            && view.partitions().iter().any(|p| !has_majority(&replication.replica_sets(p), &is_up))
+    });
+    let classes = lacks_quorum.names().map(|bucket| view.class(bucket));
+    classes.filter(|class| !class.is_local()).map(Class::n).collect()
 }
 
 /// The name of the buckets without properties.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::outbox::{Lane, Row};
 use super::sync::{Backlog, LINK_SYNC_PATH};
+use crate::by_bucket::BucketSet;
 use crate::class::Class;
 use crate::cluster_version::ClusterVersion;
 use crate::id::ClusterId;
@@ -123,6 +124,9 @@ pub struct Hello {
     pub buckets: BTreeMap<String, Rules>,
     /// True if it has linked the cluster that greets.
     pub is_linked: bool,
+    /// See [`without_quorum`](super::far::without_quorum).
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub without_quorum: BTreeSet<u8>,
     /// Decides which formats the region reads.
     #[serde(default, skip_serializing_if = "ClusterVersion::is_first")]
     pub cluster_version: ClusterVersion,
@@ -208,7 +212,7 @@ pub struct RegionStatus {
     /// True while it may lack writes that no outbox has, until a comparison has ended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub syncing: bool,
-    /// True while a host serves no replicated bucket, as its data may be from an old snapshot.
+    /// True while a host refuses replicated buckets, as its data may be from an old snapshot.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recovering: bool,
     /// True if all its [warnings](Self::warnings) are only seconds old.
@@ -229,6 +233,12 @@ pub struct RegionStatus {
     /// Buckets that are not sent to the region until their properties are equal.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub held_back: BTreeSet<String>,
+    /// Buckets with these values of `n` lack a quorum there, and are not compared.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub without_quorum: BTreeSet<u8>,
+    /// What the last comparison has [omitted](super::mismatch::omitted). Only hosts report it.
+    #[serde(default, skip_serializing_if = "BucketSet::is_empty")]
+    pub omitted: BucketSet,
     /// How far the region's clock is at least ahead; negative if it is behind, `None` if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_skew_ms: Option<i64>,
@@ -258,12 +268,15 @@ impl RegionStatus {
         }
         if self.recovering {
             all.push(format!(
-                "hosts here have data older than the tombstone grace period, and serve no replicated \
-                 bucket until they have synced; if the region is gone for good, run `atoll region forget {}`",
+                "hosts here have data older than the tombstone grace period, and serve a replicated \
+                 bucket only once it is synced; if the region is gone for good, run `atoll region forget {}`",
                 self.region
             ));
         }
-        if self.refusing && self.held_back.is_empty() {
+        all.extend(self.without_quorum.iter().map(|n| {
+            format!("buckets with n={n} lack a quorum there, and are not fully replicated; check its hosts")
+        }));
+        if self.refusing && self.held_back.is_empty() && self.without_quorum.is_empty() {
             all.push(
                 "it refuses some records; check its health, and its limit for values".to_owned(),
             );
@@ -319,7 +332,7 @@ impl RegionStatus {
 
     /// True if some records do not reach the region, although the link is up.
     pub fn is_partial(&self) -> bool {
-        self.refusing || !self.held_back.is_empty()
+        self.refusing || !self.held_back.is_empty() || !self.without_quorum.is_empty()
     }
 
     /// Adds the outbox of a host whose worker does not respond.
@@ -374,6 +387,7 @@ impl RegionStatus {
             all.syncing |= report.syncing;
             all.recovering |= report.recovering;
             all.refusing |= report.refusing;
+            all.without_quorum.extend(&report.without_quorum);
             all.held_back.extend(report.held_back.iter().cloned());
             let skews = all.clock_skew_ms.into_iter().chain(report.clock_skew_ms);
             all.clock_skew_ms = skews.max_by_key(|skew| skew.unsigned_abs());

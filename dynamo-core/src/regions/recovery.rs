@@ -8,7 +8,8 @@
 //! 2. If no region has removed anything since the start of the gap, the store was merely down.
 //! 3. Otherwise its region sends that horizon with its records. The receiver supersedes each version
 //!    from before the horizon that it no longer has ([`without_removed`]).
-//! 4. The gap is closed when the store has been compared in both directions.
+//! 4. The gap is closed when the store has been compared in both directions. It stays open for the
+//!    buckets that the comparisons have [omitted](super::mismatch::omitted).
 //!
 //! Step 3 relies on the receiver having had all such versions. So a store also refuses removals
 //! while another region may lack some of its records.
@@ -19,6 +20,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::by_bucket::BucketSet;
 use crate::id::ClusterId;
 use crate::key::Bucket;
 use crate::limits::{REGION_REMOVAL_DELAY_MAX, TOMBSTONE_GRACE_MS_DEFAULT, TOMBSTONE_GRACE_MS_MIN};
@@ -44,24 +46,43 @@ impl Horizon {
 }
 
 /// A time in which a store was down, or which it has lost by a restore.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
     /// The last time in use before it.
     pub since: WallMs,
-    /// True if the store serves no replicated bucket until the gap is closed. A client could
+    /// True if the store serves none of `buckets` that is replicated. A client could
     /// otherwise read a deleted value and write it again, or change a deleted CRDT.
     pub is_fenced: bool,
+    /// The buckets that have not been synced since.
+    pub buckets: BucketSet,
 }
 
 impl Gap {
+    /// A gap in all buckets.
+    pub fn new(since: WallMs, is_fenced: bool) -> Self {
+        Self { since, is_fenced, buckets: BucketSet::all(true) }
+    }
+
     /// True if a region with this horizon has removed tombstones that the store has never seen.
-    pub fn has_missed(self, horizon: Option<Horizon>) -> bool {
+    pub fn has_missed(&self, horizon: Option<Horizon>) -> bool {
         horizon.is_some_and(|horizon| horizon.removed > self.since.plus(REGION_REMOVAL_DELAY_MAX))
     }
 
     /// True if the store must not serve `bucket`.
-    pub fn fences(self, view: &ClusterView, bucket: &Bucket) -> bool {
-        self.is_fenced && destinations(view, bucket).next().is_some()
+    pub fn fences(&self, view: &ClusterView, bucket: &Bucket) -> bool {
+        self.is_fenced
+            && *self.buckets.get(Some(bucket))
+            && destinations(view, bucket).next().is_some()
+    }
+
+    /// True if the fence covers more than some named buckets.
+    pub fn fences_most(&self) -> bool {
+        self.is_fenced && *self.buckets.get(None)
+    }
+
+    /// True if a comparison that leaves out `omitted` covers a part of the gap.
+    pub fn exceeds(&self, omitted: &BucketSet) -> bool {
+        !self.buckets.is_subset(omitted)
     }
 }
 
@@ -89,12 +110,12 @@ impl Recovery {
         let since = in_use?;
         let length = since.0.abs_diff(now.0);
         if length < TOMBSTONE_GRACE_MS_MIN {
-            return self.gap;
+            return self.gap.clone();
         }
         let is_long = length >= self.grace_ms.unwrap_or(TOMBSTONE_GRACE_MS_DEFAULT);
-        let mut gap = self.gap.unwrap_or(Gap { since, is_fenced: false });
-        gap.is_fenced |= is_long && view.links().next().is_some();
-        Some(gap)
+        let (since, was_fenced) =
+            self.gap.as_ref().map_or((since, false), |gap| (gap.since, gap.is_fenced));
+        Some(Gap::new(since, was_fenced || (is_long && view.links().next().is_some())))
     }
 
     /// True if the store may take part in a removal in `bucket`. A region that is still being
@@ -113,10 +134,13 @@ impl Recovery {
     }
 
     /// Applies an update from the worker.
-    pub fn update(&mut self, update: RecoveryUpdate) {
+    pub fn update(&mut self, update: &RecoveryUpdate) {
         self.grace_ms = update.grace_ms.or(self.grace_ms);
         self.has_unsent = update.has_unsent.unwrap_or(self.has_unsent);
-        self.gap.take_if(|gap| Some(gap.since) == update.closes_gap);
+        if let Some(gap) = self.gap.as_mut().filter(|gap| Some(gap.since) == update.closes_gap) {
+            gap.buckets = gap.buckets.intersection(&update.omitted);
+        }
+        self.gap.take_if(|gap| gap.buckets.is_empty());
         if let Some((region, horizon)) = update.compared {
             let known = self.horizons.entry(region).or_default();
             *known = horizon.join(*known);
@@ -125,12 +149,14 @@ impl Recovery {
 }
 
 /// What a worker tells its store. The default changes nothing.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryUpdate {
     pub grace_ms: Option<u64>,
     pub has_unsent: Option<bool>,
     /// The start of the gap to close.
     pub closes_gap: Option<WallMs>,
+    /// The buckets for which that gap stays open.
+    pub omitted: BucketSet,
     /// A region that has received everything, with the [`horizon`] of this cluster for it. So a
     /// horizon outlives the hosts that have noted it.
     pub compared: Option<(ClusterId, Horizon)>,

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::recovery::{Horizon, Recovery};
+use super::recovery::{Gap, Horizon, Recovery, horizon};
+use crate::by_bucket::BucketSet;
 use crate::id::ClusterId;
 
 /// `POST` of a [`SyncRequest`] to a router of another region. The response is a [`SyncState`].
@@ -35,9 +36,9 @@ pub struct SyncRequest {
 }
 
 /// What a region reports to the region that asks.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SyncState {
-    /// See [`horizon`](super::recovery::horizon).
+    /// See [`horizon()`].
     pub horizon: Option<Horizon>,
     /// See [`overall_horizon`](super::recovery::overall_horizon).
     pub overall: Option<Horizon>,
@@ -45,14 +46,51 @@ pub struct SyncState {
     pub is_sent: bool,
     /// True if that excludes held-back buckets or refused records.
     pub is_partial: bool,
+    /// The buckets that its last comparisons have [omitted](super::mismatch::omitted).
+    pub omitted: BucketSet,
+    /// True if the responding region does not serve some bucket, as it is recovering.
+    pub is_fenced: bool,
 }
 
 impl SyncState {
+    /// The state of a region with these `gaps`, from the reports of the `others`.
+    pub fn of_receiver(others: &[Self], gaps: &[Gap]) -> Self {
+        Self {
+            is_sent: others.iter().all(|other| other.is_sent) && !gaps.iter().any(Gap::fences_most),
+            is_partial: others.iter().any(Self::lacks_records),
+            is_fenced: gaps.iter().any(|gap| gap.is_fenced),
+            ..Self::default()
+        }
+    }
+
+    /// True if clients may return to the [receiver](Self::of_receiver).
+    pub fn is_caught_up(&self) -> bool {
+        self.is_sent && !self.is_fenced
+    }
+
+    /// True if the regions may differ, even once everything possible is sent.
+    pub fn lacks_records(&self) -> bool {
+        self.is_partial || self.is_fenced || !self.omitted.is_empty()
+    }
+
+    /// The horizon of a store that has sent everything to the reporting `region`.
+    pub fn horizon_after_comparison(&self, stores: &[StoreReport], region: ClusterId) -> Horizon {
+        let own = horizon(stores.iter().map(|store| &store.recovery), region);
+        own.unwrap_or_default().join(self.inherited())
+    }
+
     /// The horizon that the asking region takes over, once it has all records of the other. A
     /// region that replaces a lost one thus recognizes snapshots from before its own time.
     pub fn inherited(&self) -> Horizon {
-        self.overall.filter(|_| self.is_sent && !self.is_partial).unwrap_or_default()
+        self.overall.filter(|_| self.is_sent && !self.lacks_records()).unwrap_or_default()
     }
+}
+
+/// True if `gap` may close for some buckets only, given the reports of all `others`. Such a store
+/// inherits no horizon, so it would accept deleted values from a third region that is restored too.
+pub fn may_close_partly(gap: &Gap, others: &[SyncState]) -> bool {
+    others.len() == 1
+        || others.iter().all(|other| gap.has_missed(other.horizon) && !other.is_fenced)
 }
 
 /// The response of `/v1/regions/{name}/sync`.

@@ -1,12 +1,16 @@
 //! The rules for a region that returns from snapshots, and for calling two regions equal.
 
+use dynamo_core::by_bucket::BucketSet;
 use dynamo_core::id::{ActorId, NodeId, PutId};
 use dynamo_core::limits::{BACKLOG_STALL_MAX, TOMBSTONE_GRACE_MS_DEFAULT as GRACE};
-use dynamo_core::regions::compare::{BacklogWait, is_complete};
+use dynamo_core::regions::compare::{BacklogWait, Remainder, has_unsent, is_complete};
 use dynamo_core::regions::recovery::{
     Gap, Horizon, Recovery, RecoveryUpdate, must_wait, without_removed,
 };
-use dynamo_core::regions::sync::{Backlog, StoreReport, SyncProgress, SyncRequest, SyncState};
+use dynamo_core::regions::sync::{
+    Backlog, StoreReport, SyncProgress, SyncRequest, SyncState, may_close_partly,
+};
+use dynamo_core::regions::{far, mismatch};
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::hlc::Hlc;
@@ -64,9 +68,58 @@ fn a_gap_outlasts_restarts_and_fences_only_replicated_buckets() {
     for pause in [1, GRACE / 2] {
         assert_eq!(start(&store, 3 * GRACE, 3 * GRACE + pause), store.gap);
     }
-    let fenced =
-        ["carts", "drafts"].map(|name| store.gap.unwrap().fences(&view, &name.parse().unwrap()));
+    let fenced = ["carts", "drafts"]
+        .map(|name| store.gap.as_ref().unwrap().fences(&view, &name.parse().unwrap()));
     assert_eq!(fenced, [true, false]);
+}
+
+fn only(bucket: &str) -> BucketSet {
+    BucketSet::from_fn(&bucket.parse().ok(), |bucket| bucket.is_some())
+}
+
+#[test]
+fn only_an_omitted_bucket_stays_fenced() {
+    let (view, gap) = (view(), Gap::new(HORIZON, true));
+    let mut store = Recovery { gap: Some(gap.clone()), ..Default::default() };
+    let synced = RecoveryUpdate { closes_gap: Some(HORIZON), ..Default::default() };
+    store.update(&RecoveryUpdate { omitted: only("pairs"), ..synced.clone() });
+    let left = store.gap.clone().unwrap();
+    assert_eq!(
+        ["carts", "pairs"].map(|name| left.fences(&view, &name.parse().unwrap())),
+        [false, true]
+    );
+    assert!(!left.exceeds(&only("pairs")) && left.exceeds(&only("carts")));
+    let state = SyncState::of_receiver(&[], &[left]);
+    assert!(state.is_sent && state.lacks_records() && !state.is_caught_up());
+    // The store may be restored from a snapshot of this state.
+    assert_eq!(store.gap_at_start(&view, Some(WallMs(GRACE)), WallMs(3 * GRACE)), Some(gap));
+    store.update(&synced);
+    assert_eq!(store.gap, None);
+}
+
+#[test]
+fn a_gap_closes_only_as_a_whole_while_a_third_region_recovers() {
+    let ahead = SyncState { horizon: Some(REMOVAL), ..Default::default() };
+    let thirds =
+        [ahead.clone(), SyncState { is_fenced: true, ..ahead.clone() }, SyncState::default()];
+    let allowed =
+        thirds.map(|third| may_close_partly(&Gap::new(HORIZON, true), &[ahead.clone(), third]));
+    assert_eq!(allowed, [true, false, false]);
+}
+
+#[test]
+fn a_bucket_without_a_quorum_is_omitted_and_keeps_tombstones() {
+    let view = view();
+    assert!(far::without_quorum(&view, |_| true).is_empty());
+    let (down, mut there) = (view.nodes().next().unwrap().id, far::hello(&view, LINKED));
+    there.without_quorum = far::without_quorum(&view, |node| node != down);
+    let omitted = mismatch::omitted(&view, &there);
+    assert_eq!(omitted, only("pairs"));
+    assert!(!has_unsent(&view, |_| Some(Remainder::default())));
+    let refused = Remainder { refused: 1, ..Default::default() };
+    for compared in [None, Some(refused), Some(Remainder { refused: 0, omitted })] {
+        assert!(has_unsent(&view, |_| compared.clone()));
+    }
 }
 
 #[test]
@@ -74,7 +127,7 @@ fn a_horizon_stands_still_while_it_could_mislead() {
     let (view, mut store) = (view(), Recovery::default());
     let (shared, local) = ("carts".parse().unwrap(), "drafts".parse().unwrap());
     assert!(!store.allows_removal(&view, &shared), "the region is not filled yet");
-    store.update(RecoveryUpdate {
+    store.update(&RecoveryUpdate {
         compared: Some((LINKED, Horizon::default())),
         ..Default::default()
     });
@@ -83,17 +136,16 @@ fn a_horizon_stands_still_while_it_could_mislead() {
     store.note_removal(&view, &local, Horizon { died: WallMs(200), ..REMOVAL });
     assert_eq!(store.horizons[&LINKED], REMOVAL);
     for has_unsent in [true, false] {
-        store.update(RecoveryUpdate { has_unsent: Some(has_unsent), ..Default::default() });
+        store.update(&RecoveryUpdate { has_unsent: Some(has_unsent), ..Default::default() });
         assert_eq!(store.allows_removal(&view, &shared), !has_unsent);
     }
-    store.gap = Some(Gap { since: HORIZON, is_fenced: false });
+    store.gap = Some(Gap::new(HORIZON, false));
     assert!(!store.allows_removal(&view, &shared) && store.allows_removal(&view, &local));
 }
 
 #[test]
 fn a_snapshot_can_miss_a_delete_that_is_older_than_itself() {
-    let has_missed =
-        |since| Gap { since: WallMs(since), is_fenced: false }.has_missed(Some(REMOVAL));
+    let has_missed = |since| Gap::new(WallMs(since), false).has_missed(Some(REMOVAL));
     assert_eq!([0, 400_000, 499_000, 600_000].map(has_missed), [true, true, false, false]);
 }
 
@@ -101,8 +153,12 @@ fn a_snapshot_can_miss_a_delete_that_is_older_than_itself() {
 fn only_a_region_with_all_records_inherits_a_horizon() {
     let whole = SyncState { overall: Some(REMOVAL), is_sent: true, ..Default::default() };
     assert_eq!(whole.inherited(), REMOVAL);
-    for lacking in [SyncState { is_sent: false, ..whole }, SyncState { is_partial: true, ..whole }]
-    {
+    for lacking in [
+        SyncState { is_sent: false, ..whole.clone() },
+        SyncState { is_fenced: true, ..whole.clone() },
+        SyncState { omitted: only("pairs"), ..whole.clone() },
+        SyncState { is_partial: true, ..whole },
+    ] {
         assert_eq!(lacking.inherited(), Horizon::default());
     }
 }
@@ -137,10 +193,10 @@ fn region_sync_v1() {
         closes_gap: Some(WallMs(1)),
         compared: Some((LINKED, REMOVAL)),
         has_unsent: Some(true),
+        omitted: only("pairs"),
     };
-    let mut recovery =
-        Recovery { gap: Some(Gap { since: WallMs(2), is_fenced: true }), ..Default::default() };
-    recovery.update(update);
+    let mut recovery = Recovery { gap: Some(Gap::new(WallMs(2), true)), ..Default::default() };
+    recovery.update(&update);
     let outboxes = [(LINKED, Backlog { waiting: 3, lag_ms: 4 })].into();
     let text = [
         line("request", &SyncRequest { region: Some(LINKED), start: true }),

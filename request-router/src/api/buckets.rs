@@ -83,6 +83,9 @@ async fn ask(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
     let method = call.method().clone();
     let (body, delete_wins) =
         if method == Method::PUT { properties(call, body).await? } else { (Bytes::new(), None) };
+    if !method.is_safe() {
+        call.app.check_properties_current().await?;
+    }
     let query = delete_wins.map(|wins| format!("?delete_wins={wins}")).unwrap_or_default();
     let path = format!("{}{bucket}{query}", path::BUCKETS_PREFIX);
     let ask = AgentRequest { method, path: &path, body, if_match: None, id: call.id() };

@@ -8,15 +8,16 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use dynamo_core::regions::recovery::Gap;
 use dynamo_core::regions::sync::SyncRequest;
-use dynamo_core::time::Mono;
 use futures_util::{StreamExt, stream};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 use super::heartbeat::serves_region;
 use crate::limits::{
-    CATCH_UP_INTERVAL, CATCH_UP_PATIENCE, CATCH_UP_TIMEOUT, CATCH_UP_VALIDITY, FAN_OUT_PARALLEL_MAX,
+    CATCH_UP_INTERVAL, CATCH_UP_PATIENCE, CATCH_UP_TIMEOUT, CATCH_UP_VALIDITY_MAX,
+    CATCH_UP_VALIDITY_MIN, FAN_OUT_PARALLEL_MAX,
 };
 use crate::ring_view::RingView;
 use crate::state::App;
@@ -26,8 +27,8 @@ pub(crate) struct RegionState {
     is_current: AtomicBool,
     /// Notified when a client asks whether it may return.
     asked: Notify,
-    /// When the other regions last responded, and whether they had sent everything.
-    last_check: watch::Sender<Option<(Mono, bool)>>,
+    /// Whether the other regions have sent everything; `None` if that was not checked just now.
+    last_check: watch::Sender<Option<bool>>,
 }
 
 fn has_links(app: &App) -> bool {
@@ -44,11 +45,13 @@ pub(super) async fn has_all_writes(app: &App) -> bool {
     if !has_links(app) {
         return true;
     }
-    app.region.asked.notify_one();
     let mut checks = app.region.last_check.subscribe();
-    let is_valid = |(at, _)| app.clock.mono().since(at) < CATCH_UP_VALIDITY;
-    let check = timeout(CATCH_UP_VALIDITY, checks.wait_for(|check| check.is_some_and(is_valid)));
-    matches!(check.await, Ok(Ok(check)) if matches!(*check, Some((_, true))))
+    if let Some(has_all) = *checks.borrow_and_update() {
+        return has_all;
+    }
+    app.region.asked.notify_one();
+    let check = timeout(CATCH_UP_VALIDITY_MAX, checks.wait_for(Option::is_some));
+    matches!(check.await, Ok(Ok(check)) if *check == Some(true))
 }
 
 /// Runs until it is dropped.
@@ -61,6 +64,7 @@ pub(crate) async fn run(app: App) {
             () = follow(&app) => {}
         }
         app.region.is_current.store(false, Ordering::Relaxed);
+        app.region.last_check.send_replace(None);
     }
 }
 
@@ -73,10 +77,14 @@ async fn follow(app: &App) {
             break;
         }
         match app.catch_up(&ring, request).await {
-            Some(state) if state.is_sent => break,
+            Some(state) if state.is_caught_up() => break,
             Some(_) => (request.start, last_contact) = (false, app.clock.mono()),
             None if app.clock.mono().since(last_contact) < CATCH_UP_PATIENCE => {}
-            None if app.survey_regions(&ring, CATCH_UP_TIMEOUT).await.is_fenced() => {}
+            None if app
+                .survey_regions(&ring, CATCH_UP_TIMEOUT)
+                .await
+                .gaps()
+                .any(Gap::fences_most) => {}
             None => {
                 tracing::warn!("another region is unreachable; serving without its latest writes");
                 break;
@@ -88,10 +96,13 @@ async fn follow(app: &App) {
     loop {
         app.region.asked.notified().await;
         let Ok(ring) = app.ring() else { continue };
-        let has_all =
-            app.catch_up(&ring, SyncRequest::default()).await.is_some_and(|state| state.is_sent);
-        app.region.last_check.send_replace(Some((app.clock.mono(), has_all)));
-        sleep(CATCH_UP_INTERVAL).await;
+        let began = app.clock.mono();
+        let state = app.catch_up(&ring, SyncRequest::default()).await;
+        let has_all = state.is_some_and(|state| state.is_caught_up());
+        app.region.last_check.send_replace(Some(has_all));
+        let least = if has_all { CATCH_UP_VALIDITY_MIN } else { CATCH_UP_INTERVAL };
+        sleep((3 * app.clock.mono().since(began)).clamp(least, CATCH_UP_VALIDITY_MAX)).await;
+        app.region.last_check.send_replace(None);
     }
 }
 

@@ -87,7 +87,7 @@ impl Node {
 
     /// True while it serves no client. All buckets of these runs are replicated.
     pub(crate) fn is_fenced(&self) -> bool {
-        self.disk.recovery.gap.is_some_and(|gap| gap.is_fenced)
+        self.disk.recovery.gap.as_ref().is_some_and(|gap| gap.is_fenced)
     }
 
     pub(super) fn refuses(&self, (object, record): (&ObjectKey, &Record)) -> bool {

@@ -23,7 +23,7 @@ impl World {
     ) -> Option<Vec<MergeAnswer>> {
         let (horizon, home) = (self.horizon(to, at.0), &self.regions[at.0]);
         let peers = (0..home.nodes.len()).filter(|peer| home.reaches(at.1, *peer));
-        let mut gaps = peers.filter_map(|peer| home.nodes[peer].disk.recovery.gap);
+        let mut gaps = peers.filter_map(|peer| home.nodes[peer].disk.recovery.gap.as_ref());
         let missed = horizon.filter(|_| gaps.any(|gap| gap.has_missed(horizon)));
         let mut answers = Vec::new();
         for (object, sent) in records {
@@ -59,7 +59,7 @@ impl World {
 
     /// Closes the gap of a node, if the other regions allow that now.
     pub(super) fn close_gap(&mut self, at: (usize, usize)) {
-        let Some(gap) = self.node(at).disk.recovery.gap else { return };
+        let Some(gap) = self.node(at).disk.recovery.gap.clone() else { return };
         for other in (0..self.regions.len()).filter(|other| *other != at.0) {
             if self.is_cut(at.0, other) || !self.regions[other].is_whole() {
                 return;
@@ -81,6 +81,6 @@ impl World {
     }
 
     fn update_store(&mut self, (region, node): (usize, usize), update: RecoveryUpdate) {
-        self.regions[region].nodes[node].disk.recovery.update(update);
+        self.regions[region].nodes[node].disk.recovery.update(&update);
     }
 }

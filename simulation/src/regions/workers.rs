@@ -1,6 +1,6 @@
 //! The tasks of the workers of all regions. A step is one call, to the own node or to another region.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -237,7 +237,8 @@ impl World {
         let (view, now) = (Arc::clone(&self.regions[at.0].view), mono(self.now));
         let (me, far) = (self.node(at).id(), self.regions[with].view.partitions());
         let begin = |occasion, plan: usize| {
-            let (exchange, effects) = Exchange::start(plans(&view, me, far)[plan].clone(), now);
+            let (exchange, effects) =
+                Exchange::start(plans(&view, me, far, &BTreeSet::new())[plan].clone(), now);
             Some(Box::new(Comparison { occasion, plan, exchange, effects: effects.into() }))
         };
         if !self.compares || self.is_cut(at.0, with) {

@@ -22,8 +22,8 @@ use crate::limits::{AGE_INTERVAL, AGENT_RETRY, PROBE_TIMEOUT};
 use crate::node::Node;
 use crate::store::StoreError;
 
-const FENCED: &str = "the data of this host is older than the tombstone grace period, so it serves no \
-    replicated bucket until it has synced with the other regions; see `atoll region list`";
+const FENCED: &str = "the data of this host is older than the tombstone grace period, so it serves a \
+    replicated bucket only once it is synced with the other regions; see `atoll region list`";
 
 impl Node {
     /// Refuses a bucket in which the store may have values that other regions have deleted.
@@ -62,7 +62,7 @@ impl AgeKeeper {
         let in_use = node.store.in_use().ok().flatten().filter(|_| has_data);
         let stored = node.store.stored_recovery().unwrap_or_default();
         let gap = stored.gap_at_start(view, in_use, node.clock.wall());
-        node.store.change_gap(|_| gap);
+        node.store.change_gap(|_| gap.clone());
         if gap.is_some_and(|gap| gap.is_fenced) {
             tracing::warn!("{FENCED}");
         }

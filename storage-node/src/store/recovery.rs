@@ -43,9 +43,9 @@ impl StoreShared {
     ) -> Result<(), EngineError> {
         let before = read(tables)?;
         let mut gap = self.gap.lock();
-        let mut after = Recovery { gap: *gap, ..before.clone() };
+        let mut after = Recovery { gap: gap.clone(), ..before.clone() };
         change(&mut after);
-        *gap = after.gap;
+        gap.clone_from(&after.gap);
         drop(gap);
         if after == before { Ok(()) } else { tables.put(META, KEY, encode(&after).as_bytes()) }
     }
@@ -82,7 +82,7 @@ impl WriteJob for UpdateJob {
     }
 
     fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
-        self.shared.write_recovery(tables, |recovery| recovery.update(self.update))
+        self.shared.write_recovery(tables, |recovery| recovery.update(&self.update))
     }
 
     fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
@@ -95,13 +95,13 @@ impl WriteJob for UpdateJob {
 
 impl Store {
     pub(crate) fn gap(&self) -> Option<Gap> {
-        *self.shared.gap.lock()
+        self.shared.gap.lock().clone()
     }
 
     /// Changes the gap in memory. It is written with the next time in use.
     pub(crate) fn change_gap(&self, change: impl FnOnce(Option<Gap>) -> Option<Gap>) {
         let mut gap = self.shared.gap.lock();
-        *gap = change(*gap);
+        *gap = change(gap.take());
     }
 
     /// The row as it is on disk.
@@ -120,7 +120,7 @@ impl Store {
     ) -> Result<Recovery, StoreError> {
         let before = self.recovery()?;
         let mut after = before.clone();
-        after.update(update);
+        after.update(&update);
         if after != before {
             let ((reply, result), shared) = (oneshot::channel(), Arc::clone(&self.shared));
             self.writer.submit(Box::new(UpdateJob { shared, update, gap: before.gap, reply }));
@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn the_row_has_a_fixed_form() {
         let recovery = Recovery {
-            gap: Some(Gap { since: WallMs(5), is_fenced: true }),
+            gap: Some(Gap::new(WallMs(5), true)),
             grace_ms: Some(90_000),
             horizons: [(ClusterId(7), Horizon { died: WallMs(3), removed: WallMs(4) })].into(),
             has_unsent: false,

@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use dynamo_core::regions::far::{self, LinkRefusal};
 use dynamo_core::regions::messages::{CALLER_HEADER, Caller, Greeting, Hello};
 use dynamo_core::repair::admission::Kind;
+use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::messages::replica::{decode_request, encode_response};
 use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, FrameError};
@@ -43,6 +44,9 @@ pub async fn hello(State(app): State<App>, request: Request) -> Response {
         far::check_remembered(&ring.view, from).map_err(unwelcome)?;
         Ok::<_, Problem>(fresh_json(Hello {
             time_ms: Some(app.clock.wall()),
+            without_quorum: far::without_quorum(&ring.view, |node| {
+                app.balance.state(node) != PeerState::Down
+            }),
             ..far::hello(&ring.view, from)
         }))
     };

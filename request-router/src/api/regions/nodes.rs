@@ -247,10 +247,10 @@ impl Nodes<'_> {
                 heard[place].push(node);
             }
         }
-        let has_quorums = sets.iter().zip(&heard).all(|(sets, heard)| {
-            let majority = u8::try_from(sets.owners.len() / 2 + 1).unwrap_or(u8::MAX);
-            sets.is_read_quorum(majority, |node| heard.contains(&node))
-        });
+        let has_quorums = sets
+            .iter()
+            .zip(&heard)
+            .all(|(sets, heard)| far::has_majority(sets, |node| heard.contains(&node)));
         if has_quorums { Ok(joined) } else { Err(no_quorum()) }
     }
 
@@ -274,7 +274,9 @@ impl Nodes<'_> {
         Ok(SyncState {
             horizon: horizon(stores.clone(), self.caller),
             overall: overall_horizon(stores),
-            is_partial: survey.is_partial(self.caller) || survey.is_fenced(),
+            is_partial: survey.is_partial(self.caller),
+            is_fenced: survey.gaps().any(|gap| gap.is_fenced),
+            omitted: survey.omitted(self.caller),
             is_sent: survey.is_sent(self.caller),
         })
     }

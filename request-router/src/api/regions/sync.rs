@@ -59,6 +59,6 @@ async fn sync(call: &Call<'_>, name: &str, start: bool) -> Result<SyncProgress, 
     Ok(SyncProgress {
         sent: survey.is_sent(cluster),
         received: received.is_sent,
-        partial: received.is_partial || survey.is_partial(cluster),
+        partial: received.lacks_records() || survey.is_partial(cluster),
     })
 }
