@@ -10,7 +10,7 @@ const FLAGS = ['--no-sandbox', '--disable-gpu', '--disable-quic', '--no-first-ru
 const PATIENCE_MS = 60_000;
 // A stall of the machine makes requests run out of time.
 const LATE = /status of 50[34]/;
-const LATE_WORDS = /\(50[34] |no answer within|could not be read/;
+const LATE_WORDS = /\(50[34] |no response within|could not be read/;
 export const DESKTOP = { width: 1360, height: 900 };
 export const PHONE = { width: 360, height: 780 };
 

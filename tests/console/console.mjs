@@ -65,7 +65,7 @@ step('a host that is stopped is shown as unreachable, and comes back', async () 
   await sees('#nodes tbody tr', /host-2[\s\S]*unreachable/);
   await sees('.tile', /Degraded/);
   await sees('#ring-nodes li', /host-2[\s\S]*unreachable/);
-  await sees('#alarms li', /host-2 does not answer: 64 partitions lack a copy/);
+  await sees('#alarms li', /host-2 does not respond: 64 partitions lack a replica/);
   // On a busy machine another host may really be slow. That is a cause of its own.
   const lines = (await page.locator('#alarms li').allTextContents()).filter((line) => line.includes('host-2') || !/slow for/.test(line));
   assert.equal(lines.length, 1, `one cause is one line: ${lines}`);
@@ -106,7 +106,7 @@ step('two concurrent writers are two siblings, side by side', async () => {
   const boxes = await page.locator('.sibling').evaluateAll((all) => all.map((element) => element.getBoundingClientRect().toJSON()));
   assert.equal(boxes.length, 2);
   assert.ok(boxes[0].top === boxes[1].top && boxes[1].left >= boxes[0].right, 'beside each other');
-  assert.match(await text('#key-answer table'), /primary[\s\S]*reachable[\s\S]*has it/);
+  assert.match(await text('#key-answer table'), /primary[\s\S]*reachable[\s\S]*(?<!not )found/);
   await shoot('explain');
   assert.match(page.url(), /#keys\/carts\/alice$/);
   await page.reload();
@@ -130,8 +130,8 @@ step('a new host joins by stage, plan and commit, and gets its partitions', asyn
   await page.locator('select[name=node] option', { hasText: 'host-4' }).waitFor({ state: 'attached' });
   await page.getByRole('button', { name: 'Stage', exact: true }).click();
   await sees('#plan', /host-4 joins/);
-  await page.getByRole('button', { name: 'Drop staged' }).click();
-  await page.getByRole('dialog').getByRole('button', { name: 'Drop' }).click();
+  await page.getByRole('button', { name: 'Discard staged' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Discard' }).click();
   await sees('#plan', /Nothing is staged/);
   await page.getByRole('button', { name: 'Stage', exact: true }).click();
   await sees('#plan', /host-4 joins/);
@@ -142,16 +142,16 @@ step('a new host joins by stage, plan and commit, and gets its partitions', asyn
   await shoot('commit', {});
   // So little moves that it could be over before the page is looked at.
   await cluster.movement(4, 'pause');
-  const pending = sees('.tile', /Pending moves\s*[1-9]/);
+  const pending = sees('.tile', /Pending transfers\s*[1-9]/);
   await page.getByRole('dialog').getByRole('button', { name: 'Commit' }).click();
   await sees('#membership-message', /Committed: ring/);
   await pending;
   await goTo('movement');
-  await sees('#moves', /1 worker told to pause/);
+  await sees('#moves', /1 worker paused/);
   await sees('#moves tbody tr', /host-4[\s\S]*waiting/);
   await shoot('moving');
   await cluster.movement(4, 'resume');
-  await sees('.tile', /Pending moves\s*0/);
+  await sees('.tile', /Pending transfers\s*0/);
   await goTo('overview');
   await sees('#nodes tbody tr', /host-4[\s\S]*member/);
   await sees('.tile', /Healthy/);
@@ -169,7 +169,7 @@ step('a plan that has moved on is not committed', async () => {
   await page.getByRole('button', { name: 'Commit …' }).click();
   await stage({ set: { node: 'host-2', weight: 120 } });
   await page.getByRole('dialog').getByRole('button', { name: 'Commit' }).click();
-  await sees('#membership-message', /Nothing was done/);
+  await sees('#membership-message', /Nothing was committed/);
   await sees('#plan', /host-2 gets weight 120/);
   await page.locator('label', { hasText: 'Leave' }).click();
   await page.getByRole('button', { name: 'Stage', exact: true }).click();
@@ -224,7 +224,7 @@ step('everything can be done with the keyboard', async () => {
   assert.equal(await page.evaluate(() => document.activeElement.id), 'content', 'the new page has the focus');
   await page.keyboard.press('Tab');
   await page.keyboard.press('ArrowRight');
-  await sees('#stage-form', /A member hands over/);
+  await sees('#stage-form', /A member transfers/);
   assert.equal(await page.evaluate(() => document.activeElement.value), 'leave', 'the focus stays on the choice');
   assert.deepEqual(complaints, []);
 });
@@ -235,7 +235,7 @@ step('a phone shows all of it without scrolling sideways', async () => {
     await page.goto(`${origin}/console/#${name}`);
     if (name === 'keys/orders') await sees('.names', /counter/);
     if (name === 'keys/carts/alice') await sees('.sibling', /Dynamo/);
-    await page.waitForFunction(() => !/Asking /.test(document.getElementById('content').textContent));
+    await page.waitForFunction(() => !/Loading /.test(document.getElementById('content').textContent));
     const wide = await page.evaluate(() => [...document.querySelectorAll('body *')].filter((element) => element.getBoundingClientRect().right > innerWidth + 1 && !element.closest('.visually-hidden, thead, svg')).map((element) => element.outerHTML.slice(0, 120)));
     const width = await page.evaluate(() => document.scrollingElement.scrollWidth);
     assert.ok(width <= PHONE.width, `${name} is ${width} px wide: ${wide.slice(0, 4).join('\n')}`);
@@ -250,7 +250,7 @@ step('the console of a removed host says so, and leads to the others', async () 
   await cluster.atoll('stage', 'force-remove', 'host-4');
   await cluster.atoll('commit');
   await page.goto(`${cluster.router(4)}/console/`);
-  await sees('#alarms li', /host-4, whose console this is, was removed from the cluster/);
+  await sees('#alarms li', /host-4, which serves this console, was removed from the cluster/);
   await shoot('removed');
   await page.getByRole('link', { name: 'host-1' }).click();
   await page.waitForURL(`${origin}/console/**`);
@@ -266,12 +266,12 @@ step('an endpoint that fails is said, and the rest stays', async () => {
   await sees('#alarms', /request rates: too many requests \(503 overloaded\)/);
   assert.match(await text('#nodes'), /host-1/);
   await page.route('**/v1/**', (route) => route.abort());
-  await sees('#alarms', /The router does not answer[\s\S]*What is shown is from/);
+  await sees('#alarms', /The router does not respond[\s\S]*Last updated/);
   await sees('#freshness', /stale/);
   assert.match(await text('#nodes'), /host-1/);
   await shoot('stale');
   await page.reload();
-  await sees('#alarms', /does not answer/);
+  await sees('#alarms', /does not respond/);
   assert.match(await text('#strip'), /Status/);
   await page.unroute('**/v1/**');
   await page.unroute('**/v1/stats');

@@ -62,7 +62,7 @@ let undo = async () => {};
 
 async function slowHost() {
   await page.goto(`${browser.origin}/console/#overview`);
-  for (const host of [1, 2, 3]) await cell(host, 'p99 for its peers').filter({ hasText: /ms$/ }).waitFor();
+  for (const host of [1, 2, 3]) await cell(host, 'p99 seen by peers').filter({ hasText: /ms$/ }).waitFor();
   await browser.tile('Nodes reachable').filter({ hasText: /all of them/ }).waitFor();
   const stutter = new Stutter(await cluster.pid(SLOW_HOST, 'storage-node'));
   undo = () => stutter.end();
@@ -76,7 +76,7 @@ async function slowHost() {
     return await page.locator('#nodes tbody .warn-text').count() === 1;
   });
   // Sorting by the figure brings it to the top: with the keyboard alone.
-  const head = page.getByRole('button', { name: 'p99 for its peers' });
+  const head = page.getByRole('button', { name: 'p99 seen by peers' });
   await head.focus();
   await page.keyboard.press('Enter');
   await page.keyboard.press('Enter');
@@ -164,7 +164,7 @@ async function partitionBehind() {
   await cell(FULL_HOST, 'Reachable').filter({ hasText: /store full/ }).waitFor();
   await browser.sees('.figure', /Capacity.*▲ fullest: host-\d, (9\d|100) %/);
   await browser.sees('#hosts tbody tr', /^host-3.*store full.*(9\d|100) % of 64 MiB/);
-  await browser.tile('All replicas equal').filter({ hasText: /asked/ }).waitFor();
+  await browser.tile('Replicas in sync').filter({ hasText: /checked/ }).waitFor();
   await browser.shoot('fault-disk-full');
 
   const { partitions } = await cluster.json('/v1/cluster');
@@ -174,7 +174,7 @@ async function partitionBehind() {
     const answer = await cluster.request(`/v1/kv/orders/${key}`, { method: 'PUT', body: 'x'.repeat(500) });
     assert.equal(answer.status, 204, 'the cluster takes writes all the same');
   }
-  const sign = browser.tile('All replicas equal').getByRole('link', { name: '1 partition behind' });
+  const sign = browser.tile('Replicas in sync').getByRole('link', { name: '1 partition out of sync' });
   await sign.focus();
   await page.keyboard.press('Enter');
   // Once both of the others were compared with it.
@@ -182,10 +182,10 @@ async function partitionBehind() {
   assert.equal(await page.locator('#behind tbody tr').count(), 1);
   const said = await page.locator('#behind tbody td').evaluateAll((cells) => Object.fromEntries(cells.map((one) => [one.dataset.label, one.textContent])));
   assert.equal(said.Partition, String(partition));
-  assert.equal(said['Replica to look at'], 'host-3');
-  assert.equal(said['Apart from'], 'host-1, host-2');
-  assert.match(said['Last equal'], / ago$/);
-  assert.match(said.Why, /host-3: store full/);
+  assert.equal(said['Replica to check'], 'host-3');
+  assert.equal(said['Out of sync with'], 'host-1, host-2');
+  assert.match(said['Last in sync'], / ago$/);
+  assert.match(said.Reason, /host-3: store full/);
   await browser.sees('#hints tbody tr', /host-3/);
   await browser.shootBoth('fault-partition-behind');
   const printed = await cluster.atoll('anti-entropy');
@@ -193,9 +193,9 @@ async function partitionBehind() {
   assert.match(printed, new RegExp(`\\b${partition}\\b.*differs.*host-3.*host-1, host-2`));
 
   free();
-  await browser.sees('#behind', /replicas of every partition equal/);
-  await browser.tile('All replicas equal').filter({ hasText: /asked/ }).waitFor();
-  await browser.sees('#hints', /No write waits for a node/);
+  await browser.sees('#behind', /All replicas were in sync/);
+  await browser.tile('Replicas in sync').filter({ hasText: /checked/ }).waitFor();
+  await browser.sees('#hints', /No pending hints/);
   await browser.goTo('overview');
   await cell(FULL_HOST, 'Reachable').filter({ hasText: /reachable/ }).waitFor();
   // Ends with failure where replicas differ.

@@ -141,7 +141,7 @@ export function keySteps(browser) {
       const note = (request) => request.url().includes('/v1/kv/') && asked.push(request.url());
       page.on('request', note);
       await open('/photos?prefix=x');
-      await browser.sees('#key-list', /Asking for the keys/);
+      await browser.sees('#key-list', /Loading keys/);
       await page.waitForTimeout(500);
       assert.deepEqual(asked, []);
       const size = page.viewportSize();

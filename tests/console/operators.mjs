@@ -62,7 +62,7 @@ export function operatorSteps(browser, cluster) {
       await browser.sees('#property-notes', /Saved: Regions. The rest is not saved/);
       await field('r').fill('1');
       await field('ttl_s').fill('30m');
-      await browser.sees('#property-notes', /only the latest is kept/);
+      await browser.sees('#property-notes', /Only the latest concurrent version is kept/);
       await shootAll(browser, 'properties');
       await cluster.atoll('bucket', 'set', 'sessions', '--pw', '1');
       await save();

@@ -39,27 +39,27 @@ const steps = [
     await browser.seesNo('#alarms li', /region-2/);
     browser.forgive();
   }],
-  ['a link that is cut is a cause of trouble on every page, until it is healed', async () => {
+  ['a link that is cut is reported as a problem on every page, until it is healed', async () => {
     await cluster.dev('cut');
     for (const key of ['alice', 'bob']) await put('carts', key);
     await browser.sees(ROW, /^region-2▲ downhost-\d: \w/);
-    await browser.sees(`${ROW} td[data-label="Keys waiting"]`, /^[2-9]$/);
+    await browser.sees(`${ROW} td[data-label="Keys queued"]`, /^[2-9]$/);
     await shoot('region-down');
     await browser.goTo('keys');
-    await browser.sees('#alarms li', /The link to region-2 is down: \d keys wait/);
+    await browser.sees('#alarms li', /The link to region-2 is down: \d keys queued/);
     await cluster.dev('heal');
     await browser.seesNo('#alarms li', /region-2/);
   }],
-  ['a bucket is kept at home, and shared again after a warning', async () => {
+  ['a bucket is made region-local, and replicated again after a warning', async () => {
     await browser.openKeys('/drafts');
-    await browser.press('Keep at home …');
-    await browser.press('Keep at home');
-    await browser.sees('#key-words', /stays at home/);
+    await browser.press('Make region-local …');
+    await browser.press('Make region-local');
+    await browser.sees('#key-words', /region-local/);
     assert.equal(await regionsOf('drafts'), 'none');
     await cluster.atoll('bucket', 'set', 'drafts', '--reconciliation', 'lww');
     await put('drafts', 'letter');
     await page.reload();
-    await browser.sees('#key-words', /the last write wins · stays at home/);
+    await browser.sees('#key-words', /the last write wins · region-local/);
     await browser.sees('.names tr', /^letter/);
     await shoot('bucket-at-home');
     await page.getByRole('link', { name: 'letter' }).click();
@@ -67,19 +67,19 @@ const steps = [
     await browser.sees('#key-answer', /n = 2,/);
     await browser.goTo('movement');
     await browser.sees('#exchanges tbody tr', /host-2/);
-    await browser.sees('#moves', /holds what it owns/);
+    await browser.sees('#moves', /has exactly the partitions assigned to it/);
     await browser.goTo('keys');
-    await browser.sees('#bucket-table tr', /^drafts.*at home$/);
+    await browser.sees('#bucket-table tr', /^drafts.*region-local$/);
     await browser.sees('#bucket-table tr', /^carts.*all$/);
     await page.getByRole('link', { name: 'drafts' }).click();
-    await browser.press('Share with all regions …');
+    await browser.press('Replicate to all regions …');
     await browser.sees('dialog[open]', /can bring deleted objects back/);
-    await browser.press('Share');
-    await browser.sees('#key-words', /goes to all regions/);
+    await browser.press('Replicate');
+    await browser.sees('#key-words', /replicated to all regions/);
     assert.equal(await regionsOf('drafts'), 'all');
     assert.deepEqual(browser.complaints, []);
   }],
-  ['a bucket with other properties there is a cause of trouble', async () => {
+  ['a bucket with other properties there is reported as a problem', async () => {
     // Changes in both regions during a cut conflict, so each region keeps its own.
     await cluster.dev('cut');
     await cluster.atoll('bucket', 'set', 'notes', '--ttl-s', '1h');
@@ -87,7 +87,7 @@ const steps = [
     await cluster.dev('heal');
     await browser.sees('#alarms li', /region-2: these buckets have other properties there: notes/);
   }],
-  ['a region that refuses records is a cause of trouble', async () => {
+  ['a region that refuses records is reported as a problem', async () => {
     await put('notes', 'monday');
     await browser.goTo('overview');
     await browser.sees('#alarms li', /region-2 refuses some records/);
@@ -100,8 +100,8 @@ const steps = [
     await use(reader);
     await browser.sees('dialog[open]', /The key does not allow this/);
     await page.keyboard.press('Escape');
-    await browser.press('Keep at home …');
-    await browser.press('Keep at home');
+    await browser.press('Make region-local …');
+    await browser.press('Make region-local');
     await browser.sees('#bucket-outcome', /Nothing is changed: .*'admin'/);
     await browser.goTo('overview');
     await browser.press('Forget region-2 …');
@@ -123,7 +123,7 @@ const steps = [
   }],
   ['a region is forgotten only after a confirmation', async () => {
     await browser.press('Forget region-2 …');
-    await browser.sees('dialog[open]', /cannot be undone.*will never come here/);
+    await browser.sees('dialog[open]', /cannot be undone.*will never be replicated here/);
     await shoot('region-forget');
     await browser.press('Cancel');
     assert.ok(await linked());
@@ -131,14 +131,14 @@ const steps = [
     await browser.press('Forget');
     await browser.sees('#regions .note', /region-2 is forgotten/);
     await browser.sees(ROW, /^region-2▲ forgotten/);
-    await browser.sees('#alarms li', /region-2 is forgotten, but the settings of workers still name it/);
+    await browser.sees('#alarms li', /region-2 is forgotten, but is still in the worker settings/);
     assert.equal(await page.locator('#regions button').count(), 0);
     assert.ok(!await linked());
     assert.deepEqual(browser.complaints, []);
   }],
   ['hosts whose figures are missing are named', async () => {
     await cluster.dev('stop', '2');
-    await browser.sees(ROW, /No answer from host-2: its figures are missing/);
+    await browser.sees(ROW, /No response from host-2: its figures are missing/);
     browser.forgive();
   }],
 ];

@@ -20,11 +20,11 @@ async function use(key) {
 const steps = [
   ['without a key nothing is shown, and one is asked for', async () => {
     await page.goto(`${browser.origin}/console/#overview`);
-    await browser.sees('dialog[open]', /asks for an API key/);
+    await browser.sees('dialog[open]', /requires an API key/);
     assert.equal(await page.locator('#nodes tbody tr', { hasText: /host-/ }).count(), 0);
     await browser.shoot('key-asked');
     await use('atoll_nobody_nothing');
-    await browser.sees('dialog[open]', /asks for an API key/);
+    await browser.sees('dialog[open]', /requires an API key/);
     browser.forgive();
   }],
   ['a key is taken, sent, and kept for the tab', async () => {
@@ -35,12 +35,12 @@ const steps = [
     await browser.sees('.tile', /Healthy/);
     await browser.goTo('movement');
     await browser.sees('#exchanges tbody tr', /host-3/);
-    await browser.sees('#behind', /replicas of every partition equal/);
+    await browser.sees('#behind', /All replicas were in sync/);
     assert.equal(await page.locator('dialog[open]').count(), 0);
     browser.forgive();
     const other = await browser.context.newPage();
     await other.goto(`${browser.origin}/console/`);
-    await other.locator('dialog[open]', { hasText: /asks for an API key/ }).waitFor();
+    await other.locator('dialog[open]', { hasText: /requires an API key/ }).waitFor();
     await other.close();
   }],
   ...operatorSteps(browser, cluster),

@@ -78,10 +78,10 @@ export function typeSteps(browser, cluster) {
         await route.abort();
       }, { times: 1 });
       await browser.press('Save');
-      await browser.sees('#editor-trouble', /may have been done or not/);
+      await browser.sees('#editor-trouble', /The write may have been applied/);
       await field('text').fill('9007199254740996');
       await browser.press('Save');
-      await browser.sees('#editor-trouble', /the attempt before may have counted/);
+      await browser.sees('#editor-trouble', /the previous attempt may have been applied/);
       await field('text').fill('9007199254740995');
       assert.equal(await saved('counter'), '{"increment":9007199254740995}');
       browser.forgive();
@@ -94,7 +94,7 @@ export function typeSteps(browser, cluster) {
       await write('POST', 'cart', '{"update":{"book":{"increment":1}}}');
       await browser.press('Delete …');
       await browser.press('Delete');
-      await browser.sees('#key-message', /written meanwhile, and stays/);
+      await browser.sees('#key-message', /written concurrently, and remains/);
       await browser.sees('.sibling pre', /^\{\s+"book": 1\s+\}$/);
       browser.forgive();
     }],
@@ -129,8 +129,8 @@ export function typeSteps(browser, cluster) {
       await open('/map');
       await browser.sees('.sibling pre', /"pen": 1/);
       await browser.sees('.sibling pre', /"book": \d+/);
-      await browser.sees('#key-answer', /a plain value beside a map/);
-      assert.equal(await page.getByRole('button', { name: /Merge|Edit|Begin with/ }).count(), 0);
+      await browser.sees('#key-answer', /a plain value as a sibling of a map/);
+      assert.equal(await page.getByRole('button', { name: /Merge|Edit|Start from/ }).count(), 0);
       await browser.shoot('type-beside-plain');
       assert.deepEqual(complaints, []);
     }],

@@ -49,7 +49,7 @@ export function valueSteps(browser, cluster) {
       const text = await field('text').inputValue();
       await field('text').fill(`${text},`);
       await press('Save');
-      await browser.sees('#editor-trouble', /Nothing is changed: this is no JSON/);
+      await browser.sees('#editor-trouble', /Nothing is changed: invalid JSON/);
       await field('text').fill(text.replace('1.10', '2.50'));
       await browser.shoot('edit');
       await save();
@@ -72,14 +72,14 @@ export function valueSteps(browser, cluster) {
       await edit('shop/race', '{"by":"console"}');
       await overwrite('shop/race', '{"by":"other"}');
       await save();
-      await browser.sees('#key-message', /stays beside yours/);
+      await browser.sees('#key-message', /kept as a sibling/);
       await browser.sees('#versions-title', '2 siblings');
       await press('Delete …');
       await browser.sees('dialog[open]', /deletes the 2 versions of race in shop/);
       await browser.shoot('delete', {});
       await overwrite('shop/race', '{"by":"late"}');
       await press('Delete');
-      await browser.sees('#key-message', /written meanwhile, and stays/);
+      await browser.sees('#key-message', /written concurrently, and remains/);
       assert.equal(await stored('shop/race'), '{"by":"late"}');
       await press('Delete …');
       await press('Cancel');
@@ -101,12 +101,12 @@ export function valueSteps(browser, cluster) {
       await edit('visits/v', '3');
       await overwrite('visits/v', '4');
       await press('Save');
-      await browser.sees('#editor-trouble', /somebody has written this key/);
+      await browser.sees('#editor-trouble', /another client has written this key/);
       assert.equal(await field('text').inputValue(), '3');
       await press('Cancel');
       await press('Delete …');
       await press('Delete');
-      await browser.sees('#key-message', /somebody has written this key/);
+      await browser.sees('#key-message', /another client has written this key/);
       assert.equal(await stored('visits/v'), '4');
       browser.forgive();
     }],
@@ -153,9 +153,9 @@ export function valueSteps(browser, cluster) {
       await press('Merge');
       assert.equal((await field('text').inputValue()).replace(/\s/g, ''), versions[1]);
       await browser.shootBoth('merge');
-      await page.getByRole('button', { name: 'Begin with this' }).last().click();
+      await page.getByRole('button', { name: 'Start from this' }).last().click();
       await browser.sees('#editor-title', /version 2/);
-      await save('Replace the 2 versions by this');
+      await save('Replace the 2 versions with this');
       const merged = await get('carts/bob');
       assert.equal(await merged.text(), versions[0]);
       assert.deepEqual([0, 1].map((index) => merged.headers.get(`x-atoll-meta-device${index}`)), ['yes', null]);
@@ -166,7 +166,7 @@ export function valueSteps(browser, cluster) {
       await browser.sees('.sibling:nth-child(2) pre', /ff 00 01/);
       await press('Merge');
       await browser.sees('#editor', /cannot be edited as text/);
-      await save('Replace the 2 versions by this');
+      await save('Replace the 2 versions with this');
       assert.deepEqual([...new Uint8Array(await (await get('carts/bytes')).arrayBuffer())], [255, 0, 2]);
       assert.deepEqual(complaints, []);
     }],

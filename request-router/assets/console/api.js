@@ -5,10 +5,10 @@ import { encode } from './names.js';
 const KEY = 'atoll.key';
 const ROOT = new URL('../', import.meta.url);
 
-// Longest wait for an answer; the router's own deadlines are shorter.
+// Request timeout; the router's own deadlines are shorter.
 export const TIMEOUT_MS = 8000;
 
-// The key that the person typed in: for this tab, until it is closed.
+// The API key that the user entered, kept until the tab is closed.
 export const key = {
   get: () => sessionStorage.getItem(KEY),
   set(text) {
@@ -17,7 +17,7 @@ export const key = {
   },
 };
 
-// Why there is no answer, in words that can be shown.
+// A failed request, with a message for the user.
 export class Failure extends Error {
   constructor(message, { status = 0, code = null, problem = null } = {}) {
     super(message);
@@ -31,11 +31,11 @@ export class Failure extends Error {
 
 export const keyWanted = new EventTarget();
 
-// The answer, whatever 2xx, 3xx or accepted status it has. Everything else throws a Failure. With
-// `quiet` no API key is asked for after a 403: the page says what is missing.
+// The response, whatever 2xx, 3xx or accepted status it has. Everything else throws a Failure. With `quiet` no API key
+// is asked for after a 403: the page says what is missing.
 export async function ask(path, { method = 'GET', headers = {}, json, body, accept = [], timeout = TIMEOUT_MS, quiet = false } = {}) {
   const head = new Headers(headers);
-  // Tells the router that this page is its own, also behind a proxy that changes the host.
+  // Marks the request as same-origin, even behind a proxy that rewrites the host.
   head.set('X-Atoll-Console', 'true');
   const secret = key.get();
   if (secret) head.set('Authorization', `Bearer ${secret}`);
@@ -52,8 +52,8 @@ export async function ask(path, { method = 'GET', headers = {}, json, body, acce
       signal: AbortSignal.timeout(timeout),
     });
   } catch (error) {
-    if (error.name === 'TimeoutError') throw new Failure(`no answer within ${timeout / 1000} s`);
-    throw new Failure('the router does not answer');
+    if (error.name === 'TimeoutError') throw new Failure(`no response within ${timeout / 1000} s`);
+    throw new Failure('the router does not respond');
   }
   if (response.ok || response.status === 304 || response.status === 300 || accept.includes(response.status)) return response;
   throw await failure(response, quiet);
@@ -65,7 +65,7 @@ async function failure(response, quiet) {
   try {
     problem = await response.json();
   } catch {
-    // Not a problem document: a proxy in between. The status has to do.
+    // Not a problem document, so probably from a proxy. Use the status.
   }
   const said = problem?.detail ?? problem?.title ?? response.statusText;
   const result = new Failure(said ? `${said} (${status}${problem?.code ? ` ${problem.code}` : ''})` : `status ${status}`, { status, code: problem?.code, problem });

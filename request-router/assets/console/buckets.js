@@ -5,16 +5,16 @@ import { Order, h, note, table } from './dom.js';
 import { bytes, duration, listed, number, plural } from './format.js';
 import { address } from './names.js';
 
-// Rows before somebody asks for all.
+// Rows shown until the user expands the table.
 const SHOWN_MAX = 100;
 
 const COLUMNS = [
   { head: 'Bucket', by: (entry) => entry.bucket },
   { head: 'Objects', num: true, by: (entry) => entry.objects },
   { head: 'Size', num: true, by: (entry) => entry.bytes },
-  { head: 'Copies', num: true, by: (entry) => entry.props.n },
+  { head: 'Replicas', num: true, by: (entry) => entry.props.n },
   { head: 'Read, write', by: (entry) => quorums(entry.props) },
-  { head: 'Concurrent puts', by: (entry) => entry.props.reconciliation },
+  { head: 'Concurrent writes', by: (entry) => entry.props.reconciliation },
   { head: 'Durability', by: (entry) => entry.props.durability },
   { head: 'Time to live', by: (entry) => entry.props.ttl_s },
   { head: 'Regions', by: (entry) => Number(atHome(entry.bucket)) },
@@ -43,7 +43,7 @@ export function totals() {
 // Why the numbers may be too low, or null.
 export function doubt() {
   const { complete = true, truncated, counting = [], silent = [], outdated = [] } = sources.buckets.data ?? {};
-  if (truncated) return 'There are more buckets than the hosts count: some are missing here.';
+  if (truncated) return 'There are too many buckets to count, so some are not listed.';
   if (complete) return null;
   const reasons = [['No response', silent], ['Still counting', counting], ['Earlier release without counts', outdated]];
   return `The numbers are estimates, and buckets may be missing.${reasons.map(([words, hosts]) => (hosts.length > 0 ? ` ${words}: ${listed(hosts)}.` : '')).join('')}`;
@@ -57,7 +57,7 @@ export function summaryWords() {
 // The table of the buckets whose name contains `filter`.
 export function bucketTable(filter, rerender) {
   const list = bucketList();
-  if (!list) return h('p.quiet', {}, sources.buckets.error ? 'The buckets are not known.' : 'Asking for the buckets …');
+  if (!list) return h('p.quiet', {}, sources.buckets.error ? 'Could not load the buckets.' : 'Loading buckets …');
   const matching = view.order.sort(list.filter((entry) => entry.bucket.includes(filter)));
   const shown = view.all ? matching : matching.slice(0, SHOWN_MAX);
   const showAll = () => {
@@ -69,7 +69,7 @@ export function bucketTable(filter, rerender) {
     doubt() && note('warn', doubt()),
     table({
       caption: 'Buckets', ...head, columns: hasRegions() ? columns : columns.slice(0, -1), rows: shown.map(row),
-      empty: filter ? 'No bucket has such a name. Enter opens it all the same.' : 'No bucket has objects yet. A bucket begins with its first object.',
+      empty: filter ? 'No bucket matches. Press Enter to open it anyway.' : 'No bucket has objects yet. A bucket is created by its first write.',
     }),
     shown.length < matching.length && h('p', {}, h('button.plain', { type: 'button', onclick: showAll }, `Show all ${number(matching.length)}`)),
   ];
@@ -85,7 +85,7 @@ function row({ bucket, objects, bytes: size, props }) {
     cells: [
       h('a.entry.bucket', { href: address(bucket) }, bucket), number(known ? objects : null), bytes(known ? size : null),
       ...[({ n }) => number(n), quorums, reconciliation, ({ durability }) => durability, life].map(property),
-      ...(hasRegions() ? [atHome(bucket) ? h('b', {}, 'at home') : h('span.quiet', {}, 'all')] : []),
+      ...(hasRegions() ? [atHome(bucket) ? h('b', {}, 'region-local') : h('span.quiet', {}, 'all')] : []),
     ],
   };
 }
@@ -99,6 +99,6 @@ export function bucketWords(bucket) {
     `${bucket}: about ${plural(entry.objects, 'object')}`, bytes(entry.bytes), plural(props.n, 'copy', 'copies'),
     props.reconciliation === 'lww' ? 'the last write wins' : 'keeps siblings', deleteWins(bucket) && 'deletes win',
     props.ttl_s > 0 && `values expire after ${life(props)}`,
-    hasRegions() && (atHome(bucket) ? 'stays at home' : 'goes to all regions'),
+    hasRegions() && (atHome(bucket) ? 'region-local' : 'replicated to all regions'),
   ].filter(Boolean).join(' · ');
 }

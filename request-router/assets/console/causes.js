@@ -1,13 +1,13 @@
-// The causes of trouble, one line each, with what follows from them.
+// Current problems, one line each, with their impact.
 
 import { awayKind, isForgotten, nodes, regions, ring, sources } from './cluster.js';
 import { h, state } from './dom.js';
 import { duration, listed, number, plural } from './format.js';
 
-// Consoles that a removed host leads to.
+// Maximum links to other consoles shown on a removed host.
 const LINKS_MAX = 4;
 
-// Clocks that are further apart than this are worth a line. The alert has the same bound.
+// Clock skew above this is reported. The alert has the same threshold.
 const CLOCKS_APART_MS = 5000;
 
 export const namesOf = (list) => listed(list.map((node) => node.name));
@@ -24,26 +24,26 @@ function awayWords(list) {
   const reports = (sources.hints.data?.nodes ?? []).flatMap((report) => report.report?.targets ?? []);
   const waiting = reports.filter((target) => ids.has(target.node)).reduce((sum, target) => sum + target.hints, 0);
   return [
-    h('b', {}, namesOf(list)), ` ${verb(list, 'does', 'do')} not answer`,
-    lacking > 0 && `: ${plural(lacking, 'partition')} ${lacking === 1 ? 'lacks' : 'lack'} a copy`,
+    h('b', {}, namesOf(list)), ` ${verb(list, 'does', 'do')} not respond`,
+    lacking > 0 && `: ${plural(lacking, 'partition')} ${lacking === 1 ? 'lacks' : 'lack'} a replica`,
     waiting > 0 && `, ${plural(waiting, 'write')} ${waiting === 1 ? 'waits' : 'wait'} as hints`, '.',
   ];
 }
 
-// The console of a removed host goes on, but shows a cluster that its own data has no part in.
+// The console of a removed host still works, but the cluster no longer uses that host's data.
 function removedWords(node, byId) {
   const others = [...byId.values()].filter((other) => other.status === 'member' && other.addresses?.router);
   const links = others.slice(0, LINKS_MAX).map((other, index) =>
     [index > 0 && ', ', h('a', { href: `${location.protocol}//${other.addresses.router}/console/` }, other.name)]);
-  return [h('b', {}, node.name), ', whose console this is, was removed from the cluster. Its data is not used any more.', links.length > 0 && [' Others: ', links, '.']];
+  return [h('b', {}, node.name), ', which serves this console, was removed from the cluster. Its data is no longer used.', links.length > 0 && [' Others: ', links, '.']];
 }
 
 // What is wrong with another region, or null. The overview has the reason.
 function regionWords(status) {
   const { region, reachable, refusing, waiting } = status;
   const name = h('b', {}, region);
-  const wait = waiting > 0 && `: ${plural(waiting, 'key waits', 'keys wait')}`;
-  if (isForgotten(status)) return [name, ' is forgotten, but the settings of workers still name it.'];
+  const wait = waiting > 0 && `: ${plural(waiting, 'key queued', 'keys queued')}`;
+  if (isForgotten(status)) return [name, ' is forgotten, but is still in the worker settings.'];
   if (status.recovering) return ['Hosts with old data serve no replicated bucket until they have synced with ', name, '.'];
   if (!reachable) return ['The link to ', name, ' is down', wait, '.'];
   if (refusing) return [name, ' refuses some records', wait, '.'];
@@ -65,20 +65,20 @@ export function causes() {
   const present = all.filter((node) => node.reachable);
   for (const word of new Set(present.map((node) => node.sight?.store).filter((store) => store && store !== 'healthy'))) {
     const list = present.filter((node) => node.sight?.store === word);
-    add(`store-${word}`, 'warn', [h('b', {}, namesOf(list)), ` ${verb(list, 'takes', 'take')} no values: store ${word}.`]);
+    add(`store-${word}`, 'warn', [h('b', {}, namesOf(list)), ` ${verb(list, 'rejects', 'reject')} writes: store ${word}.`]);
   }
   const slow = present.filter((node) => node.sight?.slow);
   if (slow.length > 0) add('slow', 'warn', [h('b', {}, namesOf(slow)), ` ${verb(slow, 'is', 'are')} slow for ${verb(slow, 'its', 'their')} peers.`]);
   const outdated = sources.health.data?.outdated ?? [];
   if (outdated.length > 0) add('outdated', 'warn', [h('b', {}, listed(outdated)), ` ${verb(outdated, 'runs', 'run')} a release that cannot read counters, sets and maps.`]);
   const apart = sources.health.data?.clocks_apart_ms ?? 0;
-  if (apart > CLOCKS_APART_MS) add('clocks', 'warn', [`Clocks are ${duration(apart)} apart: `, h('code', {}, 'atoll health'), ' names the host.']);
+  if (apart > CLOCKS_APART_MS) add('clocks', 'warn', [`Clocks differ by ${duration(apart)}: `, h('code', {}, 'atoll health'), ' names the host.']);
   for (const status of regions()) {
     const words = regionWords(status);
     if (words) add(`region-${status.region}`, 'warn', words);
   }
   const lost = sources.health.data ? sources.health.data.partitions - sources.health.data.partitions_quorum_ok : 0;
-  if (lost > 0) add('quorum', 'bad', [h('b', {}, plural(lost, 'partition')), ` ${lost === 1 ? 'has' : 'have'} no quorum: reads of ${lost === 1 ? 'it' : 'them'} fail, fallbacks take the writes.`]);
+  if (lost > 0) add('quorum', 'bad', [h('b', {}, plural(lost, 'partition')), ` ${lost === 1 ? 'has' : 'have'} no quorum: reads from ${lost === 1 ? 'it' : 'them'} fail, and writes go to fallbacks.`]);
   return found.sort((a, b) => Number(b.kind === 'bad') - Number(a.kind === 'bad'));
 }
 
@@ -86,5 +86,5 @@ export const causeList = () => {
   const found = causes();
   const kind = found.some((cause) => cause.kind === 'bad') ? 'bad' : 'warn';
   return found.length > 0 && h('div.note.causes', { class: kind, 'data-key': 'causes' },
-    h('ul', { 'aria-label': `${number(found.length)} causes of trouble` }, found.map((cause) => h('li', { 'data-key': cause.key }, state(cause.kind, ''), cause.words))));
+    h('ul', { 'aria-label': `${number(found.length)} problems` }, found.map((cause) => h('li', { 'data-key': cause.key }, state(cause.kind, ''), cause.words))));
 };

@@ -19,14 +19,14 @@ function typeOf(node, depth) {
 const subjectOf = (path) => (path.length > 0 ? `the field '${path.join('.')}'` : 'this');
 
 function counter(before, after, { path, assigns }) {
-  if (!isWhole(after)) throw new RangeError(`${subjectOf(path)} is a counter, and takes a whole number of 64 bits`);
+  if (!isWhole(after)) throw new RangeError(`${subjectOf(path)} is a counter, and must be a 64-bit integer`);
   const amount = BigInt(after.text) - BigInt(before?.text ?? 0);
   if (before && amount === 0n) return null;
   return before && assigns ? `{"set":${BigInt(after.text)}}` : `{"increment":${amount}}`;
 }
 
 function set(before, after, { path }) {
-  if (!isStrings(after)) throw new RangeError(`${subjectOf(path)} is a set, and takes a list of strings`);
+  if (!isStrings(after)) throw new RangeError(`${subjectOf(path)} is a set, and must be a list of strings`);
   const [old, wanted] = [before, after].map((node) => new Set(node?.items.map((item) => JSON.parse(item.text))));
   const add = [...wanted].filter((member) => !old.has(member));
   const remove = [...old].filter((member) => !wanted.has(member));
@@ -37,10 +37,10 @@ function set(before, after, { path }) {
 const register = (before, after) => (before && compact(before) === compact(after) ? null : `{"set":${compact(after)}}`);
 
 function map(before, after, { path, fieldTypes, assigns }) {
-  if (!after.fields) throw new RangeError(`${subjectOf(path)} is a map, and takes an object`);
+  if (!after.fields) throw new RangeError(`${subjectOf(path)} is a map, and must be an object`);
   const old = before ? fieldsOf(before) : new Map();
   const wanted = fieldsOf(after);
-  if (wanted.size < after.fields.length) throw new RangeError('a field is named twice');
+  if (wanted.size < after.fields.length) throw new RangeError('duplicate field name');
   const update = [...wanted].flatMap(([name, value]) => {
     const known = old.has(name) ? fieldTypes?.get(name) : undefined;
     const type = known?.type ?? typeOf(old.get(name) ?? value, path.length + 1);

@@ -10,7 +10,7 @@ const SPAN_MAX_MS = 900_000;
 const TICKS_MS = [15_000, 30_000, 60_000, 120_000, 300_000];
 const TICKS_MAX = 5;
 
-// Points that are further apart are not joined: nobody asked, or nobody answered.
+// Points further apart than this are not joined: polling was paused or failed.
 export const GAP_MS = 15_000;
 
 // What was seen since the page was opened. `values` is a Map by series.

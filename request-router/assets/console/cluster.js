@@ -1,4 +1,4 @@
-// What the sources say, put together: nodes with everything known of them, and the ring.
+// Combines the data sources into a model of the nodes and the ring.
 
 import { Source, followVisibility } from './poll.js';
 
@@ -19,7 +19,7 @@ export const sources = {
   peers: new Source('peers', 'v1/cluster/peers', { every: 5000 }),
   hosts: new Source('hosts', 'v1/cluster/hosts', { every: 2000 }),
   buckets: new Source('buckets', 'v1/buckets', { every: 5000, wanted: on('overview', 'keys') }),
-  // Every worker answers this. A region that was never linked is not in the ring.
+  // This queries every worker. A region that was never linked is not in the ring.
   regions: new Source('regions', 'v1/regions', {
     every: 3000,
     absent: [],
@@ -31,10 +31,10 @@ export const sources = {
   }),
 };
 
-// For people: what each source is about.
+// Display names of the sources.
 export const NAMES = {
-  health: 'health', hints: 'hints', cluster: 'members', ring: 'the ring', equal: 'equality of replicas', exchange: 'exchanges',
-  transfers: 'moves', stats: 'request rates', load: 'load of the nodes', peers: 'what the nodes say of each other', plan: 'the plan',
+  health: 'health', hints: 'hints', cluster: 'members', ring: 'the ring', equal: 'anti-entropy status', exchange: 'exchanges',
+  transfers: 'moves', stats: 'request rates', load: 'node load', peers: 'peer latencies', plan: 'the plan',
   top: 'traffic', hosts: 'disks and releases', buckets: 'buckets', regions: 'regions',
 };
 
@@ -132,7 +132,7 @@ export function nodes() {
       hints: said?.report ?? null,
       sight: sights.get(node.node) ?? null,
       usage: hosts.get(node.node)?.report ?? null,
-      // An earlier release does not know the question.
+      // An earlier release lacks this route.
       outdated: ['unknown_route', 'not_found'].includes(hosts.get(node.node)?.refused),
     });
   }
@@ -144,7 +144,7 @@ const colors = new Map();
 // The nodes that store data.
 export const hostsOf = (byId) => [...byId.values()].filter((node) => node.status === 'member' || node.status === 'leaving');
 
-// A node that is away is trouble only if some partition has lost its quorum.
+// A node that is down is critical only if some partition has lost its quorum.
 export const awayKind = () => {
   const now = sources.health.data;
   return now && now.partitions_quorum_ok < now.partitions ? 'bad' : 'warn';

@@ -15,7 +15,7 @@ export function form(title, content, { action, kind = '', submit }) {
       const { target } = event;
       if (target.ariaBusy) return;
       target.ariaBusy = 'true';
-      // A request that is on its way cannot be cancelled.
+      // An in-flight request cannot be cancelled.
       cancel.disabled = true;
       result = await submit(target);
       target.ariaBusy = null;
@@ -45,7 +45,7 @@ export async function askForKey(why) {
   const content = [
     why && h('p.note.warn', {}, why),
     h('label', {}, 'API key', field),
-    h('p.quiet.small', {}, 'Sent as a bearer token with every request of this tab, and forgotten when the tab is closed. Membership needs the scope ', h('code', {}, 'admin'), ', the values of keys ', h('code', {}, 'read'), '. Leave it empty to send none.'),
+    h('p.quiet.small', {}, 'Sent as a bearer token with every request from this tab, and discarded when the tab is closed. Membership needs the scope ', h('code', {}, 'admin'), ', and reading values needs ', h('code', {}, 'read'), '. Leave it empty to send none.'),
   ];
   const typed = await form('API key', content, { action: 'Use this key', submit: (element) => ({ text: element.elements.key.value.trim() }) });
   if (typed === null || typed.text === (known ?? '')) return false;

@@ -1,5 +1,5 @@
-// Elements from data, and bringing what is shown in line with what should be, so that focus,
-// selection and what a person has opened stay as they are. Text is only ever set as text.
+// Builds elements and patches the DOM in place, preserving focus, selection and expanded sections. Text is never parsed
+// as HTML.
 
 const SVG = 'http://www.w3.org/2000/svg';
 const SVG_TAGS = new Set(['svg', 'g', 'path', 'circle', 'line', 'rect', 'text', 'pattern', 'defs', 'polyline', 'title']);
@@ -59,7 +59,7 @@ function settle(parent, old, fresh) {
 
 const follows = (first, second) => (first.compareDocumentPosition(second) & Node.DOCUMENT_POSITION_FOLLOWING) !== 0;
 
-// What people change by themselves is theirs: whether details are open, what a field contains.
+// Preserve user state: open details and field contents.
 const THEIRS = new Set(['open', 'value', 'style']);
 
 function attributes(old, fresh) {
@@ -69,7 +69,7 @@ function attributes(old, fresh) {
   for (const { name } of [...old.attributes]) {
     if (!THEIRS.has(name) && !fresh.hasAttribute(name)) old.removeAttribute(name);
   }
-  // The policy of the page forbids style attributes, and allows the object model.
+  // The content security policy forbids style attributes, but allows the CSSOM.
   if (fresh.style && old.style.cssText !== fresh.style.cssText) old.style.cssText = fresh.style.cssText;
   if (fresh.nodeName === 'PROGRESS' && old.value !== fresh.value) old.value = fresh.value;
 }
@@ -124,7 +124,7 @@ export const VERBATIM = { autocomplete: 'off', autocapitalize: 'off', spellcheck
 
 export const swatch = (color, hollow) => h('span.swatch', { 'aria-hidden': 'true', class: hollow ? 'hollow' : '', style: { '--c': color } });
 
-// A word of state with a mark of its own shape, so that colour is never alone.
+// A status label with a distinct icon, so that it does not rely on colour alone.
 const MARKS = { ok: '●', warn: '▲', bad: '■', wait: '◌', none: '–' };
 export const state = (kind, text, title) =>
   h('span.state', { class: kind, title }, h('span', { 'aria-hidden': 'true' }, MARKS[kind]), ' ', text);

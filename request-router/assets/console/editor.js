@@ -31,7 +31,7 @@ function treeOfTyped(text) {
   try {
     return parse(text);
   } catch (error) {
-    throw new RangeError(`this is no JSON. ${error.message}`);
+    throw new RangeError(`invalid JSON. ${error.message}`);
   }
 }
 
@@ -39,10 +39,10 @@ function treeOfTyped(text) {
 function metaOf(text) {
   const entries = text.split('\n').filter((line) => line.trim()).map((line) => {
     const parts = line.match(/^\s*([\w!#$%&'*+.^`|~-]+):\s*([\t -~]*)$/);
-    if (!parts) throw new RangeError(`metadata is one 'name: value' a line, in ASCII, unlike '${line}'`);
+    if (!parts) throw new RangeError(`invalid metadata line '${line}': expected 'name: value' in ASCII`);
     return [parts[1].toLowerCase(), parts[2].trim()];
   });
-  if (new Map(entries).size < entries.length) throw new RangeError('the metadata has a name twice');
+  if (new Map(entries).size < entries.length) throw new RangeError('duplicate metadata name');
   return entries;
 }
 
@@ -50,8 +50,8 @@ function expiryChoices(found, props, type) {
   const kept = found && expiryOf(found);
   const ofBucket = props?.ttl_s > 0;
   const left = kept && duration(Date.parse(kept) - Date.now());
-  const usual = ofBucket ? `after ${duration(props.ttl_s * 1000)}, as the bucket says` : props ? 'never' : 'as the bucket says';
-  return [['keep', kept ? `${found.count > 1 ? 'with the last of them' : 'as before'}, in ${left}` : usual], kept && (type || !ofBucket) && ['never', 'never'], ['after', 'after …']].filter(Boolean);
+  const usual = ofBucket ? `after ${duration(props.ttl_s * 1000)} (bucket default)` : props ? 'never' : 'bucket default';
+  return [['keep', kept ? `${found.count > 1 ? 'with the last sibling' : 'as before'}, in ${left}` : usual], kept && (type || !ofBucket) && ['never', 'never'], ['after', 'after …']].filter(Boolean);
 }
 
 export class Editor {
@@ -64,17 +64,17 @@ export class Editor {
     Object.assign(this, { found, version, ondone, draft: draftOf(version) });
     if (found) this.#writer = new Writer(found, props);
     const several = found?.count > 1;
-    const title = several ? `Merge, beginning with version ${found.versions.indexOf(version) + 1}` : found ? `Edit the ${version.type ?? 'value'}` : 'New object';
+    const title = several ? `Merge, starting from version ${found.versions.indexOf(version) + 1}` : found ? `Edit the ${version.type ?? 'value'}` : 'New object';
     this.form = h('form.card.editor', { id: 'editor', 'aria-labelledby': 'editor-title', onsubmit: (event) => this.#submit(event), oninput: (event) => this.#update(event.target) },
       h('div.card-head', {}, h('h2', { id: 'editor-title' }, title),
-        several && h('p.quiet.small', {}, 'This is one version, whole. Add to it what should stay of the others.')),
+        several && h('p.quiet.small', {}, 'This is one complete version. Add anything you want to keep from the others.')),
       !found && this.#placeFields(bucket, key),
       this.#valueFields(),
       this.#settingFields(props),
       h('p.bad-text', { id: 'editor-trouble', role: 'alert' }),
       h('div.buttons', {},
         h('button.plain', { type: 'button', onclick: oncancel }, 'Cancel'),
-        h('button.main', { type: 'submit', name: 'save' }, several ? `Replace the ${plural(found.count, 'version')} by this` : found ? 'Save' : 'Create')));
+        h('button.main', { type: 'submit', name: 'save' }, several ? `Replace the ${plural(found.count, 'version')} with this` : found ? 'Save' : 'Create')));
     this.fields = this.form.elements;
     this.fields.text.value = this.draft?.text ?? '';
     // As the field has it, so that an untouched value is recognized.
@@ -99,7 +99,7 @@ export class Editor {
     return [
       h('label', { 'data-part': 'text' }, 'Value', h('textarea', { name: 'text', rows, ...VERBATIM })),
       h('p.quiet.small', { 'data-part': 'remark', role: 'status' }),
-      h('label', { 'data-part': 'plain' }, this.draft ? 'Or take the value from a file' : 'Replace it by a file', h('input', { type: 'file', name: 'file' })),
+      h('label', { 'data-part': 'plain' }, this.draft ? 'Or load the value from a file' : 'Replace it with a file', h('input', { type: 'file', name: 'file' })),
     ];
   }
 
@@ -145,9 +145,9 @@ export class Editor {
     if (!this.#type) return `The ${bytes(this.version.bytes.length)} of this value cannot be edited as text. They stay as they are, unless you choose a file.`;
     try {
       const change = this.#change();
-      return change === null ? 'Only what you change is sent, so changes of others still count.' : ['Sends the change ', h('code.block', {}, change)];
+      return change === null ? 'Only your edits are sent, so concurrent changes are preserved.' : ['Sends the change ', h('code.block', {}, change)];
     } catch (error) {
-      return this.fields.text.value.trim() ? `Not yet: ${error.message}.` : 'Type its value as JSON.';
+      return this.fields.text.value.trim() ? `Cannot save: ${error.message}.` : 'Type its value as JSON.';
     }
   }
 
@@ -184,7 +184,7 @@ export class Editor {
   // A new key is read first: if it was deleted, the write needs that context.
   async #writerOfNewKey() {
     const [bucket, key] = [this.fields.bucket.value.trim(), fromText(this.fields.key.value)];
-    if (key === '.' || key === '..') throw new RangeError('URLs cannot carry this key');
+    if (key === '.' || key === '..') throw new RangeError('this key cannot be used in a URL');
     if (this.#writer?.found.bucket === bucket && this.#writer.found.key === key) return this.#writer;
     const [found, props] = await Promise.all([read(bucket, key), propsOf(bucket)]);
     if (found.count > 0) throw new RangeError('this key exists');

@@ -57,7 +57,7 @@ export function expiry(at, now = Date.now()) {
   return h('time', { datetime: moment.toISOString(), title: absolute(moment) }, `in ${duration(moment - now)}`);
 }
 
-// Names that are listed; of more there is their number.
+// Maximum names listed; the rest are counted.
 const NAMED_MAX = 4;
 
 export function listed(names) {

@@ -6,7 +6,7 @@ import { Order, h, state, swatch, table } from './dom.js';
 import { bytes, listed, number, plural } from './format.js';
 import { reach } from './nodes.js';
 
-// Rows before somebody asks for all.
+// Rows shown until the user expands the table.
 const SHOWN_MAX = 8;
 
 // A disk that is fuller than this is marked.
@@ -19,7 +19,7 @@ const COLUMNS = [
   { head: 'Disk, used or reserved', by: (node) => usedPercent(node.usage) ?? -1 },
   { head: 'Free', num: true, by: (node) => node.usage?.free_bytes ?? -1 },
   { head: 'Atoll’s files', num: true, by: (node) => node.usage?.data_bytes ?? -1 },
-  { head: 'Copies of objects', num: true, by: (node) => node.usage?.objects ?? -1 },
+  { head: 'Object replicas', num: true, by: (node) => node.usage?.objects ?? -1 },
 ];
 
 const view = { order: new Order(COLUMNS), all: false };
@@ -63,7 +63,7 @@ function releases(hosts) {
   const groups = [...Map.groupBy(hosts.filter(releaseOf), releaseOf)].sort(([, one], [, other]) => other.length - one.length);
   if (groups.length === 0) return figure('Release', '–', remark('not known yet'));
   const [[usual, running], ...others] = groups;
-  if (others.length === 0) return figure('Release', usual, remark(running.length === hosts.length ? 'on every host' : `on ${number(running.length)} of ${plural(hosts.length, 'host')}; no word from the rest`));
+  if (others.length === 0) return figure('Release', usual, remark(running.length === hosts.length ? 'on every host' : `on ${number(running.length)} of ${plural(hosts.length, 'host')}; no response from the rest`));
   return figure('Release', [usual, h('span.of', {}, ` on ${number(running.length)} of ${plural(hosts.length, 'host')}`)],
     others.map(([release, nodes]) => remark(state('warn', `${release}: ${listed(nodes.map((node) => node.name))}`))));
 }

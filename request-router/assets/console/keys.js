@@ -18,7 +18,7 @@ let created = null;
 
 export function build(root) {
   root.append(
-    h('div.place', {}, h('nav.crumbs', { id: 'key-place', 'aria-label': 'Place' }), h('p.quiet.small', { id: 'key-words' }), h('div', { id: 'bucket-home' })),
+    h('div.place', {}, h('nav.crumbs', { id: 'key-place', 'aria-label': 'Breadcrumb' }), h('p.quiet.small', { id: 'key-words' }), h('div', { id: 'bucket-home' })),
     h('div.outcome', { id: 'bucket-outcome', role: 'status' }),
     h('div', { id: 'key-view' }));
   show();
@@ -80,7 +80,7 @@ function keepFocus() {
   else focusName();
 }
 
-// Asks again, with another API key. What a person has typed stays.
+// Reloads with another API key, preserving user input.
 export function again() {
   if (part('key-view') && !part('editor')) show();
 }

@@ -19,10 +19,10 @@ const AFTER_SLASH = '0';
 const BY_NAME = ' A key can still be opened by its name.';
 const TROUBLE = {
   absence_unconfirmed: 'Too few replicas of some keys respond, so keys could be missing here.',
-  not_ready: `The lists of keys are not built yet. Each host builds its own after an upgrade.${BY_NAME}`,
+  not_ready: `The key index is not built yet. Each host builds its own after an upgrade.${BY_NAME}`,
   not_implemented: `Some hosts run a release that cannot list keys. Upgrade all hosts first.${BY_NAME}`,
   forbidden: `This API key may not list the keys of this bucket: it needs the scope 'list'.${BY_NAME}`,
-  overloaded: 'Too many listings run. Try again in a moment.',
+  overloaded: 'Too many listings are running. Try again in a moment.',
 };
 
 const COLUMNS = [{ head: 'Key' }, { head: 'Type' }, { head: 'Size', num: true }, { head: 'Written' }, { head: 'Expires' }, { head: 'Siblings', num: true }];
@@ -31,14 +31,14 @@ const COLUMNS = [{ head: 'Key' }, { head: 'Type' }, { head: 'Size', num: true },
 let view = null;
 let turn = 0;
 
-// Lists the keys with a prefix. A list that is already known stays in view until the answer is there.
+// Lists the keys with a prefix. A list that is already known stays in view until the response is there.
 export function list(holder, bucket, prefix) {
   if (view?.bucket !== bucket || view.prefix !== prefix) view = { bucket, prefix, starts: [{}], at: 0, page: null, incompleteOk: false };
   view.holder = holder;
   return load();
 }
 
-// Ends what is on its way.
+// Cancels in-flight requests.
 export function leave() {
   turn += 1;
 }
@@ -121,7 +121,7 @@ function draw(turning = false) {
   const { page, holder } = view;
   const names = page?.names ?? [];
   put(holder,
-    h('div.list-head', {}, h('p.quiet.small', { role: 'status' }, page && !turning ? words(page) : 'Asking for the keys …'), pager('top')),
+    h('div.list-head', {}, h('p.quiet.small', { role: 'status' }, page && !turning ? words(page) : 'Loading keys …'), pager('top')),
     page && trouble(page),
     names.length > 0 && h('div.names', { 'data-key': 'names', onkeydown: walk, onclick: choose }, table({ caption: 'Keys and folders', compact: true, columns: COLUMNS, rows: names.map(row) })),
     names.length > 0 && pager('bottom'));
@@ -132,7 +132,7 @@ function words({ names, next, failure }) {
   const keys = names.length - folders;
   if (names.length > 0) return [folders > 0 && plural(folders, 'folder'), folders > 0 && keys > 0 && ', ', keys > 0 && plural(keys, 'key'), (next || view.starts.length > 1) && ` on page ${number(view.starts.length)}`];
   if (failure) return '';
-  if (next) return 'Only deleted keys up to here. The next page goes on.';
+  if (next) return 'Only deleted keys so far. Continue on the next page.';
   if (view.starts.length > 1) return 'No further keys.';
   return view.prefix ? ['No key begins with ', h('code', {}, shortened(view.prefix)), '.'] : 'This bucket has no keys.';
 }
@@ -149,7 +149,7 @@ function row({ name, folder, details }, index) {
 
 function detailCells(details) {
   const quiet = (words) => h('span.quiet', {}, words);
-  if (!details?.siblings) return [details && quiet(details.siblings === 0 ? 'deleted meanwhile' : 'not read'), null, null, null, null];
+  if (!details?.siblings) return [details && quiet(details.siblings === 0 ? 'just deleted' : 'not read'), null, null, null, null];
   const type = details.type ?? details.content_type ?? '–';
   return [
     h('span.quiet.media', { title: type }, type), bytes(details.bytes), ago(Date.parse(details.last_modified)),

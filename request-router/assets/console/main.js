@@ -75,7 +75,7 @@ changes.addEventListener('change', ({ detail }) => {
   draw();
 });
 
-// Ages grow by themselves.
+// Keep relative times current.
 setInterval(() => {
   if (!document.hidden) draw();
 }, 1000);
@@ -89,11 +89,11 @@ async function typeKey(why) {
   }
 }
 
-// Asked for once by itself; who closed the dialog finds the button.
+// Prompt only once; afterwards the user can use the button.
 let refused = 0;
 keyWanted.addEventListener('wanted', ({ detail }) => {
   refused += 1;
-  if (refused === 1) typeKey(detail.status === 401 ? 'This cluster asks for an API key.' : `The key does not allow this: ${detail.message}`);
+  if (refused === 1) typeKey(detail.status === 401 ? 'This cluster requires an API key.' : `The key does not allow this: ${detail.message}`);
 });
 
 document.addEventListener('click', (event) => {

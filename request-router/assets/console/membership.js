@@ -1,4 +1,4 @@
-// Changing who is a member: stage changes, look at the plan, commit it by its name.
+// Membership changes: stage them, review the plan, and commit it by its ID.
 
 import { Failure, ask, askJson } from './api.js';
 import { defaults, nodes, sources } from './cluster.js';
@@ -10,11 +10,11 @@ import { changeWords, planView, verdict } from './plan.js';
 // What can be staged: which nodes it is about, and what else it takes.
 const KINDS = {
   join: { title: 'Join', says: 'A candidate becomes a member. It is empty until its partitions have been copied.', node: 'candidate', fields: ['weight', 'zone'] },
-  leave: { title: 'Leave', says: 'A member hands over what it has, and leaves.', node: 'member' },
-  replace: { title: 'Replace', says: 'A candidate takes everything that a member has. Nothing else moves. The member may be dead.', node: 'member', fields: ['with'] },
+  leave: { title: 'Leave', says: 'A member transfers its partitions, and leaves.', node: 'member' },
+  replace: { title: 'Replace', says: 'A candidate takes over all partitions of a member. Nothing else moves. The member may be down.', node: 'member', fields: ['with'] },
   weight: { title: 'Set weight', says: 'Partitions are assigned in proportion to weight.', node: 'member', fields: ['weight'], needs: 'weight' },
   zone: { title: 'Set zone', says: 'Replicas are spread over as many zones as there are. Empty for unknown.', node: 'member', fields: ['zone'] },
-  force_remove: { title: 'Force remove', says: 'A member that will not come back is removed, and its data given up.', node: 'member', fields: ['accept_data_loss'] },
+  force_remove: { title: 'Force remove', says: 'Removes a permanently failed member without transferring its data.', node: 'member', fields: ['accept_data_loss'] },
 };
 
 let kind = 'join';
@@ -58,9 +58,9 @@ function stageForm() {
       : h('div.line-form', { 'data-key': kind },
         h('label', {}, node === 'candidate' ? 'Candidate' : 'Member', h('select', { name: 'node', required: true }, choices)),
         has('with') && h('label', {}, 'With the candidate', h('select', { name: 'with', required: true }, options('candidate'))),
-        has('weight') && h('label', {}, 'Weight', h('input', { name: 'weight', type: 'number', min: 1, max: 10_000, step: 1, required: KINDS[kind].needs === 'weight', placeholder: kind === 'join' ? 'its own' : '100' })),
-        has('zone') && h('label', {}, 'Zone', h('input', { name: 'zone', maxlength: 64, autocomplete: 'off', spellcheck: 'false', placeholder: kind === 'join' ? 'its own' : 'unknown' })),
-        has('accept_data_loss') && h('label.check', {}, h('input', { type: 'checkbox', name: 'accept_data_loss' }), h('span', {}, 'Accept that partitions which nobody else holds are lost')),
+        has('weight') && h('label', {}, 'Weight', h('input', { name: 'weight', type: 'number', min: 1, max: 10_000, step: 1, required: KINDS[kind].needs === 'weight', placeholder: kind === 'join' ? 'as configured' : '100' })),
+        has('zone') && h('label', {}, 'Zone', h('input', { name: 'zone', maxlength: 64, autocomplete: 'off', spellcheck: 'false', placeholder: kind === 'join' ? 'as configured' : 'unknown' })),
+        has('accept_data_loss') && h('label.check', {}, h('input', { type: 'checkbox', name: 'accept_data_loss' }), h('span', {}, 'Accept the loss of partitions that have no other replica')),
         h('button.main', { type: 'submit' }, 'Stage')));
 }
 
@@ -83,13 +83,13 @@ function stage(event) {
   event.preventDefault();
   act(async () => {
     const { staged } = await askJson('v1/cluster/stage', { method: 'POST', json: change(event.target) });
-    message = note('ok', `Staged; ${plural(staged.length, 'change')} in all.`);
+    message = note('ok', `Staged; ${plural(staged.length, 'change')} in total.`);
     return staged.length;
   });
 }
 
-// Runs one action at a time, says how it ended, and asks for the news. The action returns how many
-// changes are staged after it, where it knows.
+// Runs one action at a time, shows its result, and refreshes. The action returns the new number of staged changes, if
+// known.
 async function act(action) {
   if (busy) return;
   busy = true;
@@ -111,9 +111,9 @@ function plan() {
   const staged = sources.cluster.data?.staged ?? 0;
   const { data, at, error } = sources.plan;
   const head = (words, ...buttons) => h('div.card-head', {}, h('h2', { id: 'plan-title' }, 'Plan'), h('p.quiet.small', {}, words), h('div.buttons', {}, buttons));
-  if (staged === 0 || gone(error)) return [head(''), h('p.quiet', {}, sources.cluster.data ? 'Nothing is staged.' : 'Asking for what is staged …')];
-  const drop = h('button.plain', { type: 'button', onclick: dropAll }, 'Drop staged');
-  if (!data || error) return [head(plural(staged, 'staged change'), drop), error ? note('bad', `There is no plan: ${error.message}`) : h('p.quiet', {}, 'Asking for the plan …')];
+  if (staged === 0 || gone(error)) return [head(''), h('p.quiet', {}, sources.cluster.data ? 'Nothing is staged.' : 'Loading staged changes …')];
+  const drop = h('button.plain', { type: 'button', onclick: dropAll }, 'Discard staged');
+  if (!data || error) return [head(plural(staged, 'staged change'), drop), error ? note('bad', `There is no plan: ${error.message}`) : h('p.quiet', {}, 'Loading the plan …')];
   const { byId } = nodes();
   const commit = h('button.main', { type: 'button', disabled: data.refusals.length > 0, onclick: commitPlan }, 'Commit …');
   return [
@@ -123,7 +123,7 @@ function plan() {
   ];
 }
 
-// Somebody else committed or dropped it; the number of staged changes will follow.
+// Another user committed or discarded it; the staged count updates on the next poll.
 export const gone = (error) => error?.status === 409;
 
 function replicasNote(data) {
@@ -138,18 +138,18 @@ async function commitPlan() {
     h('ul.changes', {}, looked.changes.map((staged) => h('li', {}, changeWords(staged, byId)))),
     h('p', {}, looked.moves_total ? `${plural(looked.moves_total, 'replica')} will be copied while clients read and write.` : 'Nothing moves.'),
     looked.warnings.map((warning) => note('warn', warning.detail)),
-    h('p.quiet.small', {}, 'Plan ', h('code', {}, looked.plan), '. If the membership has moved on since, nothing is done.'),
+    h('p.quiet.small', {}, 'Plan ', h('code', {}, looked.plan), '. If the membership has changed since, nothing is committed.'),
   ];
   if (!(await confirm('Commit this plan?', content, 'Commit'))) return;
   act(async () => {
     try {
       const { version } = await askJson('v1/cluster/commit', { method: 'POST', headers: { 'If-Match': `"${looked.plan}"` } });
-      message = note('ok', `Committed: ring ${version.split('-')[0]}. `, h('a', { href: '#movement' }, 'See what moves'), '.');
+      message = note('ok', `Committed: ring ${version.split('-')[0]}. `, h('a', { href: '#movement' }, 'View transfers'), '.');
       for (const name of ['ring', 'health']) sources[name].now();
       return 0;
     } catch (error) {
       if (error.status !== 412) throw error;
-      message = note('warn', 'Nothing was done: the plan has changed since you looked at it. Look at the new one below.');
+      message = note('warn', 'Nothing was committed: the plan has changed. Review the new plan below.');
       return undefined;
     }
   });
@@ -157,10 +157,10 @@ async function commitPlan() {
 
 async function dropAll() {
   const staged = sources.cluster.data?.staged ?? 0;
-  if (!(await confirm('Drop what is staged?', h('p', {}, `${plural(staged, 'staged change')}, also those of others, will be forgotten. The cluster stays as it is.`), 'Drop', 'danger'))) return;
+  if (!(await confirm('Discard staged changes?', h('p', {}, `${plural(staged, 'staged change')}, including any from other users, will be discarded. The cluster is not changed.`), 'Discard', 'danger'))) return;
   act(async () => {
     await ask('v1/cluster/stage', { method: 'DELETE' });
-    message = note('ok', 'Nothing is staged any more.');
+    message = note('ok', 'Staged changes discarded.');
     return 0;
   });
 }

@@ -1,12 +1,11 @@
-// What is on its way: partitions to new owners, hints to nodes that were away, and how long ago
-// replicas were last found equal.
+// Rebalancing, hinted handoff and anti-entropy status.
 
 import { away } from './causes.js';
 import { awayKind, nameOf, nodes, sources } from './cluster.js';
 import { h, note, put, state, swatch, table } from './dom.js';
 import { ago, bytes, duration, number, plural } from './format.js';
 
-// Rows in view: the first ones, and all that make sense where somebody asks for more.
+// Rows shown initially, and the maximum after expanding the table.
 const ROWS_FIRST = 25;
 const ROWS_MAX = 200;
 
@@ -14,15 +13,15 @@ let rowsShown = ROWS_FIRST;
 
 const INCOMING = ['waiting', 'no_holder', 'offered', 'copying', 'closing'];
 const WORDS = {
-  waiting: ['wait', 'waiting', 'Wanted, and waiting for its turn'],
-  no_holder: ['bad', 'no holder', 'Nobody is known to hold it: see docs/operations.md'],
-  offered: ['wait', 'offered', 'A holder was asked whether it has it'],
+  waiting: ['wait', 'waiting', 'Queued for transfer'],
+  no_holder: ['bad', 'no holder', 'No known node has this partition: see docs/operations.md'],
+  offered: ['wait', 'offered', 'Checking that a source node has the partition'],
   copying: ['warn', 'copying', 'Being copied'],
-  closing: ['warn', 'closing', 'Copied; compared with every holder'],
-  waiting_for_owners: ['wait', 'waiting for owners', 'Not needed here any more; waits until every owner holds it'],
-  releasing: ['wait', 'releasing', 'Compared with every owner before it is given up'],
-  grace: ['wait', 'grace', 'Given up; requests that began before end first'],
-  pushing: ['wait', 'pushing', 'What came late goes to the owners'],
+  closing: ['warn', 'closing', 'Copied; syncing with the other replicas'],
+  waiting_for_owners: ['wait', 'waiting for owners', 'No longer needed here; kept until every owner has a copy'],
+  releasing: ['wait', 'releasing', 'Syncing with every owner before release'],
+  grace: ['wait', 'grace', 'Released; waiting for in-flight requests'],
+  pushing: ['wait', 'pushing', 'Sending late writes to the owners'],
   dropping: ['wait', 'dropping', 'Being deleted'],
 };
 
@@ -55,22 +54,22 @@ function bar(done, whole, label) {
 
 function moves(byId) {
   const { data, error } = sources.transfers;
-  const head = h('div.card-head', {}, h('h2', { id: 'moves-title' }, 'Moves'), h('p.quiet.small', {}, data ? moveWords(data) : ''));
-  if (!data) return [head, h('p.quiet', {}, error ? 'What moves is not known.' : 'Asking the workers …')];
+  const head = h('div.card-head', {}, h('h2', { id: 'moves-title' }, 'Transfers'), h('p.quiet.small', {}, data ? moveWords(data) : ''));
+  if (!data) return [head, h('p.quiet', {}, error ? 'Could not load the transfers.' : 'Loading transfers …')];
   const rows = data.nodes.flatMap((report) => (report.report?.partitions ?? []).map((view) => ({ ...view, node: report.node })));
   const rank = Object.fromEntries(Object.keys(WORDS).map((name, index) => [name, name === 'copying' || name === 'closing' || name === 'no_holder' ? -1 : index]));
   rows.sort((a, b) => rank[a.state] - rank[b.state] || a.partition - b.partition);
-  // A node that is away is named above all pages.
+  // Unreachable nodes are already reported at the top of every page.
   const silent = data.nodes.filter((report) => !report.report && byId.get(report.node)?.reachable !== false);
   return [
     head,
     silent.length > 0 && note('warn', `${plural(silent.length, 'worker')} did not respond and ${silent.length === 1 ? 'is' : 'are'} not counted: ${silent.slice(0, 8).map((report) => report.name).join(', ')}${silent.length > 8 ? ', …' : ''}`),
-    data.paused > 0 && note('warn', `${plural(data.paused, 'worker')} told to pause.`),
+    data.paused > 0 && note('warn', `${plural(data.paused, 'worker')} paused.`),
     busy(data, byId),
-    rows.length > 0 && h('h3', {}, 'Partitions on the move'),
+    rows.length > 0 && h('h3', {}, 'Partition transfers'),
     rows.length > 0 && table({
-      caption: 'Partitions on the move',
-      columns: [{ head: 'Partition', num: true }, { head: 'Node' }, { head: 'State' }, { head: 'From or with' }, { head: 'Copied' }, { head: 'Records', num: true }, { head: 'Size', num: true }, { head: 'Left', num: true }, { head: 'Trouble' }],
+      caption: 'Partition transfers',
+      columns: [{ head: 'Partition', num: true }, { head: 'Node' }, { head: 'State' }, { head: 'Peer' }, { head: 'Copied' }, { head: 'Records', num: true }, { head: 'Size', num: true }, { head: 'Time left', num: true }, { head: 'Error' }],
       rows: rows.slice(0, rowsShown).map((view) => ({
         key: `${view.node}-${view.partition}`,
         cells: [
@@ -90,19 +89,19 @@ function moves(byId) {
 }
 
 function moveWords(data) {
-  if (data.incoming === 0 && data.outgoing === 0) return `nothing moves; ${plural(data.totals.held ?? 0, 'replica')} held`;
+  if (data.incoming === 0 && data.outgoing === 0) return `no transfers; ${plural(data.totals.held ?? 0, 'replica')} held`;
   const left = data.eta_ms === undefined ? '' : `, about ${duration(data.eta_ms)} left`;
-  return `${number(data.incoming)} to copy, ${number(data.outgoing)} to give up${left}`;
+  return `${number(data.incoming)} to copy, ${number(data.outgoing)} to release${left}`;
 }
 
-// One line per node that gets or gives up something.
+// One line per node that receives or releases partitions.
 function busy(data, byId) {
   const rows = data.nodes.filter(({ report }) => report && Object.entries(report.totals).some(([name, count]) => name !== 'held' && count > 0));
-  const whose = data.silent ? 'Every node that answers' : 'Every node';
-  if (rows.length === 0) return h('p', {}, state('ok', `${whose} holds what it owns, and nothing else.`));
+  const whose = data.silent ? 'Every node that responds' : 'Every node';
+  if (rows.length === 0) return h('p', {}, state('ok', `${whose} has exactly the partitions assigned to it.`));
   return table({
-    caption: 'Moves by node',
-    columns: [{ head: 'Node' }, { head: 'Partitions held' }, { head: 'To copy', num: true }, { head: 'To give up', num: true }, { head: 'Records copied', num: true }, { head: 'Size', num: true }],
+    caption: 'Transfers by node',
+    columns: [{ head: 'Node' }, { head: 'Partitions held' }, { head: 'To copy', num: true }, { head: 'To release', num: true }, { head: 'Records copied', num: true }, { head: 'Size', num: true }],
     rows: rows.map(({ node: id, report }) => {
       const sum = (names) => names.reduce((total, name) => total + (report.totals[name] ?? 0), 0);
       const incoming = sum(INCOMING);
@@ -116,16 +115,16 @@ function busy(data, byId) {
 function hints(byId) {
   const { data, error } = sources.hints;
   const head = h('div.card-head', {}, h('h2', { id: 'hints-title' }, 'Hints'), h('p.quiet.small', {}, data ? `${plural(data.hints, 'hint')}, ${bytes(data.bytes)}` : ''));
-  if (!data) return [head, h('p.quiet', {}, error ? 'Hints are not known.' : 'Asking the nodes …')];
+  if (!data) return [head, h('p.quiet', {}, error ? 'Could not load the hints.' : 'Loading hints …')];
   const rows = data.nodes.flatMap((report) => (report.report?.targets ?? []).map((target) => ({ keeper: report.node, ...target })));
   rows.sort((a, b) => b.hints - a.hints);
   return [
     head,
-    data.unreachable > away(byId).length && note('warn', `${plural(data.unreachable, 'node')} did not respond; what ${data.unreachable === 1 ? 'it keeps' : 'they keep'} is not counted.`),
+    data.unreachable > away(byId).length && note('warn', `${plural(data.unreachable, 'node')} did not respond; ${data.unreachable === 1 ? 'its' : 'their'} hints are not counted.`),
     table({
-      caption: 'Hints by keeper and owner', compact: true,
-      columns: [{ head: 'Kept at' }, { head: 'For' }, { head: 'Hints', num: true }, { head: 'Size', num: true }],
-      empty: 'No write waits for a node.',
+      caption: 'Hints by source and target node', compact: true,
+      columns: [{ head: 'Stored on' }, { head: 'Target' }, { head: 'Hints', num: true }, { head: 'Size', num: true }],
+      empty: 'No pending hints.',
       rows: rows.slice(0, ROWS_MAX).map((row) => ({
         key: `${row.keeper}-${row.node}`,
         cells: [node(row.keeper, byId), node(row.node, byId), number(row.hints), bytes(row.bytes)],
@@ -136,13 +135,13 @@ function hints(byId) {
 
 function exchanges(byId) {
   const { data, at, error } = sources.exchange;
-  const head = h('div.card-head', {}, h('h2', { id: 'exchanges-title' }, 'Exchanges'), h('p.quiet.small', {}, data ? exchangeWords(data) : ''));
-  if (!data) return [head, h('p.quiet', {}, error ? 'Exchanges are not known.' : 'Asking the workers …')];
+  const head = h('div.card-head', {}, h('h2', { id: 'exchanges-title' }, 'Anti-entropy'), h('p.quiet.small', {}, data ? exchangeWords(data) : ''));
+  if (!data) return [head, h('p.quiet', {}, error ? 'Could not load the anti-entropy status.' : 'Loading anti-entropy status …')];
   return [
     head,
     table({
-      caption: 'Comparisons of replicas by node', compact: true,
-      columns: [{ head: 'Node' }, { head: 'All equal' }, { head: 'Last exchange' }, { head: 'Partners', num: true }, { head: 'Behind', num: true }, { head: 'Repaired', num: true }],
+      caption: 'Anti-entropy by node', compact: true,
+      columns: [{ head: 'Node' }, { head: 'Last in sync' }, { head: 'Last exchange' }, { head: 'Peers', num: true }, { head: 'Out of sync', num: true }, { head: 'Repaired', num: true }],
       empty: 'No workers are known.',
       rows: data.nodes.map((report) => {
         const said = report.report;
@@ -156,11 +155,11 @@ function exchanges(byId) {
               node(report.node, byId),
               said.lag_ms === undefined ? h('span.quiet', {}, 'not yet') : ago(at - said.lag_ms),
               failing.length
-                ? h('span', { title: failing.map((peer) => `${peer.name ?? peer.node}: ${peer.error}`).join('\n') }, state('warn', `${plural(failing.length, 'partner')} failing`))
+                ? h('span', { title: failing.map((peer) => `${peer.name ?? peer.node}: ${peer.error}`).join('\n') }, state('warn', `${plural(failing.length, 'peer')} failing`))
                 : peers.some((peer) => peer.running) ? state('wait', 'running') : last ? ago(last) : h('span.quiet', {}, 'not yet'),
               number(peers.length), number(said.keys_behind), number(peers.reduce((sum, peer) => sum + peer.keys_repaired, 0)),
             ]
-            : [node(report.node, byId), state(report.reachable ? 'warn' : awayKind(), report.refused ?? 'no answer'), '–', '–', '–', '–'],
+            : [node(report.node, byId), state(report.reachable ? 'warn' : awayKind(), report.refused ?? 'no response'), '–', '–', '–', '–'],
         };
       }),
     }),
@@ -170,17 +169,17 @@ function exchanges(byId) {
 // Which partitions the last comparisons did not find equal, and which of their replicas.
 function behind(byId) {
   const { data, error } = sources.exchange;
-  const words = data ? (data.partitions_behind ? `${plural(data.partitions_behind, 'partition')} behind` : `none${data.silent ? ' that is known of' : ''}`) : '';
-  const head = h('div.card-head', {}, h('h2', { id: 'behind-title' }, 'Partitions behind'), h('p.quiet.small', {}, words));
-  if (!data) return [head, h('p.quiet', {}, error ? 'What is behind is not known.' : 'Asking the workers …')];
+  const words = data ? (data.partitions_behind ? `${plural(data.partitions_behind, 'partition')} out of sync` : `none${data.silent ? ' known' : ''}`) : '';
+  const head = h('div.card-head', {}, h('h2', { id: 'behind-title' }, 'Partitions out of sync'), h('p.quiet.small', {}, words));
+  if (!data) return [head, h('p.quiet', {}, error ? 'Could not load the anti-entropy status.' : 'Loading anti-entropy status …')];
   const reasons = new Map(data.nodes.flatMap((report) => (report.report?.peers ?? []).map((peer) => [`${report.node} ${peer.node}`, peer.error])));
   const hidden = data.partitions_behind - data.behind.length;
   return [
     head,
     table({
-      caption: 'Partitions whose replicas were not found equal', compact: true,
-      columns: [{ head: 'Partition', num: true }, { head: 'Finding' }, { head: 'Replica to look at' }, { head: 'Apart from' }, { head: 'Last equal' }, { head: 'Why' }],
-      empty: 'The last comparisons found the replicas of every partition equal.',
+      caption: 'Partitions whose replicas differ or could not be compared', compact: true,
+      columns: [{ head: 'Partition', num: true }, { head: 'Result' }, { head: 'Replica to check' }, { head: 'Out of sync with' }, { head: 'Last in sync' }, { head: 'Reason' }],
+      empty: 'All replicas were in sync at the last comparison.',
       rows: byCause(data.behind, reasons, byId).map((alike) => {
         const [one] = alike;
         const since = alike.map((other) => other.agreed_at);
@@ -188,7 +187,7 @@ function behind(byId) {
           key: one.partition,
           cells: [
             alike.length > 1 ? h('span', { title: alike.map((other) => other.partition).join(', ') }, plural(alike.length, 'partition')) : number(one.partition),
-            one.differs ? state('warn', 'differs', 'The replicas were compared, and differ') : state('wait', 'not compared', 'A replica or its worker does not answer'),
+            one.differs ? state('warn', 'differs', 'The replicas were compared, and differ') : state('wait', 'not compared', 'A replica or its worker does not respond'),
             ...suspects(one.replicas, byId),
             since.includes(undefined) ? h('span.quiet', {}, 'not yet') : ago(Math.min(...since)),
             why(one.replicas, reasons, byId),
@@ -196,7 +195,7 @@ function behind(byId) {
         };
       }),
     }),
-    hidden > 0 && h('p.quiet.small', {}, `${plural(hidden, 'further partition')} not shown: those that differ come first, then the longest ago.`),
+    hidden > 0 && h('p.quiet.small', {}, `${plural(hidden, 'further partition')} not shown: differing partitions are listed first, then the least recently synced.`),
   ];
 }
 
@@ -206,14 +205,14 @@ function byCause(behind, reasons, byId) {
   return [...Map.groupBy(behind, cause).values()];
 }
 
-// The one that is apart from more of the others than they are; where none is, all are suspects.
+// The replica that is out of sync with the most others. In a tie, all are suspects.
 function suspects(replicas, byId) {
   const most = replicas.filter((replica) => replica.from.length === replicas[0].from.length);
   const from = most.length > 1 ? 'each other' : most[0].from.map((id) => nameOf(id, byId)).sort(byName).join(', ');
   return [most.map((replica, index) => [index > 0 && ' or ', node(replica.node, byId)]), from];
 }
 
-// What the nodes concerned say of their stores, then what the workers say of the comparisons.
+// Store states reported by the nodes, then exchange errors reported by the workers.
 function why(replicas, reasons, byId) {
   const stores = replicas.map(({ node: id }) => [id, byId.get(id)?.sight?.store]).filter(([, store]) => store && store !== 'healthy');
   const said = replicas.flatMap((replica) => replica.from.map((other) => reasons.get(`${replica.node} ${other}`))).filter(Boolean);
@@ -221,6 +220,6 @@ function why(replicas, reasons, byId) {
 }
 
 function exchangeWords(data) {
-  const equal = data.lag_ms === undefined ? 'not all replicas were compared yet' : `all replicas equal ${duration(data.lag_ms)} before`;
+  const equal = data.lag_ms === undefined ? 'not all replicas have been compared yet' : `all replicas in sync ${duration(data.lag_ms)} ago`;
   return `${equal}; ${plural(data.keys_repaired, 'key')} repaired, ${bytes(data.bytes)}`;
 }

@@ -1,4 +1,4 @@
-// The table of nodes: what each is to the ring, what it has, and how much of the load.
+// The node table: membership state, partitions and load.
 
 import { awayKind, sources } from './cluster.js';
 import { Order, h, state, swatch, table } from './dom.js';
@@ -12,14 +12,14 @@ const COLUMNS = [
   { head: 'Zone', by: (node) => node.zone ?? '' },
   { head: 'State', by: (node) => node.status },
   { head: 'Reachable', by: (node) => Number(node.reachable ?? -1) },
-  { head: 'p99 for its peers', num: true, by: (node) => node.sight?.p99_us ?? -1 },
+  { head: 'p99 seen by peers', num: true, by: (node) => node.sight?.p99_us ?? -1 },
   { head: 'Weight', num: true, by: (node) => node.weight },
   { head: 'Owns', num: true, by: (node) => node.owns },
   { head: 'Replicas', num: true, by: (node) => node.replicas },
   { head: 'Holds', num: true, by: (node) => node.holds },
   { head: 'Pending', num: true, by: (node) => node.pending },
   { head: 'Load', label: 'Load', num: true, by: (node) => node.load?.per_s ?? -1 },
-  { head: 'Against its share', by: (node) => node.load?.deviation_milli ?? 0 },
+  { head: 'Load vs. fair share', by: (node) => node.load?.deviation_milli ?? 0 },
 ];
 
 const view = { filter: '', order: new Order(COLUMNS), window: 60 };
@@ -54,10 +54,10 @@ function windowChoice(rerender) {
 
 // In the paper's words: a node is in balance within 15 % of the average.
 function evenness(window) {
-  if (!window) return sources.load.error ? 'The load of the nodes is not known.' : 'Asking the nodes for their load …';
+  if (!window) return sources.load.error ? 'Node load is unavailable.' : 'Loading node statistics …';
   if (window.operations === 0) return 'No operations in this window.';
   const out = window.nodes.filter((node) => node.out_of_balance).length;
-  if (!window.judged) return `${plural(window.operations, 'operation')}: too few to say who is out of balance.`;
+  if (!window.judged) return `${plural(window.operations, 'operation')}: too few to measure the load balance.`;
   return `${out === 0 ? 'All nodes are' : `${number(out)} of ${plural(window.nodes.length, 'node')} ${out === 1 ? 'is' : 'are'} not`} within 15 % of their share of ${plural(window.operations, 'operation')}.`;
 }
 
@@ -80,26 +80,26 @@ function row(node, window, highlightNode) {
 }
 
 export function reach(node) {
-  if (node.status === 'candidate') return state('none', 'not asked', 'Candidates hold nothing, so they are not asked');
-  if (node.status === 'removed') return state('none', 'not asked', 'It is no part of the cluster any more');
+  if (node.status === 'candidate') return state('none', 'not checked', 'Candidates store no data, so they are not checked');
+  if (node.status === 'removed') return state('none', 'not checked', 'It is no longer in the cluster');
   if (node.reachable === null) return state('wait', 'asking');
   if (!node.reachable) return state(awayKind(), 'unreachable');
   if (node.refused) return state('warn', node.refused, 'It returned an error');
   if (node.sight?.slow) return state('warn', 'slow', slowWords(node.sight));
-  // What it says of itself, as the word for it in the runbooks.
-  if (node.sight?.store && node.sight.store !== 'healthy') return state('warn', `store ${node.sight.store}`, 'It responds, but accepts no values');
+  // The state that the node reports, named as in the runbooks.
+  if (node.sight?.store && node.sight.store !== 'healthy') return state('warn', `store ${node.sight.store}`, 'It responds, but rejects writes');
   const kept = node.hints?.hints;
   return state('ok', 'reachable', kept ? `keeps ${plural(kept, 'hint')} for others, ${bytes(node.hints.bytes)}` : null);
 }
 
 const slowWords = ({ p99_us: p99, slow_for: slow, observers }) =>
-  `99 of 100 messages to its replicas took up to ${latency(p99 / 1000)} even for the peer that sees it best; right now ${number(slow)} of ${plural(observers, 'peer')} find it slow`;
+  `The p99 latency of replica requests is ${latency(p99 / 1000)} even from the fastest peer; right now ${number(slow)} of ${plural(observers, 'peer')} report it as slow`;
 
-// How long its answers took for the peer that sees it best: its own figures would not tell a slow network.
+// The lowest latency that any peer measured. The node's own figures would not reveal a slow network.
 function answers(sight) {
   if (!sight) return '–';
-  if (sight.p99_us === undefined) return h('span.quiet', { title: `${plural(sight.messages, 'message')} are too few to tell` }, '–');
-  const words = `half of ${plural(sight.messages, 'message')} of ${plural(sight.observers, 'peer')} took up to ${latency(sight.p50_us / 1000)}`;
+  if (sight.p99_us === undefined) return h('span.quiet', { title: `${plural(sight.messages, 'message')}: too few to measure` }, '–');
+  const words = `median of ${plural(sight.messages, 'message')} from ${plural(sight.observers, 'peer')}: ${latency(sight.p50_us / 1000)}`;
   return h('span', { title: words, class: sight.slow ? 'warn-text' : '' }, latency(sight.p99_us / 1000));
 }
 

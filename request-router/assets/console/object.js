@@ -20,7 +20,7 @@ const NAMED_FIELDS_MAX = 12;
 
 const button = (text, onclick, kind = '') => h('button', { type: 'button', class: kind, onclick }, text);
 
-// The answer, or the Failure.
+// The response, or the Failure.
 const settled = (promise) => promise.catch((error) => {
   if (!(error instanceof Failure)) console.error(error);
   return error;
@@ -28,9 +28,9 @@ const settled = (promise) => promise.catch((error) => {
 
 // What the read after a write shows.
 function outcomeNote(done, { count }) {
-  if (done === 'deleted') return count === 0 ? note('ok', 'Deleted.') : note('warn', 'What you saw is deleted. This was written meanwhile, and stays.');
+  if (done === 'deleted') return count === 0 ? note('ok', 'Deleted.') : note('warn', 'The version you saw was deleted. This version was written concurrently, and remains.');
   if (count === 0) return note('warn', 'Saved, but it has expired or was deleted since.');
-  return count > 1 ? note('warn', 'Saved. Somebody else wrote the key meanwhile, and that version stays beside yours.') : note('ok', 'Saved.');
+  return count > 1 ? note('warn', 'Saved. Another client wrote the key concurrently, and its version is kept as a sibling.') : note('ok', 'Saved.');
 }
 
 export class ObjectView {
@@ -48,7 +48,7 @@ export class ObjectView {
   async load(done) {
     const { bucket, key, element } = this;
     if (key === '.' || key === '..') {
-      element.replaceChildren(note('warn', 'URLs cannot carry this key. To read it:', h('code', {}, `atoll get --mode partition-aware ${bucket} ${key}`)));
+      element.replaceChildren(note('warn', 'This key cannot be used in a URL. To read it:', h('code', {}, `atoll get --mode partition-aware ${bucket} ${key}`)));
       return;
     }
     const hadFocus = element.contains(document.activeElement);
@@ -87,14 +87,14 @@ export class ObjectView {
     const more = paths.length - NAMED_FIELDS_MAX;
     const article = (version, index) => h('article.sibling', { class: count > 1 ? '' : 'only', 'aria-label': `Version ${index + 1}` },
       count > 1 && h('div.card-head', {}, h('h3', {}, `Version ${index + 1}`), h('p.quiet.small', {}, index === 0 ? 'the latest' : ''),
-        h('div.buttons', {}, this.#downloadButton(version), this.#canMerge && button('Begin with this', () => this.#edit(version), 'plain'))),
+        h('div.buttons', {}, this.#downloadButton(version), this.#canMerge && button('Start from this', () => this.#edit(version), 'plain'))),
       facts(version, listed, fieldTypes),
       value(version, { marks, raw: this.#raw }));
     this.#versions.replaceChildren(...[
       h('div.card-head', {}, h('h2', { id: 'versions-title' }, title), h('p.quiet.small', {}, words), h('div.buttons', {}, this.#actions())),
       paths.length > 0 && h('p.small.differences', {}, 'They differ in ', paths.slice(0, NAMED_FIELDS_MAX).map((path) => [h('mark', {}, h('code', {}, path)), ' ']), more > 0 && `and ${plural(more, 'other field')}`),
       listed.length > 0 && h('div.siblings', {}, listed.map(article)),
-      count > listed.length && note('warn', listed.length > 0 ? `${plural(count - listed.length, 'further sibling')} not shown. Resolve them: a key takes at most 100.` : 'Too large to show here. atoll get reads it.'),
+      count > listed.length && note('warn', listed.length > 0 ? `${plural(count - listed.length, 'further sibling')} not shown. Resolve them: a key can have at most 100.` : 'Too large to show here. atoll get reads it.'),
       context && h('details', {}, h('summary', {}, 'Causal context'), h('code.block', {}, context)),
     ].filter(Boolean));
   }
@@ -121,7 +121,7 @@ export class ObjectView {
       },
     }, text);
     return [
-      only && isIndented(only) && h('div.choice', { role: 'group', 'aria-label': 'Form of the JSON' }, form(false, 'Indented'), form(true, 'Raw')),
+      only && isIndented(only) && h('div.choice', { role: 'group', 'aria-label': 'JSON format' }, form(false, 'Indented'), form(true, 'Raw')),
       button('Reload', () => this.load(), 'plain'),
       only && this.#downloadButton(only),
       count > 0 && button('Delete …', () => this.#delete(), 'plain'),
@@ -134,7 +134,7 @@ export class ObjectView {
   async #edit(version) {
     const { found } = this;
     const props = await settled(propsOf(this.bucket));
-    if (props instanceof Error) return this.#fail(`The properties of the bucket are not known: ${props.message}.`, props, () => this.#edit(version));
+    if (props instanceof Error) return this.#fail(`Could not load the bucket properties: ${props.message}.`, props, () => this.#edit(version));
     const oncancel = () => {
       this.#closeEditor();
       this.#versions.querySelector('.main').focus();
@@ -158,7 +158,7 @@ export class ObjectView {
     const what = found.count > 1 ? `the ${plural(found.count, 'version')}` : `the ${found.versions[0]?.type ?? 'value'}`;
     const words = [
       h('p', {}, `This deletes ${what} of `, h('code.block', {}, h('bdi', {}, shortened(key))), ' in ', h('code', {}, bucket), '. It cannot be undone.'),
-      h('p.quiet.small', {}, 'What was written since this page read the key stays.')];
+      h('p.quiet.small', {}, 'Writes made after this page read the key are kept.')];
     if (!(await confirm('Delete this object?', words, 'Delete', 'danger'))) return;
     let writer = null;
     const attempt = async () => {
@@ -182,9 +182,9 @@ function differences(versions) {
 
 function heading({ count, versions, deleted }) {
   const type = versions.find((version) => version.type)?.type;
-  if (count === 0) return deleted ? ['Deleted', 'The key was deleted or has expired.'] : ['Nothing is stored', 'No replica that was asked has anything of this key.'];
-  if (count === 1) return type ? [`A ${type}`, 'Concurrent changes merge by themselves.'] : ['Value', ''];
+  if (count === 0) return deleted ? ['Deleted', 'The key was deleted or has expired.'] : ['Nothing is stored', 'None of the queried replicas has this key.'];
+  if (count === 1) return type ? [`A ${type}`, 'Concurrent changes merge automatically.'] : ['Value', ''];
   return [plural(count, 'sibling'), type
-    ? `A put has left a plain value beside a ${type}. Changes are refused until the key is deleted.`
-    : 'Written concurrently: none knew of the others.'];
+    ? `A put created a plain value as a sibling of a ${type}. Changes are refused until the key is deleted.`
+    : 'These versions were written concurrently.'];
 }

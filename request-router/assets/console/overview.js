@@ -20,7 +20,7 @@ export function build(root) {
   root.append(
     h('section.card', { 'aria-labelledby': 'hosts-title', id: 'hosts' }),
     h('section.card', { 'aria-labelledby': 'regions-title', id: 'regions', hidden: true },
-      h('div.card-head', {}, h('h2', { id: 'regions-title' }, 'Regions'), h('p.quiet.small', {}, 'How far the others are behind the writes of this one')),
+      h('div.card-head', {}, h('h2', { id: 'regions-title' }, 'Regions'), h('p.quiet.small', {}, 'Replication lag from this region to the others')),
       h('div.outcome', { id: 'region-outcome', role: 'status' }),
       h('div', { id: 'region-table' })),
     h('div.columns', {},
@@ -28,7 +28,7 @@ export function build(root) {
       h('section.card.ring-card', { 'aria-labelledby': 'ring-title' },
         h('div.card-head', {}, h('h2', { id: 'ring-title' }, 'Ring'), h('p.quiet.small', { id: 'ring-words' })),
         h('div', { id: 'ring-picture' }),
-        h('p.ring-legend.small.quiet', {}, h('span', {}, 'Outer band: zone'), h('span', {}, 'wide band: owner'), h('span', {}, 'inner bands: further replicas'), h('span', {}, h('span.hatch-key', { 'aria-hidden': 'true' }), ' not held yet')),
+        h('p.ring-legend.small.quiet', {}, h('span', {}, 'Outer band: zone'), h('span', {}, 'wide band: owner'), h('span', {}, 'inner bands: further replicas'), h('span', {}, h('span.hatch-key', { 'aria-hidden': 'true' }), ' transfer pending')),
         h('ul.legend', { id: 'ring-nodes', 'aria-label': 'Nodes of the ring' }),
         details)),
     h('section.card', { 'aria-labelledby': 'nodes-title', id: 'nodes' }));
@@ -56,12 +56,12 @@ function light(node) {
   highlight(document.getElementById('ring-picture'), node ?? pinned);
 }
 
-// Drawn anew only when something in it has changed; the rest is emphasis.
+// Redrawn only when the ring changes; otherwise only the highlight is updated.
 function showRing(about, zones) {
   const now = ring();
   const holder = document.getElementById('ring-picture');
   if (!now) {
-    put(holder, h('p.quiet', {}, sources.ring.error ? 'The ring is not known.' : 'Asking for the ring …'));
+    put(holder, h('p.quiet', {}, sources.ring.error ? 'Could not load the ring.' : 'Loading the ring …'));
     return;
   }
   const entries = [...new Set(now.owners.filter(Boolean))];
@@ -72,7 +72,7 @@ function showRing(about, zones) {
     showTable();
   }
   const waiting = now.partitions.flat().filter((entry) => !entry.holds).length;
-  put(document.getElementById('ring-words'), `${plural(now.partitions.length, 'partition')}, ${plural(now.n, 'replica')} each${waiting ? `, ${number(waiting)} on their way` : ''}`);
+  put(document.getElementById('ring-words'), `${plural(now.partitions.length, 'partition')}, ${plural(now.n, 'replica')} each${waiting ? `, ${number(waiting)} pending` : ''}`);
   const owned = new Map();
   for (const id of now.owners) owned.set(id, (owned.get(id) ?? 0) + 1);
   const members = entries.map(about).sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }));
@@ -92,7 +92,7 @@ function drawRing(holder, now, about) {
   const select = (partition) => {
     selected = partition;
     mark(svg, count, partition);
-    const words = partition === null ? 'Point at a partition, or walk with the arrow keys' : describe(partition, now.partitions[partition], about);
+    const words = partition === null ? 'Point at a partition, or use the arrow keys' : describe(partition, now.partitions[partition], about);
     slider.setAttribute('aria-valuetext', words);
     slider.setAttribute('aria-valuenow', partition ?? 0);
     put(say, partition === null

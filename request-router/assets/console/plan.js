@@ -1,5 +1,4 @@
-// What a commit would do, before it is done: the ring now and after, what every node gains and
-// loses, and what speaks against it.
+// Previews a commit: the ring before and after, what each node gains and loses, and warnings.
 
 import { listOf, nameOf, ring } from './cluster.js';
 import { h, note, state, swatch, table } from './dom.js';
@@ -10,13 +9,13 @@ import { picture } from './ring.js';
 export function changeWords(change, byId) {
   const name = (id) => nameOf(id, byId);
   switch (change.kind) {
-    case 'init': return `Found a cluster of ${plural(change.partitions, 'partition')}`;
+    case 'init': return `Bootstrap a cluster of ${plural(change.partitions, 'partition')}`;
     case 'join': return `${change.joiner.name} joins${change.joiner.zone ? ` in zone ${change.joiner.zone}` : ''} with weight ${change.joiner.weight}`;
-    case 'leave': return change.forced ? `${name(change.node)} is removed, and its data given up` : `${name(change.node)} leaves`;
-    case 'replace': return `${change.joiner.name} takes the place of ${name(change.node)}`;
+    case 'leave': return change.forced ? `${name(change.node)} is removed without transferring its data` : `${name(change.node)} leaves`;
+    case 'replace': return `${change.joiner.name} replaces ${name(change.node)}`;
     case 'set_weight': return `${name(change.node)} gets weight ${change.weight}`;
     case 'set_zone': return `${name(change.node)} is in zone ${change.zone ?? 'unknown'}`;
-    case 'set_address': return `${name(change.node)} has other addresses`;
+    case 'set_address': return `${name(change.node)} has new addresses`;
     default: return change.kind;
   }
 }
@@ -31,7 +30,7 @@ export function planView(plan, byId) {
       figure('Members after', number(plan.members_after)),
       figure('Replicas to copy', number(plan.moves_total)),
       figure('To copy', plan.bytes === undefined ? 'unknown' : bytes(plan.bytes)),
-      figure('Highest load', plan.load_max_milli ? deviation(highest) : '–', 'against the mean by weight'),
+      figure('Highest load', plan.load_max_milli ? deviation(highest) : '–', 'relative to the weighted mean'),
       figure('On distinct zones', [number(plan.spread.partitions_spread), h('span.of', {}, ` of ${number(plan.spread.partitions_spread + plan.spread.partitions_short)}`)], `${plural(plan.spread.zones, 'zone')}, ${number(plan.spread.zones_wanted)} wanted`)),
     pictures(plan, byId),
     table({
@@ -73,7 +72,7 @@ function pictures(plan, byId) {
   const calm = (id) => ({ ...about(id), reachable: null });
   return h('div.pair', {},
     h('figure', {}, picture({ ...now, about: calm, id: 'before', label: 'The ring before the commit' }), h('figcaption', {}, 'Now')),
-    h('figure', {}, picture({ partitions, n: now.n, about: calm, id: 'after', label: `The ring after the commit, with ${plural(plan.moves_total, 'replica')} to copy`, moved }), h('figcaption', {}, 'After; what is to be copied is hatched')));
+    h('figure', {}, picture({ partitions, n: now.n, about: calm, id: 'after', label: `The ring after the commit, with ${plural(plan.moves_total, 'replica')} to copy`, moved }), h('figcaption', {}, 'After; replicas to copy are hatched')));
 }
 
-export const verdict = (plan) => (plan.refusals.length ? state('bad', 'would be refused') : plan.warnings.length ? state('warn', plural(plan.warnings.length, 'warning')) : state('ok', 'nothing speaks against it'));
+export const verdict = (plan) => (plan.refusals.length ? state('bad', 'would be refused') : plan.warnings.length ? state('warn', plural(plan.warnings.length, 'warning')) : state('ok', 'no warnings'));

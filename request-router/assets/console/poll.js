@@ -1,35 +1,33 @@
-// Sources of data that are asked again and again: each with a pace, a timeout and a growing pause
-// after failures. Nothing is asked while nobody looks, and the last answer stays with its age.
+// Polled data sources, each with an interval, a timeout and backoff. Polling pauses while the page is hidden, and the
+// last response is kept with its age.
 
 import { Failure, ask, askJson, jsonOf } from './api.js';
 
 // Longest pause after failures.
 const PAUSE_MAX_MS = 30_000;
 
-// Pause of a source that has nothing to tell. It is asked at all, as that may change.
+// Polling interval of an idle source.
 const IDLE_MS = 60_000;
 
 export const changes = new EventTarget();
 
 export class Source {
-  // `wanted()` says whether the page in view needs the source; `tagged`: unchanged answers are
-  // recognised by their entity tag, and not read again. `idle()` says that there is nothing to tell:
-  // then it is asked rarely, and is never missed. `absent` stands for the answer of a router that
-  // does not know the question, or does not permit it.
+  // `wanted()`: the current page needs the source. `tagged`: uses ETags to skip unchanged responses. `idle()`: the
+  // source has no data, so it is polled rarely and never reported as missing. `absent`: the value to use if the router
+  // lacks or forbids the route.
   constructor(name, path, { every, wanted = () => true, tagged = false, idle = () => false, absent = null }) {
     Object.assign(this, { name, path, every, wanted, tagged, idle, absent });
     Object.assign(this, { data: null, at: null, error: null, failures: 0, etag: null, asking: false, timer: null, due: 0, turn: 0 });
   }
 
-  // Takes over what an action has just said, asks at once for the rest, and does not believe an
-  // answer that is on its way since before.
+  // Applies the result of an action, refreshes immediately, and ignores any response already in flight.
   anew(change) {
     this.turn += 1;
     if (this.data) change?.(this.data);
     this.now();
   }
 
-  // Asks at once, whatever the pace.
+  // Polls immediately.
   now() {
     clearTimeout(this.timer);
     this.timer = null;
@@ -56,7 +54,7 @@ export class Source {
     if (this.timer === null && !this.asking) this.#plan(Math.max(0, this.due - Date.now()));
   }
 
-  // Ends the long pause of a source that is idle no more.
+  // Resumes normal polling of a source that is no longer idle.
   hurry() {
     if (!this.idle() && !this.error && !this.asking && this.retryIn > this.every) this.now();
   }
@@ -83,7 +81,7 @@ export class Source {
       Object.assign(this, { data, at: Date.now(), error: null, failures: 0 });
     } catch (error) {
       if (turn !== this.turn) return;
-      // Anything but a Failure is a mistake in this page; it must show, too.
+      // Anything but a Failure is a bug in this page, and must be shown too.
       if (!(error instanceof Failure)) console.error(error);
       this.error = error;
       this.failures += 1;
@@ -116,7 +114,7 @@ export class Source {
   #pause() {
     if (this.failures === 0) return this.idle() ? IDLE_MS : this.every;
     const grown = this.every * 2 ** Math.min(this.failures, 10);
-    // Not all browsers at once after a router has restarted.
+    // Jitter, so that browsers do not all reconnect at once after a router restart.
     return Math.min(grown, PAUSE_MAX_MS) * (0.8 + 0.4 * Math.random());
   }
 
@@ -126,7 +124,7 @@ export class Source {
   }
 }
 
-// Waits until somebody looks at the page.
+// Waits until the page is visible.
 export const seen = () => new Promise((resolve) => {
   if (document.hidden) document.addEventListener('visibilitychange', () => resolve(seen()), { once: true });
   else resolve();

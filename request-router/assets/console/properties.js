@@ -54,7 +54,7 @@ function field({ name, label, hint, min, options }, value) {
 function consequences(before, { n, conflicts, ttl_s: ttl, durability, regions }) {
   return [
     n && (Number(n) < Number(before.n) ? 'Surplus replicas of every object are removed.' : 'Every object is copied to more hosts, in the background.'),
-    conflicts && before.conflicts === 'siblings' && 'Of concurrent versions only the latest is kept. The others are lost.',
+    conflicts && before.conflicts === 'siblings' && 'Only the latest concurrent version is kept. The others are lost.',
     conflicts && before.conflicts === 'delete_wins' && 'A concurrent write can undo a delete, such as a logout.',
     ttl && 'The time to live applies to new writes. Stored values keep their expiry.',
     durability === 'buffered' && 'A power failure can lose acknowledged writes.',

@@ -1,4 +1,4 @@
-// The other regions: how far each is behind, forgetting one, and keeping a bucket at home.
+// Other regions: replication lag, forgetting a region, and region-local buckets.
 
 import { Failure, ask } from './api.js';
 import { atHome, isForgotten, regions, sources } from './cluster.js';
@@ -7,8 +7,8 @@ import { h, note, state, table } from './dom.js';
 import { ago, duration, listed, number } from './format.js';
 
 const COLUMNS = [
-  { head: 'Region' }, { head: 'Link' }, { head: 'Lag', num: true }, { head: 'Keys waiting', num: true },
-  { head: 'Last equal', num: true }, { head: 'Dead records kept', num: true }, { head: 'Action', label: '', num: true },
+  { head: 'Region' }, { head: 'Link' }, { head: 'Lag', num: true }, { head: 'Keys queued', num: true },
+  { head: 'Last in sync', num: true }, { head: 'Tombstones kept', num: true }, { head: 'Action', label: '', num: true },
 ];
 
 // How the last action ended, and the address of the page on which it was taken.
@@ -17,7 +17,7 @@ addEventListener('hashchange', () => { outcome = null; });
 
 export const outcomeNote = () => outcome?.place === location.hash && note(outcome.kind, outcome.words);
 
-// Sends a change, says how it ended, and asks for the news.
+// Sends a change, shows the result, and refreshes.
 async function act(path, options, done) {
   const place = location.hash;
   try {
@@ -37,14 +37,14 @@ function link(status) {
   return [
     word, refusing && [' · ', state('warn', 'refusing')],
     problem && h('p.small', {}, problem),
-    refusing && h('p.small', {}, 'It refuses some records. They are tried again, and hold up no other.'),
-    silent.length > 0 && h('p.small.quiet', {}, `No answer from ${listed(silent)}: ${silent.length === 1 ? 'its' : 'their'} figures are missing.`),
+    refusing && h('p.small', {}, 'It refuses some records. They are retried, and do not block other records.'),
+    silent.length > 0 && h('p.small.quiet', {}, `No response from ${listed(silent)}: ${silent.length === 1 ? 'its' : 'their'} figures are missing.`),
   ];
 }
 
 function row(status) {
   const { region, cluster, reachable, problem, lag_ms: lag, last_equal_ms: equal } = status;
-  // Down without a problem: no worker has answered.
+  // Down without a problem: no worker has responded.
   const figure = (words) => (reachable || problem ? words : '–');
   return {
     key: region,
@@ -61,40 +61,40 @@ export const regionTable = () => regions().length > 0 && table({ caption: 'Other
 
 async function forget(region) {
   const content = [
-    note('bad', h('b', {}, 'This cannot be undone.'), ' It is for a region that is gone for good.'),
+    note('bad', h('b', {}, 'This cannot be undone.'), ' Use it only for a region that is permanently gone.'),
     regions().some((status) => status.region === region && status.reachable) && note('warn', `The link to ${region} is up.`),
     h('ul.changes', {},
-      h('li', {}, `Writes that only ${region} has will never come here.`),
-      h('li', {}, 'The keys that wait for it are not sent, and dead records are no longer kept for it.'),
-      h('li', {}, 'Its cluster is refused from now on, until it is wiped and founded anew.')),
-    h('p.quiet.small', {}, 'Forget it in every region that is left.'),
+      h('li', {}, `Writes that only ${region} has will never be replicated here.`),
+      h('li', {}, 'Its replication queue is discarded, and tombstones are no longer kept for it.'),
+      h('li', {}, 'Its cluster is refused from now on, until it is wiped and bootstrapped again.')),
+    h('p.quiet.small', {}, 'Forget it in every remaining region.'),
   ];
   if (!(await confirm(`Forget ${region}?`, content, 'Forget', 'danger'))) return;
   await act(`v1/regions/${encodeURIComponent(region)}`, { method: 'DELETE' }, `${region} is forgotten.`);
 }
 
-// The button that keeps a bucket at home, or shares it. Without regions there is nothing to keep it from.
+// The button that makes a bucket region-local or replicated. Hidden if there are no other regions.
 export function homeButton(bucket) {
   const home = atHome(bucket);
   return sources.ring.data && (home || regions().length > 0)
-    && h('button.plain', { type: 'button', 'data-key': bucket, onclick: () => (home ? share(bucket) : keep(bucket)) }, home ? 'Share with all regions …' : 'Keep at home …');
+    && h('button.plain', { type: 'button', 'data-key': bucket, onclick: () => (home ? share(bucket) : keep(bucket)) }, home ? 'Replicate to all regions …' : 'Make region-local …');
 }
 
 const choose = (bucket, choice, done) => act(`v1/buckets/${encodeURIComponent(bucket)}/regions`, { method: 'PUT', json: { regions: choice } }, done);
 
 async function keep(bucket) {
   const content = [
-    h('p', {}, 'Its objects stay in this region, and those of other regions are refused. What was sent before stays there.'),
+    h('p', {}, 'Its objects stay in this region, and writes from other regions are refused. Data already replicated stays in those regions.'),
     h('p', {}, 'Choose this before the first write. Linked regions adopt the choice once all are finalized.'),
-    note('warn', 'Deletes will not wait for other regions. So sharing the bucket again can bring deleted objects back.'),
+    note('warn', 'Deletes will not wait for other regions, so replicating the bucket again can bring deleted objects back.'),
   ];
-  if (await confirm(`Keep ${bucket} at home?`, content, 'Keep at home')) await choose(bucket, 'none', `${bucket} stays at home.`);
+  if (await confirm(`Make ${bucket} region-local?`, content, 'Make region-local')) await choose(bucket, 'none', `${bucket} is region-local.`);
 }
 
 async function share(bucket) {
   const content = [
-    h('p', {}, 'Its objects go to all regions, and theirs come here.'),
-    note('warn', 'Deletes in this bucket did not wait for other regions. If it has been shared before, this can bring deleted objects back.'),
+    h('p', {}, 'Its objects are replicated to and from all regions.'),
+    note('warn', 'Deletes in this bucket did not wait for other regions. If it was replicated before, this can bring deleted objects back.'),
   ];
-  if (await confirm(`Share ${bucket} with all regions?`, content, 'Share', 'danger')) await choose(bucket, 'all', `${bucket} goes to all regions.`);
+  if (await confirm(`Replicate ${bucket} to all regions?`, content, 'Replicate', 'danger')) await choose(bucket, 'all', `${bucket} is replicated to all regions.`);
 }

@@ -1,10 +1,10 @@
-// Where one key lies, who is responsible, and what each replica has of it.
+// The placement of a key, and its versions on each replica.
 
 import { awayKind, nameOf, nodes } from './cluster.js';
 import { h, state, swatch, table } from './dom.js';
 import { number, plural } from './format.js';
 
-const RESULTS = { record: ['ok', 'has it'], absent: ['none', 'has nothing'] };
+const RESULTS = { record: ['ok', 'found'], absent: ['none', 'not found'] };
 
 export function placement(place, found) {
   const { byId } = nodes();
@@ -25,8 +25,8 @@ export function placement(place, found) {
         entry.zone ?? '–',
         replica?.fallback_for ? `fallback for ${nameOf(replica.fallback_for, byId)}` : role,
         entry.reachable ? state('ok', 'reachable') : state(awayKind(), 'unreachable'),
-        entry.holder ? 'holds it' : h('span.quiet', {}, entry.role === 'primary' ? 'not yet' : 'no'),
-        replica ? state(...(RESULTS[replica.result] ?? [awayKind(), replica.result])) : h('span.quiet', {}, 'not asked'),
+        entry.holder ? 'complete' : h('span.quiet', {}, entry.role === 'primary' ? 'pending' : 'no'),
+        replica ? state(...(RESULTS[replica.result] ?? [awayKind(), replica.result])) : h('span.quiet', {}, 'not queried'),
         h('span.dots', {}, (replica?.siblings ?? []).map((dot) => h('code.dot', { title: `written as ${dot}`, class: `dot-${dots.indexOf(dot) % 6}` }, letter(dots.indexOf(dot))))),
         replica?.digest ? h('code', { title: replica.digest }, replica.digest.slice(0, 8)) : '–',
       ],
@@ -35,11 +35,11 @@ export function placement(place, found) {
   return h('section.card', { 'aria-labelledby': 'place-title' },
     h('div.card-head', {}, h('h2', { id: 'place-title' }, 'Replicas'), h('p.quiet.small', {}, `Partition ${place.partition}, n = ${place.n}, ring ${place.ring_version.split('-')[0]}, position `, h('code', {}, place.position))),
     answered.length > 1 && h('p', {}, digests.size > 1
-      ? state('warn', 'Replicas differ; this read repairs those that are behind.')
-      : state('ok', answered.length < replicas.size ? 'All replicas that answered are equal.' : 'All replicas are equal.')),
+      ? state('warn', 'Replicas differ; this read repairs the stale ones.')
+      : state('ok', answered.length < replicas.size ? 'All replicas that responded are in sync.' : 'All replicas are in sync.')),
     table({
       caption: 'Preference list and replicas',
-      columns: [{ head: '#', label: 'Place', num: true }, { head: 'Node' }, { head: 'Zone' }, { head: 'Role' }, { head: 'Reachable' }, { head: 'Partition' }, { head: 'Replica' }, { head: 'Versions' }, { head: 'Digest' }],
+      columns: [{ head: '#', label: 'Position', num: true }, { head: 'Node' }, { head: 'Zone' }, { head: 'Role' }, { head: 'Reachable' }, { head: 'Partition' }, { head: 'Replica' }, { head: 'Versions' }, { head: 'Digest' }],
       rows,
     }),
     listed.length < place.list.length && h('p.quiet.small', {}, `and ${plural(place.list.length - listed.length, 'further fallback')}.`),

@@ -1,5 +1,5 @@
-// Requests: their rate in the whole cluster, how fast each host answers, and what the clients of
-// this router experience.
+// Requests: their rate in the whole cluster, how fast each host responds, and what the clients of this router
+// experience.
 
 import { Chart, GAP_MS, Trail, periodOf } from './charts.js';
 import { hostsOf, sources } from './cluster.js';
@@ -9,7 +9,7 @@ import { latency, number, rate } from './format.js';
 // With more hosts, the charts show operations, and the slowest and the median host.
 const SERIES_MAX = 8;
 
-// A rate is taken over so many answers, because each arrives a little early or late.
+// Rates are averaged over this many samples, to smooth out timing jitter.
 const RATE_ANSWERS = 3;
 
 // By their names in `/v1/stats`, with their counter in the report of a host.
@@ -21,14 +21,14 @@ const OPERATIONS = {
 const SUMS = ['requests', 'gets', 'puts', 'deletes', 'failed'];
 
 const perSecond = (value) => (value === undefined ? '–' : `${rate(value)}/s`);
-const rates = new Chart(new Trail(), { title: 'Whole cluster', format: perSecond, stacked: true, empty: 'The chart begins in a moment.' });
-const latencies = new Chart(new Trail(), { title: 'p99 of each host for its peers', format: latency, empty: 'Too few requests to tell.' });
+const rates = new Chart(new Trail(), { title: 'Whole cluster', format: perSecond, stacked: true, empty: 'Collecting data …' });
+const latencies = new Chart(new Trail(), { title: 'p99 by host, seen by peers', format: latency, empty: 'Too few requests to measure.' });
 
-// The last answers, with what each host has counted since its start.
+// The last responses, with what each host has counted since its start.
 let counts = [];
 let byHost = true;
 
-// Called whenever a source has answered, whatever page is in view.
+// Called whenever a source has responded, whatever page is in view.
 export function remember(name) {
   const { data, at } = sources[name] ?? {};
   if (!data) return;
@@ -74,7 +74,7 @@ export function showRequests(byId, rerender) {
 
 function routerTable() {
   const { data, error } = sources.stats;
-  if (!data) return h('p.quiet', {}, error ? 'Rates and latencies of this router are not known.' : 'Asking for rates …');
+  if (!data) return h('p.quiet', {}, error ? 'Could not load the statistics of this router.' : 'Loading rates …');
   return table({
     caption: `Requests at this router over ${data.window_s} seconds`, compact: true,
     columns: [{ head: 'At this router' }, ...['Rate', 'Errors', 'p50', 'p99', 'p99.9'].map((head) => ({ head, num: true }))],

@@ -118,7 +118,7 @@ export function highlight(root, node) {
 export function describe(partition, entries, about) {
   const words = entries.map(({ node, holds }) => {
     const { name, reachable } = about(node);
-    return `${name}${holds ? '' : ' (on its way)'}${reachable === false ? ' (unreachable)' : ''}`;
+    return `${name}${holds ? '' : ' (pending)'}${reachable === false ? ' (unreachable)' : ''}`;
   });
   return `Partition ${partition}: ${words.join(', ') || 'no owner'}`;
 }
@@ -143,7 +143,7 @@ export class PartitionTable {
       const zones = entries.map(({ node }) => about(node).zone ?? '–');
       rows.push(h('tr', { 'data-key': `p${partition}` },
         h('th.num', { scope: 'row' }, number(partition)),
-        h('td', {}, entries.map(({ node, holds }, index) => [index ? ', ' : '', about(node).name, holds ? '' : ' (on its way)'])),
+        h('td', {}, entries.map(({ node, holds }, index) => [index ? ', ' : '', about(node).name, holds ? '' : ' (pending)'])),
         h('td', {}, zones.join(', '))));
     }
     const turn = (by) => () => {

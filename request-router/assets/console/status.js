@@ -1,4 +1,4 @@
-// The strip above every page, the freshness of what is shown, and what could not be asked.
+// The status bar, data freshness, and polling errors.
 
 import { away, causeList, namesOf } from './causes.js';
 import { NAMES, awayKind, nodes, sources } from './cluster.js';
@@ -9,7 +9,7 @@ import { ago, bytes, duration, number, plural } from './format.js';
 const STATES = {
   healthy: ['ok', 'Healthy', 'every replica in place', 'Every replica is in its place and reachable.'],
   degraded: ['warn', 'Degraded', 'a replica is missing', 'A replica is down or being transferred; every partition has its quorum.'],
-  unavailable: ['bad', 'Unavailable', 'a quorum is lost', 'Some partition has lost its quorum of primaries; fallbacks may still take writes.'],
+  unavailable: ['bad', 'Unavailable', 'a quorum is lost', 'Some partition has lost its quorum of primaries; fallbacks may still accept writes.'],
 };
 
 const REGIONS = ['warn', 'Degraded', 'a region needs attention', 'Every replica here is in place, but a link to another region has a problem.'];
@@ -31,15 +31,15 @@ function tiles() {
     tile('Status', state(kind, word, why), staged ? h('a', { href: '#membership' }, `${plural(staged, 'change')} staged`) : brief, kind),
     reachable(now),
     tile('Partitions complete', now ? of(now.partitions_all_ok, now.partitions) : '–', now ? `${number(now.partitions_quorum_ok)} with a quorum` : null, now && now.partitions_quorum_ok < now.partitions ? 'bad' : ''),
-    tile('Pending moves', number(now?.pending_moves), now?.pending_moves ? h('a', { href: '#movement' }, 'see what moves') : 'nothing moves'),
-    tile('Hints waiting', number(now?.hints ?? hints.data?.hints), hints.data?.hints ? bytes(hints.data.bytes) : 'nothing to hand over'),
-    tile('All replicas equal', lag === undefined || lag === null ? '–' : [duration(lag), h('span.of', {}, ' ago')],
-      behind ? h('a', { href: '#movement' }, `${plural(behind, 'partition')} behind`)
-        : equal.data ? (lag === undefined || lag === null ? unknownLag(equal.data) : `asked ${duration(Date.now() - equal.at)} ago`) : null,
+    tile('Pending transfers', number(now?.pending_moves), now?.pending_moves ? h('a', { href: '#movement' }, 'view transfers') : 'no transfers'),
+    tile('Pending hints', number(now?.hints ?? hints.data?.hints), hints.data?.hints ? bytes(hints.data.bytes) : 'nothing to deliver'),
+    tile('Replicas in sync', lag === undefined || lag === null ? '–' : [duration(lag), h('span.of', {}, ' ago')],
+      behind ? h('a', { href: '#movement' }, `${plural(behind, 'partition')} out of sync`)
+        : equal.data ? (lag === undefined || lag === null ? unknownLag(equal.data) : `checked ${duration(Date.now() - equal.at)} ago`) : null,
       behind ? 'warn' : ''));
 }
 
-// Who is not there, then who is slow.
+// Unreachable nodes first, then slow ones.
 function reachable(now) {
   const label = 'Nodes reachable';
   if (!now) return tile(label, '–');
@@ -51,11 +51,11 @@ function reachable(now) {
   return tile(label, value, 'all of them');
 }
 
-const unknownLag = (data) => (data.silent ? `${plural(data.silent, 'worker')} silent` : 'no full round yet');
+const unknownLag = (data) => (data.silent ? `${plural(data.silent, 'worker')} not responding` : 'no full round yet');
 
 const trouble = () => Object.values(sources).filter((source) => source.error && source.needed && !(source.name === 'plan' && gone(source.error)));
 
-// What cannot be asked, one line for each reason; the last answers stay in view.
+// Polling errors, one line per cause; the last data stays visible.
 function alarms(failing) {
   if (failing.length === 0) return [];
   const reasons = Map.groupBy(failing, (source) => source.error.message);
@@ -65,8 +65,8 @@ function alarms(failing) {
     const seen = Math.max(...list.map((source) => source.at ?? 0));
     return h('li', { 'data-key': reason },
       everything ? h('strong', {}, reason.replace(/^./, (first) => first.toUpperCase())) : [h('strong', {}, list.map((source) => NAMES[source.name]).join(', ')), ': ', reason], '. ',
-      seen > 0 ? ['What is shown is from ', ago(seen), '. '] : 'Nothing is known yet. ',
-      next > 1000 ? `Next try in ${duration(next)}.` : 'Trying again.');
+      seen > 0 ? ['Last updated ', ago(seen), '. '] : 'No data yet. ',
+      next > 1000 ? `Retrying in ${duration(next)}.` : 'Retrying.');
   });
   const retry = () => {
     for (const source of failing) source.now();
@@ -81,17 +81,17 @@ const upgradeNote = () => Boolean(sources.health.data?.upgrade_unfinalized) && h
 function freshness(failing) {
   if (document.hidden) return state('none', 'paused');
   const { health } = sources;
-  if (health.at === null) return state(health.error ? 'bad' : 'wait', health.error ? 'no answer' : 'asking');
+  if (health.at === null) return state(health.error ? 'bad' : 'wait', health.error ? 'no response' : 'asking');
   const age = Date.now() - health.at;
   if (health.error || health.stale) return state('bad', `stale: ${duration(age)} old`);
   const late = failing[0] ?? Object.values(sources).find((source) => source.stale);
   return late ? state('warn', `live, but ${NAMES[late.name]}`) : state('ok', 'live');
 }
 
-// For those who listen: said when it changes, and not when an age grows.
+// For screen readers: announce status changes, but not changing ages.
 function speak(failing) {
   const words = failing.length > 0
-    ? `Cannot be asked: ${failing.map((source) => NAMES[source.name]).join(', ')}`
+    ? `Could not load: ${failing.map((source) => NAMES[source.name]).join(', ')}`
     : `The cluster is ${sources.health.data?.status ?? 'not known yet'}`;
   put(document.getElementById('spoken'), words);
 }

@@ -9,7 +9,7 @@ const META = 'x-atoll-meta-';
 // Siblings beyond this size are not fetched. Puts keep a key below 8 MiB; base64 adds a third.
 const READ_BYTES_MAX = 12 * 1024 * 1024;
 
-// A person would rather wait than be told that the outcome is unknown. Below TIMEOUT_MS of api.js.
+// Long, because waiting is better than an unknown outcome. Below TIMEOUT_MS of api.js.
 export const PATIENCE = 'timeout_ms=6000';
 
 // The bytes as text, or null if they are no UTF-8 or have control characters.
@@ -71,7 +71,7 @@ export async function propsOf(bucket) {
 export const expiryOf = ({ versions }) => (versions.length > 0 && versions.every((one) => one.expires)
   ? versions.map((one) => one.expires).toSorted((one, other) => Date.parse(one) - Date.parse(other)).at(-1) : null);
 
-// Writes that follow one read. All attempts at the same write have one name, so it counts once.
+// Writes that follow one read. Retries share an idempotency key, so a write is applied once.
 export class Writer {
   #names = new Map();
   // A write that has or may have happened.
@@ -94,7 +94,7 @@ export class Writer {
   // `change` is null if only the expiry changes.
   async change(change, ttl) {
     const touches = ttl === 'never' || (change === null && ttl !== 'keep');
-    if (change === null && !touches) throw new RangeError('the value is as it was');
+    if (change === null && !touches) throw new RangeError('the value was not edited');
     if (change !== null) await this.#send('POST', ttl, this.found.count === 0 ? this.#condition() : {}, change);
     if (touches) await this.#send('PATCH', ttl, {});
   }
@@ -121,7 +121,7 @@ export class Writer {
     const { bucket, key, context } = this.found;
     const write = JSON.stringify([method, ttl, more, body?.toString()]);
     // A second difference from the same read would count twice.
-    if (method === 'POST' && this.#sent && this.#sent !== write) throw new RangeError('the attempt before may have counted. Send that one again, or reload the key');
+    if (method === 'POST' && this.#sent && this.#sent !== write) throw new RangeError('the previous attempt may have been applied. Retry it unchanged, or reload the key');
     const repeated = this.#names.has(write);
     if (!repeated) this.#names.set(write, crypto.getRandomValues(new Uint32Array(4)).join('-'));
     const headers = {
@@ -140,8 +140,8 @@ export class Writer {
   }
 }
 
-// What a person is told of a write that failed.
+// The error message for a failed write.
 export function refusalWords(error, found) {
-  if (error.status === 412) return found?.count ? 'Nothing is changed: somebody has written this key since it was read. Reload it to see the new value.' : 'Nothing is changed: this key exists.';
-  return error.uncertain ? `It may have been done or not: ${error.message}. Try the same again: it counts once.` : `Nothing is changed: ${error.message}.`;
+  if (error.status === 412) return found?.count ? 'Nothing is changed: another client has written this key since it was read. Reload it to see the new value.' : 'Nothing is changed: this key exists.';
+  return error.uncertain ? `The write may have been applied: ${error.message}. Retry it unchanged: it is applied only once.` : `Nothing is changed: ${error.message}.`;
 }

@@ -48,7 +48,7 @@ export function value(version, { marks = new Set(), raw = false } = {}) {
   const size = version.bytes.length;
   if (size === 0) return h('p.quiet', {}, 'An empty value.');
   const block = (content, kind = '') => h('pre', { tabindex: 0, class: kind, 'aria-label': 'Value' }, content);
-  const rest = (shown) => size > shown && h('p.quiet.small', {}, `The first ${bytes(shown)} of ${plural(size, 'byte')}. Download has all.`);
+  const rest = (shown) => size > shown && h('p.quiet.small', {}, `The first ${bytes(shown)} of ${plural(size, 'byte')}. Download it for the full value.`);
   if (text === null) {
     const dump = h('div.dump', {}, block(hex(version.bytes), 'hex'), rest(HEX_BYTES));
     if (PICTURE.test(version.contentType)) replaceByPicture(dump, version.bytes);
@@ -82,7 +82,7 @@ async function replaceByPicture(dump, content) {
   if (!picture) return;
   const scale = Math.min(1, PICTURE_SIDE / Math.max(picture.width, picture.height));
   const [width, height] = [picture.width, picture.height].map((side) => Math.ceil(side * scale));
-  const canvas = h('canvas', { width, height, role: 'img', 'aria-label': 'The value as a picture' });
+  const canvas = h('canvas', { width, height, role: 'img', 'aria-label': 'The value as an image' });
   canvas.getContext('2d').drawImage(picture, 0, 0, width, height);
   dump.replaceChildren(canvas, h('p.quiet.small', {}, `${picture.width} × ${picture.height} pixels`));
   picture.close();
