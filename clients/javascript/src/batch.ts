@@ -1,4 +1,4 @@
-// Many operations in one request. Lines that may succeed later are sent again under the same names, without the others.
+// Multiple operations in one request. Only lines with retryable errors are resent, with the same idempotency keys.
 
 import type { Change } from './change.js';
 import {
@@ -55,7 +55,7 @@ export type BatchResult<Operation = BatchOperation> =
 interface Line {
   op: BatchOperation['op'];
   text: string;
-  /** The name of a write. A get has none. */
+  /** The idempotency key of a write. A get has none. */
   idempotencyKey: string | undefined;
   /** True if an attempt may have applied it. No later refusal can then promise that nothing was. */
   inDoubt: boolean;

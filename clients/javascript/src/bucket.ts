@@ -39,7 +39,7 @@ import { checkSpelling } from './spelling.js';
 import type { ApiRequest, Transport } from './transport.js';
 import { watchStates } from './watch.js';
 
-/** A result of a merge that is no value. TypeScript would widen a symbol that an async merge returns. */
+/** A result of a merge that is not a value. TypeScript would widen a symbol that an async merge returns. */
 class MergeAction {
   // Private, so that no other object has this type.
   constructor(private readonly action: string) {}
@@ -56,7 +56,7 @@ export const KEEP = new MergeAction('keep');
 
 type Merged = Value | MergeAction;
 
-/** Makes one value of all that a key has. It may be called more than once. */
+/** Merges the siblings of a key into one value. It may be called more than once. */
 export type Merge = (siblings: readonly Version[]) => Merged | Promise<Merged>;
 
 /** The objects of one bucket. A bucket need not be created. */
@@ -71,13 +71,13 @@ export class Bucket {
     this.#transport = transport;
   }
 
-  /** Reads an object. A missing one is no error: it has no siblings. */
+  /** Reads an object. A missing one is not an error: it has no siblings. */
   async get(key: Key, options: GetOptions = {}): Promise<ReadResult> {
     checkSpelling.get(options);
     return readResult(await this.#transport.send(this.#getRequest(key, options), options));
   }
 
-  /** Stores a value. Without the `context` of a read, a value that is there stays as its sibling. */
+  /** Stores a value. Without the `context` of a read, an existing value is kept as a sibling. */
   async put(key: Key, value: Value, options: PutOptions = {}): Promise<WriteResult> {
     checkSpelling.put(options);
     return this.#put(key, value, options);
@@ -108,18 +108,18 @@ export class Bucket {
     return this.#write(key, { method: 'DELETE', query: {} }, options, writeResult);
   }
 
-  /** Changes a counter, set, register or map. Changes at the same time all count, and the first decides the type. */
+  /** Updates a CRDT: a counter, set, register or map. Concurrent updates merge, and the first determines the type. */
   async change(key: Key, change: Change, options: ChangeOptions = {}): Promise<WriteResult> {
     return this.#write(key, changeRequest(change, options), options, writeResult);
   }
 
-  /** Like {@link change}, and gives the new value with its context. */
+  /** Like {@link change}, but returns the new value with its context. */
   async changeAndGet(key: Key, change: Change, options: ChangeOptions = {}): Promise<ReadResult> {
     return this.#write(key, changeRequest(change, options, true), options, readResult);
   }
 
   /**
-   * Sets the expiry and nothing else, and gives `false` if the key has no value. It never undoes a delete or a newer
+   * Sets the expiry and nothing else, and returns `false` if the key has no value. It never undoes a delete or a newer
    * write. A plain value can be touched only in a `lww` bucket.
    */
   async touch(key: Key, options: TouchOptions = {}): Promise<boolean> {
@@ -127,7 +127,7 @@ export class Bucket {
     return this.#write(key, { method: 'PATCH', query: { ttl_s: options.ttlSeconds } }, options, touchResult);
   }
 
-  /** Like {@link touch}, and gives what {@link get} would. */
+  /** Like {@link touch}, but returns what {@link get} would. */
   async touchAndGet(key: Key, options: TouchOptions = {}): Promise<ReadResult> {
     checkSpelling.touch(options);
     const query = { ttl_s: options.ttlSeconds, return_body: true };
@@ -135,9 +135,9 @@ export class Bucket {
   }
 
   /**
-   * Reads an object, and replaces its siblings with the result of `merge`. The result keeps their expiry.
-   * This is no lock: a write at the same time becomes a sibling, which the next update merges.
-   * Throws `wrong_type` for a counter, set, register or map.
+   * Reads an object, and replaces its siblings with the result of `merge`. The result keeps their expiry. This is not a
+   * lock: a concurrent write becomes a sibling, which the next update merges. Throws `wrong_type` for a counter, set,
+   * register or map.
    */
   async update(key: Key, merge: Merge, options: UpdateOptions = {}): Promise<WriteResult> {
     checkSpelling.update(options);
@@ -147,7 +147,7 @@ export class Bucket {
       if (type)
         throw invalid(`the key has a ${type}, and update would turn it into a plain value; use change`, 'wrong_type');
       const merged = await merge(siblings);
-      // A delete without a context would take a value that the merge has not seen.
+      // A delete without a context would remove a value that the merge has not seen.
       if (merged === KEEP || (merged === DELETE && siblings.length === 0)) {
         return { context, etag: siblings.length === 1 ? siblings[0]?.etag : undefined };
       }
@@ -162,7 +162,7 @@ export class Bucket {
     }
   }
 
-  /** The keys, in the order of their bytes. It is no snapshot. Throws `bad_value` at a key that is not UTF-8. */
+  /** Lists keys in byte order. It is not a snapshot. Throws `bad_value` at a key that is not UTF-8. */
   async *list(options: ListOptions = {}): AsyncGenerator<string, void> {
     for await (const bytes of this.listBytes(options)) {
       const key = textOf(bytes);
@@ -171,14 +171,14 @@ export class Bucket {
     }
   }
 
-  /** Like {@link list}, for keys that are no text. */
+  /** Like {@link list}, for binary keys. */
   listBytes(options: ListOptions = {}): AsyncGenerator<Uint8Array, void> {
     return listKeys(this.#transport, this.#path, options);
   }
 
   /**
-   * The present state of an object, then each new one. Several changes may come as one, but the last is never missed.
-   * After the first state, lost hosts and connections are waited out.
+   * Yields the current state of an object, then each update. Updates may be coalesced, but the last is never missed.
+   * After the first state, host and connection failures are retried.
    */
   watch(key: Key, options: WatchOptions = {}): AsyncGenerator<ReadResult, void> {
     return watchStates(this.#transport, () => this.#getRequest(key, options), options);

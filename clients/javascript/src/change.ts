@@ -1,4 +1,4 @@
-// Changes of the values that merge by themselves.
+// CRDT updates.
 
 export type ValueType = 'counter' | 'set' | 'register' | 'map';
 

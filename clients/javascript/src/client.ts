@@ -7,7 +7,7 @@ export type { ClientOptions };
 
 type BatchResults<Operations> = { -readonly [Index in keyof Operations]: BatchResult<Operations[Index]> };
 
-/** A client of one cluster. Make one and share it. It need not be closed. */
+/** A client of one cluster. Create one and share it. It need not be closed. */
 export class Client {
   readonly #transport: Transport;
 
@@ -26,8 +26,8 @@ export class Client {
   }
 
   /**
-   * Does up to 1,000 operations, of 16 MiB together, and gives one result for each. Check each `ok`.
-   * A batch is not atomic and has no order, so it may name a key only once. It throws if it fails as a whole.
+   * Runs up to 1,000 operations, 16 MiB in total, and returns one result for each. Check each `ok`. A batch is not
+   * atomic and has no order, so it may contain a key only once. It throws if it fails as a whole.
    */
   async batch<const Operations extends readonly BatchOperation[]>(
     operations: Operations,

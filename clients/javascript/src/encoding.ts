@@ -1,8 +1,8 @@
-// Names and values, as they travel.
+// Wire encoding of keys and values.
 
 import { invalid } from './error.js';
 
-/** 1 to 1,024 bytes. A string stands for its UTF-8. */
+/** 1 to 1,024 bytes. A string is encoded as UTF-8. */
 export type Key = string | Uint8Array;
 
 /** Text, bytes, or `{ json: … }` for anything that `JSON.stringify` takes. */
@@ -51,7 +51,7 @@ function bytesOfLatin1(text: string): Bytes {
 
 /** Escapes a key for a path, a query or a batch. Slashes stay. */
 export function percentEncode(key: Key): string {
-  if (typeof key !== 'string' && !(key instanceof Uint8Array)) throw invalid('a key is a string or a Uint8Array');
+  if (typeof key !== 'string' && !(key instanceof Uint8Array)) throw invalid('a key must be a string or a Uint8Array');
   // All lone surrogates have the same UTF-8, so different keys would name one object.
   if (typeof key === 'string' && /\p{Surrogate}/u.test(key)) throw invalid('the key has a lone surrogate');
   const escaped = Array.from(typeof key === 'string' ? utf8(key) : key, (byte) => {
@@ -75,8 +75,8 @@ export function bucketPath(name: string): string {
 /** A key as the end of a URL. `fetch` resolves the segments `.` and `..`, so a key with them becomes one segment. */
 export function keyPath(key: Key): string {
   const text = percentEncode(key);
-  if (text === '') throw invalid('a key has at least one byte', 'empty_key');
-  if (text === '.' || text === '..') throw invalid('no URL can name the keys "." and ".."; a batch can');
+  if (text === '') throw invalid('a key must not be empty', 'empty_key');
+  if (text === '.' || text === '..') throw invalid('the keys "." and ".." cannot be used in a URL; use a batch');
   return /(^|\/)\.\.?(\/|$)/.test(text) ? text.replaceAll('/', '%2F') : text;
 }
 
@@ -94,7 +94,8 @@ export function encodeValue(value: Value): { bytes: Bytes; contentType: string }
   if (typeof value === 'string') return { bytes: utf8(value), contentType: 'text/plain; charset=utf-8' };
   if (value instanceof Uint8Array) return { bytes: new Uint8Array(value), contentType: 'application/octet-stream' };
   // With other properties it is the application's own object, and they would be lost.
-  if (Object.keys(value ?? {}).join() !== 'json') throw invalid('a value is a string, a Uint8Array or { json: … }');
+  if (Object.keys(value ?? {}).join() !== 'json')
+    throw invalid('a value must be a string, a Uint8Array or { json: … }');
   return { bytes: utf8(stringify(value.json)), contentType: 'application/json' };
 }
 
@@ -103,15 +104,15 @@ export function stringify(value: unknown): string {
   try {
     text = JSON.stringify(value);
   } catch (error) {
-    throw invalid(`the value has no JSON: ${error}`);
+    throw invalid(`the value is not JSON-serializable: ${error}`);
   }
-  if (text === undefined) throw invalid(`the value has no JSON: it is ${typeof value}`);
+  if (text === undefined) throw invalid(`the value is not JSON-serializable: it is ${typeof value}`);
   return text;
 }
 
 export function encodeTime(time: Date | undefined): string | undefined {
   if (time === undefined) return undefined;
-  if (!(time instanceof Date) || Number.isNaN(time.getTime())) throw invalid('expiresAt is no valid Date');
+  if (!(time instanceof Date) || Number.isNaN(time.getTime())) throw invalid('expiresAt is not a valid Date');
   return time.toISOString();
 }
 
@@ -120,14 +121,14 @@ export function encodeHeaders(headers: Record<string, string | undefined>): Reco
   const encoded: Record<string, string> = {};
   for (const [name, value] of Object.entries(headers)) {
     if (value === undefined) continue;
-    if (!/^[\w!#$%&'*+.^`|~-]+$/.test(name)) throw invalid(`${JSON.stringify(name)} is no name of a header`);
+    if (!/^[\w!#$%&'*+.^`|~-]+$/.test(name)) throw invalid(`${JSON.stringify(name)} is not a valid header name`);
     if (typeof value !== 'string' || !/^[ -~]*$/.test(value)) throw invalid(`${name} must be printable ASCII text`);
     encoded[name] = value;
   }
   return encoded;
 }
 
-/** A name for a write. Pages without TLS have no `crypto.randomUUID`. */
+/** A random idempotency key. Pages without TLS have no `crypto.randomUUID`. */
 export function randomName(): string {
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, '0')).join('');
 }

@@ -2,7 +2,7 @@ import { invalid } from './error.js';
 import { AVOID_MS } from './limits.js';
 import { Outage } from './outage.js';
 
-/** The routers of a region. They take turns, and those that have failed come last. */
+/** The routers of a region, used round-robin. Failed routers are tried last. */
 export class Endpoints {
   readonly urls: readonly string[];
   /** A refusal to serve counts as a failure here, and as a success for `notResponding`. */

@@ -22,13 +22,13 @@ export class AtollError extends Error {
   readonly outcome: Outcome;
   /** Whether the same call may succeed later. */
   readonly retryable: boolean;
-  /** The HTTP status of a refusal. */
+  /** The HTTP status of the error response. */
   readonly status: number | undefined;
-  /** Finds the request in the logs of the cluster. */
+  /** The request ID in the cluster's logs. */
   readonly requestId: string | undefined;
-  /** The pause that the server asks for. */
+  /** The retry delay requested by the server. */
   readonly retryAfterMs: number | undefined;
-  /** The name of the failed write. A repetition with this `idempotencyKey` is applied once. */
+  /** The idempotency key of the failed write. Retry with it, and the write is applied only once. */
   readonly idempotencyKey: string | undefined;
 
   constructor(failure: Failure, idempotencyKey?: string) {
@@ -43,7 +43,7 @@ export class AtollError extends Error {
   }
 }
 
-/** A mistake of the caller. Nothing was sent. */
+/** An invalid argument. Nothing was sent. */
 export function invalid(detail: string, code = 'invalid_argument'): AtollError {
   return new AtollError({ code, detail, outcome: 'not_applied', retryable: false });
 }

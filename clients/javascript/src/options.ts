@@ -4,16 +4,16 @@
 export type Quorum = number | 'one' | 'quorum' | 'all';
 
 export interface CallOptions {
-  /** Time for the call, retries included: 1 to 60,000. The default is the client's. */
+  /** Timeout for the call, retries included: 1 to 60,000. The default is the client's. */
   timeoutMs?: number | undefined;
-  /** Ends the call, which then throws the signal's reason. A write may have happened. */
+  /** Aborts the call, which then throws the signal's reason. A write may have happened. */
   signal?: AbortSignal | undefined;
 }
 
 export interface GetOptions extends CallOptions {
   /** Replies to wait for. */
   r?: Quorum | undefined;
-  /** Replies to wait for from the key's own nodes. */
+  /** Replies to wait for from the key's primaries. */
   pr?: Quorum | undefined;
   /** Report an object as missing even if too few replicas confirm that. */
   notfoundOk?: boolean | undefined;
@@ -22,29 +22,29 @@ export interface GetOptions extends CallOptions {
 export interface WriteOptions extends CallOptions {
   /** Acknowledgements to wait for. */
   w?: Quorum | 'any' | undefined;
-  /** Acknowledgements to wait for from the key's own nodes. */
+  /** Acknowledgements to wait for from the key's primaries. */
   pw?: Quorum | undefined;
   durability?: 'fsync' | 'buffered' | undefined;
-  /** Names the write, so that it is applied once if you repeat the call. The default is a random name. */
+  /** Identifies the write, so that it is applied only once if you retry the call. The default is random. */
   idempotencyKey?: string | undefined;
 }
 
 export interface DeleteOptions extends WriteOptions {
   /** The context of a read. The write replaces the versions of that read, and no others. */
   context?: string | undefined;
-  /** Write only if the object has this `etag`, or with `*` if it exists. This is no lock. */
+  /** Write only if the object has this `etag`, or with `*` if it exists. This is not a lock. */
   ifMatch?: string | undefined;
-  /** Write only if the object has not this `etag`, or with `*` if it is missing. This is no lock. */
+  /** Write only if the object does not have this `etag`, or with `*` if it is missing. This is not a lock. */
   ifNoneMatch?: string | undefined;
 }
 
-/** What is stored beside a value. */
+/** Metadata stored with a value. */
 export interface ValueOptions {
   /** The default follows from the value: JSON, text in UTF-8, or bytes. */
   contentType?: string | undefined;
   /** Names are stored in lower case. Values are printable ASCII. */
   meta?: Record<string, string> | undefined;
-  /** The value expires after so many whole seconds. */
+  /** Time to live, in whole seconds. */
   ttlSeconds?: number | undefined;
   /** Keeps the `expiresAt` of a read, unless `ttlSeconds` or the bucket sets another expiry. */
   expiresAt?: Date | undefined;
@@ -55,14 +55,14 @@ export interface PutOptions extends DeleteOptions, ValueOptions {}
 export interface ChangeOptions extends DeleteOptions {
   /** The context of a read. It limits `remove`, `drop` and the assignment of a counter to what that read has shown. */
   context?: string | undefined;
-  /** The whole object expires after so many whole seconds. Without it the expiry stays, unless the bucket has one. */
+  /** Time to live of the whole object, in whole seconds. If omitted, the expiry is kept unless the bucket has a TTL. */
   ttlSeconds?: number | undefined;
-  /** First takes over plain JSON: a whole number as a counter, an array of strings as a set, an object as a map. */
+  /** First converts plain JSON: an integer to a counter, an array of strings to a set, an object to a map. */
   convert?: boolean | undefined;
 }
 
 export interface TouchOptions extends Omit<DeleteOptions, 'context' | 'ifNoneMatch'> {
-  /** The object expires after so many whole seconds, or with 0 never. The default is the bucket's. */
+  /** Time to live, in whole seconds; 0 removes the expiry. The default is the bucket's TTL. */
   ttlSeconds?: number | undefined;
 }
 
@@ -74,7 +74,7 @@ export interface UpdateOptions
 
 /** `timeoutMs` is for each request. */
 export interface ListOptions extends CallOptions {
-  /** Only keys that begin with this. */
+  /** Only keys with this prefix. */
   prefix?: string | Uint8Array | undefined;
   /** Only keys from this one on. */
   start?: string | Uint8Array | undefined;
@@ -85,8 +85,8 @@ export interface ListOptions extends CallOptions {
   r?: Quorum | undefined;
 }
 
-/** `timeoutMs` is for the present state only. */
+/** `timeoutMs` is for the initial state only. */
 export interface WatchOptions extends GetOptions {
-  /** The context of a read. The watch leaves out the present state if that read has shown it. */
+  /** The context of a read. The watch skips the current state if that read already returned it. */
   context?: string | undefined;
 }

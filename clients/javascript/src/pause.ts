@@ -1,7 +1,7 @@
 import { BACKOFF_MS_BASE, BACKOFF_MS_MAX } from './limits.js';
 import { onAbort } from './signals.js';
 
-/** The pause after so many failures in a row, on top of the one that the server asks for. */
+/** The backoff after consecutive failures, added to the server's retry delay. */
 export function backoffMs(failures: number, retryAfterMs = 0): number {
   return retryAfterMs + Math.random() * Math.min(BACKOFF_MS_BASE * 2 ** failures, BACKOFF_MS_MAX);
 }

@@ -127,7 +127,7 @@ export class Regions {
     return fallback !== undefined && !fallback.regions?.length;
   }
 
-  /** The document is empty if a proxy hides the route, which must not keep the client away for ever. */
+  /** The document is empty if a proxy hides the route, which must not prevent failback. */
   async #health(region: Endpoints, required: 'region' | 'caught-up'): Promise<Health | undefined> {
     const [sentAt, timeout] = [performance.now(), AbortSignal.timeout(HEALTH_TIMEOUT_MS)];
     const attempt = await this.#sendPing(`${region.nextOrder()[0]}/v1/cluster/health`, required, timeout);

@@ -59,11 +59,11 @@ export class Version {
   }
 }
 
-/** What a key has: no value, one, or several that were written without knowledge of each other. */
+/** The state of a key: no value, one value, or several concurrent siblings. */
 export class ReadResult {
   /** All values. It is empty if the object is missing. */
   readonly siblings: readonly Version[];
-  /** Give it to the next write, which then replaces these siblings. */
+  /** Pass it to the next write, which then replaces these siblings. */
   readonly context: string | undefined;
 
   constructor(siblings: readonly Version[], context: string | undefined) {

@@ -18,7 +18,7 @@ export interface ClientOptions {
   apiKey?: string | undefined;
   /** The CAs of `https://` endpoints, as PEM text. No other CA is trusted then. For Node.js only. */
   ca?: string | undefined;
-  /** Time for a call, retries included: 1 to 60,000. The default is 5,000. */
+  /** Timeout for a call, retries included: 1 to 60,000. The default is 5,000. */
   timeoutMs?: number | undefined;
 }
 
@@ -28,7 +28,7 @@ export interface ApiRequest {
   query: Query;
   headers?: Record<string, string | undefined>;
   body?: Bytes | undefined;
-  /** The name of a write. A read has none. */
+  /** The idempotency key of a write. A read has none. */
   idempotencyKey?: string | undefined;
   /** True if an earlier call may have sent the same write. */
   isRepeated?: boolean;

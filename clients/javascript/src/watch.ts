@@ -1,4 +1,4 @@
-// There is no log of events. Each poll sends the context of the last state, and the cluster answers as soon as it has
+// There is no log of events. Each poll sends the context of the last state, and the cluster responds as soon as it has
 // anything that this context does not cover. So nothing is missed while a connection is lost.
 
 import { AtollError } from './error.js';

@@ -66,7 +66,7 @@ class AsyncClient(BaseClient):
 
 
 class AsyncBucket(BaseBucket):
-    """The objects of one bucket. `AsyncClient.bucket` makes it."""
+    """The objects of one bucket. Returned by `AsyncClient.bucket`."""
 
     def __init__(self, client: AsyncClient, name: str) -> None:
         super().__init__(client._caller, name)

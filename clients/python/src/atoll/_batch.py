@@ -1,4 +1,4 @@
-"""Batches: operations as lines, cut into requests that a router takes, with a result for each."""
+"""Batches: operations as lines, split into requests within the router's limits, with a result for each."""
 
 import base64
 import copy
@@ -143,7 +143,7 @@ class Touch(_Named[bool]):
 
 
 class _Line:
-    """An operation on its way. A write keeps one name in all attempts."""
+    """A pending operation. A write uses the same idempotency key in all attempts."""
 
     def __init__(self, operation: Operation[object]) -> None:
         self.operation = operation
@@ -173,10 +173,10 @@ def batch(
     durability: Durability | None = None,
     timeout: float | None = None,
 ) -> Plan[list[T]]:
-    """Does any number of operations in few requests, and returns their results in the same order. Raises `BatchError` if any fails.
+    """Runs any number of operations in few requests, and returns their results in the same order. Raises `BatchError` if any fails.
 
-    A batch is not atomic and has no order, so it may name a key only once.
-    `timeout` is for each request of up to 1,000 operations, with its retries. The default is ten times the client's timeout, and at most 60 seconds.
+    A batch is not atomic and has no order, so it may contain a key only once. `timeout` is for each request of up to 1,000 operations, with
+    its retries. The default is ten times the client's timeout, and at most 60 seconds.
     """
     lines = [_Line(operation) for operation in operations]
     positions: dict[tuple[str, str], int] = {}
@@ -211,7 +211,7 @@ def _groups(lines: list[_Line]) -> Iterator[list[_Line]]:
 
 
 def _send(caller: Caller, lines: list[_Line], query: Mapping[str, object], timeout: float) -> Plan[None]:
-    """Settles the lines. Those that may succeed later are sent again, under the same names. Raises if a whole request fails."""
+    """Completes the lines, resending retryable ones with the same idempotency keys. Raises if a whole request fails."""
     deadline = time.monotonic() + caller.timeout_or_default(timeout)
     for attempt in range(limits.ROUNDS):
         body = b"".join(line.encoded for line in lines)
@@ -256,7 +256,7 @@ def _raise_failures(lines: list[_Line]) -> None:
         return
     written = any(isinstance(line.result, WriteResult) or line.result is True for line in lines) or any(failure.outcome == "unknown" for failure in failures)
     detail = f"{len(failures)} of {len(lines)} operations failed, the first with {failures[0].code}: {failures[0].detail}"
-    # Sent again as a whole, the writes would get new names, and those that have happened would happen twice.
+    # Retrying the whole batch would generate new idempotency keys, and apply successful writes twice.
     retryable = not written and all(failure.retryable for failure in failures)
     error = BatchError(detail, "batch_failed", outcome="unknown" if written else "not_applied", retryable=retryable)
     error.results = [line.result for line in lines]

@@ -53,11 +53,11 @@ class ChangeOptions(Options, total=False):
 
 
 def change(bucket: BaseBucket, key: Key, change: AnyChange, **options: Unpack[ChangeOptions]) -> Plan[WriteResult]:
-    """Changes a counter, set, register or map. Changes at the same time all count, and the first one decides the type.
+    """Updates a CRDT: a counter, set, register or map. Concurrent updates merge, and the first determines the type.
 
-    Maps nest up to four deep. `set` with a whole number also assigns a counter.
-    `context` limits `remove`, `drop` and an assignment to what that read has shown. Without `ttl` the expiry stays, unless the bucket has one.
-    With `convert` it first takes over a plain JSON value: a whole number as a counter, an array of strings as a set, an object as a map.
+    Maps nest up to four deep. `set` with a whole number also assigns a counter. `context` limits `remove`, `drop` and an assignment to what
+    that read has shown. Without `ttl` the expiry stays, unless the bucket has one. With `convert` it first converts a plain JSON value: an
+    integer to a counter, an array of strings to a set, an object to a map.
     """
     return _change(bucket, key, change, parse_write, None, **options)
 

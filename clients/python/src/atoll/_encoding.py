@@ -34,7 +34,7 @@ def without_content(convert: Callable[[S], T], content: S) -> T:
 
 def key_bytes(key: Key) -> bytes:
     if not isinstance(key, str | bytes):
-        raise TypeError(f"a key is str or bytes, not {type(key).__name__}")
+        raise TypeError(f"a key must be str or bytes, not {type(key).__name__}")
     return without_content(lambda text: text.encode(errors="surrogateescape"), key) if isinstance(key, str) else key
 
 
@@ -55,7 +55,7 @@ def encode_json(value: object) -> bytes:
 def encode_value(value: Value, content_type: str | None) -> tuple[bytes, str]:
     """The bytes to store, and their content type."""
     if value is None:
-        raise TypeError("None is no value")
+        raise TypeError("the value must not be None")
     if isinstance(value, bytes | bytearray | memoryview):
         return bytes(value), content_type or "application/octet-stream"
     if isinstance(value, str):
@@ -96,9 +96,9 @@ def encode_headers(headers: Mapping[str, str | None]) -> dict[str, str]:
     given = {name: value for name, value in headers.items() if value is not None}
     for name, value in given.items():
         if not re.fullmatch(r"[\w!#$%&'*+.^`|~-]+", name, re.ASCII):
-            raise ValueError(f"{name!r} is no name of a header")
+            raise ValueError(f"{name!r} is not a valid header name")
         if not isinstance(value, str):
             raise TypeError(f"{name} must be str, not {type(value).__name__}")
         if not re.fullmatch(r"[ -~]*", value) or value != value.strip():
-            raise ValueError(f"{name} must be printable ASCII, without spaces at its ends")
+            raise ValueError(f"{name} must be printable ASCII, without leading or trailing spaces")
     return given

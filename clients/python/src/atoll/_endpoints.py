@@ -1,4 +1,4 @@
-"""The URLs of routers, checked and taken apart."""
+"""Parsing and validation of router URLs."""
 
 import re
 from collections.abc import Iterable
@@ -33,7 +33,7 @@ def parse_endpoints(urls: str | Iterable[str], has_ca: bool) -> list[Endpoint]:
             # The URL is not shown, as it may contain a password.
             raise ValueError("an endpoint has the form http://host:port or https://host:port, without credentials or query")
         if endpoint.scheme == "https" and not has_ca:
-            raise ValueError(f"{endpoint} needs ca_file: the client trusts no CA of the machine")
+            raise ValueError(f"{endpoint} needs ca_file: the client does not use the system trust store")
         if endpoint.scheme == "http" and has_ca:
             raise ValueError(f"{endpoint} would be plaintext: with ca_file all endpoints must be https://")
         endpoints.append(endpoint)

@@ -30,10 +30,10 @@ class AtollError(Exception):
         outcome: `not_applied` if nothing was changed, `unknown` if the write may have happened.
         retryable: True if the same call may succeed later.
         status: The HTTP status, if there was a response.
-        request_id: The request's name in the logs of the cluster.
+        request_id: The request ID in the cluster's logs.
         retry_after: Seconds that the cluster asks the caller to wait.
         context: The key's context, if the refusal has one.
-        idempotency_key: The name of the failed write. Repeat the write with it, and it is applied once.
+        idempotency_key: The idempotency key of the failed write. Retry with it, and it is applied once.
     """
 
     def __init__(self, detail: str, code: str = "", *, outcome: Outcome = "not_applied", retryable: bool = False) -> None:
@@ -54,11 +54,11 @@ class AtollError(Exception):
 
 
 class NotFoundError(AtollError):
-    """The one value of a key was asked for, and it has none. The code is `not_found`."""
+    """A single value was expected, but the key has none. The code is `not_found`."""
 
 
 class SiblingsError(AtollError):
-    """The one value of a key was asked for, and it has several. The code is `siblings`."""
+    """A single value was expected, but the key has siblings. The code is `siblings`."""
 
 
 class BatchError(AtollError):

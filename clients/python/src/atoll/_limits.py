@@ -12,7 +12,7 @@ RESPONSE_GRACE = 0.25
 # The same for a batch or a poll of a watch, whose response may be large or late.
 LONG_RESPONSE_GRACE = 2.0
 
-# A second attempt starts beside a silent one after a tenth of the timeout, but no sooner than this. Earlier it would add load to a slow cluster.
+# A hedged attempt starts after a tenth of the timeout, but no sooner than this, to avoid adding load to a slow cluster.
 HEDGE_DELAY_MIN = 1.0
 
 # A host that drops packets must not use up a long deadline.
@@ -59,7 +59,7 @@ WATCHES_MAX = 100
 WATCH_CHECKS_MAX = 16
 PROBES_MAX = 4
 
-# A watch that gets no connection in this time only checks for a change. So it is told late, and its load stays low.
+# A watch that gets no connection in this time only checks for a change. It sees changes later, and its load stays low.
 WATCH_CHECK_INTERVAL = 2.0
 
 # With this timeout or less, a router responds to a watch after one read.

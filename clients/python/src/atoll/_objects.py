@@ -14,7 +14,7 @@ from ._steps import Plan
 
 
 class Update(enum.Enum):
-    """Results of the function of `update` that are no value."""
+    """Special return values for the merge function of `update`."""
 
     KEEP = enum.auto()
     DELETE = enum.auto()
@@ -37,7 +37,7 @@ class BaseBucket:
 def get(
     bucket: BaseBucket, key: Key, *, r: Quorum | None = None, pr: Quorum | None = None, notfound_ok: bool | None = None, timeout: float | None = None
 ) -> Plan[GetResult]:
-    """Reads a key. A key without a value is a result, and no error."""
+    """Reads a key. A missing key is not an error."""
     query = {"r": r, "pr": pr, "notfound_ok": notfound_ok}
     return bucket._caller.call(Call("GET", bucket._object_path(key), parse_get, query, may_be_absent=True), timeout)
 
@@ -62,8 +62,8 @@ def put(
 ) -> Plan[WriteResult]:
     """Stores `bytes` as they are, a `str` as UTF-8, and anything else as JSON.
 
-    The value replaces the versions that `context` stands for. It becomes a sibling of all others, unless the bucket is `lww`.
-    `if_match` and `if_absent` are no locks: two writers can both pass them.
+    The value replaces the versions that `context` covers. It becomes a sibling of all others, unless the bucket is `lww`. `if_match` and
+    `if_absent` are not locks: two writers can both pass them.
     """
     body, content_type = encode_value(value, content_type)
     headers = {
@@ -89,7 +89,7 @@ def delete(
     idempotency_key: str | None = None,
     timeout: float | None = None,
 ) -> Plan[WriteResult]:
-    """Deletes the versions that `context` stands for. Without a context it deletes what a read finds."""
+    """Deletes the versions that `context` covers. Without a context it deletes what a read finds."""
     query = {"w": w, "pw": pw, "durability": durability}
     headers = write_headers(context, if_match, idempotency_key)
     return bucket._caller.call(Call("DELETE", bucket._object_path(key), parse_write, query, headers, is_write=True), timeout)
@@ -107,11 +107,11 @@ def update(
     w: WriteQuorum | None = None,
     timeout: float | None = None,
 ) -> Plan[WriteResult]:
-    """Reads a key, gives its siblings to `merge`, and writes the result in their place.
+    """Reads a key, passes its siblings to `merge`, and writes the result in their place.
 
-    `merge` gets no, one or several versions, and may be called again after a conflict. It returns a value, `Update.DELETE` or `Update.KEEP`.
-    The value keeps the expiry of what was read, unless `ttl` is given. It has only the `meta` that is given.
-    `timeout` is for each read and each write. A counter, set, register or map is refused with `wrong_type`.
+    `merge` receives zero or more versions, and may be called again after a conflict. It returns a value, `Update.DELETE` or `Update.KEEP`.
+    The value keeps the expiry of what was read, unless `ttl` is given. It has only the `meta` that is given. `timeout` is for each read and
+    each write. A counter, set, register or map is refused with `wrong_type`.
     """
     conflicts = 0
     while True:
@@ -121,7 +121,7 @@ def update(
         value = merge(read.siblings)
         if value is None:
             raise TypeError("the function of update returned None: return a value, Update.KEEP or Update.DELETE")
-        # A delete without a context would take a value that was written after the read.
+        # A delete without a context would remove a value that was written after the read.
         if value is Update.KEEP or (value is Update.DELETE and not read):
             return WriteResult(read.context, read.etag, len(read.siblings))
         if isinstance(value, Update):
@@ -145,6 +145,6 @@ def write_headers(context: str | None, if_match: str | None, idempotency_key: st
         CONTEXT: context,
         "if-match": if_match if if_match in (None, "*") else f'"{if_match}"',
         "idempotency-key": name_write(idempotency_key),
-        # An earlier call may have sent a write that the caller has named.
+        # If the caller supplied the idempotency key, an earlier call may have sent this write.
         REPEATED: None if idempotency_key is None else "true",
     }

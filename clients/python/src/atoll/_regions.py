@@ -31,7 +31,7 @@ class Outage:
 
 
 class Region:
-    """The endpoints of one cluster. They take turns. Threads may share it: a race only changes who is asked first."""
+    """The endpoints of one cluster, used round-robin. Thread-safe: a race only changes which is tried first."""
 
     def __init__(self, endpoints: Sequence[Endpoint]) -> None:
         self.endpoints = frozenset(endpoints)

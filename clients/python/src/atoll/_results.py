@@ -49,7 +49,7 @@ class GetResult:
     """The state of a key. It is true if the key has any value.
 
     Attributes:
-        siblings: The versions: none, one, or several that were written without knowledge of each other.
+        siblings: The versions: none, one, or several that were written concurrently.
         context: Stands for these versions. A write with it replaces them, and no others.
         etag: For `if_match`. Results of a batch have one only for a single version.
         deleted: True if the key had a value, and the cluster still knows of its deletion.
@@ -110,7 +110,7 @@ class WriteResult:
 
 def parse_get(response: Response) -> GetResult:
     if response.status not in (200, 300, 304, 404):
-        raise ValueError("no status of a read")
+        raise ValueError("unexpected status for a read")
     return parse_state(response)
 
 

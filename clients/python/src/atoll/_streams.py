@@ -31,7 +31,7 @@ def list_keys(
     r: Quorum | None = None,
     timeout: float | None = None,
 ) -> Stream[str]:
-    """The keys that begin with `prefix`, from `start` on and before `end`, in the order of their bytes.
+    """Lists the keys with `prefix`, from `start` (inclusive) to `end` (exclusive), in byte order.
 
     Pages are fetched as they are needed, each within `timeout`. Bytes that are not UTF-8 appear as in `os.listdir`, and all calls accept such keys.
     """
@@ -40,9 +40,9 @@ def list_keys(
 
 
 def watch(bucket: BaseBucket, key: Key, *, context: str | None = None, r: Quorum | None = None) -> Stream[GetResult]:
-    """The present state of a key, then each new one, without end. With `context` it begins at the first state that this does not cover.
+    """Yields the current state of a key, then each update, indefinitely. With `context`, it starts at the first state not covered by it.
 
-    Several changes may come as one, but the last state is never missed. After the first state, failures that may pass are waited out.
+    Updates may be coalesced, but the last state is never missed. After the first state, transient failures are retried.
     """
     return _Watch(bucket, key, context, r)
 

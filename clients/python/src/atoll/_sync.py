@@ -54,7 +54,7 @@ class Client(BaseClient):
 
 
 class Bucket(BaseBucket):
-    """The objects of one bucket. `Client.bucket` makes it."""
+    """The objects of one bucket. Returned by `Client.bucket`."""
 
     def __init__(self, client: Client, name: str) -> None:
         super().__init__(client._caller, name)
