@@ -1,4 +1,4 @@
-# On top of compose.yaml: clients need an API key, hosts sign what they say to each other, and every port speaks TLS.
+# On top of compose.yaml: clients need an API key, hosts sign their messages, and every port uses TLS.
 #
 #   docker compose -f docker/compose.yaml -f docker/compose.secure.yaml up -d
 #
@@ -17,12 +17,12 @@ x-peer: &peer
   ATOLL_ENDPOINT: https://localhost:7700
   ATOLL_CA_FILE: /run/atoll/ca.crt
 
-# Those that only hosts speak to.
+# Services that only other hosts connect to.
 x-inner: &inner
   environment: *peer
   volumes: ["${ATOLL_HOST_SECRETS:-./secrets/host}:/run/atoll:ro"]
 
-# Those that clients speak to: routers, and storage nodes where clients know the ring.
+# Services that clients connect to: routers, and storage nodes for partition-aware clients.
 x-door: &door
   environment:
     <<: *peer
@@ -30,7 +30,7 @@ x-door: &door
     ATOLL_AUTH__KEYS_FILE: /run/atoll/keys.json
   volumes: ["${ATOLL_HOST_SECRETS:-./secrets/host}:/run/atoll:ro"]
 
-# Those that hold a host's network, and check its processes as the image does.
+# Containers that hold a host's network, and check its processes as the image does.
 x-host: &host
   environment:
     ATOLL_TLS__METRICS: "true"

@@ -1,4 +1,4 @@
-# Scrapes in clear what compose.yaml starts.
+# Scrapes the services of compose.yaml, without TLS.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -3,7 +3,7 @@ name: atoll
 description: An always-writeable, eventually consistent key-value store after Amazon's Dynamo
 type: application
 version: 0.4.0
-# The version of the services; the image's default tag. A test holds it equal to the workspace's.
+# The version of the services, and the default image tag. A test checks that it matches the workspace version.
 appVersion: 0.4.0
 # Native sidecars are on by default since 1.29, the preStop `sleep` action since 1.30.
 kubeVersion: ">=1.30.0-0"

@@ -1,2 +1,2 @@
-# Everything as it comes.
+# All defaults.
 {}

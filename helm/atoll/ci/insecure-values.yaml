@@ -1,4 +1,4 @@
-# A network that keeps strangers away itself.
+# Relies on network isolation alone.
 auth: {enabled: false}
 peerAuth: {enabled: false}
 failover: {enabled: false}

@@ -1,4 +1,4 @@
-# Kubernetes before 1.35: each pod asks for its node's zone. Certificates as the chart makes them.
+# Kubernetes before 1.35: each pod looks up its node's zone. The chart generates the certificates.
 zone: {source: node}
 tls: {enabled: true}
 storage: {resources: {limits: {memory: 768Mi}}}

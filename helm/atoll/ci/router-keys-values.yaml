@@ -1,2 +1,2 @@
-# Clients need keys at routers; between hosts the network keeps strangers away.
+# Routers require API keys; traffic between hosts relies on network isolation.
 peerAuth: {enabled: false}

@@ -1,4 +1,4 @@
-# Hosts know each other by certificates alone, and storage nodes ask clients for keys all the same.
+# Hosts authenticate by certificate only, and storage nodes still require API keys from clients.
 tls: {enabled: true, existingSecret: atoll-tls}
 peerAuth: {enabled: false}
 networkPolicy: {directSelectors: [{podSelector: {matchLabels: {app: cart}}}]}

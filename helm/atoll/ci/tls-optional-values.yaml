@@ -1,3 +1,3 @@
-# Hosts are given certificates one after the other.
+# A rolling migration to TLS.
 tls: {enabled: true, optional: true, existingSecret: atoll-tls, metrics: true}
 metrics: {podMonitor: {enabled: true}}

@@ -1,4 +1,4 @@
-# Everything encrypted, with certificates that somebody else keeps.
+# Everything encrypted, with externally managed certificates.
 tls: {enabled: true, existingSecret: atoll-tls, metrics: true}
 metrics: {podMonitor: {enabled: true}}
 membership: {decommissionOnScaleDown: {detect: always}}

@@ -1,6 +1,6 @@
-# Alerts of Atoll, for any Prometheus: the chart wraps them into a PrometheusRule. Each says what it means
-# for users and what to look at first; its page in docs/runbooks says what to do. `tests/deploy` holds that every
-# metric and every page exists, and tests them.
+# Alert rules for any Prometheus; the chart wraps them in a PrometheusRule. Each alert states its impact and what to
+# check first, and has a runbook in docs/runbooks. `tests/deploy` tests the rules, and checks that their metrics and
+# runbooks exist.
 groups:
   - name: atoll.availability
     rules:
@@ -23,7 +23,7 @@ groups:
           description: "{{ $value | humanizePercentage }} of object requests fail with 5xx. See `atoll_router_refusals_total` for error codes, and `atoll health` for partitions without a quorum."
           runbook_url: docs/runbooks/AtollRequestsRefused.md
       - alert: AtollRedisCommandsFail
-        # A failure with an unknown outcome counts; the mistakes of clients do not.
+        # A failure with an unknown outcome counts; client errors do not.
         expr: |
           sum by (namespace) (rate(atoll_redis_commands_total{result=~"unavailable|unknown"}[5m]))
             / sum by (namespace) (rate(atoll_redis_commands_total[5m])) > 0.01
@@ -322,7 +322,7 @@ groups:
           description: "The disk is full for {{ $labels.file }} on {{ $labels.pod }}. Reads and deletes still work, and writes go to the other replicas."
           runbook_url: docs/runbooks/AtollDiskFull.md
       - alert: AtollDiskFillsUp
-        # The last hour alone, too: an import or a host that has joined fills a disk only for a while.
+        # Also checks the last hour: an import or a join fills a disk only temporarily.
         expr: >-
           min by (namespace, pod) (predict_linear(atoll_store_free_bytes[6h], 86400)) < 0
           and min by (namespace, pod) (predict_linear(atoll_store_free_bytes[1h], 86400)) < 0

@@ -16,8 +16,8 @@ whole numbers whole. Call with (dict "table" … "path" ""). */}}
 {{- end }}
 {{- end -}}
 
-{{/* A part of the memory that a process may use, in bytes; nothing where its section sets no limit, or in a
-form that is not known here. Call with (dict "values" … "part" 4 "least" …). */}}
+{{/* A fraction of a process's memory limit, in bytes. Empty if the limit is unset or its format is not recognized. Call
+with (dict "values" … "part" 4 "least" …). */}}
 {{- define "atoll.memoryPart" -}}
 {{- $limit := dig "limits" "memory" "" .values.resources -}}
 {{- $text := kindIs "float64" $limit | ternary (int64 $limit) $limit | toString -}}
@@ -29,7 +29,7 @@ form that is not known here. Call with (dict "values" … "part" 4 "least" …).
 {{- end -}}
 {{- end -}}
 
-{{/* What every process has. Call with (dict "root" $ "values" … "port" … "metricsPort" … "data" …). */}}
+{{/* Settings common to all processes. Call with (dict "root" $ "values" … "port" … "metricsPort" … "data" …). */}}
 {{- define "atoll.commonSettings" -}}
 {{- $listen := .root.Values.listenAddress -}}
 listen: {{ printf "%s:%d" $listen (int .port) | quote }}
@@ -85,8 +85,8 @@ membership.toml:
   {{- if $v.membership.autoJoin }}
   join:
     auto: true
-    # The first N pods found the cluster, the first of them in the name of all. Not replicaCount:
-    # the file must not change, and restart everybody, when the cluster grows.
+    # The first pod bootstraps the cluster with the first N pods as members. This does not use replicaCount, because a
+    # changed file would restart all pods on scale-up.
     founders:
       {{- range $ordinal := until (int $v.ring.replicationFactor) }}
       - {{ printf "%s-%d" (include "atoll.fullname" $) $ordinal | quote }}
@@ -120,7 +120,7 @@ router.toml:
   limits:
     connections_per_address: {{ int $v.router.connectionsPerAddress }}
     requests_per_s_per_address: {{ int $v.router.requestRatePerAddress }}
-    {{- /* Bodies take up to twice their size; the other half is for answers and connections. */}}
+    {{- /* Bodies take up to twice their size; the other half is for responses and connections. */}}
     {{- with include "atoll.memoryPart" (dict "values" $v.router "part" 4 "least" 1048576) }}
     body_bytes: {{ . }}
     {{- end }}
@@ -163,13 +163,13 @@ anti-entropy.toml:
   {{- end }}
 {{- end -}}
 
-{{/* What a storage node would refuse to start with, of its merged settings. */}}
+{{/* Rejects merged settings that a storage node would refuse at startup. */}}
 {{- define "atoll.validateStorage" -}}
 {{- $auth := default (dict) .auth -}}
 {{- $peerAuth := default (dict) .peer_auth -}}
 {{- $tls := default (dict) .tls -}}
 {{- if and (eq (toString $auth.mode) "keys") (ne (toString $peerAuth.mode) "hmac") (or (not $tls.ca_file) $tls.optional) -}}
-{{- fail "storage.config: auth.mode is keys, and hosts prove nothing: set peerAuth.enabled, or tls.enabled without tls.optional, or others are let in without a key" -}}
+{{- fail "storage.config: auth.mode is keys, and hosts prove nothing: set peerAuth.enabled, or tls.enabled without tls.optional, or clients can connect without a key" -}}
 {{- end -}}
 {{- end -}}
 
@@ -178,7 +178,7 @@ anti-entropy.toml:
 {{- $own := dict "membership.toml" .Values.membershipSvc.config "storage.toml" .Values.storage.config "router.toml" .Values.router.config "anti-entropy.toml" .Values.antiEntropy.config -}}
 {{- $settings := include "atoll.settings" . | fromYaml -}}
 {{- if hasKey $settings "Error" -}}
-{{- fail (printf "the generated settings are no YAML: %s" $settings.Error) -}}
+{{- fail (printf "the generated settings are not valid YAML: %s" $settings.Error) -}}
 {{- end -}}
 {{- $files := dict -}}
 {{- range $file, $generated := $settings -}}

@@ -74,7 +74,7 @@ env (list), mounts (list), lifecycle (dict), readiness (dict of path and periodS
     {{- end }}
 {{- end -}}
 
-{{/* What runs once before the processes of a pod, and ends. Call with a dict: root, name, args, env, mounts. */}}
+{{/* An init container. Call with a dict: root, name, args, env, mounts. */}}
 {{- define "atoll.preparation" -}}
 {{- $root := .root -}}
 - name: {{ .name }}
@@ -95,8 +95,8 @@ env (list), mounts (list), lifecycle (dict), readiness (dict of path and periodS
     {{- toYaml .mounts | nindent 4 }}
 {{- end -}}
 
-{{/* A probe on the metrics listener, which answers when everything else is stuck. Over TLS the kubelet
-believes any certificate. */}}
+{{/* A probe on the metrics listener, which responds even if everything else is stuck. The kubelet does not verify TLS
+certificates. */}}
 {{- define "atoll.probe" -}}
 {{- $get := dict "path" .path "port" .port -}}
 {{- if .root.Values.tls.metrics }}{{ $_ := set $get "scheme" "HTTPS" }}{{ end -}}

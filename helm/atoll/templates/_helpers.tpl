@@ -4,7 +4,7 @@
 {{- default .Chart.Name .Values.nameOverride | trunc 40 | trimSuffix "-" -}}
 {{- end -}}
 
-{{/* Cut at 40: pods, Services and Jobs add suffixes, and 63 is the limit. */}}
+{{/* Truncated to 40 characters: pods, Services and Jobs add suffixes, and 63 is the limit. */}}
 {{- define "atoll.fullname" -}}
 {{- if .Values.fullnameOverride -}}
 {{- .Values.fullnameOverride | trunc 40 | trimSuffix "-" -}}
@@ -50,8 +50,8 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 {{- end }}
 {{- end -}}
 
-{{/* Annotations of an object, the common ones and those in `extra`; nothing where there are none. Call
-with (dict "root" $ "indent" 2 "extra" (dict …)). */}}
+{{/* Annotations of an object, the common ones and those in `extra`; empty if there are none. Call with
+(dict "root" $ "indent" 2 "extra" (dict …)). */}}
 {{- define "atoll.annotations" -}}
 {{- $all := dict -}}
 {{- range $key, $value := merge (dict) (default (dict) .extra) .root.Values.commonAnnotations -}}
@@ -62,7 +62,7 @@ with (dict "root" $ "indent" 2 "extra" (dict …)). */}}
 {{- end -}}
 {{- end -}}
 
-{{/* A digest names the bytes; it wins over the tag. */}}
+{{/* A digest takes precedence over the tag. */}}
 {{- define "atoll.image" -}}
 {{- $image := .Values.image -}}
 {{- $repository := $image.repository -}}
@@ -104,29 +104,28 @@ with (dict "root" $ "indent" 2 "extra" (dict …)). */}}
 {{- default (printf "%s-tls" (include "atoll.fullname" .)) .Values.tls.existingSecret -}}
 {{- end -}}
 
-{{/* Whether nothing but TLS is spoken; nothing where it is off or optional: some pods may not have it yet. */}}
+{{/* Non-empty if TLS is required. While it is optional, some pods may not support it yet. */}}
 {{- define "atoll.encrypted" -}}
 {{- if and .Values.tls.enabled (not .Values.tls.optional) -}}true{{- end -}}
 {{- end -}}
 
-{{/* Whether hosts prove to each other what they are, by signatures or by certificates; nothing where they
-do not. Storage nodes refuse to ask clients for keys otherwise: whoever has none would pass as a host. */}}
+{{/* Non-empty if hosts authenticate each other, by signatures or certificates. Otherwise storage nodes cannot require
+API keys: a client without one could pose as a host. */}}
 {{- define "atoll.hostsProven" -}}
 {{- if or .Values.peerAuth.enabled (include "atoll.encrypted" .) -}}true{{- end -}}
 {{- end -}}
 
-{{/* How URLs of routers begin. */}}
+{{/* The URL scheme of the routers. */}}
 {{- define "atoll.scheme" -}}
 {{- include "atoll.encrypted" . | empty | ternary "http" "https" -}}
 {{- end -}}
 
-{{/* The port of the Redis protocol; nothing where it is off. `--reuse-values` brings the values of an earlier chart, without these. */}}
+{{/* The Redis port; empty if disabled. With `--reuse-values` from an earlier chart, these values are missing. */}}
 {{- define "atoll.redisPort" -}}
 {{- if (.Values.redis).enabled -}}{{ int (default 7702 .Values.ports.redis) }}{{- end -}}
 {{- end -}}
 
-{{/* What pods that speak as an administrator need in their container: the key, and the CA to believe;
-nothing where neither is asked for. */}}
+{{/* The API key and CA for containers that run admin commands; empty if neither is required. */}}
 {{- define "atoll.adminAccess" -}}
 {{- $ca := or .trustsHosts (include "atoll.encrypted" .) -}}
 {{- if or .Values.auth.enabled $ca -}}
@@ -173,7 +172,7 @@ tolerations:
 {{- end }}
 {{- if or .trustsHosts (include "atoll.encrypted" .) }}
 volumes:
-  # The private key of the hosts stays out of it.
+  # Excludes the hosts' private key.
   - name: tls
     secret:
       secretName: {{ include "atoll.tlsName" . }}
@@ -196,12 +195,12 @@ volumes:
 {{- join "," $urls -}}
 {{- end -}}
 
-{{/* The running StatefulSet, as JSON; nothing where there is none, or no cluster to ask. */}}
+{{/* The running StatefulSet, as JSON; empty if there is none, or when rendering offline. */}}
 {{- define "atoll.live" -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "atoll.fullname" .) -}}{{ toJson . }}{{- end -}}
 {{- end -}}
 
-{{/* Number of hosts. An upgrade that does not name it must not make a grown cluster smaller. */}}
+{{/* Number of hosts. An upgrade that omits it must not shrink the cluster. */}}
 {{- define "atoll.replicas" -}}
 {{- $live := dig "spec" "replicas" "" (include "atoll.live" . | default "{}" | fromJson) | toString -}}
 {{- if not (kindIs "invalid" .Values.replicaCount) -}}
@@ -213,8 +212,8 @@ volumes:
 {{- end -}}
 {{- end -}}
 
-{{/* Refuses what the running hosts cannot change one by one. Values that an upgrade leaves out are the chart's
-defaults, so that it would switch TLS off without a word. */}}
+{{/* Rejects changes that a rolling update cannot apply. Omitted values revert to the chart's defaults, which could
+silently disable TLS. */}}
 {{- define "atoll.validateLive" -}}
 {{- $replicas := dig "spec" "replicas" 0 (include "atoll.live" . | default "{}" | fromJson) | int -}}
 {{- $running := lookup "v1" "ConfigMap" .Release.Namespace (include "atoll.configMapName" .) -}}
@@ -239,7 +238,7 @@ defaults, so that it would switch TLS off without a word. */}}
 {{- end -}}
 {{- end -}}
 
-{{/* What a schema cannot compare. */}}
+{{/* Checks that the schema cannot express. */}}
 {{- define "atoll.validate" -}}
 {{- $n := int .Values.ring.replicationFactor -}}
 {{- $replicas := int (include "atoll.replicas" .) -}}
@@ -266,13 +265,13 @@ defaults, so that it would switch TLS off without a word. */}}
 {{- end -}}
 {{- end -}}
 {{- if and .Values.auth.enabled .Values.networkPolicy.directSelectors (not (include "atoll.hostsProven" .)) -}}
-{{- fail "networkPolicy.directSelectors: storage nodes ask these clients for API keys only where hosts prove themselves: set peerAuth.enabled, or tls.enabled without tls.optional" -}}
+{{- fail "networkPolicy.directSelectors: storage nodes can require API keys from these clients only with peer authentication: set peerAuth.enabled, or tls.enabled without tls.optional" -}}
 {{- end -}}
 {{- if and (eq .Values.zone.source "static") (not .Values.zone.value) -}}
 {{- fail "zone.source is static: set zone.value" -}}
 {{- end -}}
-{{- /* Router and worker stop together, then the storage node (what is in flight, then what that
-left behind, then hints), then the agent. Beyond the grace they are killed in the middle of it. */ -}}
+{{- /* The router and worker stop together, then the storage node (in-flight requests, their background work, then
+hints), then the agent. They are killed when the grace period ends. */ -}}
 {{- $first := max (add (int .Values.router.preStopSleepSeconds) (int .Values.router.drainSeconds)) (int .Values.antiEntropy.drainSeconds) -}}
 {{- $stops := add $first (mul 2 (int .Values.storage.drainSeconds)) (int .Values.storage.handoverSeconds) (int .Values.membershipSvc.drainSeconds) -}}
 {{- if ge $stops (int64 .Values.terminationGracePeriodSeconds) -}}
@@ -280,12 +279,12 @@ left behind, then hints), then the agent. Beyond the grace they are killed in th
 {{- end -}}
 {{- end -}}
 
-{{/* Where runbooks are in the files of rules and dashboards, before an installation says otherwise. */}}
+{{/* The default runbook location in the rule and dashboard files. */}}
 {{- define "atoll.runbooks" -}}
 docs/runbooks
 {{- end }}
 
-{{/* The name of the routers' Lease; nothing without failover. Reused values of an older chart lack the section. */}}
+{{/* The name of the routers' Lease; empty without failover. Reused values of an older chart lack the section. */}}
 {{- define "atoll.lease" -}}
 {{- if dig "enabled" true (.Values.failover | default dict) -}}{{ include "atoll.fullname" . }}-serving{{- end -}}
 {{- end -}}

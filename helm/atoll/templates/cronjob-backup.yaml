@@ -45,7 +45,7 @@ spec:
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
-      # A repeated backup continues the one that failed.
+      # A retry resumes the failed backup.
       backoffLimit: 4
       activeDeadlineSeconds: {{ int $backup.activeDeadlineSeconds }}
       template:

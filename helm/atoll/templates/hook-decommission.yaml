@@ -1,13 +1,13 @@
-{{- /* Hands the data of hosts over before `helm upgrade` or `helm rollback` deletes their pods: the
-hook must complete first, and where it fails nothing is deleted. */ -}}
+{{- /* Decommissions hosts before `helm upgrade` or `helm rollback` deletes their pods. If the hook fails, nothing is
+deleted. */ -}}
 {{- if .Values.membership.decommissionOnScaleDown.enabled }}
 {{- $settings := .Values.membership.decommissionOnScaleDown }}
 {{- $fullname := include "atoll.fullname" . }}
 {{- $target := int (include "atoll.replicas" .) }}
 {{- $find := list (printf "--prefix=%s-" $fullname) (printf "--ordinals-from=%d" $target) }}
 {{- $jobs := dict }}
-{{- /* Helm replays the hooks of the revision that it goes back to without rendering them: what is
-to be removed must be found out at run time. */ -}}
+{{- /* A rollback replays the target revision's hooks without rendering them, so the hosts to remove are determined at
+run time. */ -}}
 {{- $_ := set $jobs "pre-rollback" $find }}
 {{- if eq $settings.detect "always" }}
 {{- $_ := set $jobs "pre-upgrade" $find }}
@@ -22,8 +22,8 @@ to be removed must be found out at run time. */ -}}
 {{- $_ := set $jobs "pre-upgrade" $names }}
 {{- end }}
 {{- end }}
-{{- /* While TLS is optional here, the pods that run may speak nothing else: those of the revision from which Helm goes back,
-or on the way to no TLS. Then both are tried, if there is a CA to trust. */ -}}
+{{- /* TLS may be optional in this revision while the running pods require it: during a rollback, or while TLS is being
+disabled. Both schemes are then tried, if there is a CA. */ -}}
 {{- $transition := and .Values.tls.enabled .Values.tls.optional }}
 {{- $certificates := or .Values.tls.existingSecret (lookup "v1" "Secret" .Release.Namespace (include "atoll.tlsName" .)) }}
 {{- range $hook, $nodes := $jobs }}
@@ -68,7 +68,7 @@ spec:
             - decommission
             - --wait
             - --timeout-s={{ int $settings.activeDeadlineSeconds }}
-            # A plan for a large ring takes its time on busy hosts, and nobody is in a hurry.
+            # Planning a large ring can be slow on busy hosts.
             - --timeout-ms=30000
             - --endpoint={{ include "atoll.survivors" $speaker }}
             {{- if $maybeFirst }}

@@ -21,7 +21,7 @@ spec:
     - Egress
     {{- end }}
   ingress:
-    # Hosts of the ring among themselves.
+    # Traffic between hosts.
     - from:
         - podSelector:
             matchLabels:
@@ -41,7 +41,7 @@ spec:
         - podSelector:
             matchLabels:
               {{ include "atoll.fullname" . }}-client: "true"
-        # The Job that hands data over before pods are removed.
+        # The decommission Job.
         - podSelector:
             matchLabels:
               {{- toYaml $release | nindent 14 }}
@@ -62,7 +62,7 @@ spec:
       {{- end }}
     {{- end }}
     {{- with $policy.directSelectors }}
-    # Clients that know the ring and talk to storage nodes themselves.
+    # Partition-aware clients, which connect directly to storage nodes.
     - ports:
         - {port: {{ int $ports.storage }}, protocol: TCP}
       from:
@@ -90,12 +90,12 @@ spec:
         {{- range list $ports.router $ports.storage $ports.membership $ports.antiEntropy }}
         - {port: {{ int . }}, protocol: TCP}
         {{- end }}
-    # Names of the peers.
+    # DNS.
     - ports:
         - {port: 53, protocol: UDP}
         - {port: 53, protocol: TCP}
     {{- if or (eq .Values.zone.source "node") (include "atoll.lease" .) }}
-    # The API of Kubernetes, as the pod calls it and as it listens.
+    # The Kubernetes API: its Service port and its target port.
     - ports:
         - {port: 443, protocol: TCP}
         - {port: 6443, protocol: TCP}

@@ -11,6 +11,6 @@ metadata:
     {{- end }}
   {{- include "atoll.annotations" (dict "root" . "indent" 2) }}
 spec:
-  {{- /* As it is but for the runbooks: the annotations of alerts have templates of their own. */}}
+  {{- /* Only the runbook URLs are replaced: alert annotations contain Prometheus templates. */}}
   {{- .Files.Get "rules/atoll.rules.yaml" | replace (include "atoll.runbooks" .) .Values.metrics.prometheusRule.runbookBaseUrl | nindent 2 }}
 {{- end }}

@@ -57,8 +57,9 @@ data:
 {{- end }}
 {{- if and .Values.tls.enabled (not .Values.tls.existingSecret) }}
 ---
-{{- /* One certificate for all hosts, with the names that README.md explains, of a CA that stays for good. Any upgrade
-in the second of its two years renews it, as does a change of tls.extraNames; running hosts read it again. */}}
+{{- /* One certificate for all hosts, signed by a CA that is never replaced; README.md explains its names. It is valid
+for two years. An upgrade in the second year renews it, as does a change of tls.extraNames; running hosts reload
+it. */}}
 {{- $name := include "atoll.tlsName" . }}
 {{- $found := lookup "v1" "Secret" .Release.Namespace $name | default dict }}
 {{- $data := $found.data | default dict }}

@@ -1,4 +1,4 @@
-# Names of the pods for each other. They must meet before they are ready.
+# DNS names for peer discovery, which must work before the pods are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -19,6 +19,6 @@ spec:
       port: {{ int $port }}
       targetPort: {{ $name }}
       protocol: TCP
-      {{- /* A mesh must pass the bytes between hosts on as they are. The router's port is as in the Service of clients. */}}
+      {{- /* A service mesh must pass peer traffic through unchanged. The router port is the same as in the client Service. */}}
       appProtocol: {{ eq $name "http" | ternary (include "atoll.scheme" $) "tcp" }}
     {{- end }}

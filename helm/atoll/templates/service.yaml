@@ -32,6 +32,6 @@ spec:
       port: {{ . }}
       targetPort: redis
       protocol: TCP
-      # A mesh must not take it for Redis itself, and repeat or route commands.
+      # A service mesh must not treat this as Redis, and retry or route commands.
       appProtocol: tcp
     {{- end }}

@@ -28,7 +28,7 @@ spec:
   {{- end }}
   template:
     metadata:
-      # Neither the chart's version nor the tool's: a change of theirs restarts nobody.
+      # Omits the chart and tool versions, so that changing them restarts no pod.
       labels:
         {{- toYaml $nodeLabels | nindent 8 }}
         {{- range $key, $value := merge (dict) $v.podLabels $v.commonLabels }}
@@ -92,10 +92,10 @@ spec:
       {{- $directMounts := include "atoll.hostsProven" . | empty | ternary list $authMounts }}
       {{- $secretMount := dict "name" "cluster-secret" "mountPath" "/etc/atoll/cluster-secret" "readOnly" true }}
       {{- $accountMount := dict "name" "account" "mountPath" "/var/run/secrets/kubernetes.io/serviceaccount" "readOnly" true }}
-      # Started in this order, each when the one before it runs; stopped in the opposite one.
+      # Started one at a time in this order, and stopped in reverse order.
       initContainers:
         {{- if and $v.membership.autoJoin $v.persistence.enabled }}
-        {{- /* A pod that was scaled away and is wanted again finds the volume of a node that was removed for good. */}}
+        {{- /* After a scale-down and scale-up, a pod finds the volume of a permanently removed node. */}}
         {{- include "atoll.preparation" (dict
               "root" . "name" "set-aside" "args" (list "set-aside" "/var/lib/atoll")
               "mounts" (list (dict "name" "data" "mountPath" "/var/lib/atoll"))) | nindent 8 }}
@@ -186,7 +186,7 @@ spec:
               {{- end }}
         {{- end }}
         {{- if $v.auth.enabled }}
-        # The text of the administrator's key stays out of it.
+        # Excludes the plaintext admin key.
         - name: auth
           secret:
             secretName: {{ include "atoll.authName" . }}
