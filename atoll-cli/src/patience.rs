@@ -14,7 +14,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(250);
 /// Longest pause between two attempts.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// Repeats a call until it succeeds, fails for good, or all attempts are made.
+/// Repeats a call until it succeeds, fails permanently, or all attempts are made.
 pub(crate) async fn patiently<T, F>(mut call: impl FnMut() -> F) -> Result<T, Error>
 where
     F: Future<Output = Result<T, Error>>,

@@ -12,20 +12,20 @@ use tokio::net::TcpStream;
 use crate::driver::BenchError;
 use crate::tls::Tls;
 
-/// An answer, reduced to what a benchmark looks at.
+/// A response, reduced to what a benchmark looks at.
 #[derive(Debug, Clone)]
 pub struct Reply {
     pub status: StatusCode,
-    /// The causal context, if the answer has one.
+    /// The causal context, if the response has one.
     pub context: Option<String>,
-    /// Number of siblings that the answer reports.
+    /// Number of siblings that the response reports.
     pub siblings: u32,
     /// The body: a value, or the server's reason for a refusal.
     pub body: Bytes,
 }
 
 /// A connection that reopens itself after a failure, and after a call that was abandoned. The late
-/// answer to such a call is ignored.
+/// response to such a call is ignored.
 #[derive(Debug)]
 pub struct Connection {
     target: String,
@@ -43,7 +43,7 @@ impl Connection {
         Self { target: target.to_owned(), authorization, tls, sender: None }
     }
 
-    /// Sends one request and reads the whole answer.
+    /// Sends one request and reads the whole response.
     ///
     /// # Errors
     /// [`BenchError::Connection`]; the next call opens a new connection.

@@ -1,8 +1,8 @@
 //! The loops: clients on connections, an optional schedule, a clock that starts after the warm-up.
 //!
-//! An operation counts if it was due while the run measured, however late its answer is. At the end
-//! the run waits for open answers, but no longer than the timeout. The timeout and the latency both
-//! count from when the operation was due.
+//! An operation counts if it was due while the run measured, however late its response is. At the
+//! end the run waits for open responses, but no longer than the timeout. The timeout and the
+//! latency both count from when the operation was due.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -33,8 +33,8 @@ pub enum BenchError {
     /// A connection failed.
     #[error("connection: {0}")]
     Connection(String),
-    /// There was no answer in time.
-    #[error("no answer within {0:?}")]
+    /// There was no response in time.
+    #[error("no response within {0:?}")]
     Timeout(Duration),
     /// The file of the CA cannot be used.
     #[error("--ca: {0}")]

@@ -1,10 +1,10 @@
 //! Load generation against a running Atoll, and honest numbers about it.
 //!
-//! Closed loop: every client waits for its answer before it sends the next request. This shows the
-//! greatest throughput of the system. Open loop: requests are due at a constant rate, whatever the
-//! answers do. Latency counts from when a request was *due*, so a stall is charged to every request
-//! that waited behind it (no coordinated omission). Percentiles come from HDR histograms with three
-//! digits.
+//! Closed loop: every client waits for its response before it sends the next request. This shows
+//! the greatest throughput of the system. Open loop: requests are due at a constant rate, whatever
+//! the responses do. Latency counts from when a request was *due*, so a stall is charged to every
+//! request that waited behind it (no coordinated omission). Percentiles come from HDR histograms
+//! with three digits.
 //!
 //! CPU per operation comes from the kernel's accounts of the server processes. So figures from a
 //! busy machine can be compared with those from a quiet one.

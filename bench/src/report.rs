@@ -1,7 +1,7 @@
 //! The results of a run.
 //!
 //! Latencies, hits and errors cover the operations that were *due* while the run measured, even if
-//! their answers came after its end. So a server that stalls at the end is charged like one that
+//! their responses came after its end. So a server that stalls at the end is charged like one that
 //! stalls at the beginning. Throughput covers the operations that were *answered* in that time,
 //! whenever they were due.
 
@@ -31,9 +31,9 @@ pub struct Tally {
     pub hits: u64,
     /// Gets that found no value.
     pub misses: u64,
-    /// Answers that showed more than one sibling.
+    /// Responses that showed more than one sibling.
     pub with_siblings: u64,
-    /// Operations that failed, by status code; 0 if there was no answer.
+    /// Operations that failed, by status code; 0 if there was no response.
     pub errors: std::collections::BTreeMap<u16, u64>,
     /// Failed operations that were given up after the timeout.
     pub timeouts: u64,
@@ -137,9 +137,9 @@ pub struct Report {
     pub latency: Vec<Latency>,
     /// Share of gets that found a value.
     pub hit_rate: Option<f64>,
-    /// Answers that showed more than one sibling.
+    /// Responses that showed more than one sibling.
     pub with_siblings: u64,
-    /// Failed operations by status code; 0 if there was no answer.
+    /// Failed operations by status code; 0 if there was no response.
     pub errors: std::collections::BTreeMap<u16, u64>,
     /// Failed operations that were given up after the timeout.
     pub timeouts: u64,

@@ -318,7 +318,7 @@ impl Cluster {
         parse(&self.client.routed_to_first(&Request::new(method, path, kind), timeout).await?, kind)
     }
 
-    /// Gives up a region for good. Its cluster is refused from then on.
+    /// Removes a region permanently. Its cluster is refused from then on.
     ///
     /// Fails with 404 if no region has this name.
     pub async fn forget_region(&self, name: &str) -> Result<(), Error> {

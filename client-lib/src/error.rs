@@ -188,7 +188,7 @@ pub enum Error {
         outcome: Outcome,
     },
     /// A response that this client does not understand.
-    #[error("unexpected answer: {reason}")]
+    #[error("unexpected response: {reason}")]
     BadAnswer {
         /// The reason why the response is not understood.
         reason: String,

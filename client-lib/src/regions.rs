@@ -1,8 +1,8 @@
-//! The region of a call on objects: one that serves, or else one that responds, or else both. Calls
-//! on the cluster and on the properties of buckets never leave the first.
+//! Region failover. Object requests go to a region that is serving, otherwise to one that responds,
+//! otherwise to both. Cluster and bucket property requests always use the first region.
 //!
-//! An ordinary 503 is no failure of a region. It may concern one key, or a quorum that the caller has
-//! asked for.
+//! An ordinary 503 does not trigger failover. It may concern one key, or a quorum that the caller
+//! has asked for.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -180,7 +180,7 @@ impl Regions {
         }
     }
 
-    /// Returns to the first region whenever it has caught up.
+    /// Fails back to the first region whenever it has caught up.
     pub(crate) async fn keep_returning(self: Arc<Self>) {
         while self.fallback.is_some() {
             tokio::time::sleep(FALLBACK_RETURN_POLL).await;
@@ -260,7 +260,7 @@ impl Regions {
     }
 }
 
-/// The part of the health document that decides about a return.
+/// The part of the health document that determines failback.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Health {
@@ -269,7 +269,7 @@ struct Health {
     regions: Option<Vec<IgnoredAny>>,
 }
 
-/// The document is empty if a proxy hides the route, which must not keep the client away for ever.
+/// The document is empty if a proxy hides the route, which must not prevent failback.
 async fn health(routers: &Caller, level: &'static str) -> Option<Health> {
     let mut request = Request::new(Method::GET, "/v1/cluster/health", Kind::Read);
     request.require_serving(level);

@@ -254,7 +254,7 @@ pub struct BucketProps {
     pub durability: Durability,
     /// Seconds until a new value expires; 0 for never.
     pub ttl_s: u64,
-    /// True if a get may answer "absent" without confirmation by enough primaries.
+    /// True if a get may return "absent" without confirmation by enough primaries.
     pub notfound_ok: bool,
 }
 

@@ -13,8 +13,8 @@ use service_kit::time::Clock;
 
 use crate::store::Store;
 
-/// The node of the agent's directory `data_dir`, if the agent knows that it was removed for good.
-/// `None` for any other node, and if the directory is empty.
+/// The node of the agent's directory `data_dir`, if the agent knows that it was removed
+/// permanently. `None` for any other node, and if the directory is empty.
 ///
 /// # Errors
 /// Every error that would stop the agent's own start. Also fails while the agent runs.

@@ -1,5 +1,5 @@
 //! Calls to the membership agent of this host. The agent owns everything about membership and
-//! buckets. The router only checks the requests of clients, and passes on the agent's answers.
+//! buckets. The router only checks the requests of clients, and passes on the agent's responses.
 
 use axum::body::Body;
 use axum::response::Response;
@@ -14,7 +14,7 @@ use crate::limits::AGENT_TIMEOUT;
 use crate::refused::Refused;
 use crate::state::Router;
 
-/// Headers of the agent's answers that are for clients.
+/// Headers of the agent's responses that are for clients.
 const KEPT: [HeaderName; 3] = [CONTENT_TYPE, ETAG, LOCATION];
 
 /// One request to the agent.

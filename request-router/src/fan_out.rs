@@ -56,7 +56,7 @@ pub struct Question {
     pub path: String,
     /// The body, JSON or empty.
     pub body: Bytes,
-    /// Time for each answer.
+    /// Time for each response.
     pub timeout: Duration,
 }
 

@@ -1,8 +1,8 @@
 //! The stateless, partition-aware entry point of Atoll.
 //!
-//! A client request is parsed and checked here, sent once to a node that may coordinate it, and
-//! the coordinator's answer is put into the HTTP that the API promises. The router owns no data:
-//! any router serves any request, and losing one loses nothing.
+//! A client request is parsed and checked here, sent once to a node that may coordinate it, and the
+//! coordinator's response is put into the HTTP that the API promises. The router owns no data: any
+//! router serves any request, and losing one loses nothing.
 //!
 //! | module | what it does |
 //! |---|---|
@@ -76,13 +76,13 @@ pub struct Args {
     /// Directory for the last ring seen
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// Show clients what each replica answered (for development)
+    /// Show clients the response of each replica (for development)
     #[arg(long)]
     pub expose_replicas: bool,
 }
 
-/// Runs a router until it is told to stop. Returns 0 after an orderly stop, 78 for refused
-/// settings, and 1 for everything else.
+/// Runs a router until shutdown. Returns 0 after an orderly stop, 78 for refused settings, and 1
+/// for everything else.
 pub fn main(args: Args) -> ExitCode {
     let named = [
         ("membership", args.membership),

@@ -18,7 +18,7 @@ pub struct NodeAnswer {
 /// The result of one call of a fan-out.
 #[derive(Debug, Clone)]
 pub enum NodeResponse {
-    /// The JSON it answered.
+    /// Its JSON response.
     Ok(serde_json::Value),
     Error(Problem),
     /// It did not respond.
@@ -57,7 +57,7 @@ pub struct HintsRound {
 impl HintsRound {
     /// The responses of one round, which `ask` gets. Simultaneous callers share a round, so a crowd
     /// costs no more than one. A round that began before this call is not reused, so that the
-    /// answers are never outdated.
+    /// responses are never outdated.
     pub async fn join(&self, clock: &Clock, ask: impl Future<Output = Vec<NodeAnswer>>) -> Answers {
         let asked_at = clock.mono();
         let mut last = self.last.lock().await;

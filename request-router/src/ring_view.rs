@@ -1,7 +1,7 @@
 //! The ring as the router works with it: the parsed view, and its JSON for client libraries.
 //!
 //! The JSON leaves out the addresses of hosts that the agent adds. They differ between agents that
-//! know the same ring. A client that polls several routers would take each answer for a new ring.
+//! know the same ring. A client that polls several routers would take each response for a new ring.
 
 use bytes::Bytes;
 use dynamo_core::membership::cluster_view::{ClusterView, RingSnapshot, SnapshotError};

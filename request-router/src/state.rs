@@ -110,7 +110,7 @@ pub struct Router {
     pub metrics: RouterMetrics,
     /// Recent rates and latencies of client requests.
     pub requests: RecentRequests,
-    /// The last answers of all storage nodes about their hints.
+    /// The last responses of all storage nodes about their hints.
     pub hints: HintsRound,
     /// Ends long polls when the process stops.
     pub shutdown: Shutdown,

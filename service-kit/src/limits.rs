@@ -85,8 +85,8 @@ pub const CLIENT_REQUESTS_PER_CONNECTION_MAX: u64 = 100_000;
 /// Requests on one peer connection before it is closed. It only bounds counters: peers are few.
 pub const PEER_REQUESTS_PER_CONNECTION_MAX: u64 = 100_000;
 
-/// Lifetime of a client connection, shortened at random by up to a fifth. The next answer after it
-/// closes the connection. So clients find new routers after a change of the deployment without
+/// Lifetime of a client connection, shortened at random by up to a fifth. The next response after
+/// it closes the connection. So clients find new routers after a change of the deployment without
 /// being told.
 pub const CLIENT_CONNECTION_LIFETIME: Duration = Duration::from_secs(600);
 
@@ -118,7 +118,7 @@ pub const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longest accepted `X-Request-Id`; a longer or unsafe one is replaced by a generated one.
 pub const REQUEST_ID_BYTES_MAX: usize = 64;
 
-/// Bytes of the `detail` of an error answer, so that the whole stays under
+/// Bytes of the `detail` of an error response, so that the whole stays under
 /// `dynamo_core::limits::ERROR_BYTES_MAX`.
 pub const ERROR_DETAIL_BYTES_MAX: usize = 400;
 
@@ -130,7 +130,7 @@ pub const JSON_DEPTH_MAX: usize = 64;
 pub const PEER_CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Time for the name service to resolve a peer that it has resolved before. After it, the last
-/// answer is used. The rest of [`PEER_CONNECT_TIMEOUT`] is for the connection.
+/// response is used. The rest of [`PEER_CONNECT_TIMEOUT`] is for the connection.
 pub const PEER_LOOKUP_PATIENCE: Duration = Duration::from_millis(200);
 
 /// Time for a connection to the known address of a peer before its name is looked up as well.
@@ -167,7 +167,7 @@ pub const PEER_UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(6);
 /// larger file is not ours, and is replaced.
 pub const NAMES_FILE_BYTES_MAX: u64 = 4 << 20;
 
-/// Age at which a pooled connection is replaced, so that a changed DNS answer takes effect.
+/// Age at which a pooled connection is replaced, so that a changed DNS response takes effect.
 pub const PEER_CONNECTION_AGE_MAX: Duration = Duration::from_secs(300);
 
 /// Bytes of a request through a pipe, and of one frame of a response. Larger requests go their own
@@ -187,8 +187,8 @@ pub const PIPE_ANSWERS_WAITING_MAX: usize = 64;
 /// Requests of one pipe at a time, as many as a listener has connections; more: 503 `overloaded`.
 pub const PIPE_REQUESTS_MAX: usize = CONNECTIONS_MAX;
 
-/// Time without any answer after which no more requests go through a pipe. The other host may have
-/// lost its power. A new connection finds out sooner.
+/// Time without any response after which no more requests go through a pipe. The other host may
+/// have lost its power. A new connection finds out sooner.
 pub const PIPE_SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// The same for requests that wait for a change: the longest deadline that a request may have, and

@@ -184,8 +184,8 @@ impl<T: Send + Sync + 'static> RingWatch<T> {
         latest.wait_for(Option::is_some).await.ok().and_then(|snapshot| snapshot.clone())
     }
 
-    /// Polls again at once, without letting the publisher wait. For callers that learned from an
-    /// answer that our snapshot is old.
+    /// Polls again at once, without letting the publisher wait. For callers that learned from a
+    /// response that our snapshot is old.
     pub fn refresh_now(&self) {
         self.wake.notify_one();
     }

@@ -17,8 +17,8 @@ pub fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// At most `ECHO_BYTES_MAX` bytes of a caller's input, safe for logs and error answers: everything
-/// but printable ASCII is escaped.
+/// At most `ECHO_BYTES_MAX` bytes of a caller's input, safe for logs and error responses:
+/// everything but printable ASCII is escaped.
 pub fn escape_echo(input: &[u8]) -> String {
     let mut text = String::with_capacity(ECHO_BYTES_MAX);
     for &byte in input {

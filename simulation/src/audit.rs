@@ -53,7 +53,7 @@ impl Audit {
         Self { rule, ..Self::default() }
     }
 
-    /// The audit of objects that are changed and touched. A dot must name one version for ever.
+    /// The audit of objects that are changed and touched. A dot must name one version forever.
     /// Which versions stay is judged by their values, in [`crate::edit_check`].
     #[must_use]
     pub fn of_edits() -> Self {

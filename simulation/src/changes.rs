@@ -117,7 +117,7 @@ impl World {
         }
     }
 
-    /// True if the history of any node has removed it for good. The other nodes ignore it then.
+    /// True if the history of any node has removed it permanently. The other nodes ignore it then.
     pub(super) fn is_given_up(&self, at: usize) -> bool {
         self.given_up.contains(&at)
     }

@@ -29,7 +29,7 @@ use dynamo_core::versions::replica::PutCommand;
 #[derive(Debug, Clone, Default)]
 struct Session {
     context: Option<CausalContext>,
-    /// Tag of the versions in the last answer.
+    /// Tag of the versions in the last response.
     etag: Option<Etag>,
     seen: BTreeSet<PutId>,
     /// Clocks of the last read, and of the last read that all primaries answered. They show if
@@ -200,7 +200,7 @@ impl World {
     }
 
     fn note_read(&mut self, get: GetEntry, context: Option<CausalContext>, etag: Option<Etag>) {
-        // The removal of a dead record removes its clock too.
+        // The removal of a deleted or expired record removes its clock too.
         let lossless = !self.config.loses_data() && self.config.reap.is_none();
         let session = self.clients[get.client].sessions.entry(get.key).or_default();
         let shown: BTreeSet<PutId> = get.versions.iter().map(|(id, _)| *id).collect();
@@ -271,7 +271,7 @@ impl World {
     }
 }
 
-/// True if a put was made without context. The context in its answer then covers only the put.
+/// True if a put was made without context. The context in its response then covers only the put.
 fn command_is_blind(puts: &BTreeMap<PutId, PutEntry>, id: PutId) -> bool {
     puts.get(&id).is_some_and(|entry| entry.seen.is_empty())
 }

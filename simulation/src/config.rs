@@ -15,7 +15,7 @@ const REAP_GRACE: Duration = Duration::from_secs(7);
 pub enum Workload {
     /// Reads, updates, deletes, and a blind write now and then.
     Mixed,
-    /// Updates, each with the context of the client's last answer. They leave as many siblings as
+    /// Updates, each with the context of the client's last response. They leave as many siblings as
     /// there are clients.
     Interleaved,
     /// Blind writes. Each leaves a sibling, up to the cap.
@@ -104,8 +104,8 @@ pub struct SimConfig {
     pub sync_fails: u64,
     /// Zones of the nodes; 0 if no zone is known.
     pub zones: usize,
-    /// Dead records are removed after this grace period. It is longer than any write can be under
-    /// way: the longest freeze, a call and a flush.
+    /// Deleted and expired records are removed after this grace period. It is longer than any write
+    /// can be under way: the longest freeze, a call and a flush.
     pub reap: Option<Duration>,
     /// Some values expire soon.
     pub expiry: bool,
@@ -274,7 +274,8 @@ impl SimConfig {
     }
 
     /// The run of a seed with buckets of 1, 2, 3 and 5 copies, whose N and ring change. No disk is
-    /// lost. In every third run dead records are removed, in the others keys are listed.
+    /// lost. In every third run deleted and expired records are removed, in the others keys are
+    /// listed.
     #[must_use]
     pub fn copies(seed: u64) -> Self {
         let reaps = seed.is_multiple_of(3);
@@ -316,9 +317,9 @@ impl SimConfig {
         }
     }
 
-    /// The run of a seed in which much is deleted or expires. Dead records are removed soon, and
-    /// nodes keep few hints. Clocks may differ by much more than the grace period. Then nothing
-    /// expires, since expiry depends on clocks.
+    /// The run of a seed in which much is deleted or expires. Deleted and expired records are
+    /// removed soon, and nodes keep few hints. Clocks may differ by much more than the grace
+    /// period. Then nothing expires, since expiry depends on clocks.
     #[must_use]
     pub fn reaping(seed: u64) -> Self {
         let run = Self::of(seed);

@@ -214,7 +214,7 @@ impl World {
             && self.nodes[at].store.copies(key).any(|copy| copy.is_deleted(self.wall(at)))
     }
 
-    /// Gives a client the answer to its get.
+    /// Gives a client the response to its get.
     fn show(&mut self, at: usize, run: &GetRun, outcome: &GetOutcome) {
         let versions = if self.config.edits() {
             // A join is the version of no put.

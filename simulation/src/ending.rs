@@ -30,8 +30,8 @@ const SETTLE_MOVED_MAX: Duration =
 /// Interval at which the run checks if everything has settled.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Virtual time within which dead records must be removed. It covers the longest time that a
-/// recovered peer may be avoided and the grace period, with room.
+/// Virtual time within which deleted and expired records must be removed. It covers the longest
+/// time that a recovered peer may be avoided and the grace period, with room.
 const REAP_MAX: Duration = Duration::from_secs(120);
 
 /// Virtual time within which rounds of comparison between equal replicas must end. That is a minute
@@ -203,7 +203,7 @@ impl World {
         })
     }
 
-    /// Waits until all dead records are removed.
+    /// Waits until all deleted and expired records are removed.
     fn reap(&mut self) {
         if self.config.reap.is_none() {
             return;

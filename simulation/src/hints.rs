@@ -85,7 +85,7 @@ impl World {
         }
     }
 
-    /// Handles the answer of one receiver of a hint: it has the hint on its disk, or refused it.
+    /// Handles the response of one receiver of a hint: it has the hint on its disk, or refused it.
     pub(super) fn hint_answered(&mut self, at: usize, owed: NodeId, key: Key, taken: bool) {
         let delivery = self.nodes[at].deliveries.get_mut(&owed);
         let Some(out) = delivery.and_then(|delivery| delivery.get_mut(&key)) else { return };
@@ -161,7 +161,7 @@ impl World {
         self.flush_soon(at, ticket, Durability::Fsync);
     }
 
-    /// Ends the delivery to a target once every receiver has answered.
+    /// Ends the delivery to a target once every receiver has responded.
     fn end_delivery(&mut self, at: usize, owed: NodeId) {
         let Some(delivery) = self.nodes[at].deliveries.get(&owed) else { return };
         if delivery.values().any(|out| out.open > 0) {

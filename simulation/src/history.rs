@@ -30,7 +30,7 @@ pub struct PutEntry {
     /// The value that was written; `None` for a delete. The bytes follow from the put's id and the
     /// versions seen.
     pub body: Option<String>,
-    /// The puts that the client had seen in the answers that its context came from.
+    /// The puts that the client had seen in the responses that its context came from.
     pub seen: BTreeSet<PutId>,
     /// True if the written value expires.
     pub expires: bool,
@@ -106,7 +106,7 @@ pub type Versions = Vec<(PutId, Option<String>)>;
 pub struct History {
     /// Every attempted put.
     pub puts: BTreeMap<PutId, PutEntry>,
-    /// Every answered get, in order of the answers.
+    /// Every answered get, in order of the responses.
     pub gets: Vec<GetEntry>,
     /// For each key, the versions that each primary holds after everything has healed.
     pub last: BTreeMap<Key, Vec<Versions>>,
@@ -114,7 +114,7 @@ pub struct History {
     pub edits: BTreeMap<PutId, Edit>,
     /// In such a run: the value of each key after everything has healed.
     pub values: BTreeMap<Key, Option<String>>,
-    /// True if dead records are removed after a while.
+    /// True if deleted and expired records are removed after a while.
     pub reaps: bool,
     /// Reads that went backwards for one client, and the number of reads that were compared.
     pub backwards: (u64, u64),
@@ -135,7 +135,7 @@ impl History {
     }
 
     /// True if the put's version may be gone in the end although nothing supersedes it. If the run
-    /// removes dead records, tombstones and expired values go.
+    /// removes deleted and expired records, tombstones and expired values go.
     #[must_use]
     pub fn may_be_reaped(&self, put: PutId) -> bool {
         let entry = self.puts.get(&put);

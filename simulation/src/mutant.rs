@@ -24,7 +24,7 @@ pub enum Mutant {
     LastArrivalWins,
     /// A joining node claims to hold a partition that it never copied.
     IgnoredPartition,
-    /// A node removes a peer that does not answer.
+    /// A node removes a peer that does not respond.
     DeadIsRemoved,
     /// A node that left the ring forgets its data at once.
     LeaverDropsAll,
@@ -38,7 +38,7 @@ pub enum Mutant {
     ReleasesOnAdvertisement,
     /// A get asks only the first N holders.
     ReadersAloneConfirm,
-    /// A node deletes the data that it no longer owns as soon as it hears of the ring.
+    /// A node deletes the data that it no longer owns as soon as it receives the ring.
     DropBeforeConfirmed,
     /// A node keeps its epoch after it has removed a record that it wrote, or is to get keys again
     /// that it once had.
@@ -47,7 +47,7 @@ pub enum Mutant {
     TreeForgetsRemoval,
     /// Nodes do not remember the puts that were applied.
     PutsForgotten,
-    /// Nodes remember only the first version of each put that they heard of.
+    /// Nodes remember only the first version of each put that they received.
     FirstVersionRemembered,
     /// Only the retries of a router ask the other replicas, not those of a client.
     RetryAsksNobody,
@@ -57,11 +57,12 @@ pub enum Mutant {
     DeleteReadsTooFew,
     /// A coordinator limits the number of siblings, but not their bytes.
     RecordBytesUnbounded,
-    /// A node removes dead records after the grace period without asking any other node.
+    /// A node removes deleted and expired records after the grace period without asking any other
+    /// node.
     ReapWithoutEvidence,
-    /// A router believes a refusal although another attempt may have been applied.
+    /// A router trusts a refusal although another attempt may have been applied.
     RefusalForgetsAttempts,
-    /// A router believes the refusal of a resent message, although the first copy may be applied.
+    /// A router trusts the refusal of a resent message, although the first copy may be applied.
     RefusalForgetsFirstCopy,
     /// A replica reports only to the first copy of a merge that its version has lost.
     LossReportedOnce,
@@ -74,7 +75,7 @@ pub enum Mutant {
     CacheTrustedAfterFailedSync,
     /// The names of an owner that is still copying count for a listing.
     PendingOwnerLists,
-    /// A page of a listing ends where the longest answer does.
+    /// A page of a listing ends where the longest response does.
     LongestPageEnds,
     /// Only writes that a node coordinates wake those who wait at it.
     MergeWakesNobody,

@@ -50,7 +50,7 @@ pub(super) enum Body {
     Refused {
         call: u64,
     },
-    /// Client to coordinator, and the answer.
+    /// Client to coordinator, and the response.
     ClientOp {
         request: u64,
         ask: Box<ClientOp>,
@@ -59,7 +59,7 @@ pub(super) enum Body {
         request: u64,
         answer: Answer,
     },
-    /// Agent to agent, and the answer: `None` if the message is refused.
+    /// Agent to agent, and the response: `None` if the message is refused.
     Gossip {
         round: RoundId,
         message: Box<GossipMessage>,

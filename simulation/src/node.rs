@@ -61,7 +61,7 @@ pub(super) struct Call {
     pub(super) purpose: Purpose,
 }
 
-/// The client that waits for the answer of an operation.
+/// The client that waits for the response of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Requester {
     pub(super) client: Endpoint,
@@ -137,7 +137,7 @@ pub(super) struct HintDelivery {
     pub(super) sent: RecordDigest,
     /// The receivers that must have the record when the hint is dropped.
     pub(super) to: Vec<NodeId>,
-    /// Number of receivers that have not answered yet.
+    /// Number of receivers that have not responded yet.
     pub(super) open: usize,
     pub(super) failed: bool,
 }

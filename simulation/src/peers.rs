@@ -12,7 +12,7 @@ use dynamo_core::id::NodeId;
 use dynamo_core::requests::failure_detector::{FailureKind, PeerChange};
 use dynamo_core::requests::quorum::{GetEvent, PutEvent, ReplicaFailure};
 
-/// Time that a node waits for a peer's answer.
+/// Time that a node waits for a peer's response.
 const CALL_TIMEOUT: Duration = Duration::from_millis(600);
 
 /// Calls to peers.

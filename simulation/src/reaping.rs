@@ -30,8 +30,8 @@ pub(super) struct Reaping {
 
 /// The worker's part.
 impl World {
-    /// Begins a round for the next partition after `after` that has a dead record and whose first
-    /// owner is this node. Its partners have just been found equal.
+    /// Begins a round for the next partition after `after` that has a deleted or expired record and
+    /// whose first owner is this node. Its partners have just been found equal.
     pub(super) fn begin_reap(&mut self, at: usize, after: Option<PartitionId>) {
         let Some(grace) = self.config.reap else { return };
         if self.nodes[at].worker.reaping.is_some() {
@@ -106,7 +106,7 @@ impl World {
         }
     }
 
-    /// Removes dead records without asking, which no correct worker does (a bug, see
+    /// Removes deleted and expired records without asking, which no correct worker does (a bug, see
     /// [`Mutant::ReapWithoutEvidence`]).
     pub(super) fn reap_alone(&mut self, at: usize) {
         let (Some(grace), true) = (self.config.reap, self.config.is(Mutant::ReapWithoutEvidence))
@@ -126,7 +126,7 @@ impl World {
 
 /// The store's part.
 impl World {
-    /// True if the node heard of the record only recently, whatever its stamps say.
+    /// True if the node received the record only recently, whatever its stamps say.
     fn is_recent(&mut self, at: usize, key: Key, record: &Record) -> bool {
         let (now, age) = (self.now, self.config.reap.unwrap_or_default());
         let node = &self.nodes[at];

@@ -44,7 +44,7 @@ impl World {
         self.continue_catch_up(at, id);
     }
 
-    /// Hands the answers to the write, or waits for more.
+    /// Hands the responses to the write, or waits for more.
     pub(super) fn continue_catch_up(&mut self, at: usize, id: u64) {
         let Some(run) = self.nodes[at].catch_ups.remove(&id) else { return };
         let end = run.wait.end(&run.op);

@@ -32,7 +32,7 @@ use dynamo_core::versions::messages::operations::Deadlines;
 use dynamo_core::versions::repetition::WriteShape;
 use dynamo_core::versions::replica::PutCommand;
 
-/// Time after which the connection of an attempt without an answer breaks.
+/// Time after which the connection of an attempt without a response breaks.
 const ATTEMPT: Duration = Duration::from_millis(700);
 
 #[derive(Debug)]
@@ -65,7 +65,7 @@ struct Forward {
     /// The attempts that have not ended, by the numbers of their messages.
     running: BTreeMap<u64, Running>,
     timer: Option<Mono>,
-    /// The last answer of a coordinator.
+    /// The last response of a coordinator.
     answer: Option<Answer>,
 }
 
@@ -77,7 +77,7 @@ struct Running {
     is_resent: bool,
 }
 
-/// What a router believes at one moment.
+/// A router's view at one moment.
 struct Opinion {
     /// One bit for each node.
     down: u64,

@@ -277,9 +277,9 @@ impl World {
         (ticket, later)
     }
 
-    /// Checks the number of siblings if clients always present their last answer. Each client may
-    /// leave one sibling. Another one is allowed for each put whose answer never arrived, or that a
-    /// retry made twice. For those who watch, each owner writes at the end, too.
+    /// Checks the number of siblings if clients always present their last response. Each client may
+    /// leave one sibling. Another one is allowed for each put whose response never arrived, or that
+    /// a retry made twice. For those who watch, each owner writes at the end, too.
     pub(super) fn demand_bound(&mut self, key: Key, record: &Record) {
         if self.config.workload != Workload::Interleaved {
             return;
@@ -310,7 +310,7 @@ impl World {
         let mut holders = self.nodes.iter().filter(|node| node.confirms(key)).peekable();
         let has = |node: &Node| {
             let record = node.store.on_disk(key);
-            // Dead records may be removed at any time.
+            // Deleted and expired records may be removed at any time.
             let is_there = !record.is_empty() && !node.store.is_missing(key);
             is_there && (self.config.reap.is_none() || record.siblings().any(stays))
         };

@@ -151,7 +151,7 @@ impl Store {
         [&self.memory, &self.disk].iter().all(|tables| tables.scanned_tree() == tables.tree)
     }
 
-    /// Builds the tree anew if the classes of the buckets have changed.
+    /// Builds the tree again if the classes of the buckets have changed.
     pub(super) fn sort_buckets(&mut self, classes: &ByBucket<Class>) {
         for tables in [&mut self.memory, &mut self.disk] {
             if tables.classes.as_ref() != Some(classes) {

@@ -140,7 +140,7 @@ impl World {
         if self.watchers.is_empty() {
             return;
         }
-        // Answers that were lost before the heal are asked for again by then.
+        // Responses that were lost before the heal are asked for again by then.
         self.pass(POLL + NOTICE);
         for _ in 0..LAST_CHANGES {
             for key in 0..self.config.keys {

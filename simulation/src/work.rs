@@ -128,7 +128,7 @@ impl World {
         }
     }
 
-    /// Performs a worker's request. If there is a ticket, the answer waits until that ticket is
+    /// Performs a worker's request. If there is a ticket, the response waits until that ticket is
     /// durable.
     pub(super) fn do_work(&mut self, at: usize, work: Work) -> (WorkAnswer, Option<Ticket>) {
         let Some(document) = self.nodes[at].document() else {

@@ -163,7 +163,7 @@ impl World {
         self.move_on(at, VecDeque::from([event]));
     }
 
-    /// Handles the answer to a request of the worker.
+    /// Handles the response to a request of the worker.
     pub(super) fn worked(&mut self, at: usize, job: Job, answer: WorkAnswer) {
         let life = self.nodes[at].worker.life;
         match job {

@@ -41,7 +41,7 @@ pub(super) struct WriteRun {
     is_blind_delete: bool,
     /// The result of the last read, until the put begins.
     seen: Option<Record>,
-    /// The last hint kept by reference. The answer depends on it.
+    /// The last hint kept by reference. The response depends on it.
     pub(super) hint_ticket: Ticket,
 }
 
@@ -227,8 +227,8 @@ impl World {
         }
     }
 
-    /// Answers once the hints by reference behind the answer are durable too. Otherwise the copy of
-    /// a coordinator that is no primary might never be delivered.
+    /// Answers once the hints by reference behind the response are durable too. Otherwise the copy
+    /// of a coordinator that is no primary might never be delivered.
     fn acknowledge(&mut self, at: usize, asker: Requester, written: &Written, hint: Ticket) {
         let context = write_context(written.context.as_ref(), &written.minted, self.nodes[at].id);
         let etag = version_set_etag(&written.minted.record, self.wall(at));

@@ -24,7 +24,7 @@ pub struct Args {
     cluster_secret_file: Option<PathBuf>,
 }
 
-/// Runs the service until it is told to stop.
+/// Runs the service until shutdown.
 pub fn main(args: Args) -> ExitCode {
     let path = |path: PathBuf| path.display().to_string();
     let named = [

@@ -49,7 +49,7 @@ pub fn parse_view(json: &[u8]) -> Result<ClusterView, String> {
     ClusterView::for_process(snapshot).map_err(|e| e.to_string())
 }
 
-/// Asks the local agent for this host's identity until it answers. `None` if the process stops
+/// Asks the local agent for this host's identity until it responds. `None` if the process stops
 /// first.
 pub async fn learn_node(client: &PeerClient, agent: &str, shutdown: &Shutdown) -> Option<NodeId> {
     let mut told = false;

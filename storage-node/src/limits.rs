@@ -216,7 +216,7 @@ pub const UNREADABLE_PAUSE: Duration = Duration::from_millis(200);
 pub const UNREADABLE_RECORDS_MAX: usize = 1_000;
 
 /// Files set aside that are kept per file. The oldest is deleted first. They are evidence for an
-/// operator and of no use to the node, so all are deleted when the disk is full.
+/// operator and useless to the node, so all are deleted when the disk is full.
 pub const SET_ASIDE_MAX: usize = 2;
 
 /// Bytes reserved for deletes on a full disk: their log, and the pages that two commits of a
@@ -306,9 +306,9 @@ pub const PEER_GATHER_BYTES: usize = 256 * 1024;
 /// operation is sent alone.
 pub const PEER_BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Bytes of records in one answer to a replica message, well below `PEER_MESSAGE_BYTES_MAX`. Beyond
-/// it a read is refused, and the sender repeats it in a message of its own. A single larger record
-/// is sent alone.
+/// Bytes of records in one response to a replica message, well below `PEER_MESSAGE_BYTES_MAX`.
+/// Beyond it a read is refused, and the sender repeats it in a message of its own. A single larger
+/// record is sent alone.
 pub const REPLICA_ANSWER_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Time limit of one probe of a peer that is considered down.

@@ -69,7 +69,7 @@ pub enum CallError {
     #[error("the request exceeds the message size limit")]
     TooLarge,
     /// The response does not fit the request.
-    #[error("invalid answer: {0}")]
+    #[error("invalid response: {0}")]
     BadAnswer(String),
 }
 

@@ -44,7 +44,7 @@ impl Routers {
     /// Uses these credentials from the next call on.
     ///
     /// # Errors
-    /// If a URL, the CA or the key is malformed.
+    /// Fails if a URL, the CA or the key is malformed.
     pub fn set(&self, access: Access) -> Result<(), String> {
         if self.access().as_ref() != Some(&access) {
             let client = client(&access)?;
@@ -62,7 +62,7 @@ impl Routers {
         }
     }
 
-    /// A call of the handshake. Each router has [`REGION_GREET_TIMEOUT`] for it.
+    /// A handshake request, with a timeout of [`REGION_GREET_TIMEOUT`] per router.
     pub async fn json<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -73,10 +73,10 @@ impl Routers {
         let (method, content_type) = (Method::POST, "application/json");
         let ask = Ask { work: None, method, path: path.to_owned(), content_type, body };
         let response = self.call_within(Some(REGION_GREET_TIMEOUT), path, caller, &ask).await?;
-        serde_json::from_slice(&response).map_err(|_| CallError::bad("it is not that of a router"))
+        serde_json::from_slice(&response).map_err(|_| CallError::bad("it is not from a router"))
     }
 
-    /// Sends `ask` to `path`. If a router does not answer, the others are tried once each.
+    /// Sends `ask` to `path`. If a router does not respond, the others are tried once each.
     pub async fn call(
         &self,
         path: &str,
@@ -175,7 +175,7 @@ fn client(access: &Access) -> Result<reqwest::Client, String> {
         .map_err(|error| error.to_string())
 }
 
-/// The error with its deepest cause, which names what an operator can mend.
+/// The error with its root cause, which shows an operator what to fix.
 #[expect(clippy::needless_pass_by_value, reason = "used as the function of map_err")]
 fn failed(error: reqwest::Error) -> CallError {
     let deepest =

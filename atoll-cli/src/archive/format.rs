@@ -43,7 +43,7 @@ pub enum ArchiveError {
     /// The file ends early.
     #[error("the archive is incomplete")]
     Truncated,
-    /// There are bytes behind the end.
+    /// There is trailing data.
     #[error("there are extra bytes after the end of the archive")]
     Trailing,
     /// A checksum does not match.
@@ -53,7 +53,7 @@ pub enum ArchiveError {
     #[error("a block of {0} bytes is larger than any block")]
     BlockTooLarge(u64),
     /// The numbers of records or blocks differ from those stated at the end.
-    #[error("the archive does not have as many records as it says")]
+    #[error("the record count of the archive does not match its trailer")]
     Count,
     /// The content of a block is not a page of records.
     #[error("a block does not contain records: {0}")]

@@ -85,7 +85,7 @@ pub struct Manifest {
     pub defaults: BucketProps,
     /// Properties of the other buckets.
     pub buckets: BTreeMap<String, BucketProps>,
-    /// Those of them that stay in their region. An earlier release refuses a backup that has any.
+    /// The region-local buckets. An earlier release refuses a backup that has any.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub local_buckets: BTreeSet<String>,
     /// Buckets in which a delete wins over every write that has not seen it.

@@ -66,7 +66,7 @@ fn doubt(buckets: &BucketList) -> Option<String> {
     }
     let hosts = [
         ("still counting on", &buckets.counting),
-        ("no answer from", &buckets.silent),
+        ("no response from", &buckets.silent),
         ("an earlier release on", &buckets.outdated),
     ];
     let named = hosts.iter().filter(|(_, names)| !names.is_empty());
@@ -103,7 +103,7 @@ mod tests {
     #[test]
     fn only_an_incomplete_list_is_doubted() {
         let silent = BucketList { silent: vec!["a".into(), "b".into()], ..BucketList::default() };
-        assert_eq!(doubt(&silent).unwrap(), "no answer from a, b");
+        assert_eq!(doubt(&silent).unwrap(), "no response from a, b");
         assert_eq!(doubt(&BucketList { complete: true, ..silent }), None);
         assert!(doubt(&BucketList::default()).is_some(), "a router of an earlier release");
     }

@@ -28,7 +28,7 @@ pub(crate) fn is_agreed(question: &str) -> io::Result<bool> {
     Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
 }
 
-/// Ctrl-C as the wish to stop after the present step, so that a command can say how far it came.
+/// Ctrl-C as a request to stop after the current step, so that a command can say how far it came.
 /// The second Ctrl-C ends the process at once.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Interrupt(Arc<AtomicBool>);

@@ -16,7 +16,7 @@ use crate::text::Key;
 /// Objects of one batch. They are deleted while the next keys are listed.
 const BATCH_MAX: usize = 500;
 
-/// The wish to delete many objects.
+/// A request to delete many objects.
 #[derive(Debug)]
 pub(crate) struct DeleteMany {
     pub(crate) bucket: String,

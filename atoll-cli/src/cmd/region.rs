@@ -14,7 +14,7 @@ use crate::human::{rfc3339, time};
 use crate::output::{Done, Failure, Output, table};
 use crate::patience::patiently;
 
-/// Time between two looks at a running comparison.
+/// Polling interval for a running sync.
 const SYNC_POLL: Duration = Duration::from_millis(500);
 
 /// The other regions of this cluster.
@@ -29,27 +29,28 @@ pub enum RegionCommand {
         after_help = "Example:\n  atoll region link us https://atoll.us.example:7700 --local-name eu \\\n    --remote-api-key-file us-admin.key --remote-ca us-ca.crt"
     )]
     Link(super::region_link::Link),
-    /// List the other regions, and how far each is behind
+    /// List the other regions and their replication lag
     List,
-    /// Compare this region with others, and send in both directions what is missing
+    /// Compare this region with others, and send missing writes in both directions
     Sync {
         /// Name of the region. Default: all.
         name: Option<String>,
-        /// Wait until the regions are equal. Exit code 75 if a link is down, or records are held back.
+        /// Wait until the regions are in sync. Exit code 75 if a link is down, or records are held
+        /// back.
         #[arg(long)]
         wait: bool,
     },
-    /// Give up a region for good
+    /// Remove a region permanently
     ///
-    /// Nothing is kept for it any more, and its cluster is refused until it is wiped and founded
-    /// anew. Run it in every region that stays.
+    /// Writes and tombstones are no longer kept for it, and its cluster is refused until it is
+    /// wiped and bootstrapped again. Run this in every remaining region.
     Forget {
         /// Name of the region
         name: String,
         /// Do not ask for confirmation.
         #[arg(long, short)]
         yes: bool,
-        /// Forget it although its link is up.
+        /// Forget the region even if its link is up.
         #[arg(long)]
         force: bool,
     },
@@ -71,14 +72,16 @@ impl RegionCommand {
         }
         let is_up = |region: &RegionStatus| region.region == name && region.reachable;
         if !force && client.cluster().regions().await?.iter().any(is_up) {
-            let message = format!("the link to {name} is up; to give it up for good, add --force");
+            let message =
+                format!("the link to {name} is up; to remove it permanently, add --force");
             return Err(Failure::new(exit::CONFLICT, message));
         }
         if !yes && !can_ask() {
             return Err(Failure::new(exit::USAGE, "this cannot be undone; confirm it with --yes"));
         }
-        let question =
-            format!("Forget {name}? Writes that only that region has will never come here.");
+        let question = format!(
+            "Forget {name}? Writes that only that region has will never be replicated here."
+        );
         if !yes && !is_agreed(&question)? {
             return Err(Failure::new(exit::CONFLICT, "not forgotten"));
         }
@@ -86,7 +89,8 @@ impl RegionCommand {
         if output.is_json() {
             output.document(&json!({ "forgotten": name }))?;
         } else {
-            output.line(format!("{name} is forgotten; if settings name it, remove it there"))?;
+            output
+                .line(format!("{name} is forgotten; if it is in the settings, remove it there"))?;
         }
         Ok(exit::OK)
     }

@@ -22,16 +22,16 @@ use crate::exit;
 use crate::human::time;
 use crate::output::{Done, Failure, Output};
 
-/// Least time for one request. A probe waits for connections that time out.
+/// Minimum request timeout. A probe waits for connections that time out.
 const STEP_TIMEOUT_MS: u64 = 30_000;
 
-/// Time for which a failed probe is repeated, as a new key takes a moment to reach all routers.
+/// How long a failed probe is retried, as a new key takes a moment to reach all routers.
 const PROBE_PATIENCE: Duration = Duration::from_secs(6);
 
 /// Time for all hosts to bring the link up.
 const UP_PATIENCE: Duration = Duration::from_secs(60);
 
-/// Time for which the hosts of a cluster are asked again whether they have objects.
+/// How long to retry the check for whether a cluster has objects.
 const COUNT_PATIENCE: Duration = Duration::from_secs(30);
 
 const POLL: Duration = Duration::from_millis(500);
@@ -47,19 +47,20 @@ pub struct Link {
     /// File with an admin key of the other region; `-` for standard input. The key is not stored.
     #[arg(long, value_name = "FILE", env = "ATOLL_REMOTE_API_KEY_FILE")]
     remote_api_key_file: Option<PathBuf>,
-    /// PEM file with the CA of the other region [default: that of --ca].
+    /// PEM file with the CA of the other region [default: same as --ca].
     #[arg(long, value_name = "FILE", env = "ATOLL_REMOTE_CA_FILE")]
     remote_ca: Option<PathBuf>,
     /// Where this command reaches the other region, such as a forwarded port [default: URL].
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     remote_endpoint: Vec<String>,
-    /// Name for this region in the other [default: its present name there, or one from its id].
+    /// Name for this region in the other [default: its current name there, or one derived from its
+    /// id].
     #[arg(long, value_name = "NAME", value_parser = name)]
     local_name: Option<String>,
-    /// The routers of this region, as the other region reaches them [default: those of --endpoint].
+    /// The routers of this region, as the other region reaches them [default: same as --endpoint].
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     local_url: Vec<String>,
-    /// Link although both clusters hold data. Counters that exist in both add up.
+    /// Link even if both clusters hold data. Counters that exist in both add up.
     #[arg(long)]
     merge_data: bool,
     /// Return once the link is up, without waiting for the first sync.
@@ -77,7 +78,7 @@ struct Side {
     name: String,
     client: Client,
     profile: Profile,
-    /// How the other calls it, with a new key.
+    /// The credentials that the other cluster uses to call it, with a new key.
     access: Access,
 }
 
@@ -108,7 +109,8 @@ impl Side {
         Ok(Self { name: name.to_owned(), client, profile, access })
     }
 
-    /// Whether it has objects; `None` if its hosts cannot count them in time. A profile takes that for data.
+    /// Whether it has objects; `None` if its hosts cannot count them in time. A profile then
+    /// assumes that it has.
     async fn holds_data(&self) -> Result<Option<bool>, Failure> {
         let (cluster, end) = (self.client.cluster(), Instant::now() + COUNT_PATIENCE);
         while Instant::now() < end {
@@ -156,7 +158,7 @@ impl Side {
         Ok(())
     }
 
-    /// Waits until the link to `other` is up, and its warnings have either passed or lasted.
+    /// Waits until the link to `other` is up, and its warnings have either cleared or persisted.
     async fn until_up(&self, other: &Self) -> Result<RegionStatus, Failure> {
         let end = Instant::now() + UP_PATIENCE;
         loop {
@@ -293,7 +295,7 @@ impl Link {
         if mine.default_n != theirs.default_n && mine.link_to(theirs.cluster).is_none() {
             let (mine, theirs) = (mine.default_n, theirs.default_n);
             return refuse(format!(
-                "buckets have n={mine} by default here and n={theirs} in {name}; found both clusters with the same n"
+                "buckets have n={mine} by default here and n={theirs} in {name}; bootstrap both clusters with the same n"
             ));
         }
         let is_merge =
@@ -310,8 +312,8 @@ impl Link {
                 return Err(Failure::new(exit::UNAVAILABLE, message));
             }
         }
-        let risk = "both clusters hold data, and a link merges it for good: counters that exist in \
-                    both add up, also if one is an import of the other";
+        let risk = "both clusters hold data, and a link merges it permanently: counters that \
+                    exist in both add up, even if one is an import of the other";
         if !can_ask() || !is_agreed(&format!("{risk}. Link them?"))? {
             return refuse(format!("{risk}; link an empty cluster, or confirm with --merge-data"));
         }

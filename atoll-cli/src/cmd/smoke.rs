@@ -128,5 +128,5 @@ async fn expect(bucket: &Bucket, key: &str, values: &[&str]) -> Result<Option<Co
 }
 
 fn wrong(what: &str) -> Failure {
-    Failure::new(exit::FAILURE, format!("wrong answer: {what}"))
+    Failure::new(exit::FAILURE, format!("wrong response: {what}"))
 }

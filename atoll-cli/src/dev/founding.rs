@@ -77,7 +77,7 @@ pub(super) async fn wait_for_link(router: &Place, access: &Access) -> Result<(),
     loop {
         let problem = match get::<Vec<RegionStatus>>(&http, &url).await.map(|mut all| all.pop()) {
             Ok(Some(link)) if link.reachable => return Ok(()),
-            Ok(link) => link.and_then(|link| link.problem).unwrap_or("no worker answers".into()),
+            Ok(link) => link.and_then(|link| link.problem).unwrap_or("no worker responds".into()),
             Err(reason) => reason,
         };
         if Instant::now() >= deadline {

@@ -1,5 +1,5 @@
-//! Two development clusters as regions. Each reaches the routers of the other through a port that
-//! can be cut and delayed.
+//! Two development clusters as regions. Each reaches the routers of the other through a proxy that
+//! simulates network partitions and latency.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -19,17 +19,17 @@ use crate::output::Failure;
 /// The names of the regions. The second is also its folder in the directory of the first.
 pub(super) const NAMES: [&str; 2] = ["region-1", "region-2"];
 
-/// Distance between the ports of the two.
+/// Port offset between the two regions.
 const PORTS_PER_REGION: u16 = HOSTS_MAX * PORTS_PER_HOST;
 
-/// Distance of the port of a region's link from that of its first router.
+/// Offset of a region's link port from its first router's port.
 const LINK_PORT: u16 = 3;
 
-/// Bytes that are read at once, and such pieces on their way in one direction of a connection.
+/// The read buffer size, and the maximum chunks in flight in each direction of a connection.
 const PIECE_BYTES: usize = 64 * 1024;
 const PIECES_MAX: usize = 64;
 
-/// The other region, as the workers of a cluster get to know it.
+/// The other region, as configured for the workers of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OtherRegion {
     pub name: &'static str,
@@ -59,7 +59,7 @@ pub(super) fn second(first: &mut DataDir, args: &ClusterArgs) -> Result<Option<D
         data,
         ..args.clone()
     })?;
-    // So that a context from one region is good in the other.
+    // So that a context from one region is valid in the other.
     second.cluster.secret.clone_from(&first.cluster.secret);
     second.save()?;
     first.cluster.other_region = Some(described(&second, NAMES[1])?);
@@ -80,8 +80,8 @@ fn address(dir: &DataDir, offset: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, dir.cluster.base_port + offset).into()
 }
 
-/// Passes connections on to the routers of `dir` in turn, each way after `delay`. While `is_cut`,
-/// there are none.
+/// Proxies connections round-robin to the routers of `dir`, adding `delay` in each direction. Drops
+/// all connections while `is_cut`.
 pub(super) async fn serve_link(
     dir: &DataDir,
     delay: Duration,

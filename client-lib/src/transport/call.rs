@@ -111,7 +111,7 @@ type Exchanged = Result<Answer, ExchangeError>;
 struct Flights<'a>(Vec<(Arc<str>, Boxed<'a, Exchanged>)>);
 
 impl Flights<'_> {
-    /// The first attempt to finish. Pends for ever if there is none.
+    /// The first attempt to finish. Pends forever if there is none.
     async fn next(&mut self) -> (Arc<str>, Exchanged) {
         poll_fn(|cx| {
             for (index, (_, exchange)) in self.0.iter_mut().enumerate() {
@@ -337,7 +337,7 @@ impl Call<'_> {
     }
 }
 
-/// The output of `future`. Pends for ever if there is none.
+/// The output of `future`. Pends forever if there is none.
 async fn when<F: Future>(future: Option<F>) -> F::Output {
     match future {
         Some(future) => future.await,

@@ -68,7 +68,7 @@ impl Endpoint {
 
     fn trust(&mut self) {
         if self.health != Health::Trusted {
-            tracing::info!(endpoint = %self.base, "endpoint answers again");
+            tracing::info!(endpoint = %self.base, "endpoint responds again");
         }
         (self.health, self.probe) = (Health::Trusted, None);
     }

@@ -128,7 +128,7 @@ pub const LOAD_OUT_OF_BALANCE_MILLI: i64 = 150;
 /// for.
 pub const LOAD_JUDGED_MIN: u64 = 400;
 
-/// Partitions that are named as out of sync in one answer and in the metrics of one worker, the
+/// Partitions that are named as out of sync in one response and in the metrics of one worker, the
 /// worst first: enough to see what they have in common. Their total number is given too.
 pub const PARTITIONS_BEHIND_SHOWN_MAX: usize = 20;
 

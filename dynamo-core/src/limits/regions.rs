@@ -1,4 +1,4 @@
-//! The bounds of links between regions.
+//! Limits of cross-region replication.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ pub const LINKS_KNOWN_MAX: usize = 128;
 /// Bytes of the name of a region; longer: refused.
 pub const REGION_NAME_BYTES_MAX: usize = 32;
 
-/// Buckets that a status names as unlike in the other region. The next ones show when these are mended.
+/// Maximum mismatched buckets listed in a status. The rest appear once these are fixed.
 pub const UNLIKE_BUCKETS_MAX: usize = 20;
 
-/// Pause before anything that has failed between regions is tried again.
+/// Retry delay after any cross-region failure.
 pub const REGION_RETRY: Duration = Duration::from_secs(1);
 
 /// Rows of the outbox of one node, of about 100 bytes each. Beyond it no more are kept, and the
@@ -46,8 +46,8 @@ pub const OUTBOX_REFUSED_BYTES_PER_S: u64 = 16 * 1024;
 /// Lag in milliseconds up to which a region counts as caught up. A busy link always has some.
 pub const REGION_LAG_MS_MAX: u64 = 2_000;
 
-/// Time for which a link may be in trouble before the cluster is `degraded`. The restart of a worker
-/// or of a router takes less.
+/// How long a link may fail before the cluster is `degraded`. Longer than a worker or router
+/// restart.
 pub const REGION_TROUBLE_MAX: Duration = Duration::from_secs(10);
 
 /// A comparison waits for a backlog, unless that has not shrunk for this long.

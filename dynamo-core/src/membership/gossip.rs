@@ -65,7 +65,7 @@ pub enum GossipEffect {
     },
     /// Make the accepted parts durable, then apply them.
     Accept(Judged),
-    /// Publish [`Gossip::host_addresses`]: a host has answered at another address than before.
+    /// Publish [`Gossip::host_addresses`]: a host has responded at another address than before.
     HostFound,
     /// The round is over.
     Done {
@@ -84,7 +84,7 @@ pub enum GossipEvent {
     },
     /// Gossip a change to this node now, without waiting for its turn.
     Announce(NodeId),
-    /// The peer answered.
+    /// The peer responded.
     Answer {
         round: RoundId,
         /// The response.
@@ -237,7 +237,7 @@ impl Gossip {
         }
         self.hosts.prune(view);
         let mut peers = Vec::from_iter(choose(view, seeds, entropy));
-        // Hosts that do not answer must not hold up the ordinary rounds.
+        // Hosts that do not respond must not hold up the ordinary rounds.
         let free = (GOSSIP_ROUNDS_MAX / 2).saturating_sub(self.rounds.len());
         peers.extend(std::iter::from_fn(|| self.hosts.next(view, now)).take(free));
         peers.into_iter().map(|peer| self.open(view, peer, now)).collect()
@@ -320,7 +320,7 @@ impl Gossip {
         }
     }
 
-    /// Answers a request of a peer.
+    /// Handles a request of a peer.
     ///
     /// A rejected message has no effect.
     pub fn on_request(

@@ -37,9 +37,9 @@ struct At {
 #[derive(Debug, Clone, Default)]
 pub(super) struct HostAddresses {
     known: BTreeMap<NodeId, At>,
-    /// Addresses that messages came from. The node has not answered there yet.
+    /// Addresses that messages came from. The node has not responded there yet.
     heard: BTreeMap<NodeId, At>,
-    /// The member greeted last. They are greeted in the order of their ids.
+    /// The member contacted last. Members are contacted in ID order.
     greeted: Option<NodeId>,
 }
 
@@ -69,7 +69,7 @@ impl HostAddresses {
     }
 
     fn greet(&mut self, view: &Membership) -> Option<Peer> {
-        // If this node's address is an IP address, its peers look up no name: it need not greet
+        // If this node's address is an IP address, its peers look up no name: it need not contact
         // them.
         port_behind_name(view, view.me())?;
         let after = self.greeted.map_or(Unbounded, Excluded);

@@ -79,7 +79,7 @@ impl Plan {
         matches!(self.changes.first(), Some(Change::Init { .. }))
     }
 
-    /// The plan's name, as `If-Match` and answers show it.
+    /// The plan's ID, as used in `If-Match` and in responses.
     pub fn tag(&self) -> String {
         format!("{:016x}", self.hash)
     }

@@ -81,8 +81,8 @@ impl Profile {
     }
 }
 
-/// Milliseconds by which a clock is at least ahead, if it showed `theirs` during a call. Negative if
-/// it is behind. A slow call is never taken for skew.
+/// A lower bound, in milliseconds, on how far ahead a clock is that read `theirs` during a call.
+/// Negative if it is behind. Latency is never mistaken for skew.
 pub fn clock_skew_ms((sent, received): (WallMs, WallMs), theirs: WallMs) -> i64 {
     let over = |a: WallMs, b: WallMs| i64::try_from(a.0.saturating_sub(b.0)).unwrap_or(i64::MAX);
     over(theirs, received) - over(sent, theirs)
@@ -205,7 +205,7 @@ pub enum VaultRequest {
 /// The credentials that a storage node has decrypted.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unsealed {
-    /// Those of this cluster, the signing key first.
+    /// The context keys of this cluster, with the signing key first.
     pub context_keys: Vec<ContextKey>,
     /// Only for the worker of the node's own host.
     pub links: BTreeMap<ClusterId, UnsealedLink>,

@@ -1,8 +1,8 @@
 //! Regions: clusters that merge each other's records.
 //!
-//! A region sends the keys that its clients have written, from an outbox. It also compares its trees
-//! with those of the others, and sends what they lack. Nobody passes on what it has received from the
-//! outbox of another. Records carry their clocks, so one that arrives twice changes nothing.
+//! A region sends the keys that its clients have written, from an outbox. It also compares its
+//! trees with those of the others, and sends what they lack. Writes received from another region's
+//! outbox are not forwarded. Records carry their clocks, so one that arrives twice changes nothing.
 //!
 //! To the workers of a cluster, another region is like one node that holds everything. Its routers
 //! play that part. A comparison with it is an [`Exchange`](crate::repair::merkle::exchange::Exchange)

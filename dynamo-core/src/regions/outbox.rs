@@ -1,12 +1,12 @@
-//! The outbox of a node: for each region, the keys that the node has coordinated a write of, and has
-//! not sent since. A key that is written many times has one row, and its present record is sent.
+//! A node's outbox: for each region, the keys with unsent writes that this node coordinated. A key
+//! that is written many times has one row, and its current record is sent.
 //!
 //! | part of a row | bytes |
 //! |---|---|
 //! | key | the cluster of the region, `u128`; the [`Lane`]; the storage key of the record |
 //! | value | version of this form; [`Row::since`], `u64`; [`Row::digest`], `u128`; [`Row::bytes`], `u32`; all big-endian |
 //!
-//! Invariant: a row goes only if no write has come since it was read.
+//! Invariant: a row is removed only if its key has not been written since the row was read.
 
 use std::ops::Range;
 
@@ -22,10 +22,10 @@ use crate::time::WallMs;
 use crate::versions::clock::digest::RecordDigest;
 use crate::versions::clock::record::Record;
 
-/// The version of the form of a row.
+/// The row format version.
 const FORMAT: u8 = 1;
 
-/// Rows that were refused wait apart, so that they hold up no other.
+/// Rejected rows have a separate queue, so that they do not block other rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Lane {
@@ -33,7 +33,7 @@ pub enum Lane {
     Refused = 1,
 }
 
-/// A key that waits.
+/// A queued key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Row {
     /// The time of its first write that was not sent.
@@ -72,7 +72,7 @@ pub fn messages(rows: &[Row]) -> Vec<Range<usize>> {
     parts
 }
 
-/// The number of rows from the first on whose records fit into `bytes_max`. The first always does.
+/// The number of leading rows whose records fit into `bytes_max`. The first row always counts.
 fn fitting(rows: impl Iterator<Item = Row>, bytes_max: usize) -> usize {
     let mut bytes = 0;
     let fits = |(place, row): &(usize, Row)| {
@@ -83,20 +83,21 @@ fn fitting(rows: impl Iterator<Item = Row>, bytes_max: usize) -> usize {
 }
 
 impl Row {
-    /// The row of a write at `now` that has left `record`.
+    /// The row for a write at `now` that produced `record`.
     pub fn of_write(record: &Record, now: WallMs) -> Self {
         let bytes = u32::try_from(record.payload_bytes()).unwrap_or(u32::MAX);
         Self { since: now, digest: RecordDigest::of(record), bytes }
     }
 
-    /// This row of a write, in the place of the one that its key has had.
+    /// Combines the row of a new write with the key's previous row.
     #[must_use]
     pub fn after(self, before: Option<Self>) -> Self {
         Self { since: before.unwrap_or(self).since, ..self }
     }
 
-    /// The lane and the form of this row of `lane`, after the region has answered for `sent`, which
-    /// was read at `read_at`. It goes if the region has taken it, and no write has come since.
+    /// The new lane and content of this row of `lane`, after the region responded to `sent`, which
+    /// was read at `read_at`. The row is removed if the region accepted it and there is no newer
+    /// write.
     pub fn after_answer(
         self,
         lane: Lane,
@@ -114,7 +115,7 @@ impl Row {
         [&[FORMAT][..], &since, &digest, &self.bytes.to_be_bytes()].concat()
     }
 
-    /// Reads a row. One that is damaged stands for a write of unknown age: sending does no harm.
+    /// Decodes a row. A corrupt row is treated as a write of unknown age, since resending is safe.
     pub fn decode(bytes: &[u8]) -> Self {
         let read = || {
             let (since, rest) = bytes.strip_prefix(&[FORMAT])?.split_first_chunk()?;

@@ -1,5 +1,5 @@
-//! The decisions of a worker that sends an outbox: which rows of a page travel, and when the next
-//! page is asked for, and how large.
+//! The policy for sending an outbox: which rows of a page are sent, and the timing and size of the
+//! next page.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::repair::messages::tree::ObjectDto;
 pub struct Sorted {
     /// Their records are sent.
     pub wanted: Vec<Waiting>,
-    /// Their bucket has been told to stay here since. They count as sent.
+    /// Their bucket has since become region-local. They count as sent.
     pub dropped: Vec<Waiting>,
     /// Their bucket is held back. They count as refused.
     pub hopeless: Vec<Waiting>,
@@ -52,12 +52,12 @@ pub struct Page {
     pub next: Option<ObjectDto>,
     /// [`Sorted::hopeless`].
     pub hopeless: Vec<Waiting>,
-    /// The time that it has taken; `None` if some record got no answer.
+    /// The time that it has taken; `None` if some record got no response.
     pub took: Option<Duration>,
 }
 
 impl Page {
-    /// The request for the next page, and the pause before it. `report` has the region's answers.
+    /// The request for the next page, and the pause before it. `report` has the region's responses.
     pub fn conclude(self, mut report: OutboxRequest) -> (OutboxRequest, Duration) {
         let wasted: u64 = report.refused.iter().map(|Waiting(_, row)| u64::from(row.bytes)).sum();
         report.refused.extend(self.hopeless);
@@ -100,7 +100,7 @@ mod tests {
         Waiting(ObjectDto::from(&object), Row { bytes, ..Row::decode(&[]) })
     }
 
-    /// A page in the middle of its lane, with an answer for every record.
+    /// A page in the middle of its lane, with a response for every record.
     fn page() -> Page {
         let (next, took) = (Some(row(0).0), Some(Duration::ZERO));
         Page { bytes: OUTBOX_PAGE_BYTES_MIN, is_empty: false, next, hopeless: Vec::new(), took }

@@ -8,7 +8,7 @@
 //! - a *former holder* holds it without owning it. It gets every write until it gives its copy up,
 //!   and answers reads in the place of a pending owner;
 //! - a write must reach its quorum among the owners and, while one is pending, among the holders;
-//! - a read asks owners and holders. It needs to hear all of them but N − R, as at rest. So it meets
+//! - a read asks owners and holders. All but N − R of them must respond, as usual. So it meets
 //!   every quorum of a write, whichever of these nodes the writer took for owners and holders.
 //!
 //! A node that has left the ring may be dead, and then never gives its copy up. So it takes no part

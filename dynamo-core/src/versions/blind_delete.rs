@@ -1,6 +1,6 @@
 //! A delete without a context. Its coordinator reads the key, and deletes what it finds.
 //!
-//! The read waits for every replica that answers in time, and absence must be confirmed. So the
+//! The read waits for every replica that responds in time, and absence must be confirmed. So the
 //! delete removes what any get would find, or is refused.
 //!
 //! In a last-write-wins bucket it always stores a tombstone, because the value may be on fallbacks

@@ -1,6 +1,6 @@
 //! HTTP header names, and the encoding of numbers in internal headers.
 
-/// Opaque causal context, on requests and answers.
+/// Opaque causal context, on requests and responses.
 pub const CONTEXT: &str = "x-atoll-context";
 /// Set to `true` on a 404 for a key that was deleted.
 pub const DELETED: &str = "x-atoll-deleted";
@@ -25,7 +25,7 @@ pub const DURABILITY: &str = "x-atoll-durability";
 pub const META_PREFIX: &str = "x-atoll-meta-";
 /// Deadline of a client request in milliseconds.
 pub const TIMEOUT_MS: &str = "x-atoll-timeout-ms";
-/// Identity of a request in logs and answers.
+/// Identity of a request in logs and responses.
 pub const REQUEST_ID: &str = "x-request-id";
 /// The client's own id of a put: retries with the same one are applied once.
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";

@@ -53,8 +53,8 @@ impl Agent {
         });
     }
 
-    /// Logs once that this node has left for good. It is an error if the node starts in this state,
-    /// or if it was removed by force: it then runs without purpose until an operator acts.
+    /// Logs once that this node has left permanently. It is an error if the node starts in this
+    /// state, or if it was removed by force: it then runs without purpose until an operator acts.
     fn observe_removal(&self, view: &Membership) {
         let removed = i64::from(view.is_removed());
         let news = removed > self.metrics.removed.get();

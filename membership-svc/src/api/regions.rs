@@ -74,7 +74,7 @@ pub async fn registers(
 /// `GET /v1/links/buckets`.
 ///
 /// # Errors
-/// 503 before the founding.
+/// 503 before the cluster is bootstrapped.
 pub async fn offer(State(state): State<ApiState>) -> Result<Json<Offer>, Problem> {
     shared_buckets::offer(&state.agent.view())
         .map(Json)
@@ -117,7 +117,7 @@ pub async fn set_default(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Makes a change, and tells all hosts. False if it changes nothing.
+/// Applies a change and broadcasts it to all hosts. False if it changes nothing.
 async fn change(
     state: &ApiState,
     change: impl FnOnce(&Membership) -> Result<Option<Delta>, LinkError>,

@@ -1,6 +1,6 @@
-//! Turns a coordinator's answer into the client's: status, headers and body exactly as the API
-//! describes them. Every header is built here, so that nothing of the coordinator's own HTTP answer
-//! is passed through by accident.
+//! Turns a coordinator's response into the client's: status, headers and body exactly as the API
+//! describes them. Every header is built here, so that nothing of the coordinator's own HTTP
+//! response is passed through by accident.
 //!
 //! | module | builds |
 //! |---|---|
@@ -43,7 +43,7 @@ pub struct Coordinated {
 /// The way of one operation to its coordinator and back.
 #[derive(Debug, Clone, Copy)]
 pub struct Trip {
-    /// The coordinator that answered.
+    /// The coordinator that responded.
     pub coordinator: NodeId,
     /// Reason for the choice of the first coordinator.
     pub reason: ChoiceReason,

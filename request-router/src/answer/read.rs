@@ -1,4 +1,4 @@
-//! Answers of GET and HEAD.
+//! Responses of GET and HEAD.
 
 use axum::body::Body;
 use axum::response::Response;

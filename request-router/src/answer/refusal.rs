@@ -8,7 +8,7 @@ use service_kit::http::error::{ErrorCode, Problem};
 
 use crate::refused::Refused;
 
-/// Headers of a refusal that are for the client. All other headers of a coordinator's answer are
+/// Headers of a refusal that are for the client. All other headers of a coordinator's response are
 /// only for our own processes.
 const KEPT: [HeaderName; 12] = [
     HeaderName::from_static(CONTEXT),

@@ -108,7 +108,7 @@ fn version<'a>(view: &'a SiblingView, value: Option<&'a Bytes>) -> Sibling<'a> {
     }
 }
 
-/// Encodes a document of an answer.
+/// Encodes a document of a response.
 ///
 /// # Errors
 /// 500. Only a bug can cause it.
@@ -125,8 +125,8 @@ pub fn to_json(document: &impl Serialize) -> Result<Vec<u8>, Problem> {
 /// Adds a document to `out`.
 pub fn write_json(document: &impl Serialize, out: &mut Vec<u8>) -> Result<(), Problem> {
     serde_json::to_writer(out, document).map_err(|error| {
-        tracing::error!(%error, "an answer could not be encoded");
-        Problem::new(ErrorCode::Internal, "the answer could not be encoded")
+        tracing::error!(%error, "a response could not be encoded");
+        Problem::new(ErrorCode::Internal, "the response could not be encoded")
     })
 }
 

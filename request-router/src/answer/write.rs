@@ -1,4 +1,4 @@
-//! Answers of PUT, POST and DELETE.
+//! Responses of PUT, POST and DELETE.
 
 use axum::body::Body;
 use axum::response::Response;

@@ -153,7 +153,7 @@ async fn pages(
     (pages, problem)
 }
 
-/// The refusal if too few holders answered. If one of them was only overloaded, its own refusal is
+/// The refusal if too few holders responded. If one of them was only overloaded, its own refusal is
 /// passed on, because it says when to try again.
 pub(super) fn too_few(got: usize, quorum: usize, problem: Option<Problem>) -> Problem {
     if let Some(problem) = problem.filter(|problem| problem.code() == ErrorCode::Overloaded) {

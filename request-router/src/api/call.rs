@@ -165,7 +165,7 @@ impl<'a> Call<'a> {
         match self.principal() {
             Some(who) if permits(who) => Ok(()),
             Some(who) => Err(keys.forbidden(who, scope)),
-            // The guard lets nobody through without a principal.
+            // The guard rejects requests without a principal.
             None => Err(Problem::new(ErrorCode::Unauthorized, "a valid API key is required")),
         }
     }

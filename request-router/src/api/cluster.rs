@@ -1,4 +1,4 @@
-//! The routes of `/v1/cluster…` that the membership agent answers: members and staged changes. The
+//! The routes of `/v1/cluster…` that the membership agent responds: members and staged changes. The
 //! router only checks that a body is unambiguous JSON. The agent interprets it.
 
 use axum::body::Body;

@@ -31,7 +31,7 @@ pub struct Health {
     status: &'static str,
     /// Members of the ring.
     nodes: usize,
-    /// Members whose storage process answered just now.
+    /// Members whose storage process responded just now.
     nodes_reachable: usize,
     /// Partitions of the ring.
     partitions: u32,

@@ -1,5 +1,5 @@
 //! `/v1/hints…`: writes that wait for a node to come back, over all storage nodes. A sync point
-//! tells when all hints of a moment have been delivered. Nodes that do not answer are listed as
+//! tells when all hints of a moment have been delivered. Nodes that do not respond are listed as
 //! unreachable.
 
 use axum::extract::{Path, Request, State};
@@ -41,7 +41,7 @@ pub struct NodeHints {
     node: String,
     /// Its name.
     name: String,
-    /// True if it answered.
+    /// True if it responded.
     reachable: bool,
     /// The error code of a node that answered without a report.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -99,7 +99,7 @@ pub struct SyncPoint {
     id: String,
     /// True if every node has delivered all hints from before the point.
     done: bool,
-    /// Hints from before the point that still wait, at the nodes that answered.
+    /// Hints from before the point that still wait, at the nodes that responded.
     hints: u64,
     /// Each node's part.
     nodes: Vec<NodePoint>,

@@ -59,7 +59,7 @@ fn no_partition(asked: impl std::fmt::Display, partitions: Partitions) -> Proble
     Problem::new(ErrorCode::Unprocessable, detail)
 }
 
-/// A JSON answer that caches must not store.
+/// A JSON response that caches must not store.
 fn fresh_json(value: impl serde::Serialize) -> Response {
     let mut response = JsonAnswer(value).into_response();
     let no_store = http::HeaderValue::from_static("no-store");

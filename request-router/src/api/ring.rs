@@ -114,7 +114,7 @@ pub struct Preference {
     n: u8,
     /// The version of the ring that this response is based on.
     ring_version: String,
-    /// The preference list in order, then former holders that still answer reads.
+    /// The preference list in order, then former holders that still serve reads.
     list: Vec<Place>,
 }
 

@@ -1,5 +1,5 @@
 //! `/v1/transfers…`: transfers of partitions, over the workers of all nodes. A node that did not
-//! answer is listed, but not counted.
+//! respond is listed, but not counted.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
 //! Measurements of each storage node from this router's own traffic: requests in flight, latency,
-//! and if it answers at all. There is one lock, held for a few table look-ups per request.
+//! and if it responds at all. There is one lock, held for a few table look-ups per request.
 //!
 //! Not here: the choice of a coordinator from these measurements
 //! ([`dynamo_core::requests::routing`]).
@@ -43,11 +43,11 @@ struct Traffic {
     in_flight: u32,
     /// Gets that wait there for a change. They are no load.
     watches: u32,
-    /// Time of its last answer.
+    /// Time of its last response.
     answered: Mono,
     /// Time of the last ping on behalf of a watch.
     checked: Mono,
-    /// The last answer, and the last late request, that the failure detector was told of.
+    /// The last response, and the last late request, that the failure detector was told of.
     told_answer: Once,
     told_late: Once,
 }
@@ -68,7 +68,7 @@ impl Once {
     }
 }
 
-/// One request that a node has not answered yet. Dropping it removes it from the count.
+/// One request that a node has not responded yet. Dropping it removes it from the count.
 #[derive(Debug)]
 pub struct InFlight<'a> {
     balance: &'a Balance,
@@ -132,8 +132,8 @@ impl Balance {
         Watching { balance: self, node }
     }
 
-    /// Has `node` pinged if nothing was heard of it lately. A watch needs this, because it cannot
-    /// tell a node that is gone from one at which nothing changes.
+    /// Schedules a ping of `node` if it has not responded recently. A watch needs this, because it
+    /// cannot tell a node that is gone from one at which nothing changes.
     pub fn check_silent(&self, node: NodeId, now: Mono) {
         let mut inner = self.inner.lock();
         let traffic = inner.traffic.entry(node).or_default();
@@ -159,7 +159,7 @@ impl Balance {
     /// `node` did not respond.
     pub fn failed(&self, node: NodeId, now: Mono, kind: FailureKind) {
         let mut inner = self.inner.lock();
-        // The next answer is news, however soon it comes.
+        // The next response is news, however soon it comes.
         inner.traffic.entry(node).or_default().told_answer = Once::default();
         let change = inner.failures.on_failure(node, now, kind, &mut OsEntropy);
         drop(inner);
@@ -183,8 +183,8 @@ impl Balance {
         doubted.into_iter().filter(|node| inner.failures.reachable(*node)).collect()
     }
 
-    /// Reports the ping of a node that was late; `failure` is `None` if it answered. Otherwise it
-    /// is pinged again until it answers or counts as down.
+    /// Reports the ping of a node that was late; `failure` is `None` if it responded. Otherwise it
+    /// is pinged again until it responds or counts as down.
     pub fn pinged(&self, node: NodeId, now: Mono, failure: Option<FailureKind>) {
         let Some(kind) = failure else { return };
         self.failed(node, now, kind);

@@ -1,5 +1,5 @@
-//! Sends the operations that arrive together to their coordinator in one message, and hands each its
-//! answer as soon as that comes.
+//! Sends the operations that arrive together to their coordinator in one message, and hands each
+//! its response as soon as that comes.
 //!
 //! Invariants: no operation waits for an earlier message, so there is no queue. Every operation gets
 //! one reply. A message is given up once nobody waits for any of its responses.
@@ -234,7 +234,7 @@ impl Waiting {
         reader.push(part);
         while let Some((line, values)) = reader.take()? {
             let reply = self.replies.get_mut(line.index).and_then(Option::take);
-            // Fails if the operation has had another answer, or its client is gone.
+            // Fails if the operation has had another response, or its client is gone.
             reply
                 .ok_or(FrameError::Body)?
                 .send(Some(reply_of(line.result, values, self.is_resent)))

@@ -3,7 +3,7 @@
 //!
 //! If a coordinator cannot be reached, refuses without an effect, or is late, the router asks the
 //! next one. Sending a write twice is safe: both attempts carry the same put id, so readers see the
-//! write once. The first answer wins; the other attempts are dropped.
+//! write once. The first response wins; the other attempts are dropped.
 //!
 //! | module | contents |
 //! |---|---|
@@ -91,7 +91,7 @@ impl<'a> Forward<'a> {
     }
 }
 
-/// The successful answer of a coordinator.
+/// The successful response of a coordinator.
 #[derive(Debug)]
 struct Answer {
     versions: VersionsView,
@@ -125,8 +125,8 @@ impl Reply {
     }
 }
 
-/// Reports to the balance that `node` has not answered after `waited`, as far as `error` is evidence
-/// against it.
+/// Reports to the balance that `node` has not responded after `waited`, as far as `error` is
+/// evidence against it.
 pub(crate) fn note_failure(
     balance: &Balance,
     node: NodeId,

@@ -88,7 +88,7 @@ async fn probe(app: App, node: NodeId, cause: Cause) {
     }
 }
 
-/// `None` if the node answers.
+/// `None` if the node responds.
 async fn ping(app: &App, node: NodeId) -> Option<FailureKind> {
     let ring = app.watch.current();
     let info = ring.as_ref().and_then(|ring| ring.view.node(node));
@@ -98,7 +98,7 @@ async fn ping(app: &App, node: NodeId) -> Option<FailureKind> {
     let started = app.clock.mono();
     let request = PeerRequest {
         address,
-        // Any node at this address may answer, as for client requests.
+        // Any node at this address may respond, as for client requests.
         receiver: None,
         method: Method::GET,
         path: PING,

@@ -1,7 +1,7 @@
 //! Sends a watch to one node at a time until one of them answers.
 //!
-//! A node may take a minute for its response, so silence proves nothing here. Nobody else is asked
-//! beside it, and its time says nothing about its speed. Instead, a node that is silent for a while
+//! A node may take a minute for its response, so silence proves nothing here. The request is not
+//! hedged, and its time says nothing about its speed. Instead, a node that is silent for a while
 //! gets a ping now and then. If it is gone, the next one is asked with the time that is left. It
 //! begins with a read, so no change is missed.
 
@@ -173,7 +173,7 @@ impl Router {
         }
     }
 
-    /// The refusal if no node has answered.
+    /// The refusal if no node has responded.
     fn unanswered(&self, forward: &Forward<'_>) -> Problem {
         let problem = if self.clock.remaining(forward.deadline).is_zero() {
             let detail = "no replica of the key responded before the deadline";

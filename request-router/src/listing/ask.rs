@@ -60,7 +60,7 @@ impl<'c> Asked<'c> {
         }
     }
 
-    /// Waits for the next answer, and gives up if none can come.
+    /// Waits for the next response, and gives up if none can come.
     pub(super) async fn next(&mut self, op: &mut PageOp) {
         match self.calls.join_next().await {
             Some(Ok((node, Ok((page, reservation))))) => {
@@ -73,8 +73,8 @@ impl<'c> Asked<'c> {
         }
     }
 
-    /// Leaves the slower nodes a moment to answer. A call that is dropped closes its connection, and
-    /// the next page would have to open another one.
+    /// Leaves the slower nodes a moment to respond. A call that is dropped closes its connection,
+    /// and the next page would have to open another one.
     pub(super) fn let_finish(self) {
         let mut calls = self.calls;
         if !calls.is_empty() {

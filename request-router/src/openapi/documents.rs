@@ -21,7 +21,7 @@ pub(crate) struct BatchLine {
     bucket: String,
     /// The key, percent-encoded as in a path.
     key: String,
-    /// The context of an earlier answer.
+    /// The context of an earlier response.
     context: Option<String>,
     /// Names a write, as `Idempotency-Key` does.
     idempotency_key: Option<String>,

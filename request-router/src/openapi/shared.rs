@@ -18,7 +18,7 @@ const API_KEY: &str = "api_key";
 /// The media type of refusals.
 const PROBLEM_JSON: &str = "application/problem+json";
 
-/// Refusals that every operation may answer.
+/// Refusals that every operation may return.
 const REFUSALS: [(&str, &str, &str); 4] = [
     ("401", "Unauthorized", "There is no API key, or it is not valid."),
     ("403", "Forbidden", "The API key lacks the scope or the bucket that this needs."),
@@ -81,7 +81,7 @@ impl Modify for SharedComponents {
         let components = api.components.get_or_insert_with(Components::new);
         let scheme = HttpBuilder::new()
             .scheme(HttpAuthScheme::Bearer)
-            .description(Some("An API key, if the routers ask for one."))
+            .description(Some("An API key, if the routers require one."))
             .build();
         components.security_schemes.insert(API_KEY.into(), RefOr::T(SecurityScheme::Http(scheme)));
         components.schemas.values_mut().for_each(without_null);
@@ -106,8 +106,8 @@ impl Modify for SharedComponents {
     }
 }
 
-/// Adds the shared headers and refusals to the responses of one operation. Answers to HEAD have no
-/// body.
+/// Adds the shared headers and refusals to the responses of one operation. Responses to HEAD have
+/// no body.
 fn describe(operation: &mut Operation, has_body: bool) {
     if let Some(RefOr::T(body)) = &mut operation.request_body {
         describe_bytes(body.content.iter_mut());

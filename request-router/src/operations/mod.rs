@@ -1,5 +1,5 @@
-//! The one door for operations on objects: get, put, delete, change and touch as typed values. The
-//! routes, the batch and the listing only translate to them.
+//! The single entry point for operations on objects: get, put, delete, change and touch as typed
+//! values. The routes, the batch and the listing only translate to them.
 //!
 //! Not here: parsing, permissions and limits of rate. The caller has checked them.
 
@@ -96,7 +96,7 @@ pub struct Get {
     pub notfound_ok: Option<bool>,
     /// False if only the descriptions of the versions are wanted.
     pub values: bool,
-    /// True if the result shall have the answer of each replica.
+    /// True if the result shall have the response of each replica.
     pub explain: bool,
     /// True if a state is shown as the change that makes it.
     pub as_change: bool,
@@ -138,7 +138,7 @@ impl Router {
     /// Runs any operation.
     ///
     /// # Errors
-    /// The refusal to pass on: that of a coordinator, or the router's own if none answered.
+    /// The refusal to pass on: that of a coordinator, or the router's own if none responded.
     pub async fn run(
         &self,
         operation: Operation,

@@ -158,7 +158,8 @@ impl Router {
         self.busiest.count(&write.object, self.hit(origin, kind, bytes.len()));
         let mut is_repeated = origin.is_repeated;
         if let OperationMessage::Put(put) = &message {
-            // The first attempt of a named write cannot be told from its retry.
+            // With an idempotency key, the first attempt of a write is indistinguishable from a
+            // retry.
             is_repeated |=
                 WriteShape::of(put, props.reconciliation).is_sent_as_repeated(write.name.is_some());
         } else if ring.view.node_without_states().is_some() {
@@ -169,8 +170,8 @@ impl Router {
         self.forward(forward, &message, &bytes).await
     }
 
-    /// A ring whose hosts all read states. A host that has told nothing yet, whatever release it
-    /// runs, gets half of the time until `deadline` to do so.
+    /// A ring whose hosts all read states. A host that has reported nothing yet, whatever release
+    /// it runs, gets half of the time until `deadline` to do so.
     async fn ring_with_states(&self, deadline: Mono) -> Result<Arc<RingView>, Problem> {
         let mut changes = self.watch.subscribe();
         let has_told = changes.wait_for(|ring| {

@@ -272,7 +272,7 @@ struct Output {
     memory: Vec<ByteReservation>,
     /// True until all bytes are written and flushed.
     is_pending: bool,
-    /// True if nobody takes replies any more.
+    /// True if replies are no longer being read.
     is_lost: bool,
 }
 

@@ -32,14 +32,14 @@ const REFUSED: &[(&str, &str)] = &[
         "append setrange setbit bitop bitfield incrbyfloat hincrbyfloat pfadd pfmerge",
     ),
     (
-        "no messages pass between clients, and there are no events",
+        "pub/sub and keyspace notifications are not available",
         "publish spublish ssubscribe sunsubscribe pubsub monitor",
     ),
     (
         "every router serves every key; connect as to a single server",
         "cluster readonly readwrite asking replicaof slaveof sync psync",
     ),
-    ("the bucket says how many hosts have a write before its reply", "wait waitaof"),
+    ("the write quorum is a bucket property", "wait waitaof"),
     ("use FLUSHDB for each database", "flushall"),
     (
         "the cluster is run with the command atoll, and has settings of its own",

@@ -60,7 +60,7 @@ pub fn parse(headers: &HeaderMap) -> Result<Option<Condition>, Problem> {
 /// The result of a condition on a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadVerdict {
-    /// Answer as usual.
+    /// Respond as usual.
     Proceed,
     /// The client has this version set already: 304.
     NotModified,

@@ -111,7 +111,7 @@ pub fn expires_at(headers: &HeaderMap) -> Result<Option<WallMs>, Problem> {
 }
 
 /// The media type to store, checked by its grammar. `None` if the header is absent; reads then
-/// answer `application/octet-stream`.
+/// return `application/octet-stream`.
 ///
 /// Fails with 400 `bad_header`.
 pub fn content_type(headers: &HeaderMap) -> Result<Option<String>, Problem> {

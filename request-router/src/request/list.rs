@@ -26,9 +26,9 @@ pub struct ListParams {
     pub limit: usize,
     /// True if each key is read for its size, age, expiry and siblings.
     pub details: bool,
-    /// Holders of each partition that must answer.
+    /// Holders of each partition that must respond.
     pub r: u8,
-    /// True if a page may lack the keys of partitions with fewer answers.
+    /// True if a page may lack the keys of partitions with fewer responses.
     pub notfound_ok: bool,
     /// Time for one page.
     pub timeout: Duration,
@@ -64,7 +64,7 @@ impl ListParams {
             range,
             limit: limit.and_then(|l| usize::try_from(l).ok()).unwrap_or(NAMES_LIVING_MAX),
             details: query.switch("details")?.unwrap_or(false),
-            // Each answer that counts is one of a holder, as `pr` demands.
+            // Each response that counts is one of a holder, as `pr` demands.
             r: r.resolve(props.n).unwrap_or(props.n).max(props.pr),
             notfound_ok: query.switch("notfound_ok")?.unwrap_or(props.notfound_ok),
             timeout: timeout(&query, headers)?,

@@ -53,15 +53,15 @@ pub struct GetParams {
     pub notfound_ok: Option<bool>,
     /// Time for the whole request.
     pub timeout: Duration,
-    /// True if only the latest sibling is answered.
+    /// True if only the latest sibling is returned.
     pub resolve_lww: bool,
-    /// Entity tag of the one sibling to answer.
+    /// Entity tag of the one sibling to return.
     pub sibling: Option<String>,
     /// True if the response shows what each replica has.
     pub explain: bool,
     /// True if the request waits for versions newer than its context.
     pub watch: bool,
-    /// True if a state is answered as the change that makes it.
+    /// True if a CRDT is returned as the change that would create it.
     pub as_change: bool,
 }
 
@@ -129,7 +129,7 @@ pub struct PutParams {
     pub timeout: Duration,
     /// True if the response carries the resulting versions.
     pub return_body: bool,
-    /// Time to live in seconds; 0 for ever. Default: the value of the bucket.
+    /// Time to live in seconds; 0 for no expiry. Default: the value of the bucket.
     pub ttl_s: u64,
     /// True if a change takes over a plain value.
     pub convert: bool,

@@ -23,7 +23,7 @@ enum Phase {
     Busy = 1,
     /// The response is on its way, or the connection is idle after it.
     Answered = 2,
-    /// The last answer is written; further input is dropped.
+    /// The last response is written; further input is dropped.
     Closing = 3,
 }
 
@@ -56,13 +56,13 @@ pub(super) struct Activity {
     framing: Mutex<Framing>,
     /// The socket does not accept our writes.
     write_blocked: AtomicBool,
-    /// The next answer is the last one of the connection.
+    /// The next response is the last one of the connection.
     ending: AtomicBool,
     /// The client was refused and may still be sending.
     linger: AtomicBool,
     /// End of the time in which such a client may go on.
     lingers_until_us: AtomicU64,
-    /// Some of our answer is not written yet. Only if this is false can a write come from hyper
+    /// Some of our response is not written yet. Only if this is false can a write come from hyper
     /// itself: a body may contain text that looks like a response of hyper.
     answer_open: AtomicBool,
     /// hyper has the last byte of the response; the next flush writes it.
@@ -102,22 +102,22 @@ impl Activity {
         }
     }
 
-    /// True if our last answer is completely written.
+    /// True if our last response is completely written.
     pub(super) fn is_answered(&self) -> bool {
         !self.answer_open.load(Ordering::Relaxed)
     }
 
-    /// Makes the next answer the last one.
+    /// Makes the next response the last one.
     pub(super) fn end_soon(&self) {
         self.ending.store(true, Ordering::Relaxed);
     }
 
-    /// True if the connection ends with its next answer.
+    /// True if the connection ends with its next response.
     pub(super) fn is_ending(&self) -> bool {
         self.ending.load(Ordering::Relaxed)
     }
 
-    /// Time since the last answer, or since the connection was opened.
+    /// Time since the last response, or since the connection was opened.
     pub(super) fn quiet(&self) -> Duration {
         match self.phase() {
             Phase::Busy => Duration::ZERO,
@@ -135,7 +135,7 @@ impl Activity {
         self.linger.load(Ordering::Relaxed)
     }
 
-    /// Notes that the last answer is written.
+    /// Notes that the last response is written.
     pub(super) fn closes(&self) {
         if self.phase() != Phase::Closing {
             self.lingers_until_us.store(self.clock.mono().plus(LINGER).0, Ordering::Relaxed);
@@ -208,7 +208,7 @@ impl Activity {
         self.framing.lock()
     }
 
-    /// Notes that hyper has taken the whole answer; its next flush writes the rest.
+    /// Notes that hyper has taken the whole response; its next flush writes the rest.
     pub(super) fn answer_taken(&self) {
         self.answer_ended.store(true, Ordering::Relaxed);
     }

@@ -1,6 +1,6 @@
 //! The stream of one accepted connection, below hyper. It passes incoming bytes to
 //! [`super::framing`], and corrects the way in which hyper ends a connection:
-//! - hyper answers a malformed head with an empty body; [`super::refusal`] replaces that answer;
+//! - hyper answers a malformed head with an empty body; [`super::refusal`] replaces that response;
 //! - hyper waits forever for the rest of an absurdly large chunk; here the connection is cut;
 //! - the kernel resets a connection that is closed while the client is still sending, and the
 //!   refusal is lost; here the rest is read and dropped for a moment first.
@@ -65,7 +65,7 @@ impl Drop for AnswerBody {
 pub(super) struct ConnectionIo<S> {
     stream: S,
     activity: Arc<Activity>,
-    /// The problem that replaces an empty answer of hyper, and the number of bytes written.
+    /// The problem that replaces an empty response of hyper, and the number of bytes written.
     replacement: Option<(Vec<u8>, usize)>,
 }
 
@@ -79,8 +79,8 @@ impl<S> ConnectionIo<S> {
         self.stream
     }
 
-    /// Only if none of our answers is being written can a write come from hyper itself: a body may
-    /// contain text that looks like a response of hyper.
+    /// Only if none of our responses is being written can a write come from hyper itself: a body
+    /// may contain text that looks like a response of hyper.
     fn is_refusal_of_hyper(&self, bytes: &[u8]) -> bool {
         self.activity.is_answered() && is_bare_refusal(bytes)
     }

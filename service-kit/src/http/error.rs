@@ -21,7 +21,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Its text in answers.
+    /// Its text in responses.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::NotApplied => "not_applied",
@@ -133,7 +133,7 @@ error_table! {
         "Compute the digest over the bytes that are sent and send them again; look for what changes them on the way.";
     BadFrame "bad_frame" 400 false "Invalid peer frame",
         "A message between processes does not have the documented frame.",
-        "Check that both processes are of compatible versions; nobody but Atoll sends frames.";
+        "Check that both processes run compatible versions; only Atoll sends frames.";
     Unauthorized "unauthorized" 401 false "Credentials required",
         "Credentials are missing, unknown, expired or revoked.",
         "Send a valid API key: Authorization: Bearer atoll_…; docs/security.md says how keys are made.";
@@ -160,7 +160,7 @@ error_table! {
         "Send the body faster, or allow more time with timeout_ms.";
     Conflict "conflict" 409 false "Conflict",
         "The request conflicts with the current state; the detail says how.",
-        "Read the current state and decide anew.";
+        "Read the current state before you retry.";
     TooManySiblings "too_many_siblings" 409 false "Too many siblings",
         "The key has as many concurrent versions as are kept; write with the context of this response to merge them.",
         "Read the siblings, merge them, and write the result with the context of this response.";
@@ -174,7 +174,7 @@ error_table! {
         "The message belongs to another cluster.",
         "Correct the address or the cluster of the configuration: two clusters must not be mixed.";
     StaleIncarnation "stale_incarnation" 409 false "Older incarnation",
-        "A newer process speaks for this node; the older one is refused.",
+        "A newer process has taken over this node ID; the older one is refused.",
         "Stop the older process: two of them run with the same node id.";
     StalePlan "stale_plan" 412 false "Plan out of date",
         "The membership changed since the plan was made; look at the new plan first.",
@@ -187,7 +187,7 @@ error_table! {
         "Forget the reference, and start again if you still need it.";
     PreconditionFailed "precondition_failed" 412 false "Precondition failed",
         "If-Match or If-None-Match does not hold.",
-        "Read the object again and decide anew.";
+        "Read the object again before you retry.";
     PayloadTooLarge "payload_too_large" 413 false "Body too large",
         "The body is larger than this route accepts.",
         "Send a smaller body; split large values.";
@@ -202,7 +202,7 @@ error_table! {
         "Leave out Expect, or send 100-continue.";
     NotOwner "not_owner" 421 true "Not a replica of this key",
         "This node is not in the preference list of the key under its ring; the detail names the ring version.",
-        "Fetch the ring again and send the request to a node of the key's preference list; routers do so by themselves.";
+        "Fetch the ring again and send the request to a node of the key's preference list; routers do so automatically.";
     WrongNode "wrong_node" 421 true "Another node",
         "The message is for another node, whose address this one has now.",
         "Nothing, if it ends within a minute; else look at the addresses that names lead to.";
@@ -250,7 +250,7 @@ error_table! {
         "Allow more time with timeout_ms; if the outcome is unknown, repeat with the same idempotency key.";
     VersionNotSupported "version_not_supported" 505 false "HTTP version not supported",
         "HTTP/1.1 and HTTP/1.0 are spoken here.",
-        "Speak HTTP/1.1; HTTP/2 is not served.";
+        "Use HTTP/1.1; HTTP/2 is not supported.";
 }
 
 impl ErrorCode {

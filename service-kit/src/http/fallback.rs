@@ -1,4 +1,4 @@
-//! Answers for unknown paths and methods, as problems instead of axum's empty bodies.
+//! Responses for unknown paths and methods, as problems instead of axum's empty bodies.
 
 use axum::Router;
 use axum::response::IntoResponse;

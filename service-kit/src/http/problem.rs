@@ -1,5 +1,5 @@
 //! One refusal: a code of the table, and the details of this occurrence. On the wire it is
-//! `application/problem+json` (RFC 9457), and it can be read back from a peer's answer.
+//! `application/problem+json` (RFC 9457), and it can be read back from a peer's response.
 //!
 //! Invariants: a response has at most `ERROR_BYTES_MAX` bytes. A 4xx is always `not_applied`. Input
 //! of the caller is repeated only through [`escape_echo`].
@@ -21,7 +21,7 @@ use super::error::{ErrorCode, Outcome};
 use crate::limits::ERROR_DETAIL_BYTES_MAX;
 pub use crate::text::escape_echo;
 
-/// The media type of every error answer.
+/// The media type of every error response.
 pub(crate) const PROBLEM_JSON: HeaderValue = HeaderValue::from_static("application/problem+json");
 
 /// Prefix of the `type` of a problem; the code follows, which is also its anchor in
@@ -148,7 +148,7 @@ impl Problem {
         self
     }
 
-    /// Adds the number of replicas that were required, and of those that answered.
+    /// Adds the number of replicas that were required, and of those that responded.
     pub fn counts(mut self, required: u32, got: u32) -> Self {
         self.0.required = Some(required);
         self.0.got = Some(got);
@@ -243,9 +243,9 @@ impl Problem {
         serde_json::from_slice::<Wire<'_>>(body).is_ok()
     }
 
-    /// Reads the refusal in a peer's answer. It never fails: a response without a readable problem
-    /// becomes the nearest code for its status, with `unknown` effect unless it is a 4xx. Of the
-    /// peer's headers only `Retry-After` is kept.
+    /// Reads the refusal in a peer's response. It never fails: a response without a readable
+    /// problem becomes the nearest code for its status, with `unknown` effect unless it is a 4xx.
+    /// Of the peer's headers only `Retry-After` is kept.
     pub fn from_response(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Self {
         let wire: Option<Wire<'_>> =
             if body.len() <= ERROR_BYTES_MAX { serde_json::from_slice(body).ok() } else { None };
@@ -339,7 +339,7 @@ impl IntoResponse for Problem {
         *response.headers_mut() = self.0.headers.clone();
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, PROBLEM_JSON);
-        // Caches may store a 404 and some other answers unless told otherwise.
+        // Caches may store a 404 and some other responses unless told otherwise.
         headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
         headers.insert(CONTENT_LENGTH, HeaderValue::from(json.len()));
         *response.body_mut() = Body::from(json);

@@ -15,7 +15,7 @@ pub(super) fn is_bare_refusal(bytes: &[u8]) -> bool {
         && bytes.windows(17).any(|window| window == b"content-length: 0")
 }
 
-/// Builds the problem that replaces hyper's empty answer, as the bytes of a whole answer.
+/// Builds the problem that replaces hyper's empty response, as the bytes of a whole response.
 pub(super) fn full_refusal(bare: &[u8], framing: &Framing) -> Vec<u8> {
     closing_response(problem(bare, framing))
 }

@@ -1,5 +1,5 @@
 //! The id of a request: the caller's if it is short and safe, else a generated one. It is returned
-//! in `X-Request-Id` and in every error answer, and connects the logs of several processes.
+//! in `X-Request-Id` and in every error response, and connects the logs of several processes.
 
 use std::fmt;
 use std::sync::OnceLock;

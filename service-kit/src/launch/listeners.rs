@@ -125,7 +125,7 @@ impl BaseSettings<'_> {
 
     /// The address of a listener in the setting `key`.
     ///
-    /// Fails if it is no address, or one that strangers can reach without authentication.
+    /// Fails if it is no address, or one that untrusted clients can reach without authentication.
     pub fn address(&self, key: &str, text: &str) -> Result<SocketAddr, Invalid> {
         let address: SocketAddr = text.parse().map_err(|_| {
             Invalid::new(key, "expected an IP address and a port, 127.0.0.1:7700").with_value(text)

@@ -102,7 +102,7 @@ metrics! {
 
     pub(crate) struct PeerAuthMetrics {
         pub(crate) refused: IntCounterVec = "atoll_peer_auth_refused_total",
-            "Messages refused because their sender did not prove to be of the cluster.",
+            "Messages refused because the sender failed peer authentication.",
             by(&["reason"]);
     }
 

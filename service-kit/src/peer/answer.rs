@@ -1,4 +1,4 @@
-//! Answers of peers: reading them, and what they and their failures mean.
+//! Reads peer responses, and classifies their failures.
 
 use bytes::{Bytes, BytesMut};
 use http::header::CONTENT_TYPE;
@@ -11,7 +11,8 @@ use crate::http::error::{ErrorCode, Problem};
 use crate::http::problem::PROBLEM_JSON;
 use crate::pipe::BodySink;
 
-/// Reads a whole answer of at most `limit` bytes. The body of a success goes to `sink`, if there is one.
+/// Reads a whole response of at most `limit` bytes. The body of a success goes to `sink`, if there
+/// is one.
 pub(super) async fn read(
     response: Response<Incoming>,
     limit: usize,

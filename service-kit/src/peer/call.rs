@@ -78,11 +78,12 @@ pub enum PeerError {
     /// Nothing left this process: certainly not applied.
     #[error("not sent: {0}")]
     NotSent(NotSentReason),
-    /// Sent at least in part, and the connection ended without a whole answer, or a proxy answered.
-    #[error("sent, no answer: {0}")]
+    /// Sent at least in part, and the connection ended without a whole response, or a proxy
+    /// responded.
+    #[error("sent, no response: {0}")]
     Unknown(String),
-    /// Sent, and the deadline passed before a whole answer.
-    #[error("sent, no answer before the deadline")]
+    /// Sent, and the deadline passed before a whole response.
+    #[error("sent, no response before the deadline")]
     Deadline,
     /// The response is larger than the cap.
     #[error("the response is larger than {limit} bytes")]

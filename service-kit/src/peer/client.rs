@@ -161,7 +161,8 @@ impl<C: Connector> PeerClient<C> {
         self.shared.connector.learn_hosts(hosts);
     }
 
-    /// Looks up the name in `address` (`host:port`) again, because another host has answered there.
+    /// Looks up the name in `address` (`host:port`) again, because another host has responded
+    /// there.
     pub fn doubt_host(&self, address: &str) {
         self.shared.connector.doubt_host(address);
     }
@@ -172,8 +173,8 @@ impl<C: Connector> PeerClient<C> {
         pools.get(address).map_or(0, |pool| pool.idle_len())
     }
 
-    /// Calls a peer and reads its whole answer. A redirect is no response, nor is the refusal of a
-    /// proxy.
+    /// Calls a peer and reads its whole response. A redirect is no response, nor is the refusal of
+    /// a proxy.
     ///
     /// # Errors
     /// The error; it tells the outcome too ([`PeerError::outcome`]).

@@ -26,7 +26,7 @@ pub struct PeerConfig {
     pub response_bytes_max: usize,
     /// True if an address that is called often gets a pipe.
     pub pipes: bool,
-    /// Time without any answer after which a pipe gets no more calls.
+    /// Time without any response after which a pipe gets no more calls.
     pub pipe_silence_max: Duration,
 }
 

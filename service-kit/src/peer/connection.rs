@@ -68,7 +68,7 @@ impl Connection {
         self.sender.lock().as_ref().is_none_or(SendRequest::is_closed)
     }
 
-    /// Waits until the previous answer is read to its end. True if the connection is still open.
+    /// Waits until the previous response is read to its end. True if the connection is still open.
     pub(super) async fn is_ready(&self) -> bool {
         poll_fn(|cx| match self.sender.lock().as_mut() {
             Some(sender) => sender.poll_ready(cx).map(|ready| ready.is_ok()),

@@ -39,7 +39,7 @@ pub trait Connector: Send + Sync + 'static {
         drop(hosts);
     }
 
-    /// Looks up the name in `address` again, because another host has answered there.
+    /// Looks up the name in `address` again, because another host has responded there.
     fn doubt_host(&self, address: &str) {
         let _ = address;
     }

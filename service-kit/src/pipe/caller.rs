@@ -19,7 +19,7 @@ use super::wire::Wire;
 use crate::limits::PIPE_BODY_BYTES_MAX;
 use crate::time::Clock;
 
-/// Takes the body of a successful answer in parts, as they arrive. It must not block.
+/// Takes the body of a successful response in parts, as they arrive. It must not block.
 pub trait BodySink: Send + Sync {
     fn receive(&self, part: Bytes);
 
@@ -59,7 +59,7 @@ pub(crate) struct Pipe {
     orders: mpsc::UnboundedSender<Order>,
     next: AtomicU32,
     opened: Mono,
-    /// Time of the first request since something was heard; 0 for none.
+    /// Time of the first request since data was last received; 0 for none.
     asked_at: Arc<AtomicU64>,
     silence_max: Duration,
 }
@@ -68,7 +68,7 @@ pub(crate) struct Pipe {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PipeLimits {
     pub(crate) answer_bytes_max: usize,
-    /// Time without any answer after which the other side counts as silent.
+    /// Time without any response after which the other side counts as silent.
     pub(crate) silence_max: Duration,
 }
 

@@ -68,11 +68,11 @@ pub(super) enum Frame {
         part: Bytes,
         is_last: bool,
     },
-    /// Nobody waits for the answer any more, or the rest of it will not come.
+    /// Nobody waits for the response any more, or the rest of it will not come.
     Dropped {
         id: u32,
     },
-    /// The server stops: it answers what it has got, and wants no more.
+    /// The server is draining: it finishes the requests it has, and accepts no more.
     Closing,
 }
 

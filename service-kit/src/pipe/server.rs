@@ -1,4 +1,4 @@
-//! The side that answers.
+//! The side that responds.
 
 use std::collections::HashMap;
 use std::future::poll_fn;
@@ -25,14 +25,14 @@ use crate::shutdown::Shutdown;
 
 /// Handles the requests of a connection.
 pub(crate) trait Answer: Send + Sync + 'static {
-    /// Answers one request. It cannot fail: every error becomes a response.
+    /// Handles one request. It cannot fail: every error becomes a response.
     fn answer(&self, request: Request<Bytes>) -> impl Future<Output = Response> + Send;
 
     /// The refusal of a request beyond the limit.
     fn refuse(&self) -> Response;
 }
 
-/// Answers the requests of a pipe until its other side ends it, or is silent for `idle_max` without
+/// Handles the requests of a pipe until its other side ends it, or is silent for `idle_max` without
 /// waiting for a response. After the request to stop it takes no new ones.
 pub(crate) async fn serve<S, A>(
     (io, first): (S, Bytes),
@@ -78,7 +78,7 @@ struct Work<S, A> {
     way: Arc<A>,
     sender: mpsc::Sender<Frame>,
     answers: mpsc::Receiver<Frame>,
-    /// Requests without a whole answer.
+    /// Requests without a whole response.
     running: HashMap<u32, AbortHandle>,
 }
 
@@ -123,7 +123,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, A: Answer> Work<S, A> {
                     request.abort();
                 }
             }
-            // Only the answering side sends these.
+            // Only the responding side sends these.
             Frame::Answer { .. } | Frame::More { .. } | Frame::Closing => {}
         }
     }

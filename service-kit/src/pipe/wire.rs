@@ -1,5 +1,5 @@
 //! Frames in and out of a connection. Both directions belong to one task: a side that only wrote
-//! while the other only wrote would wait for ever.
+//! while the other only wrote would wait forever.
 
 use std::io;
 use std::pin::Pin;

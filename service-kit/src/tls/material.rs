@@ -187,7 +187,7 @@ impl ClientCertVerifier for HostVerifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        // Do not reveal the trusted CAs to strangers.
+        // Do not reveal the trusted CAs to untrusted clients.
         &[]
     }
 

@@ -1,4 +1,4 @@
-//! The clients of all regions, and what their answers promise.
+//! The clients of all regions, and what their responses promise.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -28,7 +28,7 @@ use self::world::World;
 /// Nodes of each region.
 const NODES: usize = 4;
 
-/// Time for which dead records stay.
+/// Time for which deleted and expired records stay.
 const GRACE: Duration = Duration::from_secs(120);
 
 /// Events with clients and faults.
@@ -132,13 +132,14 @@ impl Run {
     fn settle(&mut self) -> Result<(), String> {
         // The writes must arrive without the regular comparisons.
         self.until(Self::check_values)?;
-        // A removal that a cut has interrupted needs them: they send the dead record back.
+        // A removal that a network partition has interrupted needs them: they send the tombstone
+        // back.
         self.world.compares = true;
         self.until(|run| {
             run.world.forget_comparisons();
             run.world.check_at_rest(Duration::ZERO)
         })?;
-        // Any record that moves after one more comparison would move for ever.
+        // Any record that moves after one more comparison would move forever.
         self.rest();
         let moved = self.world.moved;
         self.world.forget_comparisons();

@@ -17,7 +17,7 @@ pub(crate) struct World {
     pub(crate) random: SplitMix,
     pub(crate) now: WallMs,
     pub(super) mutant: Option<RegionMutant>,
-    /// Time for which dead records stay.
+    /// Time for which deleted and expired records stay.
     pub(super) grace: Duration,
     pub(crate) regions: Vec<Region>,
     pub(super) workers: Vec<Worker>,

@@ -17,7 +17,7 @@ use service_kit::peer::gate::PeerContext;
 use super::Api;
 use crate::node::Node;
 
-/// Identity and state of the answering node.
+/// Identity and state of the responding node.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct PingDocument {
     pub node: NodeId,
@@ -65,7 +65,7 @@ pub struct TreeDocument {
     pub scrubbed_leaves: u32,
     /// Leaves of a full pass.
     pub leaves: u32,
-    /// Leaves that are to be compared next because of a doubt.
+    /// Suspect leaves, which are compared next.
     pub suspects: usize,
     /// Start of the current pass.
     pub pass_started_ms: WallMs,

@@ -26,7 +26,7 @@ pub async fn usage(
     blocking(read).await.map(Json)
 }
 
-/// `GET /v1/host`. It answers in any state of the store.
+/// `GET /v1/host`. It responds in any state of the store.
 pub async fn host(State(Api { node, .. }): State<Api>) -> Json<HostDocument> {
     use RequestEnd::{Deadline, Failed, Ok, Refused, Unavailable};
     let (requests, space) = (&node.metrics.coordinator, &node.metrics.space);

@@ -1,5 +1,5 @@
 //! Runs the scrub step by step, one full pass per interval. While the tree is being built, and for
-//! doubtful leaves, it does not wait.
+//! suspect leaves, it does not wait.
 
 use std::sync::Arc;
 use std::time::Duration;

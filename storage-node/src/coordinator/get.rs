@@ -30,7 +30,7 @@ use crate::metrics::RequestEnd;
 use crate::node::{Node, store_code};
 use crate::store::preload::Urgency;
 
-/// Answers a client's get.
+/// Handles a client's get.
 pub async fn get(
     node: &Arc<Node>,
     request: &Arc<Request>,

@@ -45,7 +45,7 @@ enum Read {
     Unconfirmed(Problem),
 }
 
-/// Answers a get that waits, until shortly before `deadline`.
+/// Handles a get that waits, until shortly before `deadline`.
 ///
 /// After `not_owner` or `not_ready`, another node can serve the request.
 pub async fn watch(

@@ -28,7 +28,7 @@ pub(super) enum Kind {
     Touch,
 }
 
-/// Answers a client's write. `body` has the bytes of the value, or of the change.
+/// Handles a client's write. `body` has the bytes of the value, or of the change.
 pub(super) async fn write(
     node: &Arc<Node>,
     request: &Arc<Request>,

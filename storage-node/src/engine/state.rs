@@ -43,7 +43,7 @@ impl StoreState {
         }
     }
 
-    /// True if the file answers reads. A node that only reads is still useful.
+    /// True if the file serves reads. A node that only reads is still useful.
     pub fn serves_reads(self) -> bool {
         matches!(self, Self::Healthy | Self::Full | Self::ReadOnly)
     }

@@ -43,7 +43,7 @@ impl PeerHealth {
         look(&self.view.lock())
     }
 
-    /// Notes that a peer answered.
+    /// Notes that a peer responded.
     pub fn on_success(&self, node: NodeId, now: Mono, latency: Duration) {
         self.times.observe(node, latency);
         let change = self.view.lock().on_success(node, now, latency);

@@ -45,7 +45,7 @@ impl Sealer {
         self.0.iter().find_map(|key| sealed.iter().find_map(|text| open(key, register, text)))
     }
 
-    /// The register sealed anew, if it lacks the current secret or still has a retired one. Hosts in
+    /// Re-encrypts the register if it lacks the current secret or still has a retired one. Hosts in
     /// adjacent steps of a rotation do not undo each other's result.
     pub(super) fn reseal(&self, register: &str, sealed: &[String]) -> Option<Vec<String>> {
         let current = self.0.first()?;

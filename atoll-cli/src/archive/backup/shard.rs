@@ -72,7 +72,7 @@ impl Job<'_> {
         self.partitions.min(SHARDS_MAX)
     }
 
-    /// Returns the layers that make the present state of the shard.
+    /// Returns the layers that make up the current state of the shard.
     pub(super) async fn back_up(&self, shard: u32) -> Result<Vec<Layer>, Failure> {
         let width = self.partitions / self.shards();
         let first = PartitionId(shard * width);

@@ -74,7 +74,7 @@ pub(crate) struct Layer {
     pub(super) chunks: [u32; 2],
     pub(crate) bytes: u64,
     pub(crate) entries: u64,
-    /// Of this layer together with those before it.
+    /// The total of this layer and all earlier ones.
     pub(super) total: Total,
 }
 

@@ -1,6 +1,6 @@
-//! Keeps a prune apart from other commands. Each writes its own file, and then lists the others,
-//! so at least one of two sees the other. This needs no conditional writes. Ages are measured by
-//! the clock of the store.
+//! Mutual exclusion between a prune and other commands. Each writes its own lock file and then
+//! lists the others, so at least one of two contenders sees the other. This needs no conditional
+//! writes. Lock ages use the store's clock.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -19,7 +19,7 @@ use crate::output::{Failure, Output};
 
 const RENEWAL: Duration = Duration::from_secs(5);
 
-/// A lock that was not renewed for this long belongs to a dead command.
+/// A lock that has not been renewed for this long is stale.
 const STALE: Duration = Duration::from_secs(60);
 
 /// The holder stops relying on its lock after this time, well before others ignore it.
@@ -38,7 +38,7 @@ pub(crate) enum Access {
 }
 
 pub(crate) struct Lock {
-    /// The start of the last renewal. It stays once a renewal has come too late.
+    /// The start of the last renewal. It stops advancing after a late renewal.
     renewed: Arc<Mutex<SystemTime>>,
     stop: oneshot::Sender<()>,
     renewing: JoinHandle<()>,
@@ -71,7 +71,7 @@ impl Repository {
                 let message = format!("{} is locked by {other}", self.location);
                 return Err(Failure::new(exit::UNAVAILABLE, message));
             }
-            // Two that have seen each other must not retry in step.
+            // Jitter keeps two contenders from retrying in lockstep.
             sleep(Duration::from_millis(200 + getrandom::u64().unwrap_or(0) % 1000)).await;
         }
     }
@@ -102,7 +102,7 @@ impl Repository {
                     *last.lock() = began;
                 }
             }
-            // A lock that stays becomes stale.
+            // A lock that cannot be deleted expires.
             drop(self.delete(&name).await);
         });
         Lock { renewed, stop, renewing }

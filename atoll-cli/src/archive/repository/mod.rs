@@ -8,7 +8,8 @@
 //! | `heads/CLUSTER-SHARD` | the newest layers of a shard, also of an interrupted backup. Only a cache |
 //! | `locks/…` | the commands that are running ([`lock`]) |
 //!
-//! Invariant: a layer is deleted only under the exclusive lock, after all snapshots that name it.
+//! Invariant: a layer is deleted only under the exclusive lock, after all snapshots that reference
+//! it.
 
 mod envelope;
 pub(super) mod layer;
@@ -43,7 +44,7 @@ const SECRET_BYTES: std::ops::Range<usize> = 32..4096;
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct Encryption {
-    /// File with the key that encrypts the backups. Make one with `openssl rand -hex 32`.
+    /// File containing the backup encryption key. Generate a key with `openssl rand -hex 32`.
     #[arg(long, value_name = "FILE", env = "ATOLL_BACKUP_KEY_FILE")]
     encryption_key_file: Option<PathBuf>,
 }

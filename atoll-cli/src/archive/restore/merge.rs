@@ -173,7 +173,9 @@ impl<'a> Merge<'a> {
         self.job.report(document, &text)?;
         let advice = "to undo those, use --rollback --bucket BUCKET";
         if superseded > 0 {
-            output.note(format!("{superseded} records lose to newer writes or deletes; {advice}"));
+            output.note(format!(
+                "{superseded} records are superseded by newer writes or deletes; {advice}"
+            ));
         }
         if unknown > 0 {
             output.note(format!(
@@ -183,7 +185,7 @@ impl<'a> Merge<'a> {
         }
         if quorum > 0 {
             output.note(format!(
-                "{quorum} records reached a majority of their replicas; anti-entropy brings them \
+                "{quorum} records reached a majority of their replicas; anti-entropy copies them \
                  to the rest"
             ));
         }

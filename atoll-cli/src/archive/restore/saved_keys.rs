@@ -1,5 +1,5 @@
-//! The keys that have a value in a backup. A backup is in the order of key hashes and a listing in
-//! that of names, so a rollback looks each listed key up in a sorted file of hashes.
+//! The keys that have a value in a backup. Backups are sorted by key hash and listings by key, so a
+//! rollback looks up each listed key in a sorted file of hashes.
 
 use std::cmp::Ordering;
 use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};

@@ -51,12 +51,12 @@ impl Wish {
     }
 }
 
-/// The changes of a plan compared with the wishes.
+/// The changes of a plan compared with the requested changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Staged {
-    /// All wishes and nothing else.
+    /// Exactly the requested changes.
     Ours,
-    /// Some wishes are missing, and nothing else is there.
+    /// Only some of the requested changes, and no others.
     Incomplete,
     /// Somebody else's changes are among them.
     Foreign,

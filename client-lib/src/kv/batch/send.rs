@@ -136,8 +136,8 @@ fn is_in_doubt(call: &Planned, answers: &Answers) -> bool {
     error_of(call, answers).is_some_and(|error| error.outcome() == Outcome::Unknown)
 }
 
-/// Puts the response of `call` in place. A write that was in doubt stays so unless it succeeds, and
-/// a read never changes anything.
+/// Puts the response of `call` in place. An unknown write outcome stays unknown unless it succeeds,
+/// and a read never changes anything.
 fn settle(call: &Planned, answer: Result<BatchAnswer, Error>, answers: &mut Answers) {
     let was_in_doubt = is_in_doubt(call, answers);
     answers[call.index] = Some(answer.map_err(|error| match call.operation {

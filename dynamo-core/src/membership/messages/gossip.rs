@@ -65,7 +65,7 @@ pub struct Summary {
     pub staged: Option<WriteStamp>,
 }
 
-/// The answering agent's knowledge of the parts that differ; empty if none does.
+/// The responding agent's knowledge of the parts that differ; empty if none does.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Digest {
@@ -111,7 +111,7 @@ pub enum GossipBody {
     Probe(Summary),
     /// Answers a probe.
     Digest(Digest),
-    /// Sends the items that the answering agent lacks, and asks for others.
+    /// Sends the items that the responding agent lacks, and asks for others.
     Push {
         /// Items for the receiver.
         delta: Delta,

@@ -19,7 +19,7 @@ use crate::ring::{PartitionSet, RingVersion};
 pub const NODE_PATH: &str = "/v1/node";
 /// `GET`: members and candidates, a [`ClusterDocument`].
 pub const CLUSTER_PATH: &str = "/v1/cluster";
-/// `POST` of a [`StageRequest`], `DELETE` to drop; both answer a [`StagedDocument`].
+/// `POST` of a [`StageRequest`], `DELETE` to drop; both return a [`StagedDocument`].
 pub const STAGE_PATH: &str = "/v1/cluster/stage";
 /// `GET`: a [`PlanDocument`].
 pub const PLAN_PATH: &str = "/v1/cluster/plan";
@@ -27,8 +27,8 @@ pub const PLAN_PATH: &str = "/v1/cluster/plan";
 pub const COMMIT_PATH: &str = "/v1/cluster/commit";
 /// `GET`: a [`BucketsDocument`]; `GET`, `PUT`, `DELETE` below it: a [`BucketDocument`].
 pub const BUCKETS_PATH: &str = "/v1/buckets";
-/// `POST`, answered by a [`FinalizeDocument`]. A router takes no body, checks all hosts, and sends
-/// its agent a [`FinalizeRequest`].
+/// `POST`; returns a [`FinalizeDocument`]. A router takes no body, checks all hosts, and sends its
+/// agent a [`FinalizeRequest`].
 pub const FINALIZE_PATH: &str = "/v1/cluster/upgrade/finalize";
 /// `POST` of a [`StorageReport`] by the storage node of the same host.
 pub const LOCAL_STORAGE_PATH: &str = "/v1/local/storage";
@@ -201,7 +201,7 @@ pub struct ClusterDocument {
     pub partitions_pending: usize,
     #[serde(default)]
     pub cluster_version: ClusterVersion,
-    /// True if the answering host supports a higher cluster version.
+    /// True if the responding host supports a higher cluster version.
     #[serde(default)]
     pub upgrade_unfinalized: bool,
 }

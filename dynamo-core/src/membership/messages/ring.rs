@@ -20,7 +20,7 @@ use crate::membership::state::NodeState;
 use crate::params::{BucketProps, Durability, Quorum, Reconciliation, WriteQuorum};
 use crate::ring::{PartitionSet, Partitions, RingVersion};
 
-/// `GET`, answered by a [`RingSnapshot`] with an `ETag`. With `?wait_ms=` and `If-None-Match` the
+/// `GET`; returns a [`RingSnapshot`] with an `ETag`. With `?wait_ms=` and `If-None-Match` the
 /// response waits for a change: 200 after a change, 304 at the end of the wait. 503 `not_ready`
 /// before the cluster has been founded.
 pub const RING_PATH: &str = "/v1/ring";
@@ -157,7 +157,7 @@ pub struct HostAddresses {
     pub host_addresses: BTreeMap<String, IpAddr>,
 }
 
-/// The document that [`RING_PATH`] answers with.
+/// The response body of [`RING_PATH`].
 #[derive(Debug, Clone, Copy, Serialize)]
 pub struct RingDocument<'a> {
     #[serde(flatten)]

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::operators::messages::operations::NodeReport;
 
-/// At a storage node `GET` answers a [`CompactionDocument`], and `POST` starts a compaction first.
-/// At a router both answer a [`ClusterCompaction`], and `POST` takes a [`CompactionRequest`].
+/// At a storage node `GET` returns a [`CompactionDocument`], and `POST` starts a compaction first.
+/// At a router both return a [`ClusterCompaction`], and `POST` takes a [`CompactionRequest`].
 pub const COMPACTION_PATH: &str = "/v1/admin/compaction";
 
 /// Starts the compaction of one node. It takes disk time from requests, so nodes take turns.

@@ -9,7 +9,7 @@ use crate::limits::LOAD_WINDOWS_S;
 use crate::operators::evenness::{CountedLoad, Evenness};
 use crate::operators::messages::operations::NodeReport;
 
-/// `GET` at a storage node, answered by a [`LoadDocument`].
+/// `GET` at a storage node; returns a [`LoadDocument`].
 pub const LOAD_PATH: &str = "/v1/load";
 
 /// The operations of one node within one window.
@@ -83,7 +83,7 @@ pub struct ClusterLoad {
 
 impl ClusterLoad {
     /// Compares the reports of nodes. `weight` returns the weight of a member. Nodes without one
-    /// are left out, as they have no fair share: they are leaving, and still answer.
+    /// are left out, as they have no fair share: they are leaving, and still respond.
     pub fn of(nodes: &[NodeReport<LoadDocument>], weight: impl Fn(NodeId) -> Option<u32>) -> Self {
         let members = nodes.iter().filter_map(|node| Some((node, weight(node.node)?)));
         let members: Vec<_> = members.collect();

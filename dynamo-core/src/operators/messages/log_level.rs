@@ -36,7 +36,7 @@ pub struct LogLevelChange {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ProcessName {
-    /// The router that answers: routers do not know each other.
+    /// The router that responds: routers do not know each other.
     RequestRouter,
     StorageNode,
     /// Membership agents.
@@ -70,13 +70,13 @@ pub struct ClusterLogLevels {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProcessLogLevel {
     pub process: ProcessName,
-    /// Its node; absent for the router that answers.
+    /// Its node; absent for the router that responds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
     /// The node's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// True if it answered.
+    /// True if it responded.
     pub reachable: bool,
     /// The error code, if it refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -14,16 +14,16 @@ use crate::limits::{PATIENCE_MS_MAX, PEER_SIGHT_MESSAGES_MIN, PEER_SLOW_FACTOR};
 use crate::operators::messages::operations::NodeReport;
 use crate::requests::failure_detector::{FailureDetector, PeerState};
 
-/// `GET` at a storage node, answered by a [`PeersDocument`].
+/// `GET` at a storage node; returns a [`PeersDocument`].
 pub const PEERS_PATH: &str = "/v1/peers";
 
 /// State of a peer, as one node sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PeerMark {
-    /// It answers as the others do.
+    /// It responds as the others do.
     Up,
-    /// It answers much later than the others. A fallback is asked along with it.
+    /// It responds much later than the others. A fallback is asked along with it.
     Slow,
     /// It did not answer for a while, and now answers probes again.
     Suspect,

@@ -46,7 +46,7 @@ pub enum ProcessState {
     Older,
     /// Its release is unknown.
     Unreachable,
-    /// Its agent knows other members than the answering router, so a host may have been missed.
+    /// Its agent knows other members than the responding router, so a host may have been missed.
     Syncing,
     /// It supports the latest cluster version.
     Upgraded,
@@ -84,7 +84,7 @@ pub struct ProcessUpgrade {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpgradeStatus {
     pub cluster_version: ClusterVersion,
-    /// The highest cluster version that the answering router supports.
+    /// The highest cluster version that the responding router supports.
     pub latest: ClusterVersion,
     /// True if the cluster has that version.
     pub finalized: bool,

@@ -14,14 +14,14 @@ use crate::operators::usage::estimate::Estimate;
 use crate::params::BucketProps;
 use crate::ring::PartitionSet;
 
-/// `POST` of a [`UsageRequest`] at a storage node, answered by a [`UsageDocument`]. Hosts of earlier
-/// releases answer 404.
+/// `POST` of a [`UsageRequest`] at a storage node; returns a [`UsageDocument`]. Hosts of earlier
+/// releases return 404.
 pub const USAGE_PATH: &str = "/v1/usage";
 
-/// `GET` at a storage node, answered by a [`HostDocument`]. Hosts of earlier releases answer 404.
+/// `GET` at a storage node; returns a [`HostDocument`]. Hosts of earlier releases return 404.
 pub const HOST_PATH: &str = "/v1/host";
 
-/// `GET` at a router, answered by [`ClusterHosts`].
+/// `GET` at a router; returns [`ClusterHosts`].
 pub const HOSTS_PATH: &str = "/v1/cluster/hosts";
 
 /// Asks a node for its part in the counts of all buckets.
@@ -72,7 +72,7 @@ pub struct BucketEntry {
     pub bytes: u64,
 }
 
-/// The buckets of a cluster. It extends [`BucketsDocument`], which earlier releases answer with.
+/// The buckets of a cluster. It extends [`BucketsDocument`], which earlier releases return.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct BucketList {
     /// Properties of buckets that have none of their own.

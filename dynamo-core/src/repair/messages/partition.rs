@@ -21,10 +21,10 @@ use crate::versions::clock::record::Record;
 use crate::versions::messages::record::{RecordDto, record_from_wire, record_to_wire};
 use crate::wire::frame::{FrameError, decode_frame, encode_frame};
 
-/// `GET`, answered by a [`PartitionsDocument`].
+/// `GET`; returns a [`PartitionsDocument`].
 pub const PARTITIONS_PATH: &str = "/v1/partitions";
 
-/// `POST` of a [`PageRequest`], answered by a frame ([`encode_page`]); [`page_path`] fills it in.
+/// `POST` of a [`PageRequest`]; returns a frame ([`encode_page`]); [`page_path`] fills it in.
 pub const PARTITION_PAGE_PATH: &str = "/v1/partitions/{partition}/page";
 
 /// `POST` of a [`PartitionsRequest`]: the worker says that these are complete. The store notes it
@@ -37,8 +37,8 @@ pub const PARTITIONS_HOLD_PATH: &str = "/v1/partitions/hold";
 /// also if the node still needs the whole partition.
 pub const PARTITIONS_RELEASE_PATH: &str = "/v1/partitions/release";
 
-/// `POST` of a [`DropRequest`], answered by a [`DropAnswer`]: deletes a page of the records that
-/// are left over of a partition, neither needed nor held. 409 if nothing is left over, or the ring
+/// `POST` of a [`DropRequest`]; returns a [`DropAnswer`]: deletes a page of the records that are
+/// left over of a partition, neither needed nor held. 409 if nothing is left over, or the ring
 /// differs.
 pub const PARTITIONS_DROP_PATH: &str = "/v1/partitions/drop";
 

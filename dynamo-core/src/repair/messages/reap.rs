@@ -13,13 +13,13 @@ use crate::ring::RingVersion;
 use crate::time::WallMs;
 use crate::versions::clock::digest::RecordDigest;
 
-/// `POST` of a [`ReapCheckRequest`], answered by a [`ReapCheckAnswer`].
+/// `POST` of a [`ReapCheckRequest`]; returns a [`ReapCheckAnswer`].
 pub const REAP_CHECK_PATH: &str = "/v1/reap/check";
 
-/// `POST` of a [`ReapRequest`], answered by a [`ReapAnswer`].
+/// `POST` of a [`ReapRequest`]; returns a [`ReapAnswer`].
 pub const REAP_PATH: &str = "/v1/reap";
 
-/// `GET`, answered by a [`HorizonAnswer`], also before the node knows a ring.
+/// `GET`; returns a [`HorizonAnswer`], also before the node knows a ring.
 pub const REAP_HORIZON_PATH: &str = "/v1/reap/horizon";
 
 /// See [`crate::repair::reap::age`].
@@ -110,7 +110,7 @@ pub struct ReapCheckAnswer {
 }
 
 impl ReapCheckAnswer {
-    /// Checks that there is one answer for each of `expected` objects.
+    /// Checks that there is one response for each of `expected` objects.
     pub fn check(&self, expected: usize) -> Result<(), ReapMessageError> {
         one_each(self.presence.len(), expected)
     }

@@ -14,10 +14,10 @@ use crate::ring::RingVersion;
 use crate::time::WallMs;
 use crate::versions::clock::digest::RecordDigest;
 
-/// `POST` of a [`DigestsRequest`], answered by a [`DigestsAnswer`].
+/// `POST` of a [`DigestsRequest`]; returns a [`DigestsAnswer`].
 pub const TREE_DIGESTS_PATH: &str = "/v1/tree/digests";
 
-/// `POST` of a [`KeysRequest`], answered by a [`KeysAnswer`].
+/// `POST` of a [`KeysRequest`]; returns a [`KeysAnswer`].
 pub const TREE_KEYS_PATH: &str = "/v1/tree/keys";
 
 /// A message that breaks a limit or does not fit its request.
@@ -96,7 +96,7 @@ pub enum TreeState {
 /// The digests that were asked for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DigestsAnswer {
-    /// The ring that the answering node works with.
+    /// The ring that the responding node works with.
     pub ring: RingVersion,
     /// The classes of the buckets in its tree ([`Class::hash_of`]). Absent from older nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -10,11 +10,11 @@ use crate::limits::PARTITIONS_MAX;
 use crate::ring::RingVersion;
 use crate::time::WallMs;
 
-/// `GET`, answered by an [`AntiEntropyDocument`].
+/// `GET`; returns an [`AntiEntropyDocument`].
 pub const ANTI_ENTROPY_PATH: &str = "/v1/anti-entropy";
 
-/// `POST` of a [`RepairRequest`], answered by a [`RepairDocument`]; `GET` of one with
-/// `/{id}` behind it.
+/// `POST` of a [`RepairRequest`]; returns a [`RepairDocument`]; `GET` of one with `/{id}` behind
+/// it.
 pub const REPAIR_PATH: &str = "/v1/anti-entropy/repair";
 
 /// `POST`: exchanges and transfers pause after the current step. Answered as [`ANTI_ENTROPY_PATH`].
@@ -23,10 +23,10 @@ pub const PAUSE_PATH: &str = "/v1/anti-entropy/pause";
 /// `POST`: exchanges and transfers go on.
 pub const RESUME_PATH: &str = "/v1/anti-entropy/resume";
 
-/// `GET`, answered by a [`TransfersDocument`].
+/// `GET`; returns a [`TransfersDocument`].
 pub const TRANSFERS_PATH: &str = "/v1/transfers";
 
-/// `POST` of an [`AcceptLossRequest`], answered by a [`TransfersDocument`].
+/// `POST` of an [`AcceptLossRequest`]; returns a [`TransfersDocument`].
 pub const ACCEPT_LOSS_PATH: &str = "/v1/transfers/accept-loss";
 
 /// A request to the worker that makes no sense.
@@ -91,7 +91,7 @@ pub struct AntiEntropyDocument {
     /// The ring it works with; absent before it knows one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ring: Option<RingVersion>,
-    /// True if it was told to pause.
+    /// True if it is paused.
     pub paused: bool,
     /// Its exchange partners, by node.
     pub peers: Vec<PeerExchange>,
@@ -256,7 +256,7 @@ pub struct TransfersDocument {
     /// The ring it works with; absent before it knows one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ring: Option<RingVersion>,
-    /// True if the worker was told to pause.
+    /// True if the worker is paused.
     pub paused: bool,
     /// Number of partitions by state; states without any are left out.
     pub totals: BTreeMap<TransferState, usize>,

@@ -4,7 +4,7 @@
 //! there is no such value. Then every owner has exactly the same record, there is no other copy on
 //! any disk of the cluster, and no node keeps a hint for the key.
 //!
-//! All nodes that may hold anything are asked, and all must answer under one ring. If one is down
+//! All nodes that may hold anything are asked, and all must respond under one ring. If one is down
 //! or behind, nothing is removed. So a leftover or outdated copy blocks the removal, and cannot
 //! bring back deleted data.
 //!

@@ -43,14 +43,14 @@ pub enum NotNow {
 /// An action of the driver for a round.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReapEffect {
-    /// Ask the node for its state of the objects; answered by [`ReapEvent::Checked`]. The requests
-    /// of one round go out together.
+    /// Ask the node for its state of the objects; the result is [`ReapEvent::Checked`]. The
+    /// requests of one round go out together.
     Check {
         /// The node; may be this one.
         node: NodeId,
         objects: Vec<crate::key::ObjectKey>,
     },
-    /// Order these removals at the node; answered by [`ReapEvent::Reaped`]. One order at a time.
+    /// Order these removals at the node; the result is [`ReapEvent::Reaped`]. One order at a time.
     Reap {
         /// The node; this one comes last.
         node: NodeId,

@@ -30,7 +30,7 @@ impl Latency {
         self.known.map(|(mean, _)| mean)
     }
 
-    /// A time that answers rarely exceed.
+    /// A latency that responses rarely exceed.
     pub(super) fn usual(&self) -> Option<Duration> {
         self.known.map(|(mean, deviation)| mean.saturating_add(deviation * DEVIATIONS))
     }

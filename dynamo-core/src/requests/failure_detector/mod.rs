@@ -13,7 +13,7 @@
 //!   a bad network changes its state at most twice a minute. The first recovery is prompt. If a
 //!   peer refused or broke connections instead, its process had ended. When it answers again it was
 //!   restarted, and is up at once.
-//! - *Slow* is not down. A peer that answers much later than the others stays reachable, and its
+//! - *Slow* is not down. A peer that responds much later than the others stays reachable, and its
 //!   responses count. But it gets no patience, so a fallback is asked along with it at once, and it
 //!   is not chosen to coordinate. Slowness is relative to the other peers: in an overloaded cluster
 //!   no peer is avoided for it. It ends with prompt responses, or [`PEER_SLOW_FORGET_MS`] after the
@@ -56,14 +56,14 @@ pub enum FailureKind {
         /// Time that the sender waited. Short waits are the sender's choice and no evidence.
         waited: Duration,
     },
-    /// It answered that it is overloaded: alive, but not to be preferred.
+    /// It responded that it is overloaded: alive, but not to be preferred.
     Overloaded,
 }
 
 /// State of a peer, as this process sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PeerState {
-    /// It answers.
+    /// It responds.
     Up,
     /// It was down and has answered a probe or sent a message since.
     Suspect,

@@ -34,7 +34,7 @@ pub use observed::{Observed, Reservoir, Sample};
 
 use crate::time::Mono;
 
-/// A replica that did not answer while the request was followed.
+/// A replica that did not respond while the request was followed.
 const NEVER: u32 = u32::MAX;
 
 /// The time that each replica took to answer one request, the coordinator's own replica first.
@@ -103,7 +103,7 @@ struct Stored {
     after_ack: Vec<u32>,
 }
 
-/// The share of an acknowledgement's round trip that the way back takes.
+/// The share of an acknowledgement's round trip that the return trip takes.
 struct WayBack {
     replies: u64,
     acknowledgements: u64,
@@ -122,8 +122,8 @@ impl WayBack {
         Self { replies: mean(gets), acknowledgements: mean(puts) }
     }
 
-    /// The time at which a replica had stored a write that it acknowledged after `delay`. The way
-    /// back is no longer than the way out, so it is at most half of the round trip.
+    /// The time at which a replica had stored a write that it acknowledged after `delay`. The
+    /// return trip is no longer than the outbound trip, so it is at most half of the round trip.
     fn stored(&self, delay: u32) -> u32 {
         let back = u64::from(delay) * self.replies / (2 * self.acknowledgements).max(1);
         delay - u32::try_from(back).unwrap_or(NEVER).min(delay / 2)
@@ -193,18 +193,18 @@ mod tests {
             (&[&[5, 5, 5]], &[&[0, 1, 1]], 1, 1, &[(0, 100)]),
             // The two others have it 10 ms later than the first: one reader in three is fresh.
             (&[&[0, 10, 10]], &[&[0, 0, 0]], 1, 1, &[(0, 33), (9, 33), (10, 100)]),
-            // Of these 10 ms, 2 are the way back of the acknowledgement.
+            // Of these 10 ms, 2 are the return trip of the acknowledgement.
             (&[&[0, 10, 10]], &[&[0, 4, 4]], 1, 1, &[(7, 33), (8, 100)]),
             // With two replies, the way to the second replica gives the write that much more time.
             (&[&[0, 10, 10]], &[&[0, 4, 4]], 2, 1, &[(0, 67), (5, 67), (6, 100)]),
             // Two acknowledgements, one of them from a replica at 10 ms. One reader in three waits
-            // until the write that took 30 ms in all was stored; a twentieth of these was the way
-            // back.
+            // until the write that took 30 ms in all was stored; a twentieth of these was the
+            // return trip.
             (&[&[0, 10, 30]], &[&[0, 2, 2]], 1, 2, &[(0, 67), (18, 67), (19, 100)]),
             // Quorums that overlap are always fresh.
             (&[&[0, 10, 30]], &[&[0, 1, 2]], 2, 2, &[(0, 100)]),
             (&[&[0, 10, 30]], &[&[0, 1, 2]], 3, 1, &[(0, 100)]),
-            // One replica never answers, so its reader is never fresh.
+            // One replica never responds, so its reader is never fresh.
             (&[&[0, 10, NEVER]], &[&[0, 1, 1]], 1, 1, &[(10, 67), (1_000_000, 67)]),
             // A put that was never acknowledged is left out.
             (&[&[0, NEVER, NEVER], &[0, 0, 0]], &[&[0, 1, 1]], 1, 2, &[(0, 100)]),

@@ -16,9 +16,9 @@ pub struct Cover {
     /// For each node that is asked, the partitions of which it is a reader.
     holders: BTreeMap<NodeId, PartitionSet>,
     moving: BTreeMap<PartitionId, ReplicaSets>,
-    /// Answers that each partition needs.
+    /// Responses that each partition needs.
     required: u8,
-    /// Answers that each partition has.
+    /// Responses that each partition has.
     got: Vec<u8>,
     heard: BTreeSet<NodeId>,
 }
@@ -118,12 +118,12 @@ impl Cover {
         all.is_reached()
     }
 
-    /// Answers that each partition needs.
+    /// Responses that each partition needs.
     pub fn required(&self) -> u8 {
         self.required
     }
 
-    /// Answers of the partition that has the fewest.
+    /// Responses of the partition that has the fewest.
     pub fn least(&self) -> u8 {
         self.got.iter().copied().min().unwrap_or_default()
     }

@@ -10,9 +10,9 @@ use crate::ring::{PartitionSet, RingVersion};
 use crate::wire::frame::{FrameError, decode_frame, encode_frame};
 use crate::wire::key_text;
 
-/// `POST` of a [`NamesRequest`], answered by a frame ([`NamesPage::encode`]). Hosts of earlier
-/// releases answer 404. A node that is still building its index refuses with 503 `not_ready`, or says
-/// that it holds nothing.
+/// `POST` of a [`NamesRequest`]; returns a frame ([`NamesPage::encode`]). Hosts of earlier releases
+/// return 404. A node that is still building its index refuses with 503 `not_ready`, or says that
+/// it holds nothing.
 pub const NAMES_PAGE_PATH: &str = "/v1/names/page";
 
 /// Asks for the first names of a bucket from `from` on.

@@ -52,9 +52,9 @@ pub enum NoPage {
 pub struct Refusal {
     /// The reason that tells most about the nodes that gave no page.
     pub reason: NoPage,
-    /// Answers that each partition needs.
+    /// Responses that each partition needs.
     pub required: u8,
-    /// Answers of the partition that has the fewest.
+    /// Responses of the partition that has the fewest.
     pub got: u8,
 }
 
@@ -151,7 +151,7 @@ impl PageOp {
         self.note_prospects();
     }
 
-    /// True if some answer comes from a newer ring than the one in use.
+    /// True if some response comes from a newer ring than the one in use.
     pub fn is_outdated(&self) -> bool {
         self.pages().any(|(_, page)| page.ring.number > self.ring.number)
     }

@@ -31,9 +31,9 @@ enum Progress<T> {
     Planned,
     /// Asked, without a response so far.
     Waiting,
-    /// It answered as asked.
+    /// It responded as asked.
     Answered(T),
-    /// It failed. It may still answer late.
+    /// It failed. It may still respond late.
     Failed(ReplicaFailure),
 }
 

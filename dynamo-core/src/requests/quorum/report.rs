@@ -12,10 +12,10 @@ use crate::versions::messages::coordinate::ReplicaView;
 pub enum ReplicaFailure {
     /// It could not be reached, or the connection broke.
     Unreachable,
-    /// It did not answer in the time given.
+    /// It did not respond in the time given.
     Timeout,
     Overloaded,
-    /// It answered with the error of this code.
+    /// It responded with the error of this code.
     Refused(String),
 }
 

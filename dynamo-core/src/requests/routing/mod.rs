@@ -42,7 +42,7 @@ pub struct NodeLoad {
     pub state: PeerState,
     /// True if it is known to be much slower than usual. It is tried after the others.
     pub slow: bool,
-    /// Requests of this process that it has not answered yet.
+    /// Requests of this process that it has not responded yet.
     pub in_flight: u32,
     /// Its usual time for a response in microseconds; 0 if unknown.
     pub latency_us: u64,

@@ -31,7 +31,7 @@ pub enum NextStep {
     Answer,
     /// Wait for a change.
     Wait,
-    /// Ask all replicas. The client has seen writes that the replicas which answered do not know.
+    /// Ask all replicas. The client has seen writes that the replicas which responded do not know.
     /// They may be out of date. If no replica knows these writes, the key was deleted long ago or
     /// restored from a backup, and the client gets what is stored.
     AskAll,

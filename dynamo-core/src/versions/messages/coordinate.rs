@@ -11,10 +11,10 @@ use crate::versions::generation::SessionHints;
 use crate::versions::state::change::Kind;
 use crate::wire::key_text;
 
-/// `POST` of a [`GetMessage`] frame (no body bytes), answered by a [`GetAnswer`] frame.
+/// `POST` of a [`GetMessage`] frame (no body bytes); returns a [`GetAnswer`] frame.
 pub const COORDINATE_GET_PATH: &str = "/v1/coordinate/get";
 
-/// `POST` of a [`PutMessage`] frame, answered by a [`PutAnswer`] frame.
+/// `POST` of a [`PutMessage`] frame; returns a [`PutAnswer`] frame.
 pub const COORDINATE_PUT_PATH: &str = "/v1/coordinate/put";
 
 /// A get or head.

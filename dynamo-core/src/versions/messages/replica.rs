@@ -17,7 +17,7 @@ use crate::versions::dedup_cache::{AppliedPut, Fingerprint};
 use crate::versions::messages::record::{RecordDto, record_from_wire, record_to_wire};
 use crate::wire::frame::{FrameError, decode_frame, encode_frame};
 
-/// `POST` of a frame of operations ([`encode_request`]), answered by a frame of results.
+/// `POST` of a frame of operations ([`encode_request`]); returns a frame of results.
 pub const REPLICA_BATCH_PATH: &str = "/v1/replica/batch";
 
 /// One operation on a replica.
@@ -46,7 +46,7 @@ pub enum ReplicaOp {
         /// it coordinates reads itself, as it cannot sign contexts (paper section 6.4).
         token: bool,
         /// A put to look up in the replica's memory. If the replica remembers it, the response is
-        /// its record, even an empty one. Earlier releases answer "same" or "absent" first.
+        /// its record, even an empty one. Earlier releases return "same" or "absent" first.
         put: Option<PutId>,
     },
 }

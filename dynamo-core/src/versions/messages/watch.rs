@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use super::coordinate::{Evidence, GetMessage, VersionsView};
 
-/// `POST` of a [`WatchMessage`] frame (no body bytes), answered by a [`WatchAnswer`] frame. Hosts of
-/// earlier releases answer 404.
+/// `POST` of a [`WatchMessage`] frame (no body bytes); returns a [`WatchAnswer`] frame. Hosts of
+/// earlier releases return 404.
 pub const COORDINATE_WATCH_PATH: &str = "/v1/coordinate/watch";
 
 /// Milliseconds before the deadline of the message at which the coordinator stops waiting. In this

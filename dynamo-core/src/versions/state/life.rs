@@ -80,7 +80,7 @@ impl Life {
         self.expires_at().is_some_and(|at| at <= now)
     }
 
-    /// Applies an attempt of a change, and keeps its receipt. After a refusal the life is of no use.
+    /// Applies an attempt of a change, and keeps its receipt. After a refusal the life is useless.
     pub(super) fn take(
         &mut self,
         change: &Change,

@@ -1,4 +1,5 @@
-//! The line that answers one item: the status of the single request, and the content of its answer.
+//! The line that answers one item: the status of the single request, and the content of its
+//! response.
 
 use bytes::Bytes;
 use dynamo_core::wire::headers::{CONTEXT, DELETED};

@@ -1,5 +1,5 @@
-//! Many requests for objects in one body, a JSON object a line. Each has its own answer, in a line
-//! of its own. A batch is not atomic, and adds nothing to the protocol between hosts.
+//! Many requests for objects in one body, a JSON object a line. Each has its own response, in a
+//! line of its own. A batch is not atomic, and adds nothing to the protocol between hosts.
 //!
 //! | module | contents |
 //! |---|---|
@@ -44,8 +44,8 @@ use crate::state::App;
 /// The media type of a JSON object a line.
 const LINES: &str = "application/x-ndjson";
 
-/// Media types of a body that is taken as lines: the names of the form itself, and what clients
-/// send if nobody says anything else.
+/// Media types of a body that is taken as lines: the names of the format, and what clients send by
+/// default.
 const TAKEN: [&str; 8] = [
     LINES,
     "application/ndjson",

@@ -351,7 +351,7 @@ impl<'de> Deserialize<'de> for Text {
             type Value = Text;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("the value as a string, also if it is JSON")
+                f.write_str("the value as a string, even if it is JSON")
             }
 
             fn visit_str<E: de::Error>(self, text: &str) -> Result<Text, E> {

@@ -31,15 +31,15 @@ pub(super) struct ReadQuery {
     /// Time for the whole request in milliseconds. Default: 2,000, and 30,000 with `watch`.
     #[param(minimum = 1, maximum = 60000)]
     timeout_ms: Option<u32>,
-    /// Answer 404 even if too few primaries confirm that the key is absent.
+    /// Return 404 even if too few primaries confirm that the key is absent.
     notfound_ok: Option<bool>,
-    /// Answer a counter, set, register or map as the change that makes it.
+    /// Return a counter, set, register or map as the change that would create it.
     as_change: Option<bool>,
-    /// `lww`: answer only the latest sibling.
+    /// `lww`: return only the latest sibling.
     resolve: Option<String>,
-    /// Entity tag of the one sibling to answer.
+    /// Entity tag of the one sibling to return.
     sibling: Option<String>,
-    /// Answer with a JSON document that shows the response of each replica. For administrators.
+    /// Respond with a JSON document that shows the response of each replica. For administrators.
     explain: Option<bool>,
     /// Wait until there is something that the context does not cover, or until the key exists if
     /// there is no context. 304 if nothing changes in time.
@@ -51,15 +51,15 @@ pub(super) struct ReadQuery {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
 pub(super) struct ReadHeaders {
-    /// Answer 412 unless the version set has one of these entity tags. `*` stands for any existing
+    /// Return 412 unless the version set has one of these entity tags. `*` stands for any existing
     /// value.
     #[param(rename = "If-Match")]
     if_match: Option<String>,
-    /// Answer 304 if the version set has one of these entity tags. `*` stands for any existing
+    /// Return 304 if the version set has one of these entity tags. `*` stands for any existing
     /// value. With `watch`: wait while it has one of them.
     #[param(rename = "If-None-Match")]
     if_none_match: Option<String>,
-    /// Context of an earlier answer: the node that was fastest then is asked first. With `watch`:
+    /// Context of an earlier response: the node that was fastest then is asked first. With `watch`:
     /// the versions that the client has seen.
     #[param(rename = "X-Atoll-Context")]
     context: Option<String>,
@@ -108,7 +108,7 @@ pub(super) struct TouchQuery {
     /// Seconds until the value expires, or a time such as `30m`; 0 for never.
     /// Required unless the bucket has a value.
     ttl_s: Option<u64>,
-    /// Answer with the value.
+    /// Respond with the value.
     return_body: Option<bool>,
 }
 
@@ -125,16 +125,17 @@ pub(super) struct WriteHeaders {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
 pub(super) struct KeyHeaders {
-    /// Context of an earlier answer about this key. The write replaces the versions in that answer.
+    /// Context of an earlier response about this key. The write replaces the versions in that
+    /// answer.
     #[param(rename = "X-Atoll-Context")]
     context: Option<String>,
-    /// Answer 412 unless the version set has one of these entity tags. `*` stands for any existing
+    /// Return 412 unless the version set has one of these entity tags. `*` stands for any existing
     /// value. The coordinator compares with the versions that a quorum of replicas has at that
     /// moment. It is not a lock: two writers with the same condition can both succeed and leave two
     /// siblings.
     #[param(rename = "If-Match")]
     if_match: Option<String>,
-    /// Answer 412 if the version set has one of these entity tags. `*` stands for any existing
+    /// Return 412 if the version set has one of these entity tags. `*` stands for any existing
     /// value. This is not a lock either: two writers can both create a key.
     #[param(rename = "If-None-Match")]
     if_none_match: Option<String>,
@@ -144,11 +145,11 @@ pub(super) struct KeyHeaders {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
 pub(super) struct ValueHeaders {
-    /// Your own metadata, stored and answered with the value: any name after `X-Atoll-Meta-`, at
+    /// Your own metadata, stored and returned with the value: any name after `X-Atoll-Meta-`, at
     /// most 4 KiB together.
     #[param(rename = "X-Atoll-Meta-*")]
     meta: Option<String>,
-    /// Time at which the value expires, as a read has answered it. The new value keeps it, unless
+    /// Time at which the value expires, as returned by a read. The new value keeps it, unless
     /// `ttl_s` or the bucket sets another.
     #[param(rename = "X-Atoll-Expires-At")]
     expires_at: Option<String>,

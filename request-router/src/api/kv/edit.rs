@@ -18,7 +18,7 @@ use crate::request::accept::Accept;
 use crate::request::params::{CHANGE_PARAMETERS, PutParams};
 use crate::request::{bad_header, digest};
 
-/// Answers a POST to an object.
+/// Handles a POST to an object.
 pub(super) async fn change(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
     let (write, params) = head(call, call.object()?, &CHANGE_PARAMETERS)?;
     let accept = checked_head(call)?;
@@ -31,7 +31,7 @@ pub(super) async fn change(call: &Call<'_>, body: Body) -> Result<Response, Refu
     respond(&write, &call.app.write(&write, change, call.origin()).await?, &accept)
 }
 
-/// Answers a PATCH.
+/// Handles a PATCH.
 pub(super) async fn touch(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
     let object = call.object()?;
     let params = PutParams::read_touch(call.query(), call.headers(), &call.props(&object)?)?;

@@ -25,7 +25,7 @@ use crate::state::App;
 
 /// Read an object
 ///
-/// One value is answered as it was stored. Several siblings are answered as a JSON document, or as
+/// One value is returned as it was stored. Several siblings are returned as a JSON document, or as
 /// `multipart/mixed` if `Accept` asks for it.
 #[utoipa::path(get, operation_id = "get_object", path = "/v1/kv/{bucket}/{key}", tag = "objects",
     params(ObjectPath, ReadQuery, ReadHeaders, TimeoutHeader),
@@ -72,8 +72,9 @@ pub async fn head(state: State<App>, request: Request) -> Response {
 
 /// Store an object
 ///
-/// With the context of an earlier answer, the write replaces the versions in that answer. Without a
-/// context it is a blind write, concurrent with the stored versions. The body is stored as it is.
+/// With the context of an earlier response, the write replaces the versions in that response.
+/// Without a context it is a blind write, concurrent with the stored versions. The body is stored
+/// as it is.
 #[utoipa::path(put, operation_id = "put_object", path = "/v1/kv/{bucket}/{key}", tag = "objects",
     params(ObjectPath, WriteQuery, ValueQuery,
         ("return_body" = Option<bool>, Query, description = "Return the resulting versions."),
@@ -102,7 +103,7 @@ pub async fn put(State(app): State<App>, request: Request) -> Response {
 /// Change a counter, set, register or map
 ///
 /// Such values merge by themselves, and are read as JSON. The first change decides the type. With a
-/// context, `remove` and `drop` take only what that answer has shown.
+/// context, `remove` and `drop` affect only what that response contained.
 #[utoipa::path(post, operation_id = "change_object", path = "/v1/kv/{bucket}/{key}", tag = "objects",
     params(ObjectPath, WriteQuery, ChangeQuery, ValueQuery,
         ("return_body" = Option<bool>, Query, description = "Return the new value."),

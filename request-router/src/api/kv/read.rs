@@ -12,7 +12,7 @@ use crate::request::accept::{Accept, JSON, not_acceptable};
 use crate::request::conditions;
 use crate::request::params::GetParams;
 
-/// Answers a GET or HEAD.
+/// Handles a GET or HEAD.
 pub(super) async fn read(call: &Call<'_>) -> Result<Response, Refused> {
     let object = call.object()?;
     let ring = call.app.ring()?;

@@ -64,7 +64,7 @@ impl WatchParams {
     }
 }
 
-/// Answers a GET or HEAD with `watch`.
+/// Handles a GET or HEAD with `watch`.
 pub(super) async fn watch(
     call: &Call<'_>,
     object: ObjectKey,
@@ -120,7 +120,8 @@ fn known_etags(condition: Option<&Condition>) -> Result<Vec<String>, Problem> {
     }
 }
 
-/// 304 with the context that the client sent. So it can always go on with that of the last answer.
+/// 304 with the context that the client sent. So it can always go on with that of the last
+/// response.
 fn unchanged(context: Option<&str>) -> Response {
     let mut head = HeaderMap::new();
     if let Some(context) = context.and_then(|text| HeaderValue::from_str(text).ok()) {

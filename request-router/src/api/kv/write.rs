@@ -25,7 +25,7 @@ use crate::request::params::{DELETE_PARAMETERS, POST_PARAMETERS, PUT_PARAMETERS,
 use crate::request::{conditions, digest, headers, path};
 use crate::state::App;
 
-/// Answers a PUT.
+/// Handles a PUT.
 pub(super) async fn put(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
     let (write, params) = head(call, call.object()?, &PUT_PARAMETERS)?;
     let accept = Accept::parse(call.headers())?;
@@ -41,7 +41,7 @@ pub(super) async fn put(call: &Call<'_>, body: Body) -> Result<Response, Refused
     Ok(answer::write::done(&found))
 }
 
-/// Answers a POST to a bucket.
+/// Handles a POST to a bucket.
 pub(super) async fn post(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
     let bucket = path::bucket(call.path(), path::KV_PREFIX)?;
     let key = new_key(call.app, headers::put_id(call.headers())?);
@@ -52,7 +52,7 @@ pub(super) async fn post(call: &Call<'_>, body: Body) -> Result<Response, Refuse
     Ok(answer::write::created(&found, location))
 }
 
-/// Answers a DELETE.
+/// Handles a DELETE.
 pub(super) async fn delete(call: &Call<'_>) -> Result<Response, Refused> {
     let (write, _) = head(call, call.object()?, &DELETE_PARAMETERS)?;
     let found = call.app.write(&write, Action::Delete, call.origin()).await?;

@@ -5,8 +5,8 @@
 //! known, or if nobody answers there.
 //!
 //! A cluster must keep working without the name service. If there is no response in time, the
-//! addresses of the last answer are used. The next process can use them too (see [`mod@file`]). "No
-//! such name" is also an answer.
+//! addresses of the last response are used. The next process can use them too (see [`mod@file`]).
+//! "No such name" is also a response.
 //!
 //! Invariant: at most one look-up of a name runs at a time. It blocks a thread for as long as the
 //! system's resolver waits.
@@ -68,13 +68,13 @@ impl Outcome {
 struct Name {
     /// True while a look-up runs.
     asking: bool,
-    /// True if the last answer did not come, or came late. Then the next one is not waited for.
+    /// True if the last response did not come, or came late. Then the next one is not waited for.
     late: bool,
     /// The result of the last look-up.
     outcome: Option<Outcome>,
-    /// The last address at which the host answered.
+    /// The last address at which the host responded.
     found: Option<IpAddr>,
-    /// Addresses of the last answer.
+    /// Addresses of the last response.
     addresses: Vec<IpAddr>,
     /// The error of the last look-up without addresses.
     error: String,

@@ -3,7 +3,7 @@
 //!
 //! The file is a header page and numbered data pages. A *node* of a B-tree takes 2^order pages. The
 //! header has the roots of two trees of tables: the user's, and redb's own. Every reference to a
-//! node has the node's checksum, so damaged bytes are never believed. Numbers are little-endian.
+//! node has the node's checksum, so damaged bytes are never trusted. Numbers are little-endian.
 
 use std::ops::Range;
 

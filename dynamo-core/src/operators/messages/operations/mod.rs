@@ -1,8 +1,8 @@
 //! Requests of operators to the whole cluster, served by the router.
 //!
 //! They return the progress and the repairs of all workers, and read and write all records for
-//! backups and verification. A node that does not answer is still listed in every response, but the
-//! sums leave it out.
+//! backups and verification. A node that does not respond is still listed in every response, but
+//! the sums leave it out.
 
 mod behind;
 
@@ -20,20 +20,19 @@ use crate::repair::messages::worker::{
 
 pub use behind::{PartitionBehind, ReplicaApart};
 
-/// `POST` of a [`RecordsRequest`], answered by a frame ([`crate::repair::messages::partition::encode_page`]);
-/// [`records_path`] fills it in.
+/// `POST` of a [`RecordsRequest`]; returns a frame
+/// ([`crate::repair::messages::partition::encode_page`]); [`records_path`] fills it in.
 pub const PARTITION_RECORDS_PATH: &str = "/v1/admin/partitions/{partition}/records";
 
-/// `POST` of a [`ListRequest`], answered by a [`crate::repair::messages::tree::KeysAnswer`];
+/// `POST` of a [`ListRequest`]; returns a [`crate::repair::messages::tree::KeysAnswer`];
 /// [`partition_keys_path`] fills it in.
 pub const PARTITION_KEYS_PATH: &str = "/v1/admin/partitions/{partition}/keys";
 
-/// `POST` of a [`RootRequest`], answered by a [`RootDocument`]; [`partition_digest_path`] fills it
-/// in.
+/// `POST` of a [`RootRequest`]; returns a [`RootDocument`]; [`partition_digest_path`] fills it in.
 pub const PARTITION_DIGEST_PATH: &str = "/v1/admin/partitions/{partition}/digest";
 
-/// `POST` of a frame as [`PARTITION_RECORDS_PATH`] answers it, of any partition: each record is
-/// merged into all its replicas. Answered by a [`MergedDocument`].
+/// `POST` of a frame as [`PARTITION_RECORDS_PATH`] returns it, of any partition: each record is
+/// merged into all its replicas. Returns a [`MergedDocument`].
 pub const MERGE_PATH: &str = "/v1/admin/merge";
 
 /// The path of a partition's records.
@@ -56,7 +55,7 @@ pub fn partition_digest_path(partition: PartitionId) -> String {
 pub struct NodeReport<T> {
     pub node: NodeId,
     pub name: String,
-    /// True if its process answered at all.
+    /// True if its process responded at all.
     pub reachable: bool,
     /// The error code, if it refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -101,7 +100,7 @@ pub struct ClusterTransfers {
     /// node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub eta_ms: Option<u64>,
-    /// Nodes whose worker was told to pause.
+    /// Nodes whose worker is paused.
     pub paused: usize,
     /// Nodes that gave no report.
     pub silent: usize,
@@ -149,7 +148,7 @@ impl ClusterTransfers {
         sum
     }
 
-    /// True if every node answered and none has anything to move.
+    /// True if every node responded and none has anything to move.
     pub fn is_settled(&self) -> bool {
         self.silent == 0 && self.incoming == 0 && self.outgoing == 0
     }
@@ -196,7 +195,7 @@ pub struct ClusterAntiEntropy {
     pub running: usize,
     /// Partners with which the last comparison failed.
     pub failing: usize,
-    /// Nodes whose worker was told to pause.
+    /// Nodes whose worker is paused.
     pub paused: usize,
     /// Nodes that gave no report.
     pub silent: usize,
@@ -326,7 +325,7 @@ pub struct SafeToStop {
     /// Hints it keeps for others: they wait until it is back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hints_kept: Option<u64>,
-    /// Nodes that do not answer now.
+    /// Nodes that do not respond now.
     pub unreachable: Vec<NodeId>,
     /// Legal states that operators should know about.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -59,7 +59,7 @@ pub enum MergeAnswer {
 /// An event of an exchange. Each effect but the last is answered by exactly one event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ExchangeEvent {
-    /// Answers [`ExchangeEffect::AskDigests`].
+    /// The result of [`ExchangeEffect::AskDigests`].
     Digests {
         /// The side that responded.
         side: Side,
@@ -72,7 +72,7 @@ pub enum ExchangeEvent {
         /// One per subtree, in the order of the request.
         digests: Vec<TreeDigest>,
     },
-    /// Answers [`ExchangeEffect::AskKeys`].
+    /// The result of [`ExchangeEffect::AskKeys`].
     Keys {
         /// The side that responded.
         side: Side,
@@ -83,22 +83,23 @@ pub enum ExchangeEvent {
     },
     /// The time of [`ExchangeEffect::Wait`] has come.
     Timer,
-    /// Answers [`ExchangeEffect::ReadRecords`].
+    /// The result of [`ExchangeEffect::ReadRecords`].
     Records {
         /// The side that responded.
         side: Side,
         /// One per read, in their order.
         answers: Vec<ReadAnswer>,
     },
-    /// Answers [`ExchangeEffect::Merge`].
+    /// The result of [`ExchangeEffect::Merge`].
     Merged {
         /// The side that responded.
         side: Side,
         /// One per record, in their order.
         answers: Vec<MergeAnswer>,
     },
-    /// Answers [`ExchangeEffect::ReadRecords`] and [`ExchangeEffect::Merge`] if the request or the
-    /// response would be larger than a message may be. The next request asks for fewer records.
+    /// The result of [`ExchangeEffect::ReadRecords`] and [`ExchangeEffect::Merge`] if the request
+    /// or the response would be larger than a message may be. The next request asks for fewer
+    /// records.
     TooLarge {
         /// The side of the request.
         side: Side,

@@ -10,7 +10,7 @@ use crate::repair::transfer::Progress;
 use crate::ring::RingVersion;
 use crate::versions::clock::record::Record;
 
-/// Names one step of one partition, so that late answers can be recognized.
+/// Names one step of one partition, so that late responses can be recognized.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket {
     pub partition: PartitionId,
@@ -26,10 +26,10 @@ pub struct AcceptLossError(pub u32);
 /// An action of the worker. "Near" is the storage node of this host.
 #[derive(Debug, Clone, PartialEq)]
 pub enum MoveEffect {
-    /// Ask a node for its partitions ([`crate::repair::messages::partition::PARTITIONS_PATH`]);
-    /// answered by [`MoveEvent::Offer`].
+    /// Ask a node for its partitions ([`crate::repair::messages::partition::PARTITIONS_PATH`]); the
+    /// result is [`MoveEvent::Offer`].
     AskOffer { node: NodeId },
-    /// Fetch a page of the objects that this node should have; answered by [`MoveEvent::Page`].
+    /// Fetch a page of the objects that this node should have; the result is [`MoveEvent::Page`].
     Fetch {
         /// The step.
         ticket: Ticket,
@@ -38,7 +38,7 @@ pub enum MoveEffect {
         /// The object after which the page starts.
         after: Option<ObjectKey>,
     },
-    /// Merge a page into the near store, durably, even if it is empty; answered by
+    /// Merge a page into the near store, durably, even if it is empty; the result is
     /// [`MoveEvent::Merged`].
     Merge {
         /// The step.
@@ -46,13 +46,13 @@ pub enum MoveEffect {
         /// The page's records.
         records: Vec<(ObjectKey, Record)>,
     },
-    /// Store the partition's progress durably; answered by [`MoveEvent::Saved`].
+    /// Store the partition's progress durably; the result is [`MoveEvent::Saved`].
     Checkpoint {
         /// The step.
         ticket: Ticket,
         progress: Progress,
     },
-    /// Compare the near store with a peer in these classes of the partition; answered by
+    /// Compare the near store with a peer in these classes of the partition; the result is
     /// [`MoveEvent::Compared`].
     Compare {
         /// The step.
@@ -63,7 +63,7 @@ pub enum MoveEffect {
         /// The direction in which differences are repaired.
         mode: ExchangeMode,
     },
-    /// Tell the near store that the partition is complete; answered by [`MoveEvent::Done`].
+    /// Tell the near store that the partition is complete; the result is [`MoveEvent::Done`].
     Hold {
         /// The step.
         ticket: Ticket,
@@ -72,7 +72,7 @@ pub enum MoveEffect {
         /// The buckets that were compared.
         buckets: ByBucket<bool>,
     },
-    /// Tell the near store to release the partition; answered by [`MoveEvent::Done`].
+    /// Tell the near store to release the partition; the result is [`MoveEvent::Done`].
     Release {
         /// The step.
         ticket: Ticket,
@@ -81,7 +81,7 @@ pub enum MoveEffect {
         /// The buckets that were compared.
         buckets: ByBucket<bool>,
     },
-    /// Let the near store delete a page of leftover records; answered by [`MoveEvent::Dropped`].
+    /// Let the near store delete a page of leftover records; the result is [`MoveEvent::Dropped`].
     Drop {
         /// The step.
         ticket: Ticket,

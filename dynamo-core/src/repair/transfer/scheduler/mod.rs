@@ -205,8 +205,8 @@ impl TransferScheduler {
         }
     }
 
-    /// Takes the response to an effect. Returns the effects that follow at once; then poll. Answers
-    /// to steps that are no longer in progress are ignored.
+    /// Takes the response to an effect. Returns the effects that follow at once; then poll.
+    /// Responses to steps that are no longer in progress are ignored.
     pub fn on_event(
         &mut self,
         event: MoveEvent,
@@ -292,7 +292,7 @@ impl TransferScheduler {
                 }
             }
             (MoveEvent::Failed { reason, .. }, _) => work.failed(reason, now, entropy),
-            // The driver answers effects in kind. Any other answer counts as a failure.
+            // The driver answers effects in kind. Any other response counts as a failure.
             _ => work.failed("unexpected response to this step".to_owned(), now, entropy),
         }
         Vec::new()

@@ -22,7 +22,7 @@ pub enum ReplicaReply {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GetEvent {
-    /// A replica answered. It may be the local one.
+    /// A replica responded. It may be the local one.
     Reply {
         /// The replica's node.
         from: NodeId,
@@ -51,7 +51,7 @@ pub enum GetEffect {
         /// Digest of the record that the coordinator has already.
         unless: Option<RecordDigest>,
     },
-    /// Answer the client.
+    /// Respond to the client.
     Answer(GetOutcome),
     /// Refuse the get.
     Fail(GetFailure),

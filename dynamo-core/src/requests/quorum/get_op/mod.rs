@@ -1,7 +1,7 @@
 //! One get (paper section 4.5): query the replicas, respond after R replies, then run read repair.
 //!
 //! The coordinator's own replica is read first, as that is cheap. The others are asked for their
-//! record *unless* it equals the local one, so that equal replicas answer "same".
+//! record *unless* it equals the local one, so that equal replicas return "same".
 //!
 //! Only as many replicas are queried as the quorum needs. All are queried if the plan says so, if a
 //! replica is down, slow or failing, if two replicas differ, or while the partition moves.

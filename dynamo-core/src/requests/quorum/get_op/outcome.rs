@@ -22,7 +22,7 @@ pub struct GetOutcome {
     pub primaries: u8,
     /// Replicas of the object (N).
     pub n: u8,
-    /// The primary that answered first: the preferred coordinator of the put that follows (paper
+    /// The primary that responded first: the preferred coordinator of the put that follows (paper
     /// section 5).
     pub fastest: Option<NodeId>,
     /// The report of each replica, if the plan asked to explain; else empty.
@@ -57,7 +57,7 @@ impl GetOutcome {
 /// The reason why a get was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GetFailureKind {
-    /// Too few replicas can answer (503 `quorum_unavailable`).
+    /// Too few replicas can respond (503 `quorum_unavailable`).
     QuorumUnavailable,
     /// No record was found, and too few holders confirm that there is none (503
     /// `absence_unconfirmed`).
@@ -73,7 +73,7 @@ pub enum GetFailureKind {
 pub struct GetFailure {
     /// The reason.
     pub kind: GetFailureKind,
-    /// Places that were needed: R, or the required primaries if too few of those answered.
+    /// Places that were needed: R, or the required primaries if too few of those responded.
     pub required: u8,
     /// Places that counted. If no node was asked because too few are reachable: places that are
     /// reachable.

@@ -7,8 +7,8 @@
 //!
 //! If a node fails, the next fallback takes its place within the request and keeps the replica with
 //! a hint. Before the response, a node that exceeds its patience is replaced too, and counts again
-//! if it answers late. If no fallback is left, one is asked again whose place was filled by its own
-//! node after all. If there is none either, the coordinator owes a hint *by reference*: key and
+//! if it responds late. If no fallback is left, one is asked again whose place was filled by its
+//! own node after all. If there is none either, the coordinator owes a hint *by reference*: key and
 //! dot, delivered from its own copy. At the deadline it owes such a hint to every place that is
 //! still empty. The result of the local write may be unknown at that time. The store reports it in
 //! the end, and the operation lasts until then.
@@ -107,7 +107,7 @@ pub enum PutEffect {
         /// The node that is owed the replica.
         for_node: NodeId,
     },
-    /// Answer the client.
+    /// Respond to the client.
     Answer(PutOutcome),
     /// Refuse the put.
     Fail(PutFailure),

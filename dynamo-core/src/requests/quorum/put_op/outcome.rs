@@ -68,7 +68,7 @@ pub struct PutFailure {
     pub kind: PutFailureKind,
     /// Says if the put may have happened all the same.
     pub outcome: Outcome,
-    /// Places that were needed: W, or the required primaries if too few of those answered.
+    /// Places that were needed: W, or the required primaries if too few of those responded.
     pub required: u8,
     /// Places that were filled. If nothing was written because too few are reachable: places that
     /// are reachable.

@@ -80,9 +80,9 @@ impl Place {
 /// The responses that may still come for a place that is not filled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Open {
-    /// The node of the place itself may still answer as a full member.
+    /// The node of the place itself may still respond as a full member.
     pub itself: bool,
-    /// A fallback may still answer.
+    /// A fallback may still respond.
     pub stand_in: bool,
 }
 
@@ -192,7 +192,7 @@ impl Tally {
     }
 
     /// For a refusal: the number of places needed, and the number filled, or filled if every open
-    /// answer came. If only primaries are missing, both numbers are about primaries.
+    /// response came. If only primaries are missing, both numbers are about primaries.
     pub fn prospects(&self, open: impl Fn(NodeId) -> Open) -> (u8, u8) {
         let mut worst = (0, if self.any { (1, self.acks().into()) } else { (0, 0) });
         for set in self.sets() {

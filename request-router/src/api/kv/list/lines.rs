@@ -1,4 +1,4 @@
-//! A whole listing in one answer: a line for each key, and a last line that says that nothing is
+//! A whole listing in one response: a line for each key, and a last line that says that nothing is
 //! missing. The next page is asked for when the client has taken the one before.
 
 use std::pin::Pin;
@@ -87,7 +87,7 @@ async fn write(
 /// The last line if some page may lack keys.
 const INCOMPLETE: &str = "{\"done\":true,\"complete\":false}\n";
 
-/// The next page. A client that has come this far does not want to begin anew because a host has
+/// The next page. A client that has come this far does not want to begin again because a host has
 /// just stopped, so a refusal is final only after the time for a page.
 async fn next(call: &Call<'_>, bucket: &Bucket, params: &ListParams) -> Result<Draft, Refused> {
     let until = call.app.clock.mono().plus(params.timeout);

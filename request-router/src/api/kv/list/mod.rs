@@ -56,10 +56,10 @@ struct ListQuery {
     /// Also give size, age, expiry and siblings. That costs a read of each key, and needs the scope
     /// `read` too.
     details: Option<bool>,
-    /// Replicas of each partition that must answer: `1` to `n`, `one`, `quorum` or `all`. Default:
+    /// Replicas of each partition that must respond: `1` to `n`, `one`, `quorum` or `all`. Default:
     /// the value of the bucket.
     r: Option<String>,
-    /// Answer even if too few replicas of some partition answer. `complete` is false then.
+    /// Respond even if too few replicas of some partition respond. `complete` is false then.
     notfound_ok: Option<bool>,
     /// Time for one page in milliseconds. Default: 2,000.
     #[param(minimum = 1, maximum = 60000)]
@@ -79,7 +79,7 @@ pub struct KeysPage {
     /// Goes on behind this page. Only the last page has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     cursor: Option<String>,
-    /// False if keys may be missing, because too few replicas of some partition answered.
+    /// False if keys may be missing, because too few replicas of some partition responded.
     complete: bool,
 }
 
@@ -99,7 +99,7 @@ impl KeysPage {
 ///
 /// Page by page, in the order of their bytes. A page may be short or empty and still have a cursor;
 /// only a page without one is the last. A key that exists all the time is in exactly one page. With
-/// `Accept: application/x-ndjson` one answer has all pages: a line `{"key":…}` for each key, and
+/// `Accept: application/x-ndjson` one response has all pages: a line `{"key":…}` for each key, and
 /// `{"done":true}` at the end.
 #[utoipa::path(get, operation_id = "list_keys", path = "/v1/kv/{bucket}", tag = "objects",
     params(BucketPath, ListQuery, TimeoutHeader),
