@@ -72,6 +72,13 @@ pub enum Unsupported {
     Sender { version: ClusterVersion, supports: ClusterVersion },
 }
 
+/// A host whose release is older than the oldest one that can share a cluster with this build.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{0} runs a release older than build 0ca4924, the minimum for Atoll {RELEASE}: upgrade that host"
+)]
+pub struct TooOld<'a>(pub &'a str);
+
 impl ClusterVersion {
     /// All releases before 0.4.0.
     pub const FIRST: Self = Self(1);

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_core::cluster_time::Reading;
+use dynamo_core::cluster_version::TooOld;
 use dynamo_core::id::Incarnation;
 use dynamo_core::limits::GOSSIP_TIMEOUT_MS;
 use dynamo_core::membership::gossip::{GossipEffect, GossipEvent, Peer, RoundId, audience};
 use dynamo_core::membership::messages::gossip::{GOSSIP_PATH, GossipDecodeError, GossipMessage};
 use dynamo_core::membership::state::Stamp;
-use dynamo_core::wire::headers::{GOSSIP_READS, HOST_CLOCK, TIME, number};
+use dynamo_core::wire::headers::{HOST_CLOCK, TIME};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method};
 use service_kit::http::error::{ErrorCode, Problem};
@@ -147,13 +148,12 @@ async fn round(agent: Arc<Agent>, client: PeerClient, mut effects: Vec<GossipEff
     }
 }
 
-/// Returns the response, and the latest version of gossip that the peer reads.
 async fn send(
     agent: &Agent,
     client: &PeerClient,
     peer: &Peer,
     message: &GossipMessage,
-) -> Result<(GossipMessage, u32), RoundError> {
+) -> Result<GossipMessage, RoundError> {
     let body = Bytes::from(message.encode());
     agent.metrics.bytes_sent.inc_by(body.len() as u64);
     let asked = agent.clock.mono();
@@ -173,7 +173,6 @@ async fn send(
     let response = client.call(request).await?;
     agent.metrics.bytes_received.inc_by(response.body.len() as u64);
     let newer = stated_incarnation(&response.headers);
-    let reads = response.headers.get(GOSSIP_READS).and_then(|reads| number(reads.to_str().ok()?));
     let reading = stated_time(&response.headers, HOST_CLOCK)
         .map(|shown| Reading { shown, median: stated_time(&response.headers, TIME) });
     let response = response
@@ -187,8 +186,7 @@ async fn send(
     if let Some(reading) = reading {
         agent.time.on_reading(answer.from, reading, asked);
     }
-    let reads = reads.and_then(|reads| reads.try_into().ok()).unwrap_or(answer.protocol);
-    Ok((answer, reads))
+    Ok(answer)
 }
 
 /// Translates the end of a call into the event for the round.
@@ -196,12 +194,10 @@ async fn after(
     agent: &Arc<Agent>,
     round: RoundId,
     peer: &Peer,
-    sent: Result<(GossipMessage, u32), RoundError>,
+    sent: Result<GossipMessage, RoundError>,
 ) -> GossipEvent {
     let error = match sent {
-        Ok((message, reads)) => {
-            return GossipEvent::Answer { round, message: Box::new(message), reads };
-        }
+        Ok(message) => return GossipEvent::Answer { round, message: Box::new(message) },
         Err(error) => error,
     };
     agent.metrics.rounds_failed.inc();
@@ -215,6 +211,13 @@ async fn after(
         }
         RoundError::Refused { problem, .. } if problem.code() == ErrorCode::WrongCluster => {
             tracing::warn!(peer = peer.address, %error, "a peer rejected this node as not part of its cluster");
+        }
+        // Every supported release reads the gossip of a cluster at the first version.
+        RoundError::Refused { problem, .. }
+            if problem.code() == ErrorCode::ProtocolVersion
+                && agent.view().cluster_version().is_first() =>
+        {
+            tracing::warn!(%error, "{}", TooOld(&peer.address));
         }
         // The peer is down or restarting, which is ordinary, or this node reached itself through a
         // seed address.

@@ -23,7 +23,7 @@ use dynamo_core::membership::gossip::{
 use dynamo_core::membership::history::{Change, HistoryError};
 use dynamo_core::membership::judge::{Judged, Refusal};
 use dynamo_core::membership::member::MemberStatus;
-use dynamo_core::membership::messages::gossip::{GOSSIP_PROTOCOLS, GossipMessage};
+use dynamo_core::membership::messages::gossip::GossipMessage;
 use dynamo_core::membership::messages::membership::StorageReport;
 use dynamo_core::membership::state::{NodeState, Stamp};
 use dynamo_core::membership::view::{Delta, Membership};
@@ -184,11 +184,7 @@ impl World {
             self.clock_read(at, message.from, clock, asked);
         }
         let event = match message {
-            Some(message) => {
-                // Some rounds are like those with an agent of the release before.
-                let reads = if round.0.is_multiple_of(8) { 2 } else { *GOSSIP_PROTOCOLS.end() };
-                GossipEvent::Answer { round, message, reads }
-            }
+            Some(message) => GossipEvent::Answer { round, message },
             None => GossipEvent::Failed { round },
         };
         self.gossip_event(at, event);

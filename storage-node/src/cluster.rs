@@ -218,7 +218,9 @@ pub async fn advertise(
             leftover: inventory.as_deref().is_some_and(Inventory::has_leftover),
             bytes,
         };
-        match report(&client, &agent, local).await {
+        // Ids, numbers and text always encode. The agent would refuse an empty body.
+        let body = serde_json::to_vec(&local).unwrap_or_default().into();
+        match call(&client, &agent, Method::POST, LOCAL_STORAGE_PATH, body).await {
             Ok(_) => healthy = true,
             Err(problem) if problem.code() == ErrorCode::StaleIncarnation => {
                 return Err(ClusterError::Fenced(problem.detail().to_owned()));
@@ -235,26 +237,6 @@ pub async fn advertise(
             () = changed.notified() => {}
             () = tokio::time::sleep(pause(healthy)) => {}
         }
-    }
-}
-
-/// Sends a report. An agent of an earlier release refuses the holdings of buckets.
-async fn report(
-    client: &PeerClient,
-    agent: &str,
-    local: StorageReport,
-) -> Result<PeerResponse, Problem> {
-    let post = |local: &StorageReport| {
-        // The document has only ids, numbers and text, so encoding cannot fail. The agent would
-        // refuse an empty body.
-        let body = Bytes::from(serde_json::to_vec(local).unwrap_or_default());
-        call(client, agent, Method::POST, LOCAL_STORAGE_PATH, body)
-    };
-    match post(&local).await {
-        Err(problem) if problem.code() == ErrorCode::Unprocessable && local.buckets.is_some() => {
-            post(&StorageReport { buckets: None, ..local }).await
-        }
-        answer => answer,
     }
 }
 

@@ -28,9 +28,7 @@ use crate::limits::{
     GOSSIP_RATE_ALARM_PER_S, GOSSIP_RATE_MAX_PER_S, GOSSIP_ROUNDS_MAX, GOSSIP_SEED_ONE_IN,
     GOSSIP_TIMEOUT_MS,
 };
-use crate::membership::messages::gossip::{
-    Digest, GOSSIP_PROTOCOL_BUCKETS, GossipBody, GossipMessage, Want,
-};
+use crate::membership::messages::gossip::{Digest, GossipBody, GossipMessage, Want};
 use crate::time::Mono;
 
 /// Time that the rate alarm stays on after the last second that raised it.
@@ -89,8 +87,6 @@ pub enum GossipEvent {
         round: RoundId,
         /// The response.
         message: Box<GossipMessage>,
-        /// The latest version of gossip that the peer says it reads.
-        reads: u32,
     },
     /// No usable response came.
     Failed { round: RoundId },
@@ -202,9 +198,7 @@ impl Gossip {
                 let peer = address.map(|address| Peer { address, node: Some(node) });
                 peer.map(|peer| self.open(view, peer, now)).into_iter().collect()
             }
-            GossipEvent::Answer { round, message, reads } => {
-                self.answer(view, round, (*message, reads), now)
-            }
+            GossipEvent::Answer { round, message } => self.answer(view, round, *message, now),
             GossipEvent::Failed { round } => {
                 self.rounds.remove(&round);
                 Vec::new()
@@ -265,7 +259,7 @@ impl Gossip {
         &mut self,
         view: &Membership,
         id: RoundId,
-        (message, reads): (GossipMessage, u32),
+        message: GossipMessage,
         now: Mono,
     ) -> Vec<GossipEffect> {
         let Some(round) = self.rounds.remove(&id) else { return Vec::new() };
@@ -273,7 +267,7 @@ impl Gossip {
             return Vec::new();
         }
         let found = self.hosts.answered(&round.peer, message.from, now);
-        let mut effects = self.proceed(view, (id, round), (message, reads), now);
+        let mut effects = self.proceed(view, (id, round), message, now);
         effects.extend(found.then_some(GossipEffect::HostFound));
         effects
     }
@@ -283,7 +277,7 @@ impl Gossip {
         &mut self,
         view: &Membership,
         (id, round): (RoundId, Round),
-        (message, reads): (GossipMessage, u32),
+        message: GossipMessage,
         now: Mono,
     ) -> Vec<GossipEffect> {
         let shared = message.cluster == view.cluster();
@@ -299,8 +293,7 @@ impl Gossip {
                 if equal {
                     self.equal_at = Some(now);
                 }
-                let (delta, want) =
-                    compare(view, &digest, shared, reads >= GOSSIP_PROTOCOL_BUCKETS);
+                let (delta, want) = compare(view, &digest, shared);
                 if delta.is_empty() && want == Want::default() {
                     effects.push(GossipEffect::Done { equal });
                     return effects;

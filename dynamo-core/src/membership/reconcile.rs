@@ -42,14 +42,9 @@ pub(super) fn digest(view: &Membership, theirs: &Summary, shared: bool) -> Diges
 }
 
 /// Compares a peer's digest: returns the items that the peer lacks, and those that this agent
-/// lacks. `with_buckets` is true if the peer reads the holdings of buckets.
-pub(super) fn compare(
-    view: &Membership,
-    theirs: &Digest,
-    shared: bool,
-    with_buckets: bool,
-) -> (Delta, Want) {
-    let mut parcel = Parcel::new(with_buckets);
+/// lacks.
+pub(super) fn compare(view: &Membership, theirs: &Digest, shared: bool) -> (Delta, Want) {
+    let mut parcel = Parcel::new();
     let mut want = Want::default();
     if let Some(history) = &theirs.history {
         parcel.events(view, history);
@@ -89,12 +84,12 @@ pub(super) fn compare(
         });
         want.states.extend(newer.map(|(node, _)| *node));
     }
-    if with_buckets && shared {
+    if shared {
         want.states.extend(lacking_buckets(view));
         want.states.sort_unstable();
         want.states.dedup();
     }
-    want.with_buckets = with_buckets && !want.states.is_empty();
+    want.with_buckets = !want.states.is_empty();
     (parcel.delta, want)
 }
 
@@ -113,7 +108,7 @@ fn lacking_buckets(view: &Membership) -> impl Iterator<Item = NodeId> + '_ {
 
 /// The items that a peer asked for.
 pub(super) fn give(view: &Membership, want: &Want) -> Delta {
-    let mut parcel = Parcel::new(want.with_buckets);
+    let mut parcel = Parcel::new();
     if let Some(history) = &want.history {
         parcel.events(view, history);
     }
@@ -136,12 +131,11 @@ struct Parcel {
     delta: Delta,
     left: usize,
     empty: bool,
-    with_buckets: bool,
 }
 
 impl Parcel {
-    fn new(with_buckets: bool) -> Self {
-        Self { delta: Delta::default(), left: GOSSIP_DELTA_BYTES_MAX, empty: true, with_buckets }
+    fn new() -> Self {
+        Self { delta: Delta::default(), left: GOSSIP_DELTA_BYTES_MAX, empty: true }
     }
 
     fn fits(&mut self, bytes: usize) -> bool {
@@ -181,8 +175,7 @@ impl Parcel {
     fn state(&mut self, view: &Membership, node: NodeId) {
         let Some(state) = view.states().get(node) else { return };
         if self.left > 0 && self.fits(view.states().bytes(node)) {
-            let state = if self.with_buckets { state.clone() } else { state.without_buckets() };
-            self.delta.states.push(state);
+            self.delta.states.push(state.clone());
         }
     }
 }

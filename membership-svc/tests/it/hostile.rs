@@ -41,7 +41,7 @@ async fn forged_gossip_changes_nothing() {
     assert_eq!(code_of(&client, at, GOSSIP_PATH, &text(&wrong)).await, ErrorCode::WrongCluster);
 
     let good = seal(Some(cluster), NodeId(5), stamp, empty());
-    let newer = text(&good).replace("\"protocol\":1", "\"protocol\":9");
+    let newer = text(&GossipMessage { protocol: 9, ..good.clone() });
     assert_eq!(code_of(&client, at, GOSSIP_PATH, &newer).await, ErrorCode::ProtocolVersion);
     let damaged = text(&good).replace("\"life\":1", "\"life\":2");
     assert_eq!(code_of(&client, at, GOSSIP_PATH, &damaged).await, ErrorCode::DigestMismatch);

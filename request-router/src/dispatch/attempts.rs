@@ -20,7 +20,7 @@ use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::request_id::RequestId;
 use service_kit::peer::{NotSentReason, PeerError};
 
-use super::{Answer, Forward, Reply, note_failure, single};
+use super::{Answer, Forward, Reply, note_failure};
 use crate::answer::{Coordinated, Trip};
 use crate::limits::RING_REFRESH_WAIT;
 use crate::refused::Refused;
@@ -143,19 +143,11 @@ impl<'a> Attempts<'a> {
         let counted = router.balance.sending(node);
         let reply = Box::pin(async move {
             let _counted = counted;
-            let info = ring.view.node(node);
-            let Some(address) = info.and_then(|info| info.addresses.storage.as_deref()) else {
+            if ring.view.node(node).is_none_or(|info| info.addresses.storage.is_none()) {
                 let reason = NotSentReason::Connect("it has no address".to_owned());
                 return Reply::Failed(PeerError::NotSent(reason));
-            };
-            if info.is_some_and(|info| info.takes_operations())
-                && let Some(reply) = router.messages.send(node, &ring, &line, value, deadline).await
-            {
-                return reply;
             }
-            let timeout = router.clock.remaining(deadline);
-            // Boxed because it is rare: inline it would enlarge every request's future.
-            Box::pin(single::send(&router.peers, address, &ring, &line, value, timeout)).await
+            router.messages.send(node, &ring, &line, value, deadline).await
         });
         self.running.push(Running { node, sent: now, reply });
     }

@@ -18,25 +18,24 @@ use dynamo_core::versions::messages::operations::{
     OperationResult, Refusal, encode_line,
 };
 use dynamo_core::wire::frame::FrameError;
-use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
 use parking_lot::Mutex;
 use prometheus::Histogram;
+use service_kit::http::error::ErrorCode;
 use service_kit::limits::PIPE_BODY_BYTES_MAX;
-use service_kit::peer::{BodySink, PeerClient, PeerError, PeerResponse};
+use service_kit::peer::{BodySink, NotSentReason, PeerClient, PeerError, PeerResponse};
 use service_kit::telemetry::trace::{NOT_RECORDED, TRACEPARENT};
 use service_kit::time::Clock;
 use tokio::sync::oneshot;
 
-use super::single::{request, unreadable, unsendable};
-use super::{Answer, Reply};
+use super::{Answer, Reply, request};
+use crate::operations::too_old;
 use crate::ring_view::RingView;
 
 /// Room for a line before its buffer has to grow.
 const LINE_BYTES_USUAL: usize = 384;
 
-/// The reply to one operation; `None` if its coordinator takes no such messages.
-type ReplySender = oneshot::Sender<Option<Reply>>;
+type ReplySender = oneshot::Sender<Reply>;
 
 /// The messages of one router to all coordinators.
 pub struct Messages {
@@ -81,8 +80,7 @@ impl Messages {
         Arc::new(Self { peers, clock, sizes, open: Mutex::default(), count: AtomicUsize::new(0) })
     }
 
-    /// Sends one attempt to `node`, which has an address in `ring`. `None` if the node takes no such
-    /// messages; then it has done nothing.
+    /// Sends one attempt to `node`, which has an address in `ring`.
     pub(super) async fn send(
         self: &Arc<Self>,
         node: NodeId,
@@ -90,15 +88,15 @@ impl Messages {
         line: &OperationLine<'_>,
         value: &Bytes,
         deadline: Mono,
-    ) -> Option<Reply> {
+    ) -> Reply {
         let mut encoded = Vec::with_capacity(LINE_BYTES_USUAL + value.len());
         if let Err(error) = encode_line(line, [value], &mut encoded) {
-            return Some(Reply::Failed(unsendable(&error)));
+            return Reply::Failed(PeerError::NotSent(NotSentReason::Invalid(error.to_string())));
         }
         let (reply, replied) = oneshot::channel();
         let _interest = self.join(node, ring, encoded, reply, deadline);
         replied.await.unwrap_or_else(|_| {
-            Some(Reply::Failed(PeerError::Unknown("the response lacks this operation".to_owned())))
+            Reply::Failed(PeerError::Unknown("the response lacks this operation".to_owned()))
         })
     }
 
@@ -161,11 +159,10 @@ impl Messages {
         self.sizes.observe(replies.len() as f64);
         let address = ring.view.node(node).and_then(|info| info.addresses.storage.as_deref());
         let (address, timeout) = (address.unwrap_or_default(), self.clock.remaining(deadline));
-        let mut request = request(address, COORDINATE_OPERATIONS_PATH, &ring, body.into(), timeout);
-        let headers = &mut request.headers;
-        headers.insert(CONTENT_TYPE, const { HeaderValue::from_static(OPERATIONS_CONTENT_TYPE) });
+        let body = (const { HeaderValue::from_static(OPERATIONS_CONTENT_TYPE) }, body.into());
+        let mut request = request(address, COORDINATE_OPERATIONS_PATH, &ring, body, timeout);
         // Each operation has its own place in a trace.
-        headers.insert(TRACEPARENT, NOT_RECORDED);
+        request.headers.insert(TRACEPARENT, NOT_RECORDED);
         let replies = replies.into_iter().map(Some).collect();
         let answers =
             Arc::new(Answers(Mutex::new(Waiting { replies, reader: None, is_resent: false })));
@@ -184,15 +181,14 @@ impl Messages {
         let mut waiting = answers.0.lock();
         match end {
             Ok(response) if response.status.is_success() => waiting.replies.clear(),
-            // A host that has just gone back to an earlier release.
+            // The host lacks the route. With `not_ready` the next coordinator is tried.
             Ok(response) if response.status == StatusCode::NOT_FOUND => {
-                let lost = || Reply::Failed(PeerError::Unknown("the host has changed".to_owned()));
-                waiting.end_all(|| response.is_resent.then(lost));
+                let (problem, is_resent) =
+                    (too_old(ErrorCode::NotReady, "a replica"), response.is_resent);
+                waiting.end_all(|| Reply::Refused { refusal: problem.clone().into(), is_resent });
             }
-            Ok(response) => {
-                waiting.end_all(|| Some(Reply::refused(response.clone())));
-            }
-            Err(error) => waiting.end_all(|| Some(Reply::Failed(error.clone()))),
+            Ok(response) => waiting.end_all(|| Reply::refused(response.clone())),
+            Err(error) => waiting.end_all(|| Reply::Failed(error.clone())),
         }
     }
 }
@@ -212,7 +208,7 @@ impl BodySink for Answers {
     fn receive(&self, part: Bytes) {
         let mut waiting = self.0.lock();
         if let Err(error) = waiting.receive(part) {
-            waiting.end_all(|| Some(Reply::Failed(unreadable(&error))));
+            waiting.end_all(|| Reply::Failed(PeerError::BadResponse(error.to_string())));
         }
     }
 
@@ -235,16 +231,13 @@ impl Waiting {
         while let Some((line, values)) = reader.take()? {
             let reply = self.replies.get_mut(line.index).and_then(Option::take);
             // Fails if the operation has had another answer, or its client is gone.
-            reply
-                .ok_or(FrameError::Body)?
-                .send(Some(reply_of(line.result, values, self.is_resent)))
-                .ok();
+            reply.ok_or(FrameError::Body)?.send(reply_of(line.result, values, self.is_resent)).ok();
         }
         Ok(())
     }
 
     /// Gives all operations that still wait the same reply.
-    fn end_all(&mut self, reply: impl Fn() -> Option<Reply>) {
+    fn end_all(&mut self, reply: impl Fn() -> Reply) {
         for waiting in self.replies.drain(..).flatten() {
             waiting.send(reply()).ok();
         }

@@ -10,7 +10,6 @@
 //! | `attempts` | performs the effects of the race of one operation |
 //! | [`balance`], [`hedge_budget`], [`probe`] | the load and health of coordinators |
 //! | `messages` | operations for one coordinator, many in one message |
-//! | `single` | one operation as a request of its own, for hosts of earlier releases |
 //! | `watch` | a get that waits for a change, at one node at a time |
 //!
 //! Not here: the order of the coordinators, and when the next is asked
@@ -21,7 +20,6 @@ pub mod balance;
 pub mod hedge_budget;
 mod messages;
 pub mod probe;
-mod single;
 mod watch;
 
 use std::sync::Arc;
@@ -36,7 +34,10 @@ use dynamo_core::requests::routing::{CoordinatorOrder, Purpose};
 use dynamo_core::time::Mono;
 use dynamo_core::versions::clock::context::peek_fastest;
 use dynamo_core::versions::messages::coordinate::{Evidence, ReplicaView, VersionsView};
-use service_kit::peer::{NotSentReason, PeerError, PeerResponse};
+use dynamo_core::wire::headers::RING_VERSION;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue, Method};
+use service_kit::peer::{NotSentReason, PeerError, PeerRequest, PeerResponse};
 
 pub use self::messages::Messages;
 use crate::answer::{Coordinated, Trip};
@@ -122,6 +123,32 @@ enum Reply {
 impl Reply {
     fn refused(response: PeerResponse) -> Self {
         Self::Refused { is_resent: response.is_resent, refusal: Refused::by_peer(response) }
+    }
+}
+
+/// A request to a coordinator.
+fn request<'a>(
+    address: &'a str,
+    path: &'a str,
+    ring: &RingView,
+    (content_type, body): (HeaderValue, Bytes),
+    timeout: Duration,
+) -> PeerRequest<'a> {
+    // With room for the headers of the caller, and of the peer client.
+    let mut headers = HeaderMap::with_capacity(12);
+    headers.insert(CONTENT_TYPE, content_type);
+    headers.insert(const { http::HeaderName::from_static(RING_VERSION) }, ring.version.clone());
+    // Any node with a replica may coordinate. Reads have no effect, and writes carry a put id.
+    let (receiver, idempotent) = (None, true);
+    PeerRequest {
+        address,
+        receiver,
+        method: Method::POST,
+        path,
+        headers,
+        body,
+        timeout,
+        idempotent,
     }
 }
 

@@ -16,18 +16,18 @@ use dynamo_core::time::Mono;
 use dynamo_core::versions::messages::watch::{
     COORDINATE_WATCH_PATH, WATCH_ANSWER_MS, WatchAnswer, WatchMessage,
 };
-use dynamo_core::wire::frame::{FrameError, decode_frame, encode_frame};
-use http::StatusCode;
+use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, FrameError, decode_frame, encode_frame};
+use http::{HeaderValue, StatusCode};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::request_id::X_REQUEST_ID;
 use service_kit::peer::{PeerError, PeerResponse};
 use service_kit::telemetry::trace::TRACEPARENT;
 
-use super::{Answer, Forward, note_failure, single};
+use super::{Answer, Forward, note_failure, request};
 use crate::answer::{Coordinated, Trip};
 use crate::limits::{RING_REFRESH_WAIT, WATCH_CHECK};
 use crate::metrics::OperationKind;
-use crate::operations::{Get, Origin};
+use crate::operations::{Get, Origin, too_old};
 use crate::refused::Refused;
 use crate::ring_view::RingView;
 use crate::state::Router;
@@ -116,8 +116,8 @@ impl Router {
         let _watching = self.balance.watching(choice.node);
         let Forward { ring, origin, deadline, .. } = forward;
         let timeout = self.clock.remaining(*deadline) + Duration::from_millis(WATCH_ANSWER_MS);
-        let mut request =
-            single::request(&choice.address, COORDINATE_WATCH_PATH, ring, message.clone(), timeout);
+        let body = (HeaderValue::from_static(FRAME_CONTENT_TYPE), message.clone());
+        let mut request = request(&choice.address, COORDINATE_WATCH_PATH, ring, body, timeout);
         request.headers.extend(origin.id.map(|id| (X_REQUEST_ID, id.to_header())));
         request.headers.extend(origin.trace.map(|trace| (TRACEPARENT, trace.clone())));
         let mut call = self.watches.peers().call(request);
@@ -156,9 +156,9 @@ impl Router {
         }
         if response.status == StatusCode::NOT_FOUND {
             // A host of an earlier release has no such route. An absent key is no refusal.
-            let detail = "the cluster cannot watch keys until all of its hosts are upgraded";
-            let problem = Problem::new(ErrorCode::NotImplemented, detail);
-            return AfterAttempt::Next(Some(problem.outcome(Outcome::NotApplied).into()));
+            return AfterAttempt::Next(Some(
+                too_old(ErrorCode::NotImplemented, "a replica").into(),
+            ));
         }
         let refused = Refused::by_peer(response);
         if refused.problem.code() == ErrorCode::NotOwner {
@@ -189,8 +189,10 @@ impl Router {
 
 /// The news in the response to a watch.
 fn read(frame: Bytes) -> Result<Option<Answer>, FrameError> {
-    let (WatchAnswer { news, versions, evidence }, parts) = decode_frame(frame)?;
-    let values = single::values(&versions, parts)?;
+    let (WatchAnswer { news, versions, evidence }, mut parts) = decode_frame(frame)?;
+    let carried = versions.siblings.iter().filter(|_| versions.values);
+    let values = carried.map(|sibling| parts.take(sibling.len)).collect::<Result<_, _>>()?;
+    parts.finish()?;
     Ok(news.then_some(Answer { versions, values, evidence, replicas: Vec::new() }))
 }
 

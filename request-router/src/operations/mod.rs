@@ -8,6 +8,7 @@ mod write;
 use std::net::IpAddr;
 
 use bytes::Bytes;
+use dynamo_core::cluster_version::TooOld;
 use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::Quorum;
@@ -18,10 +19,9 @@ use dynamo_core::versions::state::STATE_CONTENT_TYPE;
 use http::HeaderValue;
 use service_kit::auth::api_key::KeyId;
 use service_kit::auth::scope::Scope;
-use service_kit::http::error::{ErrorCode, Problem};
+use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::request_id::RequestId;
 
-pub(crate) use self::write::not_upgraded;
 pub use self::write::{Action, Value, Write};
 use crate::answer::Coordinated;
 use crate::dispatch::Forward;
@@ -179,9 +179,11 @@ impl Router {
         }
         let ring = self.ring()?;
         let outdated = ring.view.outdated_nodes().find(|node| node.id == found.trip.coordinator);
-        outdated.map_or(Ok(()), |node| {
-            let detail = format!("{} runs a release that cannot read this value", node.name);
-            Err(Problem::new(ErrorCode::NotImplemented, detail))
-        })
+        outdated.map_or(Ok(()), |node| Err(too_old(ErrorCode::NotImplemented, &node.name)))
     }
+}
+
+/// The error for an operation that needs `host`, whose release is no longer supported.
+pub(crate) fn too_old(code: ErrorCode, host: &str) -> Problem {
+    Problem::new(code, TooOld(host).to_string()).outcome(Outcome::NotApplied)
 }

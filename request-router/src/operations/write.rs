@@ -1,7 +1,5 @@
 //! Puts, deletes, changes and touches.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use dynamo_core::id::PutId;
 use dynamo_core::key::ObjectKey;
@@ -12,15 +10,14 @@ use dynamo_core::versions::generation::SessionHints;
 use dynamo_core::versions::messages::coordinate::{Condition, ContentDto, EditMessage, PutMessage};
 use dynamo_core::versions::messages::operations::OperationMessage;
 use dynamo_core::versions::repetition::WriteShape;
-use service_kit::http::error::{ErrorCode, Outcome, Problem};
+use service_kit::http::error::ErrorCode;
 use service_kit::rng::OsEntropy;
 
-use super::Origin;
+use super::{Origin, too_old};
 use crate::answer::Coordinated;
 use crate::dispatch::Forward;
 use crate::metrics::OperationKind;
 use crate::refused::Refused;
-use crate::ring_view::RingView;
 use crate::state::Router;
 
 /// The parts that all writes have. An option that is `None` has the value of the bucket.
@@ -131,7 +128,7 @@ impl Router {
         action: Action,
         origin: Origin<'_>,
     ) -> Result<Coordinated, Refused> {
-        let mut ring = self.ring()?;
+        let ring = self.ring()?;
         let props = ring.view.bucket(write.object.bucket());
         let kind = action.kind();
         let (message, bytes) = match action {
@@ -161,38 +158,11 @@ impl Router {
             // The first attempt of a named write cannot be told from its retry.
             is_repeated |=
                 WriteShape::of(put, props.reconciliation).is_sent_as_repeated(write.name.is_some());
-        } else if ring.view.node_without_states().is_some() {
-            // Boxed because it is rare: inline it would enlarge every request's future.
-            ring = Box::pin(self.ring_with_states(write.deadline)).await?;
+        } else if let Some(node) = ring.view.outdated_nodes().next() {
+            // As a replica it could drop concurrent changes.
+            return Err(too_old(ErrorCode::NotImplemented, &node.name).into());
         }
         let forward = Forward::write(write, ring, Origin { is_repeated, ..origin });
         self.forward(forward, &message, &bytes).await
     }
-
-    /// A ring whose hosts all read states. A host that has told nothing yet, whatever release it
-    /// runs, gets half of the time until `deadline` to do so.
-    async fn ring_with_states(&self, deadline: Mono) -> Result<Arc<RingView>, Problem> {
-        let mut changes = self.watch.subscribe();
-        let has_told = changes.wait_for(|ring| {
-            let lacking = ring.as_ref().and_then(|ring| ring.view.node_without_states());
-            lacking.is_none_or(|node| node.holds.is_some())
-        });
-        // The ring below shows if the time was enough.
-        tokio::time::timeout(self.clock.remaining(deadline) / 2, has_told).await.ok();
-        let ring = self.ring()?;
-        match ring.view.node_without_states() {
-            None => Ok(ring),
-            Some(node) if node.holds.is_some() => Err(not_upgraded(&node.name)),
-            Some(node) => {
-                let detail = format!("{} is starting", node.name);
-                Err(Problem::new(ErrorCode::NotReady, detail).retry_after_s(1))
-            }
-        }
-    }
-}
-
-/// The refusal of a change or a touch, as the host `who` runs an earlier release.
-pub(crate) fn not_upgraded(who: &str) -> Problem {
-    let detail = format!("changes and touches need all hosts upgraded; {who} is not");
-    Problem::new(ErrorCode::NotImplemented, detail).outcome(Outcome::NotApplied)
 }

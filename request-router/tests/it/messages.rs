@@ -1,4 +1,4 @@
-//! Operations on their way to coordinators: many in one message, or singly for earlier releases.
+//! Operations on their way to coordinators: many in one message.
 
 use std::sync::atomic::Ordering;
 
@@ -74,18 +74,15 @@ fn the_refusal_of_a_resent_write_leaves_its_outcome_unknown() {
 }
 
 #[test]
-fn hosts_of_earlier_releases_get_single_requests() {
+fn hosts_that_are_too_old_coordinate_nothing() {
     let cluster = Cluster::start(3);
-    // They have gone back, and the ring does not say so yet.
-    cluster.set_all(&Mode::EarlierRelease);
+    cluster.nodes[0].set(Mode::EarlierRelease);
     assert_eq!(batch(&cluster, "put", &keys(50), 60_000), [204; 50]);
     assert_eq!(cluster.shared.applied.load(Ordering::Relaxed), 50);
-    let change = request(cluster.router, "POST", "/v1/kv/b/k", &[], br#"{"increment":1}"#);
-    assert_eq!((change.status, change.json()["outcome"].as_str()), (501, Some("not_applied")));
-    cluster.set_all(&Mode::Work);
-    publish(&cluster, 2, |ring| ring.nodes.iter_mut().for_each(|node| node.reads_states = false));
-    assert_eq!(batch(&cluster, "get", &keys(50), 60_000), [200; 50]);
-    assert_eq!(messages(&cluster), 0);
+    cluster.set_all(&Mode::EarlierRelease);
+    let put = cluster.put("/v1/kv/b/k?timeout_ms=60000", &[], b"v");
+    assert_eq!((put.status, put.json()["outcome"].as_str()), (503, Some("not_applied")));
+    assert!(put.text().contains("older than build 0ca4924"), "{}", put.text());
 }
 
 /// Regression: a coordinator that could not read a map returned its stored bytes, and the client got
@@ -107,18 +104,13 @@ fn undecoded_bytes_of_an_outdated_coordinator_are_refused() {
 }
 
 #[test]
-fn a_change_waits_for_a_host_that_is_starting() {
+fn a_host_that_is_too_old_blocks_changes_and_one_that_is_starting_does_not() {
     let cluster = Cluster::start(3);
+    let change = || request(cluster.router, "POST", "/v1/kv/b/k", &[], br#"{"increment":1}"#);
     publish(&cluster, 2, |ring| (ring.nodes[0].reads_states, ring.nodes[0].holds) = (false, None));
-    let change = |timeout_ms: u32| {
-        let path = format!("/v1/kv/b/k?timeout_ms={timeout_ms}");
-        request(cluster.router, "POST", &path, &[], br#"{"increment":1}"#).json()
-    };
-    assert_eq!(change(100)["detail"], "host-1 is starting");
-    std::thread::scope(|threads| {
-        let waiting = threads.spawn(|| change(60_000));
-        std::thread::sleep(std::time::Duration::from_millis(300));
-        publish(&cluster, 3, |_| {});
-        assert_eq!(waiting.join().unwrap()["detail"], "only real nodes edit");
-    });
+    assert_eq!(change().json()["detail"], "only real nodes edit");
+    publish(&cluster, 3, |ring| ring.nodes[0].reads_states = false);
+    let refused = change();
+    assert_eq!((refused.status, refused.json()["outcome"].as_str()), (501, Some("not_applied")));
+    assert!(refused.text().contains("host-1 runs a release older"), "{}", refused.text());
 }

@@ -22,26 +22,22 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster_version::{ClusterVersion, Format, Unsupported};
 use crate::id::{ClusterId, Incarnation, NodeId};
-use crate::membership::links::is_fact;
-use crate::membership::registers::{BucketEntry, WriteStamp};
-use crate::membership::state::{NodeState, STATE_RANGES, Stamp};
+use crate::membership::registers::WriteStamp;
+use crate::membership::state::{STATE_RANGES, Stamp};
 use crate::membership::view::Delta;
 use crate::ring::RingVersion;
 
 /// `POST` of a [`GossipMessage`], answered by one.
 pub const GOSSIP_PATH: &str = "/v1/gossip";
 
-/// The version of the messages that this build writes. The previous release can read it.
+/// The first version. Probes and digests are written in it, so that a host that is
+/// [too old](crate::cluster_version::TooOld) still reports its state, and is detected. Release 0ca4924
+/// also writes deltas in versions 1 and 2.
 pub const GOSSIP_PROTOCOL: u32 = 1;
 
-/// The version that also has [`BucketEntry::regions`]. Only messages with a bucket that stays in its
-/// region are written in it.
-pub const GOSSIP_PROTOCOL_REGIONS: u32 = 2;
-
-/// The version that also has [`StoreState::buckets`](crate::membership::state::StoreState::buckets).
-/// It is written only to an agent that has said in this round that it reads it, in the header
-/// [`GOSSIP_READS`](crate::wire::headers::GOSSIP_READS) or by using it. It also has the facts of
-/// [links](crate::membership::links), which are made only if all agents read it.
+/// The version in which deltas are written. It has region-local buckets,
+/// [links](crate::membership::links) and
+/// [`StoreState::buckets`](crate::membership::state::StoreState::buckets).
 pub const GOSSIP_PROTOCOL_BUCKETS: u32 = 3;
 
 /// The version that also has [`GossipMessage::cluster_version`]. An agent writes all its messages in
@@ -98,7 +94,7 @@ pub struct Want {
     /// The staged changes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub staged: bool,
-    /// States are wanted with the holdings of their buckets.
+    /// Without this flag, release 0ca4924 omits the holdings of buckets from the states.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub with_buckets: bool,
 }
@@ -120,27 +116,6 @@ pub enum GossipBody {
     },
     /// Answers a push with the items that were asked for.
     Give(Delta),
-}
-
-impl GossipBody {
-    /// The oldest version that can say it.
-    fn protocol(&self) -> u32 {
-        let delta = match self {
-            Self::Probe(_) | Self::Digest(_) => None,
-            Self::Push { delta, .. } | Self::Give(delta) => Some(delta),
-        };
-        let mut states = delta.into_iter().flat_map(|delta| &delta.states);
-        let mut buckets = delta.into_iter().flat_map(|delta| delta.buckets.values());
-        let wants_buckets = matches!(self, Self::Push { want, .. } if want.with_buckets);
-        let has_links = delta.is_some_and(|delta| delta.buckets.keys().any(|name| is_fact(name)));
-        if wants_buckets || has_links || states.any(NodeState::has_buckets) {
-            GOSSIP_PROTOCOL_BUCKETS
-        } else if buckets.all(|entry: &BucketEntry| entry.regions.is_all()) {
-            GOSSIP_PROTOCOL
-        } else {
-            GOSSIP_PROTOCOL_REGIONS
-        }
-    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -192,7 +167,10 @@ impl GossipMessage {
     /// Puts a step into the envelope of a sender.
     pub fn seal(cluster: Option<ClusterId>, from: NodeId, stamp: Stamp, body: GossipBody) -> Self {
         let mut message = Self {
-            protocol: body.protocol(),
+            protocol: match body {
+                GossipBody::Probe(_) | GossipBody::Digest(_) => GOSSIP_PROTOCOL,
+                GossipBody::Push { .. } | GossipBody::Give(_) => GOSSIP_PROTOCOL_BUCKETS,
+            },
             cluster,
             cluster_version: ClusterVersion::FIRST,
             from,

@@ -90,11 +90,6 @@ impl NodeInfo {
             epoch: store.map_or(0, |store| store.epoch),
         }
     }
-
-    /// True if it is known to take many operations in one message. That came in the release of states.
-    pub fn takes_operations(&self) -> bool {
-        self.reads_states
-    }
 }
 
 /// The whole view of a cluster. Nodes are sorted by id; owners are indexes into them.

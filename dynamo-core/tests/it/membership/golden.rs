@@ -12,8 +12,8 @@ use dynamo_core::id::{ClusterId, Incarnation, NodeId};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::member::Addresses;
 use dynamo_core::membership::messages::gossip::{
-    Digest, GOSSIP_PROTOCOL_BUCKETS, GOSSIP_PROTOCOL_REGIONS, GOSSIP_PROTOCOL_VERSIONED,
-    GOSSIP_PROTOCOLS, GossipBody, GossipMessage, Summary, Want,
+    Digest, GOSSIP_PROTOCOL_BUCKETS, GOSSIP_PROTOCOL_VERSIONED, GOSSIP_PROTOCOLS, GossipBody,
+    GossipMessage, Summary, Want,
 };
 use dynamo_core::membership::messages::ring::RingSnapshot;
 use dynamo_core::membership::registers::{BucketEntry, StagedChange, StagedEntry, WriteStamp};
@@ -166,7 +166,7 @@ fn messages(protocol: u32) -> Vec<GossipMessage> {
     };
     let delta = Delta { buckets: [("drafts".to_owned(), local)].into(), ..Delta::default() };
     let bodies = match protocol {
-        GOSSIP_PROTOCOL_REGIONS => {
+        2 => {
             let want = Want::default();
             vec![GossipBody::Push { delta: delta.clone(), want }, GossipBody::Give(delta)]
         }
@@ -184,17 +184,24 @@ fn messages(protocol: u32) -> Vec<GossipMessage> {
 }
 
 #[test]
-fn gossip_is_written_in_the_oldest_protocol_that_can_say_it() {
+fn gossip_of_every_protocol_is_read_and_deltas_are_written_from_the_third_on() {
     for protocol in GOSSIP_PROTOCOLS {
         let messages = messages(protocol);
         let written: Vec<String> =
             messages.iter().map(|one| String::from_utf8(one.encode()).unwrap() + "\n").collect();
         let name = format!("gossip_v{protocol}.ndjson");
-        check(&name, &written.concat());
+        if protocol >= GOSSIP_PROTOCOL_BUCKETS {
+            check(&name, &written.concat());
+        }
         let read = |line: &str| GossipMessage::decode(line.as_bytes()).unwrap();
         let read: Vec<GossipMessage> = stored(&name).lines().map(read).collect();
         assert!(read.iter().all(|message| message.protocol == protocol));
-        assert_eq!(read, messages);
+        assert_eq!(read.len(), messages.len());
+        for (read, written) in read.into_iter().zip(messages) {
+            let has_delta = matches!(read.body, GossipBody::Push { .. } | GossipBody::Give(_));
+            let protocol = if has_delta { protocol.max(GOSSIP_PROTOCOL_BUCKETS) } else { protocol };
+            assert_eq!(GossipMessage { protocol, checksum: written.checksum, ..read }, written);
+        }
     }
 }
 

@@ -85,24 +85,17 @@ fn any_node_can_found_and_all_follow() {
 }
 
 #[test]
-fn holdings_of_buckets_reach_every_agent_that_reads_them_and_no_other() {
+fn holdings_of_buckets_reach_an_agent_that_has_the_state_without_them() {
     let mut sim = unfinalized_cluster(4, 4, 12);
     let knows = |sim: &Sim| -> Vec<bool> {
         let of_first = |view: &Membership| view.states().get(node(0)).unwrap().has_buckets();
         sim.agents.iter().map(|agent| of_first(&agent.view)).collect()
     };
-    sim.agents[1].reads = 2;
     let told = sim.agents[0].view.describe(|me| me.store = state_with_buckets(0).store).unwrap();
     sim.apply(0, told);
-    sim.side = vec![0, 0, 1, 1];
-    (0..20).for_each(|_| sim.round());
-    sim.side = vec![1, 0, 0, 0];
-    sim.rounds_to_converge(20).expect("the older agent passes the state on");
+    let bare = sim.agents[0].view.my_state().without_buckets();
+    (1..4).for_each(|index| sim.apply(index, Delta::of_state(bare.clone())));
     assert_eq!(knows(&sim), [true, false, false, false]);
-    sim.side.fill(0);
-    (0..20).for_each(|_| sim.round());
-    assert_eq!(knows(&sim), [true, false, true, true]);
-    sim.agents[1].reads = 3;
     (0..20).for_each(|_| sim.round());
     assert_eq!(knows(&sim), [true; 4]);
 }
@@ -430,7 +423,7 @@ fn answers_to_unknown_rounds_change_nothing() {
     let everything = sim.agents[1].view.everything();
     let message = Box::new(seal(&sim.agents[1].view, GossipBody::Give(everything)));
     let round = dynamo_core::membership::gossip::RoundId(1);
-    let event = GossipEvent::Answer { round, message: message.clone(), reads: 1 };
+    let event = GossipEvent::Answer { round, message: message.clone() };
     let effects = gossip.on_event(view, event, Mono(1), &mut SplitMix::new(1));
     assert_eq!(effects, []);
     let refused = gossip.on_request(view, *message, Mono(1));

@@ -40,7 +40,7 @@ fn finds(
     let reply = answering.gossip.on_request(&answering.view, message, sim.now).unwrap();
     let message = Box::new(seal(&answering.view, reply.body));
     let agent = &mut sim.agents[index];
-    let event = GossipEvent::Answer { round, message, reads: 1 };
+    let event = GossipEvent::Answer { round, message };
     let effects = agent.gossip.on_event(&agent.view, event, sim.now, &mut sim.entropy);
     effects.contains(&GossipEffect::HostFound)
 }

@@ -193,19 +193,11 @@ impl Sim {
                 GossipEffect::Send { round, peer, message } => {
                     let event = match self.request(index, &peer.address, message) {
                         Some(message) => {
-                            let (mine, theirs) = (
-                                self.agents[index].reads,
-                                self.agents[self.by_address[&peer.address]].reads,
-                            );
                             assert!(
-                                message.protocol <= mine,
+                                message.protocol <= self.agents[index].reads,
                                 "agent {index} cannot read the answer"
                             );
-                            GossipEvent::Answer {
-                                round,
-                                message: Box::new(message),
-                                reads: mine.min(theirs),
-                            }
+                            GossipEvent::Answer { round, message: Box::new(message) }
                         }
                         None => GossipEvent::Failed { round },
                     };

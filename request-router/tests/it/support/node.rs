@@ -62,7 +62,7 @@ pub(crate) enum Mode {
     AfterRefusal,
     /// It is dead, and a proxy answers in its place.
     DeadBehindProxy,
-    /// It does its work, but knows no messages of many operations.
+    /// It is older than 0ca4924, and lacks the route for operations.
     EarlierRelease,
     /// It breaks the connection of one message without a word, and then refuses as overloaded.
     HangUpThenRefuse,
@@ -109,8 +109,6 @@ impl Node {
             worker: Mutex::default(),
         });
         let routes = Router::new()
-            .route("/v1/coordinate/get", post(coordinate_get))
-            .route("/v1/coordinate/put", post(coordinate))
             .route("/v1/coordinate/operations", post(super::operations::operations))
             .route("/v1/ping", get(ping))
             .route("/v1/hints", get(hints))
