@@ -9,14 +9,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use dynamo_core::time::WallMs;
-use tokio::sync::oneshot;
 
 use super::Store;
 use super::seal_row::life_of;
-use super::shared::StoreShared;
 use super::tables::META;
 use crate::engine::error::{EngineError, StoreError};
-use crate::engine::writer::WriteJob;
+use crate::engine::writer::JobOptions;
 use crate::engine::{Newest, Snapshot, Tables};
 
 const IN_USE_KEY: &[u8] = b"in_use";
@@ -65,46 +63,21 @@ pub(super) fn note_removal(tables: &mut dyn Tables, died: WallMs) -> Result<(), 
     if is_later { write(tables, HORIZON_KEY, died) } else { Ok(()) }
 }
 
-/// Writes the time in use, unless a later one is there.
-struct InUseJob {
-    shared: Arc<StoreShared>,
-    now: WallMs,
-    reply: oneshot::Sender<Result<(), StoreError>>,
-}
-
-impl WriteJob for InUseJob {
-    fn bytes(&self) -> usize {
-        0
-    }
-
-    fn is_durable(&self) -> bool {
-        true
-    }
-
-    fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
-        self.shared.write_recovery(tables, |_| {})?;
-        let latest = in_use(tables)?.unwrap_or_default().max(self.now);
-        write(tables, IN_USE_KEY, latest)
-    }
-
-    fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
-        if self.reply.send(committed).is_err() {
-            tracing::trace!("the caller stopped waiting for the last-use time to be written");
-        }
-    }
-}
-
 impl Store {
     /// The last time that the store noted; `None` if it is new, or an earlier release used it last.
     pub(crate) fn in_use(&self) -> Result<Option<WallMs>, StoreError> {
         in_use(&Newest(self.engine.as_ref())).map_err(|_| StoreError::Unavailable)
     }
 
-    /// Notes durably that the store is in use at `now`.
+    /// Notes durably that the store is in use at `now`, unless it has noted a later time.
     pub(crate) async fn note_in_use(&self, now: WallMs) -> Result<(), StoreError> {
-        let (reply, result) = oneshot::channel();
-        self.writer.submit(Box::new(InUseJob { shared: Arc::clone(&self.shared), now, reply }));
-        result.await.unwrap_or(Err(StoreError::Closed))
+        let shared = Arc::clone(&self.shared);
+        let noted = self.writer.run(JobOptions::DURABLE, move |tables| {
+            shared.write_recovery(tables, |_| {})?;
+            let latest = in_use(tables)?.unwrap_or_default().max(now);
+            write(tables, IN_USE_KEY, latest)
+        });
+        noted.await
     }
 
     /// The latest deletion or expiry time among the records that the store has reaped.

@@ -19,14 +19,13 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::expired::shed;
 use dynamo_core::versions::codec::record::encode_record;
-use tokio::sync::oneshot;
 
 use super::Store;
 use super::shared::{Derived, StoreShared};
 use super::tables::{EXPIRIES, RECORDS};
 use crate::engine::error::{EngineError, StoreError};
 use crate::engine::readers::read_ahead;
-use crate::engine::writer::WriteJob;
+use crate::engine::writer::JobOptions;
 use crate::engine::{Rows, Tables};
 use crate::limits::BACKGROUND_READERS_MAX;
 
@@ -62,57 +61,29 @@ pub(super) fn change(
     after.map_or(Ok(()), |after| tables.put(EXPIRIES, &row_key(after, key), &[FORMAT]))
 }
 
-/// Reclaims the expired values that some rows point to, and moves or removes these rows.
-struct ShedJob {
-    shared: Arc<StoreShared>,
-    rows: Vec<Bytes>,
-    until: WallMs,
-    freed: usize,
-    reply: oneshot::Sender<Result<(), StoreError>>,
-}
-
-impl ShedJob {
-    /// Returns the bytes that the record has given up.
-    fn apply_one(&self, row: &[u8], tables: &mut dyn Tables) -> Result<usize, EngineError> {
+impl StoreShared {
+    /// Reclaims the expired values that `row` points to, and moves or removes the row. Returns the
+    /// bytes freed.
+    fn reclaim(
+        &self,
+        row: &[u8],
+        until: WallMs,
+        tables: &mut dyn Tables,
+    ) -> Result<usize, EngineError> {
         tables.remove(EXPIRIES, row)?;
         let key = record_key(row);
         let Ok(object) = ObjectKey::from_storage_key(key) else { return Ok(0) };
         let Some(stored) = tables.get(RECORDS, key)? else { return Ok(0) };
-        let Ok(record) = self.shared.decode(key, stored) else { return Ok(0) };
-        let marked = shed(&record, self.until);
+        let Ok(record) = self.decode(key, stored) else { return Ok(0) };
+        let marked = shed(&record, until);
         let (before, after) = (Derived::of(&record), Derived::of(&marked));
         let freed = record.payload_bytes().saturating_sub(marked.payload_bytes());
         if freed > 0 {
             tables.put_owned(RECORDS, key, encode_record(key, &marked))?;
-            self.shared.record_changed(&object, key, Some(before), Some(after), tables)?;
+            self.record_changed(&object, key, Some(before), Some(after), tables)?;
         }
         change(key, None, after.shed_at, tables)?;
         Ok(freed)
-    }
-}
-
-impl WriteJob for ShedJob {
-    fn bytes(&self) -> usize {
-        self.rows.iter().map(Bytes::len).sum()
-    }
-
-    fn is_durable(&self) -> bool {
-        false
-    }
-
-    fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
-        let freed = self.rows.iter().map(|row| self.apply_one(row, tables));
-        self.freed = freed.sum::<Result<_, _>>()?;
-        Ok(())
-    }
-
-    fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
-        if committed.is_ok() {
-            self.shared.metrics.shed_bytes.inc_by(self.freed as u64);
-        }
-        if self.reply.send(committed).is_err() {
-            tracing::trace!("the caller stopped waiting for expired values to be reclaimed");
-        }
     }
 }
 
@@ -155,8 +126,14 @@ impl Store {
             }
         }
         let Some(last) = rows.last().cloned() else { return Ok(None) };
-        let (shared, (reply, result)) = (Arc::clone(&self.shared), oneshot::channel());
-        self.writer.submit(Box::new(ShedJob { shared, rows, until, freed: 0, reply }));
-        result.blocking_recv().unwrap_or(Err(StoreError::Closed)).map(|()| Some(last))
+        let shared = Arc::clone(&self.shared);
+        let options =
+            JobOptions { bytes: rows.iter().map(Bytes::len).sum(), ..JobOptions::BUFFERED };
+        let reclaimed = self.writer.run(options, move |tables| {
+            rows.iter().map(|row| shared.reclaim(row, until, tables)).sum()
+        });
+        let freed: usize = reclaimed.wait()?;
+        self.shared.metrics.shed_bytes.inc_by(freed as u64);
+        Ok(Some(last))
     }
 }

@@ -78,16 +78,15 @@ use self::names::{BuildJob, NamesKeeper};
 use self::preload::{Access, Urgency};
 use self::put::{PutJob, PutListener, PutRequest};
 use self::replacement::RecordsReplacement;
-use self::seal::{Seal, SealJob};
 use self::shared::StoreShared;
 use self::tables::RECORDS;
 use self::tree::classes::Classes;
 use self::tree::commit_hook::TreeHook;
-use self::tree::jobs::{TreeChange, TreeJob};
+use self::tree::jobs::TreeChange;
 use self::tree::{Opened, TreeKeeper, TreeStats};
 use self::watchers::Watchers;
 use crate::engine::Engine;
-use crate::engine::writer::{Location, StoreState, Writer, WriterParts};
+use crate::engine::writer::{JobOptions, Location, Queued, StoreState, Writer, WriterParts};
 use crate::epoch::EpochKeeper;
 use crate::limits::{SCAN_BYTES_MAX, SCAN_ROWS_MAX, SIZE_SAMPLE_BYTES_MAX, SIZE_SAMPLE_ROWS};
 use crate::metrics::{FileMetrics, StoreMetrics};
@@ -189,9 +188,7 @@ impl Store {
 
     /// Resets the tree, without waiting for the result.
     fn reset_tree(&self) {
-        let (reply, _) = oneshot::channel();
-        let shared = Arc::clone(&self.shared);
-        self.writer.submit(Box::new(TreeJob::new(shared, TreeChange::Reset, reply)));
+        self.change_tree(TreeChange::Reset);
     }
 
     /// Assigns the buckets to the replication factors in `view`. If an assignment changes, the tree
@@ -210,11 +207,9 @@ impl Store {
         Ok(())
     }
 
-    async fn change_tree(&self, change: TreeChange) -> Result<bool, StoreError> {
-        let (reply, result) = oneshot::channel();
+    fn change_tree(&self, change: TreeChange) -> Queued<bool> {
         let shared = Arc::clone(&self.shared);
-        self.writer.submit(Box::new(TreeJob::new(shared, change, reply)));
-        result.await.unwrap_or(Err(StoreError::Closed))
+        self.writer.run(JobOptions::DURABLE, move |tables| change.apply(&shared, tables))
     }
 
     /// Digests of subtrees over the keys of buckets of `class`; none while the tree is
@@ -399,13 +394,12 @@ impl Store {
     pub fn close(&self) -> bool {
         self.save_usage();
         // A short log makes the next start quick.
-        self.writer.submit(Box::new(TreeJob::fold(Arc::clone(&self.shared))));
+        self.change_tree(TreeChange::Fold);
         let file = self.shared.epochs.file();
-        let seal = Seal::new(file.store_id, file.incarnation, true);
-        let (reply, mut sealed) = oneshot::channel();
-        self.writer.submit(Box::new(SealJob { seal, reply }));
+        let sealed =
+            self.writer.run(JobOptions::DURABLE, move |tables| seal::seal_closed(tables, &file));
         let complete = self.writer.stop();
         self.engine.close();
-        complete && matches!(sealed.try_recv(), Ok(Ok(())))
+        complete && sealed.succeeded()
     }
 }

@@ -14,14 +14,14 @@ use dynamo_core::regions::outbox::{Lane, Row, destinations, page_len, row_key};
 use dynamo_core::repair::messages::tree::ObjectDto;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::record::Record;
+use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
-use tokio::sync::{Notify, oneshot};
 
 use super::Store;
 use super::shared::StoreShared;
 use super::tables::OUTBOX;
 use crate::engine::error::{EngineError, StoreError};
-use crate::engine::writer::WriteJob;
+use crate::engine::writer::JobOptions;
 use crate::engine::{Rows, Tables};
 use crate::limits::OUTBOX_COUNTED_MAX;
 
@@ -73,23 +73,9 @@ pub struct Answered {
     pub rows: Vec<(ObjectKey, Row, bool)>,
 }
 
-struct AnswerJob {
-    answered: Answered,
-    reply: oneshot::Sender<Result<(), StoreError>>,
-}
-
-impl WriteJob for AnswerJob {
-    fn bytes(&self) -> usize {
-        self.answered.rows.iter().map(|(object, ..)| object.key().len()).sum()
-    }
-
-    /// A row that comes back after a crash is only sent again.
-    fn is_durable(&self) -> bool {
-        false
-    }
-
-    fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
-        let Answered { region, lane, read_at, rows } = &self.answered;
+impl Answered {
+    fn apply(&self, tables: &mut dyn Tables) -> Result<(), EngineError> {
+        let Self { region, lane, read_at, rows } = self;
         for (object, sent, is_refused) in rows {
             let record_key = object.storage_key();
             let key = row_key(*region, *lane, &record_key);
@@ -101,12 +87,6 @@ impl WriteJob for AnswerJob {
             }
         }
         Ok(())
-    }
-
-    fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
-        if self.reply.send(committed).is_err() {
-            tracing::trace!("the caller stopped waiting for an outbox update");
-        }
     }
 }
 
@@ -126,9 +106,10 @@ impl Store {
     ///
     /// On error, the rows are kept.
     pub async fn answer_outbox(&self, answered: Answered) -> Result<(), StoreError> {
-        let (reply, result) = oneshot::channel();
-        self.writer.submit(Box::new(AnswerJob { answered, reply }));
-        result.await.unwrap_or(Err(StoreError::Closed))
+        let bytes = answered.rows.iter().map(|(object, ..)| object.key().len()).sum();
+        // A row that comes back after a crash is only sent again.
+        let options = JobOptions { bytes, ..JobOptions::BUFFERED };
+        self.writer.run(options, move |tables| answered.apply(tables)).await
     }
 
     fn outbox_rows(

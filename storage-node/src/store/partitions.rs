@@ -9,9 +9,8 @@ use dynamo_core::id::{KeyHash, PartitionId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::repair::merkle::Prefix;
 use dynamo_core::repair::reap::must_end_epoch;
-use dynamo_core::repair::transfer::{Inventory, StoredInventory};
+use dynamo_core::repair::transfer::Inventory;
 use dynamo_core::ring::Partitions;
-use tokio::sync::oneshot;
 
 use super::Store;
 use super::meta::write_inventory;
@@ -19,43 +18,9 @@ use super::preload::{Access, Urgency};
 use super::shared::{Derived, StoreShared};
 use super::tables::RECORDS;
 use crate::engine::error::{EngineError, StoreError};
-use crate::engine::writer::WriteJob;
+use crate::engine::writer::JobOptions;
 use crate::engine::{KeyRange, Tables};
 use crate::limits::{SCAN_BYTES_MAX, SCAN_ROWS_MAX};
-
-/// Writes the inventory, unless the file was replaced meanwhile.
-struct InventoryJob {
-    shared: Arc<StoreShared>,
-    life: u64,
-    form: StoredInventory,
-    refused: bool,
-    reply: oneshot::Sender<Result<(), StoreError>>,
-}
-
-impl WriteJob for InventoryJob {
-    fn bytes(&self) -> usize {
-        self.form.depths.len() + self.form.buckets.len()
-    }
-
-    fn is_durable(&self) -> bool {
-        true
-    }
-
-    fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
-        self.refused = !self.shared.is_in_life(self.life);
-        if self.refused {
-            return Ok(());
-        }
-        write_inventory(tables, &self.form)
-    }
-
-    fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
-        let refused = self.refused.then_some(StoreError::Unavailable);
-        if self.reply.send(committed.and(refused.map_or(Ok(()), Err))).is_err() {
-            tracing::trace!("the caller stopped waiting for the inventory to be written");
-        }
-    }
-}
 
 /// The keys of a partition's records.
 pub(super) fn records_of(partitions: Partitions, partition: PartitionId) -> KeyRange {
@@ -92,32 +57,36 @@ pub struct Dropped {
     pub done: bool,
 }
 
-/// Deletes a page of a partition.
-struct DropJob {
-    shared: Arc<StoreShared>,
-    page: DropPage,
-    reply: oneshot::Sender<Result<Dropped, StoreError>>,
-    dropped: Dropped,
-}
+impl DropPage {
+    fn apply(&self, shared: &StoreShared, tables: &mut dyn Tables) -> Result<Dropped, EngineError> {
+        let mut records = 0;
+        for object in &self.objects {
+            records += u64::from(shared.remove(object, tables)?);
+        }
+        Ok(Dropped { records, done: self.end(shared, tables)? })
+    }
 
-impl DropJob {
-    /// Writes the inventory if no record is left to delete.
-    fn end(&mut self, inventory: &Inventory, tables: &mut dyn Tables) -> Result<(), EngineError> {
-        let DropPage { partition, partitions, below, .. } = self.page;
+    /// Writes the inventory if this is the last page and no record is left to delete. True if so.
+    fn end(&self, shared: &StoreShared, tables: &mut dyn Tables) -> Result<bool, EngineError> {
+        // If the file was replaced, its records are gone.
+        let Some(inventory) = self.last.as_ref().filter(|_| shared.is_in_life(self.life)) else {
+            return Ok(false);
+        };
+        let Self { partition, partitions, below, .. } = *self;
         if below.is_none() {
             let range = records_of(partitions, partition);
             let rows = tables.page(RECORDS, range, SCAN_ROWS_MAX, SCAN_BYTES_MAX)?;
             for (key, _) in rows {
                 if ObjectKey::from_storage_key(&key).is_ok() {
                     // This record was written after the page was read.
-                    return Ok(());
+                    return Ok(false);
                 }
                 tables.remove(RECORDS, &key)?;
-                self.shared.forget(&key);
+                shared.forget(&key);
             }
         }
         let prefix = Prefix::of_partition(partitions, partition);
-        let cleared = self.shared.tree.clear(prefix, below);
+        let cleared = shared.tree.clear(prefix, below);
         if cleared > 0 {
             // These records had vanished before the deletion.
             tracing::warn!(
@@ -125,39 +94,10 @@ impl DropJob {
                 leaves = cleared,
                 "records of a dropped partition were missing"
             );
-            self.shared.epochs.end(0, "records differ from the tree");
+            shared.epochs.end(0, "records differ from the tree");
         }
         write_inventory(tables, &inventory.encode())?;
-        self.dropped.done = true;
-        Ok(())
-    }
-}
-
-impl WriteJob for DropJob {
-    fn bytes(&self) -> usize {
-        self.page.objects.iter().map(|object| object.key().len()).sum()
-    }
-
-    fn is_durable(&self) -> bool {
-        self.page.last.is_some()
-    }
-
-    fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
-        for object in &self.page.objects {
-            self.dropped.records += u64::from(self.shared.remove(object, tables)?);
-        }
-        match self.page.last.take() {
-            None => Ok(()),
-            // The file was replaced, so its records are gone.
-            Some(_) if !self.shared.is_in_life(self.page.life) => Ok(()),
-            Some(inventory) => self.end(&inventory, tables),
-        }
-    }
-
-    fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
-        if self.reply.send(committed.map(|()| self.dropped)).is_err() {
-            tracing::trace!("the caller stopped waiting for a partition to be dropped");
-        }
+        Ok(true)
     }
 }
 
@@ -201,19 +141,21 @@ impl Store {
     ///
     /// Also fails if the file was replaced in the meantime.
     pub async fn set_inventory(&self, inventory: &Inventory, life: u64) -> Result<(), StoreError> {
-        let (reply, result) = oneshot::channel();
         let (shared, form) = (Arc::clone(&self.shared), inventory.encode());
-        self.writer.submit(Box::new(InventoryJob { shared, life, form, refused: false, reply }));
-        result.await.unwrap_or(Err(StoreError::Closed))
+        let bytes = form.depths.len() + form.buckets.len();
+        let written = self.writer.run(JobOptions { bytes, ..JobOptions::DURABLE }, move |tables| {
+            shared.is_in_life(life).then(|| write_inventory(tables, &form)).transpose()
+        });
+        written.await?.ok_or(StoreError::Unavailable)
     }
 
     /// Deletes a page of a partition. Records and tree change in one commit.
     pub async fn drop_page(&self, page: DropPage) -> Result<Dropped, StoreError> {
         self.preload(Urgency::Background, page.objects.iter().zip(repeat(Access::Remove))).await;
-        let (reply, result) = oneshot::channel();
-        let (shared, dropped) = (Arc::clone(&self.shared), Dropped::default());
-        self.writer.submit(Box::new(DropJob { shared, page, reply, dropped }));
-        result.await.unwrap_or(Err(StoreError::Closed))
+        let shared = Arc::clone(&self.shared);
+        let bytes = page.objects.iter().map(|object| object.key().len()).sum();
+        let options = JobOptions { bytes, is_durable: page.last.is_some(), adds_values: false };
+        self.writer.run(options, move |tables| page.apply(&shared, tables)).await
     }
 
     /// The records of a partition that may be deleted, of one page from `cursor`, and the start of

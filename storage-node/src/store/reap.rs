@@ -13,7 +13,6 @@ use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::truncate::{may_truncate, superseded_at, truncate};
 use dynamo_core::versions::codec::record::encode_record;
 use dynamo_core::versions::generation::retired;
-use tokio::sync::oneshot;
 
 use super::Store;
 use super::preload::{Access, Urgency};
@@ -21,122 +20,49 @@ use super::shared::{Derived, StoreShared};
 use super::tables::RECORDS;
 use crate::engine::Tables;
 use crate::engine::error::{EngineError, StoreError};
-use crate::engine::writer::WriteJob;
+use crate::engine::writer::JobOptions;
 
-/// Removes records that still have the given digest, live ones too.
-struct ClearJob {
-    shared: Arc<StoreShared>,
-    records: Vec<(ObjectKey, RecordDigest)>,
-    removed: u64,
-    reply: oneshot::Sender<Result<u64, StoreError>>,
-}
-
-impl WriteJob for ClearJob {
-    fn bytes(&self) -> usize {
-        self.records.iter().map(|(object, _)| object.key().len()).sum()
+/// Removes a deleted or expired record, or shortens its clock.
+fn reap_one(
+    shared: &StoreShared,
+    item: &ReapItem,
+    tables: &mut dyn Tables,
+) -> Result<ReapResult, EngineError> {
+    let key = item.object.storage_key();
+    let Some(stored) = tables.get(RECORDS, &key)? else { return Ok(ReapResult::Absent) };
+    let Ok(record) = shared.decode(&key, stored) else { return Ok(ReapResult::Changed) };
+    if RecordDigest::of(&record) != item.digest {
+        return Ok(ReapResult::Changed);
     }
-
-    fn is_durable(&self) -> bool {
-        false
-    }
-
-    fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
-        for (object, digest) in &self.records {
-            let key = object.storage_key();
-            let stored = tables.get(RECORDS, &key)?;
-            let record = stored.and_then(|stored| self.shared.decode(&key, stored).ok());
-            if record.as_ref().map(RecordDigest::of) == Some(*digest) {
-                self.removed += u64::from(self.shared.remove(object, tables)?);
+    let before = Some(Derived::of(&record));
+    let left = match &item.action {
+        ReapAction::Remove => {
+            let Some(since) = dead_since(&record, shared.clock.wall()) else {
+                return Ok(ReapResult::Changed);
+            };
+            shared.note_removal(tables, item.object.bucket(), since)?;
+            let Some(tombstone) = retired(&record, shared.clock.wall()) else {
+                shared.remove(&item.object, tables)?;
+                shared.metrics.partitions.reaped.inc();
+                return Ok(ReapResult::Done);
+            };
+            tombstone
+        }
+        ReapAction::Truncate(actors) => {
+            if !may_truncate(&record, actors, shared.epochs.actor()) {
+                return Ok(ReapResult::Changed);
             }
+            let superseded = superseded_at(&record, actors).unwrap_or_default();
+            shared.note_removal(tables, item.object.bucket(), superseded)?;
+            let mut shorter = record;
+            truncate(&mut shorter, actors);
+            shared.metrics.partitions.truncated.inc();
+            shorter
         }
-        Ok(())
-    }
-
-    fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
-        if self.reply.send(committed.map(|()| self.removed)).is_err() {
-            tracing::trace!("the caller stopped waiting for records to be removed");
-        }
-    }
-}
-
-/// Removes deleted or expired records and shortens clocks.
-struct ReapJob {
-    shared: Arc<StoreShared>,
-    items: Vec<ReapItem>,
-    results: Vec<ReapResult>,
-    reply: oneshot::Sender<Result<Vec<ReapResult>, StoreError>>,
-}
-
-impl ReapJob {
-    fn one(
-        shared: &StoreShared,
-        item: &ReapItem,
-        tables: &mut dyn Tables,
-    ) -> Result<ReapResult, EngineError> {
-        let key = item.object.storage_key();
-        let Some(stored) = tables.get(RECORDS, &key)? else { return Ok(ReapResult::Absent) };
-        let Ok(record) = shared.decode(&key, stored) else { return Ok(ReapResult::Changed) };
-        if RecordDigest::of(&record) != item.digest {
-            return Ok(ReapResult::Changed);
-        }
-        let before = Some(Derived::of(&record));
-        let left = match &item.action {
-            ReapAction::Remove => {
-                let Some(since) = dead_since(&record, shared.clock.wall()) else {
-                    return Ok(ReapResult::Changed);
-                };
-                shared.note_removal(tables, item.object.bucket(), since)?;
-                let Some(tombstone) = retired(&record, shared.clock.wall()) else {
-                    shared.remove(&item.object, tables)?;
-                    shared.metrics.partitions.reaped.inc();
-                    return Ok(ReapResult::Done);
-                };
-                tombstone
-            }
-            ReapAction::Truncate(actors) => {
-                if !may_truncate(&record, actors, shared.epochs.actor()) {
-                    return Ok(ReapResult::Changed);
-                }
-                let superseded = superseded_at(&record, actors).unwrap_or_default();
-                shared.note_removal(tables, item.object.bucket(), superseded)?;
-                let mut shorter = record;
-                truncate(&mut shorter, actors);
-                shared.metrics.partitions.truncated.inc();
-                shorter
-            }
-        };
-        tables.put(RECORDS, &key, &encode_record(&key, &left))?;
-        shared.record_changed(&item.object, &key, before, Some(Derived::of(&left)), tables)?;
-        Ok(ReapResult::Done)
-    }
-}
-
-impl WriteJob for ReapJob {
-    fn bytes(&self) -> usize {
-        self.items.iter().map(|item| item.object.key().len()).sum()
-    }
-
-    fn is_durable(&self) -> bool {
-        true
-    }
-
-    fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
-        for item in &self.items {
-            let result = Self::one(&self.shared, item, tables)?;
-            if result == ReapResult::Changed {
-                self.shared.metrics.partitions.reap_changed.inc();
-            }
-            self.results.push(result);
-        }
-        Ok(())
-    }
-
-    fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
-        let Self { reply, results, .. } = *self;
-        if reply.send(committed.map(|()| results)).is_err() {
-            tracing::trace!("the caller stopped waiting for records to be reaped");
-        }
-    }
+    };
+    tables.put(RECORDS, &key, &encode_record(&key, &left))?;
+    shared.record_changed(&item.object, &key, before, Some(Derived::of(&left)), tables)?;
+    Ok(ReapResult::Done)
 }
 
 impl Store {
@@ -146,10 +72,20 @@ impl Store {
     pub async fn reap(&self, items: Vec<ReapItem>) -> Result<Vec<ReapResult>, StoreError> {
         let objects: Vec<_> = items.iter().map(|item| (&item.object, Access::Remove)).collect();
         self.preload(Urgency::Background, objects).await;
-        let (reply, result) = oneshot::channel();
-        let (shared, results) = (Arc::clone(&self.shared), Vec::with_capacity(items.len()));
-        self.writer.submit(Box::new(ReapJob { shared, items, results, reply }));
-        result.await.unwrap_or(Err(StoreError::Closed))
+        let shared = Arc::clone(&self.shared);
+        let bytes = items.iter().map(|item| item.object.key().len()).sum();
+        let reaped = self.writer.run(JobOptions { bytes, ..JobOptions::DURABLE }, move |tables| {
+            let mut results = Vec::with_capacity(items.len());
+            for item in &items {
+                let result = reap_one(&shared, item, tables)?;
+                if result == ReapResult::Changed {
+                    shared.metrics.partitions.reap_changed.inc();
+                }
+                results.push(result);
+            }
+            Ok(results)
+        });
+        reaped.await
     }
 
     /// Removes records that do not belong here and of which other nodes have a durable copy. Each
@@ -160,10 +96,22 @@ impl Store {
     ) -> Result<u64, StoreError> {
         let objects: Vec<_> = records.iter().map(|(object, _)| (object, Access::Remove)).collect();
         self.preload(Urgency::Background, objects).await;
-        let (reply, result) = oneshot::channel();
-        let (shared, removed) = (Arc::clone(&self.shared), 0);
-        self.writer.submit(Box::new(ClearJob { shared, records, removed, reply }));
-        result.await.unwrap_or(Err(StoreError::Closed))
+        let shared = Arc::clone(&self.shared);
+        let bytes = records.iter().map(|(object, _)| object.key().len()).sum();
+        let cleared =
+            self.writer.run(JobOptions { bytes, ..JobOptions::BUFFERED }, move |tables| {
+                let mut removed = 0;
+                for (object, digest) in &records {
+                    let key = object.storage_key();
+                    let stored = tables.get(RECORDS, &key)?;
+                    let record = stored.and_then(|stored| shared.decode(&key, stored).ok());
+                    if record.as_ref().map(RecordDigest::of) == Some(*digest) {
+                        removed += u64::from(shared.remove(object, tables)?);
+                    }
+                }
+                Ok(removed)
+            });
+        cleared.await
     }
 
     /// The digest of the record of `object`, without hints. An unreadable record has the digest 0,

@@ -8,13 +8,12 @@ use std::sync::Arc;
 use dynamo_core::key::Bucket;
 use dynamo_core::regions::recovery::{Gap, Horizon, Recovery, RecoveryUpdate};
 use dynamo_core::time::WallMs;
-use tokio::sync::oneshot;
 
 use super::Store;
 use super::shared::StoreShared;
 use super::tables::META;
 use crate::engine::error::{EngineError, StoreError};
-use crate::engine::writer::WriteJob;
+use crate::engine::writer::JobOptions;
 use crate::engine::{Newest, Snapshot, Tables};
 
 const KEY: &[u8] = b"recovery";
@@ -64,35 +63,6 @@ impl StoreShared {
     }
 }
 
-struct UpdateJob {
-    shared: Arc<StoreShared>,
-    update: RecoveryUpdate,
-    /// The gap to put back if the commit fails.
-    gap: Option<Gap>,
-    reply: oneshot::Sender<Result<(), StoreError>>,
-}
-
-impl WriteJob for UpdateJob {
-    fn bytes(&self) -> usize {
-        0
-    }
-
-    fn is_durable(&self) -> bool {
-        true
-    }
-
-    fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
-        self.shared.write_recovery(tables, |recovery| recovery.update(self.update))
-    }
-
-    fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
-        if committed.is_err() && self.update.closes_gap.is_some() {
-            *self.shared.gap.lock() = self.gap;
-        }
-        self.reply.send(committed).ok();
-    }
-}
-
 impl Store {
     pub(crate) fn gap(&self) -> Option<Gap> {
         *self.shared.gap.lock()
@@ -122,9 +92,17 @@ impl Store {
         let mut after = before.clone();
         after.update(update);
         if after != before {
-            let ((reply, result), shared) = (oneshot::channel(), Arc::clone(&self.shared));
-            self.writer.submit(Box::new(UpdateJob { shared, update, gap: before.gap, reply }));
-            result.await.unwrap_or(Err(StoreError::Closed))?;
+            let (shared, on_failure) = (Arc::clone(&self.shared), Arc::clone(&self.shared));
+            let updated = self.writer.run_then(
+                JobOptions::DURABLE,
+                move |tables| shared.write_recovery(tables, |recovery| recovery.update(update)),
+                move |committed| {
+                    if committed.is_err() && update.closes_gap.is_some() {
+                        *on_failure.gap.lock() = before.gap;
+                    }
+                },
+            );
+            updated.await?;
         }
         Ok(after)
     }

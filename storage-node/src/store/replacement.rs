@@ -7,17 +7,16 @@ use std::sync::atomic::Ordering;
 use dynamo_core::id::StoreId;
 use dynamo_core::versions::codec::record::decode_record;
 use service_kit::rng::OsEntropy;
-use tokio::sync::oneshot;
 
 use super::meta;
 use super::names::BuildJob;
 use super::seal::seal_open;
 use super::shared::StoreShared;
 use super::tables::RECORDS;
-use super::tree::jobs::{TreeChange, TreeJob};
+use super::tree::jobs::TreeChange;
 use crate::engine::Engine;
 use crate::engine::error::EngineError;
-use crate::engine::writer::{ReplacementPolicy, SuspectedDamage, WriteJob};
+use crate::engine::writer::{JobOptions, ReplacementPolicy, SuspectedDamage, WriteJob, job};
 use crate::limits::UNREADABLE_RECORDS_MAX;
 use crate::node_file::NodeFile;
 
@@ -103,8 +102,9 @@ impl ReplacementPolicy for RecordsReplacement {
 
     fn first_jobs(&mut self) -> Vec<Box<dyn WriteJob>> {
         // The tree and the key index of an empty store are complete at once.
-        let (reply, _) = oneshot::channel();
-        let tree = TreeJob::new(Arc::clone(&self.shared), TreeChange::Reset, reply);
-        vec![Box::new(tree), Box::new(BuildJob::new(Arc::clone(&self.shared)))]
+        let shared = Arc::clone(&self.shared);
+        let tree =
+            job(JobOptions::DURABLE, move |tables| TreeChange::Reset.apply(&shared, tables), drop);
+        vec![tree, Box::new(BuildJob::new(Arc::clone(&self.shared)))]
     }
 }

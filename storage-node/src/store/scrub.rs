@@ -17,17 +17,15 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::repair::merkle::{Leaf, entry_digest};
 use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::versions::clock::digest::RecordDigest;
-use tokio::sync::oneshot;
 
 use super::Store;
-use super::shared::StoreShared;
 use super::tables::RECORDS;
 use super::tree::disk::{TreeReadError, read_head, read_sums};
 use super::tree::form::{Head, LEAVES, Pass};
 use super::tree::jobs::TreeChange;
 use super::tree::{Suspicion, leaf_of};
 use crate::engine::error::{EngineError, StoreError};
-use crate::engine::writer::WriteJob;
+use crate::engine::writer::JobOptions;
 use crate::engine::{KeyRange, Snapshot, Tables};
 use crate::limits::{
     BUILD_STEP_LEAVES, SCAN_BYTES_MAX, SCAN_ROWS_MAX, SCRUB_STEP_BYTES, SCRUB_STEP_LEAVES,
@@ -163,7 +161,8 @@ impl Store {
             let generation = found.head.generation;
             let finished = pass_ended;
             let change = TreeChange::Mend { generation, clears, differences, pass, finished };
-            self.mend(change)?;
+            // If the tree was reset or cleared meanwhile, this has no effect.
+            self.change_tree(change).wait()?;
         }
         if vanished {
             // Set this only after the correction. Otherwise the check of the file would lead to
@@ -183,21 +182,23 @@ impl Store {
         let is_stray = |key: &&Vec<u8>| ObjectKey::from_storage_key(key).is_err();
         let keys: Vec<_> =
             found.unreadable.iter().map(|(key, _)| key).filter(is_stray).cloned().collect();
-        let has_strays = !keys.is_empty();
-        if has_strays {
-            let shared = Arc::clone(&self.shared);
-            self.writer.submit(Box::new(StrayJob { shared, keys }));
+        if keys.is_empty() {
+            return false;
         }
-        has_strays
-    }
-
-    fn mend(&self, change: TreeChange) -> Result<(), StoreError> {
-        let (reply, result) = oneshot::channel();
+        let remove = move |tables: &mut dyn Tables| {
+            keys.iter().try_for_each(|key| tables.remove(RECORDS, key))?;
+            Ok(keys)
+        };
         let shared = Arc::clone(&self.shared);
-        self.writer.submit(Box::new(super::TreeJob::new(shared, change, reply)));
-        // If the tree was reset or cleared meanwhile, the differences are void, and the pass makes
-        // no progress.
-        result.blocking_recv().unwrap_or(Err(StoreError::Closed)).map(|_| ())
+        self.writer.run_then(JobOptions::DURABLE, remove, move |removed| match removed {
+            Ok(keys) => {
+                keys.iter().for_each(|key| shared.corrupt.heal(key));
+                shared.metrics.corrupt_keys.set(shared.corrupt.len() as i64);
+                tracing::warn!(rows = keys.len(), "rows with damaged keys were removed");
+            }
+            Err(error) => tracing::warn!(%error, "rows with damaged keys could not be removed"),
+        });
+        true
     }
 
     /// Ends the epoch if a record vanished although the tree was complete. Returns true if so.
@@ -260,7 +261,20 @@ impl Store {
     /// Lets the writer read these leaves. If a page is really damaged, the writer reopens the file
     /// and replaces it if that does not help. The node then refills from its peers.
     fn meet_damage(&self, first: Leaf, last: Leaf) {
-        self.writer.submit(Box::new(DamageJob(records_of(first, last))));
+        let read = move |tables: &mut dyn Tables| {
+            let (mut from, to) = records_of(first, last);
+            loop {
+                let range = (from, to.clone());
+                let rows = tables.page(RECORDS, range, SCAN_ROWS_MAX, SCAN_BYTES_MAX)?;
+                let Some((last, _)) = rows.last() else { return Ok(()) };
+                from = Bound::Excluded(last.to_vec());
+            }
+        };
+        self.writer.run_then(JobOptions::DURABLE, read, |committed| {
+            if let Err(error) = committed {
+                tracing::error!(%error, "some records cannot be read");
+            }
+        });
     }
 }
 
@@ -338,64 +352,4 @@ pub(crate) fn records_of(first: Leaf, last: Leaf) -> KeyRange {
         None => Bound::Unbounded,
     };
     (from, to)
-}
-
-/// Removes rows with invalid keys.
-struct StrayJob {
-    shared: Arc<StoreShared>,
-    keys: Vec<Vec<u8>>,
-}
-
-impl WriteJob for StrayJob {
-    fn bytes(&self) -> usize {
-        0
-    }
-
-    fn is_durable(&self) -> bool {
-        true
-    }
-
-    fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
-        self.keys.iter().try_for_each(|key| tables.remove(RECORDS, key))
-    }
-
-    fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
-        match committed {
-            Ok(()) => {
-                self.keys.iter().for_each(|key| self.shared.corrupt.heal(key));
-                self.shared.metrics.corrupt_keys.set(self.shared.corrupt.len() as i64);
-                tracing::warn!(rows = self.keys.len(), "rows with damaged keys were removed");
-            }
-            Err(error) => tracing::warn!(%error, "rows with damaged keys could not be removed"),
-        }
-    }
-}
-
-/// Reads a range in the writer's transaction, which fails if a page is damaged.
-struct DamageJob(KeyRange);
-
-impl WriteJob for DamageJob {
-    fn bytes(&self) -> usize {
-        0
-    }
-
-    fn is_durable(&self) -> bool {
-        true
-    }
-
-    fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
-        let (mut from, to) = self.0.clone();
-        loop {
-            let range = (from, to.clone());
-            let rows = tables.page(RECORDS, range, SCAN_ROWS_MAX, SCAN_BYTES_MAX)?;
-            let Some((last, _)) = rows.last() else { return Ok(()) };
-            from = Bound::Excluded(last.to_vec());
-        }
-    }
-
-    fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
-        if let Err(error) = committed {
-            tracing::error!(%error, "some records cannot be read");
-        }
-    }
 }

@@ -19,15 +19,13 @@
 use std::ops::Bound;
 
 use dynamo_core::id::StoreId;
-use tokio::sync::oneshot;
 
 use super::meta;
 pub use super::seal_row::Seal;
 use super::seal_row::{SEAL_KEY, write_seal};
 use super::tables::{META, RECORDS};
 use super::{age, names};
-use crate::engine::error::{EngineError, StoreError};
-use crate::engine::writer::WriteJob;
+use crate::engine::error::EngineError;
 use crate::engine::{Commit, Engine, Tables};
 use crate::node_file::NodeFile;
 
@@ -87,29 +85,9 @@ pub(crate) fn write_seal_of(engine: &dyn Engine, seal: Seal) -> Result<(), Engin
 }
 
 /// Writes the seal of a store that is being closed: its last commit.
-pub(super) struct SealJob {
-    pub(super) seal: Seal,
-    pub(super) reply: oneshot::Sender<Result<(), StoreError>>,
-}
-
-impl WriteJob for SealJob {
-    fn bytes(&self) -> usize {
-        0
-    }
-
-    fn is_durable(&self) -> bool {
-        true
-    }
-
-    fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
-        names::keep_complete(tables, |tables| write_seal(tables, self.seal))
-    }
-
-    fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
-        if self.reply.send(committed).is_err() {
-            tracing::trace!("the caller stopped waiting for the seal to be written");
-        }
-    }
+pub(super) fn seal_closed(tables: &mut dyn Tables, node: &NodeFile) -> Result<(), EngineError> {
+    let seal = Seal::new(node.store_id, node.incarnation, true);
+    names::keep_complete(tables, |tables| write_seal(tables, seal))
 }
 
 #[cfg(test)]

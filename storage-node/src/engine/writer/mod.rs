@@ -6,6 +6,7 @@
 //! | module | what |
 //! |---|---|
 //! | `admission` | room on the disk for the jobs of a batch |
+//! | `closure` | jobs made of closures |
 //! | `commits` | the thread: batches and commits |
 //! | `recovery` | recovery after a failure |
 //! | `renewal` | replacing a damaged file by an empty one |
@@ -21,6 +22,7 @@
 //! [`BUFFER_JOBS_MAX`]: crate::limits::BUFFER_JOBS_MAX
 
 mod admission;
+mod closure;
 mod commits;
 mod recovery;
 mod renewal;
@@ -46,6 +48,7 @@ use crate::engine::{Engine, Tables};
 use crate::limits::{STORE_QUEUE_BYTES_MAX, STORE_QUEUE_MAX};
 use crate::metrics::FileMetrics;
 
+pub(crate) use self::closure::{JobOptions, Queued, job};
 #[cfg(test)]
 pub(crate) use self::renewal::RenewStep;
 pub(crate) use self::renewal::{ReplacementPolicy, SuspectedDamage};
@@ -167,27 +170,6 @@ struct WriterState {
     metrics: FileMetrics,
 }
 
-/// An empty commit, to find out if the engine still works.
-struct CheckJob(Arc<WriterState>);
-
-impl WriteJob for CheckJob {
-    fn bytes(&self) -> usize {
-        0
-    }
-
-    fn is_durable(&self) -> bool {
-        true
-    }
-
-    fn apply(&mut self, _: &mut dyn Tables) -> Result<(), EngineError> {
-        Ok(())
-    }
-
-    fn finish(self: Box<Self>, _: Result<(), StoreError>) {
-        self.0.checking.store(false, Ordering::Release);
-    }
-}
-
 impl WriterState {
     /// Notes that a job was queued.
     fn came(&self) {
@@ -291,7 +273,9 @@ impl Writer {
     /// calls until the file is reopened, and only a commit detects this.
     pub(crate) fn check(&self) {
         if !self.shared.checking.swap(true, Ordering::AcqRel) {
-            self.submit(Box::new(CheckJob(Arc::clone(&self.shared))));
+            let shared = Arc::clone(&self.shared);
+            let finish = move |_| shared.checking.store(false, Ordering::Release);
+            self.submit(job(JobOptions::DURABLE, |_| Ok(()), finish));
         }
     }
 

@@ -151,71 +151,24 @@ impl WriteJob for KeepJob {
     }
 }
 
-/// Removes hints, each only if it still has the given generation.
-pub(crate) struct RemoveJob {
-    accounts: Arc<Accounts>,
+/// Removes hints, each only if it still has the given generation. Returns the size of each removed one.
+pub(super) fn remove(
     target: NodeId,
-    hints: Vec<(ObjectKey, u64)>,
-    reply: oneshot::Sender<Result<u64, StoreError>>,
-    changes: Vec<Change>,
-    unreadable: bool,
-}
-
-impl RemoveJob {
-    pub(crate) fn new(
-        accounts: Arc<Accounts>,
-        target: NodeId,
-        hints: Vec<(ObjectKey, u64)>,
-        reply: oneshot::Sender<Result<u64, StoreError>>,
-    ) -> Self {
-        Self { accounts, target, hints, reply, changes: Vec::new(), unreadable: false }
-    }
-
-    /// A job for hints with unreadable records. Their generations come from the index.
-    pub(crate) fn unreadable(
-        accounts: Arc<Accounts>,
-        target: NodeId,
-        hints: Vec<(ObjectKey, u64)>,
-        reply: oneshot::Sender<Result<u64, StoreError>>,
-    ) -> Self {
-        Self { unreadable: true, ..Self::new(accounts, target, hints, reply) }
-    }
-}
-
-impl WriteJob for RemoveJob {
-    fn bytes(&self) -> usize {
-        0
-    }
-
-    fn is_durable(&self) -> bool {
-        false
-    }
-
-    fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
-        for (object, generation) in &self.hints {
-            let key = hint_key(object, self.target);
-            let index = index_key(&key);
-            let entry = tables.get(BY_TARGET, &index)?.map(|stored| decode_entry(&stored));
-            let Some(Ok(entry)) = entry else { continue };
-            if entry.generation != *generation {
-                continue;
-            }
-            tables.remove(HINTS, &key)?;
-            tables.remove(BY_TARGET, &index)?;
-            self.changes.push((self.target, entry.bytes, 0));
+    hints: &[(ObjectKey, u64)],
+    tables: &mut dyn Tables,
+) -> Result<Vec<u64>, EngineError> {
+    let mut sizes = Vec::new();
+    for (object, generation) in hints {
+        let key = hint_key(object, target);
+        let index = index_key(&key);
+        let entry = tables.get(BY_TARGET, &index)?.map(|stored| decode_entry(&stored));
+        let Some(Ok(entry)) = entry else { continue };
+        if entry.generation != *generation {
+            continue;
         }
-        Ok(())
+        tables.remove(HINTS, &key)?;
+        tables.remove(BY_TARGET, &index)?;
+        sizes.push(entry.bytes);
     }
-
-    fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
-        let removed = committed.map(|()| {
-            for (target, before, after) in &self.changes {
-                self.accounts.change(*target, *before, *after);
-            }
-            self.changes.len() as u64
-        });
-        if self.reply.send(removed).is_err() && !self.unreadable {
-            tracing::trace!("the caller stopped waiting for hints to be removed");
-        }
-    }
+    Ok(sizes)
 }

@@ -26,13 +26,15 @@ use tokio::sync::oneshot;
 
 use self::accounts::{Accounts, HintsSuccessor};
 use self::form::{Hint, HintEntry, decode_entry, decode_hint, from_index_key, parse_hint_key};
-use self::jobs::{KeepJob, RemoveJob};
+use self::jobs::KeepJob;
 use super::merge::has_values;
 use super::{EngineKind, open_engine};
 use crate::engine::KeyRange;
 use crate::engine::error::{EngineError, StoreError};
 use crate::engine::readers::{Readers, Urgency};
-use crate::engine::writer::{Location, NoHook, StoreState, Writer, WriterParts};
+use crate::engine::writer::{
+    JobOptions, Location, NoHook, Queued, StoreState, Writer, WriterParts,
+};
 use crate::engine::{Engine, TableId};
 use crate::limits::{HINT_CACHE_BYTES, SCAN_BYTES_MAX, SCAN_ROWS_MAX};
 use crate::metrics::{FileMetrics, HintMetrics};
@@ -246,11 +248,8 @@ impl HintStore {
         target: NodeId,
         hints: Vec<StoredHint>,
     ) -> Result<u64, StoreError> {
-        let (reply, result) = oneshot::channel();
-        let accounts = Arc::clone(&self.accounts);
         let hints = hints.iter().map(|h| (h.object.clone(), h.hint.generation)).collect();
-        self.writer.submit(Box::new(RemoveJob::new(accounts, target, hints, reply)));
-        result.await.unwrap_or(Err(StoreError::Closed))
+        Ok(self.drop_entries(target, hints).await?.len() as u64)
     }
 
     /// The replicas of `object` kept for other nodes.
@@ -369,19 +368,22 @@ impl HintStore {
         for (target, hints) in old {
             let objects: Vec<_> = hints.iter().map(|(object, _)| (object, target)).collect();
             self.preload_write(Urgency::Background, objects).await;
-            let (reply, result) = oneshot::channel();
-            let accounts = Arc::clone(&self.accounts);
-            self.writer.submit(Box::new(RemoveJob::new(accounts, target, hints, reply)));
-            dropped += result.await.unwrap_or(Err(StoreError::Closed))?;
+            dropped += self.drop_entries(target, hints).await?.len() as u64;
         }
         self.accounts.metrics.dropped_expired.inc_by(dropped);
         Ok((next, dropped))
     }
 
-    fn drop_entries(&self, target: NodeId, hints: Vec<(ObjectKey, u64)>) {
-        let (reply, _) = oneshot::channel();
+    /// Queues [`jobs::remove`], and updates the accounts after its commit.
+    fn drop_entries(&self, target: NodeId, hints: Vec<(ObjectKey, u64)>) -> Queued<Vec<u64>> {
         let accounts = Arc::clone(&self.accounts);
-        self.writer.submit(Box::new(RemoveJob::unreadable(accounts, target, hints, reply)));
+        self.writer.run_then(
+            JobOptions::BUFFERED,
+            move |tables| jobs::remove(target, &hints, tables),
+            move |sizes| {
+                sizes.iter().flatten().for_each(|bytes| accounts.change(target, *bytes, 0))
+            },
+        )
     }
 
     /// Has the file set aside and replaced by an empty one, if it has hints.

@@ -6,18 +6,13 @@ use std::sync::Arc;
 use dynamo_core::class::Class;
 use dynamo_core::repair::merkle::{Leaf, Prefix};
 use dynamo_core::repair::messages::tree::TreeState;
-use tokio::sync::oneshot;
 
 use super::super::shared::StoreShared;
 use super::super::tables::RECORDS;
 use super::classes::Classes;
 use super::form::{Head, Pass};
 use crate::engine::Tables;
-use crate::engine::error::{EngineError, StoreError};
-use crate::engine::writer::WriteJob;
-
-/// Receives the result of a job after its commit.
-pub(crate) type Reply<T> = oneshot::Sender<Result<T, StoreError>>;
+use crate::engine::error::EngineError;
 
 pub(crate) enum TreeChange {
     /// Assign the buckets to new classes.
@@ -41,55 +36,32 @@ pub(crate) enum TreeChange {
     Fold,
 }
 
-/// A change of the tree on its way through the writer. The response is true if it was applied.
-/// Differences from another generation are not applied.
-pub(crate) struct TreeJob {
-    shared: Arc<StoreShared>,
-    change: TreeChange,
-    reply: Option<Reply<bool>>,
-    applied: bool,
-}
-
-impl TreeJob {
-    pub(crate) fn new(shared: Arc<StoreShared>, change: TreeChange, reply: Reply<bool>) -> Self {
-        Self { shared, change, reply: Some(reply), applied: false }
-    }
-
-    /// A job that folds the log before the store is closed. Nobody waits for the response.
-    pub(crate) fn fold(shared: Arc<StoreShared>) -> Self {
-        Self { shared, change: TreeChange::Fold, reply: None, applied: false }
-    }
-}
-
-impl WriteJob for TreeJob {
-    fn bytes(&self) -> usize {
-        0
-    }
-
-    fn is_durable(&self) -> bool {
-        true
-    }
-
-    fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
-        let tree = &self.shared.tree;
-        self.applied = match &self.change {
-            TreeChange::Fold => {
+impl TreeChange {
+    /// Returns true if the change was applied. Differences from another generation are not.
+    pub(crate) fn apply(
+        &self,
+        shared: &StoreShared,
+        tables: &dyn Tables,
+    ) -> Result<bool, EngineError> {
+        let tree = &shared.tree;
+        Ok(match self {
+            Self::Fold => {
                 tree.pending().fold = true;
                 true
             }
-            TreeChange::Reset => {
+            Self::Reset => {
                 let classes = Arc::clone(&tree.pending().classes);
                 tree.begin_anew(classes, tables)?;
                 true
             }
-            TreeChange::Reclass(classes) => {
+            Self::Reclass(classes) => {
                 let changed = tree.pending().classes != *classes;
                 if changed {
                     tree.begin_anew(Arc::clone(classes), tables)?;
                 }
                 changed
             }
-            TreeChange::Mend { generation, clears, differences, pass, finished } => {
+            Self::Mend { generation, clears, differences, pass, finished } => {
                 let mut head = tree.staged_head();
                 let valid = head.generation == *generation && tree.clears() == *clears;
                 if valid {
@@ -101,22 +73,14 @@ impl WriteJob for TreeJob {
                         head.pass = *pass;
                         if *finished {
                             head.built = true;
-                            head.last_full = Some(self.shared.clock.wall());
+                            head.last_full = Some(shared.clock.wall());
                         }
                         pending.head = Some(head);
                     }
                 }
                 valid
             }
-        };
-        Ok(())
-    }
-
-    fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
-        let Some(reply) = self.reply else { return };
-        if reply.send(committed.map(|()| self.applied)).is_err() {
-            tracing::trace!("the caller stopped waiting for a Merkle tree update");
-        }
+        })
     }
 }
 

@@ -8,15 +8,13 @@ use bytes::Bytes;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::operators::usage::tally::Footprint;
 use dynamo_core::versions::codec::record::decode_record;
-use tokio::sync::oneshot;
 
 use super::UsageKeeper;
 use crate::engine::error::{EngineError, StoreError};
-use crate::engine::writer::WriteJob;
-use crate::engine::{Newest, Rows, Snapshot, Tables};
+use crate::engine::writer::JobOptions;
+use crate::engine::{Newest, Rows, Snapshot};
 use crate::limits::{NAMES_BUILD_BYTES, NAMES_BUILD_ROWS};
 use crate::store::Store;
-use crate::store::shared::StoreShared;
 use crate::store::tables::RECORDS;
 
 fn page_after(tables: &dyn Snapshot, last: &Bytes) -> Result<Rows, EngineError> {
@@ -53,36 +51,6 @@ impl UsageKeeper {
     }
 }
 
-/// One step of the count. If its commit fails, the file is reopened and the count restarts.
-struct CountJob {
-    shared: Arc<StoreShared>,
-    reply: oneshot::Sender<Result<(), StoreError>>,
-}
-
-impl WriteJob for CountJob {
-    fn bytes(&self) -> usize {
-        0
-    }
-
-    fn is_durable(&self) -> bool {
-        false
-    }
-
-    fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
-        let usage = &self.shared.names.usage;
-        if let Some(last) = usage.last_counted() {
-            usage.count(&last, page_after(tables, &last)?);
-        }
-        Ok(())
-    }
-
-    fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
-        if self.reply.send(committed).is_err() {
-            tracing::trace!("the caller stopped waiting for an object counting step");
-        }
-    }
-}
-
 impl Store {
     /// Takes the next step of counting the records. Reads on the calling thread; not for the async
     /// runtime.
@@ -93,8 +61,15 @@ impl Store {
         // The writer then finds the page in the cache, and does not wait for the disk.
         let read = page_after(&Newest(self.engine.as_ref()), &last);
         read.map_err(|error| self.read_failed(&error))?;
-        let (reply, result) = oneshot::channel();
-        self.writer.submit(Box::new(CountJob { shared: Arc::clone(&self.shared), reply }));
-        result.blocking_recv().unwrap_or(Err(StoreError::Closed))
+        let shared = Arc::clone(&self.shared);
+        // If the commit fails, the file is reopened and the count restarts.
+        let counted = self.writer.run(JobOptions::BUFFERED, move |tables| {
+            let usage = &shared.names.usage;
+            if let Some(last) = usage.last_counted() {
+                usage.count(&last, page_after(tables, &last)?);
+            }
+            Ok(())
+        });
+        counted.wait()
     }
 }

@@ -14,12 +14,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Tally;
-use crate::engine::error::{EngineError, StoreError};
-use crate::engine::writer::WriteJob;
+use crate::engine::error::EngineError;
+use crate::engine::writer::JobOptions;
 use crate::engine::{Snapshot, Tables};
 use crate::store::Store;
 use crate::store::seal_row::life_of;
-use crate::store::shared::StoreShared;
 use crate::store::tables::META;
 
 const KEY: &[u8] = b"usage";
@@ -51,41 +50,25 @@ pub(super) fn remove(tables: &mut dyn Tables) -> Result<(), EngineError> {
     tables.remove(META, KEY)
 }
 
-struct SaveJob(Arc<StoreShared>);
-
-impl WriteJob for SaveJob {
-    fn bytes(&self) -> usize {
-        0
-    }
-
-    fn is_durable(&self) -> bool {
-        false
-    }
-
-    /// The row may have megabytes. A full disk must keep its room for the seal.
-    fn adds_values(&self) -> bool {
-        true
-    }
-
-    fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
-        let life = life_of(tables)?;
-        let mut counts = self.0.names.usage.0.lock();
-        let exact = counts.whole.as_ref().filter(|all| !all.truncated && counts.recount.is_none());
-        let Some(form) = exact.and_then(|tally| encode(life, tally)) else { return Ok(()) };
-        counts.is_saved = true;
-        tables.put(META, KEY, &form)
-    }
-
-    fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
-        if let Err(error) = committed {
-            tracing::info!(%error, "objects must be recounted at the next start");
-        }
-    }
-}
-
 impl Store {
     /// Saves the counts for the next start, without waiting for the result.
     pub(in crate::store) fn save_usage(&self) {
-        self.writer.submit(Box::new(SaveJob(Arc::clone(&self.shared))));
+        let shared = Arc::clone(&self.shared);
+        let save = move |tables: &mut dyn Tables| {
+            let life = life_of(tables)?;
+            let mut counts = shared.names.usage.0.lock();
+            let exact =
+                counts.whole.as_ref().filter(|all| !all.truncated && counts.recount.is_none());
+            let Some(form) = exact.and_then(|tally| encode(life, tally)) else { return Ok(()) };
+            counts.is_saved = true;
+            tables.put(META, KEY, &form)
+        };
+        // The row may have megabytes. A full disk must keep its room for the seal.
+        let options = JobOptions { adds_values: true, ..JobOptions::BUFFERED };
+        self.writer.run_then(options, save, |committed| {
+            if let Err(error) = committed {
+                tracing::info!(%error, "objects must be recounted at the next start");
+            }
+        });
     }
 }
