@@ -9,6 +9,7 @@
 //! | [`hints`] | replicas kept for other nodes, in a file of their own |
 //! | [`tree`], [`keys`] | the Merkle tree over the records, and the keys of its leaves |
 //! | [`names`] | the key index, for listings |
+//! | [`usage`] | the number of objects and bytes of each bucket |
 //! | [`expiries`] | the expiry index, by which expired values release their space |
 //! | [`outbox`] | the keys that wait to be sent to other regions |
 //! | [`scrub`] | comparison of tree and records |
@@ -42,6 +43,7 @@ pub mod reap;
 mod recovery;
 pub mod scrub;
 pub mod tree;
+pub mod usage;
 pub mod watchers;
 
 mod corrupt;
@@ -147,6 +149,7 @@ impl Store {
             lost_writes: Mutex::default(),
             tree,
             names,
+            usage: usage::UsageKeeper::open(engine.as_ref()),
             watchers: Arc::default(),
             outbox: outbox::Outbox::default(),
             gap: Default::default(),

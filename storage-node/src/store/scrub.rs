@@ -132,6 +132,7 @@ impl Store {
         let vanished = found.head.built && self.judge(&differences, &explained);
         if vanished || has_strays {
             // The index still has the names of the missing records.
+            self.shared.usage.schedule_recount();
             self.shared.names.invalidate("records are missing");
         }
         // The tree may have been reset since the step was chosen. A build must not skip leaves.

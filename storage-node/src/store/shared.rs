@@ -24,6 +24,7 @@ use super::expiries;
 use super::names::NamesKeeper;
 use super::outbox::Outbox;
 use super::tree::{Suspicion, TreeKeeper, leaf_of};
+use super::usage::UsageKeeper;
 use super::watchers::Watchers;
 use crate::engine::Tables;
 use crate::engine::error::{EngineError, StoreError};
@@ -40,6 +41,7 @@ pub(crate) struct StoreShared {
     pub(crate) lost_writes: Mutex<LostWrites>,
     pub(crate) tree: TreeKeeper,
     pub(crate) names: NamesKeeper,
+    pub(super) usage: UsageKeeper,
     pub(crate) watchers: Arc<Watchers>,
     pub(crate) outbox: Outbox,
     /// See [`super::recovery`].
@@ -98,9 +100,13 @@ impl StoreShared {
         let shed_at = |derived: Option<Derived>| derived.and_then(|derived| derived.shed_at);
         expiries::change(key, shed_at(before), shed_at(after), tables)?;
         let footprint = |derived: Option<Derived>| derived?.footprint;
-        self.names.usage.change(object, key, footprint(before), footprint(after), tables)?;
+        self.usage.change(object, key, footprint(before), footprint(after), tables)?;
         let name = |derived: Option<Derived>| derived.map(|derived| derived.name);
         let is_new = before.is_none() && !self.corrupt.has(key);
+        if before.is_none() && !is_new {
+            // The part that the unreadable record had in the counts is unknown.
+            self.usage.schedule_recount();
+        }
         self.names.change(object, is_new, name(before), name(after), tables)
     }
 

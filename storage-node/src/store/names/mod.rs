@@ -6,7 +6,6 @@
 //! | `row` | the form of a row |
 //! | `build` | adding the rows that a file of an earlier build lacks |
 //! | [`page`] | reading the names of a bucket |
-//! | [`usage`] | the number of objects and bytes of each bucket |
 //!
 //! A row has the [`NameState`] of its record and changes in the same commit, but only if the state
 //! does. So overwriting a value does not touch the index.
@@ -22,7 +21,6 @@ pub mod page;
 mod row;
 #[cfg(test)]
 pub(in crate::store) mod tests;
-pub mod usage;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -33,7 +31,6 @@ use parking_lot::Mutex;
 
 pub(super) use self::build::BuildJob;
 pub(super) use self::row::row_key;
-use self::usage::UsageKeeper;
 use super::seal_row::life_of;
 use super::tables::{META, NAMES, RECORDS};
 use crate::engine::error::EngineError;
@@ -66,26 +63,19 @@ pub(crate) struct NamesKeeper {
     progress: Mutex<Progress>,
     /// True from the first sign of damage until the index is built again.
     is_doubted: AtomicBool,
-    pub(super) usage: UsageKeeper,
     pub(super) metrics: NamesMetrics,
 }
 
 impl NamesKeeper {
     pub(super) fn open(engine: &dyn Engine, metrics: NamesMetrics) -> Self {
         let (progress, is_doubted) = (Mutex::new(Progress::BEGIN), AtomicBool::new(false));
-        let keeper = Self { progress, is_doubted, usage: UsageKeeper::open(engine), metrics };
-        keeper.read_progress(engine);
+        let keeper = Self { progress, is_doubted, metrics };
+        keeper.reload(engine);
         keeper
     }
 
-    /// Goes on with a file that was opened again, and may lack the last commits.
-    pub(super) fn reload(&self, engine: &dyn Engine) {
-        self.usage.reload(engine);
-        self.read_progress(engine);
-    }
-
     /// Finds out if the index of an open file is complete.
-    fn read_progress(&self, engine: &dyn Engine) {
+    pub(super) fn reload(&self, engine: &dyn Engine) {
         let is_complete = is_complete(&Newest(engine)).unwrap_or_else(|error| {
             tracing::warn!(%error, "failed to read the state of the key index");
             false
@@ -112,10 +102,6 @@ impl NamesKeeper {
         after: Option<NameState>,
         tables: &mut dyn Tables,
     ) -> Result<(), EngineError> {
-        if before.is_none() && !is_new {
-            // The part that the unreadable record had in the counts is unknown.
-            self.usage.schedule_recount();
-        }
         if after.is_some() && before == after {
             return Ok(());
         }
@@ -143,7 +129,6 @@ impl NamesKeeper {
 
     /// Has the index built again, because it may differ from the records.
     pub(super) fn invalidate(&self, why: &str) {
-        self.usage.schedule_recount();
         let mut progress = self.progress.lock();
         self.is_doubted.store(true, Ordering::Release);
         if *progress == Progress::Complete {

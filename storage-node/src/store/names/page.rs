@@ -91,6 +91,7 @@ impl Store {
             Some(NameState::Dead) => return Ok(Some(false)),
             Some(NameState::Expires) => {}
             None => {
+                self.shared.usage.schedule_recount();
                 self.shared.names.invalidate("one of its rows is damaged");
                 self.shared.tree.wake.notify_one();
             }

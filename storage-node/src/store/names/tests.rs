@@ -63,7 +63,7 @@ pub(in crate::store) fn check(store: &Store) {
         stored.entry(key.clone()).and_modify(|state| *state = None);
     }
     assert_eq!(stored, expected);
-    super::usage::tests::check(store);
+    crate::store::usage::tests::check(store);
 }
 
 /// Builds the index to its end.

@@ -25,8 +25,8 @@ use dynamo_core::operators::usage::tally::{Amount, BucketTally, Footprint, SLICE
 use dynamo_core::operators::usage::weight::Weights;
 use parking_lot::Mutex;
 
-use super::super::Store;
-use super::super::tables::RECORDS;
+use super::Store;
+use super::tables::RECORDS;
 use crate::engine::error::EngineError;
 use crate::engine::{Engine, Newest, Tables};
 
@@ -125,7 +125,7 @@ impl UsageKeeper {
 
     /// Follows the change of a record in the current transaction. `None` stands for no record, or a
     /// deleted one. `key` is the storage key of `object`.
-    pub(in crate::store) fn change(
+    pub(super) fn change(
         &self,
         object: &ObjectKey,
         key: &[u8],
@@ -150,12 +150,12 @@ impl UsageKeeper {
 impl Store {
     /// True while the records have to be counted.
     pub fn is_counting(&self) -> bool {
-        self.shared.names.usage.0.lock().recount.is_some()
+        self.shared.usage.0.lock().recount.is_some()
     }
 
     /// The objects of all buckets together.
     pub fn total_usage(&self) -> Amount {
-        let (counts, now) = (self.shared.names.usage.0.lock(), self.shared.clock.wall());
+        let (counts, now) = (self.shared.usage.0.lock(), self.shared.clock.wall());
         let buckets = counts.best().into_iter().flat_map(|(tally, _)| tally.buckets.values());
         buckets.fold(Amount::default(), |sum, bucket| sum.plus(bucket.living(now)))
     }
@@ -163,7 +163,7 @@ impl Store {
     /// The part of this store in the counts of the cluster. `weights` gets the number of slices that
     /// are counted. Computes for some milliseconds; not for the async runtime.
     pub fn usage(&self, weights: impl FnOnce(usize) -> Weights) -> UsageDocument {
-        let (usage, now) = (&self.shared.names.usage.0, self.shared.clock.wall());
+        let (usage, now) = (&self.shared.usage.0, self.shared.clock.wall());
         let counts = usage.lock();
         let (counting, best) = (counts.recount.is_some(), counts.best());
         let (truncated, slices) = best.map_or((false, 0), |(tally, n)| (tally.truncated, n));
@@ -179,7 +179,7 @@ impl Store {
 
     /// Frees the memory of the expiries that have passed.
     pub fn prune_usage(&self) {
-        let (mut counts, now) = (self.shared.names.usage.0.lock(), self.shared.clock.wall());
+        let (mut counts, now) = (self.shared.usage.0.lock(), self.shared.clock.wall());
         let Counts { whole, recount, .. } = &mut *counts;
         for tally in whole.iter_mut().chain(recount.as_mut().map(|recount| &mut recount.tally)) {
             tally.buckets.values_mut().for_each(|bucket| bucket.prune(now));

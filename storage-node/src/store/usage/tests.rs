@@ -33,7 +33,7 @@ pub(in crate::store) fn check(store: &Store) {
             break;
         }
     }
-    let counts = store.shared.names.usage.0.lock();
+    let counts = store.shared.usage.0.lock();
     assert!(counts.recount.is_some() || counts.whole == Some(expected), "the counts are wrong");
 }
 

@@ -57,14 +57,14 @@ impl Store {
     ///
     /// On error, the step must be retried.
     pub fn count_records(&self) -> Result<(), StoreError> {
-        let Some(last) = self.shared.names.usage.last_counted() else { return Ok(()) };
+        let Some(last) = self.shared.usage.last_counted() else { return Ok(()) };
         // The writer then finds the page in the cache, and does not wait for the disk.
         let read = page_after(&Newest(self.engine.as_ref()), &last);
         read.map_err(|error| self.read_failed(&error))?;
         let shared = Arc::clone(&self.shared);
         // If the commit fails, the file is reopened and the count restarts.
         let counted = self.writer.run(JobOptions::BUFFERED, move |tables| {
-            let usage = &shared.names.usage;
+            let usage = &shared.usage;
             if let Some(last) = usage.last_counted() {
                 usage.count(&last, page_after(tables, &last)?);
             }

@@ -56,7 +56,7 @@ impl Store {
         let shared = Arc::clone(&self.shared);
         let save = move |tables: &mut dyn Tables| {
             let life = life_of(tables)?;
-            let mut counts = shared.names.usage.0.lock();
+            let mut counts = shared.usage.0.lock();
             let exact =
                 counts.whole.as_ref().filter(|all| !all.truncated && counts.recount.is_none());
             let Some(form) = exact.and_then(|tally| encode(life, tally)) else { return Ok(()) };
