@@ -59,8 +59,11 @@ fn not_base64url() -> Problem {
 ///
 /// Fails with 400 `bad_header`.
 pub fn put_id(headers: &HeaderMap) -> Result<Option<PutId>, Problem> {
-    let Some(value) = headers.get(header_name!(IDEMPOTENCY_KEY)) else { return Ok(None) };
-    put_id_of(value.as_bytes()).map(Some).map_err(|why| bad_header("Idempotency-Key", why))
+    headers.get(header_name!(IDEMPOTENCY_KEY)).map(parse_put_id).transpose()
+}
+
+pub(crate) fn parse_put_id(value: impl AsRef<[u8]>) -> Result<PutId, Problem> {
+    put_id_of(value.as_ref()).map_err(|why| bad_header("Idempotency-Key", why))
 }
 
 /// The id of the write that a client has named `bytes`, or the reason why that is no name.
@@ -101,10 +104,13 @@ pub fn timeout_ms(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
 ///
 /// Fails with 400 `bad_header`.
 pub fn expires_at(headers: &HeaderMap) -> Result<Option<WallMs>, Problem> {
-    let Some(value) = headers.get(header_name!(EXPIRES_AT)) else { return Ok(None) };
-    let time = value.to_str().ok().and_then(|text| OffsetDateTime::parse(text, &Rfc3339).ok());
+    headers.get(header_name!(EXPIRES_AT)).map(parse_expires_at).transpose()
+}
+
+pub(crate) fn parse_expires_at(value: impl AsRef<[u8]>) -> Result<WallMs, Problem> {
+    let time = OffsetDateTime::parse(ascii(value.as_ref()), &Rfc3339).ok();
     let ms = time.and_then(|time| u64::try_from(time.unix_timestamp_nanos() / 1_000_000).ok());
-    ms.map(|ms| Some(WallMs(ms))).ok_or_else(|| {
+    ms.map(WallMs).ok_or_else(|| {
         let why = "send back the text of a GET, such as 2026-08-01T00:00:00.123Z";
         bad_header("X-Atoll-Expires-At", why)
     })
@@ -115,12 +121,16 @@ pub fn expires_at(headers: &HeaderMap) -> Result<Option<WallMs>, Problem> {
 ///
 /// Fails with 400 `bad_header`.
 pub fn content_type(headers: &HeaderMap) -> Result<Option<String>, Problem> {
-    let Some(value) = headers.get(CONTENT_TYPE) else { return Ok(None) };
+    headers.get(CONTENT_TYPE).map(parse_content_type).transpose()
+}
+
+pub(crate) fn parse_content_type(value: impl AsRef<[u8]>) -> Result<String, Problem> {
+    let value = value.as_ref();
     let refuse = |why: String| Err(bad_header("Content-Type", why));
     if value.len() > CONTENT_TYPE_BYTES_MAX {
         return refuse(format!("longer than {CONTENT_TYPE_BYTES_MAX} bytes"));
     }
-    let text = value.to_str().unwrap_or_default();
+    let text = ascii(value);
     if text == STATE_CONTENT_TYPE {
         return refuse(format!("{STATE_CONTENT_TYPE} is reserved"));
     }
@@ -132,7 +142,7 @@ pub fn content_type(headers: &HeaderMap) -> Result<Option<String>, Problem> {
                 && kind.subtype() != mime::STAR
                 && kind.subtype() != "" =>
         {
-            Ok(Some(text.to_owned()))
+            Ok(text.to_owned())
         }
         _ => refuse("not a media type".to_owned()),
     }
@@ -161,6 +171,11 @@ pub fn meta(headers: &HeaderMap) -> Result<Vec<(String, String)>, Problem> {
     }
     entries.sort_unstable();
     Ok(entries)
+}
+
+/// The text of `value`; empty if it is not ASCII.
+fn ascii(value: &[u8]) -> &str {
+    std::str::from_utf8(value).ok().filter(|text| text.is_ascii()).unwrap_or_default()
 }
 
 fn visible<'v>(name: &str, value: &'v HeaderValue) -> Result<&'v str, Problem> {

@@ -171,12 +171,8 @@ impl PutParams {
         props: &BucketProps,
         ttl_s: u64,
     ) -> Result<Self, Problem> {
-        let w: Option<WriteQuorum> = query.parsed("w")?;
-        if let Some(WriteQuorum::Of(count)) = w {
-            count.resolve(props.n).map_err(|error| bad_parameter("w", error))?;
-        }
         Ok(Self {
-            w,
+            w: write_quorum(query, props.n)?,
             pw: quorum(query, "pw", props.n)?,
             durability: durability(query)?,
             timeout: timeout(query, headers)?,
@@ -194,8 +190,13 @@ impl PutParams {
 
     /// The expiry that the time to live gives.
     pub fn expires_at(&self, now: WallMs) -> Option<WallMs> {
-        (self.ttl_s > 0).then(|| now.plus(Duration::from_secs(self.ttl_s)))
+        expiry(self.ttl_s, now)
     }
+}
+
+/// The expiry for a time to live; `None` for 0.
+pub(crate) fn expiry(ttl_s: u64, now: WallMs) -> Option<WallMs> {
+    (ttl_s > 0).then(|| now.plus(Duration::from_secs(ttl_s)))
 }
 
 /// The time to live that a touch sets: the one `given`, or else that of the bucket.
@@ -207,7 +208,16 @@ pub fn touch_ttl_s(given: Option<u64>, props: &BucketProps) -> Result<u64, Probl
     })
 }
 
-pub(super) fn quorum(
+/// The parameter `w`, for a bucket with `n` replicas.
+pub(crate) fn write_quorum(query: &Query<'_>, n: u8) -> Result<Option<WriteQuorum>, Problem> {
+    let w = query.parsed("w")?;
+    if let Some(WriteQuorum::Of(count)) = w {
+        count.resolve(n).map_err(|error| bad_parameter("w", error))?;
+    }
+    Ok(w)
+}
+
+pub(crate) fn quorum(
     query: &Query<'_>,
     name: &'static str,
     n: u8,
@@ -227,7 +237,7 @@ fn durability(query: &Query<'_>) -> Result<Option<Durability>, Problem> {
     }
 }
 
-pub(super) fn timeout(query: &Query<'_>, headers: &HeaderMap) -> Result<Duration, Problem> {
+pub(crate) fn timeout(query: &Query<'_>, headers: &HeaderMap) -> Result<Duration, Problem> {
     let asked = query.number("timeout_ms", 1..=TIMEOUT_MS_MAX)?;
     let header = headers::timeout_ms(headers)?;
     if let (Some(asked), Some(header)) = (asked, header)

@@ -29,7 +29,7 @@ use service_kit::http::body::{BodyLimits, BodyReader};
 use service_kit::http::error::{ErrorCode, Problem, escape_echo};
 use utoipa::IntoParams;
 
-use self::parse::{Params, Parser};
+use self::parse::{BATCH_PARAMETERS, Parser};
 use self::run::Batch;
 use super::call::Call;
 use super::kv::write::InFlight;
@@ -38,6 +38,8 @@ use crate::openapi::documents::{BatchAnswerLine, BatchLine};
 use crate::openapi::headers::{DigestHeaders, RepeatedHeader, TimeoutHeader};
 use crate::operations::Operation;
 use crate::request::accept::{Accept, not_acceptable};
+use crate::request::params::timeout;
+use crate::request::query::Query;
 use crate::request::{bad_header, digest, headers};
 use crate::state::App;
 
@@ -147,22 +149,24 @@ async fn read(
     body: Body,
 ) -> Result<(Vec<Operation>, Duration, InFlight<App>), Problem> {
     let app = call.app;
-    let params = Params::read(call)?;
+    let query = Query::parse(call.query(), &BATCH_PARAMETERS)?;
+    let timeout = timeout(&query, call.headers())?;
     check_head(call.headers())?;
     let put_id = headers::put_id(call.headers())?;
     let ring = app.ring()?;
     let mut limits = BodyLimits::up_to(BATCH_BODY_BYTES_MAX);
-    limits.timeout = limits.timeout.min(call.left(params.timeout));
+    limits.timeout = limits.timeout.min(call.left(timeout));
     let reader = BodyReader::new(limits, app.budget.clone());
     let (body, reservation) = reader.read(call.headers(), body).await?.into_parts();
     let _read = InFlight::new(app, reservation);
     digest::check(call.headers(), &body)?;
     // The items have copies of their values, which are never longer than their text in the body.
     let memory = InFlight::new(app.clone(), app.budget.reserve(body.len())?);
-    let parser = Parser { app, params: &params, ring, put_id, started: call.started() };
+    let parser =
+        Parser { app, query: &query, ring, put_id, deadline: call.started().plus(timeout) };
     let items = parser.items(&body).await?;
     app.metrics.batch.items.observe(items.len() as f64);
-    Ok((items, params.timeout, memory))
+    Ok((items, timeout, memory))
 }
 
 /// Checks the headers of a batch.

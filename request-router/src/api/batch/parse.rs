@@ -5,7 +5,6 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -15,23 +14,22 @@ use dynamo_core::key::{ObjectKey, decode_key};
 use dynamo_core::limits::META_ENTRIES_MAX;
 use dynamo_core::params::BucketProps;
 use dynamo_core::time::Mono;
-use dynamo_core::wire::headers::{CONTEXT, EXPIRES_AT, IDEMPOTENCY_KEY, META_PREFIX};
-use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use dynamo_core::versions::clock::context::peek_fastest;
+use dynamo_core::wire::headers::META_PREFIX;
+use http::header::{HeaderMap, HeaderName, HeaderValue};
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde::{Deserialize, de};
 use serde_json::value::RawValue;
-use service_kit::header_name;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::parse_strict;
 use service_kit::text::without_bom;
 use sha2::{Digest, Sha256};
 
-use crate::api::call::Call;
 use crate::api::kv::edit::check_change;
-use crate::api::kv::write::described_value;
 use crate::limits::{BATCH_ITEMS_MAX, BATCH_PARSED_AT_ONCE};
-use crate::operations::{Action, Operation, Value, Write};
-use crate::request::params::{GetParams, PutParams, touch_ttl_s};
+use crate::operations::{Action, Get, Operation, Value, Write};
+use crate::request::headers::{self, parse_content_type, parse_expires_at, parse_put_id};
+use crate::request::params::{expiry, quorum, touch_ttl_s, write_quorum};
 use crate::request::query::Query;
 use crate::request::{bad_header, path, ttl};
 use crate::ring_view::RingView;
@@ -39,40 +37,6 @@ use crate::state::App;
 
 /// Parameters of a batch, which are for all of its items.
 pub(super) const BATCH_PARAMETERS: [&str; 4] = ["r", "w", "durability", "timeout_ms"];
-
-/// The parameters that are for gets.
-const FOR_READS: [&str; 1] = ["r"];
-
-/// The parameters that are for puts and deletes.
-const FOR_WRITES: [&str; 2] = ["w", "durability"];
-
-/// The parameters of a batch.
-pub(super) struct Params {
-    for_reads: String,
-    for_writes: String,
-    /// Time for the whole batch.
-    pub(super) timeout: Duration,
-}
-
-impl Params {
-    /// Reads them, except for the quorums: each bucket has its own number of replicas.
-    pub(super) fn read(call: &Call<'_>) -> Result<Self, Problem> {
-        Query::parse(call.query(), &BATCH_PARAMETERS)?;
-        let only = |names: &[&'static str]| {
-            let pairs = call.query().unwrap_or_default().split('&');
-            let chosen = pairs.filter(|pair| Query::parse(Some(pair), names).is_ok());
-            chosen.collect::<Vec<_>>().join("&")
-        };
-        let names = ["timeout_ms"];
-        let (timeout, props) = (only(&names), BucketProps::default());
-        let timed = PutParams::read(Some(&timeout), call.headers(), &props, &names)?;
-        Ok(Self {
-            for_reads: only(&FOR_READS),
-            for_writes: only(&FOR_WRITES),
-            timeout: timed.timeout,
-        })
-    }
-}
 
 /// One line as it is sent.
 #[derive(Deserialize)]
@@ -112,12 +76,12 @@ struct Meta(Vec<(String, String)>);
 /// Reads the lines of a batch.
 pub(super) struct Parser<'a> {
     pub(super) app: &'a App,
-    pub(super) params: &'a Params,
+    /// Its quorums are checked for each line, as each bucket has its own number of replicas.
+    pub(super) query: &'a Query<'a>,
     pub(super) ring: Arc<RingView>,
     /// The client's own id of the batch.
     pub(super) put_id: Option<PutId>,
-    /// Time at which it arrived.
-    pub(super) started: Mono,
+    pub(super) deadline: Mono,
 }
 
 impl Parser<'_> {
@@ -165,35 +129,37 @@ impl Parser<'_> {
         }
         let object = object(&line)?;
         let props = self.ring.view.bucket(object.bucket());
-        let head = head(&line)?;
-        let context = crate::request::headers::context(&head)?;
+        refuse_control_characters(&line)?;
+        let meta = meta_headers(&line)?;
+        let context = line.context.as_deref().map(headers::context_text).transpose()?;
         if line.op == Op::Get {
             refuse_fields_of_puts(&line)?;
             if line.idempotency_key.is_some() {
                 return Err(bad_request("'idempotency_key' is only allowed in a write"));
             }
-            let mut params = GetParams::read(Some(&self.params.for_reads), &head, &props)?;
-            params.timeout = self.params.timeout;
-            return Ok(Operation::Get(params.get(object, context.as_deref(), self.started)));
+            let r = quorum(self.query, "r", props.n)?;
+            let preferred = context.as_deref().and_then(peek_fastest);
+            return Ok(Operation::Get(Get { r, preferred, ..Get::new(object, self.deadline) }));
         }
-        let query = Some(self.params.for_writes.as_str());
-        let mut params = PutParams::read(query, &head, &props, &FOR_WRITES)?;
-        params.timeout = self.params.timeout;
-        let name = crate::request::headers::put_id(&head)?.or_else(|| self.id_of(number));
-        let write = Write { name, context, ..params.write(object, self.started) };
+        let (w, durability) =
+            (write_quorum(self.query, props.n)?, self.query.parsed("durability")?);
+        let name = line.idempotency_key.as_ref().map(parse_put_id).transpose()?;
+        let name = name.or_else(|| self.id_of(number));
+        let write = Write { w, durability, name, context, ..Write::new(object, self.deadline) };
         if line.op == Op::Delete {
             refuse_fields_of_puts(&line)?;
             return Ok(Operation::Write(write, Action::Delete));
         }
-        params.ttl_s = ttl_s(&line, &props)?;
-        let expires_at = params.expires_at(self.app.clock.wall());
+        let expires_at = expiry(ttl_s(&line, &props)?, self.app.clock.wall());
         if line.op == Op::Put {
-            let described = described_value(&head)?;
-            let bytes = self.within_limit(value(line)?)?;
-            return Ok(Operation::Write(
-                write,
-                Action::Put(Value { bytes, expires_at, ..described }),
-            ));
+            let value = Value {
+                content_type: line.content_type.as_ref().map(parse_content_type).transpose()?,
+                meta: headers::meta(&meta)?,
+                kept_expires_at: line.expires_at.as_ref().map(parse_expires_at).transpose()?,
+                bytes: self.within_limit(value(line)?)?,
+                expires_at,
+            };
+            return Ok(Operation::Write(write, Action::Put(value)));
         }
         let change = line.change.as_ref().map(|json| Bytes::from(json.get().to_owned()));
         refuse_fields_of_puts(&Line { ttl_s: None, ..line })?;
@@ -262,27 +228,31 @@ fn object(line: &Line) -> Result<ObjectKey, Problem> {
     path::named(&line.bucket, key)
 }
 
-/// The fields of a line that are headers of a single request.
-fn head(line: &Line) -> Result<HeaderMap, Problem> {
-    let value = |name: &str, text: &str| {
-        HeaderValue::from_str(text).map_err(|_| bad_header(name, "visible ASCII expected"))
-    };
-    let mut head = HeaderMap::new();
+/// Refuses text that a single request could not send in the corresponding header.
+fn refuse_control_characters(line: &Line) -> Result<(), Problem> {
     let fields = [
-        ("context", header_name!(CONTEXT), &line.context),
-        ("content_type", CONTENT_TYPE, &line.content_type),
-        ("expires_at", header_name!(EXPIRES_AT), &line.expires_at),
-        ("idempotency_key", header_name!(IDEMPOTENCY_KEY), &line.idempotency_key),
+        ("context", &line.context),
+        ("content_type", &line.content_type),
+        ("expires_at", &line.expires_at),
+        ("idempotency_key", &line.idempotency_key),
     ];
-    for (field, name, text) in fields {
-        if let Some(text) = text {
-            head.insert(name, value(field, text)?);
-        }
-    }
+    let has_control = |text: &str| text.bytes().any(|b| b.is_ascii_control() && b != b'\t');
+    let wrong = fields.iter().find(|(_, text)| text.as_deref().is_some_and(has_control));
+    wrong.map_or(Ok(()), |(name, _)| Err(not_visible(name)))
+}
+
+fn not_visible(name: &str) -> Problem {
+    bad_header(name, "visible ASCII expected")
+}
+
+/// Metadata must be valid as headers, because a get returns it in headers.
+fn meta_headers(line: &Line) -> Result<HeaderMap, Problem> {
+    let mut head = HeaderMap::new();
     for (name, text) in line.meta.iter().flat_map(|Meta(entries)| entries) {
         let header = HeaderName::try_from(format!("{META_PREFIX}{name}"));
         let header = header.map_err(|_| bad_header(name, "is no name for metadata"))?;
-        if head.insert(header, value(name, text)?).is_some() {
+        let value = HeaderValue::from_str(text).map_err(|_| not_visible(name))?;
+        if head.insert(header, value).is_some() {
             return Err(bad_header(name, "is given twice"));
         }
     }

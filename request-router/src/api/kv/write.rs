@@ -60,7 +60,7 @@ pub(super) async fn delete(call: &Call<'_>) -> Result<Response, Refused> {
 }
 
 /// A value as its headers describe it, without its bytes and its time to live.
-pub(in crate::api) fn described_value(headers: &HeaderMap) -> Result<Value, Problem> {
+fn described_value(headers: &HeaderMap) -> Result<Value, Problem> {
     Ok(Value {
         content_type: headers::content_type(headers)?,
         meta: headers::meta(headers)?,
