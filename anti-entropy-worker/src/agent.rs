@@ -4,12 +4,10 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
-use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::messages::membership::{NODE_PATH, NodeView};
 use dynamo_core::membership::messages::ring::RingSnapshot;
-use http::{HeaderMap, Method};
 use service_kit::disk::state_file::StateFileError;
 use service_kit::peer::{PeerClient, PeerIdentity, PeerRequest};
 use service_kit::readiness::Readiness;
@@ -47,16 +45,7 @@ pub async fn learn_node(client: &PeerClient, agent: &str, shutdown: &Shutdown) -
 }
 
 async fn ask_node(client: &PeerClient, agent: &str) -> Result<NodeId, String> {
-    let request = PeerRequest {
-        address: agent,
-        receiver: None,
-        method: Method::GET,
-        path: NODE_PATH,
-        headers: HeaderMap::new(),
-        body: Bytes::new(),
-        timeout: AGENT_TIMEOUT,
-        idempotent: true,
-    };
+    let request = PeerRequest::get(agent, NODE_PATH, AGENT_TIMEOUT);
     let answer = client.call(request).await.map_err(|error| error.to_string())?;
     let answer = answer.into_success().map_err(|problem| problem.to_string())?;
     let view: NodeView = serde_json::from_slice(&answer.body).map_err(|error| error.to_string())?;

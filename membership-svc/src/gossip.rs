@@ -13,8 +13,7 @@ use dynamo_core::membership::gossip::{GossipEffect, GossipEvent, Peer, RoundId, 
 use dynamo_core::membership::messages::gossip::{GOSSIP_PATH, GossipDecodeError, GossipMessage};
 use dynamo_core::membership::state::Stamp;
 use dynamo_core::wire::headers::{HOST_CLOCK, TIME};
-use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderValue, Method};
+use http::{HeaderMap, Method};
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::peer::{PeerClient, PeerError, PeerRequest, X_ATOLL_INCARNATION};
 use service_kit::ring_watch::stated_time;
@@ -157,19 +156,10 @@ async fn send(
     let body = Bytes::from(message.encode());
     agent.metrics.bytes_sent.inc_by(body.len() as u64);
     let asked = agent.clock.mono();
-    let mut headers = HeaderMap::new();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    let request = PeerRequest {
-        address: &peer.address,
-        receiver: None,
-        method: Method::POST,
-        path: GOSSIP_PATH,
-        headers,
-        body,
-        timeout: Duration::from_millis(GOSSIP_TIMEOUT_MS),
-        // Deltas merge: receiving one twice has the effect of receiving it once.
-        idempotent: true,
-    };
+    let timeout = Duration::from_millis(GOSSIP_TIMEOUT_MS);
+    // Deltas merge: receiving one twice has the effect of receiving it once.
+    let request =
+        PeerRequest::idempotent(Method::POST, &peer.address, GOSSIP_PATH, timeout).json(body);
     let response = client.call(request).await?;
     agent.metrics.bytes_received.inc_by(response.body.len() as u64);
     let newer = stated_incarnation(&response.headers);

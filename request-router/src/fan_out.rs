@@ -10,7 +10,7 @@ use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::{Addresses, NodeInfo};
 use dynamo_core::operators::messages::operations::NodeReport;
-use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderValue, Method};
 use serde::de::DeserializeOwned;
 use service_kit::http::error::ErrorCode;
@@ -161,21 +161,11 @@ impl App {
         node: NodeId,
         address: &str,
         question: &Question,
-        mut headers: HeaderMap,
+        headers: HeaderMap,
     ) -> NodeResponse {
-        if !question.body.is_empty() {
-            headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        }
-        let request = PeerRequest {
-            address,
-            receiver: Some(node),
-            method: question.method.clone(),
-            path: &question.path,
-            headers,
-            body: question.body.clone(),
-            timeout: question.timeout,
-            idempotent: true,
-        };
+        let Question { method, path, body, timeout, .. } = question;
+        let request = PeerRequest::idempotent(method.clone(), address, path, *timeout).to(node);
+        let request = PeerRequest { headers, ..request }.json(body.clone());
         let response = match self.peers.call(request).await {
             Ok(response) => response,
             Err(error) => {

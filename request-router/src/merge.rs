@@ -272,16 +272,10 @@ impl App {
                 HeaderValue::from_static(kind.as_str()),
             );
         }
-        let request = PeerRequest {
-            address,
-            receiver: Some(node),
-            method: Method::POST,
-            path,
-            headers,
-            body,
-            timeout: if kind.is_some() { BULK_TIMEOUT } else { LINK_MERGE_TIMEOUT },
-            idempotent: true,
-        };
+        let timeout = if kind.is_some() { BULK_TIMEOUT } else { LINK_MERGE_TIMEOUT };
+        let request = PeerRequest::idempotent(Method::POST, address, path, timeout)
+            .to(node)
+            .with(headers, body);
         let began = self.clock.mono();
         let response = self.peers.call(request).await.map_err(|error| {
             tracing::warn!(%node, %error, "a storage node did not respond to a bulk request");

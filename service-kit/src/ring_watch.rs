@@ -18,7 +18,7 @@ use dynamo_core::limits::{CLOCK_TOLERANCE_MS, PEER_MESSAGE_BYTES_MAX};
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::wire::headers::{TIME, number};
 use http::header::{ETAG, IF_NONE_MATCH};
-use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use http::{HeaderMap, HeaderValue, StatusCode};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
@@ -271,16 +271,8 @@ impl<T: Send + Sync + 'static, C: Connector> Poller<T, C> {
         if let Some(etag) = &self.etag {
             headers.insert(IF_NONE_MATCH, etag.clone());
         }
-        let request = PeerRequest {
-            address: &address,
-            receiver: None,
-            method: Method::GET,
-            path: &path,
-            headers,
-            body: Bytes::new(),
-            timeout: wait + POLL_GRACE,
-            idempotent: true,
-        };
+        let request =
+            PeerRequest { headers, ..PeerRequest::get(&address, &path, wait + POLL_GRACE) };
         let asked = self.deps.clock.mono();
         let response = self.client.call(request).await.map_err(|error| error.to_string())?;
         let differed =

@@ -12,8 +12,7 @@ use dynamo_core::membership::messages::membership::{
 };
 use dynamo_core::membership::messages::ring::RingSnapshot;
 use dynamo_core::repair::transfer::Inventory;
-use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderValue, Method};
+use http::Method;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::peer::{PeerClient, PeerIdentity, PeerRequest, PeerResponse};
 use service_kit::readiness::Readiness;
@@ -86,21 +85,7 @@ async fn call(
     path: &str,
     body: Bytes,
 ) -> Result<PeerResponse, Problem> {
-    let mut headers = HeaderMap::new();
-    if !body.is_empty() {
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    }
-    let timeout = AGENT_TIMEOUT;
-    let request = PeerRequest {
-        address: agent,
-        receiver: None,
-        method,
-        path,
-        headers,
-        body,
-        timeout,
-        idempotent: true,
-    };
+    let request = PeerRequest::idempotent(method, agent, path, AGENT_TIMEOUT).json(body);
     let answer = client.call(request).await.map_err(|error| {
         Problem::new(
             ErrorCode::NotReady,

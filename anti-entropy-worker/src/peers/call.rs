@@ -229,16 +229,10 @@ impl Caller {
         if let Ok(ring) = HeaderValue::try_from(view.version().to_string()) {
             headers.insert(X_ATOLL_RING, ring);
         }
-        let request = PeerRequest {
-            address: &address,
-            receiver: Some(node),
-            method: ask.method.clone(),
-            path: &ask.path,
-            headers,
-            body: ask.body.clone(),
-            timeout: CALL_TIMEOUT,
-            idempotent: true,
-        };
+        let request =
+            PeerRequest::idempotent(ask.method.clone(), &address, &ask.path, CALL_TIMEOUT)
+                .to(node)
+                .with(headers, ask.body.clone());
         let started = self.clock.mono();
         let answered = self.client.call(request).await;
         let now = self.clock.mono();
@@ -283,16 +277,7 @@ impl Caller {
     async fn ping(&self, node: NodeId) -> bool {
         let view = self.view.load_full();
         let Some(address) = view.and_then(|view| self.address(&view, node)) else { return false };
-        let request = PeerRequest {
-            address: &address,
-            receiver: Some(node),
-            method: Method::GET,
-            path: PING_PATH,
-            headers: HeaderMap::new(),
-            body: Bytes::new(),
-            timeout: PROBE_TIMEOUT,
-            idempotent: true,
-        };
+        let request = PeerRequest::get(&address, PING_PATH, PROBE_TIMEOUT).to(node);
         self.client.call(request).await.is_ok_and(|answer| answer.status.is_success())
     }
 }

@@ -139,17 +139,7 @@ fn request<'a>(
     headers.insert(CONTENT_TYPE, content_type);
     headers.insert(const { http::HeaderName::from_static(RING_VERSION) }, ring.version.clone());
     // Any node with a replica may coordinate. Reads have no effect, and writes carry a put id.
-    let (receiver, idempotent) = (None, true);
-    PeerRequest {
-        address,
-        receiver,
-        method: Method::POST,
-        path,
-        headers,
-        body,
-        timeout,
-        idempotent,
-    }
+    PeerRequest::idempotent(Method::POST, address, path, timeout).with(headers, body)
 }
 
 /// Reports to the balance that `node` has not answered after `waited`, as far as `error` is evidence

@@ -3,10 +3,8 @@
 
 use std::collections::HashMap;
 
-use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::requests::failure_detector::FailureKind;
-use http::{HeaderMap, Method};
 use service_kit::peer::{NotSentReason, PeerError, PeerRequest};
 use tokio::task::{self, JoinSet};
 
@@ -96,17 +94,8 @@ async fn ping(app: &App, node: NodeId) -> Option<FailureKind> {
         return Some(FailureKind::Refused);
     };
     let started = app.clock.mono();
-    let request = PeerRequest {
-        address,
-        // Any node at this address may answer, as for client requests.
-        receiver: None,
-        method: Method::GET,
-        path: PING,
-        headers: HeaderMap::new(),
-        body: Bytes::new(),
-        timeout: PROBE_TIMEOUT,
-        idempotent: true,
-    };
+    // Any node at this address may answer, as for client requests.
+    let request = PeerRequest::get(address, PING, PROBE_TIMEOUT);
     let error = match app.peers.call(request).await {
         Ok(response) if response.status.is_success() => return None,
         Ok(_) => return Some(FailureKind::ConnectionLost),

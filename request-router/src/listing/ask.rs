@@ -110,16 +110,10 @@ async fn ask(
 ) -> Answer {
     let left = app.clock.remaining(until);
     let is_down = app.balance.state(node) == PeerState::Down;
-    let request = PeerRequest {
-        address,
-        receiver: Some(node),
-        method: Method::POST,
-        path: NAMES_PAGE_PATH,
-        headers,
-        body,
-        timeout: if is_down { left.min(LIST_PATIENCE_DOWN) } else { left },
-        idempotent: true,
-    };
+    let timeout = if is_down { left.min(LIST_PATIENCE_DOWN) } else { left };
+    let request = PeerRequest::idempotent(Method::POST, address, NAMES_PAGE_PATH, timeout)
+        .to(node)
+        .with(headers, body);
     let response = app.peers.call(request).await.map_err(|error| {
         tracing::debug!(%node, %error, "a node did not return its keys");
         NoPage::Silent

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_core::id::NodeId;
-use http::{HeaderMap, Method, StatusCode};
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
 
 use crate::http::error::{Outcome, Problem};
 
@@ -28,6 +29,37 @@ pub struct PeerRequest<'a> {
     /// True if acting on it twice is the same as once. Only then is it sent again if a pooled
     /// connection turns out to be dead.
     pub idempotent: bool,
+}
+
+impl<'a> PeerRequest<'a> {
+    /// A request that is safe to send twice, without a body, for any node at `address`.
+    pub fn idempotent(method: Method, address: &'a str, path: &'a str, timeout: Duration) -> Self {
+        let (headers, body) = (HeaderMap::new(), Bytes::new());
+        Self { address, receiver: None, method, path, headers, body, timeout, idempotent: true }
+    }
+
+    /// A `GET` for any node at `address`.
+    pub fn get(address: &'a str, path: &'a str, timeout: Duration) -> Self {
+        Self::idempotent(Method::GET, address, path, timeout)
+    }
+
+    /// Sets the only node that may act on the request.
+    pub fn to(self, node: NodeId) -> Self {
+        Self { receiver: Some(node), ..self }
+    }
+
+    /// Replaces the headers and the body.
+    pub fn with(self, headers: HeaderMap, body: Bytes) -> Self {
+        Self { headers, body, ..self }
+    }
+
+    /// Sets a JSON body, and its content type unless it is empty.
+    pub fn json(mut self, body: Bytes) -> Self {
+        if !body.is_empty() {
+            self.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        }
+        Self { body, ..self }
+    }
 }
 
 /// The response of a peer, with any status.

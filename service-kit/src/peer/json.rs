@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderValue, Method};
+use http::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -24,17 +23,8 @@ impl PeerClient {
     ) -> Result<T, Problem> {
         let invalid = |_| Problem::new(ErrorCode::Internal, format!("{path}: unexpected JSON"));
         let body = if method == Method::GET { Ok(Vec::new()) } else { serde_json::to_vec(body) };
-        let json = HeaderValue::from_static("application/json");
-        let request = PeerRequest {
-            address,
-            receiver: None,
-            method,
-            path,
-            headers: HeaderMap::from_iter([(CONTENT_TYPE, json)]),
-            body: body.map_err(invalid)?.into(),
-            timeout,
-            idempotent: true,
-        };
+        let request = PeerRequest::idempotent(method, address, path, timeout)
+            .json(body.map_err(invalid)?.into());
         let down = |error| Problem::new(ErrorCode::NotReady, format!("{address}: {error}"));
         let body = self.call(request).await.map_err(down)?.into_success()?.body;
         serde_json::from_slice(if body.is_empty() { b"null" } else { &body }).map_err(invalid)

@@ -5,7 +5,6 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::cluster_view::ClusterView;
@@ -13,7 +12,7 @@ use dynamo_core::regions::recovery::Gap;
 use dynamo_core::repair::messages::reap::{HorizonAnswer, REAP_HORIZON_PATH};
 use dynamo_core::repair::reap::age::{AgeCheck, is_note_due};
 use dynamo_core::time::WallMs;
-use http::{HeaderMap, Method, StatusCode};
+use http::StatusCode;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::peer::{PeerClient, PeerRequest};
 use tokio::task::JoinSet;
@@ -115,16 +114,7 @@ pub(crate) async fn horizon_of(
     peer: NodeId,
     address: Option<String>,
 ) -> Option<(NodeId, HorizonAnswer)> {
-    let request = PeerRequest {
-        address: &address?,
-        receiver: Some(peer),
-        method: Method::GET,
-        path: REAP_HORIZON_PATH,
-        headers: HeaderMap::new(),
-        body: Bytes::new(),
-        timeout: PROBE_TIMEOUT,
-        idempotent: true,
-    };
+    let request = PeerRequest::get(address.as_deref()?, REAP_HORIZON_PATH, PROBE_TIMEOUT).to(peer);
     let answer = client.call(request).await.ok()?;
     if answer.status == StatusCode::NOT_FOUND {
         return Some((peer, HorizonAnswer { horizon: None, clock: None }));

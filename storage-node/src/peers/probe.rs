@@ -7,10 +7,8 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
-use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::ClusterView;
-use http::{HeaderMap, Method};
 use service_kit::peer::{PeerClient, PeerRequest};
 use service_kit::shutdown::Shutdown;
 use service_kit::time::Clock;
@@ -84,16 +82,7 @@ impl Prober {
             .and_then(|view| view.node(node))
             .and_then(|info| info.addresses.storage.clone());
         let Some(address) = address else { return false };
-        let request = PeerRequest {
-            address: &address,
-            receiver: Some(node),
-            method: Method::GET,
-            path: PING_PATH,
-            headers: HeaderMap::new(),
-            body: Bytes::new(),
-            timeout: PROBE_TIMEOUT,
-            idempotent: true,
-        };
+        let request = PeerRequest::get(&address, PING_PATH, PROBE_TIMEOUT).to(node);
         self.client.call(request).await.is_ok_and(|answer| answer.status.is_success())
     }
 }

@@ -323,17 +323,10 @@ impl Inner {
         if let Some(span) = &span {
             trace::position(span, &mut headers);
         }
-        let request = PeerRequest {
-            address,
-            receiver: Some(node),
-            method: Method::POST,
-            path: REPLICA_BATCH_PATH,
-            headers,
-            body,
-            timeout,
-            // Repeating a read or a merge changes nothing.
-            idempotent: true,
-        };
+        // Repeating a read or a merge changes nothing.
+        let request = PeerRequest::idempotent(Method::POST, address, REPLICA_BATCH_PATH, timeout)
+            .to(node)
+            .with(headers, body);
         let response = self.client.call(request).await.map_err(SendError::Call)?;
         Ok(response.into_success().map_err(SendError::Refused)?.body)
     }
