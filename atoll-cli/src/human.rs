@@ -2,16 +2,13 @@
 
 use std::time::SystemTime;
 
+use service_kit::time::rfc3339_since_epoch;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 /// A moment in UTC, as in RFC 3339. One after the year 9999 becomes the last second of that year.
 pub(crate) fn rfc3339(at: SystemTime) -> String {
-    let since = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    let moment =
-        since.try_into().ok().and_then(|since| OffsetDateTime::UNIX_EPOCH.checked_add(since));
-    let text = moment.and_then(|moment| moment.format(&Rfc3339).ok());
-    text.unwrap_or_else(|| "9999-12-31T23:59:59Z".to_owned())
+    rfc3339_since_epoch(at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default())
 }
 
 /// The moment that a text of RFC 3339 names.

@@ -141,18 +141,26 @@ impl ManualClock {
     }
 }
 
+/// A time in UTC with milliseconds.
+pub fn rfc3339(at: WallMs) -> String {
+    rfc3339_since_epoch(Duration::from_millis(at.0))
+}
+
+/// A Unix time in UTC. A time after the year 9999 becomes the last second of that year.
+pub fn rfc3339_since_epoch(since: Duration) -> String {
+    let time =
+        since.try_into().ok().and_then(|since| OffsetDateTime::UNIX_EPOCH.checked_add(since));
+    let text = time.and_then(|time| time.format(&Rfc3339).ok());
+    text.unwrap_or_else(|| "9999-12-31T23:59:59Z".to_owned())
+}
+
 /// A moment, written as RFC 3339.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Timestamp(pub WallMs);
 
 impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let seconds = i64::try_from(self.0.0 / 1000).unwrap_or(i64::MAX);
-        let text = OffsetDateTime::from_unix_timestamp(seconds)
-            .ok()
-            .and_then(|moment| moment.format(&Rfc3339).ok());
-        // Years after 9999 have no RFC 3339 text.
-        f.write_str(text.as_deref().unwrap_or("9999-12-31T23:59:59Z"))
+        f.write_str(&rfc3339_since_epoch(Duration::from_secs(self.0.0 / 1000)))
     }
 }
 
@@ -218,5 +226,12 @@ mod tests {
         assert_eq!(clock.wall(), WallMs(5_250));
         hand.set_wall(WallMs(1));
         assert_eq!(clock.wall(), WallMs(1));
+    }
+
+    #[test]
+    fn times_are_rfc3339() {
+        assert_eq!(rfc3339(WallMs(1_785_542_400_123)), "2026-08-01T00:00:00.123Z");
+        assert_eq!(rfc3339(WallMs(0)), "1970-01-01T00:00:00Z");
+        assert_eq!(rfc3339(WallMs(u64::MAX)), "9999-12-31T23:59:59Z");
     }
 }

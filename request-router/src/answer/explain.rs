@@ -9,8 +9,9 @@ use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use serde::Serialize;
 use service_kit::http::error::Problem;
+use service_kit::time::rfc3339;
 
-use super::siblings::{encode, rfc3339, with_status};
+use super::siblings::{encode, with_status};
 use super::{Coordinated, headers};
 use crate::ring_view::RingView;
 

@@ -15,8 +15,8 @@ use http::header::{
     X_CONTENT_TYPE_OPTIONS,
 };
 use http::{HeaderMap, HeaderValue};
+use service_kit::time::rfc3339;
 
-use super::siblings::rfc3339;
 use super::{Coordinated, Trip};
 
 /// Room for all headers of a response, so that the map grows once.

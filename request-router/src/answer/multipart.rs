@@ -7,8 +7,8 @@ use bytes::{BufMut, BytesMut};
 use dynamo_core::entropy::Entropy;
 use dynamo_core::wire::headers::{EXPIRES_AT, META_PREFIX};
 use http::HeaderValue;
+use service_kit::time::rfc3339;
 
-use super::siblings::rfc3339;
 use super::{Coordinated, headers, value};
 use crate::limits::PART_HEAD_BYTES;
 

@@ -6,16 +6,14 @@ use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use dynamo_core::time::WallMs;
 use dynamo_core::versions::messages::coordinate::SiblingView;
 use dynamo_core::versions::state::change::Kind;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{HeaderMap, StatusCode};
 use serde::Serialize;
 use service_kit::http::error::{ErrorCode, Problem};
+use service_kit::time::rfc3339;
 use std::collections::BTreeMap;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::{Coordinated, headers, multipart, value};
 use crate::request::accept::SiblingForm;
@@ -136,24 +134,4 @@ pub fn with_status(status: StatusCode, head: HeaderMap, body: impl Into<Body>) -
     *response.status_mut() = status;
     *response.headers_mut() = head;
     response
-}
-
-/// A time in UTC with milliseconds. A time after the year 9999 becomes the last second of that
-/// year.
-pub fn rfc3339(at: WallMs) -> String {
-    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(at.0) * 1_000_000);
-    let text = time.ok().and_then(|time| time.format(&Rfc3339).ok());
-    text.unwrap_or_else(|| "9999-12-31T23:59:59Z".to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn times_are_rfc3339() {
-        assert_eq!(rfc3339(WallMs(1_785_542_400_123)), "2026-08-01T00:00:00.123Z");
-        assert_eq!(rfc3339(WallMs(0)), "1970-01-01T00:00:00Z");
-        assert_eq!(rfc3339(WallMs(u64::MAX)), "9999-12-31T23:59:59Z");
-    }
 }

@@ -187,9 +187,9 @@ fn visible<'v>(name: &str, value: &'v HeaderValue) -> Result<&'v str, Problem> {
 #[cfg(test)]
 mod tests {
     use http::HeaderName;
+    use service_kit::time::rfc3339;
 
     use super::*;
-    use crate::answer::siblings::rfc3339;
 
     fn headers(pairs: &[(&str, &[u8])]) -> HeaderMap {
         pairs

@@ -5,9 +5,9 @@ use dynamo_core::requests::listing::page::Draft;
 use dynamo_core::versions::messages::coordinate::VersionsView;
 use dynamo_core::versions::state::change::Kind;
 use serde::Serialize;
+use service_kit::time::rfc3339;
 use utoipa::ToSchema;
 
-use crate::answer::siblings::rfc3339;
 use crate::answer::value::content_type;
 use crate::api::call::Call;
 use crate::listing::versions;
