@@ -14,8 +14,8 @@ use bytes::Bytes;
 use dynamo_core::limits::VALUE_BYTES_MAX;
 use dynamo_core::versions::state::check_first_change;
 use encoding_rs::UTF_8;
-use request_router::api::kv::edit::check_change;
 use serde::{Deserialize, Serialize};
+use service_kit::http::json::check_change;
 
 use super::line::{LineError, with_cause};
 use super::object::Object;

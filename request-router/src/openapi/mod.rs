@@ -221,7 +221,7 @@ mod tests {
             let schema = &schemas[reference["$ref"].as_str().unwrap().rsplit('/').next().unwrap()];
             let example = schema["examples"][0].as_object().unwrap();
             assert!(example.keys().eq(schema["properties"].as_object().unwrap().keys()));
-            kv::edit::check_change(&serde_json::to_vec(example).unwrap()).unwrap();
+            service_kit::http::json::check_change(&serde_json::to_vec(example).unwrap()).unwrap();
         }
     }
 

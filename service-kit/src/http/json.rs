@@ -8,9 +8,10 @@ use std::fmt;
 use axum::extract::{FromRequest, Request};
 use axum::response::{IntoResponse, Response};
 use dynamo_core::limits::PEER_MESSAGE_BYTES_MAX;
+use dynamo_core::versions::state::change::Change;
 use http::HeaderMap;
 use http::header::{CONTENT_TYPE, HeaderValue};
-use serde::de::{DeserializeOwned, DeserializeSeed, MapAccess, SeqAccess, Visitor};
+use serde::de::{DeserializeOwned, DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserializer, Serialize};
 
 use super::body::{BodyLimits, BodyReader, ByteBudget};
@@ -46,6 +47,18 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for StrictJson<T> {
         };
         parse_strict(held.bytes()).map(Self)
     }
+}
+
+/// Checks that `json` is a change, and returns it.
+///
+/// Fails if it is not strict JSON, or no change.
+pub fn check_change(json: &[u8]) -> Result<Change, Problem> {
+    parse_strict::<IgnoredAny>(json).map_err(|problem| {
+        let detail =
+            format!("{}; a change is JSON, other values are stored by a put", problem.detail());
+        Problem::new(problem.code(), detail)
+    })?;
+    Change::parse(json).map_err(|error| Problem::new(ErrorCode::Unprocessable, error.to_string()))
 }
 
 /// Accepts a missing content type, `application/json` and `application/…+json`, in UTF-8.

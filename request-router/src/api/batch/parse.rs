@@ -21,11 +21,10 @@ use serde::de::{Deserializer, MapAccess, Visitor};
 use serde::{Deserialize, de};
 use serde_json::value::RawValue;
 use service_kit::http::error::{ErrorCode, Problem};
-use service_kit::http::json::parse_strict;
+use service_kit::http::json::{check_change, parse_strict};
 use service_kit::text::without_bom;
 use sha2::{Digest, Sha256};
 
-use crate::api::kv::edit::check_change;
 use crate::limits::{BATCH_ITEMS_MAX, BATCH_PARSED_AT_ONCE};
 use crate::operations::{Action, Get, Operation, Value, Write};
 use crate::request::headers::{self, parse_content_type, parse_expires_at, parse_put_id};

@@ -2,11 +2,9 @@
 
 use axum::body::Body;
 use axum::response::Response;
-use dynamo_core::versions::state::change::Change;
 use dynamo_core::wire::headers::{EXPIRES_AT, META_PREFIX};
-use serde::de::IgnoredAny;
 use service_kit::http::error::{ErrorCode, Problem};
-use service_kit::http::json::parse_strict;
+use service_kit::http::json::check_change;
 use service_kit::text::without_bom;
 
 use super::write::{head, read_body, with_params};
@@ -59,16 +57,4 @@ fn respond(write: &Write, found: &Coordinated, accept: &Accept) -> Result<Respon
         return Ok(answer::write::with_versions(found, accept)?);
     }
     Ok(answer::write::done(found))
-}
-
-/// Checks that `json` is a change, and returns it.
-///
-/// Fails if it is not strict JSON, or no change.
-pub fn check_change(json: &[u8]) -> Result<Change, Problem> {
-    parse_strict::<IgnoredAny>(json).map_err(|problem| {
-        let detail =
-            format!("{}; a change is JSON, other values are stored by a put", problem.detail());
-        Problem::new(problem.code(), detail)
-    })?;
-    Change::parse(json).map_err(|error| Problem::new(ErrorCode::Unprocessable, error.to_string()))
 }

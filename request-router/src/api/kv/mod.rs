@@ -2,7 +2,7 @@
 //! the patterns of the routes.
 
 mod described;
-pub mod edit;
+mod edit;
 pub mod list;
 mod read;
 mod watch;
