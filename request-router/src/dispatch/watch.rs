@@ -156,9 +156,8 @@ impl Router {
         }
         if response.status == StatusCode::NOT_FOUND {
             // A host of an earlier release has no such route. An absent key is no refusal.
-            return AfterAttempt::Next(Some(
-                too_old(ErrorCode::NotImplemented, "a replica").into(),
-            ));
+            let problem = too_old(ErrorCode::NotImplemented, "a replica");
+            return AfterAttempt::Next(Some(problem.into()));
         }
         let refused = Refused::by_peer(response);
         if refused.problem.code() == ErrorCode::NotOwner {

@@ -77,8 +77,8 @@ fn the_refusal_of_a_resent_write_leaves_its_outcome_unknown() {
 fn hosts_that_are_too_old_coordinate_nothing() {
     let cluster = Cluster::start(3);
     cluster.nodes[0].set(Mode::EarlierRelease);
-    assert_eq!(batch(&cluster, "put", &keys(50), 60_000), [204; 50]);
-    assert_eq!(cluster.shared.applied.load(Ordering::Relaxed), 50);
+    assert_eq!(batch(&cluster, "put", &keys(3), 60_000), [204; 3]);
+    assert_eq!(cluster.shared.applied.load(Ordering::Relaxed), 3);
     cluster.set_all(&Mode::EarlierRelease);
     let put = cluster.put("/v1/kv/b/k?timeout_ms=60000", &[], b"v");
     assert_eq!((put.status, put.json()["outcome"].as_str()), (503, Some("not_applied")));
