@@ -12,8 +12,7 @@ use dynamo_core::membership::messages::membership::{
 };
 use dynamo_core::membership::messages::ring::RingSnapshot;
 use dynamo_core::repair::transfer::Inventory;
-use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderValue, Method};
+use http::Method;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::peer::{PeerClient, PeerIdentity, PeerRequest, PeerResponse};
 use service_kit::readiness::Readiness;
@@ -86,21 +85,7 @@ async fn call(
     path: &str,
     body: Bytes,
 ) -> Result<PeerResponse, Problem> {
-    let mut headers = HeaderMap::new();
-    if !body.is_empty() {
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    }
-    let timeout = AGENT_TIMEOUT;
-    let request = PeerRequest {
-        address: agent,
-        receiver: None,
-        method,
-        path,
-        headers,
-        body,
-        timeout,
-        idempotent: true,
-    };
+    let request = PeerRequest::idempotent(method, agent, path, AGENT_TIMEOUT).json(body);
     let answer = client.call(request).await.map_err(|error| {
         Problem::new(
             ErrorCode::NotReady,
@@ -218,7 +203,9 @@ pub async fn advertise(
             leftover: inventory.as_deref().is_some_and(Inventory::has_leftover),
             bytes,
         };
-        match report(&client, &agent, local).await {
+        // Ids, numbers and text always encode. The agent would refuse an empty body.
+        let body = serde_json::to_vec(&local).unwrap_or_default().into();
+        match call(&client, &agent, Method::POST, LOCAL_STORAGE_PATH, body).await {
             Ok(_) => healthy = true,
             Err(problem) if problem.code() == ErrorCode::StaleIncarnation => {
                 return Err(ClusterError::Fenced(problem.detail().to_owned()));
@@ -235,26 +222,6 @@ pub async fn advertise(
             () = changed.notified() => {}
             () = tokio::time::sleep(pause(healthy)) => {}
         }
-    }
-}
-
-/// Sends a report. An agent of an earlier release refuses the holdings of buckets.
-async fn report(
-    client: &PeerClient,
-    agent: &str,
-    local: StorageReport,
-) -> Result<PeerResponse, Problem> {
-    let post = |local: &StorageReport| {
-        // The document has only ids, numbers and text, so encoding cannot fail. The agent would
-        // refuse an empty body.
-        let body = Bytes::from(serde_json::to_vec(local).unwrap_or_default());
-        call(client, agent, Method::POST, LOCAL_STORAGE_PATH, body)
-    };
-    match post(&local).await {
-        Err(problem) if problem.code() == ErrorCode::Unprocessable && local.buckets.is_some() => {
-            post(&StorageReport { buckets: None, ..local }).await
-        }
-        answer => answer,
     }
 }
 

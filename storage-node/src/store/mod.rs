@@ -9,6 +9,7 @@
 //! | [`hints`] | replicas kept for other nodes, in a file of their own |
 //! | [`tree`], [`keys`] | the Merkle tree over the records, and the keys of its leaves |
 //! | [`names`] | the key index, for listings |
+//! | [`usage`] | the number of objects and bytes of each bucket |
 //! | [`expiries`] | the expiry index, by which expired values release their space |
 //! | [`outbox`] | the keys that wait to be sent to other regions |
 //! | [`scrub`] | comparison of tree and records |
@@ -42,6 +43,7 @@ pub mod reap;
 mod recovery;
 pub mod scrub;
 pub mod tree;
+pub mod usage;
 pub mod watchers;
 
 mod corrupt;
@@ -78,16 +80,15 @@ use self::names::{BuildJob, NamesKeeper};
 use self::preload::{Access, Urgency};
 use self::put::{PutJob, PutListener, PutRequest};
 use self::replacement::RecordsReplacement;
-use self::seal::{Seal, SealJob};
 use self::shared::StoreShared;
 use self::tables::RECORDS;
 use self::tree::classes::Classes;
 use self::tree::commit_hook::TreeHook;
-use self::tree::jobs::{TreeChange, TreeJob};
+use self::tree::jobs::TreeChange;
 use self::tree::{Opened, TreeKeeper, TreeStats};
 use self::watchers::Watchers;
 use crate::engine::Engine;
-use crate::engine::writer::{Location, StoreState, Writer, WriterParts};
+use crate::engine::writer::{JobOptions, Location, Queued, StoreState, Writer, WriterParts};
 use crate::epoch::EpochKeeper;
 use crate::limits::{SCAN_BYTES_MAX, SCAN_ROWS_MAX, SIZE_SAMPLE_BYTES_MAX, SIZE_SAMPLE_ROWS};
 use crate::metrics::{FileMetrics, StoreMetrics};
@@ -148,6 +149,7 @@ impl Store {
             lost_writes: Mutex::default(),
             tree,
             names,
+            usage: usage::UsageKeeper::open(engine.as_ref()),
             watchers: Arc::default(),
             outbox: outbox::Outbox::default(),
             gap: Default::default(),
@@ -189,9 +191,7 @@ impl Store {
 
     /// Resets the tree, without waiting for the result.
     fn reset_tree(&self) {
-        let (reply, _) = oneshot::channel();
-        let shared = Arc::clone(&self.shared);
-        self.writer.submit(Box::new(TreeJob::new(shared, TreeChange::Reset, reply)));
+        self.change_tree(TreeChange::Reset);
     }
 
     /// Assigns the buckets to the replication factors in `view`. If an assignment changes, the tree
@@ -210,11 +210,9 @@ impl Store {
         Ok(())
     }
 
-    async fn change_tree(&self, change: TreeChange) -> Result<bool, StoreError> {
-        let (reply, result) = oneshot::channel();
+    fn change_tree(&self, change: TreeChange) -> Queued<bool> {
         let shared = Arc::clone(&self.shared);
-        self.writer.submit(Box::new(TreeJob::new(shared, change, reply)));
-        result.await.unwrap_or(Err(StoreError::Closed))
+        self.writer.run(JobOptions::DURABLE, move |tables| change.apply(&shared, tables))
     }
 
     /// Digests of subtrees over the keys of buckets of `class`; none while the tree is
@@ -399,13 +397,12 @@ impl Store {
     pub fn close(&self) -> bool {
         self.save_usage();
         // A short log makes the next start quick.
-        self.writer.submit(Box::new(TreeJob::fold(Arc::clone(&self.shared))));
+        self.change_tree(TreeChange::Fold);
         let file = self.shared.epochs.file();
-        let seal = Seal::new(file.store_id, file.incarnation, true);
-        let (reply, mut sealed) = oneshot::channel();
-        self.writer.submit(Box::new(SealJob { seal, reply }));
+        let sealed =
+            self.writer.run(JobOptions::DURABLE, move |tables| seal::seal_closed(tables, &file));
         let complete = self.writer.stop();
         self.engine.close();
-        complete && matches!(sealed.try_recv(), Ok(Ok(())))
+        complete && sealed.succeeded()
     }
 }
