@@ -180,7 +180,7 @@ pub enum Error {
         outcome: Outcome,
     },
     /// The call's own timeout passed without a response.
-    #[error("no answer within {} ms", timeout.as_millis())]
+    #[error("no response within {} ms", timeout.as_millis())]
     Timeout {
         /// The timeout.
         timeout: Duration,

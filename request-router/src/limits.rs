@@ -80,12 +80,12 @@ pub const BULK_DELETE_ENTRY_WAIT: Duration = Duration::from_millis(250);
 /// Calls of one fan-out to the storage nodes that run at once.
 pub const FAN_OUT_PARALLEL_MAX: usize = 32;
 
-/// Time for one node to answer within a fan-out. Health is asked for when things are bad: a node
-/// that does not answer by then counts as unreachable.
+/// Time for one node to respond within a fan-out. Health is asked for when things are bad: a node
+/// that does not respond by then counts as unreachable.
 pub const FAN_OUT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Time for one worker to answer within a fan-out. On a busy host background processes wait for the
-/// processor; it stays well below the default deadline of clients, who wait for the slowest.
+/// Time for one worker to respond within a fan-out. On a busy host background processes wait for
+/// the processor; it stays well below the default deadline of clients, who wait for the slowest.
 pub const WORKER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time for a worker to ask other regions whether this one has caught up. Each of them asks its hosts
@@ -197,7 +197,7 @@ pub const FETCH_BODY_BYTES_MAX: usize = 1024 * 1024;
 pub const ADMIN_BODY_BYTES_MAX: usize = 64 * 1024;
 
 /// Bytes that are reserved for the head of each part in the buffer of a response. The store limits
-/// the number of siblings in one multipart or JSON answer.
+/// the number of siblings in one multipart or JSON response.
 pub const PART_HEAD_BYTES: usize = 256;
 
 /// Reads at once for one page of a listing, for details, and of keys that are deleted at some
@@ -208,7 +208,7 @@ pub const LIST_READS_MAX: usize = 32;
 /// listing for which incomplete pages are enough need not wait for its deadline.
 pub const LIST_PATIENCE_DOWN: Duration = Duration::from_millis(250);
 
-/// Time that slower nodes have to answer after a page is ready. Longer would pile up calls to a
+/// Time that slower nodes have to respond after a page is ready. Longer would pile up calls to a
 /// node that is frozen.
 pub const LIST_LINGER: Duration = Duration::from_millis(250);
 

@@ -57,7 +57,8 @@ known_issues! {
     LwwCheckoutTakesUnseen = "lww-checkout-takes-unseen",
     /// A put without a context saves a session that was read just before its logout arrived.
     SaveInFlightUndoesLogout = "save-in-flight-undoes-logout",
-    /// A copy on a node that is no owner stays, and keeps the owners from removing a dead record.
+    /// A copy on a node that is no owner stays, and keeps the owners from removing a deleted or
+    /// expired record.
     StrayCopyKeepsTombstone = "stray-copy-keeps-tombstone",
 }
 

@@ -124,7 +124,7 @@ impl Node {
     }
 
     /// This node's own replica of `object`. It includes the hints that the node keeps for others:
-    /// they answer reads while their owners are down (paper section 4.6).
+    /// they serve reads while their owners are down (paper section 4.6).
     ///
     /// An error means that the replica has failed, not that it is empty.
     pub fn read_replica(

@@ -48,7 +48,7 @@ use crate::store::hints::{HINTS_FILE, HintCaps, HintFile, HintStore};
 use crate::store::{RECORDS_FILE, Store};
 use crate::vault::Vault;
 
-/// Readiness condition: the store answers reads. A store that accepts no writes, or on a full disk
+/// Readiness condition: the store serves reads. A store that accepts no writes, or on a full disk
 /// only deletes, is still ready. It can be read, and coordinators and routers send writes to other
 /// nodes.
 pub const STORE_READY: &str = "store";

@@ -85,7 +85,7 @@ const steps = [
     await cluster.atoll('bucket', 'set', 'notes', '--ttl-s', '1h');
     await cluster.second().atoll('bucket', 'set', 'notes', '--regions', 'none');
     await cluster.dev('heal');
-    await browser.sees('#alarms li', /region-2: these buckets have other properties there: notes/);
+    await browser.sees('#alarms li', /region-2: these buckets have different properties there: notes/);
   }],
   ['a region that refuses records is reported as a problem', async () => {
     await put('notes', 'monday');

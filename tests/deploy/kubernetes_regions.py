@@ -58,7 +58,7 @@ class Site(Release):
             self.kubectl("exec", f"{RELEASE}-0", "-c", "request-router", "--", "atoll", "--endpoint", url, "--timeout-ms", 8_000, "status")
         except RuntimeError as error:
             print(f"     port {port}: {str(error).split('status: ')[-1].splitlines()[0]}", flush=True)
-            return any(words in str(error) for words in ("timed out", "deadline", "no answer within"))
+            return any(words in str(error) for words in ("timed out", "deadline", "no response within"))
         return False
 
 

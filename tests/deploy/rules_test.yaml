@@ -531,7 +531,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: critical}
             exp_annotations:
               summary: "Two processes have the same node ID"
-              description: "atoll-0 was fenced by a newer process with the same identity: a copied disk, or a pod that was believed dead."
+              description: "atoll-0 was fenced by a newer process with the same identity: a copied disk, or a pod that was presumed dead."
               runbook_url: docs/runbooks/AtollNodeFenced.md
   - name: AtollNodeFenced rests
     interval: 1m

@@ -59,7 +59,7 @@ impl Regions {
                 that this host does not have; restore the secret, or run `atoll region link` again"
                     .to_owned())
             }
-            _ => Err("its settings lack the region; add it, or run `atoll region link`".to_owned()),
+            _ => Err("the region is not configured; add it, or run `atoll region link`".to_owned()),
         }
     }
 
@@ -79,7 +79,7 @@ impl Regions {
         let unlike: Vec<_> =
             unlike.union(&progress.conflicts).take(UNLIKE_BUCKETS_MAX).cloned().collect();
         if progress.unlike != unlike && !unlike.is_empty() {
-            tracing::info!(region.name, ?unlike, "buckets have other properties there");
+            tracing::info!(region.name, ?unlike, "buckets have different properties there");
         }
         progress.unlike = unlike;
         progress.held_back = held_back.into_iter().take(UNLIKE_BUCKETS_MAX).collect();

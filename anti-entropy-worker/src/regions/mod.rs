@@ -3,7 +3,7 @@
 //!
 //! | module | task |
 //! |---|---|
-//! | `greet`, `configure` | finds out who answers there, links that cluster, and says if the link is up |
+//! | `greet`, `configure` | performs the handshake, links the cluster, and reports whether the link is up |
 //! | `send` | sends the outbox: one task for fresh rows, one for refused ones |
 //! | `compare` | sends what the trees show to be missing |
 //! | `recovery` | one task for all regions: checks a store that may be from an old snapshot |
@@ -65,7 +65,7 @@ struct Region {
     routers: Arc<Routers>,
     /// The other end, or the reason why the link is down.
     link: watch::Sender<Result<Far, String>>,
-    /// Notified after a call has failed, so that the region is greeted at once.
+    /// Notified after a call has failed, so that the handshake is repeated at once.
     doubted: Notify,
     progress: Mutex<Progress>,
     /// Its last response to a handshake.
@@ -79,7 +79,7 @@ struct Progress {
     waiting: u64,
     is_refusing: bool,
     comparisons: compare::Comparisons,
-    /// Why some records of the last page of fresh rows got no answer.
+    /// Why some records of the last page of fresh rows got no response.
     failure: Option<String>,
     unlike: Vec<String>,
     /// Buckets whose properties the region has not adopted.
@@ -111,7 +111,7 @@ pub struct Regions {
     /// The membership agent of this host, and a client for it.
     agent: (String, PeerClient),
     interval: Duration,
-    /// Dead records that the reaper has left in each partition, as a region could not be asked.
+    /// Tombstones that the reaper has left in each partition, as a region was unreachable.
     dead_kept: Mutex<BTreeMap<PartitionId, u64>>,
     /// True while this host's store refuses replicated buckets.
     is_fenced: AtomicBool,
@@ -215,7 +215,7 @@ impl Regions {
                     name: name.clone(),
                     settings: self.settings.get(name).cloned(),
                     routers: caller.routers(name),
-                    link: watch::Sender::new(Err("it has not been greeted yet".to_owned())),
+                    link: watch::Sender::new(Err("no handshake yet".to_owned())),
                     doubted: Notify::new(),
                     progress: Mutex::default(),
                     hello: ArcSwapOption::empty(),
@@ -230,13 +230,13 @@ impl Regions {
         self.all().into_iter().filter_map(|region| region.far().map(|far| (region, far)))
     }
 
-    /// True if every region that `view` is linked with takes calls.
+    /// True if every region that `view` is linked with is reachable.
     pub fn are_up(&self, view: &ClusterView) -> bool {
         let is_up = |cluster| self.reachable().any(|(_, far)| far.cluster == cluster);
         view.links().all(|link| is_up(link.cluster))
     }
 
-    /// Notes the dead records that the last scan of a partition has left for a region.
+    /// Notes the tombstones that the last scan of a partition has left for a region.
     pub fn note_dead_kept(&self, partition: PartitionId, count: u64) {
         self.dead_kept.lock().insert(partition, count);
     }

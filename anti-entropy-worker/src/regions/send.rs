@@ -1,7 +1,7 @@
 //! Sends the outbox of this host's storage node, page by page.
 //!
-//! Invariant: a record is read after its row, and is not kept for another try. So what is sent is
-//! never older than its row, nor than one call.
+//! Invariant: a record is read after its row, and is read again for a retry. The data sent is
+//! therefore never older than its row, or than one call.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -97,7 +97,8 @@ impl Regions {
         Ok(Page { bytes: request.bytes, is_empty, next, hopeless, took }.conclude(report))
     }
 
-    /// Sends the records of `rows`, and enters the answers in `report`. Returns why some got none.
+    /// Sends the records of `rows`, and adds the results to `report`. Returns the error if some got
+    /// no response.
     async fn deliver_all(
         &self,
         stores: &Stores,
@@ -139,7 +140,7 @@ impl Regions {
                 tracing::debug!(region.name, %error, "records were not sent");
                 metrics.failed.inc();
                 region.doubted.notify_one();
-                last_failure = Some(format!("records do not get through: {error}"));
+                last_failure = Some(format!("sending records fails: {error}"));
             }
         }
     }
@@ -172,7 +173,7 @@ impl Regions {
 }
 
 /// Sends the records of some `objects`, in halves while they are too large for one message. Returns
-/// the answers by index, and the failure that has ended it early.
+/// the responses by index, and the failure that has ended it early.
 async fn deliver(
     stores: &Stores,
     far: NodeId,

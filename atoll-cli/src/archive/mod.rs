@@ -1,4 +1,4 @@
-//! Backups and restores, while the cluster serves.
+//! Online backup and restore.
 //!
 //! | module | subject |
 //! |---|---|
@@ -8,8 +8,8 @@
 //! | `backup` | `atoll backup`, with `list`, `verify` and `prune` |
 //! | `restore` | `atoll restore`: a merge, or a rollback |
 //!
-//! A restore places every key anew: the cluster may have other members and another number of
-//! partitions.
+//! A restore recomputes the placement of every key: the cluster may have different members and a
+//! different partition count.
 
 pub(crate) mod backup;
 pub mod format;
@@ -45,7 +45,7 @@ fn is_old_router(error: &Error) -> bool {
     error.code() == Some("unknown_route")
 }
 
-/// The records of the first of `objects`, at least of one. Also counts unreadable replicas.
+/// Fetches the records of a non-empty prefix of `objects`. Also counts unreadable replicas.
 async fn fetch_first(
     cluster: &Cluster,
     objects: &[ObjectKey],

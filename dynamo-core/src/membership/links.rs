@@ -79,7 +79,7 @@ pub enum LinkError {
     )]
     Forgotten(ClusterId),
     #[error(
-        "the region '{name}' is the cluster {cluster}, but another one answers; if the original \
+        "the region '{name}' is the cluster {cluster}, but a different cluster responds; if the original \
          is permanently lost, run: atoll region forget {name}"
     )]
     NameTaken { name: String, cluster: ClusterId },

@@ -1,5 +1,5 @@
 //! The comparison of a node with another region. It finds what no outbox has brought there: the
-//! writes of a lost disk, of a node that is away, and those from before the link.
+//! writes of a lost disk, of a node that is down, and those from before the link.
 //!
 //! Every node compares all that it holds, as a write may be on any replica. It begins with the
 //! partitions that it owns first. So a new region gets each record about once.

@@ -1,4 +1,4 @@
-//! A whole cluster that answers another region as if it were one node.
+//! A whole cluster that responds to another region as if it were one node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,7 @@ pub enum LinkRefusal {
     OtherCluster(ClusterId),
     #[error(
         "this cluster has forgotten the cluster {0}, which may have objects that were deleted \
-         since; wipe it and found it anew"
+         since; wipe it and create a new cluster"
     )]
     Forgotten(ClusterId),
     #[error(
@@ -45,9 +45,6 @@ pub fn mesh(view: &ClusterView) -> u64 {
 }
 
 /// Checks that `cluster` was not forgotten here.
-///
-/// # Errors
-/// [`LinkRefusal::Forgotten`].
 pub fn check_remembered(view: &ClusterView, cluster: ClusterId) -> Result<(), LinkRefusal> {
     let is_gone = view.forgotten_links().any(|link| link.cluster == cluster);
     if is_gone { Err(LinkRefusal::Forgotten(cluster)) } else { Ok(()) }
@@ -66,7 +63,7 @@ pub fn admit(view: &ClusterView, caller: Caller, is_removal: bool) -> Result<(),
     if is_removal && caller.mesh != mesh(view) { Err(LinkRefusal::OtherLinks) } else { Ok(()) }
 }
 
-/// The answer to a greeting of the cluster `from`.
+/// The response to a handshake from the cluster `from`.
 pub fn hello(view: &ClusterView, from: ClusterId) -> Hello {
     let rules = |(bucket, _)| (format!("{bucket}"), bucket_rules(view, Some(bucket)));
     Hello {
@@ -117,7 +114,7 @@ pub enum RecordRefusal {
     TooLarge,
 }
 
-/// Checks a record of another region. States are exempt from `value_bytes`: merges let them grow.
+/// Checks a record of another region. CRDTs are exempt from `value_bytes`: merges let them grow.
 pub fn check_record(
     view: &ClusterView,
     (object, record): (&ObjectKey, &Record),
@@ -136,34 +133,28 @@ pub fn check_record(
     }
 }
 
-/// Why a question of another region gets no answer.
+/// Why a read from another region fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NoAnswer {
-    #[error("these buckets stay in their region")]
+    #[error("these buckets are region-local")]
     LocalBucket,
     #[error("a subtree is larger than a partition")]
     WideSubtree,
-    #[error("no node that answers holds some partition")]
+    #[error("a partition has no reachable replica")]
     NoHolder,
 }
 
 /// Checks that the buckets of `class` take part.
-///
-/// # Errors
-/// [`NoAnswer::LocalBucket`].
 pub fn check_class(class: Class) -> Result<(), NoAnswer> {
     if class.is_local() { Err(NoAnswer::LocalBucket) } else { Ok(()) }
 }
 
 /// Checks that another region may order these removals.
-///
-/// # Errors
-/// [`NoAnswer::LocalBucket`].
 pub fn check_removals(view: &ClusterView, items: &[ReapItem]) -> Result<(), NoAnswer> {
     items.iter().try_for_each(|item| check_class(view.class(item.object.bucket())))
 }
 
-/// The node that tells another region the digest of a subtree.
+/// The node that sends another region the digest of a subtree.
 pub fn subtree_holder(
     view: &ClusterView,
     class: Class,
@@ -189,8 +180,8 @@ pub fn record_holder(
     holder(view, class.n(), object.position(), is_up).ok_or(NoAnswer::NoHolder)
 }
 
-/// The node that answers for the keys with `n` copies at `position`: the first that holds them and is
-/// up. So the questions of one comparison mostly go to one node.
+/// The node that responds for the keys with `n` copies at `position`: the first that holds them and is
+/// up. So the requests of one comparison mostly go to one node.
 pub fn holder(
     view: &ClusterView,
     n: u8,
@@ -237,7 +228,7 @@ pub fn join_keys(
 
 /// The state of `objects` in the whole cluster, from the `answers` of its nodes. An object has a
 /// digest only if its bucket takes part, all its owners have that record, and no node has another.
-/// `None` unless every node that may hold anything has answered under this ring.
+/// `None` unless every node that may hold anything has responded under this ring.
 pub fn presence(
     view: &ClusterView,
     objects: &[ObjectKey],

@@ -1,5 +1,5 @@
-//! The messages of regions. A worker greets a router of the other region, and then sends it the
-//! messages that it would send to a storage node, under [`link_path`].
+//! Cross-region messages. A worker performs a handshake with a router of the other region, and then
+//! sends it the messages that it would send to a storage node, under [`link_path`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -27,7 +27,7 @@ use crate::versions::messages::replica::REPLICA_BATCH_PATH;
 /// or an agent, forgets that region. `PUT` of a [`LinkRequest`] there, at an agent, links it.
 pub const REGIONS_PATH: &str = "/v1/regions";
 
-/// `POST` of a [`Greeting`] to a router, answered by a [`Hello`].
+/// `POST` of a [`Greeting`] to a router; returns a [`Hello`].
 pub const LINK_HELLO_PATH: &str = "/v1/link/hello";
 /// As [`TREE_DIGESTS_PATH`]. No subtree may be larger than a partition.
 pub const LINK_DIGESTS_PATH: &str = "/v1/link/digests";
@@ -40,10 +40,10 @@ pub const LINK_CHECK_PATH: &str = "/v1/link/check";
 /// As [`REAP_PATH`], under any ring.
 pub const LINK_REAP_PATH: &str = "/v1/link/reap";
 
-/// `POST` of an [`OutboxRequest`] to a storage node, answered by an [`OutboxPage`].
+/// `POST` of an [`OutboxRequest`] to a storage node; returns an [`OutboxPage`].
 pub const OUTBOX_PATH: &str = "/v1/outbox";
 
-/// The header with the [`Caller`], in every request of a link but the greeting.
+/// The header with the [`Caller`], in every request of a link except the handshake.
 pub const CALLER_HEADER: &str = "x-atoll-link";
 
 /// The route of a region for a route of storage nodes.
@@ -119,10 +119,10 @@ pub struct Hello {
     /// Its clock. Releases before 0.4.0 do not state it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_ms: Option<WallMs>,
-    /// Of the buckets without properties, and of the others.
+    /// The default bucket properties, and the per-bucket overrides.
     pub defaults: Rules,
     pub buckets: BTreeMap<String, Rules>,
-    /// True if it has linked the cluster that greets.
+    /// True if it has linked the calling cluster.
     pub is_linked: bool,
     /// See [`without_quorum`](super::far::without_quorum).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -152,8 +152,8 @@ pub struct BucketRegions {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Waiting(pub ObjectDto, pub Row);
 
-/// Reports on the page before, and asks for the next one. If the fresh lane is empty, the answer
-/// waits a moment for a write.
+/// Acknowledges the previous page, and requests the next. If the fresh lane is empty, the request
+/// long-polls briefly for a write.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OutboxRequest {
     pub region: ClusterId,
@@ -204,9 +204,9 @@ pub struct RegionStatus {
     pub region: String,
     /// `None` until it has been linked.
     pub cluster: Option<ClusterId>,
-    /// True if it takes the writes of every host.
+    /// True if the region accepts writes from every host.
     pub reachable: bool,
-    /// Why it does not.
+    /// Why the link is down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
     /// True while it may lack writes that no outbox has, until a comparison has ended.
@@ -225,7 +225,7 @@ pub struct RegionStatus {
     pub refusing: bool,
     /// A comparison has shown that the region has all that was here at this time.
     pub last_equal_ms: Option<WallMs>,
-    /// Dead records beyond their grace that stay, as some region cannot be asked.
+    /// Tombstones and expired records kept past their grace period because a region is unreachable.
     pub dead_kept: u64,
     /// Buckets with other properties there; `*` for those without properties.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -254,7 +254,7 @@ pub struct RegionStatus {
     /// Ids of API keys that are revoked there and valid here.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub revoked_only_there: BTreeSet<String>,
-    /// The hosts whose workers did not answer. Their figures are missing.
+    /// The hosts whose workers did not respond. Their figures are missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent: Vec<String>,
 }
@@ -269,7 +269,7 @@ impl RegionStatus {
         if self.recovering {
             all.push(format!(
                 "hosts here have data older than the tombstone grace period, and serve a replicated \
-                 bucket only once it is synced; if the region is gone for good, run `atoll region forget {}`",
+                 bucket only once it is synced; if the region is permanently lost, run `atoll region forget {}`",
                 self.region
             ));
         }
@@ -278,12 +278,12 @@ impl RegionStatus {
         }));
         if self.refusing && self.held_back.is_empty() && self.without_quorum.is_empty() {
             all.push(
-                "it refuses some records; check its health, and its limit for values".to_owned(),
+                "it refuses some records; check its health and its value size limit".to_owned(),
             );
         }
         if !self.unlike.is_empty() {
             let names = self.unlike.join(", ");
-            all.push(format!("these buckets have other properties there: {names}; make them equal with `atoll bucket set`"));
+            all.push(format!("these buckets have different properties there: {names}; make them equal with `atoll bucket set`"));
         }
         all.extend(self.config_warnings());
         all.iter().map(|warning| format!("region {}: {warning}", self.region)).collect()
@@ -308,8 +308,9 @@ impl RegionStatus {
         }
         if self.secrets_differ {
             all.push(
-                "it has another cluster secret, so its contexts are refused here; run `atoll upgrade \
-                 finalize`, or use one secret in both regions".to_owned(),
+                "it has a different cluster secret, so its contexts are refused here; run \
+                 `atoll upgrade finalize`, or use one secret in both regions"
+                    .to_owned(),
             );
         }
         all.extend(
@@ -369,7 +370,7 @@ impl RegionStatus {
         let last_equal_ms = hosts.first().map(|_| WallMs(u64::MAX));
         let mut all = Self { region, cluster, last_equal_ms, ..Self::default() };
         let unset =
-            Self { problem: Some("its settings lack the region".to_owned()), ..Self::default() };
+            Self { problem: Some("the region is not configured".to_owned()), ..Self::default() };
         let mut is_degraded = false;
         for (host, reports) in hosts {
             let Some(reports) = reports else {
@@ -442,6 +443,6 @@ mod tests {
         assert_eq!((silent.silent, silent.last_equal_ms), (vec!["c".to_owned()], None));
         let unset = of(Some(Vec::new()));
         assert_eq!((unset.reachable, unset.last_equal_ms), (false, None));
-        assert_eq!(unset.problem.unwrap(), "c: its settings lack the region");
+        assert_eq!(unset.problem.unwrap(), "c: the region is not configured");
     }
 }

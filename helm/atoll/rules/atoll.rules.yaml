@@ -414,7 +414,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Two processes have the same node ID
-          description: "{{ $labels.pod }} was fenced by a newer process with the same identity: a copied disk, or a pod that was believed dead."
+          description: "{{ $labels.pod }} was fenced by a newer process with the same identity: a copied disk, or a pod that was presumed dead."
           runbook_url: docs/runbooks/AtollNodeFenced.md
       - alert: AtollNodeRemoved
         expr: max by (namespace, pod) (atoll_membership_removed) > 0

@@ -169,7 +169,7 @@ anti-entropy.toml:
 {{- $peerAuth := default (dict) .peer_auth -}}
 {{- $tls := default (dict) .tls -}}
 {{- if and (eq (toString $auth.mode) "keys") (ne (toString $peerAuth.mode) "hmac") (or (not $tls.ca_file) $tls.optional) -}}
-{{- fail "storage.config: auth.mode is keys, and hosts prove nothing: set peerAuth.enabled, or tls.enabled without tls.optional, or clients can connect without a key" -}}
+{{- fail "storage.config: auth.mode is keys, and hosts do not authenticate each other: set peerAuth.enabled, or tls.enabled without tls.optional, or clients can connect without a key" -}}
 {{- end -}}
 {{- end -}}
 

@@ -106,7 +106,7 @@ impl Run<'_> {
     async fn set_props(&self, setup: DatabaseSetup) -> Result<(), Problem> {
         let (app, bucket) = (self.app(), &self.job.database.bucket);
         let delete_wins = if setup.delete_wins { "&delete_wins=true" } else { "" };
-        // This host may not have heard yet of properties that an administrator has set.
+        // This host may not have received the properties that an administrator has set.
         let path = format!("{BUCKETS_PREFIX}{bucket}?unless_set{delete_wins}");
         let event = Event {
             principal: self.origin().api_key.map(ToString::to_string).unwrap_or_default(),

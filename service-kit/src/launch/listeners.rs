@@ -133,7 +133,7 @@ impl BaseSettings<'_> {
         if !is_local(address) && self.protection.on.is_none() {
             let reason = format!(
                 "other hosts can reach {address} without authentication: set {}; use \"none\" \
-                 only if the network keeps strangers away",
+                 only if the network is trusted",
                 self.protection.setting
             );
             return Err(Invalid::new(key, reason));

@@ -266,7 +266,7 @@ impl World {
         Some(running)
     }
 
-    /// The answer of the own node, or of the other region.
+    /// The response of the own node, or of the other region.
     fn perform(
         &mut self,
         at: (usize, usize),

@@ -354,7 +354,7 @@ fn a_link_that_carries_only_greetings_is_down() {
         .unwrap();
 
     one.write("PUT", "kv/notes/k", "v");
-    one.until_refused("records do not get through");
+    one.until_refused("sending records fails");
     is_broken.store(false, Ordering::Relaxed);
     two.comes_to("notes/k", Some("v"));
     one.until_idle();

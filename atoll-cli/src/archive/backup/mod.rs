@@ -28,8 +28,8 @@ use crate::patience::patiently;
 /// Pause between two polls of the hints.
 const HINTS_POLL: Duration = Duration::from_millis(200);
 
-/// Backs up everything that is stored, while the cluster serves. It uploads only what differs from
-/// the last backup at the same location.
+/// Back up all data while the cluster is online. Uploads only the changes since the last backup at
+/// the same location.
 #[derive(Debug, Args)]
 #[command(subcommand_negates_reqs = true)]
 pub struct Backup {
@@ -44,7 +44,7 @@ pub struct Backup {
     /// Read and upload everything, and share no file with earlier backups.
     #[arg(long)]
     full: bool,
-    /// No effect: every backup continues an interrupted one.
+    /// No effect: an interrupted backup is always resumed.
     #[arg(long, hide = true)]
     resume: bool,
     /// Back up a partition even if a majority of the nodes that hold it do not respond. Such a
@@ -60,7 +60,7 @@ pub struct Backup {
     /// Time to wait for the delivery of hints, before the backup starts without them.
     #[arg(long, value_name = "SECONDS", default_value_t = 10)]
     hints_wait_s: u64,
-    /// Parts of the data that are read at once.
+    /// Number of shards to read in parallel.
     #[arg(long, default_value_t = CONCURRENCY_DEFAULT, value_parser = clap::value_parser!(u16).range(1..=CONCURRENCY_MAX))]
     concurrency: u16,
 }
@@ -194,8 +194,8 @@ impl Backup {
     }
 }
 
-/// Makes the backup exist. A new lock and a last look at the layers make this safe even if the
-/// first lock has expired, and a prune has run.
+/// Commits the backup. It locks again and rechecks the layers, in case the first lock expired and a
+/// prune ran.
 async fn commit(at: &Repository, snapshot: &Snapshot, output: Output) -> Result<u64, Failure> {
     let lock = at.lock(Access::Shared, output).await?;
     let saved = async {
@@ -245,7 +245,7 @@ fn describe(job: &Job<'_>, summary: &Summary, snapshot_bytes: u64) -> Result<Val
     Ok(document)
 }
 
-/// A time of RFC 3339 in UTC, without the fraction of its second.
+/// An RFC 3339 time in UTC, without fractional seconds.
 fn seconds(time: &str) -> String {
     format!("{}Z", time.split(['.', 'Z']).next().unwrap_or(time))
 }

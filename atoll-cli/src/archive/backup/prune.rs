@@ -1,5 +1,5 @@
-//! `atoll backup prune`. Snapshots go first, and then the layers that no other snapshot names. So
-//! an interrupted prune leaves only unused files, which the next one deletes.
+//! `atoll backup prune`. Snapshots are deleted first, and then the layers that no other snapshot
+//! references. So an interrupted prune leaves only unused files, which the next one deletes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
@@ -30,8 +30,8 @@ impl Retention {
         self.keep_last.or(self.keep_days).is_some()
     }
 
-    /// The backups to delete, of `all` from old to new. Each cluster counts alone, and partial
-    /// backups do not count: neither may push out the last good backup.
+    /// Selects the backups to delete from `all`, which is sorted oldest first. Retention applies
+    /// per cluster and ignores partial backups, so that the last good backup is kept.
     fn expired(self, all: &[Summary], now: SystemTime) -> BTreeSet<String> {
         let mut newer = BTreeMap::new();
         let is_expired = |backup: &&Summary| {
@@ -53,7 +53,7 @@ impl Retention {
 pub(super) struct Prune {
     #[command(flatten)]
     pub(super) retention: Retention,
-    /// Delete this backup, also if it is damaged or the newest. May be repeated.
+    /// Delete this backup, even if it is damaged or the newest. May be repeated.
     #[arg(long, value_name = "ID", conflicts_with = "Retention")]
     pub(super) backup: Vec<String>,
     /// Show what would be deleted.

@@ -1,4 +1,4 @@
-//! The description of one backup. It names all layers that it needs, so it depends on no other.
+//! The metadata of one backup. It lists all its layers, so it depends on no other snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
@@ -31,9 +31,9 @@ pub(crate) struct Summary {
     pub(crate) partitions: u32,
     /// Tombstones included.
     pub(crate) records: u64,
-    /// Of all its layers.
+    /// The size of all its layers.
     pub(crate) bytes: u64,
-    /// Of the layers that it has added.
+    /// The size of the layers that it added.
     pub(crate) new_bytes: u64,
     /// Undelivered hints at its start; `None` if unknown.
     pub(crate) hints: Option<u64>,

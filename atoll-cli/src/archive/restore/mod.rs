@@ -37,7 +37,7 @@ pub struct Restore {
     /// Restore only this bucket.
     #[arg(long)]
     bucket: Option<Bucket>,
-    /// Restore only the keys that begin with this text.
+    /// Restore only the keys with this prefix.
     #[arg(long, value_name = "TEXT", requires = "bucket", value_parser = NonEmptyStringValueParser::new())]
     prefix: Option<String>,
     /// Restore only this key.
@@ -65,11 +65,12 @@ pub struct Restore {
     /// Merge everything, including the partitions that an interrupted run has merged.
     #[arg(long)]
     again: bool,
-    /// Leave the properties of buckets alone. Otherwise buckets without properties of their own get
-    /// those of the backup.
+    /// Do not restore bucket properties. By default, they are restored for buckets that have no
+    /// custom properties.
     #[arg(long)]
     no_buckets: bool,
-    /// Parts merged at once. A rollback writes eight times as many objects at once.
+    /// Number of parts to merge in parallel. A rollback writes eight times as many objects in
+    /// parallel.
     #[arg(long, default_value_t = CONCURRENCY_DEFAULT, value_parser = clap::value_parser!(u16).range(1..=CONCURRENCY_MAX))]
     concurrency: u16,
 }
@@ -164,7 +165,7 @@ impl Restore {
         }
     }
 
-    /// The bucket into which one of the backup is restored, if it is.
+    /// The target bucket for a bucket in the backup; `None` if it is not restored.
     fn target_of<'a>(&'a self, bucket: &'a str) -> Option<&'a str> {
         let is_selected = self.bucket.as_ref().is_none_or(|only| only.as_str() == bucket);
         is_selected.then(|| self.into.as_ref().map_or(bucket, Bucket::as_str))
@@ -247,14 +248,14 @@ impl Job<'_> {
         }
         if saved.props(from) != self.target.props(bucket) {
             self.output.note(format!(
-                "bucket {bucket} keeps its present properties, which differ from the backup"
+                "bucket {bucket} keeps its current properties, which differ from the backup"
             ));
         }
         Ok(true)
     }
 
-    /// Makes region-local what is region-local in the backup, so that no restore sends data to a
-    /// region that was not meant to have it.
+    /// Restores the region-local setting, so that a restore never replicates data to a region that
+    /// should not have it.
     async fn restore_locality(&self) -> Result<(), Failure> {
         let (cluster, saved, target) = (self.client.cluster(), &self.source.buckets, &self.target);
         let only = self.options.bucket.as_ref().map(Bucket::as_str);
@@ -305,7 +306,7 @@ impl Job<'_> {
                 || self.target.delete_wins.contains(bucket) != saved.delete_wins.contains(from)
             {
                 output.note(format!(
-                    "bucket {bucket} keeps its present properties, which differ from the backup"
+                    "bucket {bucket} keeps its current properties, which differ from the backup"
                 ));
             }
         }

@@ -1,3 +1,3 @@
-# expect: storage.config: auth.mode is keys, and hosts prove nothing
+# expect: storage.config: auth.mode is keys, and hosts do not authenticate each other
 peerAuth: {enabled: false}
 storage: {config: {auth: {mode: keys, keys_file: /etc/atoll/auth}}}

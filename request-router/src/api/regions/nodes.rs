@@ -49,8 +49,8 @@ fn bad(error: impl ToString) -> Problem {
 }
 
 fn unreadable(node: NodeId, error: impl std::fmt::Display) -> Problem {
-    tracing::warn!(%node, %error, "the answer of a storage node for another region is unreadable");
-    Problem::new(ErrorCode::Internal, "a storage node gave an unreadable answer")
+    tracing::warn!(%node, %error, "invalid response from a storage node to a request of another region");
+    Problem::new(ErrorCode::Internal, "a storage node sent an invalid response")
 }
 
 fn no_answer(why: NoAnswer) -> Problem {
