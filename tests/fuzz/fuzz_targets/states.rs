@@ -19,7 +19,7 @@ use dynamo_core::versions::edit::{ChangeEdit, Edit};
 use dynamo_core::versions::replica::{PutCommand, coordinate_put};
 use dynamo_core::versions::state::change::{Change, Kind};
 use dynamo_core::versions::state::stored::{is_state, joined};
-use dynamo_core::versions::state::{Format, STATE_CONTENT_TYPE, State, decode, encode};
+use dynamo_core::versions::state::{Crdt, Format, STATE_CONTENT_TYPE, decode, encode};
 use fuzz::{in_proportion, parts};
 use serde_json::value::RawValue;
 
@@ -46,20 +46,20 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     }
 });
 
-fn decoded(bytes: &Bytes) -> Option<State> {
+fn decoded(bytes: &Bytes) -> Option<Crdt> {
     let state = in_proportion(bytes.len(), || decode(bytes.clone())).ok()?;
     check_round_trip(&state);
     drop((state.to_json(), state.to_change()));
     Some(state)
 }
 
-fn check_round_trip(state: &State) {
+fn check_round_trip(state: &Crdt) {
     assert_eq!(decode(encode(state, 0)).as_ref(), Ok(state));
 }
 
 /// Two such states may give one dot two amounts, which replicas never do. So their counters may
 /// depend on the order of the join.
-fn check_strangers(one: &State, other: &State) {
+fn check_strangers(one: &Crdt, other: &Crdt) {
     let (forth, back) = (one.join(other), other.join(one));
     check_round_trip(&forth);
     assert_eq!((forth.kind(), forth.expires_at()), (back.kind(), back.expires_at()));

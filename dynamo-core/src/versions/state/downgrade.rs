@@ -9,7 +9,7 @@ use super::counter::{Increment, Share, Write};
 use super::field::{Field, Shape};
 use super::life::Life;
 use super::stored::{is_state, joined};
-use super::{Mark, SeenDots, State, form};
+use super::{Crdt, Mark, SeenDots, form};
 use crate::id::{ActorId, NodeId};
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::hlc::Hlc;
@@ -25,7 +25,7 @@ pub fn in_first_format(record: &Record) -> Record {
     seen.insert_up_to(dot);
     let expiry = [Mark { stamp, dot, value: state.expires_at() }].into();
     let life = Life { seen, root: flat(&state.life.root, dot, true), expiry, ..Life::default() };
-    let bytes = form::encode(&State { life, ..State::default() }, 0);
+    let bytes = form::encode(&Crdt { life, ..Crdt::default() }, 0);
     let expires_at = state.version_expiry();
     let shown = |sibling: &Sibling| match &sibling.content {
         Content::Value(value) if is_state(sibling) => {

@@ -16,7 +16,7 @@ use super::life::Life;
 use super::receipts::{Attempt, Receipts};
 use super::removal::{Removal, Target};
 use super::stored::{is_state, joined, states};
-use super::{EditRefusal, Event, Format, Mark, SeenDots, State};
+use super::{Crdt, EditRefusal, Event, Format, Mark, SeenDots};
 use crate::id::{ActorId, NodeId, PutId};
 use crate::limits::{
     CLOCK_TRUNCATE_AGE_MS, STATE_PAST_KEPT_S, STATE_REMOVALS_BYTES_MAX, STATE_REMOVALS_MAX,
@@ -64,7 +64,7 @@ pub fn check_first_change(change: &Change, bytes_max: usize) -> Result<(), EditR
         life.take(change, event, Attempt { name: u64::MAX, at_s, alias: Some(u64::MAX) })?;
         life.expiry = [Mark { stamp, dot, value: Some(stamp.wall()) }].into();
         life.seen.insert_up_to(dot);
-        if form::encode(&State { format, life, ..State::default() }, u128::MAX).len() > bytes_max {
+        if form::encode(&Crdt { format, life, ..Crdt::default() }, u128::MAX).len() > bytes_max {
             return Err(EditRefusal::TooLarge(bytes_max));
         }
     }
@@ -75,7 +75,7 @@ pub fn check_first_change(change: &Change, bytes_max: usize) -> Result<(), EditR
 pub(crate) struct Draft<'a> {
     local: &'a Record,
     command: &'a PutCommand,
-    state: State,
+    state: Crdt,
     /// True if the CRDT has the command's effect already, and only needs a later stamp.
     is_applied: bool,
     now: WallMs,

@@ -208,7 +208,7 @@ struct Event<'a> {
 
 /// A counter, set, register or map, with all that is needed to join it with another.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct State {
+pub struct Crdt {
     format: Format,
     life: Life,
     /// The life before. It may turn out to have been extended, and then its removals still count.
@@ -217,7 +217,7 @@ pub struct State {
     waiting: BTreeMap<Dot, Removal>,
 }
 
-impl State {
+impl Crdt {
     /// Joins two CRDTs. Commutative and idempotent.
     pub fn join(&self, other: &Self) -> Self {
         Self::join_all(vec![self.clone(), other.clone()])

@@ -4,7 +4,7 @@
 
 use super::form::{self, STATE_CONTENT_TYPE};
 use super::receipts::Attempt;
-use super::{Format, SeenDots, State};
+use super::{Crdt, Format, SeenDots};
 use crate::id::PutId;
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
@@ -52,7 +52,7 @@ pub(crate) fn has_several(record: &Record) -> bool {
 }
 
 /// The CRDTs of a record with their dots; none if one cannot be read.
-pub(super) fn states(record: &Record) -> Vec<(Dot, State)> {
+pub(super) fn states(record: &Record) -> Vec<(Dot, Crdt)> {
     let read = |sibling: &Sibling| match &sibling.content {
         Content::Value(value) => Some((sibling.dot, form::decode(value.bytes.clone()).ok()?)),
         Content::Tombstone => None,
@@ -75,8 +75,8 @@ pub fn has_second_format(record: &Record) -> bool {
 }
 
 /// The join of the CRDTs of a record; `None` if it has none.
-pub fn joined(record: &Record) -> Option<State> {
-    let mut states: Vec<State> = states(record).into_iter().map(|(_, state)| state).collect();
+pub fn joined(record: &Record) -> Option<Crdt> {
+    let mut states: Vec<Crdt> = states(record).into_iter().map(|(_, state)| state).collect();
     if states.len() < 2 {
         return states.pop();
     }
@@ -84,11 +84,11 @@ pub fn joined(record: &Record) -> Option<State> {
     // the coordinator of the other may not have known it.
     let latest = states.iter().filter_map(|state| state.life.began()).max();
     let is_first = states.iter().all(|state| state.format == Format::First);
-    let (over, alive): (Vec<State>, Vec<State>) = states.into_iter().partition(|state| {
+    let (over, alive): (Vec<Crdt>, Vec<Crdt>) = states.into_iter().partition(|state| {
         let has_expired = latest.is_some_and(|latest| state.life.has_expired(latest));
         is_first && has_expired && state.life.began() != latest
     });
-    let mut joined = State::join_all(alive);
+    let mut joined = Crdt::join_all(alive);
     joined.life.settle();
     over.iter().for_each(|state| joined.life.seen.merge(&state.life.seen));
     Some(joined)

@@ -16,16 +16,16 @@ use crate::versions::state::field::{Field, Shape};
 use crate::versions::state::life::Life;
 use crate::versions::state::receipts::{Attempt, Receipt, Receipts};
 use crate::versions::state::removal::{Part, Removal, Target};
-use crate::versions::state::{Format, Mark, SeenDots, State};
+use crate::versions::state::{Crdt, Format, Mark, SeenDots};
 
 type Decoded<T> = Result<T, DecodeError>;
 
 /// Items for which a list allocates room before it has read them.
 const LIST_ITEMS_USUAL: usize = 64;
 
-pub fn decode(bytes: Bytes) -> Result<State, DecodeError> {
+pub fn decode(bytes: Bytes) -> Result<Crdt, DecodeError> {
     let (mut form, seen) = Decoder::start(bytes)?;
-    let mut state = State { format: form.format, ..State::default() };
+    let mut state = Crdt { format: form.format, ..Crdt::default() };
     if form.format == Format::First {
         state.life = form.content(WallMs::default(), seen)?;
         return form.input.finish().map(|()| state);

@@ -14,9 +14,9 @@ use crate::versions::state::field::{Field, Shape};
 use crate::versions::state::life::Life;
 use crate::versions::state::receipts::{Attempt, Receipt};
 use crate::versions::state::removal::{Part, Removal};
-use crate::versions::state::{Format, Mark, SeenDots, State};
+use crate::versions::state::{Crdt, Format, Mark, SeenDots};
 
-pub fn encode(state: &State, request: u128) -> Bytes {
+pub fn encode(state: &Crdt, request: u128) -> Bytes {
     let (format, seen) = (state.format, &state.life.seen);
     let mut form = Encoder {
         format,

@@ -171,7 +171,7 @@ fn the_form_is_that_of_version_2() {
 #[test]
 fn a_waiting_removal_does_not_repeat_the_hosts_that_its_state_has_seen() {
     let dot = |node| Dot { actor: ActorId { node: NodeId(node), epoch: 1 }, counter: 1 };
-    let mut state = State { format: Format::Second, ..State::default() };
+    let mut state = Crdt { format: Format::Second, ..Crdt::default() };
     for node in 200..300 {
         state.life.seen.insert(dot(node));
     }

@@ -17,7 +17,7 @@ use serde_json::{Value as Json, json};
 
 use super::change::Change;
 use super::stored::joined;
-use super::{EditRefusal, Format, State, form};
+use super::{Crdt, EditRefusal, Format, form};
 use crate::id::{NodeId, PutId};
 use crate::limits::{SHARE_INCREMENTS_MAX, STATE_ENTRIES_MAX};
 use crate::params::Reconciliation::{self, Lww, Siblings};
@@ -156,7 +156,7 @@ impl Replicas {
         values.first().map(|bytes| serde_json::from_slice(bytes).unwrap())
     }
 
-    fn state(&self, at: usize) -> State {
+    fn state(&self, at: usize) -> Crdt {
         joined(&self.records[at]).unwrap_or_default()
     }
 }
