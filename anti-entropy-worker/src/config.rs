@@ -37,11 +37,11 @@ pub struct WorkerConfig {
     pub membership: String,
     /// `host:port` of the storage node of this host.
     pub storage: String,
-    /// Anti-entropy interval: seconds between comparisons of a pair of nodes.
+    /// Anti-entropy interval: seconds between repairs of a pair of nodes.
     pub exchange_interval_s: u64,
     /// Grace period: minimum seconds to keep a tombstone or an expired object. At least 90.
     pub tombstone_grace_s: u64,
-    /// Seconds between comparisons with another region. Losing a host triggers a comparison
+    /// Seconds between anti-entropy repairs with another region. Losing a host triggers a repair
     /// immediately.
     pub region_interval_s: u64,
     /// Remote regions: one `[regions.NAME]` table each, with `routers`, `ca_file`, `key_file` and
@@ -123,7 +123,7 @@ impl RegionSettings {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LimitSettings {
-    /// Maximum number of concurrent comparisons.
+    /// Maximum number of concurrent anti-entropy repairs.
     pub exchanges: usize,
 }
 

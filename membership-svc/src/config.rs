@@ -51,7 +51,7 @@ pub struct AdvertiseConfig {
 pub struct FoundingConfig {
     /// Number of partitions for the life of the cluster: a power of two.
     pub partitions: u32,
-    /// Number of consecutive positions on distinct nodes and zones. Also the default N.
+    /// Default replication factor. This many replicas are placed on distinct nodes and zones.
     pub spacing: u8,
 }
 

@@ -46,7 +46,8 @@ pub struct RouterConfig {
     /// Origins of web pages that may use the client API from a browser, such as
     /// `https://app.example`, or `*` for all. Pages of other origins are refused.
     pub allowed_origins: Vec<String>,
-    /// `namespace/name` of the Kubernetes Lease through which a router without quorums learns that
+    /// `namespace/name` of the Kubernetes Lease through which a router that cannot reach a quorum
+    /// learns that
     /// another one can serve. The Helm chart sets it.
     pub kubernetes_lease: Option<String>,
     /// Limits.
@@ -77,8 +78,8 @@ pub struct LimitsConfig {
     pub admin_requests: usize,
     /// Watches and long polls of the ring in flight.
     pub long_polls: usize,
-    /// Bytes of request bodies in memory. Each body is sent on from a second buffer, so the bodies
-    /// take up to twice as much. A quarter as much again holds values that batches read ahead.
+    /// Bytes of request bodies in memory. Forwarding copies each body, so bodies use up to twice
+    /// this amount. Batch prefetching uses another 25%.
     pub body_bytes: usize,
     /// Connections per client address. Raise it if clients share an address behind a proxy or
     /// NAT.

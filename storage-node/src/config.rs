@@ -128,7 +128,8 @@ pub struct LimitSettings {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct BackgroundSettings {
-    /// Adjust the number of permits to the latency and failures that requests see. Otherwise there
+    /// Adjust the number of concurrent background tasks to request latency and failures. Otherwise
+    /// there
     /// are always `slices_max`.
     pub controller: bool,
     /// Maximum number of concurrent background tasks.

@@ -47,10 +47,9 @@ const KEEP_ALIVE_S_MAX: u64 = 24 * 60 * 60;
 pub struct RuntimeConfig {
     /// Threads that run tasks; 0 for one per core, at least two.
     pub worker_threads: usize,
-    /// Milliseconds that requests in flight get when the process stops.
+    /// Graceful shutdown timeout in milliseconds.
     pub drain_timeout_ms: u64,
-    /// Seconds that an idle connection is kept. Must be longer than a load balancer before this
-    /// process keeps it.
+    /// Seconds that an idle connection is kept. Must exceed the idle timeout of the load balancer.
     pub keep_alive_s: u64,
     /// File that receives the bound addresses as JSON.
     pub ports_file: Option<PathBuf>,

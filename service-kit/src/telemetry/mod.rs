@@ -61,7 +61,7 @@ pub struct TelemetryConfig {
     /// Address of the trace collector, `http://host:4318`; empty for no traces. If it is empty,
     /// `OTEL_EXPORTER_OTLP_ENDPOINT` is used.
     pub otlp_endpoint: String,
-    /// Share of traces that start here and are recorded; a caller's decision is followed.
+    /// Sampling ratio for root spans. A caller's sampling decision takes precedence.
     pub sample_ratio: f64,
 }
 
