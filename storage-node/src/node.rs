@@ -50,6 +50,8 @@ pub struct Node {
     pub possession: Possession,
     /// True once every node has confirmed that the store is not too old.
     pub is_age_checked: AtomicBool,
+    /// True while the store may be an old snapshot, and no peer has responded to tell.
+    pub is_unverified: AtomicBool,
     /// The records.
     pub store: Store,
     pub hints: HintStore,

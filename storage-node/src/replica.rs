@@ -251,7 +251,12 @@ impl Node {
     ) -> ReplicaResult {
         // Until the first ring, the store may yet turn out to be too old.
         let Some(view) = view else { return refused(ErrorCode::NotReady) };
-        if !terms.stored_only && self.check_fence(view, object.bucket()).is_err() {
+        let allowed = if terms.stored_only {
+            self.check_verified()
+        } else {
+            self.check_fence(view, object.bucket())
+        };
+        if allowed.is_err() {
             return refused(ErrorCode::NotReady);
         }
         let found = if terms.stored_only {

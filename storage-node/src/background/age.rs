@@ -24,13 +24,25 @@ use crate::store::StoreError;
 const FENCED: &str = "the data of this host is older than the tombstone grace period, so it serves a \
     replicated bucket only once it is synced with the other regions; see `atoll region list`";
 
+const UNVERIFIED: &str = "the data of this host is older than the tombstone grace period and may \
+    contain deleted values, so it is not served until another host responds; start one, or remove \
+    lost hosts with `atoll stage force-remove`";
+
 impl Node {
-    /// Refuses a bucket in which the store may have values that other regions have deleted.
+    /// Refuses to give records to clients or peers while the store may be an old snapshot.
+    pub(crate) fn check_verified(&self) -> Result<(), Problem> {
+        if self.is_unverified.load(Ordering::Acquire) {
+            return Err(Problem::new(ErrorCode::NotReady, UNVERIFIED).outcome(Outcome::NotApplied));
+        }
+        Ok(())
+    }
+
+    /// Refuses a bucket in which the store may have values that other hosts or regions have deleted.
     pub(crate) fn check_fence(&self, view: &ClusterView, bucket: &Bucket) -> Result<(), Problem> {
         if self.store.gap().is_some_and(|gap| gap.fences(view, bucket)) {
             return Err(Problem::new(ErrorCode::NotReady, FENCED).outcome(Outcome::NotApplied));
         }
-        Ok(())
+        self.check_verified()
     }
 
     /// Notes that the store is in use at `now`, if that is due.
@@ -52,6 +64,7 @@ pub(crate) struct AgeKeeper {
     node: Arc<Node>,
     client: PeerClient,
     check: Option<AgeCheck>,
+    grace_ms: Option<u64>,
 }
 
 impl AgeKeeper {
@@ -66,7 +79,7 @@ impl AgeKeeper {
             tracing::warn!("{FENCED}");
         }
         let check = in_use.and_then(|in_use| AgeCheck::start(node.me, in_use, node.clock.wall()));
-        let mut keeper = Self { node, client, check };
+        let mut keeper = Self { node, client, check, grace_ms: stored.grace_ms };
         keeper.ask(view).await;
         keeper
     }
@@ -105,6 +118,10 @@ impl AgeKeeper {
         }
         self.check.take_if(|check| check.open(view).is_empty());
         node.is_age_checked.store(self.check.is_none(), Ordering::Release);
+        let must_wait = self.check.as_ref().is_some_and(|it| it.must_wait(view, self.grace_ms));
+        if !node.is_unverified.swap(must_wait, Ordering::AcqRel) && must_wait {
+            tracing::warn!("{UNVERIFIED}");
+        }
     }
 }
 

@@ -56,7 +56,7 @@ pub async fn run(node: Arc<Node>, shutdown: Shutdown) {
         for target in node.health.take_recovered() {
             node.handoff.schedule.lock().on_recovered(target, now);
         }
-        let Some(view) = node.view.load_full() else { continue };
+        let (Some(view), Ok(())) = (node.view.load_full(), node.check_verified()) else { continue };
         let room = HINT_DELIVERIES_MAX.saturating_sub(deliveries.len());
         let work = node.health.with(|health| {
             let reachable = |peer| health.reachable(peer);

@@ -1,6 +1,7 @@
 //! Stores that come back after two days: one from a snapshot, and one that was only away.
 
 use std::path::Path;
+use std::time::Duration;
 
 use dynamo_core::key::ObjectKey;
 use dynamo_core::repair::messages::reap::{
@@ -12,7 +13,7 @@ use storage_node::node_file::read_node_file;
 use storage_node::store::RECORDS_FILE;
 
 use crate::client::{Ask, Client, r, w, with};
-use crate::cluster::{Cluster, until};
+use crate::cluster::{Cluster, PATIENCE, until};
 
 const TWO_DAYS_MS: u64 = 2 * 86_400_000;
 
@@ -111,9 +112,59 @@ async fn a_store_that_starts_alone_is_checked_when_another_node_answers() {
     }
     cluster.start_node(3).await.unwrap();
     cluster.ready(3).await;
-    assert_eq!(client.replica(cluster.address(3), "k").await, ["v"]);
+    check_refuses_reads(&client, &cluster).await;
     cluster.start_node(1).await.unwrap();
     until("the store is set aside", || cluster.metric(3, "atoll_store_quarantines_total") > 0.0)
         .await;
     client.until_replica(cluster.address(3), "k", &[]).await;
+}
+
+async fn check_refuses_reads(client: &Client, cluster: &Cluster) {
+    let read = client.get(cluster.address(3), "k", r(1)).await;
+    let problem = read.map(|read| read.texts().len()).unwrap_err();
+    assert!(problem.detail().contains("until another host responds"), "{problem}");
+}
+
+/// The number of values that node 3 returns as soon as it serves reads.
+async fn first_read(client: &Client, cluster: &Cluster) -> usize {
+    let reading = async {
+        loop {
+            match client.get(cluster.address(3), "k", r(1)).await {
+                Ok(read) => return read.texts().len(),
+                Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
+            }
+        }
+    };
+    tokio::time::timeout(PATIENCE, reading).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_that_was_only_away_serves_when_one_peer_responds() {
+    let client = Client::new(34);
+    let mut cluster = cluster_with_an_old_store(&client).await;
+    for id in [1, 2] {
+        cluster.stop(id).await.unwrap();
+    }
+    cluster.start_node(3).await.unwrap();
+    cluster.ready(3).await;
+    check_refuses_reads(&client, &cluster).await;
+    cluster.start_node(1).await.unwrap();
+    assert_eq!(first_read(&client, &cluster).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[should_panic(expected = "snapshot-serves-deleted-values")]
+async fn a_peer_with_an_empty_disk_does_not_verify_a_snapshot() {
+    let client = Client::new(35);
+    let mut cluster = cluster_with_an_old_store(&client).await;
+    delete_and_go_back(&client, &mut cluster).await;
+    for id in [1, 2] {
+        cluster.stop(id).await.unwrap();
+    }
+    std::fs::remove_dir_all(cluster.data_dir(2)).unwrap();
+    for id in [2, 3] {
+        cluster.start_node(id).await.unwrap();
+        cluster.ready(id).await;
+    }
+    assert_eq!(first_read(&client, &cluster).await, 0, "snapshot-serves-deleted-values");
 }

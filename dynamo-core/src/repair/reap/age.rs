@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::id::NodeId;
-use crate::limits::{IN_USE_INTERVAL_MS, TOMBSTONE_GRACE_MS_MIN};
+use crate::limits::{IN_USE_INTERVAL_MS, TOMBSTONE_GRACE_MS_DEFAULT, TOMBSTONE_GRACE_MS_MIN};
 use crate::membership::cluster_view::ClusterView;
 use crate::time::WallMs;
 
@@ -24,6 +24,8 @@ use crate::time::WallMs;
 #[derive(Debug, Clone)]
 pub struct AgeCheck {
     in_use: WallMs,
+    unused_ms: u64,
+    /// Includes the node itself.
     answered: BTreeSet<NodeId>,
 }
 
@@ -32,13 +34,22 @@ impl AgeCheck {
     /// record can have been deleted or expired, and then reaped, since.
     pub fn start(me: NodeId, in_use: WallMs, now: WallMs) -> Option<Self> {
         let is_recent = in_use.0.abs_diff(now.0) < TOMBSTONE_GRACE_MS_MIN;
-        (!is_recent).then(|| Self { in_use, answered: BTreeSet::from([me]) })
+        let unused_ms = now.0.saturating_sub(in_use.0);
+        (!is_recent).then(|| Self { in_use, unused_ms, answered: BTreeSet::from([me]) })
     }
 
     /// The nodes that must still tell their horizon.
     pub fn open(&self, view: &ClusterView) -> Vec<NodeId> {
         let nodes = view.nodes().filter(|node| node.status.may_hold()).map(|node| node.id);
         nodes.filter(|node| !self.answered.contains(node)).collect()
+    }
+
+    /// True if the store must not serve its data yet: it was unused for a whole grace period, and
+    /// no peer has responded. Waiting for all peers would let one dead host stop a cold start.
+    pub fn must_wait(&self, view: &ClusterView, grace_ms: Option<u64>) -> bool {
+        self.unused_ms >= grace_ms.unwrap_or(TOMBSTONE_GRACE_MS_DEFAULT)
+            && self.answered.len() == 1
+            && !self.open(view).is_empty()
     }
 
     /// Takes the horizon of `node`. Returns true if it proves the store too old. A horizon in the
