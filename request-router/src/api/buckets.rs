@@ -4,11 +4,11 @@ use std::fmt::Display;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use dynamo_core::key::Bucket;
 use dynamo_core::params::BucketProps;
-use http::Method;
+use http::{Method, StatusCode};
 use serde_json::{Map, Value, json};
 use service_kit::auth::scope::Scope;
 use service_kit::http::error::{ErrorCode, Problem};
@@ -18,6 +18,7 @@ use super::call::Call;
 use super::fresh_json;
 use crate::agent::AgentRequest;
 use crate::answer::siblings::to_json;
+use crate::redis::DatabaseSetup;
 use crate::refused::Refused;
 use crate::request::query::Query;
 use crate::request::{bad_parameter, path, ttl};
@@ -81,8 +82,25 @@ async fn ask(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
         call.permit_admin()?;
     }
     let method = call.method().clone();
-    let (body, delete_wins) =
+    if method == Method::DELETE
+        && let Some(DatabaseSetup { props, delete_wins }) =
+            DatabaseSetup::after_reset(call.app, &bucket)?
+    {
+        send(call, Method::PUT, &bucket, (to_json(&props)?.into(), delete_wins.then_some(true)))
+            .await?;
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    }
+    let given =
         if method == Method::PUT { properties(call, body).await? } else { (Bytes::new(), None) };
+    send(call, method, &bucket, given).await
+}
+
+async fn send(
+    call: &Call<'_>,
+    method: Method,
+    bucket: &Bucket,
+    (body, delete_wins): (Bytes, Option<bool>),
+) -> Result<Response, Refused> {
     if !method.is_safe() {
         call.app.check_properties_current().await?;
     }

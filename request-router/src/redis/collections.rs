@@ -11,6 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use dynamo_core::limits::STATE_NAME_BYTES_MAX;
 use dynamo_core::time::WallMs;
+use dynamo_core::versions::expiry::expiry_of_put;
 use dynamo_core::versions::state::change::{Change, Kind};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -264,6 +265,7 @@ impl Run<'_> {
         // `HSET` stores a number as a string.
         let convert = is_plain
             || (has_numbers && found.is_some() && matches!(addition, Addition::FieldIncrement(..)));
+        let expires_at = expires_at.or_else(|| self.longer_expiry(found.as_ref()?));
         let change = Action::Change { json: self.encoded(&change)?, expires_at, convert };
         if let Some(emptied) = emptied {
             // Its type and its expiry must not pass to the new value.
@@ -305,11 +307,18 @@ impl Run<'_> {
             all if all == present.len() => Action::Delete,
             _ => {
                 let json = self.encoded(&json!({word: gone}))?;
-                Action::Change { json, expires_at: None, convert: false }
+                Action::Change { json, expires_at: self.longer_expiry(&found), convert: false }
             }
         };
         self.write_unless_deleted(key, action, found.context, false).await?;
         Ok(Reply::count(gone.len()))
+    }
+
+    /// The expiry of `found`, if a change would otherwise shorten it to the TTL of the bucket.
+    fn longer_expiry(&self, found: &Found) -> Option<WallMs> {
+        let ttl_s = self.app().ring().ok()?.view.bucket(&self.job.database.bucket).ttl_s;
+        let of_bucket = expiry_of_put(None, ttl_s, None, self.app().clock.wall())?;
+        found.view.expires_at.filter(|at| *at > of_bucket)
     }
 
     fn encoded(&self, change: &Value) -> Result<Bytes, Failure> {

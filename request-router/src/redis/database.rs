@@ -20,6 +20,7 @@ use crate::answer::siblings::to_json;
 use crate::limits::{REDIS_REFUSAL_MEMORY, RING_REFRESH_WAIT};
 use crate::request::path::BUCKETS_PREFIX;
 use crate::ring_view::RingView;
+use crate::state::App;
 
 /// The properties that an unused bucket gets from its first Redis write, or from `atoll import`.
 #[derive(Debug, Clone, Copy)]
@@ -36,6 +37,19 @@ impl DatabaseSetup {
 
     fn of(ring: &RingView) -> Self {
         Self::new(ring.view.defaults(), ring.view.cluster_version())
+    }
+
+    /// What a reset gives `bucket`, if Redis clients can write to it. With the cluster's defaults,
+    /// all their writes would fail.
+    pub(crate) fn after_reset(app: &App, bucket: &Bucket) -> Result<Option<Self>, Problem> {
+        let redis = &app.config.redis;
+        let is_listening = redis.listen.as_ref().is_some_and(|listen| !listen.is_empty());
+        if !is_listening || !redis.databases.iter().any(|name| name == bucket.as_str()) {
+            return Ok(None);
+        }
+        let ring = app.ring()?;
+        let is_lww = ring.view.bucket(bucket).reconciliation == Reconciliation::Lww;
+        Ok(is_lww.then(|| Self::of(&ring)))
     }
 
     /// The option of `atoll bucket set` that does the same.

@@ -6,6 +6,7 @@
 mod client;
 mod failover;
 mod guards;
+mod known;
 mod traffic;
 
 use tests::harness::{Cluster, Service, eventually};
@@ -47,6 +48,32 @@ fn a_restored_logout_spares_a_newer_session() {
     redis.check(&[("SET ann new", "+OK")]);
     new.atoll_ok(&["restore", &backup]);
     redis.check(&[("MGET ann bob", "[new old]")]);
+}
+
+/// A cluster whose database 0 has a TTL of 1,000 seconds.
+fn with_bucket_ttl() -> (Cluster, Client) {
+    let cluster = scene(1);
+    cluster.atoll_ok(&["bucket", "set", "redis-0", "--delete-wins", "--ttl-s", "1000"]);
+    let mut redis = Client::new(&cluster, 1);
+    eventually("the TTL applies", PATIENCE, || {
+        redis.sure("SET probe v") == "+OK" && redis.sure("TTL probe") != ":-1"
+    });
+    (cluster, redis)
+}
+
+#[test]
+fn a_bucket_ttl_shortens_no_expiry_and_a_reset_stops_no_write() {
+    let (cluster, mut redis) = with_bucket_ttl();
+    redis.check(&[("HSET h a 1", ":1"), ("EXPIREAT h 4000000000", ":1")]);
+    for change in ["HSET h b 2", "HDEL h a"] {
+        redis.check(&[(change, ":1"), ("EXPIRETIME h", ":4000000000")]);
+    }
+    cluster.atoll_ok(&["bucket", "reset", "redis-0"]);
+    eventually("the TTL is gone", PATIENCE, || {
+        redis.check(&[("SET probe v", "+OK")]);
+        redis.sure("TTL probe") == ":-1"
+    });
+    redis.check(&[("SET probe w XX", "+OK"), ("DEL h", ":1")]);
 }
 
 fn over_http(cluster: &Cluster, method: &str, name: &str, body: &str) -> String {
