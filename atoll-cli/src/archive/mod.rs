@@ -19,6 +19,7 @@ pub(crate) mod restore;
 mod source;
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use atoll_client::{Cluster, Error};
 use dynamo_core::key::ObjectKey;
@@ -35,6 +36,12 @@ const CONCURRENCY_DEFAULT: u16 = 4;
 
 /// Maximum number of parts at once. Background permits limit the work, so more would only wait.
 const CONCURRENCY_MAX: i64 = 64;
+
+/// Seconds to wait for hinted handoff, which starts within seconds if the target is up.
+const HINTS_WAIT_S: u64 = 10;
+
+/// Pause between two polls of hints or health.
+const POLL: Duration = Duration::from_millis(200);
 
 fn failed(why: impl ToString) -> Failure {
     Failure::new(exit::FAILURE, why.to_string())
@@ -57,4 +64,17 @@ async fn fetch_first(
     let read = last.map_or(objects, |last| &objects[..=last]);
     let mut found: BTreeMap<_, _> = page.records.into_iter().collect();
     Ok((read.iter().map(|object| found.remove(object)).collect(), page.unreadable))
+}
+
+/// Waits for the hints that exist now. Returns how many are left; `None` if that is unknown.
+async fn undelivered_hints(cluster: &Cluster, wait_s: u64) -> Option<u64> {
+    let (began, point) = (Instant::now(), cluster.hint_sync_point().await.ok()?);
+    loop {
+        let status = cluster.hint_sync_status(point["id"].as_str()?).await.ok()?;
+        match status["hints"].as_u64()? {
+            0 => return (status["done"] == true).then_some(0),
+            left if began.elapsed().as_secs() >= wait_s => return Some(left),
+            _ => tokio::time::sleep(POLL).await,
+        }
+    }
 }

@@ -24,10 +24,6 @@ use super::{CONCURRENCY_DEFAULT, failed};
 use crate::output::{Done, Failure, Output};
 use crate::{exit, human};
 
-/// A backup that is smaller than an older one by more than this factor is not restored by default.
-/// Expiry and deletes seldom explain that, and a loss of data does.
-const SHRINK_FACTOR_MAX: u64 = 2;
-
 pub(super) type Records<'a> = LocalBoxStream<'a, Result<(ObjectKey, Record), Failure>>;
 
 #[derive(Debug, Args)]
@@ -82,8 +78,7 @@ impl Selection {
             return Ok(());
         }
         let ((all, _), newest) = (source.repository.summaries().await?, &source.summary);
-        let Some(larger) = all.iter().rfind(|it| it.records > SHRINK_FACTOR_MAX * newest.records)
-        else {
+        let Some(larger) = all.iter().rfind(|it| it.suggests_loss(newest.records)) else {
             return Ok(());
         };
         let message = format!(

@@ -4,6 +4,7 @@
 //! its own ports.
 
 mod anti_entropy;
+mod backups;
 mod bad_days;
 mod bad_input;
 mod batch;
@@ -14,6 +15,7 @@ mod departure;
 mod dev;
 mod durability;
 mod growth;
+mod known;
 mod large;
 mod listing;
 mod load;

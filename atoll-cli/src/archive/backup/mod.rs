@@ -4,7 +4,7 @@ mod prune;
 mod shard;
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::SystemTime;
 
 use atoll_client::{Client, Cluster};
 use clap::{Args, Subcommand};
@@ -19,14 +19,11 @@ use super::repository::lock::Access;
 use super::repository::snapshot::{Buckets, READS_MAX, Snapshot, Summary, snapshot_name};
 use super::repository::{Encryption, Location, Repository};
 use super::source::{Selection, Source};
-use super::{CONCURRENCY_DEFAULT, CONCURRENCY_MAX, failed};
+use super::{CONCURRENCY_DEFAULT, CONCURRENCY_MAX, HINTS_WAIT_S, failed, undelivered_hints};
 use crate::exit;
 use crate::human::{self, rfc3339};
 use crate::output::{Done, Failure, Output, complain, table};
 use crate::patience::patiently;
-
-/// Pause between two polls of the hints.
-const HINTS_POLL: Duration = Duration::from_millis(200);
 
 /// Back up all data while the cluster is online. Uploads only the changes since the last backup at
 /// the same location.
@@ -58,7 +55,7 @@ pub struct Backup {
     #[arg(long, value_name = "HOURS")]
     alert_after_hours: Option<u16>,
     /// Time to wait for the delivery of hints, before the backup starts without them.
-    #[arg(long, value_name = "SECONDS", default_value_t = 10)]
+    #[arg(long, value_name = "SECONDS", default_value_t = HINTS_WAIT_S)]
     hints_wait_s: u64,
     /// Number of shards to read in parallel.
     #[arg(long, default_value_t = CONCURRENCY_DEFAULT, value_parser = clap::value_parser!(u16).range(1..=CONCURRENCY_MAX))]
@@ -142,7 +139,7 @@ impl Backup {
 
     async fn snapshot(&self, job: &Job<'_>, buckets: Buckets) -> Result<Snapshot, Failure> {
         let began_at = rfc3339(SystemTime::now());
-        let hints = self.undelivered_hints(job.cluster).await;
+        let hints = undelivered_hints(job.cluster, self.hints_wait_s).await;
         let progress = job.output.progress(Some(job.shards().into()), "{bar:30} {elapsed} {msg}");
         let shards = stream::iter(0..job.shards()).map(async |shard| {
             let layers = job.back_up(shard).await?;
@@ -171,19 +168,6 @@ impl Backup {
             partial: job.counts.partial.get(),
         };
         Ok(Snapshot { summary, buckets, shards: shards.into_values().collect() })
-    }
-
-    /// Waits for the hints that exist now. Returns how many are left; `None` if that is unknown.
-    async fn undelivered_hints(&self, cluster: &Cluster) -> Option<u64> {
-        let (began, point) = (Instant::now(), cluster.hint_sync_point().await.ok()?);
-        loop {
-            let status = cluster.hint_sync_status(point["id"].as_str()?).await.ok()?;
-            match status["hints"].as_u64()? {
-                0 => return (status["done"] == true).then_some(0),
-                left if began.elapsed().as_secs() >= self.hints_wait_s => return Some(left),
-                _ => tokio::time::sleep(HINTS_POLL).await,
-            }
-        }
     }
 
     async fn report(&self, cluster: &Cluster, succeeded: bool) {

@@ -46,6 +46,22 @@ impl Retention {
     }
 }
 
+/// The `expired` backups that must stay, as each may be the last one from before a data loss. Each
+/// is much larger than all later backups that stay, so there are few.
+fn protected(all: &[Summary], expired: &BTreeSet<String>) -> BTreeSet<String> {
+    let (mut largest, mut protected) = (BTreeMap::new(), BTreeSet::new());
+    for backup in all.iter().rev().filter(|backup| !backup.partial) {
+        let records = largest.entry(backup.cluster).or_insert(0);
+        if !expired.contains(&backup.id) {
+            *records = backup.records.max(*records);
+        } else if backup.suggests_loss(*records) {
+            *records = backup.records;
+            protected.insert(backup.id.clone());
+        }
+    }
+    protected
+}
+
 #[derive(Debug, Args)]
 #[command(group(
     clap::ArgGroup::new("which").required(true).multiple(true).args(["keep_last", "keep_days", "backup"])
@@ -64,6 +80,8 @@ pub(super) struct Prune {
 #[derive(Debug, Serialize)]
 pub(super) struct Pruned {
     deleted: BTreeSet<String>,
+    /// Kept beyond the retention; see [`protected`].
+    protected: BTreeSet<String>,
     kept: usize,
     freed_bytes: u64,
     dry_run: bool,
@@ -80,6 +98,13 @@ impl Prune {
             lock.release().await;
             (pruned?, "deleted")
         };
+        for id in &pruned.protected {
+            output.note(format!(
+                "kept {id}: the later backups have far fewer records. If no data was lost, delete \
+                 it with `atoll backup prune {} --backup {id}`",
+                at.location
+            ));
+        }
         if !output.is_json() {
             pruned.deleted.iter().try_for_each(|id| output.line(format!("{verb} {id}")))?;
             let count = human::counted(pruned.deleted.len() as u64, "backup");
@@ -95,7 +120,10 @@ impl Prune {
         if let Some(unknown) = self.backup.iter().find(|id| !kept.contains(id)) {
             return Err(at.no_such_backup(unknown));
         }
-        let mut deleted = self.retention.expired(&at.summaries().await?.0, SystemTime::now());
+        let (all, _) = at.summaries().await?;
+        let expired = self.retention.expired(&all, SystemTime::now());
+        let protected = protected(&all, &expired);
+        let mut deleted = &expired - &protected;
         deleted.extend(self.backup.iter().cloned());
         kept.retain(|id| !deleted.contains(id));
         let mut unused: BTreeSet<_> = at.layer_ids().await?.into_iter().collect();
@@ -122,7 +150,7 @@ impl Prune {
         };
         let freed = stream::iter(unused).map(free).buffer_unordered(READS_MAX);
         let freed_bytes = freed.try_fold(0, async |sum, bytes| Ok(sum + bytes)).await?;
-        Ok(Pruned { deleted, kept: kept.len(), freed_bytes, dry_run: self.dry_run })
+        Ok(Pruned { deleted, protected, kept: kept.len(), freed_bytes, dry_run: self.dry_run })
     }
 }
 
@@ -132,10 +160,12 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn the_last_complete_backup_of_each_cluster_stays() {
-        let day = |day| SystemTime::UNIX_EPOCH + Duration::from_hours(24) * day;
-        let backup = |(at, cluster, partial): (u32, _, _)| Summary {
+    fn day(day: u32) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_hours(24) * day
+    }
+
+    fn backup((at, cluster, partial): (u32, u128, bool)) -> Summary {
+        Summary {
             id: at.to_string(),
             cluster: ClusterId(cluster),
             cluster_version: Default::default(),
@@ -149,7 +179,28 @@ mod tests {
             hints: None,
             unreadable: 0,
             partial,
-        };
+        }
+    }
+
+    #[test]
+    fn the_last_backup_before_a_loss_stays() {
+        for (records, keep_last, expected) in [
+            ([100, 100, 0, 1], 1, "2"),
+            ([100, 100, 50, 50], 1, ""),
+            ([100, 30, 30, 0], 1, "13"),
+            ([100, 100, 100, 0], 2, ""),
+            ([100, 0, 0, 100], 1, ""),
+        ] {
+            let sized = |(at, records)| Summary { records, ..backup((at, 1, false)) };
+            let all: Vec<_> = (1..).zip(records).map(sized).collect();
+            let retention = Retention { keep_last: Some(keep_last), keep_days: None };
+            let protected = protected(&all, &retention.expired(&all, day(9)));
+            assert_eq!(String::from_iter(protected), expected, "{records:?}");
+        }
+    }
+
+    #[test]
+    fn the_last_complete_backup_of_each_cluster_stays() {
         let all = [(1, 1, false), (2, 2, false), (3, 2, false), (4, 2, false), (5, 2, true)];
         for (keep_last, keep_days, expected) in [
             (None, None, ""),

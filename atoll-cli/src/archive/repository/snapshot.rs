@@ -19,6 +19,9 @@ use crate::output::Failure;
 /// Snapshots that a listing reads at once, to hide the latency of the store.
 pub(crate) const READS_MAX: usize = 16;
 
+/// The factor by which backups may shrink. Expiry and deletes seldom explain more, and data loss does.
+const SHRINK_FACTOR_MAX: u64 = 2;
+
 /// What the commands print about a backup.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Summary {
@@ -44,6 +47,11 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
+    /// True if a later backup with only this many records was probably made after a data loss.
+    pub(crate) fn suggests_loss(&self, later_records: u64) -> bool {
+        self.records > SHRINK_FACTOR_MAX * later_records
+    }
+
     pub(crate) fn ended(&self) -> SystemTime {
         parse_rfc3339(&self.ended_at).unwrap_or(SystemTime::UNIX_EPOCH)
     }

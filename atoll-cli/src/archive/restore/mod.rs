@@ -12,9 +12,10 @@ use std::time::SystemTime;
 use atoll_client::{Client, Regions};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::membership::cluster_view::ClusterView;
-use dynamo_core::repair::survey::restore::fitted;
+use dynamo_core::repair::survey::restore::{fitted, is_readable};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::replica::reconciled;
 use futures_util::{StreamExt, TryStreamExt};
@@ -91,6 +92,12 @@ fn now() -> WallMs {
     WallMs::default().plus(since)
 }
 
+fn too_new() -> Failure {
+    let message = "this backup has formats that the cluster does not allow yet; upgrade it and run \
+                   `atoll upgrade finalize`, or move the data with `atoll export`";
+    Failure::new(exit::CONFLICT, message)
+}
+
 impl Restore {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
         self.source.with(output, async |source| self.restore(source, client, output).await).await
@@ -103,9 +110,7 @@ impl Restore {
         self.source.check_default(source).await?;
         let (backup, ring) = (&source.summary, client.cluster().ring().await?);
         if ring.cluster_version < backup.cluster_version {
-            let message = "this backup has formats that the cluster does not allow yet; upgrade it \
-                           and run `atoll upgrade finalize`, or move the data with `atoll export`";
-            return Err(Failure::new(exit::CONFLICT, message));
+            return Err(too_new());
         }
         if self.deletes() && backup.partial {
             let message = "this backup is partial, and a rollback would delete the objects that \
@@ -125,7 +130,7 @@ impl Restore {
         if let Some(from) = rewritten {
             job.confirm(self.into.as_ref().unwrap_or(from)).await?;
         }
-        let saved = job.check().await?;
+        let saved = job.check(view.cluster_version()).await?;
         if !self.no_buckets && !job.keeps_properties().await? {
             if !self.dry_run {
                 job.restore_locality().await?;
@@ -203,13 +208,17 @@ impl Job<'_> {
 
     /// Reads all that is to be restored, so that a damaged backup changes nothing. Returns the keys
     /// that have values, if the others are to be deleted.
-    async fn check(&self) -> Result<Option<SavedKeys>, Failure> {
+    async fn check(&self, version: ClusterVersion) -> Result<Option<SavedKeys>, Failure> {
         let (mut saved, mut has_values) = (self.options.deletes().then(SavedKeys::new), false);
         let progress =
             self.output.progress(Some(self.parts.len() as u64), "checking {bar:30} {eta}");
         for part in self.parts.clone() {
             let mut records = self.records(part);
             while let Some((object, record)) = records.try_next().await? {
+                // An `atoll` from before 0.4.0 does not record the cluster version in its backups.
+                if !is_readable(&record, version) {
+                    return Err(too_new());
+                }
                 let rule = self.source.buckets.props(object.bucket().as_str()).reconciliation;
                 if !reconciled(record, rule).is_deleted(self.saved_at()) {
                     has_values = true;

@@ -5,7 +5,7 @@
 //! as an initial value. So a repeated rollback counts nothing twice.
 
 use std::cell::RefCell;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use atoll_client::{Bucket, BucketProps, Context, Error, Put, Siblings};
 use bytes::Bytes;
@@ -20,7 +20,7 @@ use tokio::sync::Mutex;
 
 use super::saved_keys::SavedKeys;
 use super::{Job, now};
-use crate::archive::failed;
+use crate::archive::{HINTS_WAIT_S, POLL, failed, undelivered_hints};
 use crate::exit;
 use crate::load::exported::{NO_TYPE, check_new_state};
 use crate::load::object::Object;
@@ -40,6 +40,9 @@ const EXPIRY_TOLERANCE: Duration = Duration::from_secs(5);
 /// The time to live of an object without an expiry, in a bucket where every write gets one.
 const PERMANENT: Duration = Duration::from_secs(request_router::limits::TTL_S_MAX);
 
+/// Time to wait for rebalancing. Restoring the `n` of a deleted bucket starts a short one.
+const REBALANCING_WAIT: Duration = Duration::from_secs(60);
+
 #[derive(Debug, Default, Serialize)]
 struct Counts {
     restored: u64,
@@ -54,6 +57,8 @@ struct Rollback<'a> {
     from: &'a BucketName,
     bucket: Bucket,
     props: BucketProps,
+    /// The replicas that each read waits for.
+    quorum: u8,
     counts: RefCell<Counts>,
     progress: ProgressBar,
 }
@@ -63,7 +68,9 @@ pub(super) async fn run(job: &Job<'_>, from: &BucketName, saved: Option<SavedKey
     let into = job.options.into.as_ref().unwrap_or(from).as_str();
     let (bucket, props) = (job.client.bucket(into), job.target.props(into));
     let progress = job.output.progress(None, "{spinner} {pos} objects {elapsed}");
-    let rollback = Rollback { job, from, bucket, props, counts: RefCell::default(), progress };
+    let hosts = if job.options.rollback { settled_hosts(job).await } else { None };
+    let (quorum, counts) = (rollback_quorum(props, hosts), RefCell::default());
+    let rollback = Rollback { job, from, bucket, props, quorum, counts, progress };
     rollback.check_permissions(saved.is_some()).await?;
     if !job.options.dry_run {
         match patiently(|| async { job.client.cluster().audit_rollback(into).await }).await {
@@ -95,13 +102,39 @@ pub(super) async fn run(job: &Job<'_>, from: &BucketName, saved: Option<SavedKey
     if restored + deleted + failed == 0 {
         job.output.note("nothing differs from this backup; --before selects an earlier one");
     }
-    if !job.client.cluster().health().await.is_ok_and(|health| health.status == "healthy") {
-        job.output.note(
-            "the cluster is not healthy: unwanted writes may still arrive from unreachable hosts \
-             or regions. Check again with --dry-run when they are back",
+    let is_unconfirmed = job.options.rollback && hosts.is_none();
+    if is_unconfirmed {
+        complain(
+            "the result may be incomplete: later writes can still arrive from hints, unreachable \
+             hosts or regions, or rebalancing. Run this again when `atoll health --strict` and \
+             `atoll hints --wait` succeed",
         );
     }
-    Ok(if failed == 0 { exit::OK } else { exit::FAILURE })
+    Ok(match failed {
+        0 if is_unconfirmed => exit::UNAVAILABLE,
+        0 => exit::OK,
+        _ => exit::FAILURE,
+    })
+}
+
+/// The number of hosts, if every earlier write is on a replica that responds. Waits a while for that.
+async fn settled_hosts(job: &Job<'_>) -> Option<usize> {
+    let (cluster, began) = (job.client.cluster(), Instant::now());
+    undelivered_hints(&cluster, HINTS_WAIT_S).await.filter(|hints| *hints == 0)?;
+    let mut health = patiently(|| cluster.health()).await.ok()?;
+    if health.pending_moves > 0 {
+        job.output.note("waiting for rebalancing");
+    }
+    while health.pending_moves > 0 && began.elapsed() < REBALANCING_WAIT {
+        tokio::time::sleep(POLL).await;
+        health = patiently(|| cluster.health()).await.ok()?;
+    }
+    // A cluster with fewer hosts than replicas is never healthy.
+    let is_settled = health.status == "healthy"
+        || (health.nodes_reachable == health.nodes
+            && health.pending_moves == 0
+            && !health.more.contains_key("region_warnings"));
+    usize::try_from(health.nodes).ok().filter(|_| is_settled)
 }
 
 fn status(error: &Error) -> u16 {
@@ -166,9 +199,7 @@ impl Rollback<'_> {
     ) -> Result<bool, Error> {
         let expiries: Option<Vec<_>> = versions.iter().map(|version| version.expires_at).collect();
         let Some(saved) = expiries.into_iter().flatten().max() else { return Ok(false) };
-        let get = || async {
-            self.bucket.get(key).r(rollback_quorum(self.props)).notfound_ok(false).await
-        };
+        let get = || async { self.bucket.get(key).r(self.quorum).notfound_ok(false).await };
         let present = patiently(get).await?.versions;
         let expiry = (0..present.len()).filter_map(|at| present.expiry(at)).max();
         if is_expired || expiry > Some(saved + EXPIRY_TOLERANCE) {
@@ -178,7 +209,7 @@ impl Rollback<'_> {
     }
 
     async fn delete_others(&self, mut saved: SavedKeys) -> Result<(), Failure> {
-        let mut keys = self.bucket.keys().r(rollback_quorum(self.props));
+        let mut keys = self.bucket.keys().r(self.quorum);
         if let Some(prefix) = &self.job.options.prefix {
             keys = keys.prefix(prefix);
         }
@@ -229,10 +260,9 @@ impl Rollback<'_> {
 
     /// False if the key has these versions already.
     async fn write(&self, key: &Bytes, versions: &[Object]) -> Result<bool, Error> {
-        let get =
-            self.bucket.get(key).as_change().r(rollback_quorum(self.props)).notfound_ok(false);
+        let get = self.bucket.get(key).as_change().r(self.quorum).notfound_ok(false);
         // A fallback host does not have the versions of the replica that it replaces.
-        let present = get.pr(rollback_quorum(self.props)).await?;
+        let present = get.pr(self.quorum).await?;
         let is_present = |version| self.is_among(version, &present.versions);
         if versions.len() == present.versions.len() && versions.iter().all(is_present) {
             return Ok(false);

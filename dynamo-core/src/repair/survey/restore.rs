@@ -4,6 +4,7 @@ use std::convert::Infallible;
 
 use bytes::Bytes;
 
+use crate::cluster_version::{ClusterVersion, Format};
 use crate::params::{BucketProps, Quorum, Reconciliation, WriteQuorum};
 use crate::time::WallMs;
 use crate::versions::client_view::{read_view, show_as_change};
@@ -11,7 +12,7 @@ use crate::versions::clock::record::Record;
 use crate::versions::generation::would_undo;
 use crate::versions::messages::coordinate::SiblingView;
 use crate::versions::replica::{joined, reconciled};
-use crate::versions::state::stored::is_delete;
+use crate::versions::state::stored::{has_second_format, is_delete};
 
 /// What a merge changes for the readers of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,9 +75,19 @@ pub fn saved_versions(
     view.siblings.into_iter().zip(values).collect()
 }
 
-/// The replicas that a rollback reads: at least a majority, and enough to overlap every write
-/// quorum. A version that the read misses would survive the rollback.
-pub fn rollback_quorum(props: BucketProps) -> u8 {
+/// True if all hosts of a cluster at `version` can read `record`.
+pub fn is_readable(record: &Record, version: ClusterVersion) -> bool {
+    (version.allows(Format::SecondCrdt) || !has_second_format(record))
+        && (version.allows(Format::Generations) || record.generation().is_first())
+}
+
+/// The replicas that a rollback reads. A version that the read misses would survive, and a request
+/// can lower its `w`. So it reads all, if the cluster's `settled_hosts` respond and hold their data.
+/// Otherwise it reads at least a majority, and enough to overlap the bucket's write quorum.
+pub fn rollback_quorum(props: BucketProps, settled_hosts: Option<usize>) -> u8 {
+    if let Some(hosts) = settled_hosts {
+        return fitted(props, hosts).n;
+    }
     let count = |quorum: Quorum| quorum.resolve(props.n).unwrap_or(1);
     let w = match props.w {
         WriteQuorum::Of(quorum) => count(quorum),
@@ -97,4 +108,43 @@ pub fn fitted(props: BucketProps, hosts: usize) -> BucketProps {
         WriteQuorum::Any => WriteQuorum::Any,
     };
     BucketProps { n, r: fit(props.r), w, pr: props.pr.min(n), pw: props.pw.min(n), ..props }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::{ActorId, NodeId, PutId};
+    use crate::versions::clock::dot::Dot;
+    use crate::versions::clock::dvv::Dvv;
+    use crate::versions::clock::hlc::Hlc;
+    use crate::versions::clock::record::{Content, Sibling, Value};
+    use crate::versions::generation::Generation;
+    use crate::versions::state::STATE_CONTENT_TYPE;
+
+    #[test]
+    fn a_rollback_reads_all_replicas_if_it_can() {
+        for (hosts, expected) in [(Some(5), 3), (Some(1), 1), (None, 2)] {
+            assert_eq!(rollback_quorum(BucketProps::default(), hosts), expected, "{hosts:?}");
+        }
+    }
+
+    #[test]
+    fn new_formats_need_a_finalized_cluster() {
+        let crdt = |format: u8| {
+            let (bytes, content_type) = (vec![format; 32].into(), Some(STATE_CONTENT_TYPE.into()));
+            Content::Value(Value { bytes, content_type, ..Value::default() })
+        };
+        let dot = Dot { actor: ActorId { node: NodeId(1), epoch: 1 }, counter: 1 };
+        let (stamp, first) = (Hlc::at(WallMs(1)), Generation::default());
+        for (content, generation, is_old) in [
+            (crdt(1), first, true),
+            (crdt(2), first, false),
+            (Content::Tombstone, Generation(stamp), false),
+        ] {
+            let version = Sibling { dot, put_id: PutId(1), stamp, generation, content };
+            let record = Record::new(Dvv::new(), [version]);
+            assert_eq!(is_readable(&record, ClusterVersion::FIRST), is_old);
+            assert!(is_readable(&record, ClusterVersion::V0_4));
+        }
+    }
 }

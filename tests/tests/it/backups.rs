@@ -1,0 +1,160 @@
+//! The safeguards of `atoll backup` and `atoll restore`.
+
+#![allow(clippy::unwrap_used, reason = "a test that fails should panic, also in its helpers")]
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tests::harness::{Cluster, Service, eventually};
+
+use crate::scene::scene;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Enough for some in each part of a backup.
+const KEYS: usize = 600;
+
+/// Runs a command in the cluster's directory, and checks its exit code. Returns its output if it
+/// succeeds, and otherwise its errors.
+#[track_caller]
+fn check(cluster: &Cluster, line: &str, exit: i32) -> String {
+    let line = format!("{line} --timeout-ms 30000 --endpoint {}", cluster.router(1));
+    let output = cluster.atoll_in(cluster.data(), &line.split(' ').collect::<Vec<_>>());
+    let [out, errors] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
+    assert_eq!(output.status.code(), Some(exit), "{line:.200}: {out}{errors}");
+    if exit == 0 { out } else { errors }
+}
+
+#[track_caller]
+fn document(cluster: &Cluster, line: &str) -> Value {
+    serde_json::from_str(&check(cluster, &format!("{line} --json"), 0)).unwrap()
+}
+
+fn while_stopped(cluster: &Cluster, service: Service, work: impl FnOnce()) {
+    cluster.dev("stop", 1, &["--service", service.name()]);
+    work();
+    cluster.revive(1, service);
+    eventually("the host serves", PATIENCE, || cluster.atoll(&["list", "s"]).status.success());
+}
+
+fn files(directory: &Path) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path())
+}
+
+/// Takes or restores a snapshot of the storage node.
+fn copy_store(cluster: &Cluster, from: &str, to: &str) {
+    let (from, to) = (cluster.data().join(from), cluster.data().join(to));
+    while_stopped(cluster, Service::Storage, || {
+        fs::remove_dir_all(&to).ok();
+        fs::create_dir(&to).unwrap();
+        for file in files(&from) {
+            fs::copy(&file, to.join(file.file_name().unwrap())).unwrap();
+        }
+    });
+}
+
+/// The journal that an interrupted restore would leave.
+fn journal_of_a_restore(cluster: &Cluster) -> (PathBuf, Vec<u8>) {
+    let read = || {
+        let is_journal = |path: &PathBuf| path.extension().is_some_and(|it| it == "journal");
+        let path = files(&cluster.data().join("b")).find(is_journal)?;
+        fs::read(&path).ok().map(|bytes| (path, bytes))
+    };
+    let mut journal = None;
+    eventually("a restore writes a journal", PATIENCE, || {
+        std::thread::scope(|scope| {
+            let restore = scope.spawn(|| check(cluster, "restore b --concurrency 1", 0));
+            while !restore.is_finished() {
+                journal = read().or(journal.take());
+                std::thread::sleep(Duration::from_millis(5));
+            }
+        });
+        journal.is_some()
+    });
+    journal.unwrap()
+}
+
+#[test]
+fn the_backup_from_before_a_loss_is_kept_and_fully_restored() {
+    let cluster = &scene(1);
+    copy_store(cluster, "host-1/storage", "empty");
+    let lines: Vec<_> = (0..KEYS).map(|key| json!({"k": key}).to_string()).collect();
+    fs::write(cluster.data().join("lines"), lines.join("\n")).unwrap();
+    check(cluster, "load s lines --key k", 0);
+    let good = document(cluster, "backup --out b")["id"].as_str().unwrap().to_owned();
+    let (path, journal) = journal_of_a_restore(cluster);
+    copy_store(cluster, "empty", "host-1/storage");
+
+    let scheduled = document(cluster, "backup --out b --keep-last 1");
+    assert_eq!(scheduled["pruned"]["protected"], json!([good]), "{scheduled}");
+    let refusal = check(cluster, "restore b", 2);
+    assert!(refusal.contains(&format!("{good} has {KEYS}")), "{refusal}");
+
+    // The journal is stale: the cluster has lost the parts that it lists.
+    fs::write(&path, journal).unwrap();
+    check(cluster, &format!("restore b --backup {good}"), 0);
+    assert_eq!(check(cluster, "list s", 0).lines().count(), KEYS);
+    assert!(!path.exists());
+    assert_eq!(document(cluster, "backup --out b --keep-last 1")["pruned"]["kept"], 1);
+}
+
+#[test]
+fn a_rollback_deletes_no_crdt_that_it_cannot_recreate() {
+    let cluster = &scene(1);
+    let change = |key: &str, change: Value| check(cluster, &format!("change s {key} {change}"), 0);
+    let add = |from: u32| {
+        let members: Vec<_> = (from..from + 5_001).map(|member| member.to_string()).collect();
+        change("merged", json!({"add": members}))
+    };
+    let check_survives = |key: &str| {
+        let before = check(cluster, &format!("get s {key}"), 0);
+        let errors = check(cluster, &format!("restore b --bucket s --key {key} --rollback -y"), 1);
+        assert!(errors.contains(&format!("{key} was not restored")), "{errors}");
+        assert_eq!(check(cluster, &format!("get s {key}"), 0), before);
+    };
+    // A merge makes a set with more members than a write may have.
+    copy_store(cluster, "host-1/storage", "empty");
+    add(0);
+    check(cluster, "backup --out b", 0);
+    copy_store(cluster, "empty", "host-1/storage");
+    add(10_000);
+    check(cluster, "restore b", 0);
+    change("cart", json!({"update": {"note": {"set": "x".repeat(9_000)}, "n": {"increment": 1}}}));
+    check(cluster, "backup --out b", 0);
+
+    change("merged", json!({"remove": ["0"]}));
+    check_survives("merged");
+
+    change("cart", json!({"drop": ["note"]}));
+    while_stopped(cluster, Service::Router, || {
+        let path = cluster.data().join("host-1/router.toml");
+        let settings = fs::read_to_string(&path).unwrap();
+        fs::write(path, settings + "\n[limits]\nvalue_bytes = 4096\n").unwrap();
+    });
+    check_survives("cart");
+}
+
+#[test]
+fn a_rollback_succeeds_only_if_no_later_write_can_return() {
+    let cluster = &mut scene(3);
+    check(cluster, "put s k good --w all", 0);
+    check(cluster, "backup --out b", 0);
+    [1, 2].into_iter().for_each(|host| cluster.kill(host, Service::Storage));
+    eventually("host 3 accepts a write alone", PATIENCE, || {
+        cluster.http.put(&cluster.object(3, "s/k?w=1"), "", b"bad").status == 204
+    });
+    cluster.kill(3, Service::Storage);
+    [1, 2].into_iter().for_each(|host| cluster.revive(host, Service::Storage));
+    eventually("two hosts serve", PATIENCE, || cluster.atoll(&["list", "s"]).status.success());
+    let rollback = "restore b --bucket s --rollback -y";
+    let errors = check(cluster, rollback, 75);
+    assert!(errors.contains("may be incomplete"), "{errors}");
+
+    cluster.revive(3, Service::Storage);
+    cluster.await_ready();
+    check(cluster, "hints --wait", 0);
+    check(cluster, rollback, 0);
+    assert_eq!(check(cluster, "get s k --r all", 0).trim(), "good");
+}

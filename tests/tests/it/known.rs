@@ -1,0 +1,30 @@
+//! Expected failures. Each fails with the name of its section in `docs/known-issues.md`.
+
+use std::time::Duration;
+
+use atoll_client::{Client, Mode};
+use tests::harness::Service;
+
+use crate::scene::scene;
+
+#[test]
+#[should_panic(expected = "direct-deletes-not-audited")]
+fn bulk_deletes_are_audited_in_every_client_mode() {
+    let mut cluster = scene(1);
+    cluster.http.parts().0.block_on(async {
+        for (bucket, mode) in [("routed", Mode::Routed), ("direct", Mode::PartitionAware)] {
+            let client = Client::builder().endpoints([cluster.router(1)]).mode(mode);
+            let client = client.timeout(Duration::from_secs(30)).build().unwrap();
+            // Twice the threshold, as the count starts again every minute.
+            for key in 0..200 {
+                client.bucket(bucket).delete(key.to_string()).await.unwrap();
+            }
+        }
+    });
+    cluster.shut_down();
+    let logs = std::fs::read_to_string(cluster.data().join("host-1/audit.log")).unwrap_or_default()
+        + &cluster.log_of(1, Service::Router)
+        + &cluster.log_of(1, Service::Storage);
+    assert!(logs.contains("bulk delete in routed"), "{logs}");
+    assert!(logs.contains("bulk delete in direct"), "direct-deletes-not-audited");
+}
