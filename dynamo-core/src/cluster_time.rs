@@ -225,4 +225,12 @@ mod tests {
         assert_eq!(after(54_000), 54_000, "the answer may be four seconds old");
         assert_eq!((after(1_000), after(99_000)), (50_000, 60_000));
     }
+
+    #[test]
+    #[should_panic(expected = "wrong-expiry-after-start")]
+    fn a_host_never_uses_a_wrong_clock_that_it_starts_with() {
+        let mut agent = Agent::start(-DAY_MS, 3);
+        agent.read(1, 0);
+        assert_eq!(agent.error(-DAY_MS), 0, "wrong-expiry-after-start");
+    }
 }

@@ -60,6 +60,24 @@ known_issues! {
     /// A copy on a node that is no owner stays, and keeps the owners from removing a deleted or
     /// expired record.
     StrayCopyKeepsTombstone = "stray-copy-keeps-tombstone",
+    /// A conversion to a CRDT keeps a plain value that was deleted concurrently.
+    ConversionUndoesDelete = "conversion-undoes-delete",
+    /// An import from Redis recreates a key that was deleted after its check.
+    ImportUndoesDelete = "import-undoes-delete",
+    /// A Redis change replaces a shorter expiry, or none, with the bucket's TTL.
+    BucketTtlReplacesExpire = "bucket-ttl-replaces-expire",
+    /// A host uses its wrong clock until it has compared enough clocks.
+    WrongExpiryAfterStart = "wrong-expiry-after-start",
+    /// An old snapshot passes its check at a peer that knows of no removed tombstones.
+    SnapshotServesDeletedValues = "snapshot-serves-deleted-values",
+    /// A restarted process trusts cached pages that a failed fsync never wrote.
+    CrashAfterFailedFsync = "crash-after-failed-fsync",
+    /// Bulk deletes that bypass the routers leave no audit entry.
+    DirectDeletesNotAudited = "direct-deletes-not-audited",
+    /// The Python client's code `bad_answer` has the hash of its former name.
+    PythonBadAnswerLookup = "python-bad-answer-lookup",
+    /// Concurrent writes each count the initial value of a counter.
+    InitialValueCountsTwice = "initial-value-counts-twice",
 }
 
 /// The known issues that a run has shown, each with the details of its first violation.

@@ -114,3 +114,10 @@ def test_bad_answer_also_equals_its_former_name(connect):
         assert [code == name for name in ("bad_answer", "bad_response", "timeout")] == [True, True, False]
         assert [code != name for name in ("bad_answer", "bad_response", "timeout")] == [False, False, True]
         assert code in {"bad_response"}
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="python-bad-answer-lookup")
+def test_bad_answer_is_found_in_a_set(connect):
+    with Scene(CONTRACT["steps"]) as scene, pytest.raises(AtollError) as raised:
+        connect(scene.add(["login_page"])).bucket("b").get("k")
+    assert raised.value.code in {"bad_answer", "timeout"}

@@ -295,4 +295,20 @@ mod tests {
             assert!(unsynced.kept().bytes <= UNSYNCED_BYTES_MAX);
         }
     }
+
+    #[test]
+    #[should_panic(expected = "crash-after-failed-fsync")]
+    fn a_new_process_reads_only_what_the_disk_has() {
+        let linux = Linux::default();
+        linux.set_len(2).unwrap();
+        let crashing = Unsynced::default().guard(linux.clone()).unwrap();
+        crashing.write(0, b"ab").unwrap();
+        linux.fail(2);
+        crashing.sync_data().unwrap_err();
+
+        let (file, mut read) = (Unsynced::default().guard(linux.clone()).unwrap(), [0; 2]);
+        file.sync_data().unwrap();
+        file.read(0, &mut read).unwrap();
+        assert_eq!(linux.disk(), read, "crash-after-failed-fsync");
+    }
 }

@@ -10,7 +10,12 @@ fn the_page_has_one_section_with_a_test_for_each_known_issue() {
     let mut headings = Vec::new();
     for section in PAGE.split("\n## ").skip(1) {
         let (heading, text) = section.split_once('\n').unwrap();
-        assert!(text.contains("\nTest: "), "the section {heading} names no test");
+        let line = text.lines().find(|line| line.starts_with("Test: ")).unwrap_or_default();
+        let [_, test, _, file, _] = line.split('`').collect::<Vec<_>>()[..] else {
+            panic!("the section {heading} names no test");
+        };
+        let source = std::fs::read_to_string(format!("{}/../{file}", env!("CARGO_MANIFEST_DIR")));
+        assert!(source.is_ok_and(|it| it.contains(&format!(" {test}("))), "{file} lacks {test}");
         headings.push(heading);
     }
     let mut names: Vec<&str> = KnownIssue::ALL.iter().map(|issue| issue.name()).collect();

@@ -71,3 +71,27 @@ fn a_checkout_at_a_host_without_the_cart_keeps_what_it_has_not_seen() {
     check_out_elsewhere(&mut replicas);
     assert_eq!(replicas.read(2), Some(json!(["pen"])), "lww-checkout-takes-unseen");
 }
+
+#[test]
+#[should_panic(expected = "conversion-undoes-delete")]
+fn a_delete_removes_the_value_that_is_being_converted() {
+    let mut replicas = Replicas { converts: true, ..Replicas::new(Siblings) };
+    replicas.put(0, Some(r#"["book"]"#));
+    replicas.heal();
+    replicas.put(0, None);
+    replicas.change(1, &json!({"add": ["pen"]})).unwrap();
+    replicas.heal();
+    assert_eq!(replicas.read(2), Some(json!(["pen"])), "conversion-undoes-delete");
+}
+
+#[test]
+#[should_panic(expected = "initial-value-counts-twice")]
+fn concurrent_imports_count_once_in_the_first_format() {
+    let mut replicas =
+        Replicas { is_initial: true, format: Format::First, ..Replicas::new(Siblings) };
+    for at in [0, 1] {
+        replicas.change(at, &json!({"increment": 5})).unwrap();
+    }
+    replicas.heal();
+    assert_eq!(replicas.read(2), Some(json!(5)), "initial-value-counts-twice");
+}
