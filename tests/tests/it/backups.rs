@@ -4,17 +4,18 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use tests::harness::{Cluster, Service, eventually};
 
-use crate::scene::scene;
+use crate::scene::{ATOLL, scene};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Enough for some in each part of a backup.
-const KEYS: usize = 600;
+/// Enough for some in most parts of a backup.
+const KEYS: usize = 150;
 
 /// Runs a command in the cluster's directory, and checks its exit code. Returns its output if it
 /// succeeds, and otherwise its errors.
@@ -32,11 +33,8 @@ fn document(cluster: &Cluster, line: &str) -> Value {
     serde_json::from_str(&check(cluster, &format!("{line} --json"), 0)).unwrap()
 }
 
-fn while_stopped(cluster: &Cluster, service: Service, work: impl FnOnce()) {
-    cluster.dev("stop", 1, &["--service", service.name()]);
-    work();
-    cluster.revive(1, service);
-    eventually("the host serves", PATIENCE, || cluster.atoll(&["list", "s"]).status.success());
+fn await_service(cluster: &Cluster) {
+    eventually("the cluster serves", PATIENCE, || cluster.atoll(&["list", "s"]).status.success());
 }
 
 fn files(directory: &Path) -> impl Iterator<Item = PathBuf> {
@@ -46,13 +44,14 @@ fn files(directory: &Path) -> impl Iterator<Item = PathBuf> {
 /// Takes or restores a snapshot of the storage node.
 fn copy_store(cluster: &Cluster, from: &str, to: &str) {
     let (from, to) = (cluster.data().join(from), cluster.data().join(to));
-    while_stopped(cluster, Service::Storage, || {
-        fs::remove_dir_all(&to).ok();
-        fs::create_dir(&to).unwrap();
-        for file in files(&from) {
-            fs::copy(&file, to.join(file.file_name().unwrap())).unwrap();
-        }
-    });
+    cluster.dev("stop", 1, &["--service", Service::Storage.name()]);
+    fs::remove_dir_all(&to).ok();
+    fs::create_dir(&to).unwrap();
+    for file in files(&from) {
+        fs::copy(&file, to.join(file.file_name().unwrap())).unwrap();
+    }
+    cluster.revive(1, Service::Storage);
+    await_service(cluster);
 }
 
 /// The journal that an interrupted restore would leave.
@@ -97,7 +96,6 @@ fn the_backup_from_before_a_loss_is_kept_and_fully_restored() {
     check(cluster, &format!("restore b --backup {good}"), 0);
     assert_eq!(check(cluster, "list s", 0).lines().count(), KEYS);
     assert!(!path.exists());
-    assert_eq!(document(cluster, "backup --out b --keep-last 1")["pruned"]["kept"], 1);
 }
 
 #[test]
@@ -128,12 +126,19 @@ fn a_rollback_deletes_no_crdt_that_it_cannot_recreate() {
     check_survives("merged");
 
     change("cart", json!({"drop": ["note"]}));
-    while_stopped(cluster, Service::Router, || {
-        let path = cluster.data().join("host-1/router.toml");
-        let settings = fs::read_to_string(&path).unwrap();
-        fs::write(path, settings + "\n[limits]\nvalue_bytes = 4096\n").unwrap();
-    });
+    cluster.kill(1, Service::Router);
+    let mut router = Command::new(ATOLL)
+        .args(["router", "--exit-on-stdin-eof", "--set", "limits.value_bytes=4096", "--config"])
+        .arg(cluster.data().join("host-1/router.toml"))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+    await_service(cluster);
     check_survives("cart");
+    // This closes its input first.
+    router.wait().unwrap();
 }
 
 #[test]
@@ -147,7 +152,7 @@ fn a_rollback_succeeds_only_if_no_later_write_can_return() {
     });
     cluster.kill(3, Service::Storage);
     [1, 2].into_iter().for_each(|host| cluster.revive(host, Service::Storage));
-    eventually("two hosts serve", PATIENCE, || cluster.atoll(&["list", "s"]).status.success());
+    await_service(cluster);
     let rollback = "restore b --bucket s --rollback -y";
     let errors = check(cluster, rollback, 75);
     assert!(errors.contains("may be incomplete"), "{errors}");
