@@ -1,20 +1,49 @@
-# The entry points of this repository. `just --list` prints them.
+# Development commands. `just --list` shows them.
 
-# All that continuous integration checks. Needs root.
+set positional-arguments
+
+# Runs everything that CI runs. Needs root.
 check:
     .ci/run
 
-# A small change: formatting, lints and unit tests of the crates that it touches.
-quick *COMMIT:
-    .ci/quick {{COMMIT}}
+# Checks formatting, lints, types, licences and API docs.
+lint:
+    cargo fmt --all --check
+    cargo fmt --manifest-path tests/fuzz/Cargo.toml --check
+    .ci/venv ruff check --quiet
+    .ci/venv mypy
+    npx --yes @biomejs/biome@2.6.11 lint request-router/assets tests
+    .ci/venv cargo deny --log-level error --locked check licenses bans sources
+    cargo clippy --workspace --all-targets --locked -- -D warnings
+    cargo clippy --manifest-path tests/fuzz/Cargo.toml --target-dir "${CARGO_TARGET_DIR:-target}" --no-default-features --locked -- -D warnings
+    RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
 
-# The protocol simulation over COUNT random seeds, and the checks of the simulation itself.
+# Runs the Rust tests.
+test-rust *ARGS:
+    cargo test --workspace --locked "$@"
+
+# Runs system tests with pytest, for example `just test -m ci`. Most need root. See tests/README.md.
+test +ARGS:
+    @.ci/venv pytest "$@"
+
+# Runs formatting, lints and unit tests for the crates changed since COMMIT.
+quick *COMMIT:
+    .ci/quick "$@"
+
+# Runs the protocol simulation with COUNT random seeds.
 sim COUNT="2000":
     ATOLL_SIM_SEEDS={{COUNT}} cargo test --release --locked -p simulation -- --nocapture
 
-# Fuzzers on the parsers: `just fuzz [SECONDS] [TARGET...]`. Each takes ten minutes of CPU time by default.
-fuzz *ARGS:
-    tests/fuzz/run {{ARGS}}
+# Fuzzes the given parsers, or all of them, for SECONDS of CPU time each.
+fuzz SECONDS="600" *TARGETS: (_suite "fuzz" "--set" "seconds=" + SECONDS "-k" replace(TARGETS, " ", " or "))
+
+# Runs a benchmark, for example `just cost ATOLL --beside OTHER --peers etcd,cassandra,valkey`. Without arguments, lists the others.
+cost *ARGS:
+    @python3 -m tests.cost "$@"
+
+# Regenerates `dashboards`, the chart's `readme`, or the `metrics` or `settings` page.
+generate +ARGS:
+    @.ci/venv python -m tests.generate "$@"
 
 # Builds the documentation site in target/site, and checks its links.
 site:
@@ -24,61 +53,19 @@ site:
 workflows:
     .ci/tool actionlint
 
-# Hosts in network namespaces that are cut, wiped, rotten, full and resized. Needs root.
-chaos:
-    tests/chaos/run
-
-# Faults alone and in pairs against workloads of applications, and one table of what became of their writes. Needs root.
-hostile *ARGS:
-    tests/chaos/run --release "hostile.py {{ARGS}}"
-
-# What earlier releases must find unchanged: their data, and a rolling upgrade and back. Needs root.
-compat:
-    tests/compat/run data
-    tests/compat/run upgrade
-    tests/compat/run names
-
-# What a request costs: `just cost ATOLL --beside OTHER --peers etcd,cassandra,valkey`, or `just cost instructions|paper|tail|changes|redis|cold|hosts|buckets|large ATOLL`. Takes minutes.
-cost *ARGS:
-    tests/cost/run {{ARGS}}
-
-# The web console in a real browser; writes screenshots.
-console *ARGS:
-    tests/console/run {{ARGS}}
-
-# Real applications and a real Valkey beside the Redis listener.
-sessions *ARGS:
-    tests/sessions/run {{ARGS}}
-
-# Bill of materials and licences of a release, for the image.
+# Writes the bill of materials and the licence notices for the image.
 supply *DIR:
-    docker/supply_chain.py {{DIR}}
+    docker/supply_chain.py "$@"
 
-# The Debian package and the tarball; `just package --bin FILE` packs a program with shared libraries.
+# Builds the Debian package and the tarball. `--bin FILE` packages an existing binary.
 package *ARGS:
-    packaging/build {{ARGS}}
+    packaging/build "$@"
 
-# What a cluster spends its time in, for the compiler of a release.
+# Records a profile for profile-guided optimization.
 profile:
     docker/make-profile
 
-# The Helm chart, without a cluster.
-chart:
-    tests/deploy/run chart
-
-# Dashboards and alert rules on a real cluster under load.
-monitoring:
-    tests/deploy/run monitoring
-
-# The image and three hosts of containers. Needs root; `just compose --bin DIR` takes static binaries.
-compose *ARGS:
-    tests/deploy/run compose {{ARGS}}
-
-# The image from the sources, without a registry. Needs root.
-dockerfile:
-    tests/deploy/run dockerfile
-
-# A three-host cluster on this machine.
+# Starts a three-host cluster on this machine.
 dev:
     cargo run -- dev
 
@@ -106,60 +93,28 @@ nightly-properties:
 nightly-aged-sim:
     ATOLL_SIM_DAYS=1095 ATOLL_SIM_COUNTERS=250 cargo test --release --locked -p simulation aged_runs
 
-nightly-fuzz:
-    tests/fuzz/run 60
-
-nightly-console:
-    tests/console/run
-
-nightly-sessions:
-    tests/sessions/run all
-
-nightly-chaos:
-    tests/chaos/run
-
-nightly-regions:
-    tests/chaos/run "hostile.py copies" regions.py linking.py recovery.py recipes.py
-
-nightly-backups:
-    tests/backups/run --objects 1000000
-
-nightly-aged:
-    tests/chaos/run --release aged.py
-
-nightly-scale:
-    tests/chaos/run --release many.py "space.py 400 1000"
-
-nightly-reliability:
-    tests/deploy/run reliability
-
-nightly-upgrade:
-    tests/compat/run upgrade
-
-nightly-key-index:
-    tests/compat/run names
-
-nightly-dockerfile:
-    tests/deploy/run dockerfile
-
-nightly-compose:
-    tests/deploy/run compose
-
-nightly-pods:
-    tests/deploy/run pods
-
-nightly-crates:
-    tests/deploy/run crates
-
-nightly-openapi:
-    tests/deploy/run clients
-
 nightly-generated-clients:
     cargo build --locked -p atoll-cli
     ATOLL_BINARY=target/debug/atoll examples/generated-clients/check
 
-nightly-proxies:
-    tests/deploy/run proxies
+_suite MARKER *ARGS:
+    @.ci/venv pytest --verbose --capture=no -m "$@"
 
-nightly-performance:
-    tests/deploy/run performance
+nightly-fuzz: (_suite "fuzz")
+nightly-console: (_suite "console")
+nightly-sessions: (_suite "sessions")
+nightly-chaos: (_suite "chaos")
+nightly-regions: (_suite "regions")
+nightly-backups: (_suite "backups" "--release" "--set=objects=1000000")
+nightly-aged: (_suite "aged" "--release")
+nightly-scale: (_suite "scale" "--release")
+nightly-reliability: (_suite "reliability" "--release")
+nightly-upgrade: (_suite "upgrade")
+nightly-key-index: (_suite "key_index")
+nightly-dockerfile: (_suite "dockerfile")
+nightly-compose: (_suite "compose")
+nightly-pods: (_suite "pods")
+nightly-crates: (_suite "crates")
+nightly-openapi: (_suite "openapi")
+nightly-proxies: (_suite "proxies")
+nightly-performance: (_suite "performance")

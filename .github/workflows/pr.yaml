@@ -24,8 +24,15 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
+          # The upgrade test builds the last release from the history.
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/setup
       - run: just workflows
       - run: just check
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: console-screenshots
+          if-no-files-found: ignore
+          path: target/console-screenshots

@@ -1,5 +1,5 @@
 # Every setting of the chart. The `@param` comments generate the table in README.md: regenerate it with
-# `tests/deploy/run readme` after a change here, and keep values.schema.json in sync.
+# `just generate readme` after a change here, and keep values.schema.json in sync.
 
 ## @section Image
 

@@ -8,12 +8,13 @@ import subprocess
 import tempfile
 import threading
 import time
-import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 from pathlib import Path
 
-from harness import Dev, eventually, free_base, free_ports
+from tests.support.harness import Dev, eventually, free_base, free_ports
+from tests.support.http import fetch
+from tests.support.tools import conda
 
 # Nothing of the caller's cloud account reaches a test.
 CLEAN = {"PATH": os.environ["PATH"], "AWS_EC2_METADATA_DISABLED": "true"}
@@ -30,7 +31,7 @@ class Cluster:
         self.url, self.env = f"http://127.0.0.1:{port}", dict(CLEAN)
 
     def start(self, *words):
-        command = [self.binary, "--endpoint", self.url, "--timeout-ms", "30000", *map(str, words)]
+        command = [str(self.binary), "--endpoint", self.url, "--timeout-ms", "30000", *map(str, words)]
         if any(word.startswith("s3:") for word in command):
             assert {"AWS_ENDPOINT_URL", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"} <= self.env.keys()
         return subprocess.Popen(command, env=self.env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
@@ -69,8 +70,7 @@ class Cluster:
 
     def send(self, lines):
         body = "\n".join(map(json.dumps, lines)).encode()
-        with urllib.request.urlopen(f"{self.url}/v1/batch?timeout_ms=30000", body, 60) as response:
-            return [json.loads(line) for line in response]
+        return [json.loads(line) for line in fetch("POST", f"{self.url}/v1/batch?timeout_ms=30000", body, timeout=60).body.splitlines()]
 
     def write(self, op, bucket, keys, **fields):
         lines = [{"op": op, "bucket": bucket, "key": key, **fields} for key in keys]
@@ -91,8 +91,8 @@ class Cluster:
         assert found == state, (bucket, len(found), len(state), [line[:200] for line in sorted(set(found) ^ set(state))[:8]])
 
     def metric(self, name, offset=11):
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.port + offset}/metrics", timeout=30) as response:
-            return float(re.search(rf"^{name} (\S+)", response.read().decode(), re.MULTILINE)[1])
+        response = fetch("GET", f"http://127.0.0.1:{self.port + offset}/metrics", timeout=30)
+        return float(re.search(rf"^{name} (\S+)", response.text, re.MULTILINE)[1])
 
     def fill(self, bucket, count):
         self.write("put", bucket, names("order", count), value="paid", content_type="text/plain", meta={"by": "alice"})
@@ -146,9 +146,6 @@ def cluster(binary, hosts=3, *options):
 @contextlib.contextmanager
 def minio(client, tls=False):
     """MinIO on loopback with the bucket `backups`, and its settings for `client`. Yields the directory of the bucket."""
-    prefix = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache"), "atoll-backups/minio")
-    if not (prefix / "bin/minio").exists():
-        subprocess.run(["micromamba", "create", "-qy", "-p", prefix, "--override-channels", "-c", "conda-forge", "minio-server"], check=True)
     port, data, certs = free_ports("127.0.0.1", [50]) + 50, client.folder / "minio", client.folder / "certs"
     data.mkdir()
     certs.mkdir()
@@ -161,7 +158,7 @@ def minio(client, tls=False):
         client.env["AWS_CA_BUNDLE"] = str(certs / "public.crt")
         create += ["--cacert", certs / "public.crt"]
     env = CLEAN | {"HOME": str(client.folder), "MINIO_ROOT_USER": user, "MINIO_ROOT_PASSWORD": password, "MINIO_BROWSER": "off", "MINIO_UPDATE": "off"}
-    command = [prefix / "bin/minio", "server", "--quiet", "--address", f"127.0.0.1:{port}", "--certs-dir", certs, data]
+    command = [conda("minio-server") / "minio", "server", "--quiet", "--address", f"127.0.0.1:{port}", "--certs-dir", certs, data]
     with subprocess.Popen(command, env=env, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as server:
         try:
             eventually("MinIO creates the bucket", lambda: subprocess.run(create, env=CLEAN, check=False).returncode == 0)

@@ -16,10 +16,10 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from harness import eventually
-from hosts import SERVICES, STORAGE, Hosts, get_json, sh
-from reference import SESSIONS, Cut, Place
-from wipe import named, strike_off
+from tests.chaos.reference import SESSIONS, Cut, Place
+from tests.support.harness import eventually
+from tests.support.hosts import SERVICES, STORAGE, Hosts, named, sh, strike_off
+from tests.support.http import get_json
 
 DAY_S = 86_400
 WORKER = "anti-entropy-worker"
@@ -48,7 +48,7 @@ class Calendar:
     def __init__(self, folder: Path) -> None:
         self.file, self.ahead_s, self.day = folder / "time", 0, 0
         libraries = list(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
-        assert libraries, "libfaketime is missing; tests/chaos/run installs it"
+        assert libraries, "libfaketime is missing"
         self.environment = {
             "LD_PRELOAD": str(libraries[0]),
             "FAKETIME_TIMESTAMP_FILE": str(self.file),

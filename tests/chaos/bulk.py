@@ -1,7 +1,6 @@
 """A workload of batches, listings, exports and watches. Each answer is judged by `ledger.py` as it comes. A refusal is never wrong."""
 
 import collections
-import http.client
 import itertools
 import json
 import random
@@ -12,9 +11,10 @@ from collections.abc import Callable, Collection, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Self
 
-from hosts import Hosts, eventually
-from ledger import History, Write
-from workloads import OK, REFUSED, UNKNOWN, Door
+from tests.chaos.ledger import History, Write
+from tests.chaos.workloads import OK, REFUSED, UNKNOWN, Door
+from tests.support.harness import eventually
+from tests.support.hosts import Hosts
 
 # The keys of each bucket. Only busy ones are written while faults last: no later write hides what became of the others.
 LIVING, DELETED, BUSY = ([f"{kind}-{i}" for i in range(count)] for kind, count in (("living", 60), ("deleted", 20), ("busy", 20)))
@@ -26,7 +26,6 @@ WRITE_PAUSE_S, READ_PAUSE_S = 0.1, 0.4
 TIMEOUT_MS = 8000
 # The exit code of an export that finds neither objects nor properties.
 NO_BUCKET = 3
-NO_ANSWER = (OSError, http.client.HTTPException)
 
 # The values of keys, as `History.judge` takes them.
 Answers = dict[str, list[str] | None]
@@ -112,7 +111,7 @@ class Bulk:
             status, _, body = door.ask("POST", f"/v1/batch?timeout_ms={TIMEOUT_MS}{query}", "".join(json.dumps(line) + "\n" for line in lines))
         except ConnectionRefusedError:
             return [{"outcome": "not_applied"}] * len(lines)
-        except NO_ANSWER:
+        except OSError:
             return [{}] * len(lines)
         assert status == 200 or status >= 500, body
         return [json.loads(line) for line in body.splitlines()] if status == 200 else [json.loads(body)] * len(lines)
@@ -194,13 +193,7 @@ class Bulk:
         """Reads a bucket in every way, at once. If it must answer, a refused request is repeated."""
         door = Door(self.hosts)
         for reading in self.readings():
-            def is_done(reading: Callable[[Door, str], bool] = reading) -> bool:
-                try:
-                    return reading(door, bucket) or not must_answer
-                except http.client.HTTPException:
-                    return False
-
-            eventually(f"{bucket} answers {reading.__name__}", is_done)
+            eventually(f"{bucket} answers {reading.__name__}", lambda reading=reading: reading(door, bucket) or not must_answer)
 
     def conclude(self) -> None:
         """Ends the writes. Then every key must be right at its own replicas, and every watch must tell the last state."""
@@ -234,7 +227,7 @@ class Bulk:
         while not self.is_over.wait(READ_PAUSE_S):
             try:
                 random.choice(self.readings())(door, random.choice(self.buckets))
-            except NO_ANSWER:
+            except OSError:
                 continue
 
     def _watch(self, bucket: str) -> None:

@@ -1,7 +1,6 @@
-"""The workload of `aged.py`: customers of a shop, who know nothing of faults. Each has a cart, a wish list, a note and a session, and all count
+"""The workload of `test_aged.py`: customers of a shop, who know nothing of faults. Each has a cart, a wish list, a note and a session, and all count
 their page views in one map. A customer mostly reaches the same host, and sometimes acts on a page that was opened days ago."""
 
-import http.client
 import itertools
 import json
 import random
@@ -9,10 +8,10 @@ import uuid
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from aging import DAY_S, Host, Regions
-from merging import ATTEMPTS, overall
-from reference import CARTS, LIFE_DAYS, LISTS, NOTES, SESSIONS, VIEWS, History, Op
-from workloads import OK, REFUSED, UNKNOWN, Door
+from tests.chaos.aging import DAY_S, Host, Regions
+from tests.chaos.merging import ATTEMPTS, overall
+from tests.chaos.reference import CARTS, LIFE_DAYS, LISTS, NOTES, SESSIONS, VIEWS, History, Op
+from tests.chaos.workloads import OK, REFUSED, UNKNOWN, Door
 
 TTL_S = LIFE_DAYS * DAY_S + DAY_S // 2
 ARTICLES = [f"article-{number}" for number in range(20)]
@@ -149,7 +148,7 @@ class Customer:
         for host in (self.host, *self.random.choices(near, k=ATTEMPTS - 1)):
             try:
                 status, _, text = self.door(host).ask(method, path, json.dumps(body) if isinstance(body, dict) else body, headers)
-            except (OSError, http.client.HTTPException) as error:
+            except OSError as error:
                 outcomes.append(REFUSED if isinstance(error, ConnectionRefusedError) else UNKNOWN)
             else:
                 is_absent = (method, status) == ("PATCH", 404)

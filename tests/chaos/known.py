@@ -3,9 +3,10 @@ docs/known-issues.md has a section of that name, so the scenarios fail on it onc
 
 import re
 from collections.abc import Collection
-from pathlib import Path
 
-PAGE = Path(__file__).resolve().parents[2] / "docs/known-issues.md"
+from tests.support.tools import ROOT
+
+PAGE = ROOT / "docs/known-issues.md"
 
 
 def listed() -> Collection[str]:

@@ -1,7 +1,4 @@
-"""Workloads of changes and touches, with their checks. A request that was not acknowledged is repeated under its Idempotency-Key.
-
-`self_test` shows each check bad histories that it must refuse.
-"""
+"""Workloads of changes and touches, with their checks. A request that was not acknowledged is repeated under its Idempotency-Key."""
 
 import collections
 import itertools
@@ -9,8 +6,7 @@ import json
 import random
 import uuid
 
-import known
-from workloads import OK, REFUSED, UNKNOWN, Door, Verdict, Workload
+from tests.chaos.workloads import OK, REFUSED, UNKNOWN, Door, Verdict, Workload
 
 ATTEMPTS = 3
 # So many acknowledged requests are repeated too, as if the response had been lost.
@@ -143,40 +139,3 @@ class Sessions(Workload):
 
 
 ALL = (Counters, Members, Sessions)
-
-
-def self_test() -> None:
-    """Each case has a history, the values of its key, and what is wrong, if anything."""
-    assert [overall(outcomes) for outcomes in ([UNKNOWN, OK], [UNKNOWN, REFUSED], [REFUSED])] == [OK, UNKNOWN, REFUSED]
-    counted, busy = [(2, OK), (1, OK), (1, UNKNOWN), (0, REFUSED)], [(1, OK)] * Counters.REMEMBERED
-    added, touched = ("add", "a", 1, OK), [("login", OK), ("touch", OK)]
-    retried, removed = ("add", "a", 2, OK), ("remove", "a", 1, OK)
-    others = [("add", number, 1, UNKNOWN) for number in range(Members.REMEMBERED)]
-    for workload, history, values, wrong in (
-        (Counters, counted, ["2"], None),
-        (Counters, counted, ["3"], None),
-        (Counters, counted, ["1"], "lost"),
-        (Counters, counted[1:], [], "lost"),
-        (Counters, counted, ["4"], "counted too often"),
-        (Counters, [(2, OK), *busy], ["18"], "increment-counts-twice"),
-        (Counters, [(1, OK), *busy], ["18"], "counted too often"),
-        (Members, [added], ['["a"]'], None),
-        (Members, [added], ["[]"], "lost"),
-        (Members, [added, removed], ["[]"], None),
-        (Members, [retried, removed], ['["a"]'], "resurrected"),
-        (Members, [added, removed, *others], ['["a"]'], "resurrected"),
-        (Members, [retried, removed, *others], ['["a"]'], "removed-change-returns"),
-        (Members, [added, ("remove", "a", 1, UNKNOWN)], ["[]"], None),
-        (Members, [added, ("remove", "a", 1, UNKNOWN)], ['["a"]'], None),
-        (Members, [added, ("remove", "a", 0, REFUSED)], ["[]"], "refused but applied"),
-        (Members, [("add", "a", 0, REFUSED)], ['["a"]'], "refused but applied"),
-        (Sessions, touched, ["user"], None),
-        (Sessions, touched, [], "lost"),
-        (Sessions, [*touched, ("logout", REFUSED)], [], "lost"),
-        (Sessions, [*touched, ("logout", UNKNOWN)], [], None),
-        (Sessions, [*touched, ("logout", OK)], [], None),
-        (Sessions, [*touched, ("logout", OK), ("touch", OK)], ["user"], "resurrected"),
-        (Sessions, [("login", REFUSED)], ["user"], "refused but applied"),
-    ):
-        found = workload.check([("k", *write) for write in history], {"k": values})
-        assert +found == ({wrong: 1} if wrong else {}) and found.is_good() == (not wrong or wrong in known.listed()), (workload, history, values, found)

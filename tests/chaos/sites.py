@@ -1,7 +1,6 @@
 """Two clusters of `hosts.py` as sites: the long line between them, the shop at each, and what an operator does there."""
 
 import fcntl
-import http.client
 import json
 import math
 import os
@@ -15,16 +14,22 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Self
-from urllib.error import HTTPError
 from urllib.parse import urlencode
 
-from hosts import ROUTER, STORAGE, SUBNET, Hosts, eventually, get_json, post_json, run, sh
+from tests.support.harness import eventually
+from tests.support.hosts import ROUTER, STORAGE, SUBNET, Hosts, run, sh
+from tests.support.http import StatusError, get_json, post_json, request
+from tests.support.tools import ROOT
 
 ROUND_TRIP_S = 0.08
 # A busy machine gets time for each request. It is less than the patience of a `Door`.
 TIMEOUT_MS = 9_000
 WORKER = "anti-entropy-worker"
-SHOP = Path(__file__).resolve().parents[2] / "examples/shop/shop.py"
+SHOP = ROOT / "examples/shop/shop.py"
+# The shortest that can be set. A tombstone also stays that long after a host has first heard of it.
+GRACE_S = 90
+# Gossip and exchanges are rarer than in other scenarios, as six hosts share the machine.
+SETTINGS = {WORKER: {"tombstone_grace_s": GRACE_S, "exchange_interval_s": 5}, "membership": {"gossip_interval_ms": 1000}}
 LWW_BUCKETS = ("sessions", "latest")
 
 
@@ -120,13 +125,8 @@ class Site:
 
     def visit(self, path: str, cookie: str = "", form: dict[str, str] | None = None) -> tuple[int, str, str]:
         """Gets a page of the shop, or sends a form. Returns the status, the page and the new cookie."""
-        link = http.client.HTTPConnection(self.shop_address, timeout=60)
-        try:
-            link.request("POST" if form else "GET", path, form and urlencode(form), {"Cookie": cookie})
-            answer = link.getresponse()
-            return answer.status, answer.read().decode(), answer.getheader("Set-Cookie", "").split(";")[0]
-        finally:
-            link.close()
+        answer = request("POST" if form else "GET", f"http://{self.shop_address}{path}", form and urlencode(form), {"Cookie": cookie}, 60)
+        return answer.status, answer.text, answer.headers.get("set-cookie", "").split(";")[0]
 
     def link(self, other: Self) -> None:
         """The steps of docs/regions.md, for routers that ask for no API key."""
@@ -186,7 +186,7 @@ class Site:
         def at(k: int) -> str | None:
             try:
                 return get_json(f"{self.hosts.url(k, STORAGE)}/v1/replica/kv/{name}", 20)["digest"]
-            except HTTPError as error:
+            except StatusError as error:
                 if error.code != 404:
                     raise
                 return None

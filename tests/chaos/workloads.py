@@ -1,19 +1,16 @@
 """Workloads like those of applications, with checks of what must hold of each in the end. Each workload remembers every write with its outcome;
-its check compares that with what is stored when all faults are over.
-
-`self_test` shows each check a bad history that it must refuse.
-"""
+its check compares that with what is stored when all faults are over."""
 
 import base64
 import collections
-import http.client
 import json
 import random
 import sys
 import threading
 import time
 
-import known
+from tests.chaos import known
+from tests.support.http import Client
 
 CLIENTS = 2
 KEYS = 4
@@ -44,20 +41,15 @@ class Door:
         self.problems = []
 
     def ask(self, method, path, body=None, headers=None):
-        """Status, headers in lower case, body; an `OSError` or `HTTPException` if there is no answer."""
+        """Status, headers in lower case, body; an `OSError` if there is no answer."""
         serving = list(self.hosts.numbers())
         for gone in self.links.keys() - serving:
             self.links.pop(gone).close()
         k = self.only or random.choice(serving)
-        link = self.links.setdefault(k, http.client.HTTPConnection(self.hosts.address(k, 7700), timeout=10))
+        link = self.links.setdefault(k, Client(self.hosts.address(k, 7700), timeout=10))
         began = time.monotonic()
         try:
-            link.request(method, path, body, headers or {})
-            answer = link.getresponse()
-            return answer.status, {name.lower(): value for name, value in answer.getheaders()}, answer.read()
-        except (OSError, http.client.HTTPException):
-            link.close()
-            raise
+            return link.request(method, path, body, headers)
         finally:
             # A router that is gone refuses at once; its clients go to the next one.
             self.longest_s = max(self.longest_s, time.monotonic() - began)
@@ -68,7 +60,7 @@ class Door:
             status, answered, text = self.ask(method, path, body, headers)
         except ConnectionRefusedError:
             return REFUSED, {}
-        except (OSError, http.client.HTTPException) as error:
+        except OSError as error:
             self.problems.append(repr(error))
             return UNKNOWN, {}
         if status < 300:
@@ -80,7 +72,7 @@ class Door:
         """The values under a key and the headers, or None if that is not known now."""
         try:
             status, headers, body = self.ask("GET", path, headers=sent)
-        except (OSError, http.client.HTTPException) as error:
+        except OSError as error:
             self.problems.append(repr(error))
             return None
         if status == 404:
@@ -285,24 +277,3 @@ class Expiry(Workload):
 
 
 ALL = (Sets, Conditional, Registers, Deletes, Expiry)
-
-
-def self_test():
-    """A check that takes these for good finds nothing."""
-    sets = [("k", "a", OK), ("k", "b", REFUSED)]
-    registers = [("k", "1", OK), ("k", "2", OK), ("k", "3", REFUSED)]
-    deletes = [("k", "1", OK), ("k", None, OK), ("k", "3", REFUSED)]
-    expiry = [("long", "3600", OK), ("short", "1", OK), ("never", "3600", REFUSED)]
-    gone = {"long": ["3600"], "short": [], "never": []}
-    for workload, history, good, bad in (
-        (Sets, sets, {"k": ['["a"]']}, [({"k": ["[]"]}, "lost"), ({"k": ['["a", "b"]']}, "refused but applied")]),
-        (Registers, registers, {"k": ["2"]}, [({"k": ["1"]}, "lost"), ({"k": []}, "lost"), ({"k": ["3"]}, "refused but applied")]),
-        (Deletes, deletes, {"k": []}, [({"k": ["1"]}, "resurrected"), ({"k": ["3"]}, "refused but applied")]),
-        (Deletes, deletes[:1], {"k": ["1"]}, [({"k": []}, "lost")]),
-        (Expiry, expiry, gone, [(gone | {"long": []}, "lost"), (gone | {"short": ["1"]}, "resurrected"),
-                                (gone | {"never": ["3600"]}, "refused but applied")]),
-    ):
-        assert workload.check(history, good).is_good(), (workload, good)
-        for stored, what in bad:
-            found = workload.check(history, stored)
-            assert found[what] == 1, (workload, stored, found)

@@ -1,26 +1,17 @@
 """A development cluster in a network of its own, for data directories that name their ports."""
 
-import http.client
 import json
 import os
 import signal
 import subprocess
-import sys
 import time
 from pathlib import Path
 
-from harness import Dev
+from tests.support.harness import Dev
+from tests.support.http import request
 
 HOSTS = (1, 2, 3)
 BASE_PORT = 21700
-
-
-def alone():
-    """Goes on in a network namespace in which all ports are free."""
-    if "ATOLL_COMPAT" not in os.environ:
-        os.environ["ATOLL_COMPAT"] = "1"
-        os.execvp("unshare", ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", sys.executable, *sys.argv])
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
 
 
 def runs(process, binary):
@@ -55,13 +46,7 @@ class Cluster(Dev):
 
 def ask(host, method, path, body=None, headers=None):
     """Status, headers in lower case, body."""
-    link = http.client.HTTPConnection("127.0.0.1", BASE_PORT + 100 * (host - 1), timeout=20)
-    try:
-        link.request(method, path, body, headers or {})
-        answer = link.getresponse()
-        return answer.status, {name.lower(): value for name, value in answer.getheaders()}, answer.read()
-    finally:
-        link.close()
+    return request(method, f"http://127.0.0.1:{BASE_PORT + 100 * (host - 1)}{path}", body, headers, 20)
 
 
 def shown(host: int, path: str, r: str = "all") -> list:

@@ -10,7 +10,7 @@ import { assertNoHostWarns, overviewSteps } from './overview.mjs';
 import { typeSteps } from './types.mjs';
 import { browseWithoutHost, valueSteps } from './values.mjs';
 
-const [, , playwright, chromium, binary, screenshots] = process.argv;
+const [, , playwright, chromium, binary, screenshots, mode] = process.argv;
 
 const PAGES = ['overview', 'traffic', 'movement', 'keys', 'keys/orders', 'keys/orders?new=', 'keys/carts/alice', 'membership'];
 
@@ -27,8 +27,14 @@ const forgive = () => browser.forgive();
 
 const steps = [];
 const step = (name, body) => steps.push([name, body]);
+// These steps need no prepared data, and also make up the smoke test.
+const smoke = [];
+const smokeStep = (name, body) => {
+  step(name, body);
+  smoke.push([name, body]);
+};
 
-step('the page loads, says that all is well, and asks nobody but its router', async () => {
+smokeStep('the page loads, says that all is well, and asks nobody but its router', async () => {
   await page.goto(`${origin}/console`);
   assert.equal(page.url(), `${origin}/console/`);
   await sees('.tile', /Healthy/);
@@ -40,7 +46,7 @@ step('the page loads, says that all is well, and asks nobody but its router', as
   assert.deepEqual(elsewhere, []);
 });
 
-step('the ring has every replica of every partition, as a picture and as a table', async () => {
+smokeStep('the ring has every replica of every partition, as a picture and as a table', async () => {
   const { partitions, members } = await cluster.json('/v1/cluster');
   const slices = await page.locator('#ring-picture .slices path').evaluateAll((paths) => paths.map((path) => path.getAttribute('d').split('M').length - 1));
   assert.equal(slices.reduce((sum, count) => sum + count, 0), partitions * 3);
@@ -90,7 +96,7 @@ step('a host that is stopped is shown as unreachable, and comes back', async () 
   await browser.seesNo('#nodes tbody tr', /unreachable/);
 });
 
-step('two concurrent writers are two siblings, side by side', async () => {
+smokeStep('two concurrent writers are two siblings, side by side', async () => {
   const put = (host, value) => cluster.request('/v1/kv/carts/alice', { method: 'PUT', host, headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(value) });
   await Promise.all([put(1, { owner: 'alice', items: [{ book: 'Dynamo', amount: 1 }] }), put(2, { owner: 'alice', items: [{ pen: 'blue', amount: 3 }] })]);
   await goTo('keys');
@@ -358,10 +364,12 @@ async function zones() {
 
 let holds = false;
 try {
-  await zones();
-  await fillBuckets(cluster);
+  if (mode !== 'smoke') {
+    await zones();
+    await fillBuckets(cluster);
+  }
   const load = new Load([cluster.router(1)]);
-  holds = await browser.walk(steps);
+  holds = await browser.walk(mode === 'smoke' ? smoke : steps);
   await load.stop();
 } finally {
   await browser.close();

@@ -7,10 +7,10 @@ import math
 import pathlib
 import re
 import subprocess
-import urllib.request
 
-from harness import PORTS_PER_HOST, PORTS_PER_REGION, Dev, eventually, free_base
-from system import VALUE_BYTES, Row, Seen, System, ticks, wrk
+from tests.cost.system import VALUE_BYTES, Row, Seen, System, ticks, wrk
+from tests.support.harness import PORTS_PER_HOST, PORTS_PER_REGION, Dev, eventually, free_base
+from tests.support.http import fetch
 
 SCRIPTS = {
     "bare": "",
@@ -144,8 +144,7 @@ class Atoll(System):
 
     def wait_until_writable(self, patience_s: float) -> None:
         """Waits for a put that succeeds."""
-        put = urllib.request.Request(f"{self.url()}/v1/kv/cost/probe", b"x", method="PUT")
-        eventually("a put succeeds", lambda: urllib.request.urlopen(put, timeout=30).close() is None, patience_s)
+        eventually("a put succeeds", lambda: fetch("PUT", f"{self.url()}/v1/kv/cost/probe", b"x", timeout=30), patience_s)
 
     def kill_host(self, host: int) -> None:
         """Ends the processes of a host without warning."""
@@ -159,7 +158,7 @@ class Atoll(System):
         """The events of a histogram of all storage nodes that took longer than SLOW_S, and their total."""
         found: collections.Counter[float] = collections.Counter()
         for host in range(self.hosts):
-            with urllib.request.urlopen(f"http://127.0.0.1:{self.port + PORTS_PER_HOST * host + 11}/metrics", timeout=10) as answer:
-                for bound, count in re.findall(histogram + r'_bucket{.*le="(.+)"} (\d+)', answer.read().decode()):
-                    found[round(float(bound), 4)] += int(count)
+            answer = fetch("GET", f"http://127.0.0.1:{self.port + PORTS_PER_HOST * host + 11}/metrics")
+            for bound, count in re.findall(histogram + r'_bucket{.*le="(.+)"} (\d+)', answer.text):
+                found[round(float(bound), 4)] += int(count)
         return f"{found[math.inf] - found[SLOW_S]:,} of {found[math.inf]:,}" if found else "not known to this build"

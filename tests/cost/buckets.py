@@ -6,10 +6,10 @@ import pathlib
 import statistics
 import tempfile
 import time
-import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
-from atoll import SETTLE_S, Atoll
+from tests.cost.atoll import SETTLE_S, Atoll
+from tests.support.http import fetch
 
 OBJECTS, BUCKETS, LISTS = 1_000_000, 1_000, 31
 LINE = '{"op":"put","bucket":"b%04d","key":"key-%d","value":"' + "x" * 100 + '"}\n'
@@ -20,9 +20,9 @@ def fill(cluster: Atoll, keys: range) -> None:
 
     def send(key: int) -> None:
         body = "".join(LINE % (bucket, key) for bucket in range(BUCKETS)).encode()
-        with urllib.request.urlopen(f"{cluster.url()}/v1/batch?durability=buffered&timeout_ms=60000", body, timeout=70) as answer:
-            if failed := [line for line in answer if b'"status":204' not in line]:
-                raise SystemExit(f"{len(failed)} puts have failed, such as {failed[0].decode()}")
+        answer = fetch("POST", f"{cluster.url()}/v1/batch?durability=buffered&timeout_ms=60000", body, timeout=70)
+        if failed := [line for line in answer.body.splitlines() if b'"status":204' not in line]:
+            raise SystemExit(f"{len(failed)} puts have failed, such as {failed[0].decode()}")
 
     with ThreadPoolExecutor(4) as senders:
         list(senders.map(send, keys))
@@ -34,8 +34,8 @@ def list_ms(cluster: Atoll, keys: int) -> float:
     times = []
     for _ in range(LISTS):
         begun = time.monotonic()
-        with urllib.request.urlopen(f"{cluster.url()}/v1/buckets", timeout=30) as answer:
-            body = answer.read()
+        answer = fetch("GET", f"{cluster.url()}/v1/buckets", timeout=30)
+        body = answer.body
         times.append(1000 * (time.monotonic() - begun))
     counts = {entry["bucket"]: entry["objects"] for entry in json.loads(body)["list"]}
     error = max(abs(counts.get(f"b{bucket:04}", 0) - keys) for bucket in range(BUCKETS)) / keys
@@ -44,7 +44,6 @@ def list_ms(cluster: Atoll, keys: int) -> float:
 
 
 def main() -> None:
-    """See `run`."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("atoll", type=pathlib.Path, help="a release build")
     parser.add_argument("--objects", type=int, default=OBJECTS, help=f"of 100 bytes, in {BUCKETS:,} buckets")

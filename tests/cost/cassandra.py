@@ -4,8 +4,9 @@ import json
 import pathlib
 import subprocess
 
-from harness import eventually, free_ports
-from system import KEYS, VALUE_BYTES, Row, Seen, System
+from tests.cost.system import KEYS, VALUE_BYTES, Row, Seen, System
+from tests.support.harness import eventually, free_ports
+from tests.support.tools import cached, require
 
 NODES = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
 # Java optimizes what it has run for some minutes.
@@ -27,8 +28,10 @@ OPENED = {
 class Cassandra(System):
     """A cluster of Cassandra."""
 
-    def __init__(self, cache: pathlib.Path, folder: pathlib.Path):
+    def __init__(self, folder: pathlib.Path):
         super().__init__("cassandra", folder)
+        require("javac", "mvn")
+        cache = cached("cassandra", "go build -o load .; mvn --quiet --batch-mode dependency:copy-dependencies -DoutputDirectory=cassandra", "cost/peers")
         self.jars, self.client = cache / "cassandra", cache / "load"
 
     def start(self) -> None:

@@ -4,14 +4,14 @@ The small map is a cart with two counters and a register. Each change increments
 has its full size before anything is measured. The plain values are in the same last-write-wins bucket."""
 
 import argparse
-import http.client
 import json
 import pathlib
 import statistics
 import tempfile
 
-from atoll import Atoll
-from system import Row, wrk
+from tests.cost.atoll import Atoll
+from tests.cost.system import Row, wrk
+from tests.support.http import Client
 
 KEYS, CLIENTS, PLAIN_BYTES = 1_000, 64, 100
 # Short turns: what slows the machine then slows both sides of a ratio.
@@ -38,13 +38,11 @@ PAIRS = {
 }
 
 
-def send(link: http.client.HTTPConnection, method: str, key: str, body: str | None = None) -> bytes:
+def send(link: Client, method: str, key: str, body: str | None = None) -> bytes:
     """The body of the response to a request that must succeed."""
-    link.request(method, f"/v1/kv/cost/{key}?timeout_ms=20000", body)
-    response = link.getresponse()
-    text = response.read()
-    assert response.status in (200, 204), (method, key, response.status, text)
-    return text
+    response = link.request(method, f"/v1/kv/cost/{key}?timeout_ms=20000", body)
+    assert response.status in (200, 204), (method, key, response.status, response.body)
+    return response.body
 
 
 def load(cluster: Atoll, request: dict[str, str]) -> tuple[int, float]:
@@ -56,7 +54,7 @@ def load(cluster: Atoll, request: dict[str, str]) -> tuple[int, float]:
     return seen.requests, 1_000_000 * (cluster.cpu_s() - before) / max(1, seen.requests)
 
 
-def fill(cluster: Atoll, link: http.client.HTTPConnection) -> None:
+def fill(cluster: Atoll, link: Client) -> None:
     """Writes all keys, and lets the counters grow."""
     for key in range(KEYS):
         send(link, "PUT", f"plain{key}", "x" * PLAIN_BYTES)
@@ -68,7 +66,7 @@ def fill(cluster: Atoll, link: http.client.HTTPConnection) -> None:
 
 def grow(cluster: Atoll, key: str) -> tuple[float, float]:
     """Adds members to one set, one by one: microseconds of processor time for each of the last hundred, and of the first."""
-    link = http.client.HTTPConnection("127.0.0.1", cluster.port, timeout=30)
+    link = Client(f"127.0.0.1:{cluster.port}", timeout=30)
     members, took = [f"member-{number:04}" for number in range(ADDS)], []
     for first in range(0, ADDS, ADDS_COMPARED):
         before = cluster.cpu_s()
@@ -88,13 +86,12 @@ def show(name: str, rounds: list[tuple[float, float]]) -> None:
 
 
 def main() -> None:
-    """See `run`."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("atoll", type=pathlib.Path, help="a release build")
     parser.add_argument("--rounds", type=int, default=7)
     args = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="atoll-changes-") as folder, Atoll(args.atoll.resolve(), pathlib.Path(folder, "cluster")) as cluster:
-        fill(cluster, http.client.HTTPConnection("127.0.0.1", cluster.port, timeout=30))
+        fill(cluster, Client(f"127.0.0.1:{cluster.port}", timeout=30))
         for name, (ours, theirs) in PAIRS.items():
             show(name, [(load(cluster, ours)[1], load(cluster, theirs)[1]) for _ in range(args.rounds)])
         show("last 100 of 1,000 adds to a set / first 100", [grow(cluster, f"set{number}") for number in range(args.rounds)])

@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
-from atoll import SETTLE_S, Atoll
+from tests.cost.atoll import SETTLE_S, Atoll
 
 OBJECTS, ROUNDS = 300_000, 3
 MEMORY, SLOW, REAL = DISKS = ("in memory", "slow disk", "real disk")
@@ -148,7 +148,6 @@ def measure(binary: pathlib.Path, objects: int = OBJECTS, rounds: int = ROUNDS, 
 
 
 def main() -> None:
-    """See `run`."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("atoll", type=pathlib.Path, help="a release build with shared libraries")
     parser.add_argument("--objects", type=int, default=OBJECTS, help="of 1 KiB; the caches of a host hold about 50,000")

@@ -11,14 +11,13 @@ import statistics
 import tempfile
 from collections.abc import Sequence
 
-import chart
-import cold
-import hosts
-from atoll import Atoll
-from cassandra import Cassandra
-from etcd import Etcd
-from system import Row, Seen, System
-from valkey import Valkey
+from tests.cost import chart, cold, hosts
+from tests.cost.atoll import Atoll
+from tests.cost.cassandra import Cassandra
+from tests.cost.etcd import Etcd
+from tests.cost.system import Row, Seen, System
+from tests.cost.valkey import Valkey
+from tests.support.tools import cached, valkey_programs
 
 SECONDS = 3
 # All keys are there before the first get.
@@ -97,9 +96,7 @@ def show(tables: dict[str, dict[str, dict[str, float]]]) -> None:
 
 
 def main() -> None:
-    """See `run`."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("cache", type=pathlib.Path, help=argparse.SUPPRESS)
     parser.add_argument("atoll", type=pathlib.Path, help="a release build")
     parser.add_argument("--beside", type=pathlib.Path, metavar="ATOLL", action="append", default=[], help="another build; may be repeated")
     parser.add_argument("--peers", default="", help="any of etcd, cassandra and valkey, with commas between them")
@@ -112,9 +109,9 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="atoll-cost-") as name, contextlib.ExitStack() as running:
         folder = pathlib.Path(name)
         known = {
-            "etcd": lambda: Etcd(args.cache / "server", folder / "etcd"),
-            "cassandra": lambda: Cassandra(args.cache, folder / "cassandra"),
-            "valkey": lambda: Valkey(args.cache / "valkey/bin", folder / "valkey"),
+            "etcd": lambda: Etcd(cached("etcd", "go build -o ./ go.etcd.io/etcd/server/v3", "cost/peers") / "server", folder / "etcd"),
+            "cassandra": lambda: Cassandra(folder / "cassandra"),
+            "valkey": lambda: Valkey(valkey_programs(), folder / "valkey"),
         }
         first, *others = (Atoll(binary.resolve(), folder / str(place)) for place, binary in enumerate([args.atoll, *args.beside]))
         systems: list[System] = [first, *others]

@@ -1,12 +1,11 @@
 """Three members of etcd, loaded with wrk over its gateway for JSON."""
 
 import base64
-import json
 import pathlib
-import urllib.request
 
-from harness import eventually, free_ports
-from system import KEYS, VALUE_BYTES, Row, Seen, System, wrk
+from tests.cost.system import KEYS, VALUE_BYTES, Row, Seen, System, wrk
+from tests.support.harness import eventually, free_ports
+from tests.support.http import fetch
 
 MEMBERS = range(3)
 
@@ -60,8 +59,8 @@ class Etcd(System):
 
 def is_healthy(url: str) -> bool:
     """True if the member says so; an OSError if it does not answer yet."""
-    with urllib.request.urlopen(f"{url}/health", timeout=5) as answer:
-        return json.load(answer)["health"] == "true"
+    answer = fetch("GET", f"{url}/health", timeout=5)
+    return answer.json()["health"] == "true"
 
 
 def text(data: bytes) -> str:

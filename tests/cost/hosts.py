@@ -9,7 +9,7 @@ import tempfile
 import time
 from collections.abc import Sequence
 
-from atoll import SETTLE_S, Atoll
+from tests.cost.atoll import SETTLE_S, Atoll
 
 COUNTS, ROUNDS, KEYS = (3, 10, 20), 3, 1_000
 IDLE_S, TURN_S = 5, 3
@@ -46,7 +46,6 @@ def measure(binary: pathlib.Path, counts: Sequence[int] = COUNTS, rounds: int = 
 
 
 def main() -> None:
-    """See `run`."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("atoll", type=pathlib.Path, help="a release build")
     parser.add_argument("--hosts", type=int, nargs="+", default=COUNTS, metavar="N", help="sizes of the clusters")

@@ -3,7 +3,6 @@
 One client sends a fixed sequence of requests. Work that the processes also do when idle is subtracted. The kernel is not counted."""
 
 import argparse
-import http.client
 import json
 import pathlib
 import re
@@ -14,9 +13,10 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from atoll import Atoll
-from callgrind import Profile, Traced
-from system import VALUE_BYTES
+from tests.cost.atoll import Atoll
+from tests.cost.callgrind import Profile, Traced
+from tests.cost.system import VALUE_BYTES
+from tests.support.http import Client
 
 KEYS, IDLE_S = 100, 5
 # Gets query all replicas until each coordinator has enough samples of their freshness.
@@ -52,11 +52,10 @@ class Counted(Atoll):
         if batched:
             fields = {"value": VALUE} if op == "put" else {"change": CHANGE} if op == "change" else {}
             requests = [("POST", "/v1/batch", "\n".join(json.dumps({"op": op, "bucket": "cost", "key": key, **fields}) for key in keys))]
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)
+        connection = Client(f"127.0.0.1:{self.port}", timeout=60)
         for method, path, body in requests * passes:
-            connection.request(method, path, body, {"X-Atoll-Timeout-Ms": "30000"})
-            response = connection.getresponse()
-            if b'"outcome":' in (text := response.read()) or response.status >= 300:
+            response = connection.request(method, path, body, {"X-Atoll-Timeout-Ms": "30000"})
+            if b'"outcome":' in (text := response.body) or response.status >= 300:
                 raise SystemExit(f"{op} failed: {text[:500]!r}")
         connection.close()
 
@@ -100,7 +99,6 @@ def measure(cluster: Counted, rows: list[str], calls: int) -> dict[str, float]:
 
 
 def main() -> None:
-    """See `run`."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("atoll", type=pathlib.Path, nargs="+", help="release builds; the first is compared with the others")
     parser.add_argument("--rows", default="", metavar="REGEX", help="only the rows that match")

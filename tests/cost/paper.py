@@ -11,11 +11,11 @@ import re
 import statistics
 import subprocess
 import tempfile
-import urllib.request
 from unittest import mock
 
-from atoll import Atoll
-from harness import PORTS_PER_HOST
+from tests.cost.atoll import Atoll
+from tests.support.harness import PORTS_PER_HOST
+from tests.support.http import fetch
 
 RATE, KEYS, ROUNDS = 500, 2_000, 3
 FIELDS = ("p50_ms", "p99_ms", "p999_ms")
@@ -46,9 +46,9 @@ def reads(cluster: Atoll) -> collections.Counter[str]:
     """Reads so far that have returned at most so many versions."""
     found: collections.Counter[str] = collections.Counter()
     for host in range(cluster.hosts):
-        with urllib.request.urlopen(f"http://127.0.0.1:{cluster.port + PORTS_PER_HOST * host + 11}/metrics", timeout=10) as response:
-            for bound, count in re.findall(r'atoll_versions_per_read_bucket{.*le="(.+)"} (\d+)', response.read().decode()):
-                found[bound] += int(count)
+        response = fetch("GET", f"http://127.0.0.1:{cluster.port + PORTS_PER_HOST * host + 11}/metrics")
+        for bound, count in re.findall(r'atoll_versions_per_read_bucket{.*le="(.+)"} (\d+)', response.text):
+            found[bound] += int(count)
     return found
 
 
@@ -64,7 +64,6 @@ def versions(cluster: Atoll, seconds: int) -> None:
 
 
 def main() -> None:
-    """See `run`."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("atoll", type=pathlib.Path, help="a release build with shared libraries")
     parser.add_argument("--seconds", type=int, default=15, help="duration of each run")

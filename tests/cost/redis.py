@@ -6,11 +6,12 @@ import pathlib
 import re
 import subprocess
 import tempfile
-import urllib.request
 
-from atoll import Atoll
-from changes import show
-from system import KEYS, VALUE_BYTES, Row, wrk
+from tests.cost.atoll import Atoll
+from tests.cost.changes import show
+from tests.cost.system import KEYS, VALUE_BYTES, Row, wrk
+from tests.support.http import fetch
+from tests.support.tools import valkey_programs
 
 CLIENTS, TURN_S = 64, 2
 # Commands in a pipeline, and the most that one of them should cost.
@@ -31,8 +32,8 @@ def benchmark(programs: pathlib.Path, cluster: Atoll, *options: object) -> None:
 
 def commands(cluster: Atoll) -> int:
     """The commands that have succeeded so far."""
-    with urllib.request.urlopen(f"http://127.0.0.1:{cluster.port + 1}/metrics", timeout=10) as answer:
-        return sum(map(int, re.findall(r'^atoll_redis_commands_total{.*result="ok".*} (\d+)', answer.read().decode(), re.MULTILINE)))
+    answer = fetch("GET", f"http://127.0.0.1:{cluster.port + 1}/metrics")
+    return sum(map(int, re.findall(r'^atoll_redis_commands_total{.*result="ok".*} (\d+)', answer.text, re.MULTILINE)))
 
 
 def over_redis(programs: pathlib.Path, cluster: Atoll, test: str, pipeline: int) -> float:
@@ -52,17 +53,15 @@ def over_http(cluster: Atoll, method: str) -> float:
 
 
 def main() -> None:
-    """See `run`."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("programs", type=pathlib.Path, help=argparse.SUPPRESS)
     parser.add_argument("atoll", type=pathlib.Path, help="a release build")
     parser.add_argument("--rounds", type=int, default=9)
-    args = parser.parse_args()
+    args, programs = parser.parse_args(), valkey_programs()
     with tempfile.TemporaryDirectory(prefix="atoll-redis-") as folder, Atoll(args.atoll.resolve(), pathlib.Path(folder, "cluster")) as cluster:
         # Writes every key.
-        benchmark(args.programs, cluster, "-t", "set,get", "-n", KEYS, "--sequential")
+        benchmark(programs, cluster, "-t", "set,get", "-n", KEYS, "--sequential")
         for test, method in METHODS.items():
-            rounds = [(over_http(cluster, method), {depth: over_redis(args.programs, cluster, test, depth) for depth in GOALS}) for _ in range(args.rounds)]
+            rounds = [(over_http(cluster, method), {depth: over_redis(programs, cluster, test, depth) for depth in GOALS}) for _ in range(args.rounds)]
             for depth, goal in GOALS.items():
                 show(f"{test.upper()}, pipeline of {depth} / {method} of HTTP, goal {goal}", [(redis[depth], http) for http, redis in rounds])
 

@@ -6,7 +6,6 @@ the same time: on a busier machine more puts share a wake-up, which would flatte
 
 import argparse
 import contextlib
-import http.client
 import json
 import pathlib
 import re
@@ -14,15 +13,15 @@ import statistics
 import subprocess
 import tempfile
 import time
-import urllib.request
 import uuid
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
-from atoll import Atoll
-from changes import send, show
-from harness import PORTS_PER_REGION, eventually
-from system import cpu_s
+from tests.cost.atoll import Atoll
+from tests.cost.changes import send, show
+from tests.cost.system import cpu_s
+from tests.support.harness import PORTS_PER_REGION, eventually
+from tests.support.http import Client, fetch
 
 ROUND_TRIP_MS, LOAD_SHARE, KEYS = 80, 0.7, 2_000
 # The benchmark writes each key once, and then warms up.
@@ -55,8 +54,8 @@ def steady(clusters: list[Atoll], rate: int, seconds: int) -> Iterator[None]:
 
 def puts(cluster: Atoll) -> int:
     """The puts that its first router has answered so far."""
-    with urllib.request.urlopen(f"http://127.0.0.1:{cluster.port + 1}/metrics", timeout=10) as answer:
-        return sum(map(int, re.findall(r'^atoll_http_requests_total{.*method="PUT".*} (\d+)', answer.read().decode(), re.MULTILINE)))
+    answer = fetch("GET", f"http://127.0.0.1:{cluster.port + 1}/metrics")
+    return sum(map(int, re.findall(r'^atoll_http_requests_total{.*method="PUT".*} (\d+)', answer.text, re.MULTILINE)))
 
 
 def regions_of(cluster: Atoll) -> list[list[int]]:
@@ -77,26 +76,24 @@ def turn(ours: Atoll, theirs: Atoll, rate: int) -> list[float]:
 
 def lags_ms(cluster: Atoll) -> list[float]:
     """Writes new keys one after the other, and waits for each in the other region."""
-    here, there = (http.client.HTTPConnection("127.0.0.1", cluster.port + offset, timeout=30) for offset in (0, PORTS_PER_REGION))
+    here, there = (Client(f"127.0.0.1:{cluster.port + offset}", timeout=30) for offset in (0, PORTS_PER_REGION))
     lags, end = [], time.monotonic() + LAG_S
     while time.monotonic() < end:
         key = uuid.uuid4().hex
         send(here, "PUT", key, "x")
         begun = time.monotonic()
-        there.request("GET", f"/v1/kv/cost/{key}?watch&timeout_ms=20000")
-        assert there.getresponse().read() == b"x"
+        assert there.request("GET", f"/v1/kv/cost/{key}?watch&timeout_ms=20000").body == b"x"
         lags.append(1000 * (time.monotonic() - begun))
     return lags
 
 
 def is_idle(cluster: Atoll) -> bool:
     """True if the other region has everything."""
-    with urllib.request.urlopen(f"{cluster.url()}/v1/regions", timeout=10) as answer:
-        return all(region["last_equal_ms"] and not region["waiting"] for region in json.load(answer))
+    answer = fetch("GET", f"{cluster.url()}/v1/regions")
+    return all(region["last_equal_ms"] and not region["waiting"] for region in answer.json())
 
 
 def main() -> None:
-    """See `run`."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("atoll", type=pathlib.Path, help="a release build")
     parser.add_argument("--beside", type=pathlib.Path, help="a build that knows no regions")

@@ -10,8 +10,8 @@ import tempfile
 import threading
 import time
 
-from atoll import SETTLE_S, Atoll
-from system import Row
+from tests.cost.atoll import SETTLE_S, Atoll
+from tests.cost.system import Row
 
 RATE = 500
 LARGE_BYTES = 1_000_000
@@ -73,7 +73,6 @@ def large(cluster: Atoll) -> None:
 
 
 def main() -> None:
-    """See `run`."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("atoll", type=pathlib.Path, nargs="+", help="release builds, measured one after the other")
     parser.add_argument("--objects", type=int, default=1_000_000, help="each takes 6 kB of disk")

@@ -6,8 +6,8 @@ import pathlib
 import re
 import subprocess
 
-from harness import eventually, free_ports
-from system import KEYS, VALUE_BYTES, Row, Seen, System
+from tests.cost.system import KEYS, VALUE_BYTES, Row, Seen, System
+from tests.support.harness import eventually, free_ports
 
 REPLICAS = (1, 2)
 PUT = ["SET", "key__rand_int__", "__data__", ";", "WAITAOF", "1", "1", "0"]

@@ -4,9 +4,10 @@ import pathlib
 import re
 
 import yaml
-from panels import runbook_base
-from rendered import Rendered, all_containers, matches, selectors
-from sources import SERVICES, Sources
+
+from tests.deploy.panels import runbook_base
+from tests.deploy.rendered import Rendered, all_containers, matches, selectors
+from tests.deploy.sources import SERVICES, Sources
 
 ORDER = (["membership-svc", "storage-node"], ["request-router", "anti-entropy-worker"])
 

@@ -1,12 +1,10 @@
-"""The fenced blocks of all pages for users, the commands in them, and the test that runs each.
-Usage: blocks.py ROOT PAGE WORDS   (prints the block of the page that begins with these words)"""
+"""The fenced blocks of all pages for users, the commands in them, and the test that runs each."""
 
 import collections
 import hashlib
 import pathlib
 import re
 import shlex
-import sys
 from typing import NamedTuple
 
 PAGES = ["README.md", "docs/**/*.md", "client-lib/*.md", "docker/*.md", "helm/atoll/*.md"]
@@ -32,14 +30,14 @@ READ = {
     ("docs/monitoring.md", "helm upgrade"): "kubernetes",
     ("docs/operations.md", "atoll safe-to-stop"): "package",
     ("docs/performance.md", "cargo build"): "performance",
-    ("docs/performance.md", "tests/cost/run target"): "performance",
-    ("docs/performance.md", "tests/cost/run tail"): "performance",
+    ("docs/performance.md", "just cost target"): "performance",
+    ("docs/performance.md", "just cost tail"): "performance",
     ("docs/performance.md", "perf record"): "performance",
     ("docs/proxies.md", "nginx"): "proxies",
     ("docs/proxies.md", "haproxy"): "proxies",
     ("docs/redis.md", "python def remember"): "migration",
     ("docs/redis.md", "python from redis"): "failover",
-    ("docs/reliability.md", "tests/chaos/run"): "reliability",
+    ("docs/reliability.md", "just nightly-reliability"): "reliability",
     ("helm/atoll/README.md", "yaml networkPolicy"): "chart",
     ("docs/generated-clients.md", "go"): "generated",
     ("docs/generated-clients.md", "java"): "generated",
@@ -56,20 +54,6 @@ TOLD = {
     ("helm/atoll/README.md", "helm upgrade"): ("kubernetes", "bdc0b2d1"),
     ("helm/atoll/UPGRADING.md", "helm upgrade"): ("kubernetes", "5c073271"),
     ("helm/atoll/UPGRADING.md", "kubectl drain"): ("kubernetes", "4ce1dc0a"),
-}
-# Tests that continuous integration leaves out.
-LEFT_OUT = {
-    "clients": "needs Go and the registries of three languages: `just nightly`",
-    "compose": "compiles for minutes: `just nightly`",
-    "crates": "compiles for minutes: `just nightly`",
-    "dockerfile": "compiles for minutes: `just nightly`",
-    "failover": "takes minutes: `just nightly`",
-    "kubernetes": "needs a cluster of Kubernetes",
-    "migration": "needs Valkey: `just nightly`",
-    "performance": "takes more than half an hour: `just nightly`",
-    "proxies": "takes minutes: `just nightly`",
-    "reliability": "takes minutes, and a release build: `just nightly`; continuous integration runs a short form",
-    "generated": "needs Go and Maven: `just nightly`",
 }
 # Blocks that no test runs.
 NOWHERE = {
@@ -157,7 +141,7 @@ def tests(root: pathlib.Path, here: set[str]) -> tuple[collections.Counter, list
         name = f"{block.page}: {block.text.splitlines()[0][:80]}"
         told, text = block.find(TOLD) or ("", block.sum)
         if text != block.sum:
-            wrong.append(f"{name}: has changed. If `tests/deploy/run {told}` does the same, its sum in blocks.py is {block.sum}")
+            wrong.append(f"{name}: has changed. If the {told} test does the same, its sum in blocks.py is {block.sum}")
         test = read.get(block.text) or told or (block.find(NOWHERE) and "none") or (block.page in here and "pages")
         if test:
             count[test] += 1
@@ -168,7 +152,7 @@ def tests(root: pathlib.Path, here: set[str]) -> tuple[collections.Counter, list
 
 
 def own(root: pathlib.Path, part: str, others: list[str]) -> list[Block]:
-    """The blocks that `run pages` runs itself, of a page or of one of its sections: `PAGE#SECTION`. A page has those sections that are
+    """The blocks that test_pages.py runs itself, of a page or of one of its sections: `PAGE#SECTION`. A page has those sections that are
     not among the others."""
     page, _, section = part.partition("#")
     return [
@@ -176,7 +160,3 @@ def own(root: pathlib.Path, part: str, others: list[str]) -> list[Block]:
         if (block.section == section if section else f"{page}#{block.section}" not in others)
         and not (block.language not in ("", "console") or block.is_drawing or any(block.find(table) for table in (READ, TOLD, NOWHERE)))
     ]
-
-
-if __name__ == "__main__":
-    print(next(block.text for block in blocks(pathlib.Path(sys.argv[1]), sys.argv[2]) if block.text.startswith(sys.argv[3])))

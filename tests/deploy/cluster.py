@@ -1,9 +1,6 @@
 """A client of a cluster, by default the composed one: single requests, and a load that remembers what was acknowledged."""
 
 import concurrent.futures
-import contextlib
-import http.client
-import json
 import pathlib
 import random
 import ssl
@@ -12,8 +9,9 @@ import time
 import uuid
 from typing import Self
 
-from harness import until
-from resp import OK, Connection, Reply
+from tests.support.harness import until
+from tests.support.http import Client, Response
+from tests.support.resp import OK, Connection, Reply
 
 # The routers that the composition publishes.
 COMPOSED = {"h1": ("127.0.0.1", 7700), "h2": ("127.0.0.1", 7800), "h3": ("127.0.0.1", 7900)}
@@ -24,21 +22,6 @@ READERS = 4
 READ_S = 20
 
 
-class Answer:
-    """Status, headers (names in lower case) and body."""
-
-    def __init__(self, response: http.client.HTTPResponse):
-        self.status, self.body = response.status, response.read()
-        self.headers = {name.lower(): value for name, value in response.getheaders()}
-
-    def json(self):
-        return json.loads(self.body)
-
-    @property
-    def context(self) -> str:
-        return self.headers["x-atoll-context"]
-
-
 class Door:
     """Where routers are, and how they are spoken to: in clear and without a key, unless a CA and a key are given."""
 
@@ -47,11 +30,9 @@ class Door:
         self.tls = ssl.create_default_context(cafile=ca) if ca else None
         self.headers = {"Authorization": f"Bearer {key}"} if key else {}
 
-    def connect(self, host: str, timeout: float) -> http.client.HTTPConnection:
+    def connect(self, host: str, timeout: float) -> Client:
         address, port = self.hosts[host]
-        if self.tls:
-            return http.client.HTTPSConnection(address, port, timeout=timeout, context=self.tls)
-        return http.client.HTTPConnection(address, port, timeout=timeout)
+        return Client(f"{address}:{port}", timeout, self.tls, self.headers)
 
     def redis(self, host: str, *command: str) -> Reply:
         """One command on a new connection to the port of the Redis protocol, which is two above that of HTTP."""
@@ -72,17 +53,10 @@ OPEN = Door()
 
 def ask(
     host: str, method: str, path: str, body: bytes | None = None, timeout: float = 5.0, door: Door = OPEN, **headers: str
-) -> Answer:
+) -> Response:
     """One request to a host's router; OSError where nothing answers."""
-    connection = door.connect(host, timeout)
-    headers |= door.headers
-    try:
-        connection.request(method, path, body, {name.replace("_", "-"): value for name, value in headers.items()})
-        return Answer(connection.getresponse())
-    except http.client.HTTPException as error:
-        raise OSError(f"{host}: {error!r}") from error
-    finally:
-        connection.close()
+    with door.connect(host, timeout) as client:
+        return client.request(method, path, body, **headers)
 
 
 def share_session(door: Door, key: str) -> None:
@@ -157,10 +131,9 @@ def lost(acked: dict[str, bytes], hosts: tuple[str, ...] = (), door: Door = OPEN
 
     def read(host: str, keys: list[str]) -> list[str]:
         missing = []
-        with contextlib.closing(door.connect(host, READ_S + 10)) as connection:
+        with door.connect(host, READ_S + 10) as connection:
             for key in keys:
-                connection.request("GET", f"/v1/kv/load/{key}?timeout_ms={READ_S * 1000}", headers=door.headers)
-                answer = Answer(connection.getresponse())
+                answer = connection.request("GET", f"/v1/kv/load/{key}?timeout_ms={READ_S * 1000}")
                 if answer.status != 200 or answer.body != acked[key]:
                     missing.append(f"{key} through {host}: {answer.status} {answer.body[:400]!r}")
         return missing

@@ -1,10 +1,9 @@
-"""The dashboards of the chart. `tests/deploy/run dashboards` writes them into helm/atoll/dashboards; the test of
-the chart holds the files to this description. Usage: dashboards.py ROOT"""
+"""The dashboards of the chart. `just generate dashboards` writes them into helm/atoll/dashboards; the test of
+the chart holds the files to this description."""
 
 import pathlib
-import sys
 
-from panels import Panel, dashboard, quantiles, runbook_base, stat, text
+from tests.deploy.panels import Panel, dashboard, quantiles, runbook_base, stat, text
 
 KV = 'route=~"/v1/kv/.*",@'
 OURS = 'container=~"request-router|storage-node|membership-svc|anti-entropy-worker",@'
@@ -422,9 +421,3 @@ def files(root: pathlib.Path) -> dict[str, str]:
     """Every dashboard by the name of its file."""
     base = runbook_base(root)
     return {f"{name}.json": text(dashboard(name, title, about, rows, base)) for name, (title, about, rows) in ALL.items()}
-
-
-if __name__ == "__main__":
-    folder = pathlib.Path(sys.argv[1]) / "helm/atoll/dashboards"
-    for name, content in files(pathlib.Path(sys.argv[1])).items():
-        (folder / name).write_text(content)

@@ -2,7 +2,7 @@
 makes things happen. All of them are contexts: started on entry, stopped by pid and gone on exit."""
 
 import contextlib
-import http.client
+import functools
 import json
 import os
 import pathlib
@@ -13,16 +13,14 @@ import subprocess
 import tempfile
 import threading
 import time
-import urllib.error
 import urllib.parse
-import urllib.request
 import uuid
 from collections.abc import Callable, Iterator
 from typing import Self
 
-from cluster import Answer
-from harness import PORTS_PER_HOST, Dev, free_base, until
-from resp import Connection
+from tests.support.harness import PORTS_PER_HOST, Dev, free_base, until
+from tests.support.http import Client, Response, fetch, request
+from tests.support.resp import Connection
 
 # Processes by the name that `atoll dev` and Kubernetes give them, with the offset of their metrics port.
 CONTAINERS = {"request-router": 1, "storage-node": 11, "membership-svc": 21, "anti-entropy-worker": 31}
@@ -85,26 +83,21 @@ class DevCluster:
             raise RuntimeError(f"atoll {' '.join(map(str, args))}: exit {done.returncode}\n{done.stdout}{done.stderr}")
         return done.stdout
 
-    def connect(self, host: int, offset: int = 0) -> http.client.HTTPConnection:
+    def connect(self, host: int, offset: int = 0) -> Client:
         """A connection to the router of a host, or to another of its listeners."""
-        return http.client.HTTPSConnection("127.0.0.1", self.router(host) + offset, timeout=10, context=self.tls())
+        return Client(f"127.0.0.1:{self.router(host) + offset}", 10, self.tls(), {"Authorization": f"Bearer {self.key()}"})
 
-    def ask(self, host: int, method: str, path: str, body: bytes | None = None, offset: int = 0, **headers: str) -> Answer:
+    def ask(self, host: int, method: str, path: str, body: bytes | None = None, offset: int = 0, **headers: str) -> Response:
         """One request on a connection of its own."""
-        connection = self.connect(host, offset)
-        try:
-            return self.send(connection, method, path, body, **headers)
-        finally:
-            connection.close()
+        with self.connect(host, offset) as client:
+            return client.request(method, path, body, **headers)
 
-    def send(self, connection: http.client.HTTPConnection, method: str, path: str, body: bytes | None = None, **headers: str) -> Answer:
-        """One request; an OSError where nothing answers."""
-        head = {"Authorization": f"Bearer {self.key()}"} | {name.replace("_", "-"): value for name, value in headers.items()}
-        try:
-            connection.request(method, path, body, head)
-            return Answer(connection.getresponse())
-        except http.client.HTTPException as error:
-            raise OSError(f"{connection.port}: {error!r}") from error
+    @contextlib.contextmanager
+    def connected(self) -> Iterator[Callable[..., Response]]:
+        """Yields an `ask` that keeps its connections, for one thread."""
+        with contextlib.ExitStack() as stack:
+            client = functools.cache(lambda host: stack.enter_context(self.connect(host)))
+            yield lambda host, *args, **headers: client(host).request(*args, **headers)
 
     def redis(self, host: int, *commands: tuple[str, ...]) -> None:
         """A pipeline of commands to the router of a host, on a connection of its own."""
@@ -120,32 +113,6 @@ class DevCluster:
         answer = self.ask(host, "GET", "/metrics", offset=CONTAINERS[container])
         assert answer.status == 200, (host, container, answer.status)
         return answer.body.decode()
-
-
-class Client:
-    """Asks routers as a client does that keeps its connections. A context; not for several threads."""
-
-    def __init__(self, cluster: DevCluster):
-        self.cluster = cluster
-        self._kept: dict[int, http.client.HTTPConnection] = {}
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        for connection in self._kept.values():
-            connection.close()
-
-    def ask(self, host: int, method: str, path: str, body: bytes | None = None, **headers: str) -> Answer:
-        """One request to the router of a host. After an OSError the next one connects again."""
-        connection = self._kept.pop(host, None) or self.cluster.connect(host)
-        try:
-            answer = self.cluster.send(connection, method, path, body, **headers)
-        except OSError:
-            connection.close()
-            raise
-        self._kept[host] = connection
-        return answer
 
 
 class Traffic:
@@ -168,16 +135,16 @@ class Traffic:
             thread.join()
 
     def _run(self, dice: random.Random) -> None:
-        with Client(self.cluster) as client:
+        with self.cluster.connected() as ask:
             while not self._stop.is_set():
                 try:
-                    self._turn(client.ask, dice)
+                    self._turn(ask, dice)
                 except OSError:
                     # The host of this turn is away; the next turn takes another.
                     time.sleep(0.05)
                 time.sleep(0.01)
 
-    def _turn(self, ask: Callable[..., Answer], dice: random.Random) -> None:
+    def _turn(self, ask: Callable[..., Response], dice: random.Random) -> None:
         """One key: written twice without looking (siblings), read, merged, deleted now and then; and a mistake."""
         host, key = dice.randint(1, self.hosts), f"/v1/kv/load/{dice.randrange(200)}"
         ask(host, "PUT", key, dice.randbytes(300))
@@ -259,17 +226,15 @@ class Prometheus:
 
     def ready(self) -> bool:
         """It listens before it answers: until its storage is open, every query gets a 503."""
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.port}/-/ready", timeout=30) as answer:
-            return answer.status == 200
+        answer = fetch("GET", f"http://127.0.0.1:{self.port}/-/ready", timeout=30)
+        return answer.status == 200
 
     def api(self, path: str, **query: object):
         """The data of an answer."""
         url = f"http://127.0.0.1:{self.port}/api/v1/{path}?{urllib.parse.urlencode(query)}"
-        try:
-            with urllib.request.urlopen(url, timeout=30) as answer:
-                return json.load(answer)["data"]
-        except urllib.error.HTTPError as error:
-            raise AssertionError(f"{query}: {error.read().decode()[:500]}") from error
+        answer = request("GET", url, timeout=30)
+        assert answer.status == 200, f"{query}: {answer.text[:500]}"
+        return answer.json()["data"]
 
     def up(self) -> int:
         """Processes that are scraped."""

@@ -8,8 +8,8 @@ import subprocess
 import sys
 import tarfile
 
-from lab import Engine, run
-from sources import SERVICES, Sources
+from tests.deploy.lab import Engine, run
+from tests.deploy.sources import SERVICES, Sources
 
 BINARIES = ["atoll", *SERVICES]
 TARGET = "x86_64-unknown-linux-gnu"

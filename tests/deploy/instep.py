@@ -1,12 +1,11 @@
 """Holds rules, dashboards, pages and metrics in step, without a cluster: docs/metrics.md is the link, as
-`tests/deploy/run monitoring` holds it to real processes."""
+`tests/deploy/test_monitoring.py` holds it to real processes."""
 
 import pathlib
 import re
 
-import dashboards
-import reference
-from sources import FOREIGN_METRICS, Sources, metrics_of
+from tests.deploy import dashboards, reference
+from tests.deploy.sources import FOREIGN_METRICS, Sources, metrics_of
 
 HEADINGS = ["What it means", "What users notice", "What to look at", "What to do", "When it is over"]
 NAMED = re.compile(r"\b(?:atoll|process)_[a-z0-9_]+\b")
@@ -33,7 +32,7 @@ def check(root: pathlib.Path, alerts: dict[str, dict], tested: set[str]) -> str:
     known = reference.listed(root) | FOREIGN_METRICS
     registered = Sources(root).literal_metrics()
     missing = registered - known
-    assert not missing, f"docs/metrics.md lacks {missing}: tests/deploy/run metrics"
+    assert not missing, f"docs/metrics.md lacks {missing}: just generate metrics"
     pages = {path.stem: path.read_text() for path in (root / "docs/runbooks").glob("Atoll*.md")}
     assert set(pages) == set(alerts) == tested, f"alert, page and unit test: {(set(pages) ^ set(alerts)) | (tested ^ set(alerts))}"
     questions = (root / "docs/runbooks/questions.md").read_text()

@@ -5,7 +5,6 @@ import json
 import os
 import pathlib
 import shutil
-import signal
 import subprocess
 import sys
 import tempfile
@@ -17,8 +16,6 @@ DOCKER = "/usr/bin/docker" if os.access("/usr/bin/docker", os.X_OK) else "docker
 # A program of its own, or a plugin of the client.
 COMPOSE = ["/usr/bin/docker-compose"] if os.access("/usr/bin/docker-compose", os.X_OK) else [DOCKER, "compose"]
 
-# Tells a program that it runs in the namespaces, and which folder is there for it.
-LAB = "ATOLL_LAB"
 
 # Tenths of a second until the engine has to answer. Minutes, as a nice program may wait long for a processor.
 ENGINE_STARTS_WITHIN = 3000
@@ -32,39 +29,20 @@ def run(*command: object, **options: object) -> str:
     return done.stdout
 
 
-def walk(steps: list, lab: object) -> int:
-    """Takes one step after the other, and tells of each, until one finds something; the exit code."""
+def walk(steps: list, lab: object) -> None:
+    """Runs steps that depend on each other, and prints a line for each."""
     for step in steps:
         begun = time.monotonic()
-        try:
-            text = step(lab)
-        except (AssertionError, RuntimeError, OSError) as finding:
-            print(f"FAIL {step.__name__}: {finding}", flush=True)
-            return 1
+        text = step(lab)
         print(f"ok   {step.__name__:<10} {time.monotonic() - begun:5.1f} s  {text}", flush=True)
-    return 0
 
 
 class Outside:
-    """Before the namespaces, where the network is: prepares a folder, runs a program with it, and removes it."""
+    """Before the namespaces, where the network is: prepares a folder, and removes it."""
 
     def __enter__(self) -> Self:
-        signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="atoll-lab-"))
         return self
-
-    def inside(self, *program: object) -> int:
-        """Runs a program of Python with network, processes and mounts of its own; its exit code."""
-        # Not `ip netns exec`, which remounts /sys and hides the control groups.
-        command = ["setpriv", "--pdeathsig", "KILL", "unshare", "--net", "--pid", "--mount", "--mount-proc", "--fork", "--kill-child",
-                   "tini", "--"]
-        env = {**os.environ, LAB: str(self.folder)}
-        child = subprocess.Popen([*command, sys.executable, *map(str, program)], env=env)
-        # `unshare` heeds no other signal; its end is that of the first process, and so of all.
-        for number in (signal.SIGINT, signal.SIGTERM):
-            signal.signal(number, lambda *_: child.kill())
-        status = child.wait()
-        return status if status >= 0 else 128 - status
 
     def __exit__(self, *_: object) -> None:
         name = self.folder.name
@@ -88,7 +66,6 @@ class Engine:
         self.env = {**os.environ, "DOCKER_HOST": f"unix://{folder}/docker.sock", "DOCKER_BUILDKIT": "1"}
 
     def start(self) -> None:
-        run("ip", "link", "set", "lo", "up")
         self.be_nice()
         limits = {"nofile": {"Name": "nofile", "Hard": 4096, "Soft": 4096}}
         config = {

@@ -5,7 +5,7 @@ import pathlib
 import shutil
 import subprocess
 
-from lab import run
+from tests.deploy.lab import run
 
 NETWORK = "10.77.2"
 
@@ -34,7 +34,6 @@ def bridge() -> None:
     """The network of the machines, which this program is on, too."""
     # Whatever the namespaces of the machines are called ends with the laboratory.
     run("mount", "-t", "tmpfs", "tmpfs", "/run")
-    run("ip", "link", "set", "lo", "up")
     run("ip", "link", "add", "lab", "type", "bridge")
     run("ip", "address", "add", f"{NETWORK}.254/24", "dev", "lab")
     run("ip", "link", "set", "lab", "up")

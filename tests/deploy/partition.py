@@ -1,4 +1,4 @@
-"""Operations of kubernetes.py in which pods are cut off from their peers, while clients and the kubelet still reach them."""
+"""Operations of test_kubernetes.py in which pods are cut off from their peers, while clients and the kubelet still reach them."""
 
 import contextlib
 import json
@@ -8,11 +8,12 @@ import time
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from cluster import Answer, ask, until
-from resp import OK, Connection, Reply
+from tests.deploy.cluster import ask
+from tests.support.harness import until
+from tests.support.resp import OK, Connection, Reply
 
 if TYPE_CHECKING:
-    from kubernetes import Release
+    from tests.deploy.kubernetes import Release
 
 # Longer than routers and probes need to react.
 WATCH_S = 30
@@ -59,12 +60,10 @@ def pod_cut_off(release: "Release") -> None:
     until("a session is stored", 60, lambda: redis("SET", "session", "alice") == OK)
     with contextlib.ExitStack() as stack:
         links = [stack.enter_context(Connection(release.nodes[node], port, door.tls)) for _ in range(30)]
-        kept = [stack.enter_context(contextlib.closing(door.connect(node, 30))) for _ in range(30)]
+        kept = [stack.enter_context(door.connect(node, 30)) for _ in range(30)]
 
         def statuses(path: str) -> set[int]:
-            for connection in kept:
-                connection.request("GET", path, headers=door.headers)
-            return {Answer(connection.getresponse()).status for connection in kept}
+            return {connection.request("GET", path).status for connection in kept}
 
         assert all(map(is_open, links)) and statuses("/v1/ring") == {200}
         with cut_off(release, "atoll-0"):

@@ -1,23 +1,22 @@
 """The pods of the chart with its default values, run by an engine of our own as a kubelet runs them: each container with the
-command, variables, mounted files, rights and memory that the rendered objects say, in their order, behind the probes.
-Usage: pods.py ROOT CACHE [--bin DIR]   (DIR has the static binaries; without it they are compiled)"""
+command, variables, mounted files, rights and memory that the rendered objects say, in their order, behind the probes."""
 
 import base64
 import concurrent.futures
-import http.client
 import json
 import os
 import pathlib
 import re
 import shutil
-import sys
 import tempfile
 import time
 
-from apiserver import ApiServer
-from cluster import READ_S, Answer, until
-from lab import run
-from rendered import Rendered
+from tests.deploy.apiserver import ApiServer
+from tests.deploy.cluster import READ_S
+from tests.deploy.lab import run
+from tests.deploy.rendered import Rendered
+from tests.support.harness import until
+from tests.support.http import Response, request
 
 RELEASE, NAMESPACE, NETWORK = "atoll", "shop", "pods"
 ZONES = ["zone-a", "zone-b", "zone-c"]
@@ -160,13 +159,8 @@ class Pods:
             raise AssertionError(f"{name} has ended: {self.lab.docker('logs', '--tail', '5', name)}")
         get = container[kind]["httpGet"]
         port = next(p["containerPort"] for p in container["ports"] if p["name"] == get["port"])
-        connection = http.client.HTTPConnection(self.addresses[pod], port, timeout=container[kind]["timeoutSeconds"])
-        try:
-            connection.request("GET", get["path"])
-            answer = connection.getresponse()
-            return answer.status == 200 or answer.read().decode()
-        finally:
-            connection.close()
+        answer = request("GET", f"http://{self.addresses[pod]}:{port}{get['path']}", timeout=container[kind]["timeoutSeconds"])
+        return answer.status == 200 or answer.text
 
     def start_all(self, r: Rendered, pods: list[str]) -> None:
         """As `podManagementPolicy: Parallel` does, until they are ready."""
@@ -215,14 +209,10 @@ class Pods:
                 time.sleep(pause)
         return self.helper(job["spec"]["template"])
 
-    def ask(self, pod: str, method: str, path: str, body: bytes | None = None) -> Answer:
+    def ask(self, pod: str, method: str, path: str, body: bytes | None = None) -> Response:
         """One request of the administrator to the router of a pod."""
-        connection = http.client.HTTPConnection(self.addresses[pod], 7700, timeout=READ_S + 10)
-        try:
-            connection.request(method, path, body, {"Authorization": f"Bearer {self.secret('atoll-auth', 'admin-key')}"})
-            return Answer(connection.getresponse())
-        finally:
-            connection.close()
+        headers = {"Authorization": f"Bearer {self.secret('atoll-auth', 'admin-key')}"}
+        return request(method, f"http://{self.addresses[pod]}:7700{path}", body, headers, READ_S + 10)
 
     def settled(self, members: list[str], whole: bool = True) -> bool | str:
         """Whether every pod knows exactly these members, and, unless that takes too long, all data is where it belongs."""
@@ -351,14 +341,3 @@ def uninstall(lab) -> str:
         list(pool.map(lambda pod: pods.stop(r, pod), list(pods.addresses)))
     lab.docker("network", "rm", NETWORK)
     return f"in {time.monotonic() - begun:.0f} s"
-
-
-STEPS = [install, helm_test, grow, shrink, come_back, uninstall]
-# Those that take seconds: `run compose` ends with them.
-QUICK = [install, helm_test, uninstall]
-
-
-if __name__ == "__main__":
-    import compose
-
-    sys.exit(compose.main(__file__, [compose.image, *STEPS]))

@@ -2,9 +2,9 @@
 
 import pathlib
 
-import blocks
-from lab import run
-from machine import NETWORK, Machine
+from tests.deploy import blocks
+from tests.deploy.lab import run
+from tests.deploy.machine import NETWORK, Machine
 
 # Words that lead to a machine: the one that the reader sits at, or another one.
 HANDS = r"""

@@ -11,7 +11,7 @@ HEAD = """# Metrics
 What `/metrics` of each process has, in the text format of Prometheus: on port 7701 of request-router, 7711 of storage-node, 7721 of
 membership-svc, 7731 of anti-entropy-worker. Which of them answers which question is in [monitoring](monitoring.md).
 
-This page is written by `tests/deploy/run metrics` from what real processes show under load; `tests/deploy/run monitoring` holds it
+This page is written by `just generate metrics` from what real processes show under load; `tests/deploy/test_monitoring.py` holds it
 to that. Labels that Prometheus adds when it scrapes (`namespace`, `pod`, `container`) are not listed.
 
 | metric | type | labels | meaning | processes |

@@ -5,7 +5,7 @@ import re
 import subprocess
 from collections.abc import Iterator
 
-from blocks import PAGES
+from tests.deploy.blocks import PAGES
 
 # Options of `atoll bucket set` that are no property.
 NO_PROPERTIES = {"json", "wait", "timeout-s", "help", "version"}

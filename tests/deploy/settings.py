@@ -26,7 +26,7 @@ Each service reads its settings from these, of which the later ones win:
 4. flags: `--set limits.value_bytes=65536`.
 
 `atoll SERVICE --print-config` shows what is in force. A setting that is unknown or wrong ends the start with exit code 78 and one line that names
-it. The end of a name is its unit: `_s` seconds, `_ms` milliseconds, `bytes`. `tests/deploy/run metrics` writes this page from the code.
+it. The end of a name is its unit: `_s` seconds, `_ms` milliseconds, `bytes`. `just generate settings` writes this page from the code.
 """
 FIELD = re.compile(r"((?:    /// .*\n|    ///\n)+)(?:    #\[.*\n)*    pub (\w+): ([^\n]+),\n")
 

@@ -1,11 +1,11 @@
-"""Writes the first inputs of a target into its corpus, mostly from the golden files. Usage: seeds.py TARGET FOLDER"""
+"""The first inputs of each target, mostly from the golden files."""
 
 import base64
-import sys
 from collections.abc import Callable
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+from tests.support.tools import ROOT
+
 GOLDEN = ROOT / "dynamo-core/testdata/golden"
 SEPARATOR = b"\n--\n"
 MAC_BYTES = 16
@@ -69,9 +69,3 @@ def resp() -> list[bytes]:
 
 
 SEEDS: dict[str, Callable[[], list[bytes]]] = {make.__name__: make for make in (contexts, log, pipes, records, resp, states)}
-
-if __name__ == "__main__":
-    folder = Path(sys.argv[2])
-    folder.mkdir(parents=True, exist_ok=True)
-    for number, seed in enumerate(SEEDS[sys.argv[1]]()):
-        (folder / f"seed-{number}").write_bytes(seed)

@@ -2,8 +2,8 @@
 
 import collections
 import contextlib
-import http.client
 import os
+import socket
 import subprocess
 import time
 import urllib.parse
@@ -12,7 +12,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
-from harness import eventually, free_ports
+from tests.support.harness import eventually, free_ports
+from tests.support.http import request
 
 SOURCES = Path(__file__).resolve().parent / "apps"
 # A busy machine can stand still for seconds.
@@ -81,8 +82,7 @@ def running(names: list[str], servers: list[str], cache: Path, folder: Path, **e
         def all_listen() -> bool:
             assert not (ended := [log.stem for log, process in processes.items() if process.poll() is not None]), f"ended: {ended}"
             for port in (port for app in apps for port in app.ports):
-                with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
-                    connection.connect()
+                socket.create_connection(("127.0.0.1", port)).close()
             return True
 
         eventually("the applications listen", all_listen, START_S)
@@ -114,13 +114,11 @@ class Browser:
 
     def ask(self, instance: int, path: str) -> tuple[int, str, str]:
         """One request: the status, the text, and the cookie that the browser should have now. A failure is counted."""
-        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.app.ports[instance], timeout=PATIENCE_S)) as connection:
-            connection.request("GET", path, headers={"Cookie": self.cookie} if self.cookie else {})
-            answer = connection.getresponse()
-            cookie = (answer.headers.get_all("Set-Cookie") or [self.cookie])[-1].partition(";")[0]
-            if answer.status != 200:
-                self.app.failures[f"{answer.status}{'' if cookie == self.cookie else ' with another cookie'}"] += 1
-            return answer.status, answer.read().decode(errors="replace"), cookie
+        answer = request("GET", f"http://127.0.0.1:{self.app.ports[instance]}{path}", None, {"Cookie": self.cookie} if self.cookie else {}, PATIENCE_S)
+        cookie = answer.headers.get("set-cookie", self.cookie).partition(";")[0]
+        if answer.status != 200:
+            self.app.failures[f"{answer.status}{'' if cookie == self.cookie else ' with another cookie'}"] += 1
+        return answer.status, answer.text, cookie
 
     def insist(self, instance: int, path: str) -> tuple[str, str]:
         """Repeats a request until it succeeds: a stall of the machine can fail any. The text and the cookie."""

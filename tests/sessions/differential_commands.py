@@ -1,4 +1,4 @@
-"""Random sequences of commands for differential.py. Few keys, fields and members, so that types and names collide."""
+"""Random sequences of commands for test_differential.py. Few keys, fields and members, so that types and names collide."""
 
 import random
 import time

@@ -5,8 +5,8 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple
 
-from differential_commands import REFUSED, Command
-from resp import OK, Reply
+from tests.sessions.differential_commands import REFUSED, Command
+from tests.support.resp import OK, Reply
 
 NAME_BYTES_MAX = 1024
 PUTS, EXPIRES = {b"SET", b"SETEX", b"PSETEX"}, {b"EXPIRE", b"PEXPIRE", b"EXPIREAT", b"PEXPIREAT"}

@@ -1,4 +1,4 @@
-// Takes the steps of `carts.py` with the JavaScript client: JSON from standard input, and the carts that were read to standard output.
+// Takes the steps of `test_carts.py` with the JavaScript client: JSON from standard input, and the carts that were read to standard output.
 import { json } from 'node:stream/consumers';
 import { Client } from 'atoll-client';
 

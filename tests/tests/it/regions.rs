@@ -275,7 +275,7 @@ fn a_link_is_refused_with_its_cause() {
     assert_eq!(one.get("notes/late").status, 404);
 }
 
-/// `tests/chaos/linking.py` has the rest of the life of such a link.
+/// `tests/chaos/test_linking.py` has the rest of the life of such a link.
 #[test]
 fn one_command_links_two_clusters() {
     let [eu, us] = [(); 2].map(|()| Cluster::start(ATOLL, 1));

@@ -1,0 +1,171 @@
+"""Hosts change from a released binary to this build, one by one, back, and forth again, while clients work. Then the upgrade is
+finalized. No request may be refused, and nothing that was acknowledged be lost. After that the released binary must be refused."""
+
+import json
+import shutil
+import subprocess
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from tests.chaos import workloads
+from tests.support.harness import eventually
+from tests.support.hosts import Hosts
+from tests.support.http import StatusError, get_json, post_json
+
+pytestmark = [pytest.mark.ci, pytest.mark.upgrade, pytest.mark.isolated]
+
+# Clients of these wait for nobody else, so that nothing but the upgrade can refuse a write.
+LOAD = (workloads.Sets, workloads.Registers, workloads.Deletes, workloads.Expiry)
+PAUSE_S = 2
+EXIT_CONFLICT, EXIT_UNAVAILABLE, EXIT_CONFIG = 4, 75, 78
+REFUSAL = "the cluster was finalized at cluster version 2"
+
+
+class Served(Hosts):
+    """Hosts whose clients are told to go elsewhere before one stops, as a load balancer tells them."""
+
+    away = None
+    likes = 0
+
+    def numbers(self):
+        return [k for k in super().numbers() if k != self.away]
+
+    def change(self, k: int, binary: str, older: tuple[str, str] | None = None) -> None:
+        """Host `k` goes on with another binary. `older` names a service that gets a binary of its own."""
+        self.away = k
+        time.sleep(PAUSE_S)
+        self.stop(k)
+        if older:
+            service, self.binary = older
+            self.start(k)
+            for other in [name for host, name in self.processes if host == k and name != service]:
+                self.kill(k, other)
+        self.binary = binary
+        self.start(k)
+        self.ready(k)
+        self.away = None
+        eventually("hints are delivered", lambda: self.hints() == 0)
+
+    def like(self, k: int) -> None:
+        """Counters, a feature of the release, work through host `k` whatever the hosts run."""
+        self.likes += 1
+        url, name = f"{self.url(k)}/v1/kv/likes/a", {"Idempotency-Key": f"like-{self.likes}"}
+        eventually("a counter is changed", lambda: post_json(f"{url}?return_body", {"increment": 1}, name))
+        assert get_json(f"{url}?r=all") == self.likes
+
+
+def command(hosts: Served, binary: str, *words: str) -> subprocess.CompletedProcess[str]:
+    """Runs `atoll` against host 1."""
+    return subprocess.run([binary, "--endpoint", hosts.url(1), *words], capture_output=True, text=True, check=False)
+
+
+@contextmanager
+def under_load(hosts: Served, tag: int, what: str) -> Iterator[None]:
+    """Clients work during the block, and afterwards find everything that they wrote."""
+    load = [workload(hosts, tag) for workload in LOAD]
+    try:
+        yield
+        time.sleep(PAUSE_S)
+    finally:
+        for workload in load:
+            workload.stop()
+    eventually("the replicas are equal", lambda: not hosts.unequal(), 120, 1)
+    for workload in load:
+        verdict = workload.verdict()
+        bad = [write for write in workload.history if write[-1] != workloads.OK]
+        assert verdict.is_good() and not bad, (what, workload.bucket, verdict, bad[:3], workload.problems())
+    print(f"ok   {what}: {sum(workload.acknowledged() for workload in load)} writes, none refused or lost", flush=True)
+
+
+def is_refused(hosts: Served, new: str, reason: str) -> None:
+    """Finalizing is refused for this reason, which is no sign of bad health."""
+
+    def names_it() -> bool:
+        done = command(hosts, new, "upgrade", "finalize", "--yes")
+        assert done.returncode == EXIT_CONFLICT, done
+        return reason in done.stderr
+
+    eventually(reason, names_it)
+    eventually("the cluster is healthy", lambda: command(hosts, new, "health", "--strict").returncode == 0)
+
+
+def files(folder: Path) -> dict[Path, bytes]:
+    """The content of a data directory."""
+    return {file: file.read_bytes() for file in folder.rglob("*") if file.is_file()}
+
+
+def serves(hosts: Served, k: int) -> bool:
+    """Whether the router of host `k` returns an object."""
+    try:
+        get_json(f"{hosts.url(k)}/v1/kv/likes/a")
+    except StatusError:
+        return False
+    return True
+
+
+def release_is_refused(hosts: Served, old: str, new: str) -> None:
+    """The release does not start on the data of host 3, and cannot take part with an empty disk."""
+    hosts.stop(3)
+    before = {service: files(hosts.data_dir(3, service)) for service in ("membership", "storage-node")}
+    hosts.binary = old
+    hosts.start(3)
+    for service, content in before.items():
+        assert hosts.processes[3, service].wait(60) == EXIT_CONFIG and "has format 3" in hosts.log(3, service), service
+        assert files(hosts.data_dir(3, service)) == content, f"the release has changed the data of {service}"
+    assert not eventually("the older router responds", lambda: [serves(hosts, 3)])[0], "it serves from its cached ring"
+    assert command(hosts, new, "health", "--strict").returncode == EXIT_UNAVAILABLE
+    hosts.kill(3)
+    print("ok   the release refuses the finalized data, and its router serves nothing", flush=True)
+
+    kept = hosts.data(3).rename(hosts.data(3).with_suffix(".kept"))
+    hosts.start(3)
+    eventually("the older agent is told why it is refused", lambda: REFUSAL in hosts.log(3, "membership"))
+    time.sleep(PAUSE_S)
+    assert len(get_json(f"{hosts.url(1)}/v1/cluster")["members"]) == hosts.count and not serves(hosts, 3)
+    hosts.kill(3)
+    print("ok   the release cannot join with an empty disk", flush=True)
+
+    shutil.rmtree(hosts.data(3))
+    kept.rename(hosts.data(3))
+    hosts.binary = new
+    hosts.start(3)
+    hosts.ready(3)
+    hosts.like(3)
+
+
+def older_client_works(hosts: Served, old: str) -> None:
+    """The commands of the release, with its client library in every mode, work on the finalized cluster."""
+    backup = str(Path(hosts.folder.name) / "backup")
+    reads = [("get", "likes", "a", "--mode", mode) for mode in ("routed", "partition-aware", "client-driven")]
+    for words in [*reads, ("backup", "--out", backup), ("restore", backup), ("status",)]:
+        done = command(hosts, old, *words)
+        assert done.returncode == 0, done
+    print("ok   the client of the release reads, backs up and restores", flush=True)
+
+
+def test_rolling_upgrade(old_binary, binary):
+    """Upgrades, goes back, upgrades again and finalizes."""
+    old, new = str(old_binary), str(binary)
+    with Served(old, 3) as hosts:
+        hosts.atoll("bucket", "set", workloads.Registers.bucket, "--reconciliation", "lww")
+        time.sleep(PAUSE_S)
+        for tag, (program, what) in enumerate([(new, "to this build"), (old, "back to the release")]):
+            with under_load(hosts, tag, what):
+                for k in (1, 2, 3):
+                    hosts.change(k, program)
+                    hosts.like(k)
+        with under_load(hosts, 2, "to this build again, and finalized"):
+            for k in (1, 2):
+                hosts.change(k, new)
+            is_refused(hosts, new, "host-3 runs an older release")
+            hosts.change(3, new, older=("router", old))
+            is_refused(hosts, new, "host-3 runs an older release (request-router)")
+            hosts.change(3, new)
+            done = eventually("finalized", lambda: command(hosts, new, "upgrade", "finalize", "--yes", "--json").stdout)
+            assert json.loads(done) == {"cluster_version": 2, "changed": True}
+        older_client_works(hosts, old)
+        release_is_refused(hosts, old, new)

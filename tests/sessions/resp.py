@@ -1,1 +1,0 @@
-../deploy/resp.py
