@@ -65,10 +65,10 @@ def test_deletes_that_leave_a_value(binary, tmp_path):
     mount = mount_new(tmp_path, "size=300m")
     with Hosts(binary, 3, data_dirs={(k, "storage-node"): mount / str(k) for k in (1, 2, 3)}) as hosts:
 
-        def send(method: str, key: str, body: bytes | None = None, headers: dict[str, str] | None = None) -> tuple[str, bytes]:
+        def send(method: str, key: str, body: bytes | None = None, headers: dict[str, str] | None = None) -> tuple[str | None, bytes]:
             quorum = "r" if method == "GET" else "w"
             response = fetch(method, f"{hosts.url(1)}/v1/kv/shop/{key}?{quorum}=all&timeout_ms=20000", body, headers, 30)
-            return response.context, response.body
+            return response.headers.get("x-atoll-context"), response.body
 
         seen = {}
         for method, key, first, second in (("POST", "cart", b'{"add":["book"]}', b'{"add":["pen"]}'), ("PUT", "note", b"old", b"new")):
