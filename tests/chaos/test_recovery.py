@@ -68,10 +68,11 @@ def fill(eu, us):
     for here, name, there in ((eu, "us", us), (us, "eu", eu)):
         here.atoll("bucket", "set", "sessions", "--delete-wins")
         here.atoll("bucket", "set", "drafts", "--regions", "none")
+        here.atoll("bucket", "set", "single", "--n", "1", "--wait")
         here.settings = SETTINGS | {WORKER: SETTINGS[WORKER] | {f"regions.{name}.routers": [there.url(k) for k in there.numbers()]}}
         restart(here, lambda _: None)
     eventually("linked", lambda: "in sync" in eu.atoll("region", "sync", "--wait", check=False))
-    for prefix in ("notes/kept", "notes/gone", "sessions/gone", "sessions/again", "drafts/local"):
+    for prefix in ("notes/kept", "notes/gone", "sessions/gone", "sessions/again", "drafts/local", "single/kept", "single/gone"):
         write(us, "PUT", prefix, "old")
     # These sessions are in their second generation.
     write(us, "DELETE", "sessions/again")
@@ -99,11 +100,22 @@ def send_backlog(eu, line):
     assert BACKLOG <= sent <= 1.1 * BACKLOG
 
 
+def recover_without_one_host(eu, us, line):
+    """A bucket with n=1 cannot sync while a host is down. All other buckets are served and replicated."""
+    eu.kill(2)
+    line.heal()
+    eventually("other buckets are served", lambda: values(us, "notes/kept") == {"old"} and values(us, "notes/gone") == {404}, 180)
+    write(us, "PUT", "notes/meanwhile", "new")
+    eventually("other buckets replicate", lambda: values(eu, "notes/meanwhile") == {"new"})
+    assert values(us, "single/gone") == {503} and not attracts_clients(us)
+    eu.start(2)
+
+
 def run(eu, us, line):
     fill(eu, us)
     # The snapshots lack deletes that are older than themselves.
     line.cut()
-    deleted = ("notes/gone", "sessions/gone", "sessions/again", "carts/gone")
+    deleted = ("notes/gone", "sessions/gone", "sessions/again", "carts/gone", "single/gone")
     for prefix in deleted:
         write(eu, "DELETE", prefix)
     time.sleep(30)
@@ -126,13 +138,15 @@ def run(eu, us, line):
     assert status == 503 and "grace period" in text, text
     assert attracts_clients(eu) and not attracts_clients(us)
     write(eu, "PUT", "sessions/again", "newer")
-    line.heal()
+    status, text = call(us, "DELETE", "/v1/buckets/sessions")
+    assert status == 503 and "outdated bucket properties" in text, text
+    recover_without_one_host(eu, us, line)
     began = time.monotonic()
     eventually("us has caught up", lambda: attracts_clients(us), 180)
-    print(f"us serves again {time.monotonic() - began:.0f} s after the link is back", flush=True)
+    print(f"us serves again {time.monotonic() - began:.0f} s after the last host is back", flush=True)
     add(us, "carts/gone", "lamp")
     expected = {"notes/kept": "old", "notes/gone": 404, "sessions/gone": 404, "sessions/again": "newer"}
-    expected |= {"carts/kept": '{"book":1,"pen":1}', "carts/gone": '{"lamp":1}'}
+    expected |= {"carts/kept": '{"book":1,"pen":1}', "carts/gone": '{"lamp":1}', "single/kept": "old", "single/gone": 404}
     for site in (us, eu):
         found = {prefix: values(site, prefix) for prefix in expected}
         assert found == {prefix: {value} for prefix, value in expected.items()}, found

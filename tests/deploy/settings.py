@@ -18,15 +18,15 @@ SHARED = ["service-kit/src/auth/config.rs", "service-kit/src/peer/auth/mod.rs", 
 SHARED_TABLES = ["peer_auth", "tls", "runtime", "telemetry"]
 INTRO = """# Settings
 
-Each service reads its settings from these, of which the later ones win:
+Each service reads its settings from these sources, in increasing precedence:
 
 1. the defaults below;
 2. the file that `--config` or `ATOLL_CONFIG` names, in TOML;
 3. the environment: `ATOLL_LISTEN`, and `ATOLL_LIMITS__VALUE_BYTES` for `value_bytes` of the table `limits`;
 4. flags: `--set limits.value_bytes=65536`.
 
-`atoll SERVICE --print-config` shows what is in force. A setting that is unknown or wrong ends the start with exit code 78 and one line that names
-it. The end of a name is its unit: `_s` seconds, `_ms` milliseconds, `bytes`. `just generate settings` writes this page from the code.
+`atoll SERVICE --print-config` shows the effective configuration. An unknown or invalid setting aborts startup with exit code 78 and one line that names
+it. The suffix of a name is its unit: `_s` seconds, `_ms` milliseconds, `bytes`. `just generate settings` writes this page from the code.
 """
 FIELD = re.compile(r"((?:    /// .*\n|    ///\n)+)(?:    #\[.*\n)*    pub (\w+): ([^\n]+),\n")
 
