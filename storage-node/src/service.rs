@@ -167,12 +167,7 @@ impl Parts {
             metrics.records_file.clone(),
         )
         .map_err(|error| RunError::io("the store's writer", error))?;
-        store.dedup_cache().set_bytes_max(config.store.idempotency_bytes);
-        store.show_dedup_cache();
-        if !config.store.tree {
-            tracing::warn!("the Merkle tree is off: replicas are neither compared nor scrubbed");
-            store.disable_tree();
-        }
+        configure_store(&store, context);
         let hints = start_hints(context, hints, home(HINTS_FILE), &metrics)?;
         let identity =
             PeerIdentity::new(me, file.incarnation, ProcessRole::Storage, file.cluster_id)
@@ -273,6 +268,15 @@ impl Parts {
             Some(error) => Err(error),
             None => served,
         }
+    }
+}
+
+fn configure_store(store: &Store, context: &Context) {
+    store.dedup_cache().set_bytes_max(context.config.store.idempotency_bytes);
+    store.show_dedup_cache();
+    if !context.config.store.tree {
+        tracing::warn!("the Merkle tree is off: replicas are neither compared nor scrubbed");
+        store.disable_tree();
     }
 }
 
