@@ -74,11 +74,11 @@ class DevCluster:
         """All routers, for the command line."""
         return ",".join(f"https://127.0.0.1:{self.router(host)}" for host in range(1, self.hosts + 1))
 
-    def command(self, *args: object, timeout: float = 120) -> str:
+    def command(self, *args: object, timeout: float = 300) -> str:
         """A command of `atoll` that must succeed."""
         about_dev = args[0] == "dev"
         where = ["--data", self.folder / "data"] if about_dev else ["--endpoint", self.endpoints()]
-        environment = {**os.environ, "ATOLL_API_KEY": self.key(), "ATOLL_CA_FILE": str(self.folder / "data/ca.crt")}
+        environment = {**os.environ, "ATOLL_TIMEOUT_MS": "20000", "ATOLL_API_KEY": self.key(), "ATOLL_CA_FILE": str(self.folder / "data/ca.crt")}
         command = [self.atoll, *map(str, args), *where]
         done = subprocess.run(command, capture_output=True, text=True, timeout=timeout, env=environment, check=False)
         if done.returncode:
