@@ -64,11 +64,18 @@ impl App {
         let stores = with_json(stores, &RecoveryUpdate::default(), timeout);
         let (workers, stores) =
             tokio::join!(self.ask_all(ring, workers), self.ask_all(ring, stores));
-        let hosts: Vec<_> =
-            reports(workers).into_iter().map(|host| (host.name, host.report)).collect();
+        let stores = reports::<StoreReport>(stores);
+        // A worker without its storage node would report `syncing` forever, so its host counts as down.
+        let has_store = |node| {
+            self.balance.state(node) != PeerState::Down
+                || stores.iter().any(|store| store.node == node && store.reachable)
+        };
+        let hosts: Vec<_> = reports::<Vec<RegionStatus>>(workers)
+            .into_iter()
+            .map(|host| (host.name, host.report.filter(|_| has_store(host.node))))
+            .collect();
         let linked = ring.view.links().map(|link| (link.name.clone(), link.cluster));
-        let (mut statuses, stores) =
-            (RegionStatus::of_cluster(linked, &hosts), reports::<StoreReport>(stores));
+        let mut statuses = RegionStatus::of_cluster(linked, &hosts);
         for status in &mut statuses {
             for NodeReport { name, report, .. } in &stores {
                 let outbox = report.as_ref().and_then(|store| store.outboxes.get(&status.cluster?));

@@ -125,7 +125,6 @@ fn both_sites_take_writes_and_end_equal() {
     a_refused_record_holds_up_no_other(&cluster, &sites);
     the_outbox_of_a_lost_disk_is_found(&cluster, &sites);
     a_client_leaves_a_dead_region_and_returns(&cluster, &sites);
-    a_bucket_without_a_quorum_blocks_no_other(&cluster, &sites);
     a_lost_site_is_forgotten_and_fills_again(&mut cluster, &sites);
     link(&cluster, "add-host");
     eventually("a host of this release can join", PATIENCE, || {
@@ -223,21 +222,6 @@ fn a_client_leaves_a_dead_region_and_returns(cluster: &Cluster, [one, two]: &[Si
     [one, two].into_iter().for_each(|site| site.comes_to("carts/ann", Some(r#"{"book":3}"#)));
 }
 
-fn a_bucket_without_a_quorum_blocks_no_other(cluster: &Cluster, [one, two]: &[Site; 2]) {
-    one.write("PUT", "buckets/single", r#"{"n":1}"#);
-    one.write("PUT", "kv/single/k", "v");
-    two.comes_to("single/k", Some("v"));
-    cluster.kill(2, Service::Storage);
-    two.until("n=1 is left out", |region| region["without_quorum"] == json!([1]));
-    one.write("POST", "regions/region-2/sync", "");
-    eventually("the other buckets are synced", PATIENCE, || {
-        let progress = one.call("GET", "regions/region-2/sync", None, "").json();
-        progress["received"] == true && progress["partial"] == true
-    });
-    cluster.revive(2, Service::Storage);
-    two.until("nothing is left out", |region| region["without_quorum"].is_null());
-}
-
 fn a_lost_site_is_forgotten_and_fills_again(cluster: &mut Cluster, [one, two]: &[Site; 2]) {
     assert!(cluster.shut_down().success());
     std::fs::remove_dir_all(cluster.data().join("region-2")).unwrap();
@@ -252,6 +236,25 @@ fn a_lost_site_is_forgotten_and_fills_again(cluster: &mut Cluster, [one, two]: &
     });
     assert_eq!(two.get("carts/eve").text(), r#"{"book":10}"#);
     assert_eq!((two.get("notes/lost-29").status, two.get("sessions/s").status), (200, 404));
+}
+
+#[test]
+fn a_bucket_without_a_quorum_blocks_no_other() {
+    let cluster = Cluster::start_regions(ATOLL, 3, false);
+    let sites @ [one, two] = &Site::both(&cluster);
+    ready_is_said_of_both(&cluster, sites);
+    one.write("PUT", "buckets/single", r#"{"n":1}"#);
+    one.write("PUT", "kv/single/k", "v");
+    two.comes_to("single/k", Some("v"));
+    cluster.kill(2, Service::Storage);
+    two.until("n=1 is left out", |region| region["without_quorum"] == json!([1]));
+    one.write("POST", "regions/region-2/sync", "");
+    eventually("the other buckets are synced", PATIENCE, || {
+        let progress = one.call("GET", "regions/region-2/sync", None, "").json();
+        progress == json!({"sent": true, "received": true, "partial": true})
+    });
+    cluster.revive(2, Service::Storage);
+    two.until("nothing is left out", |region| region["without_quorum"].is_null());
 }
 
 #[test]
