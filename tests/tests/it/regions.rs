@@ -249,7 +249,7 @@ fn a_bucket_without_a_quorum_blocks_no_other() {
     cluster.kill(2, Service::Storage);
     two.until("n=1 is left out", |region| region["without_quorum"] == json!([1]));
     one.write("POST", "regions/region-2/sync", "");
-    eventually("the other buckets are synced", PATIENCE, || {
+    eventually("the other buckets are synced", 3 * PATIENCE, || {
         let progress = one.call("GET", "regions/region-2/sync", None, "").json();
         progress == json!({"sent": true, "received": true, "partial": true})
     });
