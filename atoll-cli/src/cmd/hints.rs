@@ -72,7 +72,16 @@ impl Hints {
             }
             if started.elapsed() >= Duration::from_secs(self.wait_s) {
                 progress.finish_and_clear();
-                let message = format!("some hints are still undelivered after {} s", self.wait_s);
+                let nodes = status["nodes"].as_array().into_iter().flatten();
+                let pending: Vec<_> = nodes
+                    .filter(|node| node["state"] != "drained")
+                    .map(|node| format!("{} is {}", cell(&node["name"]), cell(&node["state"])))
+                    .collect();
+                let message = format!(
+                    "some hints are still undelivered after {} s: {}",
+                    self.wait_s,
+                    pending.join(", ")
+                );
                 return Err(Failure::new(exit::UNAVAILABLE, message));
             }
             progress.set_message(format!("{} left", cell(&status["hints"])));

@@ -112,8 +112,7 @@ pub struct NodePoint {
     node: String,
     /// Its name.
     name: String,
-    /// `drained`, `draining`, `unreachable`, or `unknown` if the node does not know the point. It
-    /// was not reachable when the point was set, or has restarted since.
+    /// `drained`, `draining`, `unreachable`, or `unknown` if the node responded with an error.
     state: &'static str,
     /// Hints that still wait.
     hints: Option<u64>,
@@ -131,13 +130,17 @@ pub async fn set_sync_point(State(app): State<App>, request: Request) -> Respons
     call.conclude(result)
 }
 
+/// Sets the sync point at a node that does not have it yet.
+fn setting(id: &str) -> Question {
+    let body = Bytes::from(format!("{{\"id\":\"{id}\"}}"));
+    Question::storage(Method::POST, SYNC_POINT).with_body(body)
+}
+
 async fn set(call: &Call<'_>) -> Result<Response, Problem> {
     call.no_parameters()?;
     let ring = call.app.ring()?;
     let id = PutId::random(&mut OsEntropy).to_string();
-    let body = Bytes::from(format!("{{\"id\":\"{id}\"}}"));
-    let question = Question::storage(Method::POST, SYNC_POINT).with_body(body);
-    let answers = call.app.ask_all(&ring, question).await;
+    let answers = call.app.ask_all(&ring, setting(&id)).await;
     if !answers.iter().any(|answer| matches!(answer.said, NodeResponse::Ok(_))) {
         let detail = "no storage node could be reached to set a sync point";
         return Err(Problem::new(ErrorCode::NotReady, detail));
@@ -172,10 +175,15 @@ async fn look(call: &Call<'_>, id: &str) -> Result<SyncPoint, Problem> {
     let id: PutId = id.parse().map_err(|_| unknown())?;
     let ring = call.app.ring()?;
     let question = Question::storage(Method::GET, format!("{SYNC_POINT}/{id}"));
-    let answers = call.app.ask_all(&ring, question).await;
-    let all_unknown = answers.iter().all(|answer| matches!(answer.said, NodeResponse::Error(_)));
-    if all_unknown {
+    let mut answers = call.app.ask_all(&ring, question).await;
+    let lacks_point = |answer: &NodeAnswer| matches!(answer.said, NodeResponse::Error(_));
+    if answers.iter().all(lacks_point) {
         return Err(unknown());
+    }
+    // A node that missed the point, or has restarted, gets it now. That covers its older hints too.
+    let exists = answers.iter().any(|answer| matches!(answer.said, NodeResponse::Ok(_)));
+    if exists && answers.iter().any(lacks_point) {
+        answers = call.app.ask_all(&ring, setting(&id.to_string())).await;
     }
     Ok(point(id.to_string(), &answers))
 }
