@@ -31,7 +31,7 @@ metrics! {
     pub struct RegionMetrics {
         up: IntGaugeVec = "atoll_region_up", "1 if the link with the region is up.", by(&["region"]);
         recovering: IntGaugeVec = "atoll_region_recovering",
-            "1 while this host serves no replicated bucket, until it has synced with the region.",
+            "1 while this host refuses a replicated bucket until it has synced with the region.",
             by(&["region"]);
         lag: GaugeVec = "atoll_region_lag_seconds",
             "Age of the oldest write that is being replicated to the region.", by(&["region"]);
@@ -49,6 +49,9 @@ metrics! {
             by(&["region"]);
         secrets_differ: IntGaugeVec = "atoll_region_secrets_differ",
             "1 if contexts from the region are rejected because its cluster secret differs.",
+            by(&["region"]);
+        without_quorum: IntGaugeVec = "atoll_region_without_quorum",
+            "1 if a bucket cannot be replicated because it has no quorum in the region.",
             by(&["region"]);
         mismatched: IntGaugeVec = "atoll_region_mismatched_buckets",
             "Buckets whose properties differ in the region.", by(&["region"]);
@@ -185,6 +188,7 @@ impl RegionMetrics {
                 &self.waiting,
                 &self.dead_kept,
                 &self.secrets_differ,
+                &self.without_quorum,
                 &self.mismatched,
                 &self.revoked,
             ]
@@ -205,6 +209,8 @@ impl RegionMetrics {
             let skew_ms = status.clock_skew_ms.unwrap_or(0);
             self.clock_skew.with_label_values(&region).set(skew_ms as f64 / 1000.0);
             self.secrets_differ.with_label_values(&region).set(status.secrets_differ.into());
+            let lacks_quorum = !status.without_quorum.is_empty();
+            self.without_quorum.with_label_values(&region).set(lacks_quorum.into());
             let buckets: BTreeSet<_> = status.unlike.iter().chain(&status.held_back).collect();
             self.mismatched.with_label_values(&region).set(count(buckets.len() as u64));
             let keys = status.revoked_only_here.union(&status.revoked_only_there).count();

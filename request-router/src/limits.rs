@@ -102,6 +102,10 @@ pub const CATCH_UP_INTERVAL: Duration = Duration::from_secs(1);
 /// lost, and a load balancer would then have no target at all.
 pub const CATCH_UP_PATIENCE: Duration = Duration::from_secs(60);
 
+/// The result of a catch-up check holds this many times as long as the check took, so that a
+/// router spends about a quarter of its time on checks at most.
+pub const CATCH_UP_VALIDITY_FACTOR: u32 = 3;
+
 /// The shortest time for which a yes holds. It is less than a client needs to fail over, so that
 /// the client does not return on a result from before it left.
 pub const CATCH_UP_VALIDITY_MIN: Duration = Duration::from_millis(200);

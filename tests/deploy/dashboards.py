@@ -226,10 +226,11 @@ REPLICATION = {
     ], [
         Panel("Clock skew of regions", "s", "Lower bound of the clock difference to each region.",
               ("{{region}}", "max by (region) (abs(atoll_region_clock_offset_seconds{@}))"), alerts=("AtollRegionClockSkew",)),
-        Panel("Mismatches between regions", "none", "Buckets with different properties, API keys revoked in only one region, and 1 if contexts are rejected.",
+        Panel("Mismatches between regions", "none", "Buckets with different properties, API keys revoked in only one region, and 1 for rejected contexts or no quorum.",
               ("{{region}} buckets", "max by (region) (atoll_region_mismatched_buckets{@})"),
               ("{{region}} API keys", "max by (region) (atoll_region_mismatched_api_keys{@})"),
               ("{{region}} secret", "max by (region) (atoll_region_secrets_differ{@})"),
+              ("{{region}} no quorum", "max by (region) (atoll_region_without_quorum{@})"),
               alerts=("AtollRegionBucketsDiffer", "AtollRegionKeyNotRevoked", "AtollRegionSecretsDiffer")),
     ]],
     "Tombstones and scrub": [[

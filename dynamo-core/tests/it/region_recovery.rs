@@ -3,10 +3,13 @@
 use dynamo_core::by_bucket::BucketSet;
 use dynamo_core::id::{ActorId, NodeId, PutId};
 use dynamo_core::limits::{BACKLOG_STALL_MAX, TOMBSTONE_GRACE_MS_DEFAULT as GRACE};
+use dynamo_core::operators::messages::operations::NodeReport;
 use dynamo_core::regions::compare::{BacklogWait, Remainder, has_unsent, is_complete};
+use dynamo_core::regions::messages::RegionStatus;
 use dynamo_core::regions::recovery::{
     Gap, Horizon, Recovery, RecoveryUpdate, must_wait, without_removed,
 };
+use dynamo_core::regions::survey::Survey;
 use dynamo_core::regions::sync::{
     Backlog, StoreReport, SyncProgress, SyncRequest, SyncState, may_close_partly,
 };
@@ -184,6 +187,45 @@ fn refused_records_are_offered_again_before_a_comparison_counts() {
     {
         assert!(!is_complete(before, last), "{before:?} {last:?}");
     }
+}
+
+/// A survey of hosts whose workers all report `status`. A store is fenced, not fenced, or silent.
+fn survey(status: &RegionStatus, fenced: &[Option<bool>], is_down: bool) -> Survey {
+    fn host<T>(id: u128, report: Option<T>) -> NodeReport<T> {
+        let reachable = report.is_some();
+        NodeReport { node: NodeId(id), name: id.to_string(), reachable, refused: None, report }
+    }
+    let view = view();
+    let statuses: Vec<_> = view
+        .links()
+        .map(|link| RegionStatus { region: link.name.clone(), ..status.clone() })
+        .collect();
+    let store = |is_fenced| {
+        let gap = Some(Gap::new(WallMs(1), is_fenced));
+        StoreReport { recovery: Recovery { gap, ..Default::default() }, ..Default::default() }
+    };
+    let (workers, stores) = (1..)
+        .zip(fenced)
+        .map(|(id, fenced)| (host(id, Some(statuses.clone())), host(id, fenced.map(store))))
+        .unzip();
+    Survey::new(&view, workers, stores, |_| is_down)
+}
+
+#[test]
+fn a_worker_is_silent_once_its_storage_node_is_down() {
+    let hosts = |is_down| survey(&RegionStatus::default(), &[Some(false), None], is_down);
+    assert_eq!(hosts(true).statuses[0].silent, ["2"]);
+    assert!(hosts(false).statuses[0].silent.is_empty());
+}
+
+#[test]
+fn properties_may_be_old_only_if_all_stores_are_fenced_and_cut_off() {
+    let cut = RegionStatus { problem: Some("timeout".into()), ..Default::default() };
+    let is_old = |status, fenced| survey(status, fenced, true).may_have_old_properties();
+    assert!(is_old(&cut, &[Some(true), None]));
+    assert!(!is_old(&cut, &[Some(true), Some(false)]));
+    assert!(!is_old(&cut, &[None, None]));
+    assert!(!survey(&RegionStatus::default(), &[Some(true)], true).may_have_old_properties());
 }
 
 #[test]

@@ -44,7 +44,7 @@ function regionWords(status) {
   const name = h('b', {}, region);
   const wait = waiting > 0 && `: ${plural(waiting, 'key queued', 'keys queued')}`;
   if (isForgotten(status)) return [name, ' is forgotten, but is still in the worker settings.'];
-  if (status.recovering) return ['Hosts with old data serve no replicated bucket until they have synced with ', name, '.'];
+  if (status.recovering) return ['Hosts with old data do not serve a replicated bucket until they have synced it with ', name, '.'];
   if (!reachable) return ['The link to ', name, ' is down', wait, '.'];
   if (refusing) return [name, ' refuses some records', wait, '.'];
   const prefix = `region ${region}: `;

@@ -16,8 +16,8 @@ use tokio::time::{sleep, timeout};
 
 use super::heartbeat::serves_region;
 use crate::limits::{
-    CATCH_UP_INTERVAL, CATCH_UP_PATIENCE, CATCH_UP_TIMEOUT, CATCH_UP_VALIDITY_MAX,
-    CATCH_UP_VALIDITY_MIN, FAN_OUT_PARALLEL_MAX,
+    CATCH_UP_INTERVAL, CATCH_UP_PATIENCE, CATCH_UP_TIMEOUT, CATCH_UP_VALIDITY_FACTOR,
+    CATCH_UP_VALIDITY_MAX, CATCH_UP_VALIDITY_MIN, FAN_OUT_PARALLEL_MAX,
 };
 use crate::ring_view::RingView;
 use crate::state::App;
@@ -101,7 +101,8 @@ async fn follow(app: &App) {
         let has_all = state.is_some_and(|state| state.is_caught_up());
         app.region.last_check.send_replace(Some(has_all));
         let least = if has_all { CATCH_UP_VALIDITY_MIN } else { CATCH_UP_INTERVAL };
-        sleep((3 * app.clock.mono().since(began)).clamp(least, CATCH_UP_VALIDITY_MAX)).await;
+        let validity = CATCH_UP_VALIDITY_FACTOR * app.clock.mono().since(began);
+        sleep(validity.clamp(least, CATCH_UP_VALIDITY_MAX)).await;
         app.region.last_check.send_replace(None);
     }
 }
