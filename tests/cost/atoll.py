@@ -99,7 +99,7 @@ class Atoll(System):
         return sorted(self.folder.glob("data/host-*/storage/records.redb"))
 
     def parts(self, row: Row) -> dict[str, float]:
-        """Shares of the processor time of a load, by what takes it."""
+        """Shares of the CPU time of a load, by what takes it."""
         before = self.threads()
         self.load(row, 3)
         took: collections.Counter[str] = collections.Counter()
@@ -108,7 +108,7 @@ class Atoll(System):
         return {part: share / max(1, took.total()) for part, share in took.most_common()}
 
     def threads(self) -> dict[tuple[int, str], int]:
-        """Processor time so far: of each process, and apart from it that of its store. Checkpoints have threads that end."""
+        """CPU time so far: of each process, and apart from it that of its store. Checkpoints have threads that end."""
         found = {}
         for pid in self.pids():
             service = pathlib.Path(f"/proc/{pid}/cmdline").read_text().split("\0")[1]

@@ -1,4 +1,4 @@
-"""What values that merge by themselves cost beside plain ones: ratios of the processor time of all server processes, in one run.
+"""What values that merge by themselves cost beside plain ones: ratios of the CPU time of all server processes, in one run.
 
 The small map is a cart with two counters and a register. Each change increments a counter. The carts are few, so that this counter
 has its full size before anything is measured. The plain values are in the same last-write-wins bucket."""
@@ -46,7 +46,7 @@ def send(link: Client, method: str, key: str, body: str | None = None) -> bytes:
 
 
 def load(cluster: Atoll, request: dict[str, str]) -> tuple[int, float]:
-    """One turn: the number of requests, and the microseconds of processor time for each."""
+    """One turn: the number of requests, and the microseconds of CPU time for each."""
     script = SCRIPT % ({"keys": KEYS, "headers": "nil", "body": "nil"} | request)
     before = cluster.cpu_s()
     seen = wrk(cluster.folder, script, [cluster.url()], Row(request["method"], CLIENTS), TURN_S)
@@ -65,7 +65,7 @@ def fill(cluster: Atoll, link: Client) -> None:
 
 
 def grow(cluster: Atoll, key: str) -> tuple[float, float]:
-    """Adds members to one set, one by one: microseconds of processor time for each of the last hundred, and of the first."""
+    """Adds members to one set, one by one: microseconds of CPU time for each of the last hundred, and of the first."""
     link = Client(f"127.0.0.1:{cluster.port}", timeout=30)
     members, took = [f"member-{number:04}" for number in range(ADDS)], []
     for first in range(0, ADDS, ADDS_COMPARED):

@@ -1,11 +1,11 @@
-"""The chart of docs/performance.md: processor time of a request, one bar for each system."""
+"""The chart of docs/performance.md: CPU time of a request, one bar for each system."""
 
 from xml.sax.saxutils import escape
 
 ROWS = ("get", "put over a key", "put of a new key")
 COLOURS = ("#0e7c86", "#8c959f", "#c4cbd2", "#57606a", "#d9a441")
 WIDTH, LEFT, BAR_MAX, LINE, MARGIN = 720, 140, 390, 22, 16
-TITLE = "Processor time of all servers for one request; shorter is better"
+TITLE = "CPU time of all servers for one request; shorter is better"
 
 
 def draw(tables: dict[str, dict[str, dict[str, float]]]) -> str:

@@ -1,4 +1,4 @@
-"""What a request costs: processor time of all server processes, of systems that are loaded in turns on one machine.
+"""What a request costs: CPU time of all server processes, of systems that are loaded in turns on one machine.
 
 `cost` is the median over the rounds of the first system's time for a request, divided by that of this one: the figure to
 compare between machines. Microseconds vary threefold from one machine to another."""
@@ -40,7 +40,7 @@ ROWS = {
     "put, 500/s": Row("put", 10, pause_ms=20),
 }
 
-# Seen of one load, and the microseconds of processor time that a request took.
+# Seen of one load, and the microseconds of CPU time that a request took.
 Measured = tuple[Seen, float]
 
 
@@ -103,7 +103,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--rows", default="", metavar="WORD", help="only the rows that have this word")
     parser.add_argument("--json", action="store_true", help="print the tables as JSON")
-    parser.add_argument("--chart", type=pathlib.Path, metavar="FILE", help="write a chart of the processor times, as SVG")
+    parser.add_argument("--chart", type=pathlib.Path, metavar="FILE", help="write a chart of the CPU times, as SVG")
     parser.add_argument("--short", action="store_true", help="leave out the slow disk and the larger clusters; so do --rows and --json")
     args = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="atoll-cost-") as name, contextlib.ExitStack() as running:

@@ -1,4 +1,4 @@
-"""What a request costs in a larger cluster: processor time of all server processes, less what they take when idle.
+"""What a request costs in a larger cluster: CPU time of all server processes, less what they take when idle.
 
 The clusters run one after the other. All clients ask the first router."""
 

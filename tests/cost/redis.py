@@ -1,4 +1,4 @@
-"""What a GET and a SET cost over the Redis port, beside the same gets and puts over HTTP: ratios of the processor time of all server
+"""What a GET and a SET cost over the Redis port, beside the same gets and puts over HTTP: ratios of the CPU time of all server
 processes, in one run. Both sides have the same router, bucket, keys, size of values and number of connections."""
 
 import argparse
@@ -37,14 +37,14 @@ def commands(cluster: Atoll) -> int:
 
 
 def over_redis(programs: pathlib.Path, cluster: Atoll, test: str, pipeline: int) -> float:
-    """One turn: the microseconds of processor time for each command."""
+    """One turn: the microseconds of CPU time for each command."""
     done, before = commands(cluster), cluster.cpu_s()
     benchmark(programs, cluster, "-t", test, "-P", pipeline, "--duration", TURN_S)
     return 1_000_000 * (cluster.cpu_s() - before) / (commands(cluster) - done)
 
 
 def over_http(cluster: Atoll, method: str) -> float:
-    """One turn: the microseconds of processor time for each request."""
+    """One turn: the microseconds of CPU time for each request."""
     script = SCRIPT % {"method": method, "keys": KEYS, "value": f"string.rep('x', {VALUE_BYTES})" if method == "PUT" else "nil"}
     before = cluster.cpu_s()
     seen = wrk(cluster.folder, script, [cluster.url()], Row(method, CLIENTS), TURN_S)

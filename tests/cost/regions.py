@@ -65,7 +65,7 @@ def regions_of(cluster: Atoll) -> list[list[int]]:
 
 
 def turn(ours: Atoll, theirs: Atoll, rate: int) -> list[float]:
-    """Microseconds of processor time for each put: in both regions of one cluster, and in the other cluster."""
+    """Microseconds of CPU time for each put: in both regions of one cluster, and in the other cluster."""
     groups = [*((ours, pids) for pids in regions_of(ours)), (theirs, theirs.pids())]
     with steady([ours, theirs], rate, TURN_S):
         before = [(cpu_s(pids), puts(cluster)) for cluster, pids in groups]

@@ -104,7 +104,7 @@ class System(abc.ABC):
         return [process.pid for process in self.processes]
 
     def cpu_s(self) -> float:
-        """Processor time that they have taken."""
+        """CPU time that they have taken."""
         return cpu_s(self.pids())
 
     def memory_mb(self) -> float:
@@ -126,13 +126,13 @@ class System(abc.ABC):
 
 
 def cpu_s(pids: list[int]) -> float:
-    """Processor time that these processes have taken."""
+    """CPU time that these processes have taken."""
     # The clock that `clock_getcpuclockid` names. /proc counts in steps of 10 ms, too coarse for a hundred requests.
     return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
 
 def ticks(of: pathlib.Path) -> int:
-    """Processor time of a process or a thread, in the unit of the kernel."""
+    """CPU time of a process or a thread, in the unit of the kernel."""
     fields = (of / "stat").read_text().rsplit(")", 1)[1].split()
     return int(fields[11]) + int(fields[12])
 
