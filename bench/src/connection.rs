@@ -79,7 +79,8 @@ impl Connection {
         if let Some(open) = self.sender.take().filter(|sender| !sender.is_closed()) {
             return Ok(open);
         }
-        let stream = TcpStream::connect(&self.target).await.map_err(BenchError::connection)?;
+        let failed = |error| BenchError::Connection(format!("{}: {error}", self.target));
+        let stream = TcpStream::connect(&self.target).await.map_err(failed)?;
         stream.set_nodelay(true).map_err(BenchError::connection)?;
         match &self.tls {
             None => speak(stream).await,

@@ -15,6 +15,7 @@ use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
 use crate::connection::{Connection, Reply};
+use crate::direct;
 use crate::options::Options;
 use crate::processes::usage;
 use crate::report::{Report, Tally};
@@ -39,6 +40,9 @@ pub enum BenchError {
     /// The file of the CA cannot be used.
     #[error("--ca: {0}")]
     Ca(String),
+    /// None of the server processes exists.
+    #[error("--pids: no process {0}")]
+    NoProcess(u32),
     /// Writing the keys before the run failed.
     #[error("preload: {0}")]
     Preload(String),
@@ -70,6 +74,9 @@ struct RunState {
 /// [`BenchError`] if the CA cannot be used or keys cannot be written before the run. Failures
 /// during the run are part of the report.
 pub async fn run(options: Options) -> Result<Report, BenchError> {
+    if let Some(pid) = options.pids.first().filter(|_| usage(&options.pids).processes == 0) {
+        return Err(BenchError::NoProcess(*pid));
+    }
     let contexts = (0..options.keys).map(|_| Mutex::new(None)).collect();
     let now = Instant::now();
     let tls = options.ca.as_deref().map(Tls::new).transpose()?;
@@ -277,6 +284,9 @@ impl Client {
     }
 
     async fn get(&mut self, shared: &RunState, key: u32) -> Result<Reply, BenchError> {
+        if let Some(client) = &shared.options.direct {
+            return direct::get(client.bucket(&shared.options.bucket).get(name(key))).await;
+        }
         let path = path(&shared.options.bucket, key, &shared.options.read_query);
         self.connection.call(Method::GET, &path, None, Bytes::new()).await
     }
@@ -287,9 +297,18 @@ impl Client {
         key: u32,
         context: Option<&str>,
     ) -> Result<Reply, BenchError> {
-        let path = path(&shared.options.bucket, key, &shared.options.write_query);
+        let Options { bucket, write_query, .. } = &shared.options;
         let value = self.workload.value();
-        let reply = self.connection.call(Method::PUT, &path, context, value).await?;
+        let reply = match &shared.options.direct {
+            Some(client) => {
+                direct::put(client.bucket(bucket).put(name(key), value), context).await?
+            }
+            None => {
+                self.connection
+                    .call(Method::PUT, &path(bucket, key, write_query), context, value)
+                    .await?
+            }
+        };
         // After a race the context of one writer does not cover the other, so read before writing.
         let next = reply.context.clone().filter(|_| reply.siblings <= 1);
         *shared.contexts[key as usize].lock().await = next;
@@ -297,10 +316,11 @@ impl Client {
     }
 }
 
+fn name(key: u32) -> String {
+    format!("key-{key:09}")
+}
+
 fn path(bucket: &str, key: u32, query: &str) -> String {
-    if query.is_empty() {
-        format!("/v1/kv/{bucket}/key-{key:09}")
-    } else {
-        format!("/v1/kv/{bucket}/key-{key:09}?{query}")
-    }
+    let separator = if query.is_empty() { "" } else { "?" };
+    format!("/v1/kv/{bucket}/{}{separator}{query}", name(key))
 }

@@ -15,6 +15,7 @@
 //! | [`workload`] | the choice of operations, keys and bytes |
 //! | [`connection`] | one keep-alive connection to a router |
 //! | [`tls`] | the same inside TLS |
+//! | [`direct`] | requests that bypass the routers |
 //! | [`driver`] | the loops |
 //! | [`processes`] | CPU and memory of the server processes |
 //! | [`report`] | the results, for people and as JSON |
@@ -22,6 +23,7 @@
 //! Not here: starting servers.
 
 pub mod connection;
+mod direct;
 pub mod driver;
 pub mod options;
 pub mod processes;

@@ -13,10 +13,10 @@ use crate::report::LATENCY_MAX;
 /// Options of a benchmark run.
 #[derive(Debug, Clone, Args, Serialize)]
 pub struct Options {
-    /// Router addresses as host:port; clients are spread over them.
-    #[arg(long = "target", value_name = "HOST:PORT", value_delimiter = ',', required = true)]
+    /// Router addresses or URLs; clients are spread over them. Defaults to the endpoints.
+    #[arg(long = "target", value_name = "HOST:PORT", value_delimiter = ',')]
     pub targets: Vec<String>,
-    /// Bucket to work in.
+    /// Bucket to write to. Its objects remain after the run.
     #[arg(long, default_value = "bench")]
     pub bucket: String,
     /// Shares of the operations, e.g. `read=95,update=5` or `rmw=1`.
@@ -54,6 +54,10 @@ pub struct Options {
     #[arg(skip)]
     #[serde(skip)]
     pub ca: Option<PathBuf>,
+    /// A partition-aware or client-driven client to use instead of connections to the targets.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub direct: Option<atoll_client::Client>,
     /// Query string for reads, e.g. `r=1`.
     #[arg(long, default_value = "")]
     pub read_query: String,
@@ -61,7 +65,7 @@ pub struct Options {
     #[arg(long, default_value = "")]
     pub write_query: String,
     /// Do not write every key once before the run. An update of a key whose context is not known
-    /// then reads it first, and the CPU per operation is that of both.
+    /// then reads it first, and the CPU per operation includes both requests.
     #[arg(long)]
     pub no_preload: bool,
     /// Process ids of the servers, for CPU per operation and memory.
@@ -107,7 +111,7 @@ impl FromStr for Mix {
         let mut mix = Self { read: 0, update: 0, rmw: 0 };
         for part in text.split(',') {
             let (name, share) = part.split_once('=').ok_or("expected NAME=SHARE")?;
-            let share: u32 = share.parse().map_err(|_| format!("{share} is no share"))?;
+            let share: u32 = share.parse().map_err(|_| format!("invalid share '{share}'"))?;
             if share > 1_000_000 {
                 return Err("a share is at most 1000000".to_owned());
             }
@@ -115,10 +119,16 @@ impl FromStr for Mix {
                 "read" => mix.read = share,
                 "update" => mix.update = share,
                 "rmw" => mix.rmw = share,
-                _ => return Err(format!("{name} is none of read, update, rmw")),
+                _ => {
+                    return Err(format!("unknown operation '{name}'; expected read, update or rmw"));
+                }
             }
         }
-        if mix.total() == 0 { Err("at least one share above 0".to_owned()) } else { Ok(mix) }
+        if mix.total() == 0 {
+            Err("at least one share must be above 0".to_owned())
+        } else {
+            Ok(mix)
+        }
     }
 }
 

@@ -80,6 +80,7 @@ fn options(target: String) -> Options {
         value_size: ValueSize { min: 1, max: 1 },
         api_key: None,
         ca: None,
+        direct: None,
         read_query: String::new(),
         write_query: String::new(),
         no_preload: true,

@@ -73,7 +73,7 @@ pub(crate) fn run(cli: Cli) -> ExitCode {
         Command::StorageNode(args) => return args.run(),
         Command::Membership(args) => return args.run(),
         Command::AntiEntropyWorker(args) => return args.run(),
-        Command::Bench(args) => return args.run(global, output),
+        Command::Bench(args) => args.run(global, output),
         Command::Completions(args) => args.run(output),
         Command::Man(args) => args.run(),
         Command::Keys(command) => command.run(output),

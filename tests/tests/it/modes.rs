@@ -20,6 +20,30 @@ fn every_client_mode_with_keys_survives_a_host_that_stops() {
     survive(&secure_scene(3));
 }
 
+#[test]
+fn the_benchmark_bypasses_the_router_in_direct_modes() {
+    let cluster = scene(1);
+    let routed = || -> u64 {
+        let metrics = cluster.http.get(&format!("{}/metrics", cluster.url(1, 1))).text();
+        let counts = metrics.lines().filter(|line| {
+            line.starts_with("atoll_http_requests_total{") && line.contains("/v1/kv/")
+        });
+        counts.map(|line| line.rsplit_once(' ').unwrap().1.parse::<u64>().unwrap()).sum()
+    };
+    for mode in ["routed", "partition-aware", "client-driven"] {
+        let before = routed();
+        let command = format!(
+            "bench --mode={mode} --keys=200 --clients=1 --warmup=0 --duration=0.2 --target={}",
+            cluster.router(1)
+        );
+        cluster.atoll_ok(&command.split(' ').collect::<Vec<_>>());
+        // Each key is read and written. Clients use the router until they have the ring.
+        assert_eq!(routed() - before >= 400, mode == "routed", "{mode}");
+    }
+    let refused = cluster.atoll(&["bench", "--mode=client-driven", "--read-query=r=1"]);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("require --mode routed"));
+}
+
 fn survive(cluster: &Cluster) {
     let key = cluster.admin_key();
     let ca = || std::fs::read(cluster.ca_file()).unwrap();
