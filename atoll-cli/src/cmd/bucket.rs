@@ -297,7 +297,7 @@ fn print(document: &BucketDocument, output: Output) -> Result<(), Failure> {
         output.document(document)?;
         return Ok(());
     }
-    let origin = if document.own { "its own properties" } else { "the cluster's defaults" };
+    let origin = if document.own { "custom properties" } else { "the cluster's defaults" };
     output.line(format!("{}: {origin}", document.bucket))?;
     let mut rows = table(vec!["PROPERTY", "VALUE"]);
     if let serde_json::Value::Object(fields) = json!(document.props) {

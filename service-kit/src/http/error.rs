@@ -167,7 +167,7 @@ error_table! {
     KeyDeleted "key_deleted" 409 false "Key deleted",
         "The bucket has delete_wins, and the key was deleted after the read that this write is based on.",
         "Treat the session as ended. To create the key again, read it and use the new context, or send none.";
-    WrongType "wrong_type" 409 false "Another type",
+    WrongType "wrong_type" 409 false "Wrong type",
         "The write does not fit the type of the object, or of one of its fields.",
         "Send a change of the type that the detail names, or delete the object or drop the field first.";
     WrongCluster "wrong_cluster" 409 false "Another cluster",

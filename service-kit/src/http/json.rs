@@ -112,7 +112,9 @@ fn refuse(code: ErrorCode, error: &serde_json::Error) -> Problem {
     let place = format!(" (line {} column {})", error.line(), error.column());
     let text = error.to_string();
     let message = text.split(" at line ").next().unwrap_or_default();
-    let shown: String = message.chars().filter(|c| !c.is_control()).take(160).collect();
+    let mut printable = message.chars().filter(|c| !c.is_control());
+    let mut shown: String = printable.by_ref().take(160).collect();
+    shown.extend(printable.next().map(|_| '…'));
     Problem::new(code, shown + &place)
 }
 

@@ -107,7 +107,7 @@ impl Parser<'_> {
             match keys.entry(item.object().clone()) {
                 Entry::Vacant(free) => *free.insert(number),
                 Entry::Occupied(taken) => {
-                    let detail = format!("line {} names this key already", taken.get());
+                    let detail = format!("duplicate key, first used on line {}", taken.get());
                     return Err(of_line(number, &bad_request(&detail)));
                 }
             };
@@ -208,7 +208,9 @@ fn parse(line: &[u8]) -> Result<Line, Problem> {
             (problem.code(), problem.detail().replace("(line 1 column", "(column"))
         });
         if detail.contains("trailing characters") {
-            return bad_json("more follows the object; with curl, --data-binary keeps line ends");
+            return bad_json(
+                "unexpected data after the object; with curl, --data-binary keeps line ends",
+            );
         }
         if detail.starts_with("EOF") {
             return bad_json("the JSON object does not end in this line");
@@ -221,7 +223,7 @@ fn parse(line: &[u8]) -> Result<Line, Problem> {
 /// The key is written as in a path, so that listed keys can be used as they are.
 fn object(line: &Line) -> Result<ObjectKey, Problem> {
     let key = decode_key(&line.key).map_err(|_| {
-        let detail = "'key': a '%' that is no escape is written as %25, as in a path";
+        let detail = "'key': encode a literal '%' as %25, as in a path";
         Problem::new(ErrorCode::BadPercentEncoding, detail)
     })?;
     path::named(&line.bucket, key)

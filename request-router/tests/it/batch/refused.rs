@@ -79,7 +79,7 @@ const LINES: [(&str, &str, &str); 35] = [
     ),
     (r#"{"op":"put","bucket":"b","key":"k","value":"","meta":{"a":1}}"#, "bad_request", "a string"),
     (r#"{"op":"put","bucket":"b","key":"k","value":"","meta":["a"]}"#, "bad_request", "an object"),
-    (r#"{"op":"get","bucket":"b","key":"%67ood"}"#, "bad_request", "line 1 names this key already"),
+    (r#"{"op":"get","bucket":"b","key":"%67ood"}"#, "bad_request", "first used on line 1"),
 ];
 
 #[test]
