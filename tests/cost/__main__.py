@@ -13,7 +13,8 @@ BENCHMARKS: dict[str, tuple[str, ...]] = {
 }
 
 if not sys.argv[1:]:
-    sys.exit(f"{__doc__}\nBenchmarks: {', '.join(sorted(BENCHMARKS))}")
+    print(f"{__doc__}\nBenchmarks: {', '.join(sorted(BENCHMARKS))}")
+    sys.exit()
 name = sys.argv.pop(1) if sys.argv[1] in BENCHMARKS else "cost"
 require("wrk", "gcc", *BENCHMARKS.get(name, ()))
 runpy.run_module(f"tests.cost.{name}", run_name="__main__", alter_sys=True)

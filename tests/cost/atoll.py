@@ -1,9 +1,11 @@
 """A cluster of Atoll, loaded with wrk. The bucket is last-write-wins: puts without a context would pile up siblings, and
 the table would show those."""
 
+import argparse
 import collections
 import dataclasses
 import math
+import os
 import pathlib
 import re
 import subprocess
@@ -162,3 +164,10 @@ class Atoll(System):
             for bound, count in re.findall(histogram + r'_bucket{.*le="(.+)"} (\d+)', answer.text):
                 found[round(float(bound), 4)] += int(count)
         return f"{found[math.inf] - found[SLOW_S]:,} of {found[math.inf]:,}" if found else "not known to this build"
+
+
+def executable(argument: str) -> pathlib.Path:
+    """The type of an argument that names a build."""
+    if not (os.path.isfile(argument) and os.access(argument, os.X_OK)):
+        raise argparse.ArgumentTypeError(f"{argument} is not an executable file; build it with cargo, or run `just cost` to list the benchmarks")
+    return pathlib.Path(argument)

@@ -8,7 +8,7 @@ import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from tests.cost.atoll import SETTLE_S, Atoll
+from tests.cost.atoll import SETTLE_S, Atoll, executable
 from tests.support.http import fetch
 
 OBJECTS, BUCKETS, LISTS = 1_000_000, 1_000, 31
@@ -45,7 +45,7 @@ def list_ms(cluster: Atoll, keys: int) -> float:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("atoll", type=pathlib.Path, help="a release build")
+    parser.add_argument("atoll", type=executable, help="a release build")
     parser.add_argument("--objects", type=int, default=OBJECTS, help=f"of 100 bytes, in {BUCKETS:,} buckets")
     args = parser.parse_args()
     keys = args.objects // BUCKETS

@@ -9,7 +9,7 @@ import pathlib
 import statistics
 import tempfile
 
-from tests.cost.atoll import Atoll
+from tests.cost.atoll import Atoll, executable
 from tests.cost.system import Row, wrk
 from tests.support.http import Client
 
@@ -87,7 +87,7 @@ def show(name: str, rounds: list[tuple[float, float]]) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("atoll", type=pathlib.Path, help="a release build")
+    parser.add_argument("atoll", type=executable, help="a release build")
     parser.add_argument("--rounds", type=int, default=7)
     args = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="atoll-changes-") as folder, Atoll(args.atoll.resolve(), pathlib.Path(folder, "cluster")) as cluster:

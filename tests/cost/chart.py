@@ -2,7 +2,7 @@
 
 from xml.sax.saxutils import escape
 
-ROWS = ("get", "put over a key", "put of a new key")
+ROWS = ("get", "put, overwrite", "put, new key")
 COLOURS = ("#0e7c86", "#8c959f", "#c4cbd2", "#57606a", "#d9a441")
 WIDTH, LEFT, BAR_MAX, LINE, MARGIN = 720, 140, 390, 22, 16
 TITLE = "CPU time of all servers for one request; shorter is better"

@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
-from tests.cost.atoll import SETTLE_S, Atoll
+from tests.cost.atoll import SETTLE_S, Atoll, executable
 
 OBJECTS, ROUNDS = 300_000, 3
 MEMORY, SLOW, REAL = DISKS = ("in memory", "slow disk", "real disk")
@@ -149,7 +149,7 @@ def measure(binary: pathlib.Path, objects: int = OBJECTS, rounds: int = ROUNDS, 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("atoll", type=pathlib.Path, help="a release build with shared libraries")
+    parser.add_argument("atoll", type=executable, help="a release build with shared libraries")
     parser.add_argument("--objects", type=int, default=OBJECTS, help="of 1 KiB; the caches of a host hold about 50,000")
     parser.add_argument("--rounds", type=int, default=ROUNDS, help=f"of gets, {GET_S} s on each disk")
     parser.add_argument("--put-rounds", type=int, default=1, help=f"{PUT_S} s on each disk")

@@ -12,7 +12,7 @@ import tempfile
 from collections.abc import Sequence
 
 from tests.cost import chart, cold, hosts
-from tests.cost.atoll import Atoll
+from tests.cost.atoll import Atoll, executable
 from tests.cost.cassandra import Cassandra
 from tests.cost.etcd import Etcd
 from tests.cost.system import Row, Seen, System
@@ -27,9 +27,9 @@ ROWS = {
     "bare answer": Row("bare", 64),
     "get": Row("get", 64),
     "get r=1": Row("get", 64, "?r=1"),
-    "put over a key": Row("put", 64),
+    "put, overwrite": Row("put", 64),
     "put buffered": Row("put", 64, "?durability=buffered"),
-    "put of a new key": Row("new", 64),
+    "put, new key": Row("new", 64),
     # The figures are those of one item.
     "get, batch of 100": Row("get", 8, batch=100),
     "put, batch of 100": Row("put", 8, batch=100),
@@ -97,8 +97,8 @@ def show(tables: dict[str, dict[str, dict[str, float]]]) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("atoll", type=pathlib.Path, help="a release build")
-    parser.add_argument("--beside", type=pathlib.Path, metavar="ATOLL", action="append", default=[], help="another build; may be repeated")
+    parser.add_argument("atoll", type=executable, help="a release build")
+    parser.add_argument("--beside", type=executable, metavar="ATOLL", action="append", default=[], help="another build; may be repeated")
     parser.add_argument("--peers", default="", help="any of etcd, cassandra and valkey, with commas between them")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--rows", default="", metavar="WORD", help="only the rows that have this word")
@@ -119,7 +119,7 @@ def main() -> None:
         for system in systems:
             running.enter_context(system)
         tables = compare(systems, {name: row for name, row in ROWS.items() if args.rows in name}, args.rounds)
-        parts = {name: first.parts(ROWS[name]) for name in ("get", "put over a key")}
+        parts = {name: first.parts(ROWS[name]) for name in ("get", "put, overwrite")}
     if args.chart:
         args.chart.write_text(chart.draw(tables), encoding="utf-8")
     if args.json:

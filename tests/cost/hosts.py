@@ -9,7 +9,7 @@ import tempfile
 import time
 from collections.abc import Sequence
 
-from tests.cost.atoll import SETTLE_S, Atoll
+from tests.cost.atoll import SETTLE_S, Atoll, executable
 
 COUNTS, ROUNDS, KEYS = (3, 10, 20), 3, 1_000
 IDLE_S, TURN_S = 5, 3
@@ -47,7 +47,7 @@ def measure(binary: pathlib.Path, counts: Sequence[int] = COUNTS, rounds: int = 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("atoll", type=pathlib.Path, help="a release build")
+    parser.add_argument("atoll", type=executable, help="a release build")
     parser.add_argument("--hosts", type=int, nargs="+", default=COUNTS, metavar="N", help="sizes of the clusters")
     parser.add_argument("--rounds", type=int, default=ROUNDS)
     args = parser.parse_args()

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from tests.cost.atoll import Atoll
+from tests.cost.atoll import Atoll, executable
 from tests.cost.callgrind import Profile, Traced
 from tests.cost.system import VALUE_BYTES
 from tests.support.http import Client
@@ -100,12 +100,14 @@ def measure(cluster: Counted, rows: list[str], calls: int) -> dict[str, float]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("atoll", type=pathlib.Path, nargs="+", help="release builds; the first is compared with the others")
-    parser.add_argument("--rows", default="", metavar="REGEX", help="only the rows that match")
+    parser.add_argument("atoll", type=executable, nargs="+", help="release builds; the first is compared with the others")
+    parser.add_argument("--rows", default="", metavar="REGEX", help=f"only the rows that match: {'; '.join(ROWS)}")
     parser.add_argument("--calls", type=int, default=10, help="number of the largest calls to print")
     parser.add_argument("--keep", type=pathlib.Path, metavar="DIR", help="save the profiles, for callgrind_annotate or KCachegrind")
     args = parser.parse_args()
     rows, results = [row for row in ROWS if re.search(args.rows, row)], []
+    if not rows:
+        parser.error(f"--rows matches none of: {'; '.join(ROWS)}")
     for place, binary in enumerate(args.atoll):
         print(binary, flush=True)
         with tempfile.TemporaryDirectory(prefix="atoll-instructions-") as folder, Counted(binary.resolve(), pathlib.Path(folder, "cluster")) as cluster:

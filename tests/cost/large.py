@@ -12,7 +12,7 @@ import tempfile
 import time
 from collections.abc import Sequence
 
-from tests.cost.atoll import FILL_S_MAX, SETTLE_S, Atoll
+from tests.cost.atoll import FILL_S_MAX, SETTLE_S, Atoll, executable
 
 GIB = 1 << 30
 SIZES_GIB, OBJECTS = (1, 1024), 30_000
@@ -68,7 +68,7 @@ def measure(binary: pathlib.Path, sizes_gib: Sequence[int], seconds: int) -> Non
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("atoll", type=pathlib.Path, help="a release build")
+    parser.add_argument("atoll", type=executable, help="a release build")
     parser.add_argument("--gib", type=int, nargs="+", default=SIZES_GIB, metavar="N", help="lengths of the file")
     parser.add_argument("--seconds", type=int, default=SECONDS, help="of the puts")
     args = parser.parse_args()

@@ -13,11 +13,12 @@ import subprocess
 import tempfile
 from unittest import mock
 
-from tests.cost.atoll import Atoll
+from tests.cost.atoll import Atoll, executable
 from tests.support.harness import PORTS_PER_HOST
 from tests.support.http import fetch
 
 RATE, KEYS, ROUNDS = 500, 2_000, 3
+LABELS = {"read": "get", "update": "put"}
 FIELDS = ("p50_ms", "p99_ms", "p999_ms")
 
 
@@ -36,7 +37,7 @@ def compare(cluster: Atoll, title: str, seconds: int, variants: dict[str, str]) 
     for turn in range(ROUNDS):
         for name, option in variants.items():
             for kind in bench(cluster, f"{name}-{turn}", seconds, option):
-                runs[f"{kind['operation']}, {name}"].append(kind)
+                runs[f"{LABELS[kind['operation']]}, {name}"].append(kind)
     print(f"{title:50}{'p50 ms':>9}{'p99 ms':>9}{'p99.9 ms':>9}")
     for name, kinds in sorted(runs.items()):
         print(f"  {name:48}" + "".join(f"{statistics.median(kind[field] for kind in kinds):9.1f}" for field in FIELDS), flush=True)
@@ -65,7 +66,7 @@ def versions(cluster: Atoll, seconds: int) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("atoll", type=pathlib.Path, help="a release build with shared libraries")
+    parser.add_argument("atoll", type=executable, help="a release build with shared libraries")
     parser.add_argument("--seconds", type=int, default=15, help="duration of each run")
     args = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="atoll-paper-") as name:

@@ -7,7 +7,7 @@ import re
 import subprocess
 import tempfile
 
-from tests.cost.atoll import Atoll
+from tests.cost.atoll import Atoll, executable
 from tests.cost.changes import show
 from tests.cost.system import KEYS, VALUE_BYTES, Row, wrk
 from tests.support.http import fetch
@@ -54,7 +54,7 @@ def over_http(cluster: Atoll, method: str) -> float:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("atoll", type=pathlib.Path, help="a release build")
+    parser.add_argument("atoll", type=executable, help="a release build")
     parser.add_argument("--rounds", type=int, default=9)
     args, programs = parser.parse_args(), valkey_programs()
     with tempfile.TemporaryDirectory(prefix="atoll-redis-") as folder, Atoll(args.atoll.resolve(), pathlib.Path(folder, "cluster")) as cluster:

@@ -17,7 +17,7 @@ import uuid
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
-from tests.cost.atoll import Atoll
+from tests.cost.atoll import Atoll, executable
 from tests.cost.changes import send, show
 from tests.cost.system import cpu_s
 from tests.support.harness import PORTS_PER_REGION, eventually
@@ -95,8 +95,8 @@ def is_idle(cluster: Atoll) -> bool:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("atoll", type=pathlib.Path, help="a release build")
-    parser.add_argument("--beside", type=pathlib.Path, help="a build that knows no regions")
+    parser.add_argument("atoll", type=executable, help="a release build")
+    parser.add_argument("--beside", type=executable, help="a build that knows no regions")
     parser.add_argument("--rounds", type=int, default=5)
     args = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="atoll-regions-") as folder, contextlib.ExitStack() as stack:

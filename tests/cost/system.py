@@ -30,7 +30,7 @@ end
 
 @dataclasses.dataclass(frozen=True)
 class Row:
-    """A load: `bare`, `get`, `put` over a key, or `new` for a put of a new key."""
+    """A load: `bare`, `get`, `put` over a key, or `new` for a put, new key."""
 
     operation: str
     clients: int

@@ -10,7 +10,7 @@ import tempfile
 import threading
 import time
 
-from tests.cost.atoll import SETTLE_S, Atoll
+from tests.cost.atoll import SETTLE_S, Atoll, executable
 from tests.cost.system import Row
 
 RATE = 500
@@ -74,7 +74,7 @@ def large(cluster: Atoll) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("atoll", type=pathlib.Path, nargs="+", help="release builds, measured one after the other")
+    parser.add_argument("atoll", type=executable, nargs="+", help="release builds, measured one after the other")
     parser.add_argument("--objects", type=int, default=1_000_000, help="each takes 6 kB of disk")
     parser.add_argument("--seconds", type=int, default=60, help="of each steady load; 0 for none")
     parser.add_argument("--only", choices=["many", "large"], help="many objects, or large values")
