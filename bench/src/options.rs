@@ -120,7 +120,9 @@ impl FromStr for Mix {
                 "update" => mix.update = share,
                 "rmw" => mix.rmw = share,
                 _ => {
-                    return Err(format!("unknown operation '{name}'; expected read, update or rmw"));
+                    return Err(format!(
+                        "unknown operation '{name}'; expected read, update or rmw"
+                    ));
                 }
             }
         }

@@ -73,12 +73,14 @@ impl AgeKeeper {
         let has_data = node.possession.inventory().is_some_and(|all| !all.is_empty());
         let in_use = node.store.in_use().ok().flatten().filter(|_| has_data);
         let stored = node.store.stored_recovery().unwrap_or_default();
-        let gap = stored.gap_at_start(view, in_use, node.clock.wall());
+        let served = node.store.last_served().ok().flatten().filter(|_| has_data).or(in_use);
+        let gap = stored.gap_at_start(view, served, node.clock.wall());
         node.store.change_gap(|_| gap.clone());
         if gap.is_some_and(|gap| gap.is_fenced) {
             tracing::warn!("{FENCED}");
         }
         let check = in_use.and_then(|in_use| AgeCheck::start(node.me, in_use, node.clock.wall()));
+        let check = check.zip(served).map(|(check, served)| check.served_until(served));
         let mut keeper = Self { node, client, check, grace_ms: stored.grace_ms };
         keeper.ask(view).await;
         keeper
@@ -94,10 +96,21 @@ impl AgeKeeper {
                     self.node.store.change_gap(|gap| Some(Gap { is_fenced: false, ..gap? }));
                 }
             }
-            if let Err(error) = self.node.note_in_use(self.node.clock.wall()).await {
+            if let Err(error) = self.note_time().await {
                 tracing::debug!(%error, "failed to record the store's last-use time");
             }
             tokio::time::sleep(AGE_INTERVAL).await;
+        }
+    }
+
+    async fn note_time(&self) -> Result<(), StoreError> {
+        let (node, now) = (&self.node, self.node.clock.wall());
+        if self.check.is_none() {
+            node.note_in_use(now).await
+        } else if node.check_verified().is_ok() && is_note_due(node.store.last_served()?, now) {
+            node.store.note_served(now).await
+        } else {
+            Ok(())
         }
     }
 

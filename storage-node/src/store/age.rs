@@ -1,4 +1,4 @@
-//! The two timestamps that detect a store restored from an old snapshot
+//! The timestamps that detect a store restored from an old snapshot
 //! ([`dynamo_core::repair::reap::age`]). Each is a text row in `meta`: format, incarnation,
 //! milliseconds and checksum.
 //!
@@ -18,9 +18,11 @@ use crate::engine::writer::JobOptions;
 use crate::engine::{Newest, Snapshot, Tables};
 
 const IN_USE_KEY: &[u8] = b"in_use";
+/// The last time at which the store served, while `in_use` could not advance.
+const SERVED_KEY: &[u8] = b"served";
 const HORIZON_KEY: &[u8] = b"horizon";
 
-/// The version of the form of both rows.
+/// The version of the format of these rows.
 const FORMAT: u8 = 1;
 
 fn encode(life: u64, time: WallMs) -> String {
@@ -75,7 +77,25 @@ impl Store {
         let noted = self.writer.run(JobOptions::DURABLE, move |tables| {
             shared.write_recovery(tables, |_| {})?;
             let latest = in_use(tables)?.unwrap_or_default().max(now);
+            tables.remove(META, SERVED_KEY)?;
             write(tables, IN_USE_KEY, latest)
+        });
+        noted.await
+    }
+
+    /// Like [`Self::in_use`], but includes the times from [`Self::note_served`].
+    pub(crate) fn last_served(&self) -> Result<Option<WallMs>, StoreError> {
+        let row = read(&Newest(self.engine.as_ref()), SERVED_KEY);
+        let (_, served) = row.map_err(|_| StoreError::Unavailable)?.unwrap_or_default();
+        Ok(self.in_use()?.map(|in_use| in_use.max(served)))
+    }
+
+    /// Notes durably that the store serves at `now`, although its age check is incomplete.
+    pub(crate) async fn note_served(&self, now: WallMs) -> Result<(), StoreError> {
+        let shared = Arc::clone(&self.shared);
+        let noted = self.writer.run(JobOptions::DURABLE, move |tables| {
+            shared.write_recovery(tables, |_| {})?;
+            write(tables, SERVED_KEY, now)
         });
         noted.await
     }

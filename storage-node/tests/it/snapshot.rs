@@ -150,6 +150,14 @@ async fn a_store_that_was_only_away_serves_when_one_peer_responds() {
     check_refuses_reads(&client, &cluster).await;
     cluster.start_node(1).await.unwrap();
     assert_eq!(first_read(&client, &cluster).await, 1);
+
+    // Node 2 has never responded, but node 3 has just served. The put waits for earlier commits.
+    client.put(cluster.address(3), "other", "v", w(2)).await.unwrap();
+    for id in [1, 3] {
+        cluster.stop(id).await.unwrap();
+    }
+    cluster.start_node(3).await.unwrap();
+    assert_eq!(first_read(&client, &cluster).await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

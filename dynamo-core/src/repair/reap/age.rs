@@ -38,6 +38,14 @@ impl AgeCheck {
         (!is_recent).then(|| Self { in_use, unused_ms, answered: BTreeSet::from([me]) })
     }
 
+    /// Counts the store as unused only from `served`. The last-use time does not advance while a
+    /// peer has yet to respond, although the store may serve for weeks meanwhile.
+    #[must_use]
+    pub fn served_until(self, served: WallMs) -> Self {
+        let served_ms = served.0.saturating_sub(self.in_use.0);
+        Self { unused_ms: self.unused_ms.saturating_sub(served_ms), ..self }
+    }
+
     /// The nodes that must still tell their horizon.
     pub fn open(&self, view: &ClusterView) -> Vec<NodeId> {
         let nodes = view.nodes().filter(|node| node.status.may_hold()).map(|node| node.id);
