@@ -175,7 +175,7 @@ impl Regions {
         match self.runner.stores.sync(far.cluster, start).await {
             // From a finalized region, a 404 is the fault of a proxy.
             Err(error) if far.cluster_version.is_first() && is_of_earlier_release(&error) => {
-                Ok(SyncState { is_sent: true, ..SyncState::default() })
+                Ok(SyncState::of_earlier_release())
             }
             other => other,
         }

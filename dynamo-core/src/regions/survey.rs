@@ -59,6 +59,11 @@ impl Survey {
         self.statuses.iter().any(|status| status.cluster == Some(region) && status.is_sent())
     }
 
+    /// The reason why some host cannot send to the region.
+    pub fn problem(&self, region: ClusterId) -> Option<&str> {
+        self.statuses.iter().find(|status| status.cluster == Some(region))?.problem.as_deref()
+    }
+
     pub fn is_partial(&self, region: ClusterId) -> bool {
         self.statuses.iter().any(|status| status.cluster == Some(region) && status.is_partial())
     }
