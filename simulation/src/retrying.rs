@@ -118,8 +118,13 @@ impl World {
         let is_done = self.history.puts.get(&id).is_some_and(|put| put.end == Some(PutEnd::Ok));
         if is_done && self.clients.iter().any(|client| client.repeats_harmfully(id)) {
             let what = format!("applied twice: put {id} of key {key} made another version");
+            // A hedged retry can reach two coordinators that have both forgotten the write.
+            self.duplicates.insert((key, new));
             let remembers = |node: &Node| {
-                node.memory.of(object(key).position()).versions(id).any(|put| put.dot != new)
+                node.memory
+                    .of(object(key).position())
+                    .versions(id)
+                    .any(|put| !self.duplicates.contains(&(key, put.dot)))
             };
             if self.config.restarts_all() && !self.nodes.iter().any(remembers) {
                 self.findings.entry(KnownIssue::RetryAppliedTwice).or_insert(what);

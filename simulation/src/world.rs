@@ -26,6 +26,7 @@ use dynamo_core::id::{NodeId, PartitionId, StoreId};
 use dynamo_core::repair::merkle::exchange::ExchangeEvent;
 use dynamo_core::ring::ReplicaSets;
 use dynamo_core::time::Mono;
+use dynamo_core::versions::clock::dot::Dot;
 
 /// Virtual time after which a run with stuck clients counts as broken.
 const ACTIVE_MAX: Duration = Duration::from_secs(600);
@@ -76,6 +77,8 @@ pub(super) struct World {
     pub(super) moved: u64,
     /// Keys whose records were removed because they were dead.
     pub(super) reaped: BTreeSet<Key>,
+    /// Versions that retries made after their write was acknowledged.
+    pub(super) duplicates: BTreeSet<(Key, Dot)>,
     /// Stores that were found equal to a holder of a partition.
     pub(super) agreed: BTreeSet<(StoreId, PartitionId)>,
 }
@@ -126,6 +129,7 @@ impl World {
             settled_in: Duration::ZERO,
             moved: 0,
             reaped: BTreeSet::new(),
+            duplicates: BTreeSet::new(),
             agreed: BTreeSet::new(),
         }
     }

@@ -39,21 +39,22 @@ const SEEDS_MAX: u64 = 1_000;
 /// Seeds that notice a mutant which the first seeds miss. They are tried first. If a change of the
 /// core makes other runs of them, the test only takes longer.
 const NOTICED_AT: &[(Mutant, u64)] = &[
-    (Mutant::AnswerBeforeHint, 186),
+    (Mutant::AnswerBeforeHint, 212),
     (Mutant::DeleteReadsTooFew, 13),
     (Mutant::FallbackConfirmsDelete, 17),
-    (Mutant::FirstVersionRemembered, 117),
+    (Mutant::FirstVersionRemembered, 47),
     (Mutant::KeepsEpochOnRemoval, 188),
     (Mutant::LeaverDropsAll, 22),
     (Mutant::LossReportedOnce, 26),
+    (Mutant::LostLastWriteAcknowledged, 125),
     (Mutant::NewDiskOldEpoch, 12),
-    (Mutant::OwnClockOnly, 682),
+    (Mutant::OwnClockOnly, 31),
     (Mutant::RaisedCountsAsHeld, 106),
-    (Mutant::ReadersAloneConfirm, 185),
+    (Mutant::ReadersAloneConfirm, 146),
 ];
 
 /// Seeds of a kind that reach a rare behaviour, or once showed a bug in a check.
-const ALSO_RUN: &[(&str, u64)] = &[("moving", 971), ("reaping", 10_150)];
+const ALSO_RUN: &[(&str, u64)] = &[("moving", 971), ("reaping", 10_169)];
 
 /// A kind of run.
 struct Kind {
