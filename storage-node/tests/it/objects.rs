@@ -260,7 +260,7 @@ async fn return_body_explain_and_buckets() {
     let client = Client::new(6);
     let at = cluster.address(1);
     client.put(at, "k", "a", Ask::default()).await.unwrap();
-    let ask = Ask { return_body: true, ..Ask::default() };
+    let ask = Ask { return_body: true, ..w(3) };
     let put = client.put(at, "k", "b", ask).await.unwrap();
     assert_eq!(put.versions.siblings.len(), 2);
     let ask = Ask { explain: true, ..Ask::default() };
