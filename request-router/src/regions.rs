@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynamo_core::id::ClusterId;
+use dynamo_core::operators::survey::Survey;
 use dynamo_core::params::Regions;
 use dynamo_core::regions::messages::REGIONS_PATH;
 use dynamo_core::regions::recovery::RecoveryUpdate;
-use dynamo_core::regions::survey::Survey;
 use dynamo_core::regions::sync::{
     CATCH_UP_PATH, COMPARE_PATH, RECOVERY_PATH, SyncRequest, SyncState,
 };

@@ -5,6 +5,7 @@
 //! | [`health`] | the partitions that have all their copies, and those that do not |
 //! | [`stopping`] | the nodes that may stop now |
 //! | [`upgrade`] | whether an upgrade can be finalized |
+//! | [`survey`] | the reports of all hosts on other regions |
 //! | [`evenness`] | balance of load over the nodes |
 //! | [`usage`] | objects and bytes of each bucket |
 //! | [`size`] | objects that are near a size limit |
@@ -18,6 +19,7 @@ pub mod health;
 pub mod messages;
 pub mod size;
 pub mod stopping;
+pub mod survey;
 pub mod upgrade;
 pub mod usage;
 pub mod visibility;

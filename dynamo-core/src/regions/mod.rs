@@ -16,7 +16,6 @@
 //! | [`far`] | a whole cluster that answers as one node |
 //! | [`recovery`] | the return of a region from snapshots |
 //! | [`messages`], [`sync`] | between regions, and for operators |
-//! | [`survey`] | the reports of all hosts, combined |
 //! | [`linking`] | making a link, and keeping it configured |
 //! | [`mismatch`] | buckets whose properties differ |
 //!
@@ -30,5 +29,4 @@ pub mod mismatch;
 pub mod outbox;
 pub mod recovery;
 pub mod sending;
-pub mod survey;
 pub mod sync;

@@ -4,12 +4,12 @@ use dynamo_core::by_bucket::BucketSet;
 use dynamo_core::id::{ActorId, NodeId, PutId};
 use dynamo_core::limits::{BACKLOG_STALL_MAX, TOMBSTONE_GRACE_MS_DEFAULT as GRACE};
 use dynamo_core::operators::messages::operations::NodeReport;
+use dynamo_core::operators::survey::Survey;
 use dynamo_core::regions::compare::{BacklogWait, Remainder, has_unsent, is_complete};
 use dynamo_core::regions::messages::RegionStatus;
 use dynamo_core::regions::recovery::{
     Gap, Horizon, Recovery, RecoveryUpdate, must_wait, without_removed,
 };
-use dynamo_core::regions::survey::Survey;
 use dynamo_core::regions::sync::{
     Backlog, StoreReport, SyncProgress, SyncRequest, SyncState, may_close_partly,
 };

@@ -1,12 +1,12 @@
 //! Combines the reports of a cluster's workers and storage nodes on the other regions.
 
-use super::messages::RegionStatus;
-use super::recovery::Gap;
-use super::sync::StoreReport;
 use crate::by_bucket::BucketSet;
 use crate::id::{ClusterId, NodeId};
 use crate::membership::cluster_view::ClusterView;
 use crate::operators::messages::operations::NodeReport;
+use crate::regions::messages::RegionStatus;
+use crate::regions::recovery::Gap;
+use crate::regions::sync::StoreReport;
 
 /// What the hosts know of other regions.
 #[derive(Debug)]
