@@ -87,6 +87,8 @@ suites:
 
 nightly-sim: (sim "20000")
 
+nightly-cluster: (test-rust "--test" "it" "--" "--ignored" "--test-threads=2")
+
 nightly-properties:
     ATOLL_CASES=20 PROPTEST_CASES=5000 cargo test --release --locked --workspace
 
@@ -102,6 +104,7 @@ _suite MARKER *ARGS:
 
 nightly-fuzz: (_suite "fuzz")
 nightly-console: (_suite "console")
+nightly-monitoring: (_suite "monitoring" "--release")
 nightly-sessions: (_suite "sessions")
 nightly-chaos: (_suite "chaos")
 nightly-regions: (_suite "regions")

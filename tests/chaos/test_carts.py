@@ -150,8 +150,8 @@ def wrong_carts(hosts: Hosts, client: Client, trials: list[Trial]) -> dict[str, 
     return {trial.key: both[trial.key] for trial in trials if both[trial.key] != [trial.case.after] * 2}
 
 
-@pytest.mark.parametrize("count", [pytest.param(25, marks=pytest.mark.ci), pytest.param(100, marks=pytest.mark.chaos)])
-def test_carts_across_a_partition(binary, clients, count):
+@pytest.mark.chaos
+def test_carts_across_a_partition(binary, clients, count=100):
     """Prints the number of right carts for each client and case."""
     trials = {
         name: [Trial(f"{name}-{row}-{number}", case, number) for row, case in enumerate(CASES.values()) for number in range(count)]

@@ -18,7 +18,7 @@ from tests.deploy.monitoring import JOINED, Lab, exercised, metrics_page
 from tests.deploy.sources import selectors_of
 from tests.support.tools import ROOT
 
-pytestmark = [pytest.mark.ci, pytest.mark.needs("promtool"), pytest.mark.xdist_group("monitoring")]
+pytestmark = [pytest.mark.monitoring, pytest.mark.needs("promtool"), pytest.mark.xdist_group("monitoring")]
 
 # Reads after writes, for each time between them; and how far the estimate may be above them.
 READS = 200
@@ -94,6 +94,7 @@ def test_metrics_page(lab: Lab) -> None:
     assert page.splitlines() == written, "docs/metrics.md is out of date (just generate metrics):\n" + "\n".join(differ)
 
 
+@pytest.mark.ci
 def test_settings_page(binary) -> None:
     """docs/settings.md has every setting of every service, with its default and meaning."""
     text, file = settings.page(ROOT, binary), ROOT / settings.PAGE

@@ -14,6 +14,7 @@ fn two_of_five_hosts_may_stop() {
 }
 
 #[test]
+#[ignore = "slow: `just nightly cluster`"]
 fn two_of_five_hosts_may_hang() {
     let (cluster, report) = survive("pause", "resume");
     hints_drain(&cluster);

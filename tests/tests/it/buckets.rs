@@ -35,6 +35,7 @@ fn await_list(cluster: &Cluster, what: &str, expected: &Value, silent: &[&str]) 
 }
 
 #[test]
+#[ignore = "slow: `just nightly cluster`"]
 fn buckets_are_counted_while_hosts_go_crash_and_join() {
     let cluster = &scene(3);
     let url = format!("{}/v1/buckets/pairs", cluster.router(1));

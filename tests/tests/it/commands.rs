@@ -110,6 +110,7 @@ fn objects_are_listed_exported_imported_and_deleted() {
 }
 
 #[test]
+#[ignore = "slow: `just nightly cluster`"]
 fn many_keys_are_listed_once_while_a_host_is_away() {
     let cluster = &scene(3);
     let lines: String = (0..2500).map(|i| format!("{{\"id\":\"k{i:04}\"}}\n")).collect();

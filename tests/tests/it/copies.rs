@@ -52,6 +52,7 @@ fn check_all_are_there(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "slow: `just nightly cluster`"]
 fn a_bucket_gets_more_copies_and_fewer_while_it_is_read() {
     let cluster = &scene(3);
     cluster.atoll_ok(&["bucket", "set", "b", "--n", "1", "--wait"]);

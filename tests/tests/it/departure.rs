@@ -5,6 +5,7 @@ use super::operations::{all_read_as_left, store_all_kinds, verify};
 use super::scene::scene;
 
 #[test]
+#[ignore = "slow: `just nightly cluster`"]
 fn a_host_leaves_and_its_replicas_are_elsewhere() {
     let cluster = &scene(4);
     store_all_kinds(cluster);

@@ -56,6 +56,7 @@ fn list(cluster: &Cluster, http: &Http, hosts: &[u16]) -> usize {
 }
 
 #[test]
+#[ignore = "slow: `just nightly cluster`"]
 fn keys_are_listed_once_while_hosts_come_and_go() {
     let cluster = &scene(3);
     for index in 0..OLD {

@@ -25,6 +25,7 @@ fn stanzas(count: usize) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow: `just nightly cluster`"]
 fn a_load_survives_a_host_that_stops_half_way() {
     let cluster = &scene(3);
     let http = &cluster.http;

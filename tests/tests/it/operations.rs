@@ -97,6 +97,7 @@ fn change(cluster: &Cluster, staged: &[&[&str]]) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: `just nightly cluster`"]
 fn a_backup_restores_data_that_every_disk_lost() {
     let cluster = &scene(3);
     let http = &cluster.http;
@@ -154,6 +155,7 @@ fn a_backup_restores_data_that_every_disk_lost() {
 }
 
 #[test]
+#[ignore = "slow: `just nightly cluster`"]
 fn hosts_change_and_every_replica_is_where_it_belongs() {
     let cluster = &scene(4);
     store_all_kinds(cluster);

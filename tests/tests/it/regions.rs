@@ -116,6 +116,7 @@ fn ready_is_said_of_both(cluster: &Cluster, sites: &[Site; 2]) {
 }
 
 #[test]
+#[ignore = "slow: `just nightly cluster`"]
 fn both_sites_take_writes_and_end_equal() {
     let mut cluster = Cluster::start_regions(ATOLL, 3, false);
     let sites = Site::both(&cluster);
@@ -239,6 +240,7 @@ fn a_lost_site_is_forgotten_and_fills_again(cluster: &mut Cluster, [one, two]: &
 }
 
 #[test]
+#[ignore = "slow: `just nightly cluster`"]
 fn a_bucket_without_a_quorum_blocks_no_other() {
     let cluster = Cluster::start_regions(ATOLL, 3, false);
     let sites @ [one, two] = &Site::both(&cluster);
@@ -258,6 +260,7 @@ fn a_bucket_without_a_quorum_blocks_no_other() {
 }
 
 #[test]
+#[ignore = "slow: `just nightly cluster`"]
 fn a_link_is_refused_with_its_cause() {
     let cluster = Cluster::start_regions(ATOLL, 2, true);
     let [one, two] = &Site::both(&cluster);
@@ -338,6 +341,7 @@ fn proxy(url: &str, is_broken: Arc<AtomicBool>) -> String {
 }
 
 #[test]
+#[ignore = "slow: `just nightly cluster`"]
 fn a_link_that_carries_only_greetings_is_down() {
     let cluster = Cluster::start_regions(ATOLL, 1, false);
     let [one, two] = &Site::both(&cluster);

@@ -83,6 +83,7 @@ impl Host {
 }
 
 #[test]
+#[ignore = "slow: `just nightly cluster`"]
 fn tls_is_switched_on_host_by_host_without_a_failed_request() {
     let cluster = &scene(3);
     let authority = Authority::new("ours", time::Duration::DAY).expect("a CA");

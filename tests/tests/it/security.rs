@@ -164,6 +164,7 @@ impl Load {
 }
 
 #[test]
+#[ignore = "slow: `just nightly cluster`"]
 fn keys_are_rotated_under_load_without_a_failed_request() {
     let cluster = &secure_scene(3);
     let first = keys(cluster, &["new", "app", "--scope", "read,write", "--bucket", "carts"]);

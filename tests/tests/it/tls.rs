@@ -46,6 +46,7 @@ fn believed(cluster: &Cluster, ca: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow: `just nightly cluster`"]
 fn certificates_and_their_ca_are_replaced_under_load_without_a_failed_request() {
     let cluster = &secure_scene(3);
     let old = std::fs::read_to_string(cluster.ca_file()).unwrap();

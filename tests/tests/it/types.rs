@@ -120,6 +120,7 @@ fn the_carts_of_two_tabs_are_right() {
 }
 
 #[test]
+#[ignore = "slow: `just nightly cluster`"]
 fn the_carts_of_two_tabs_are_right_with_the_client() {
     let cluster = &scene(3);
     let row = async |row: usize, (tab, item, expected): &(Tab, &str, Value)| {
