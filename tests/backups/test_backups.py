@@ -39,7 +39,6 @@ def same_as_full(live, location):
     return made
 
 
-@pytest.mark.ci
 def test_rollback(binary):
     """A bad deploy is undone in every kind of bucket."""
     with cluster(binary) as live:

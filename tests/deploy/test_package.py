@@ -15,7 +15,7 @@ from tests.deploy.reader import Reader
 from tests.support.harness import until
 from tests.support.tools import ROOT
 
-pytestmark = [pytest.mark.ci, pytest.mark.isolated, pytest.mark.needs("systemctl", "strip", "dpkg-shlibdeps")]
+pytestmark = [pytest.mark.package, pytest.mark.isolated, pytest.mark.needs("systemctl", "strip", "dpkg-shlibdeps")]
 
 HOSTS = (1, 2, 3)
 SETTINGS = "/etc/atoll/atoll.env"
