@@ -18,7 +18,7 @@ from tests.deploy.monitoring import JOINED, Lab, exercised, metrics_page
 from tests.deploy.sources import selectors_of
 from tests.support.tools import ROOT
 
-pytestmark = [pytest.mark.monitoring, pytest.mark.needs("promtool"), pytest.mark.xdist_group("monitoring")]
+pytestmark = [pytest.mark.monitoring, pytest.mark.needs("promtool")]
 
 # Reads after writes, for each time between them; and how far the estimate may be above them.
 READS = 200
