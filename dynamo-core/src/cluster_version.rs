@@ -84,7 +84,7 @@ impl ClusterVersion {
     pub const FIRST: Self = Self(1);
     /// Release 0.4.0.
     pub const V0_4: Self = Self(2);
-    /// The highest version that this build supports. New clusters start with it.
+    /// The highest version that this build supports.
     pub const LATEST: Self = Self::V0_4;
 
     /// True if a cluster at this version may write `format`.

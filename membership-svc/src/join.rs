@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use dynamo_core::id::ClusterId;
 use dynamo_core::membership::auto_join::{AutoJoin, Waiting, auto_join};
+use service_kit::peer::PeerClient;
 use service_kit::rng::{OsEntropy, jittered};
 use service_kit::shutdown::Shutdown;
 
 use crate::agent::{Agent, ChangeError};
+use crate::commit::commit;
 
 /// Pause between two attempts.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -24,7 +26,12 @@ enum Idle {
 }
 
 /// Runs until the node is settled, or until the stop.
-pub(crate) async fn run(agent: Arc<Agent>, founders: Vec<String>, stop: Shutdown) {
+pub(crate) async fn run(
+    agent: Arc<Agent>,
+    client: PeerClient,
+    founders: Vec<String>,
+    stop: Shutdown,
+) {
     let mut said = None;
     loop {
         let pause = jittered(INTERVAL, JITTER_PERCENT, &mut OsEntropy);
@@ -34,15 +41,15 @@ pub(crate) async fn run(agent: Arc<Agent>, founders: Vec<String>, stop: Shutdown
         }
         let (founding, wall, now) = (agent.founding(), agent.clock.wall(), agent.clock.mono());
         let new_cluster = ClusterId::random(&mut OsEntropy);
-        let decided = agent.change(|view| {
+        let decided = commit(&agent, &client, |view| {
             match auto_join(view, &founders, founding, new_cluster, wall, now) {
                 AutoJoin::Settled => Err(Idle::Settled),
                 AutoJoin::Waiting(reason) => Err(Idle::Waiting(reason)),
-                AutoJoin::Commit(delta) => Ok(Some(delta)),
+                AutoJoin::Commit(delta) => Ok(delta),
             }
         });
         match decided.await {
-            Ok(_) => {
+            Ok(()) => {
                 let node = agent.node();
                 tracing::info!(
                     target: "audit",

@@ -9,6 +9,7 @@
 //! | [`config`] | settings |
 //! | [`agent`] | the only module that changes the view: judge, make durable, apply, publish |
 //! | [`store`] | the file: identity, history, registers, last known states |
+//! | `commit` | commits a plan, at a cluster version that all founders support |
 //! | `gossip` | performs the effects of gossip, once a second |
 //! | [`host_time`] | the clocks of the other hosts, and the time that this host uses |
 //! | `join` | joins the ring automatically, once, if configured |
@@ -28,6 +29,7 @@ pub mod metrics;
 pub mod seeds;
 pub mod store;
 
+mod commit;
 mod gossip;
 mod join;
 mod removed;

@@ -141,7 +141,12 @@ pub async fn run(context: ServiceContext<Config>, listeners: Listeners) -> Resul
     ));
     let joining = config.join.auto.then(|| {
         let founders = config.join.founders.clone();
-        tokio::spawn(join::run(Arc::clone(&agent), founders, context.shutdown.clone()))
+        tokio::spawn(join::run(
+            Arc::clone(&agent),
+            client.clone(),
+            founders,
+            context.shutdown.clone(),
+        ))
     });
     let routes = api::router(Arc::clone(&agent), client, &gate, &context)?;
     let served = context.serve_pair(listeners, routes, ServerLimits::peer()).await;

@@ -2,6 +2,8 @@
 //! must report just now that it supports the latest cluster version. A process that does not
 //! respond may come back with any release, so it counts as an obstacle.
 //!
+//! A new cluster starts at the highest version that its founders support.
+//!
 //! Not here: raising the version ([`crate::membership::finalize`]).
 
 use std::collections::BTreeSet;
@@ -12,7 +14,9 @@ use crate::cluster_version::{ClusterVersion, RELEASE};
 use crate::id::NodeId;
 use crate::limits::CANDIDATE_SILENCE_MS;
 use crate::membership::cluster_view::{ClusterView, MemberStatus, NodeInfo};
+use crate::membership::history::Change;
 use crate::membership::messages::membership::FinalizeRequest;
+use crate::membership::view::Delta;
 
 /// The processes of a host that have an address between hosts. Agents report on the routers.
 const ASKED: [ProcessName; 3] =
@@ -34,6 +38,31 @@ pub fn to_ask(view: &ClusterView, process: ProcessName) -> impl Iterator<Item = 
         let runs = process != ProcessName::AntiEntropyWorker || node.addresses.worker.is_some();
         runs && view.is_present(node.id)
     })
+}
+
+/// The addresses of the other agents that `delta` bootstraps a cluster with.
+pub fn co_founders(delta: &Delta) -> impl Iterator<Item = &str> {
+    delta.events.iter().filter(|event| event.founds()).flat_map(|event| {
+        event.changes.iter().filter_map(|change| match change {
+            Change::Join { joiner } if joiner.node != event.id.issuer => {
+                joiner.addresses.membership.as_deref()
+            }
+            _ => None,
+        })
+    })
+}
+
+/// Lowers the version of the cluster that `delta` bootstraps to one that its [`co_founders`] support.
+///
+/// An unreachable founder does not count: a lost packet must not leave a new cluster on old formats.
+pub fn admit_founders(delta: Delta, replies: &[Reply]) -> Delta {
+    let supported = replies.iter().filter_map(|reply| match reply {
+        Reply::Version(version) => Some(version.supports),
+        Reply::Older => Some(ClusterVersion::FIRST),
+        Reply::Unreachable => None,
+    });
+    let lowest = delta.cluster_version.map(|own| supported.fold(own, Ord::min));
+    Delta { cluster_version: lowest.filter(|version| !version.is_first()), ..delta }
 }
 
 /// The state of the upgrade, from the replies of the processes of [`to_ask`].

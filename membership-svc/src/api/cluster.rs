@@ -99,9 +99,8 @@ pub async fn commit(
     let agent = &state.agent;
     let (founding, wall) = (agent.founding(), agent.clock.wall());
     let new_cluster = ClusterId::random(&mut OsEntropy);
-    let committing = agent.change(|view| {
-        let delta = plan::commit(view, founding, &tag, new_cluster, wall)?;
-        Ok(Some(delta))
+    let committing = crate::commit::commit(agent, &state.client, |view| {
+        plan::commit(view, founding, &tag, new_cluster, wall)
     });
     committing.await.map_err(|error| problem(error, |error| refused_commit(&error)))?;
     audit(agent, &tag);
