@@ -207,14 +207,12 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let options = &self.options;
         let kind = options.rate.map_or("closed loop".to_owned(), |r| format!("open loop {r}/s"));
+        let (min, max) = (options.value_size.min, options.value_size.max);
+        let size = if min == max { min.to_string() } else { format!("{min} to {max}") };
         writeln!(
             f,
-            "{kind}, {} clients, {}, {} keys, {} to {} bytes",
-            options.clients,
-            options.mix,
-            options.keys,
-            options.value_size.min,
-            options.value_size.max
+            "{kind}, {} clients, {}, {} keys, {size} bytes",
+            options.clients, options.mix, options.keys
         )?;
         writeln!(
             f,

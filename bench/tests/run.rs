@@ -138,3 +138,10 @@ async fn refusals_are_errors_and_have_no_latency() {
         "{told}"
     );
 }
+
+#[tokio::test]
+async fn an_unknown_process_is_an_error() {
+    let options =
+        Options { pids: vec![u32::MAX], ..options(server(0, LaterRequests::Refuse).await) };
+    assert!(matches!(bench::run(options).await, Err(BenchError::NoProcess(u32::MAX))));
+}

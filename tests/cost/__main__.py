@@ -12,9 +12,11 @@ BENCHMARKS: dict[str, tuple[str, ...]] = {
     "instructions": ("valgrind",),
 }
 
-if not sys.argv[1:]:
-    print(f"{__doc__}\nBenchmarks: {', '.join(sorted(BENCHMARKS))}")
-    sys.exit()
+if sys.argv[1:] in ([], ["-h"], ["--help"]):
+    print(f"{__doc__}\nBenchmarks: {', '.join(sorted(BENCHMARKS))}\n")
+    sys.argv[1:] = ["--help"]
 name = sys.argv.pop(1) if sys.argv[1] in BENCHMARKS else "cost"
-require("wrk", "gcc", *BENCHMARKS.get(name, ()))
-runpy.run_module(f"tests.cost.{name}", run_name="__main__", alter_sys=True)
+if not {"-h", "--help"} & set(sys.argv):
+    require("wrk", "gcc", *BENCHMARKS.get(name, ()))
+sys.argv[0] = f"just cost {name}" if name in BENCHMARKS else "just cost"
+runpy.run_module(f"tests.cost.{name}", run_name="__main__")
