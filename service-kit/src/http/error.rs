@@ -170,10 +170,10 @@ error_table! {
     WrongType "wrong_type" 409 false "Wrong type",
         "The write does not fit the type of the object, or of one of its fields.",
         "Send a change of the type that the detail names, or delete the object or drop the field first.";
-    WrongCluster "wrong_cluster" 409 false "Another cluster",
+    WrongCluster "wrong_cluster" 409 false "Wrong cluster",
         "The message belongs to another cluster.",
         "Correct the address or the cluster of the configuration: two clusters must not be mixed.";
-    StaleIncarnation "stale_incarnation" 409 false "Older incarnation",
+    StaleIncarnation "stale_incarnation" 409 false "Stale incarnation",
         "A newer process has taken over this node ID; the older one is refused.",
         "Stop the older process: two of them run with the same node id.";
     StalePlan "stale_plan" 412 false "Plan out of date",
@@ -203,7 +203,7 @@ error_table! {
     NotOwner "not_owner" 421 true "Not a replica of this key",
         "This node is not in the preference list of the key under its ring; the detail names the ring version.",
         "Fetch the ring again and send the request to a node of the key's preference list; routers do so automatically.";
-    WrongNode "wrong_node" 421 true "Another node",
+    WrongNode "wrong_node" 421 true "Wrong node",
         "The message is for another node, whose address this one has now.",
         "Nothing, if it ends within a minute; else look at the addresses that names lead to.";
     Unprocessable "unprocessable" 422 false "Invalid content",
