@@ -39,13 +39,13 @@ def lab(tmp_path):
 
 
 def install(lab: Lab) -> str:
-    """The command of docs/install.md, without optimization."""
+    """The command of docs/install.md for a Git URL, without optimization."""
     page = (lab.clone / "docs/install.md").read_text()
-    command = re.search(r"^cargo (install .*)$", page, re.MULTILINE)
+    command = re.search(r"^cargo (install .*--git .*)$", page, re.MULTILINE)
     # `cargo install` takes what an earlier commit of the same version has left for its own.
     members = json.loads(lab.cargo("metadata", "--no-deps", "--format-version", "1"))["packages"]
     lab.cargo("clean", *(arg for member in members for arg in ("-p", member["name"])))
-    lab.cargo(*command[1].split(), "--debug", "--root", lab.installed)
+    lab.cargo(*command[1].replace("URL", lab.clone.as_uri()).split(), "--debug", "--root", lab.installed)
     return run(lab.installed / "bin/atoll", "version").strip()
 
 
