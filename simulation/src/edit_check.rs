@@ -156,12 +156,14 @@ fn check_kept(
     role: Role,
     promises: Promises,
 ) -> Vec<Violation> {
-    if kept.iter().filter(|other| **other == name).count() > 1 {
-        return vec![(None, format!("counted twice: {}", name.0))];
-    }
     let Some((_, made, login)) = writes.iter().find(|(id, ..)| *id == name) else {
         return vec![(None, format!("invented value: {} was never written, or refused", name.0))];
     };
+    let count = kept.iter().filter(|other| **other == name).count() as u64;
+    let recount = (count > 1).then(|| {
+        let issue = (count <= 1 + login.recounts).then_some(KnownIssue::IncrementCountsTwice);
+        (issue, format!("counted twice: {}", name.0))
+    });
     let is_plain = made.body.is_some();
     let of_removal = |(id, put, edit): &Write<'_>| {
         let (Effect::Remove { shown, has_context } | Effect::Delete { shown, has_context }) =
@@ -189,7 +191,7 @@ fn check_kept(
         let what = if role == Role::Session { "deleted session" } else { "removed member" };
         Some((issue, format!("{what} is back: {}, which put {id} took", name.0)))
     };
-    writes.iter().filter_map(of_removal).collect()
+    writes.iter().filter_map(of_removal).chain(recount).collect()
 }
 
 fn check_added_stay(

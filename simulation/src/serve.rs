@@ -10,7 +10,7 @@ use crate::history::PutEnd;
 use crate::mutant::Mutant;
 use crate::network::{Answer, Body, ClientOp, Endpoint, Merge, Message, Reply, Request};
 use crate::node::{AfterCommit, Node, ProcessState, Purpose, Requester};
-use crate::store::{Hint, Key, Ticket};
+use crate::store::{Flushed, Hint, Key, Ticket};
 use crate::values::text_of;
 use crate::world::{Event, World, id_of};
 use crate::writing::{Terms, write_of};
@@ -400,11 +400,14 @@ impl World {
         self.at(when, Event::Flushed { node: at, generation, ticket });
     }
 
-    /// Notes the records that have reached a disk that never loses data.
-    pub(super) fn note_durable(&mut self, at: usize, stored: &[(Key, Record)]) {
+    /// Notes the records that have reached a disk that never loses data. A hint is dropped after its
+    /// delivery, so it is only as safe as the disk of its target.
+    pub(super) fn note_durable(&mut self, at: usize, stored: &[Flushed]) {
         if self.config.durability == Durability::Buffered && self.config.amnesiac != Some(at) {
-            for (key, record) in stored {
-                self.audit.stored(*key, record);
+            for (key, record, target) in stored {
+                if target.is_none() || *target != self.config.amnesiac.map(id_of) {
+                    self.audit.stored(*key, record);
+                }
             }
         }
     }

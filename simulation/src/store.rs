@@ -85,6 +85,9 @@ impl Tables {
 /// durable then too.
 pub(super) type Ticket = u64;
 
+/// A record that has reached the disk, with its target if it is a hint.
+pub(super) type Flushed = (Key, Record, Option<NodeId>);
+
 #[derive(Debug, Default)]
 pub(super) struct Store {
     memory: Tables,
@@ -217,23 +220,23 @@ impl Store {
     }
 
     /// Flushes everything up to `ticket`; returns the records that reached the disk.
-    pub(super) fn flush(&mut self, ticket: Ticket) -> Vec<(Key, Record)> {
+    pub(super) fn flush(&mut self, ticket: Ticket) -> Vec<Flushed> {
         let count = self.pending.iter().take_while(|(number, _)| *number <= ticket).count();
         self.flush_first(count)
     }
 
     /// Flushes everything.
-    pub(super) fn flush_all(&mut self) -> Vec<(Key, Record)> {
+    pub(super) fn flush_all(&mut self) -> Vec<Flushed> {
         self.flush_first(self.pending.len())
     }
 
-    fn flush_first(&mut self, count: usize) -> Vec<(Key, Record)> {
+    fn flush_first(&mut self, count: usize) -> Vec<Flushed> {
         let mut stored = Vec::new();
         for (_, change) in self.pending.drain(..count) {
             match &change {
-                Change::Record(key, Some(record))
-                | Change::Hint(_, key, Some(Hint::Copy(record))) => {
-                    stored.push((*key, record.clone()));
+                Change::Record(key, Some(record)) => stored.push((*key, record.clone(), None)),
+                Change::Hint(target, key, Some(Hint::Copy(record))) => {
+                    stored.push((*key, record.clone(), Some(*target)));
                 }
                 Change::Record(_, None) | Change::Unheard(_) | Change::Hint(..) => {}
             }
@@ -252,7 +255,7 @@ impl Store {
     }
 
     /// Simulates a crash: the first `kept` unflushed writes reached the disk, and the rest is lost.
-    pub(super) fn crash(&mut self, kept: usize) -> Vec<(Key, Record)> {
+    pub(super) fn crash(&mut self, kept: usize) -> Vec<Flushed> {
         let stored = self.flush_first(kept.min(self.pending.len()));
         self.pending.clear();
         self.memory = self.disk.clone();

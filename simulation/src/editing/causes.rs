@@ -103,6 +103,9 @@ impl World {
             entry.is_tombstone |= version.is_tombstone;
             match &version.effect {
                 Effect::Increment(_) => self.note_recount(version, &versions),
+                Effect::Add if Role::of(version.key) == Role::Cart => {
+                    self.note_recount(version, &versions)
+                }
                 Effect::Remove { shown, .. } | Effect::Delete { shown, .. } => {
                     for put in shown {
                         self.note_found(version, *put, &versions);
@@ -116,8 +119,10 @@ impl World {
 
     fn note_recount(&mut self, increment: &Version, versions: &Versions<'_>) {
         let Dot { actor, counter } = increment.dot;
+        // The fields of a cart have too few increments to be folded.
         let folding = versions
             .iter()
+            .filter(|_| increment.effect != Effect::Add)
             .filter(|next| next.dot.actor == actor && next.dot.counter > counter)
             .filter(|next| next.effect != Effect::Touch)
             .nth(SHARE_INCREMENTS_MAX - 1);

@@ -78,6 +78,12 @@ fn a_delete_without_a_context_takes_no_later_member() {
 fn an_increment_of_a_cart_counts_once() {
     check(&history(CART, &[(Effect::Add, Info)], "[1]"), "good");
     check(&history(CART, &[(Effect::Add, Info)], "[1, 1]"), "counted twice");
+    for (value, expected) in [("[1, 1]", "increment-counts-twice"), ("[1, 1, 1]", "counted twice")]
+    {
+        let mut recounted = history(CART, &[(Effect::Add, Info)], value);
+        recounted.edits.get_mut(&PutId(1)).unwrap().recounts = 1;
+        check(&recounted, expected);
+    }
 }
 
 #[test]

@@ -54,7 +54,8 @@ const NOTICED_AT: &[(Mutant, u64)] = &[
 ];
 
 /// Seeds of a kind that reach a rare behaviour, or once showed a bug in a check.
-const ALSO_RUN: &[(&str, u64)] = &[("moving", 971), ("reaping", 10_169)];
+const ALSO_RUN: &[(&str, u64)] =
+    &[("moving", 971), ("reaping", 10_169), ("buffered", 12_562), ("editing", 10_092)];
 
 /// A kind of run.
 struct Kind {
@@ -123,6 +124,8 @@ fn setting(name: &str) -> Option<u64> {
 /// The behaviours that a batch of runs reached, and its counts.
 #[derive(Default)]
 struct Batch {
+    /// The seeds with a violation.
+    failed: Vec<u64>,
     coverage: BTreeMap<&'static str, u64>,
     /// The seeds that have shown each known issue.
     known: BTreeMap<&'static str, Vec<u64>>,
@@ -136,6 +139,7 @@ struct Batch {
 
 impl Batch {
     fn add(&mut self, seed: u64, report: SimReport) {
+        self.failed.extend(report.violation.map(|_| seed));
         for issue in report.findings.keys() {
             self.known.entry(issue.name()).or_default().push(seed);
         }
@@ -169,13 +173,13 @@ impl Batch {
     }
 }
 
-/// Runs one seed. Panics with everything that is needed to run it again.
-fn check_seed(kind: &Kind, seed: u64) -> SimReport {
+/// Runs one seed. Prints a violation with everything that is needed to run it again.
+fn run_seed(kind: &Kind, seed: u64) -> SimReport {
     let config = (kind.of)(seed);
     let report = run(&config);
     if let Some(violation) = &report.violation {
         let name = kind.name;
-        panic!(
+        println!(
             "seed {seed}: {violation}\n{config:?}\nreplay: ATOLL_SIM_SEED={seed} cargo test -p \
              simulation {name} -- --nocapture"
         );
@@ -207,16 +211,17 @@ fn check_kind(kind: &Kind) {
     let mut batch = Batch::default();
     let own = ALSO_RUN.iter().filter(|(name, _)| *name == kind.name).map(|(_, seed)| *seed);
     for seed in REGRESSIONS.iter().copied().chain(own).chain(base..base + seeds) {
-        batch.add(seed, check_seed(kind, seed));
+        batch.add(seed, run_seed(kind, seed));
     }
     let mut next = base + seeds;
     while let Some(what) = batch.missing(kind) {
         assert!(next < base + SEEDS_MAX / kind.one_of, "no run reached: {what}");
-        batch.add(next, check_seed(kind, next));
+        batch.add(next, run_seed(kind, next));
         next += 1;
     }
     println!("{} seeds {base}..{next}", kind.name);
     batch.print();
+    assert!(batch.failed.is_empty(), "failed seeds: {:?}", batch.failed);
 }
 
 #[test]
