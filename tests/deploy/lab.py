@@ -11,10 +11,15 @@ import tempfile
 import time
 from typing import Self
 
-# Debian's client has BuildKit built in; a newer one without buildx may come earlier in PATH.
-DOCKER = "/usr/bin/docker" if os.access("/usr/bin/docker", os.X_OK) else "docker"
-# A program of its own, or a plugin of the client.
-COMPOSE = ["/usr/bin/docker-compose"] if os.access("/usr/bin/docker-compose", os.X_OK) else [DOCKER, "compose"]
+
+def docker_client() -> str:
+    """Debian's client has BuildKit built in; a newer one without buildx may come earlier in PATH. A fixture may install it."""
+    return "/usr/bin/docker" if os.access("/usr/bin/docker", os.X_OK) else "docker"
+
+
+def compose_command() -> list[str]:
+    """A program of its own, or a plugin of the client."""
+    return ["/usr/bin/docker-compose"] if os.access("/usr/bin/docker-compose", os.X_OK) else [docker_client(), "compose"]
 
 
 # Tenths of a second until the engine has to answer. Minutes, as a nice program may wait long for a processor.
@@ -82,7 +87,7 @@ class Engine:
         for _ in range(ENGINE_STARTS_WITHIN):
             if process.poll() is not None:
                 break
-            if subprocess.run([DOCKER, "version"], env=self.env, capture_output=True, check=False).returncode == 0:
+            if subprocess.run([docker_client(), "version"], env=self.env, capture_output=True, check=False).returncode == 0:
                 return
             time.sleep(0.1)
         raise RuntimeError("dockerd does not answer\n" + (self.folder / "dockerd.log").read_text()[-2000:])
@@ -97,9 +102,9 @@ class Engine:
             (group / "cpu.shares").write_text(str(round(1024 * 0.8 ** os.nice(0))))
 
     def docker(self, *args: object, **options: object) -> str:
-        return run(DOCKER, *args, env=self.env, **options)
+        return run(docker_client(), *args, env=self.env, **options)
 
     def logs(self, container: str) -> str:
         """Everything that a container has printed."""
-        done = subprocess.run([DOCKER, "logs", container], env=self.env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+        done = subprocess.run([docker_client(), "logs", container], env=self.env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
         return done.stdout

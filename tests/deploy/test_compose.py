@@ -19,7 +19,7 @@ import yaml
 from tests.deploy import image as packing
 from tests.deploy import pods
 from tests.deploy.cluster import OPEN, Door, Load, ask, lost, share_session
-from tests.deploy.lab import COMPOSE, DOCKER, Engine, run, walk
+from tests.deploy.lab import Engine, compose_command, docker_client, run, walk
 from tests.deploy.rendered import Rendered
 from tests.deploy.sources import SERVICES
 from tests.support.harness import until
@@ -54,7 +54,7 @@ class Lab:
         files = [arg for file in self.files for arg in ("-f", self.root / "docker" / file)]
         env = {**self.engine.env, "ATOLL_IMAGE": IMAGE, "PROMETHEUS_IMAGE": PROMETHEUS,
                "ATOLL_SECRET_FILE": str(self.secrets / "cluster_secret"), "ATOLL_HOST_SECRETS": str(self.secrets / "host")}
-        return run(*COMPOSE, "-p", "lab", *files, *args, env=env)
+        return run(*compose_command(), "-p", "lab", *files, *args, env=env)
 
     def page(self, scheme: str) -> list[str]:
         """What the commands of the page answer that have such addresses."""
@@ -160,7 +160,7 @@ def start(lab: Lab) -> str:
 
 def make_secrets(lab: Lab) -> None:
     """What is there stays when it is asked for again."""
-    env = {**lab.engine.env, "ATOLL_IMAGE": IMAGE, "PATH": f"{pathlib.Path(DOCKER).parent}:{os.environ['PATH']}"}
+    env = {**lab.engine.env, "ATOLL_IMAGE": IMAGE, "PATH": f"{pathlib.Path(docker_client()).parent}:{os.environ['PATH']}"}
     found = []
     for _ in range(2):
         run(lab.root / "docker/make-secrets", lab.secrets, env=env)
