@@ -284,6 +284,16 @@ fn a_node_that_gives_up_the_partition_begins_nothing() {
     Run::start_at(write(Action::Delete), Siblings, 2, own).is("NotOwner");
 }
 
+#[test]
+fn a_delete_that_finds_its_own_tombstone_merges_it_first() {
+    let deleting = || Run::start(write(Action::Delete), Siblings);
+    let first = deleting().then("read 2", read(minted(1).record));
+    let WriteEffect::Put(command) = first.effect else { panic!("a put follows the read") };
+    let deleted =
+        coordinate_put(&minted(1).record, &command, &mut Actor::restarted(node(2), 0), WALL);
+    deleting().then("read 2", read(deleted.expect("a delete").record)).is("merge");
+}
+
 /// The session is on replicas that the read has missed.
 #[test]
 fn a_last_write_delete_that_finds_nothing_leaves_a_tombstone() {

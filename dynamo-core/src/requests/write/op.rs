@@ -330,8 +330,11 @@ impl WriteOp {
             return self.read_value(needed);
         }
         let is_out_of_reach = |context| is_out_of_reach(&seen, context, primaries, n);
+        // The tombstone of another attempt must be replayed. A tombstone that superseded it would
+        // be dropped as the twin of a superseded version.
+        let needs_merge = seen.siblings().any(|s| is_state(s) || s.put_id == self.command.put_id);
         let next = match &self.command.edit {
-            None if !seen.siblings().any(is_state) => return self.delete(&seen, own, now),
+            None if !needs_merge => return self.delete(&seen, own, now),
             None => Next::Delete(Box::new(seen.clone())),
             Some(Edit::Touch) => match to_touch(&seen, self.plan.reconciliation, now.wall) {
                 Ok(_) => Next::Put,
