@@ -298,8 +298,11 @@ fn merged(
     let record = reconciled(joined(local, incoming, reconciliation), reconciliation);
     let record = settled(record, reconciliation, puts);
     let changed = record != *local;
-    let is_lost =
-        |new: &Sibling| !local.clock().covers(&new.dot) && record.sibling(&new.dot).is_none();
+    // A put whose other attempt wins has not lost. Writing it again could undo a later delete.
+    let is_lost = |new: &Sibling| {
+        !local.clock().covers(&new.dot)
+            && !record.siblings().any(|kept| kept.dot == new.dot || kept.is_same_put(new))
+    };
     let is_outdone = reconciliation == Reconciliation::Lww && incoming.siblings().any(is_lost);
     let later = is_outdone.then(|| record.latest_stamp());
     Merged { record, changed, lost_epoch, later }

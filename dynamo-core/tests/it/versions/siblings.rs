@@ -405,6 +405,18 @@ fn a_last_write_that_has_lost_elsewhere_is_told_so() {
     assert!(later.is_some(), "retried-write-loses");
 }
 
+#[test]
+fn a_last_write_does_not_lose_to_its_other_attempt() {
+    let attempt = |id, by, at| {
+        let command = PutCommand { reconciliation: Reconciliation::Lww, ..put(id, None) };
+        coordinate_put(&Record::default(), &command, &mut actor(by), at).expect("a put").record
+    };
+    for (id, has_lost) in [(1, false), (2, true)] {
+        let (kept, early) = (attempt(1, 0, NOW), attempt(id, 1, WallMs(NOW.0 - 1)));
+        assert_eq!(merge(&kept, &early, node(0), Reconciliation::Lww).later.is_some(), has_lost);
+    }
+}
+
 /// Within the tolerance a later write has the greater stamp, whatever the wall clocks show.
 #[test]
 fn the_causally_later_write_wins() {
