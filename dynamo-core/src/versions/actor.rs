@@ -78,7 +78,7 @@ impl Actor {
         }
         // The node has forgotten an epoch later than this one: its disk was replaced while the
         // clock was behind. More epochs may have followed that no peer has shown yet.
-        let skipped = if seen > self.epoch { FORGOTTEN_EPOCHS_MAX } else { 0 };
+        let skipped = if seen > self.epoch { epochs_to_skip(self.epoch) } else { 0 };
         self.epoch = self.epoch.max(seen).saturating_add(1 + skipped);
         self.used = false;
         true
@@ -92,7 +92,13 @@ impl Actor {
 /// millisecond, so the clock stays ahead of them. If it is not ahead of `known`, it was set back.
 /// In that case, skip every epoch that one incarnation could have used.
 pub fn forgotten_epoch(now: WallMs, known: u64) -> u64 {
-    if now.0 > known { now.0 - 1 } else { known.saturating_add(FORGOTTEN_EPOCHS_MAX) }
+    if now.0 > known { now.0 - 1 } else { known.saturating_add(epochs_to_skip(now.0)) }
+}
+
+/// Varies with the `start` time, so that two successive disks that learn the same epoch do not both
+/// skip to the same one.
+fn epochs_to_skip(start: u64) -> u64 {
+    FORGOTTEN_EPOCHS_MAX + start % FORGOTTEN_EPOCHS_MAX
 }
 
 /// Completeness of the partition of a record on its node.
@@ -120,6 +126,16 @@ pub fn may_have_vanished(node: NodeId, custody: Completeness, shown: &Dvv, local
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn successive_disks_behind_the_same_epoch_skip_to_different_ones() {
+        let [first, second] = [WallMs(1_000), WallMs(2_000)].map(|now| {
+            let mut actor = Actor::started(NodeId(1), 0, now);
+            assert!(actor.on_loss(5_000));
+            (actor.id(), forgotten_epoch(now, 5_000))
+        });
+        assert!(first.0 != second.0 && first.1 != second.1);
+    }
 
     #[test]
     fn a_forgotten_epoch_is_never_used_again() {
