@@ -25,11 +25,21 @@ pub(super) struct RunningExchange {
     /// The transfer step that the comparison belongs to, if any.
     step: Option<(Ticket, ExchangeMode)>,
     /// The records that either side had on its disk when the comparison began.
-    before: Vec<(Key, Side, Record)>,
+    before: Vec<Stored>,
     /// The classes of the buckets at that time.
     classes: Option<u64>,
     /// Process life of the peer at that time.
     peer_generation: u64,
+}
+
+/// One side's record of a key.
+#[derive(Debug)]
+struct Stored {
+    key: Key,
+    side: Side,
+    record: Record,
+    /// True if the node is no replica, and keeps the record only until its hints are delivered.
+    is_hint: bool,
 }
 
 impl World {
@@ -55,12 +65,18 @@ impl World {
         self.drive_exchange(at, id, effects);
     }
 
-    fn both_disks(&self, near: usize, far: usize, plan: &ExchangePlan) -> Vec<(Key, Side, Record)> {
+    fn both_disks(&self, near: usize, far: usize, plan: &ExchangePlan) -> Vec<Stored> {
         let part = |key: Key| (self.nodes[near].store.class(key), partition_of(key));
         let keys = (0..self.config.keys).filter(|key| plan.covers(part(*key)));
         let both = |key| [(key, Side::Near, near), (key, Side::Far, far)];
-        let sides = keys.flat_map(both);
-        sides.map(|(key, side, at)| (key, side, self.nodes[at].store.on_disk(key))).collect()
+        let copy = |(key, side, at): (Key, Side, usize)| {
+            let node = &self.nodes[at];
+            let has_hint = node.store.hints().any(|(_, other)| other == key);
+            // The removal after a delivery may not be flushed yet.
+            let is_hint = !node.accepts(key) && (has_hint || node.store.peek(key).is_empty());
+            Stored { key, side, record: node.store.on_disk(key), is_hint }
+        };
+        keys.flat_map(both).map(copy).collect()
     }
 
     pub(super) fn exchange_event(&mut self, at: usize, id: u64, event: ExchangeEvent) {
@@ -150,10 +166,10 @@ impl World {
         if self.config.amnesiac.is_some_and(|node| node == at || node == far) {
             return;
         }
-        for (key, side, record) in &comparing.before {
-            let other = match side {
-                Side::Near if mode.fills(Side::Far) => far,
-                Side::Far if mode.fills(Side::Near) => at,
+        for Stored { key, side, record, is_hint } in &comparing.before {
+            let (source, other) = match side {
+                Side::Near if mode.fills(Side::Far) => (at, far),
+                Side::Far if mode.fills(Side::Near) => (far, at),
                 _ => continue,
             };
             // A crash takes only data that was not durable yet. The comparison need not keep that.
@@ -161,7 +177,8 @@ impl World {
                 other == far && self.nodes[far].generation != comparing.peer_generation;
             // A node that has nothing of the partition any more has released it since.
             let has_let_go = !self.nodes[other].accepts(*key);
-            if has_crashed || has_let_go || self.may_be_reaped(other, record) {
+            let is_delivered = *is_hint && !self.nodes[source].store.peek(*key).contains(record);
+            if has_crashed || has_let_go || is_delivered || self.may_be_reaped(other, record) {
                 continue;
             }
             if !self.nodes[other].store.peek(*key).contains(record) {

@@ -67,7 +67,7 @@ pub struct Edit {
     /// What it asks for.
     pub effect: Effect,
     /// Coordinators that took this increment, and 16 more before they heard that another had too,
-    /// or whose clocks made its idempotency key look reused.
+    /// or whose clocks made its idempotency key look reused, or its share look idle.
     pub recounts: u64,
     /// The shown writes with an attempt that this removal has not seen, and that the state cannot
     /// know as one.

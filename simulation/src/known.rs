@@ -70,6 +70,8 @@ known_issues! {
     WrongExpiryAfterStart = "wrong-expiry-after-start",
     /// An old snapshot passes its check at a peer that knows of no removed tombstones.
     SnapshotServesDeletedValues = "snapshot-serves-deleted-values",
+    /// A force-removed node that keeps running hands over values whose tombstones were reaped.
+    RemovedHostUndoesDelete = "removed-host-undoes-delete",
     /// A restarted process trusts cached pages that a failed fsync never wrote.
     CrashAfterFailedFsync = "crash-after-failed-fsync",
     /// Bulk deletes that bypass the routers leave no audit entry.

@@ -191,6 +191,10 @@ impl World {
         }
         self.remove_record(at, key);
         self.reaped.insert(key);
+        for removed in &self.given_up {
+            let stale = self.nodes[*removed].store.peek(key);
+            self.history.stranded.extend(stale.siblings().map(|sibling| sibling.put_id));
+        }
         ReapResult::Done
     }
 }

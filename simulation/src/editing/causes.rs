@@ -6,7 +6,8 @@ use crate::store::Key;
 use crate::world::World;
 use dynamo_core::id::PutId;
 use dynamo_core::limits::{
-    PUT_ID_MEMORY_S, SHARE_INCREMENTS_MAX, STATE_RECEIPTS_BRIEF_MAX, STATE_RECEIPTS_LASTING_MAX,
+    PUT_ID_MEMORY_S, SHARE_IDLE_S, SHARE_INCREMENTS_MAX, STATE_RECEIPTS_BRIEF_MAX,
+    STATE_RECEIPTS_LASTING_MAX,
 };
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::context::CausalContext;
@@ -25,6 +26,8 @@ pub(crate) struct Version {
     /// The clock of the coordinator's record.
     pub(super) known: Dvv,
     pub(super) context: Option<CausalContext>,
+    /// True if its coordinator wrote it again, after an earlier version had lost.
+    pub(super) is_rewritten: bool,
     pub(super) is_state: bool,
     pub(super) is_tombstone: bool,
 }
@@ -52,11 +55,14 @@ impl<'a> Versions<'a> {
         self.0.iter().copied()
     }
 
-    /// The attempts of a write that had an effect.
+    /// The attempts of a write that had an effect. Only a CRDT has receipts for earlier attempts.
     fn attempts(&self, put: PutId) -> impl Iterator<Item = &'a Version> + Clone {
         let all = self.iter().filter(move |version| version.put == put);
         all.clone().filter(move |own| {
-            !all.clone().any(|first| own.known.covers(&first.dot) && own.is_same_write(first))
+            (!own.is_state && !own.is_rewritten)
+                || !all
+                    .clone()
+                    .any(|first| own.known.covers(&first.dot) && own.is_same_write(first))
         })
     }
 
@@ -131,10 +137,18 @@ impl World {
         }
         for twin in versions.iter().filter(|v| v.put == increment.put && v.dot.actor != actor) {
             self.covered("increment taken by two coordinators");
+            let seems_idle = versions.iter().any(|later| {
+                later.has(increment)
+                    && !later.has(twin)
+                    && later.at.since(increment.at).as_secs() >= SHARE_IDLE_S
+            });
             let seems_reused = self.config.is_named(twin.put)
                 && twin.at < increment.at
                 && !twin.is_same_write(increment);
-            if seems_reused || folding.is_some_and(|folding| !folding.has(twin)) {
+            if seems_reused
+                || (seems_idle && increment.effect != Effect::Add)
+                || folding.is_some_and(|folding| !folding.has(twin))
+            {
                 self.history.edits.entry(increment.put).and_modify(|entry| entry.recounts += 1);
                 return;
             }

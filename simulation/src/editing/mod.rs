@@ -257,6 +257,7 @@ impl World {
             at: self.wall(at.expect("a node has minted it")),
             known: local.clock().clone(),
             context: command.context.clone(),
+            is_rewritten: command.after.is_some(),
             is_state: is_state(sibling),
             is_tombstone: sibling.content == Content::Tombstone,
         });

@@ -57,6 +57,11 @@ fn stray_copy_keeps_tombstone() {
 }
 
 #[test]
+fn removed_host_undoes_delete() {
+    check_still_occurs(KnownIssue::RemovedHostUndoesDelete, SimConfig::reaping, 11_415);
+}
+
+#[test]
 fn a_superseded_duplicate_on_a_fallback_confirms_no_absence() {
     assert_eq!(run(&SimConfig::deleting(16)).violation, None);
 }

@@ -53,9 +53,21 @@ const NOTICED_AT: &[(Mutant, u64)] = &[
     (Mutant::ReadersAloneConfirm, 146),
 ];
 
-/// Seeds of a kind that reach a rare behaviour, or once showed a bug in a check.
-const ALSO_RUN: &[(&str, u64)] =
-    &[("moving", 971), ("reaping", 10_169), ("buffered", 12_562), ("editing", 10_092)];
+/// Seeds of a kind that reach a rare behaviour, or once showed a bug.
+const ALSO_RUN: &[(&str, u64)] = &[
+    ("moving", 971),
+    ("reaping", 10_169),
+    ("buffered", 12_562),
+    ("editing", 10_092),
+    ("editing", 11_258),
+    ("editing", 11_546),
+    ("editing", 11_655),
+    ("editing", 13_295),
+    ("retrying", 10_174),
+    ("copies", 10_467),
+    ("copies", 11_822),
+    ("watching", 10_076),
+];
 
 /// A kind of run.
 struct Kind {
