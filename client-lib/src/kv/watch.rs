@@ -194,8 +194,13 @@ mod tests {
             let (mut stream, _) = listener.accept().await.unwrap();
             assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
             stream.write_all(b"HTTP/1.1").await.unwrap();
-            // The program "return 0" drops every packet.
-            SockRef::from(&stream).attach_filter(&[SockFilter::new(6, 0, 0, 0)]).unwrap();
+            // The program "return 0" drops every packet, but some kernels require root for it.
+            // A socket on a missing interface is silent too, until the client's probe gets a reset.
+            let socket = SockRef::from(&stream);
+            socket
+                .attach_filter(&[SockFilter::new(6, 0, 0, 0)])
+                .or_else(|_| socket.bind_device_by_index_v4(std::num::NonZero::new(1 << 30)))
+                .unwrap();
             listener.accept().await.unwrap()
         };
         tokio::select! {

@@ -47,8 +47,13 @@ async fn the_refusal_of_a_proxy_is_no_answer() {
 
 /// Keeps a connection open and drops all its packets, like a firewall that has forgotten it.
 fn forget(stream: TcpStream) {
-    // The program "return 0".
-    SockRef::from(&stream).attach_filter(&[SockFilter::new(6, 0, 0, 0)]).unwrap();
+    // The program "return 0". Some kernels require root for it. A socket on a missing interface is
+    // silent too, until the next packet gets a reset.
+    let socket = SockRef::from(&stream);
+    socket
+        .attach_filter(&[SockFilter::new(6, 0, 0, 0)])
+        .or_else(|_| socket.bind_device_by_index_v4(std::num::NonZero::new(1 << 30)))
+        .unwrap();
     tokio::spawn(async move {
         std::future::pending::<()>().await;
         drop(stream);
