@@ -140,13 +140,8 @@ pub async fn run(context: ServiceContext<Config>, listeners: Listeners) -> Resul
         context.shutdown.clone(),
     ));
     let joining = config.join.auto.then(|| {
-        let founders = config.join.founders.clone();
-        tokio::spawn(join::run(
-            Arc::clone(&agent),
-            client.clone(),
-            founders,
-            context.shutdown.clone(),
-        ))
+        let (founders, stop) = (config.join.founders.clone(), context.shutdown.clone());
+        tokio::spawn(join::run(Arc::clone(&agent), client.clone(), founders, stop))
     });
     let routes = api::router(Arc::clone(&agent), client, &gate, &context)?;
     let served = context.serve_pair(listeners, routes, ServerLimits::peer()).await;

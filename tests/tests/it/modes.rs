@@ -43,7 +43,7 @@ fn the_benchmark_bypasses_the_router_in_direct_modes() {
     let refused = cluster.atoll(&["bench", "--mode=client-driven", "--read-query=r=1"]);
     assert!(String::from_utf8_lossy(&refused.stderr).contains("require --mode routed"));
     let refused = cluster.atoll(&["bench", &format!("--target={}/v1", cluster.router(1))]);
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("expected a URL without a path"));
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("must not have a path"));
 }
 
 fn survive(cluster: &Cluster) {
