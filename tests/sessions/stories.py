@@ -64,8 +64,10 @@ class User(Browser):
         raise AssertionError(f"{self}: a login leaves {new}")
 
     def is_stored(self, ask: Ask) -> bool:
-        # PHP stores an empty session for a cookie that it does not know, in Redis too.
-        return int(ask(self.app, "STRLEN" if self.app.name == "php" else "EXISTS", self.key).body) > 0
+        if self.app.name in ("php", "laravel"):
+            # These store an anonymous session under a cookie that they do not know.
+            return self.user.encode() in (ask(self.app, "GET", self.key).body or b"")
+        return ask(self.app, "EXISTS", self.key).body == b"1"
 
     def slides(self, instance: int, ask: Ask) -> None:
         """A request that only reads moves the end of the session."""
