@@ -308,7 +308,7 @@ def upgrade_job(pods: Pods) -> dict:
                    "contexts": [{"name": "x", "context": {"cluster": "c", "user": "u"}}], "users": [{"name": "u", "user": {}}],
                    "current-context": "x"}, file)
         file.flush()
-        r = pods.render("--dry-run=server", "--disable-openapi-validation", "--kubeconfig", file.name)
+        r = pods.render("--set", "replicaCount=3", "--dry-run=server", "--disable-openapi-validation", "--kubeconfig", file.name)
     (job,) = [j for j in r.of("Job") if j["metadata"]["annotations"]["helm.sh/hook"] == "pre-upgrade"]
     assert job["spec"]["template"]["spec"]["containers"][0]["args"][-2:] == names(3, 4)
     return job
