@@ -71,7 +71,7 @@ impl World {
         let both = |key| [(key, Side::Near, near), (key, Side::Far, far)];
         let copy = |(key, side, at): (Key, Side, usize)| {
             let node = &self.nodes[at];
-            let has_hint = node.store.hints().any(|(_, other)| other == key);
+            let has_hint = self.owes(at, key);
             // The removal after a delivery may not be flushed yet.
             let is_hint = !node.accepts(key) && (has_hint || node.store.peek(key).is_empty());
             Stored { key, side, record: node.store.on_disk(key), is_hint }

@@ -138,7 +138,7 @@ impl World {
         is_recent
     }
 
-    fn owes(&self, at: usize, key: Key) -> bool {
+    pub(super) fn owes(&self, at: usize, key: Key) -> bool {
         self.nodes[at].store.hints().any(|(_, other)| other == key)
     }
 

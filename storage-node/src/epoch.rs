@@ -270,9 +270,8 @@ mod tests {
     fn an_ended_epoch_is_on_disk_before_it_is_used() {
         let dir = tempfile::tempdir().unwrap();
         let keeper = keeper(dir.path(), Actor::resumed(NodeId(1), 4));
+        let next = 14 + FORGOTTEN_EPOCHS_MAX;
         keeper.end(9, "test");
-        let next = keeper.actor().epoch;
-        assert!(next > 9 + FORGOTTEN_EPOCHS_MAX);
         assert_eq!(read_node_file(dir.path()).unwrap().unwrap().epoch, next);
         assert_eq!(keeper.mint(|actor| actor.id().epoch), Ok(next));
         keeper.end(3, "test");
