@@ -4,9 +4,10 @@
 //!
 //! A partition is scanned regularly. The scan for deleted or expired records reads only the keys of
 //! its leaves. The scan for long clocks reads all records, which is more work, so it is rare. An
-//! interrupted scan starts again from the beginning.
+//! interrupted scan starts again from the beginning. Clocks that a scan could not truncate are
+//! retried one by one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -15,10 +16,12 @@ use dynamo_core::id::PartitionId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{REAP_KEYS_MAX, TREE_LEAVES_MAX};
 use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::repair::merkle::exchange::{ReadAnswer, RecordRead};
 use dynamo_core::repair::merkle::{Leaf, Prefix, led};
 use dynamo_core::repair::reap::{Candidate, NotNow, ReapEffect, ReapEvent, ReapRound};
 use dynamo_core::time::Mono;
 use dynamo_core::versions::clock::record::Record;
+use parking_lot::Mutex;
 use service_kit::rng::{OsEntropy, jittered};
 use service_kit::shutdown::Shutdown;
 use tokio::task::JoinSet;
@@ -26,7 +29,8 @@ use tokio::task::JoinSet;
 use crate::exchange::rounds::Rounds;
 use crate::exchange::run::Runner;
 use crate::limits::{
-    CLOCKS_INTERVAL, DEAD_INTERVAL_MAX, REAP_RETRY, REAP_TICK, VISIT_JITTER_PERCENT,
+    CLOCKS_INTERVAL, DEAD_INTERVAL_MAX, POSTPONED_KEYS_MAX, REAP_RETRY, REAP_TICK,
+    TRUNCATION_RETRIES_MAX, VISIT_JITTER_PERCENT,
 };
 use crate::metrics::ReapMetrics;
 use crate::peers::call::CallError;
@@ -70,6 +74,9 @@ pub struct Reaper {
     fresh: Duration,
     metrics: ReapMetrics,
     visits: BTreeMap<PartitionId, Visit>,
+    /// See [`ReapRound::postponed`].
+    postponed: Mutex<VecDeque<ObjectKey>>,
+    next_retry: Mono,
 }
 
 impl Reaper {
@@ -82,6 +89,8 @@ impl Reaper {
         metrics: ReapMetrics,
     ) -> Self {
         Self {
+            postponed: Mutex::default(),
+            next_retry: runner.clock.mono(),
             runner,
             rounds,
             regions,
@@ -113,7 +122,63 @@ impl Reaper {
                     None => return,
                 }
             }
+            if shutdown.unless_requested(self.retry_truncations()).await.is_none() {
+                return;
+            }
         }
+    }
+
+    fn postpone<'k>(&self, objects: impl IntoIterator<Item = &'k ObjectKey>) {
+        let mut queue = self.postponed.lock();
+        for object in objects {
+            if queue.len() < POSTPONED_KEYS_MAX && !queue.contains(object) {
+                queue.push_back(object.clone());
+            }
+        }
+    }
+
+    async fn retry_truncations(&mut self) {
+        let now = self.runner.clock.mono();
+        let Some(view) = self.rounds.view.load_full() else { return };
+        if now < self.next_retry || !self.may_reap(&view) {
+            return;
+        }
+        self.next_retry = now.plus(REAP_TICK);
+        for _ in 0..self.postponed.get_mut().len().min(TRUNCATION_RETRIES_MAX) {
+            let Some(object) = self.postponed.get_mut().pop_front() else { return };
+            match self.retry_truncation(&view, &object).await {
+                Ok(0) | Err(Interrupted::NotNow(NotNow::NotFirstOwner)) => {}
+                // Check it once more: a write in flight can bring the entries back.
+                Ok(_) => self.postpone([&object]),
+                Err(_) => return self.postpone([&object]),
+            }
+        }
+    }
+
+    /// Runs a round for one key, right after reading it, so that a short pause in its writes is
+    /// enough. Returns the number of truncated clocks.
+    async fn retry_truncation(
+        &self,
+        view: &Arc<ClusterView>,
+        object: &ObjectKey,
+    ) -> Result<usize, Interrupted> {
+        let (stores, now) = (&self.runner.stores, self.runner.clock.wall());
+        let read = vec![RecordRead { object: object.clone(), unless: None }];
+        let Some(ReadAnswer::Record(record)) = stores.read(stores.caller().me(), read).await?.pop()
+        else {
+            return Ok(0);
+        };
+        let due = Candidate::of_record(object, &record, now, self.grace)
+            .filter(|candidate| candidate.is_truncatable(&BTreeSet::new(), now));
+        self.reap(view, view.partitions().of(object.position()), due.into_iter().collect()).await
+    }
+
+    /// False while paused, or while a node that may hold data is unreachable: a round needs a
+    /// response from each.
+    fn may_reap(&self, view: &ClusterView) -> bool {
+        let reach = self.runner.stores.caller().reach();
+        let mut holders = view.nodes().filter(|node| node.status.may_hold());
+        !self.runner.pause.is_paused() && holders.all(|node| reach.reachable(node.id))
     }
 
     fn show_overdue(&self) {
@@ -138,17 +203,10 @@ impl Reaper {
                 blocked_since: None,
             });
         }
-        if self.runner.pause.is_paused() {
-            return None;
-        }
         let due = |visit: &Visit| visit.dead.min(visit.clocks) <= now;
         let due: Vec<PartitionId> =
             self.visits.iter().filter(|(_, visit)| due(visit)).map(|(p, _)| *p).collect();
-        // A removal needs a response from every node that may hold data. So do nothing while one of
-        // them is unreachable.
-        let reach = self.runner.stores.caller().reach();
-        let holders = view.nodes().filter(|node| node.status.may_hold());
-        if due.is_empty() || !holders.into_iter().all(|node| reach.reachable(node.id)) {
+        if due.is_empty() || !self.may_reap(&view) {
             return None;
         }
         let partition = due.into_iter().find(|partition| self.is_agreed(&view, *partition))?;
@@ -259,7 +317,7 @@ impl Reaper {
                 }
             }
         }
-        self.reap(view, partition, found).await
+        self.reap(view, partition, found).await.map(drop)
     }
 
     /// Reads all records, and looks for deleted or expired records and for long clocks.
@@ -286,7 +344,7 @@ impl Reaper {
             }
             after = page.next;
         }
-        self.reap(view, partition, found).await
+        self.reap(view, partition, found).await.map(drop)
     }
 
     /// Performs full rounds while there are enough candidates, and leaves the rest in `found`.
@@ -304,28 +362,32 @@ impl Reaper {
         Ok(())
     }
 
-    /// Runs one round for region-local candidates, and one for replicated candidates.
+    /// Runs one round for region-local candidates, and one for replicated candidates. Returns the
+    /// number of truncated clocks.
     async fn reap(
         &self,
         view: &Arc<ClusterView>,
         partition: PartitionId,
         candidates: Vec<Candidate>,
-    ) -> Result<(), Interrupted> {
+    ) -> Result<usize, Interrupted> {
         let (shared, own): (Vec<_>, Vec<_>) =
             candidates.into_iter().partition(|candidate| candidate.is_in_other_regions(view));
-        self.round(view, partition, own).await?;
+        let truncated = self.round(view, partition, own).await?;
         if self.regions.are_up(view) {
             match self.round(view, partition, shared.clone()).await {
                 Err(Interrupted::NotNow(NotNow::Unanswered(node))) if view.node(node).is_none() => {
                 }
-                other => return other,
+                other => return Ok(truncated + other?),
             }
         }
+        let now = self.runner.clock.wall();
+        let due = shared.iter().filter(|candidate| candidate.is_truncatable(&BTreeSet::new(), now));
+        self.postpone(due.map(Candidate::object));
         // The scan goes on, to count them.
         let dead = shared.iter().filter(|candidate| candidate.is_dead()).count();
         self.kept.fetch_add(dead as u64, Ordering::Relaxed);
         self.has_left_dead.fetch_or(dead > 0, Ordering::Relaxed);
-        Ok(())
+        Ok(truncated)
     }
 
     async fn round(
@@ -333,9 +395,9 @@ impl Reaper {
         view: &Arc<ClusterView>,
         partition: PartitionId,
         candidates: Vec<Candidate>,
-    ) -> Result<(), Interrupted> {
+    ) -> Result<usize, Interrupted> {
         if candidates.is_empty() {
-            return Ok(());
+            return Ok(0);
         }
         let me = self.runner.stores.caller().me();
         let count = candidates.len() as u64;
@@ -350,6 +412,7 @@ impl Reaper {
                 if let ReapEffect::Over(result) = effect {
                     let allowed = result.as_ref().map_or(0, |counts| counts.allowed);
                     self.has_left_dead.fetch_or(allowed < dead, Ordering::Relaxed);
+                    self.postpone(round.postponed());
                     return self.conclude(partition, count, result);
                 }
                 let stores = self.runner.stores.clone();
@@ -379,7 +442,7 @@ impl Reaper {
         partition: PartitionId,
         count: u64,
         result: Result<dynamo_core::repair::reap::ReapCounts, NotNow>,
-    ) -> Result<(), Interrupted> {
+    ) -> Result<usize, Interrupted> {
         match result {
             Ok(counts) => {
                 self.metrics.removed.inc_by(counts.removed as u64);
@@ -392,12 +455,12 @@ impl Reaper {
                     truncated = counts.truncated,
                     "tombstones and expired objects were removed"
                 );
-                Ok(())
+                Ok(counts.truncated)
             }
             Err(reason) => {
                 self.metrics.postponed.inc_by(count);
                 match reason {
-                    NotNow::NothingAllowed => Ok(()),
+                    NotNow::NothingAllowed => Ok(0),
                     reason => Err(reason.into()),
                 }
             }

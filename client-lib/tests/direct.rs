@@ -173,6 +173,7 @@ impl Cluster {
             local_buckets: BTreeSet::new(),
             local_by_default: false,
             links_revision: None,
+            force_removed: [].into(),
             links: Vec::new(),
             cluster: ClusterId(9),
             version: RingVersion { number: 1, hash: 1 },

@@ -163,15 +163,10 @@ pub fn check_superseded_gone(history: &History) -> Result<Findings, String> {
                 format!("resurrected version: {back} is back, although put {id} superseded it");
             // The first attempt of a delete may have found nothing, and so made no version.
             let is_second = |back: &PutEntry| back.minted > 1 || back.last_minted > back.ended;
-            let issue =
-                if history.puts.get(back).is_some_and(|back| is_second(back) && back.forgotten) {
-                    KnownIssue::ReplacedValueReturns
-                } else if history.stranded.contains(back) {
-                    KnownIssue::RemovedHostUndoesDelete
-                } else {
-                    return Err(what);
-                };
-            findings.entry(issue).or_insert(what);
+            if !history.puts.get(back).is_some_and(|back| is_second(back) && back.forgotten) {
+                return Err(what);
+            }
+            findings.entry(KnownIssue::ReplacedValueReturns).or_insert(what);
         }
     }
     Ok(findings)

@@ -7,7 +7,6 @@ use crate::check::{Promises, check, check_ended};
 use crate::edit_check::check_edits;
 use crate::founding::{PARTITIONS, buckets};
 use crate::history::PutEnd;
-use crate::known::KnownIssue;
 use crate::ring_audit::agree;
 use crate::store::Key;
 use crate::world::{World, index_of};
@@ -212,25 +211,17 @@ impl World {
         let end = began.plus(REAP_MAX);
         while self.violation.is_none() {
             if self.now >= look {
-                let left: Vec<Key> =
-                    (0..self.config.keys).filter(|key| self.is_dead(*key, began)).collect();
-                if left.is_empty() || self.now > end {
-                    return left.into_iter().for_each(|key| self.report_unreaped(key));
+                let Some(key) = (0..self.config.keys).find(|key| self.is_dead(*key, began)) else {
+                    return;
+                };
+                if self.now > end {
+                    return self.violate(format!("dead record: key {key} is not removed"));
                 }
                 look = self.now.plus(LOOK);
             }
             if !self.step() {
                 self.violate("nothing happens any more".to_owned());
             }
-        }
-    }
-
-    fn report_unreaped(&mut self, key: Key) {
-        let what = format!("dead record: key {key} is dead, and is not removed");
-        if self.copies_elsewhere(key) > 0 {
-            self.findings.entry(KnownIssue::StrayCopyKeepsTombstone).or_insert(what);
-        } else {
-            self.violate(what);
         }
     }
 

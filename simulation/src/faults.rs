@@ -172,10 +172,9 @@ impl World {
     /// Makes the disk of the amnesiac lose a record, or everything.
     fn forget(&mut self) {
         let Some(at) = self.config.amnesiac else { return };
-        // Concurrent leaves can make it the only member. No protocol survives the loss of that disk.
-        if self.nodes[at].agent.view.as_ref().is_some_and(|view| view.members().count() == 1) {
-            return;
-        }
+        let view = self.nodes[at].agent.view.as_ref();
+        self.only_member_lost_data |= self.config.n > 1
+            && view.is_some_and(|view| view.ring().nodes() == [self.nodes[at].id]);
         if self.rng.chance(3, 4) {
             let key = self.rng.below(self.config.keys as u64);
             self.nodes[at].store.rot(usize::try_from(key).unwrap_or(0));

@@ -116,8 +116,6 @@ pub struct History {
     pub values: BTreeMap<Key, Option<String>>,
     /// True if deleted and expired records are removed after a while.
     pub reaps: bool,
-    /// The puts that a force-removed node still had when their key was reaped.
-    pub stranded: BTreeSet<PutId>,
     /// Reads that went backwards for one client, and the number of reads that were compared.
     pub backwards: (u64, u64),
     /// Reads that missed the reader's own acknowledged write, and the number that were compared.

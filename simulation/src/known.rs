@@ -57,9 +57,10 @@ known_issues! {
     LwwCheckoutTakesUnseen = "lww-checkout-takes-unseen",
     /// A put without a context saves a session that was read just before its logout arrived.
     SaveInFlightUndoesLogout = "save-in-flight-undoes-logout",
-    /// A copy on a node that is no owner stays, and keeps the owners from removing a deleted or
-    /// expired record.
-    StrayCopyKeepsTombstone = "stray-copy-keeps-tombstone",
+    /// The clock of a key that is written without a pause is never truncated.
+    HotKeyKeepsGrowing = "hot-key-keeps-growing",
+    /// Leaves that are committed at different hosts together leave fewer members than replicas.
+    ConcurrentLeavesDropReplicas = "concurrent-leaves-drop-replicas",
     /// A conversion to a CRDT keeps a plain value that was deleted concurrently.
     ConversionUndoesDelete = "conversion-undoes-delete",
     /// An import from Redis recreates a key that was deleted after its check.
@@ -70,7 +71,7 @@ known_issues! {
     WrongExpiryAfterStart = "wrong-expiry-after-start",
     /// An old snapshot passes its check at a peer that knows of no removed tombstones.
     SnapshotServesDeletedValues = "snapshot-serves-deleted-values",
-    /// A force-removed node that keeps running hands over values whose tombstones were reaped.
+    /// A force-removed node that does not know it yet sends deleted values to another region.
     RemovedHostUndoesDelete = "removed-host-undoes-delete",
     /// A restarted process trusts cached pages that a failed fsync never wrote.
     CrashAfterFailedFsync = "crash-after-failed-fsync",

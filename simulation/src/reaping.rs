@@ -16,7 +16,7 @@ use dynamo_core::repair::messages::reap::{
     ReapAction, ReapCheckAnswer, ReapItem, ReapPresence, ReapResult,
 };
 use dynamo_core::repair::reap::candidate::dead_since;
-use dynamo_core::repair::reap::{Candidate, ReapEffect, ReapEvent, ReapRound};
+use dynamo_core::repair::reap::{Candidate, ReapEffect, ReapEvent, ReapRound, stray};
 use dynamo_core::ring::RingVersion;
 use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::record::Record;
@@ -153,11 +153,22 @@ impl World {
                 Err(()) => Some(RecordDigest(0)),
             };
             let recent = record.is_ok_and(|record| self.is_recent(at, key, &record));
-            presence.push(ReapPresence { digest, hint: self.owes(at, key), recent });
+            let found = ReapPresence { digest, hint: self.owes(at, key), recent };
+            self.hand_over_stray(at, key, found);
+            presence.push(found);
         }
         let node = &self.nodes[at];
         let (ring, store, epoch) = (node.agent.version(), node.store_id, node.actor.id().epoch);
         WorkAnswer::Checked(ReapCheckAnswer { ring, store, epoch, presence, actors: Vec::new() })
+    }
+
+    fn hand_over_stray(&mut self, at: usize, key: Key, presence: ReapPresence) {
+        let node = &self.nodes[at];
+        let (Some(view), Some(inventory)) = (&node.agent.view, &node.inventory) else { return };
+        for target in stray::hint_targets((node.id, view, inventory), object(key), presence) {
+            self.covered("stray copy handed over");
+            self.keep_reference(at, target, key);
+        }
     }
 
     pub(super) fn reap_items(
@@ -191,10 +202,6 @@ impl World {
         }
         self.remove_record(at, key);
         self.reaped.insert(key);
-        for removed in &self.given_up {
-            let stale = self.nodes[*removed].store.peek(key);
-            self.history.stranded.extend(stale.siblings().map(|sibling| sibling.put_id));
-        }
         ReapResult::Done
     }
 }

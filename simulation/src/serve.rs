@@ -12,6 +12,7 @@ use crate::network::{Answer, Body, ClientOp, Endpoint, Merge, Message, Reply, Re
 use crate::node::{AfterCommit, Node, ProcessState, Purpose, Requester};
 use crate::store::{Flushed, Hint, Key, Ticket};
 use crate::values::text_of;
+use crate::work::Work;
 use crate::world::{Event, World, id_of};
 use crate::writing::{Terms, write_of};
 use dynamo_core::entropy::Entropy;
@@ -73,7 +74,18 @@ impl World {
     }
 
     pub(super) fn serve_peer(&mut self, at: usize, from: Endpoint, call: u64, request: Request) {
+        let view = self.nodes[at].agent.view.as_ref();
+        let is_removed = view.is_some_and(|view| view.is_force_removed(id_of(from)));
         let merge = match request {
+            Request::Read { .. }
+            | Request::FindPut { .. }
+            | Request::Merge(_)
+            | Request::Work(Work::Records(_) | Work::Merge { .. })
+                if is_removed =>
+            {
+                self.covered("force-removed node refused");
+                return self.reply(at, from, call, Reply::Failed);
+            }
             Request::Ping => {
                 self.nodes[at].view.on_heard(id_of(from), self.now);
                 return self.reply(at, from, call, Reply::Pong);

@@ -14,7 +14,7 @@ use crate::editing::Version;
 pub(super) use crate::event::Event;
 use crate::founding::{Founding, first_store};
 use crate::history::History;
-use crate::known::Findings;
+use crate::known::{Findings, KnownIssue};
 use crate::listing::Lister;
 use crate::network::{Body, Endpoint, Message, Network};
 use crate::node::{Node, ProcessState};
@@ -58,6 +58,8 @@ pub(super) struct World {
     pub(super) commits: usize,
     /// Nodes that were removed by force.
     pub(super) given_up: BTreeSet<usize>,
+    /// True if concurrent leaves left one member, and its disk then lost data.
+    pub(super) only_member_lost_data: bool,
     pub(super) audit: Audit,
     pub(super) history: History,
     /// The versions of a run with changes and touches.
@@ -117,6 +119,7 @@ impl World {
             truth,
             commits: 0,
             given_up: BTreeSet::new(),
+            only_member_lost_data: false,
             history,
             versions: Vec::new(),
             cart: Cart::default(),
@@ -143,6 +146,9 @@ impl World {
             }
         }
         self.conclude();
+        if let Some(what) = self.violation.take_if(|_| self.only_member_lost_data) {
+            self.findings.insert(KnownIssue::ConcurrentLeavesDropReplicas, what);
+        }
         SimReport {
             violation: self.violation,
             findings: self.findings,

@@ -152,7 +152,7 @@ class Customer:
                 outcomes.append(REFUSED if isinstance(error, ConnectionRefusedError) else UNKNOWN)
             else:
                 # A logout at another host may arrive between the read and the save.
-                has_logged_out = any(earlier.verb == "logout" and earlier.outcome != REFUSED for earlier in self.histories[name].ops)
+                has_logged_out = op.verb in ("save", "touch") and any(earlier.verb == "logout" and earlier.outcome != REFUSED for earlier in self.histories[name].ops)
                 is_absent = (method, status) == ("PATCH", 404) or (has_logged_out and status == 409 and json.loads(text)["code"] == "key_deleted")
                 assert status < 300 or status >= 500 or is_absent, f"{method} {path} {body} at {host}: {status} {text!r}"
                 outcomes.append(OK if status < 300 else REFUSED if is_absent or json.loads(text).get("outcome") == "not_applied" else UNKNOWN)

@@ -79,6 +79,7 @@ impl Agents {
             local_buckets: BTreeSet::new(),
             local_by_default: false,
             links_revision: None,
+            force_removed: [].into(),
             links: Vec::new(),
             cluster: CLUSTER,
             version: RingVersion { number: 1, hash: 7 },

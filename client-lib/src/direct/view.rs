@@ -197,6 +197,7 @@ mod tests {
             local_buckets: BTreeSet::new(),
             local_by_default: false,
             links_revision: None,
+            force_removed: [].into(),
             links: Vec::new(),
             cluster: ClusterId(1),
             version: RingVersion { number, hash: number },

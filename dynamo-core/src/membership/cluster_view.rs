@@ -72,6 +72,7 @@ pub struct ClusterView {
     ring: Arc<Ring>,
     replication: ByBucket<Replication>,
     nodes: BTreeMap<NodeId, NodeInfo>,
+    force_removed: BTreeSet<NodeId>,
     defaults: BucketProps,
     buckets: BTreeMap<Bucket, BucketProps>,
     /// Buckets whose objects stay in this region.
@@ -97,7 +98,7 @@ impl ClusterView {
         if snapshot.format != RING_FORMAT {
             return Err(SnapshotError::Format(snapshot.format));
         }
-        if snapshot.nodes.len() > NODES_KNOWN_MAX {
+        if snapshot.nodes.len().max(snapshot.force_removed.len()) > NODES_KNOWN_MAX {
             return Err(SnapshotError::TooMany("nodes"));
         }
         if snapshot.buckets.len() > BUCKETS_MAX {
@@ -152,6 +153,7 @@ impl ClusterView {
             buckets_changed: snapshot.buckets_changed,
             classes_hash: Class::hash_of(&by_bucket),
             nodes,
+            force_removed: snapshot.force_removed,
             defaults,
             buckets,
             local,
@@ -184,6 +186,7 @@ impl ClusterView {
             spacing: self.spacing,
             owners: self.ring().owners().map(|owner| owner.and_then(index)).collect(),
             nodes: self.nodes.values().cloned().collect(),
+            force_removed: self.force_removed.clone(),
             defaults: self.defaults,
             buckets: self.buckets.iter().map(|(b, props)| (b.to_string(), *props)).collect(),
             buckets_changed: self.buckets_changed,
@@ -270,6 +273,12 @@ impl ClusterView {
     /// True if the node takes part or may do so: it is known, and was not removed permanently.
     pub fn is_present(&self, id: NodeId) -> bool {
         self.node(id).is_some_and(|node| node.status != MemberStatus::Removed)
+    }
+
+    /// True if replicas must refuse the node's reads and writes. Tombstones are removed without
+    /// asking it, so its records and hints may contain deleted values.
+    pub fn is_force_removed(&self, id: NodeId) -> bool {
+        self.force_removed.contains(&id)
     }
 
     /// Every known node, by id: members, candidates and former members.

@@ -380,6 +380,39 @@ impl Membership {
         {
             return None;
         }
+        let nodes = self.node_infos(fold);
+        let ids: Vec<NodeId> = nodes.keys().copied().collect();
+        let index = |owner: NodeId| ids.binary_search(&owner).ok().and_then(|i| i.try_into().ok());
+        let own_buckets = self.registers.buckets.iter();
+        Some(RingSnapshot {
+            format: RING_FORMAT,
+            cluster: fold.cluster,
+            cluster_version: self.cluster_version,
+            version: fold.ring.version(),
+            partitions: fold.partitions(),
+            spacing: fold.spacing,
+            owners: fold.ring.owners().map(|owner| owner.and_then(index)).collect(),
+            nodes: nodes.into_values().collect(),
+            force_removed: ids.iter().copied().filter(|id| fold.is_given_up(*id)).collect(),
+            defaults: fold.defaults,
+            buckets: own_buckets
+                .clone()
+                .filter_map(|(name, entry)| Some((name.clone(), entry.props?)))
+                .collect(),
+            buckets_changed: own_buckets
+                .filter(|(name, _)| Slot::parse(name).is_none())
+                .map(|(_, entry)| entry.stamp.at.0)
+                .max(),
+            delete_wins: self.registers.buckets_where(|entry| entry.delete_wins),
+            local_buckets: self.registers.buckets_where(|entry| !entry.regions.is_all()),
+            local_by_default: !self.registers.default_regions().is_all(),
+            links_revision: credentials::revision(&self.registers),
+            links: super::links::links(&self.registers),
+        })
+    }
+
+    /// Members, former members and candidates.
+    fn node_infos(&self, fold: &Fold) -> BTreeMap<NodeId, NodeInfo> {
         let mut nodes: BTreeMap<NodeId, NodeInfo> = BTreeMap::new();
         let members = fold.members.values().chain(fold.former.values().map(|f| &f.member));
         let mut room = SNAPSHOT_STATES_BYTES_MAX;
@@ -418,32 +451,6 @@ impl Membership {
         for state in self.states.iter() {
             nodes.entry(state.node).or_insert_with(|| NodeInfo::candidate(state));
         }
-        let ids: Vec<NodeId> = nodes.keys().copied().collect();
-        let index = |owner: NodeId| ids.binary_search(&owner).ok().and_then(|i| i.try_into().ok());
-        let own_buckets = self.registers.buckets.iter();
-        Some(RingSnapshot {
-            format: RING_FORMAT,
-            cluster: fold.cluster,
-            cluster_version: self.cluster_version,
-            version: fold.ring.version(),
-            partitions: fold.partitions(),
-            spacing: fold.spacing,
-            owners: fold.ring.owners().map(|owner| owner.and_then(index)).collect(),
-            nodes: nodes.into_values().collect(),
-            defaults: fold.defaults,
-            buckets: own_buckets
-                .clone()
-                .filter_map(|(name, entry)| Some((name.clone(), entry.props?)))
-                .collect(),
-            buckets_changed: own_buckets
-                .filter(|(name, _)| Slot::parse(name).is_none())
-                .map(|(_, entry)| entry.stamp.at.0)
-                .max(),
-            delete_wins: self.registers.buckets_where(|entry| entry.delete_wins),
-            local_buckets: self.registers.buckets_where(|entry| !entry.regions.is_all()),
-            local_by_default: !self.registers.default_regions().is_all(),
-            links_revision: credentials::revision(&self.registers),
-            links: super::links::links(&self.registers),
-        })
+        nodes
     }
 }

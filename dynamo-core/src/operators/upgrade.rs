@@ -144,3 +144,19 @@ impl UpgradeStatus {
             .then_some(FinalizeRequest { cluster_version: self.latest, checked })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_founder_that_responds_lowers_the_cluster_version() {
+        let latest = Some(ClusterVersion::LATEST);
+        let version = |replies: &[Reply]| {
+            let delta = Delta { cluster_version: latest, ..Delta::default() };
+            admit_founders(delta, replies).cluster_version
+        };
+        assert_eq!(version(&[Reply::Unreachable]), latest);
+        assert_eq!(version(&[Reply::Unreachable, Reply::Older]), None);
+    }
+}

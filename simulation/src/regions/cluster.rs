@@ -103,6 +103,7 @@ impl Region {
             local_buckets: [].into(),
             local_by_default: false,
             links_revision: None,
+            force_removed: [].into(),
             links: (0..count).filter(|other| *other != index).map(link).collect(),
             buckets_changed: None,
         };

@@ -52,13 +52,18 @@ fn replaced_value_returns() {
 }
 
 #[test]
-fn stray_copy_keeps_tombstone() {
-    check_still_occurs(KnownIssue::StrayCopyKeepsTombstone, SimConfig::reaping, 33);
+fn concurrent_leaves_drop_replicas() {
+    check_still_occurs(KnownIssue::ConcurrentLeavesDropReplicas, SimConfig::watching, 10_076);
 }
 
 #[test]
-fn removed_host_undoes_delete() {
-    check_still_occurs(KnownIssue::RemovedHostUndoesDelete, SimConfig::reaping, 11_415);
+fn a_stray_copy_does_not_block_reaping() {
+    assert_eq!(run(&SimConfig::reaping(33)).violation, None);
+}
+
+#[test]
+fn a_force_removed_node_undoes_no_delete() {
+    assert_eq!(run(&SimConfig::reaping(11_415)).violation, None);
 }
 
 #[test]

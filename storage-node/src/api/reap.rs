@@ -6,10 +6,14 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
+use dynamo_core::key::ObjectKey;
+use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::params::Durability;
 use dynamo_core::repair::messages::reap::{
     HorizonAnswer, ReapAnswer, ReapCheckAnswer, ReapCheckRequest, ReapItem, ReapMessageError,
     ReapPresence, ReapRequest, ReapResult,
 };
+use dynamo_core::repair::reap::stray;
 use http::HeaderMap;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::json::{JsonAnswer, parse_strict, require_json};
@@ -18,6 +22,7 @@ use service_kit::peer::gate::PeerContext;
 use super::{Api, blocking, only_nodes};
 use crate::node::{Node, store_problem};
 use crate::store::StoreError;
+use crate::store::hints::{KeepRequest, KeepWhat};
 
 /// `POST /v1/reap/check`.
 pub async fn check(
@@ -40,18 +45,41 @@ pub async fn check(
     let now = node.clock.wall().max(request.now.unwrap_or_default());
     node.note_in_use(now).await.map_err(store_problem)?;
     let slice = node.slices.admit(&headers, peer.deadline).await?;
-    let presence = blocking(move || {
+    let (objects, presence) = blocking(move || {
         let _slice = slice;
         let of = |object| {
             let stored = node.store.presence(object)?;
             Ok(ReapPresence { hint: node.hints.owes(object)?, ..stored })
         };
-        objects.iter().map(of).collect::<Result<Vec<_>, StoreError>>()
+        let presence = objects.iter().map(of).collect::<Result<Vec<_>, StoreError>>();
+        presence.map(|presence| (objects, presence))
     })
     .await?
     .map_err(store_problem)?;
+    hand_over_strays(&api.node, &view, &objects, &presence).await;
     let (store, epoch) = (api.node.epochs.file().store_id, api.node.epochs.actor().epoch);
     Ok(JsonAnswer(ReapCheckAnswer { ring, store, epoch, presence, actors: Vec::new() }))
+}
+
+/// Stores hints for [`stray`] copies. If that fails, the next round tries again.
+async fn hand_over_strays(
+    node: &Node,
+    view: &ClusterView,
+    objects: &[ObjectKey],
+    presence: &[ReapPresence],
+) {
+    let Some(inventory) = node.possession.inventory() else { return };
+    let mut hints = Vec::new();
+    for (object, presence) in objects.iter().zip(presence) {
+        for target in stray::hint_targets((node.me, view, &inventory), object, *presence) {
+            let (what, reconciliation) =
+                (KeepWhat::Reference, node.reconciliation(object.bucket()));
+            hints.push(KeepRequest { object: object.clone(), target, what, reconciliation });
+        }
+    }
+    if !hints.is_empty() {
+        node.hints.keep(hints, Durability::Fsync, None).await;
+    }
 }
 
 /// `GET /v1/reap/horizon`.

@@ -13,10 +13,13 @@ use http::request::Parts;
 use service_kit::auth::scope::Scope;
 use service_kit::header_name;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
+use service_kit::peer::ProcessRole;
+use service_kit::peer::gate::PeerContext;
 
 use super::caller::Caller;
 use super::coordinate::{bad_frame, frame_response};
 use super::{Api, only_nodes, senders_ring};
+use crate::node::Node;
 use crate::replica::Terms;
 
 /// `POST /v1/replica/batch`.
@@ -30,6 +33,7 @@ pub async fn batch(
     let held = bodies.read(&headers, body).await?;
     let ops = decode_request(held.bytes().clone()).map_err(bad_frame)?;
     let peer = caller.peer();
+    refuse_force_removed(&api.node, peer)?;
     for op in &ops {
         match op {
             ReplicaOp::Merge { .. } => only_nodes(peer)?,
@@ -65,4 +69,16 @@ pub async fn batch(
         Problem::new(ErrorCode::Internal, "failed to encode the response").outcome(Outcome::Unknown)
     })?;
     Ok(frame_response(frame))
+}
+
+/// A router is exempt: it only forwards records from backups and other regions.
+fn refuse_force_removed(node: &Node, peer: &PeerContext) -> Result<(), Problem> {
+    if let Some(sender) = peer.sender
+        && sender.role != ProcessRole::Router
+        && node.view.load().as_ref().is_some_and(|view| view.is_force_removed(sender.node))
+    {
+        let detail = format!("node {} was force-removed, so its data is refused", sender.node);
+        return Err(Problem::new(ErrorCode::Gone, detail).outcome(Outcome::NotApplied));
+    }
+    Ok(())
 }

@@ -19,9 +19,9 @@ use dynamo_core::ring::Partitions;
 use service_kit::http::error::ErrorCode;
 use storage_node::api::status::StoreDocument;
 
-use crate::client::{Client, w, with};
+use crate::client::{Client, r, w, with};
 use crate::cluster::PARTITIONS;
-use crate::cluster::{Cluster, PATIENCE, node};
+use crate::cluster::{Cluster, PATIENCE, node, number};
 
 async fn roots(client: &Client, cluster: &Cluster, id: usize, n: u8) -> DigestsAnswer {
     let size = Partitions::new(PARTITIONS).unwrap();
@@ -216,4 +216,47 @@ async fn dead_record_is_reaped_only_if_it_has_not_changed() {
     let refused = client.ask::<ReapAnswer>(cluster.address(1), REAP_PATH, &request).await;
     assert_eq!(refused.unwrap_err().code(), ErrorCode::Conflict);
     assert!(cluster.metric(1, "atoll_reap_orders_total") >= 1.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reap_check_hands_a_stray_copy_to_the_owners() {
+    let cluster = Cluster::start(5).await;
+    let (client, key) = (Client::new(76), cluster.key_of(1));
+    let outsider = number(cluster.replicas(&key).fallbacks[1]);
+    let mut newer = cluster.agents.view().version();
+    newer.number += 1;
+    client.merge(cluster.address(outsider), &key, None, newer).await;
+    let check = ReapCheckRequest::new([&ObjectKey::parse("b", &key).unwrap()]);
+    let digest_at = async |id| {
+        let answer: ReapCheckAnswer =
+            client.ask(cluster.address(id), REAP_CHECK_PATH, &check).await.unwrap();
+        answer.presence[0].digest
+    };
+    let stray = digest_at(outsider).await.unwrap();
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    while digest_at(outsider).await.is_some() {
+        assert!(tokio::time::Instant::now() < deadline, "the copy stays");
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+    for owner in &cluster.replicas(&key).owners {
+        assert_eq!(digest_at(number(*owner)).await, Some(stray));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replicas_refuse_a_force_removed_node() {
+    let cluster = Cluster::start(3).await;
+    let client = Client::new(77);
+    client.put(cluster.address(3), "k", "v", w(3)).await.unwrap();
+    // It stays an owner, so that it behaves like a node with an outdated ring.
+    let mut ring = cluster.agents.snapshot();
+    ring.force_removed.insert(node(3));
+    cluster.agents.publish(&ring);
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    while client.get(cluster.address(3), "k", r(2)).await.is_ok() {
+        assert!(tokio::time::Instant::now() < deadline, "it still reaches a quorum");
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+    assert!(client.put(cluster.address(3), "k", "stale", w(2)).await.is_err());
+    client.put(cluster.address(1), "k", "new", w(2)).await.unwrap();
 }

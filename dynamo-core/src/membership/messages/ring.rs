@@ -128,6 +128,9 @@ pub struct RingSnapshot {
     /// Buckets in which a delete wins over every write that has not seen it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub delete_wins: BTreeSet<String>,
+    /// The nodes that were removed without handing over their data.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub force_removed: BTreeSet<NodeId>,
     /// The other regions, forgotten ones included.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub links: Vec<Link>,

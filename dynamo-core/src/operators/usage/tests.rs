@@ -75,6 +75,7 @@ fn view(partitions: u32, before: u32, owners: u32) -> ClusterView {
             local_buckets: BTreeSet::new(),
             local_by_default: false,
             links_revision: None,
+            force_removed: [].into(),
             links: Vec::new(),
             buckets_changed: None,
             delete_wins: Default::default(),

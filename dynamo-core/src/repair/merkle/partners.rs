@@ -94,6 +94,7 @@ mod tests {
             local_buckets: BTreeSet::new(),
             local_by_default: false,
             links_revision: None,
+            force_removed: [].into(),
             links: Vec::new(),
             cluster: ClusterId(1),
             version: RingVersion { number: 1, hash: 1 },

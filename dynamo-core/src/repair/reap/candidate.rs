@@ -80,6 +80,11 @@ impl Candidate {
         self.reason == Reason::Dead
     }
 
+    /// True if its clock has entries to drop, other than those of the `current` actors.
+    pub fn is_truncatable(&self, current: &BTreeSet<ActorId>, now: WallMs) -> bool {
+        matches!(self.action(current, now), Some(ReapAction::Truncate(_)))
+    }
+
     /// The removal that is allowed if all nodes agree; `None` for nothing. `current`: the current
     /// actors of all nodes.
     pub fn action(&self, current: &BTreeSet<ActorId>, now: WallMs) -> Option<ReapAction> {

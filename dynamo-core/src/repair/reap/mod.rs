@@ -25,6 +25,7 @@
 //! |---|---|
 //! | [`candidate`] | records that may be removed or truncated if all nodes agree |
 //! | [`age`] | stores from old snapshots, which have not taken part in a removal |
+//! | [`stray`] | copies outside the replicas, which would block a removal forever |
 //! | [`round`] | the nodes to ask, the removals that the responses allow, and their order |
 //!
 //! Not here: requests, and when a round begins: after the owners of a partition agreed.
@@ -32,6 +33,7 @@
 pub mod age;
 pub mod candidate;
 pub mod round;
+pub mod stray;
 
 pub use candidate::{Candidate, must_end_epoch};
 pub use round::{NotNow, ReapCounts, ReapEffect, ReapEvent, ReapRound};

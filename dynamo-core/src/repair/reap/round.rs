@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use super::candidate::Candidate;
 use crate::id::{ActorId, NodeId, PartitionId};
+use crate::key::ObjectKey;
 use crate::limits::REAP_KEYS_MAX;
 use crate::membership::cluster_view::ClusterView;
 use crate::membership::links::Link;
@@ -48,7 +49,7 @@ pub enum ReapEffect {
     Check {
         /// The node; may be this one.
         node: NodeId,
-        objects: Vec<crate::key::ObjectKey>,
+        objects: Vec<ObjectKey>,
     },
     /// Order these removals at the node; the result is [`ReapEvent::Reaped`]. One order at a time.
     Reap {
@@ -194,12 +195,25 @@ impl ReapRound {
         }
     }
 
-    /// All nodes have responded: decides the removals, and the order of the nodes.
-    fn decide(&mut self) -> Vec<ReapEffect> {
+    /// The keys whose clocks the finished round could not truncate everywhere. A single concurrent
+    /// write is enough for that, so the driver must retry them soon, or a busy key grows forever.
+    pub fn postponed(&self) -> impl Iterator<Item = &ObjectKey> {
+        let current = self.current_actors();
+        let done = self.items.iter().filter(|_| self.counts.truncated > 0);
+        let done: BTreeSet<&ObjectKey> = done.map(|item| &item.object).collect();
+        let due = self.candidates.iter().filter(move |own| own.is_truncatable(&current, self.now));
+        due.map(Candidate::object).filter(move |object| !done.contains(object))
+    }
+
+    fn current_actors(&self) -> BTreeSet<ActorId> {
         let here = self.answers.iter().map(|(node, answer)| (*node, answer.epoch));
         let there = self.answers.values().flat_map(|answer| answer.actors.iter().copied());
-        let current: BTreeSet<ActorId> =
-            here.chain(there).map(|(node, epoch)| ActorId { node, epoch }).collect();
+        here.chain(there).map(|(node, epoch)| ActorId { node, epoch }).collect()
+    }
+
+    /// All nodes have responded: decides the removals, and the order of the nodes.
+    fn decide(&mut self) -> Vec<ReapEffect> {
+        let current = self.current_actors();
         for (index, candidate) in self.candidates.iter().enumerate() {
             let Some(having) = self.evidence(index, candidate) else { continue };
             let Some(action) = candidate.action(&current, self.now) else { continue };

@@ -75,6 +75,7 @@ fn view(held: &[u8], members: usize) -> ClusterView {
         local_buckets: BTreeSet::new(),
         local_by_default: false,
         links_revision: None,
+        force_removed: [].into(),
         links: Vec::new(),
         cluster: ClusterId(7),
         version: RingVersion { number: 1, hash: 1 },

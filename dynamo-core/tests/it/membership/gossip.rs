@@ -310,6 +310,7 @@ fn a_removed_node_stays_removed() {
         let snapshot = agent.view.snapshot().unwrap();
         let info = snapshot.nodes.iter().find(|info| info.id == node(4)).unwrap();
         assert_eq!((info.status, &info.holds), (MemberStatus::Removed, &None));
+        assert_eq!(snapshot.force_removed, [node(4)].into());
     }
     assert!(sim.agents[0].view.states().get(node(4)).is_none(), "it did not creep back");
 }

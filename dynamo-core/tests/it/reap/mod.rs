@@ -36,7 +36,7 @@ const RING: RingVersion = RingVersion { number: 5, hash: 5 };
 const P: PartitionId = PartitionId(0);
 
 fn now() -> WallMs {
-    THEN.plus(GRACE).plus(Duration::from_secs(1))
+    THEN.plus(GRACE).plus(Duration::from_secs(5))
 }
 
 fn object() -> ObjectKey {
@@ -67,6 +67,7 @@ pub(crate) fn view(holders: &[u128]) -> Arc<ClusterView> {
         local_buckets: BTreeSet::new(),
         local_by_default: false,
         links_revision: None,
+        force_removed: [].into(),
         links: Vec::new(),
         cluster: ClusterId(1),
         version: RING,
@@ -324,4 +325,38 @@ fn a_context_from_before_a_truncation_ends_no_epoch() {
     let delta = coordinate_put(&short, &next, &mut other, late).unwrap().delta;
     let merged = merge_in(&short, &delta, me.id(), Reconciliation::Siblings, PutsOf::default());
     assert_eq!(merged.lost_epoch, None);
+}
+
+/// The keys that are postponed if the nodes give these responses to the checks, and to the orders.
+fn postponed(
+    record: &Record,
+    mut answers: BTreeMap<u128, Option<ReapCheckAnswer>>,
+    result: Option<ReapResult>,
+) -> Vec<ObjectKey> {
+    answers.values_mut().flatten().for_each(|answer| answer.epoch = 7);
+    let (mut round, mut effects) = decide(record, &answers);
+    while let [ReapEffect::Reap { node, .. }] = effects[..] {
+        effects = round.on_event(ReapEvent::Reaped { node, results: result.map(|it| vec![it]) });
+    }
+    round.postponed().cloned().collect()
+}
+
+#[test]
+fn only_an_unfinished_truncation_is_retried() {
+    let (long, dead, done) = (long_clock(), tombstone(), Some(ReapResult::Done));
+    assert_eq!(postponed(&long, all_agree(&long), done), []);
+    assert_eq!(postponed(&long, all_agree(&long), Some(ReapResult::Changed)), [here()]);
+    assert_eq!(postponed(&long, all_agree(&long), None), [here()]);
+    assert_eq!(postponed(&long, all_agree(&dead), done), [here()]);
+    assert_eq!(postponed(&dead, all_agree(&long), done), []);
+}
+
+#[test]
+#[should_panic(expected = "hot-key-keeps-growing")]
+fn a_clock_is_truncated_despite_a_concurrent_write() {
+    let (record, mut actor) = (long_clock(), Actor::resumed(node(2), 7));
+    let update = put(50, Some(context_of(&record)));
+    let newer = coordinate_put(&record, &update, &mut actor, now()).unwrap().record;
+    let left = postponed(&record, all_agree(&newer), Some(ReapResult::Done));
+    assert_eq!(left, [], "hot-key-keeps-growing");
 }

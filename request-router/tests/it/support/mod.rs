@@ -71,6 +71,7 @@ pub(crate) fn snapshot(number: u64, nodes: &[(NodeId, SocketAddr)]) -> RingSnaps
         local_buckets: std::collections::BTreeSet::new(),
         local_by_default: false,
         links_revision: None,
+        force_removed: [].into(),
         links: Vec::new(),
         cluster: ClusterId(7),
         version: RingVersion { number, hash: number },

@@ -55,6 +55,7 @@ pub(super) fn view_of(
         local_buckets: std::collections::BTreeSet::new(),
         local_by_default: false,
         links_revision: None,
+        force_removed: [].into(),
         links: Vec::new(),
         cluster: ClusterId(1),
         version: RingVersion { number, hash: number },
