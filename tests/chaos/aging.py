@@ -226,13 +226,13 @@ class Regions:
         """The sum of a metric of the workers that run."""
         return sum(self.clusters[host.region].metric(host.k, WORKER, metric) for host in self.hosts if host not in self.down)
 
-    def record(self, name: str) -> tuple[set[tuple[str, int]], int]:
-        """The actors in the clock of `bucket/key`, and the bytes of its values. Each host of `us` has every record."""
+    def record(self, name: str) -> tuple[set[tuple[str, int]], list[int]]:
+        """The actors in the clock of `bucket/key`, and the bytes of each sibling. Each host of `us` has every record."""
         try:
             record = get_json(f"{self.clusters['us'].url(1, STORAGE)}/v1/replica/kv/{name}", 20)["record"]
         except OSError as error:
             if getattr(error, "code", None) != 404:
                 raise
-            return set(), 0
+            return set(), []
         actors = {(record["clock"]["n"][node], epoch) for node, epoch, *_ in record["clock"]["v"]}
-        return actors, sum(sibling.get("len", 0) for sibling in record["siblings"])
+        return actors, [sibling.get("len", 0) for sibling in record["siblings"]]

@@ -146,8 +146,8 @@ class Scenario:
             return len(found) == len(names) or f"they differ in {[(name, self.read_both(name)) for name in left if name not in found][:3]}"
 
         self.calendar.until("the regions agree", agree)
-        for name, (actors, size) in zip(names, self.pool.map(self.regions.record, names), strict=True):
-            for violation in self.judge(name, *found[name], actors, size):
+        for name, (actors, sizes) in zip(names, self.pool.map(self.regions.record, names), strict=True):
+            for violation in self.judge(name, *found[name], actors, sizes):
                 self.violations.setdefault((name, violation.what, violation.subject), (violation, self.calendar.day))
 
     def read_both(self, name: str) -> list[tuple[list[bytes], int]]:
@@ -162,7 +162,7 @@ class Scenario:
 
         return [read(Door(cluster)) for cluster in self.regions.clusters.values()]
 
-    def judge(self, name: str, values: list[bytes], context_chars: int, actors: set[tuple[str, int]], size: int) -> Iterator[Violation]:
+    def judge(self, name: str, values: list[bytes], context_chars: int, actors: set[tuple[str, int]], sizes: list[int]) -> Iterator[Violation]:
         """Holds one key against its history."""
         history, day = self.histories[name], self.calendar.day
         checked_on, before = self.clocks.get(name, (0, set()))
@@ -170,6 +170,11 @@ class Scenario:
         # A record that was removed and made anew has lost all its actors.
         if history.truncated_on is None and before - actors and before & actors:
             history.truncated_on = checked_on + 1
+        size = sum(sizes)
+        if history.bucket == VIEWS:
+            # All customers write this key. If the day's last writes were concurrent, each of their hosts left a whole state.
+            assert len(sizes) <= len(self.regions.hosts), f"{name} has {len(sizes)} siblings"
+            size = max(sizes, default=0)
         if day < 7:
             history.first_week_bytes = size
         self.largest |= {history.bucket: size, "context": context_chars}
