@@ -18,6 +18,8 @@ use sha2::Sha256;
 
 const SECRET: &[u8] = b"the secret of the fuzzer";
 const MAC_BYTES: usize = 16;
+/// In the second byte of a token: the latest token replaces the others instead of merging with them.
+const FLAG_LATEST: u8 = 4;
 
 static CLUSTER: LazyLock<Cluster> = LazyLock::new(Cluster::new);
 
@@ -33,16 +35,30 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     let alone = alone.filter(|all| all.len() <= CONTEXT_TOKENS_MAX);
     assert_eq!(together.is_some(), alone.is_some());
     if let (Some(together), Some(alone)) = (together, alone) {
-        assert_eq!(together.fastest, alone[0].fastest);
-        let mut backwards = CausalContext { fastest: together.fastest, ..CausalContext::default() };
-        for context in alone.iter().rev() {
-            assert!(together.clock.descends(&context.clock));
-            backwards.clock.merge(&context.clock);
-            backwards.stamp = backwards.stamp.max(context.stamp);
+        assert_eq!(Some(together.stamp), alone.iter().map(|context| context.stamp).max());
+        let merged = merge_backwards(&alone);
+        if parts(data).iter().any(|form| form[1] & FLAG_LATEST != 0) {
+            assert!(merged.clock.descends(&together.clock));
+        } else {
+            assert_eq!(merged, together);
         }
-        assert_eq!(backwards, together);
     }
 });
+
+fn merge_backwards(contexts: &[CausalContext]) -> CausalContext {
+    let mut all = contexts[0].clone();
+    for context in contexts[1..].iter().rev() {
+        all.clock.merge(&context.clock);
+        assert!(all.clock.descends(&context.clock));
+        all.stamp = all.stamp.max(context.stamp);
+        all.generation = all.generation.max(context.generation);
+        match (&mut all.seen, &context.seen) {
+            (Some(all), Some(seen)) => all.merge(seen),
+            _ => all.seen = None,
+        }
+    }
+    all
+}
 
 struct Cluster {
     keys: ContextKeys,

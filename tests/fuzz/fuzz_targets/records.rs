@@ -1,6 +1,6 @@
 //! Records on disk, and in the messages between replicas.
 //!
-//! An input is a message, or has a record in each part. The target mends the checksum of a record
+//! An input is a message, or has a record in each part. The target fixes the checksum of a record
 //! and the length of a message's header.
 
 #![no_main]
@@ -37,8 +37,9 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
 
 fn decoded(part: &[u8]) -> Option<Record> {
     let mut stored = part.to_vec();
-    if let [_, a, b, c, d, payload @ ..] = &mut stored[..] {
-        [*a, *b, *c, *d] = crc32c::crc32c_append(crc32c::crc32c(KEY), payload).to_be_bytes();
+    if let [format, a, b, c, d, payload @ ..] = &mut stored[..] {
+        let sum = crc32c::crc32c_append(crc32c::crc32c(KEY), payload);
+        [*a, *b, *c, *d] = (sum ^ u32::from(format.wrapping_sub(1))).to_be_bytes();
     }
     let stored = Bytes::from(stored);
     let record = in_proportion(stored.len(), || decode_record(KEY, stored.clone()));

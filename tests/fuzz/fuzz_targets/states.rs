@@ -42,7 +42,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
         }
     }
     if parts.len() > 1 {
-        replicas.check_joins();
+        replicas.check_joins(parts[0][0]);
     }
 });
 
@@ -148,11 +148,17 @@ impl Replicas {
         }
     }
 
-    fn check_joins(&self) {
+    fn check_joins(&self, initial_format: u8) {
         let [a, b, c] = self.records.each_ref().map(|record| joined(record).expect("a state"));
         assert_eq!(a.join(&b), b.join(&a), "commutative");
         let all = a.join(&b).join(&c);
-        assert_eq!(all, a.join(&b.join(&c)), "associative");
+        let other = a.join(&b.join(&c));
+        assert_eq!((all.to_json(), all.expires_at()), (other.to_json(), other.expires_at()));
+        // The first format has no creation time, so each replica estimates it at the upgrade. After
+        // that, only what a reader sees is independent of the order.
+        if encode(&all, 0)[0] == initial_format {
+            assert_eq!(all, other, "associative");
+        }
         check_round_trip(&all);
     }
 }
