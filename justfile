@@ -90,7 +90,7 @@ nightly-sim: (sim "20000")
 nightly-cluster: (test-rust "--test" "it" "--" "--ignored" "--test-threads=2")
 
 nightly-properties:
-    ATOLL_CASES=20 PROPTEST_CASES=5000 cargo test --release --locked --workspace
+    CASES_FACTOR=20 PROPTEST_CASES=5000 cargo test --release --locked --workspace
 
 nightly-aged-sim:
     ATOLL_SIM_DAYS=1095 ATOLL_SIM_COUNTERS=250 cargo test --release --locked -p simulation aged_runs

@@ -17,7 +17,7 @@ use dynamo_core::versions::clock::dvv::{Dvv, Run};
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
 
-/// The cases of a random test: `plain` ones, times `ATOLL_CASES` if that is set.
+/// The cases of a random test: `plain` ones, times `CASES_FACTOR` if that is set.
 ///
 /// # Panics
 /// If the variable is no number.
@@ -25,7 +25,7 @@ use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
 #[expect(clippy::disallowed_methods, reason = "a switch of tests, not an input of the core")]
 pub fn count(plain: u32) -> u32 {
     let times =
-        std::env::var("ATOLL_CASES").map_or(1, |n| n.parse().expect("ATOLL_CASES: a number"));
+        std::env::var("CASES_FACTOR").map_or(1, |n| n.parse().expect("CASES_FACTOR: a number"));
     plain.saturating_mul(times)
 }
 
