@@ -36,5 +36,5 @@ mod removed;
 mod service;
 
 pub use config::Config;
-pub use removed::removed_node;
+pub use removed::{StoredNode, stored_node};
 pub use service::{Args, MembershipService, main, run};

@@ -13,22 +13,31 @@ use service_kit::time::Clock;
 
 use crate::store::Store;
 
-/// The node of the agent's directory `data_dir`, if the agent knows that it was removed
-/// permanently. `None` for any other node, and if the directory is empty.
+/// The node that an agent's directory belongs to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StoredNode {
+    /// Its ID.
+    pub id: NodeId,
+    /// True if the agent has learned that the node was removed permanently.
+    pub is_removed: bool,
+}
+
+/// The node of the agent's directory `data_dir`; `None` if the directory is empty.
 ///
 /// # Errors
 /// Every error that would stop the agent's own start. Also fails while the agent runs.
-pub fn removed_node(data_dir: &Path) -> Result<Option<NodeId>, StateFileError> {
+pub fn stored_node(data_dir: &Path) -> Result<Option<StoredNode>, StateFileError> {
     let is_new = std::fs::read_dir(data_dir).map_or(true, |mut files| files.next().is_none());
     if is_new {
         return Ok(None);
     }
     let (_store, identity, everything) =
         Store::open(data_dir, Clock::system().wall(), || NodeId::random(&mut OsEntropy))?;
+    let id = identity.node_id;
     // A node without a state of its own in the file has no ring either.
-    let me = everything.states.iter().find(|state| state.node == identity.node_id).cloned();
-    let Some(me) = me else { return Ok(None) };
+    let me = everything.states.iter().find(|state| state.node == id).cloned();
+    let Some(me) = me else { return Ok(Some(StoredNode { id, is_removed: false })) };
     let mut view = Membership::new(me, Mono(0));
     view.apply(everything, Mono(0)).map_err(|_| StateFileError::Damaged("history"))?;
-    Ok(view.is_removed().then_some(identity.node_id))
+    Ok(Some(StoredNode { id, is_removed: view.is_removed() }))
 }

@@ -13,6 +13,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use dynamo_core::id::NodeId;
 use serde_json::json;
 use service_kit::disk::datadir::create_private_dir;
 
@@ -24,24 +25,38 @@ use crate::output::{Done, Failure, Output};
 const OF_THE_NODE: [&str; 3] = ["storage", "worker", "membership"];
 
 /// Lets a host begin as a new node if its node was removed from the cluster. Moves the directories
-/// `storage`, `worker` and `membership` aside. Does nothing for any other host. No process of the
-/// host may run.
+/// `storage`, `worker` and `membership` aside. No process of the host may run.
 #[derive(Debug, Args)]
 pub struct SetAside {
-    /// The directory that contains these directories.
+    /// The directory that contains `storage`, `worker` and `membership`. Stop the host first.
     pub data: PathBuf,
+    /// Move the data even if the host has not learned of its removal, because it was down.
+    #[arg(long)]
+    pub force: bool,
 }
 
 impl SetAside {
-    pub(crate) fn run(self, output: Output) -> Done {
+    /// The node whose data must move, or the reason why nothing does.
+    fn node(&self) -> Result<NodeId, String> {
         let agent = self.data.join("membership");
-        let removed = match membership_svc::removed_node(&agent) {
-            Ok(removed) => removed,
-            // An unreadable state changes nothing. The agent will find the same error, and says
-            // what to do.
-            Err(error) => {
-                output.note(format!("the directories are left as they are: {error}"));
-                return Ok(exit::OK);
+        match membership_svc::stored_node(&agent).map_err(|error| error.to_string())? {
+            Some(node) if node.is_removed || self.force => Ok(node.id),
+            Some(node) => Err(format!(
+                "node {} has no record of a removal; if it was removed while it was down, add --force",
+                node.id
+            )),
+            None => Err(format!("{} is missing or empty", agent.display())),
+        }
+    }
+
+    pub(crate) fn run(self, output: Output) -> Done {
+        let removed = match self.node().map_err(|reason| format!("nothing was moved: {reason}")) {
+            Ok(node) => Some(node),
+            Err(reason) if self.force => return Err(Failure::new(exit::FAILURE, reason)),
+            // The chart runs this before every start, and the agent reports a damaged state itself.
+            Err(reason) => {
+                output.note(reason);
+                None
             }
         };
         let aside = removed.map(|node| self.data.join(format!("removed-{node}")));
@@ -54,8 +69,7 @@ impl SetAside {
             output.document(&json!({ "removed": removed, "set_aside": aside }))?;
         } else if let (Some(node), Some(aside)) = (removed, aside) {
             output.line(format!(
-                "node {node} was permanently removed: its data was moved to {}, and this host \
-                 starts as a new node",
+                "the data of node {node} was moved to {}, and this host starts as a new node",
                 aside.display()
             ))?;
         }

@@ -38,7 +38,7 @@ pub enum Stage {
     },
     /// Remove a member that will not come back
     ForceRemove {
-        /// The member.
+        /// The member. Shut it down first: the cluster will refuse its data from now on.
         node: String,
         /// Remove the member even if it holds the last copy of some data.
         #[arg(long)]

@@ -43,8 +43,8 @@ pub(crate) async fn run(client: &Client, output: Output) -> Done {
     for member in cluster.members.iter().filter(|member| member.status == MemberStatus::Removed) {
         let name = &member.name;
         output.note(format!(
-            "{name} was permanently removed and gets no data; to use its host again, run `atoll \
-             set-aside` there"
+            "{name} was permanently removed and gets no data; to use its host again, stop it and \
+             run `atoll set-aside DIR` there"
         ));
     }
     if let Ok(health) = client.cluster().health().await {

@@ -65,7 +65,7 @@ impl Agent {
             tracing::error!(
                 %node,
                 "this node was permanently removed from the ring and gets no data; to use this \
-                 host again, run `atoll set-aside` and start it as a new node"
+                 host again, stop it, run `atoll set-aside DIR` and start it as a new node"
             );
         } else if news {
             tracing::info!(%node, "this node has left the ring and may be switched off");

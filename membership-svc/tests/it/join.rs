@@ -3,7 +3,7 @@
 use dynamo_core::membership::member::MemberStatus;
 use dynamo_core::membership::messages::ring::{HostAddresses, RING_PATH};
 use membership_svc::config::JoinConfig;
-use membership_svc::removed_node;
+use membership_svc::stored_node;
 
 use crate::support::{Client, TestAgent, start_joining, start_on, until};
 
@@ -79,13 +79,13 @@ async fn founders_found_once_a_later_node_joins_and_a_removed_one_stays_out() {
     assert!(shown.iter().any(|member| member.status == MemberStatus::Removed), "it shows itself");
     again.stop().await;
     // A node that comes back with an empty directory is a new node of the same name.
-    assert!(removed_node(&dir.path().join("a4")).unwrap().is_some());
-    assert_eq!(removed_node(&dir.path().join("new")).unwrap(), None);
+    assert!(stored_node(&dir.path().join("a4")).unwrap().unwrap().is_removed);
+    assert_eq!(stored_node(&dir.path().join("new")).unwrap(), None);
     let new = start_joining(&dir.path().join("new"), "a4", &seeds, join).await;
     client.report(&new).await;
     client.all_have(&[&new], 4).await;
     new.stop().await;
-    assert_eq!(removed_node(&dir.path().join("new")).unwrap(), None, "a member");
+    assert!(!stored_node(&dir.path().join("new")).unwrap().unwrap().is_removed, "a member");
     for agent in agents {
         agent.stop().await;
     }

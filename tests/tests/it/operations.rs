@@ -182,4 +182,11 @@ fn hosts_change_and_every_replica_is_where_it_belongs() {
     assert_eq!(change(cluster, &[&["force-remove", "host-2"]]), 0);
 
     all_read_as_left(cluster, &[1, 3, 4, 5]);
+
+    // It has not learned of its removal either.
+    let (host, storage) = (format!("{data}/host-2"), cluster.data().join("host-2/storage"));
+    cluster.atoll_ok(&["set-aside", &host]);
+    assert!(storage.exists());
+    cluster.atoll_ok(&["set-aside", "--force", &host]);
+    assert!(!storage.exists());
 }

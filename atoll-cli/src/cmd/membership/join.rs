@@ -77,7 +77,7 @@ impl Join {
         let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
         let message = format!(
             "no running node has the name {:?}; nodes that can join: {names}; --timeout-s waits for \
-             one that is still starting",
+             one that is still starting; a removed host needs `atoll set-aside` first",
             self.node
         );
         Failure::new(exit::NOT_FOUND, message)
