@@ -132,7 +132,7 @@ REPLICATION = {
              'sum(atoll_transfer_partitions{state!~"held|no_holder",@})', steps=WARN_IF_ANY, alerts=("AtollPartitionsPending",)),
         stat("Without holder", "none", "Partitions with no known replica.",
              'max(atoll_transfer_partitions{state="no_holder",@})', steps=BAD_IF_ANY, alerts=("AtollPartitionWithoutHolder",)),
-        stat("Exchange lag", "s", "Longest time since a host was fully in sync with its peers; -1 before the first round.",
+        stat("Repair lag", "s", "Longest time since a host was fully in sync with its peers; -1 before the first round.",
              "max(atoll_anti_entropy_lag_seconds{@})", minimum=None, steps=(("green", None), ("orange", 600), ("red", 1800)),
              alerts=("AtollExchangesStale",)),
     ]],
@@ -185,7 +185,7 @@ REPLICATION = {
               alerts=("AtollTransferStalled",)),
     ]],
     "Anti-entropy": [[
-        Panel("Exchange lag", "s", "Time since each host was fully in sync with its peers; -1 before the first round.",
+        Panel("Repair lag", "s", "Time since each host was fully in sync with its peers; -1 before the first round.",
               ("{{pod}}", "max by (pod) (atoll_anti_entropy_lag_seconds{@})"), minimum=None, alerts=("AtollExchangesStale",)),
         Panel("Exchanges", "cps", "Anti-entropy comparisons by result.",
               ("{{result}}", per_second("atoll_anti_entropy_rounds_total", "result")), alerts=("AtollExchangesStale", "AtollWorkerPaused")),
@@ -349,7 +349,7 @@ NODE = {
               ("lifetime", "min(atoll_tls_certificate_lifetime_seconds{@})"), minimum=None, alerts=("AtollCertificateExpires",)),
     ]],
     "Background work": [[
-        Panel("Background permits", "none", "Background work permits: total, in use and awaited.",
+        Panel("Background throttle", "none", "Background work permits: total, in use and awaited.",
               ("{{pod}} there are", "sum by (pod) (atoll_slices{@})"), ("{{pod}} in use", "sum by (pod) (atoll_slices_in_use{@})"),
               ("{{pod}} waiting", "sum by (pod) (atoll_slices_waiting{@})")),
         Panel("Throttling inputs", "s", "p99 of requests and of commits, and the longest wait for a writer, over the last minute.",

@@ -243,10 +243,9 @@ async fn a_reap_check_hands_a_stray_copy_to_the_owners() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn replicas_refuse_a_force_removed_node() {
+/// Returns once the other nodes refuse the reads of node 3.
+async fn with_force_removed_node(client: &Client) -> Cluster {
     let cluster = Cluster::start(3).await;
-    let client = Client::new(77);
     client.put(cluster.address(3), "k", "v", w(3)).await.unwrap();
     // It stays an owner, so that it behaves like a node with an outdated ring.
     let mut ring = cluster.agents.snapshot();
@@ -257,6 +256,22 @@ async fn replicas_refuse_a_force_removed_node() {
         assert!(tokio::time::Instant::now() < deadline, "it still reaches a quorum");
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[should_panic(expected = "removed-host-acknowledges-writes")]
+async fn a_force_removed_node_acknowledges_no_write() {
+    let client = Client::new(78);
+    let cluster = with_force_removed_node(&client).await;
+    let result = client.put(cluster.address(3), "k", "lost", w(1)).await;
+    assert!(result.is_err(), "removed-host-acknowledges-writes");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replicas_refuse_a_force_removed_node() {
+    let client = Client::new(77);
+    let cluster = with_force_removed_node(&client).await;
     assert!(client.put(cluster.address(3), "k", "stale", w(2)).await.is_err());
     client.put(cluster.address(1), "k", "new", w(2)).await.unwrap();
 }
