@@ -16,6 +16,10 @@ use dynamo_core::repair::messages::tree::{
     TreeState,
 };
 use dynamo_core::ring::Partitions;
+use dynamo_core::time::WallMs;
+use dynamo_core::versions::actor::Actor;
+use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::replica::coordinate_put;
 use service_kit::http::error::ErrorCode;
 use storage_node::api::status::StoreDocument;
 
@@ -225,7 +229,9 @@ async fn a_reap_check_hands_a_stray_copy_to_the_owners() {
     let outsider = number(cluster.replicas(&key).fallbacks[1]);
     let mut newer = cluster.agents.view().version();
     newer.number += 1;
-    client.merge(cluster.address(outsider), &key, None, newer).await;
+    let (command, mut actor) = (simulation::values::put(1, None), Actor::restarted(node(9), 0));
+    let minted = coordinate_put(&Record::default(), &command, &mut actor, WallMs(1)).unwrap();
+    client.merge_record(cluster.address(outsider), &key, minted.record, None, newer).await;
     let check = ReapCheckRequest::new([&ObjectKey::parse("b", &key).unwrap()]);
     let digest_at = async |id| {
         let answer: ReapCheckAnswer =
