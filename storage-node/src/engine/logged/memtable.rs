@@ -205,7 +205,7 @@ pub(super) fn page(
             page.push((key, value));
         }
         match last {
-            Some(last) if size < bytes => from = Bound::Excluded(last),
+            Some(last) if size < bytes || page.is_empty() => from = Bound::Excluded(last),
             _ => break,
         }
     }

@@ -40,7 +40,7 @@ enum StoreAction {
         commit: Commit,
     },
     /// The same changes and then an error, which undoes them.
-    OutgoingTransfer {
+    Rollback {
         changes: Vec<Change>,
     },
     Reopen,
@@ -63,7 +63,7 @@ fn step() -> impl Strategy<Value = StoreAction> {
     let commit = prop_oneof![2 => Just(Commit::Durable), 1 => Just(Commit::Buffered)];
     prop_oneof![
         20 => (changes(), commit).prop_map(|(changes, commit)| StoreAction::Commit { changes, commit }),
-        1 => changes().prop_map(|changes| StoreAction::OutgoingTransfer { changes }),
+        1 => changes().prop_map(|changes| StoreAction::Rollback { changes }),
         1 => Just(StoreAction::Reopen),
         1 => Just(StoreAction::Restart),
     ]
@@ -134,7 +134,7 @@ proptest! {
                     commit(engine.as_ref(), *how, changes, &Ok(())).unwrap();
                     commit(&model, *how, changes, &Ok(())).unwrap();
                 }
-                StoreAction::OutgoingTransfer { changes } => {
+                StoreAction::Rollback { changes } => {
                     let end = Err(EngineError::Io("given up".to_owned()));
                     assert_eq!(commit(engine.as_ref(), Commit::Durable, changes, &end), end);
                 }
@@ -171,6 +171,19 @@ fn a_row_written_again_after_its_range_was_removed_is_counted_once() {
         })
         .unwrap();
     assert_eq!(engine.rows(RECORDS), Ok(1));
+}
+
+#[test]
+fn a_page_without_a_byte_budget_skips_removed_rows() {
+    let disk = FaultyDisk::default();
+    let engine = disk.open().unwrap();
+    let puts = [1, 2].map(|key| Change::Put { table: 0, key, length: 1 });
+    commit(engine.as_ref(), Commit::Durable, &puts, &Ok(())).unwrap();
+    engine.close();
+    drop(engine);
+    let engine = disk.open().unwrap();
+    engine.transact(Commit::Durable, &mut |tables| tables.remove(RECORDS, &[1])).unwrap();
+    assert_eq!(engine.page(RECORDS, range(0, KEYS), 9, 0).unwrap().len(), 1);
 }
 
 /// A disk after a power cut. Its log has the values 0 to 4 of one key, one block each.
