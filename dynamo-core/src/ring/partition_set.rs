@@ -105,15 +105,13 @@ impl PartitionSet {
 
 impl fmt::Display for PartitionSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "v1:{}:", self.partitions.get())?;
-        let used = self.words.iter().rposition(|word| *word != 0).map_or(0, |last| last + 1);
-        for (index, word) in self.words.iter().take(used).enumerate() {
-            let zeros = if index + 1 == used { word.leading_zeros() as usize / 4 } else { 0 };
-            for digit in 0..DIGITS_PER_WORD - zeros {
-                write!(f, "{:x}", (word >> (digit * 4)) & 0xf)?;
-            }
+        // Formatting digit by digit would dominate the time to serialize a large ring.
+        let mut digits = String::with_capacity(self.words.len() * DIGITS_PER_WORD);
+        for word in &self.words {
+            let digit = |place| char::from_digit(((word >> (place * 4)) & 0xf) as u32, 16);
+            digits.extend((0..DIGITS_PER_WORD).filter_map(digit));
         }
-        Ok(())
+        write!(f, "v1:{}:{}", self.partitions.get(), digits.trim_end_matches('0'))
     }
 }
 
