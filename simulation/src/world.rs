@@ -146,7 +146,9 @@ impl World {
             }
         }
         self.conclude();
-        if let Some(what) = self.violation.take_if(|_| self.only_member_lost_data) {
+        if self.only_member_lost_data
+            && let Some(what) = self.violation.take_if(|what| what.contains("NoHolder"))
+        {
             self.findings.insert(KnownIssue::ConcurrentLeavesDropReplicas, what);
         }
         SimReport {
