@@ -144,6 +144,17 @@ impl Drop for Runner {
     }
 }
 
+impl Drop for Remains {
+    /// Work is left only if the runtime has shut down. That work refers to its group, so the cycle
+    /// would keep the node's files open.
+    fn drop(&mut self) {
+        self.adopted.clear();
+        // Not dropped under the lock: dropping work can adopt more.
+        let next = || self.group.0.lock().adopted.pop();
+        std::iter::from_fn(next).for_each(drop);
+    }
+}
+
 impl Remains {
     async fn finish(mut self) {
         poll_fn(|cx| {
@@ -229,6 +240,17 @@ mod tests {
         let mut ended = [runner.run(waits.next()).await, runner.run(waits.next()).await];
         ended.sort_unstable();
         assert_eq!(ended, [Some(1), Some(40)]);
+    }
+
+    #[test]
+    fn work_that_never_ran_is_freed_with_the_runtime() {
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let (group, _, runner) = runner(&TaskTracker::new());
+        let own = Arc::clone(&group);
+        group.adopt(async move { drop(own) });
+        runtime.spawn(runner.finish());
+        drop(runtime);
+        assert_eq!(Arc::strong_count(&group), 1);
     }
 
     #[tokio::test]
