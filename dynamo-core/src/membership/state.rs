@@ -29,6 +29,9 @@ pub const STATE_RANGES: usize = 16;
 /// never be overwritten.
 const COUNTER_MAX: u64 = 1 << 48;
 
+/// Smallest change of a store's size that is gossiped. Each change reaches every node.
+const SIZE_STEP_MIN: u64 = 64 << 10;
+
 /// Order of the states of one node: first the incarnation of its agent, then the count within it.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
@@ -82,11 +85,12 @@ pub struct StoreState {
 }
 
 impl StoreState {
-    /// `bytes` rounded up to three binary digits. Plans only need an estimate, and a store that
-    /// grows steadily should not be gossiped all the time.
+    /// `bytes` rounded up to at most three binary digits. Plans only need an estimate, and a store
+    /// that grows steadily should not be gossiped all the time.
     pub fn roughly(bytes: u64) -> u64 {
         let digits = bytes.checked_ilog2().unwrap_or(0);
-        bytes.checked_next_multiple_of(1 << digits.saturating_sub(2)).unwrap_or(bytes)
+        let step = SIZE_STEP_MIN.max(1 << digits.saturating_sub(2));
+        bytes.checked_next_multiple_of(step).unwrap_or(bytes)
     }
 }
 
@@ -141,6 +145,12 @@ impl NodeState {
     pub fn without_buckets(&self) -> Self {
         let store = self.store.clone().map(|store| StoreState { buckets: None, ..store });
         Self { store, ..self.clone() }
+    }
+
+    /// The state without the parts that the ring snapshot omits.
+    pub(super) fn without_stamp_and_size(&self) -> Self {
+        let store = self.store.clone().map(|store| StoreState { bytes: None, ..store });
+        Self { stamp: Stamp::default(), store, ..self.clone() }
     }
 
     /// True if it has [`StoreState::buckets`].

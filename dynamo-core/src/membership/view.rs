@@ -291,6 +291,16 @@ impl Membership {
         silent.len()
     }
 
+    /// False if `delta` only repeats states or changes their size estimates. These are the frequent
+    /// deltas, and building a snapshot takes time in proportion to nodes times partitions.
+    pub fn may_change_snapshot(&self, delta: &Delta) -> bool {
+        let differs = |state: &NodeState| {
+            let known = self.states.get(state.node).map(NodeState::without_stamp_and_size);
+            known != Some(state.without_stamp_and_size())
+        };
+        delta.must_be_durable() || delta.states.iter().any(differs)
+    }
+
     /// Applies a delta that was accepted and made durable, or read back from the disk.
     ///
     /// Fails if an event does not fit the history. That never happens with a validated delta, so it

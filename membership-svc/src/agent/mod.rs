@@ -330,8 +330,11 @@ impl Agent {
                     return Err(error);
                 }
             }
+            let must_publish = agent.view().may_change_snapshot(&delta);
             agent.apply(delta);
-            agent.publish();
+            if must_publish {
+                agent.publish();
+            }
             drop(turn);
             Ok(())
         })

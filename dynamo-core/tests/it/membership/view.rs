@@ -194,9 +194,9 @@ fn reports_of_the_storage_node_become_states() {
     let delta = view.report(report.clone()).unwrap().unwrap();
     view.apply(delta, NOW).unwrap();
     let said = view.my_state().store.clone().unwrap();
-    assert_eq!((said.epoch, said.incarnation, said.bytes), (4, Incarnation(9), Some(1024)));
+    assert_eq!((said.epoch, said.incarnation, said.bytes), (4, Incarnation(9), Some(65_536)));
     assert_eq!(view.report(report.clone()), Ok(None), "the same again is no news");
-    let slightly_more = StorageReport { bytes: Some(1001), ..report.clone() };
+    let slightly_more = StorageReport { bytes: Some(60_000), ..report.clone() };
     assert_eq!(view.report(slightly_more), Ok(None), "neither is steady growth");
     let other = StorageReport { node: node(1), ..report.clone() };
     assert_eq!(view.report(other), Err(ReportError::OtherNode));
@@ -207,6 +207,25 @@ fn reports_of_the_storage_node_become_states() {
     assert!(view.report(new_disk).unwrap().is_some(), "a new store counts anew");
     let absurd = StorageReport { epoch: u64::MAX, ..report };
     assert!(matches!(view.report(absurd), Err(ReportError::State(_))));
+}
+
+#[test]
+fn a_new_size_estimate_needs_no_new_snapshot() {
+    let mut view = cluster(3);
+    let before = view.snapshot();
+    let grown = view.describe(|me| me.store.as_mut().unwrap().bytes = Some(1 << 30)).unwrap();
+    assert!(!view.may_change_snapshot(&grown));
+    view.apply(grown, NOW).unwrap();
+    assert_eq!(view.snapshot(), before);
+
+    let buckets = [("b".to_owned(), entry(Hlc::at(WALL), 0, Some(2)))].into();
+    for delta in [
+        view.describe(|me| me.store.as_mut().unwrap().epoch += 1).unwrap(),
+        Delta::of_state(state(3)),
+        Delta { buckets, ..Delta::default() },
+    ] {
+        assert!(view.may_change_snapshot(&delta), "{delta:?}");
+    }
 }
 
 #[test]
