@@ -51,12 +51,6 @@ pub(crate) fn print(plan: &PlanDocument, output: Output) -> std::io::Result<()> 
     for change in plan.changes.iter().filter_map(|change| staged(change, plan)) {
         output.line(format!("  {change}"))?;
     }
-    if plan.changes.iter().any(|change| matches!(change, Change::Leave { forced: true, .. })) {
-        output.note(
-            "force-remove is final: shut the host down first; writes that only removed hosts have \
-             are lost",
-        );
-    }
     if plan.founding {
         output.line("founds the cluster: nothing moves")?;
     }

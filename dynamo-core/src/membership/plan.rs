@@ -352,6 +352,11 @@ fn warnings(view: &Membership, after: &Fold, diff: &RingDiff) -> Vec<Note> {
         let detail = format!("{unsettled} partitions of earlier changes are still being moved");
         notes.push(Note::new("moves_pending", detail));
     }
+    if view.staged().iter().any(|change| matches!(change, StagedChange::ForceRemove { .. })) {
+        let detail = "force-remove is final: shut the host down first; writes that only removed \
+             hosts have are lost";
+        notes.push(Note::new("force_remove", detail));
+    }
     notes
 }
 

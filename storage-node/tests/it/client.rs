@@ -105,7 +105,7 @@ impl Client {
         Self::of(node, ProcessRole::Worker, 1)
     }
 
-    fn of(node: NodeId, role: ProcessRole, seed: u64) -> Self {
+    pub(crate) fn of(node: NodeId, role: ProcessRole, seed: u64) -> Self {
         let identity = PeerIdentity::new(node, Incarnation(1), role, Some(CLUSTER));
         let metrics = PeerMetrics::register(&Registry::new()).unwrap();
         let peer = PeerClient::new(PeerConfig::default(), identity, Clock::system(), metrics);

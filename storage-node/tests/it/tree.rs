@@ -21,6 +21,7 @@ use dynamo_core::versions::actor::Actor;
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::replica::coordinate_put;
 use service_kit::http::error::ErrorCode;
+use service_kit::peer::ProcessRole;
 use storage_node::api::status::StoreDocument;
 
 use crate::client::{Client, r, w, with};
@@ -280,4 +281,6 @@ async fn replicas_refuse_a_force_removed_node() {
     let cluster = with_force_removed_node(&client).await;
     assert!(client.put(cluster.address(3), "k", "stale", w(2)).await.is_err());
     client.put(cluster.address(1), "k", "new", w(2)).await.unwrap();
+    let its_router = Client::of(node(3), ProcessRole::Router, 79);
+    assert_eq!(its_router.replica(cluster.address(1), "k").await, ["new", "v"]);
 }

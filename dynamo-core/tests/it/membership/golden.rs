@@ -230,5 +230,11 @@ fn the_ring_has_its_golden_form_and_readers_skip_what_a_later_release_adds() {
     let mut golden: serde_json::Value = serde_json::from_str(&golden).unwrap();
     golden["cluster_version"] = 2.into();
     assert_eq!(serde_json::to_value(&finalized).unwrap(), golden);
-    assert_eq!(serde_json::from_value::<RingSnapshot>(golden).unwrap(), finalized);
+    assert_eq!(serde_json::from_value::<RingSnapshot>(golden.clone()).unwrap(), finalized);
+
+    // So does a forced removal.
+    let removed = RingSnapshot { force_removed: [finalized.nodes[1].id].into(), ..finalized };
+    golden["force_removed"] = serde_json::json!([golden["nodes"][1]["id"]]);
+    assert_eq!(serde_json::to_value(&removed).unwrap(), golden);
+    assert_eq!(serde_json::from_value::<RingSnapshot>(golden).unwrap(), removed);
 }

@@ -180,6 +180,7 @@ fn giving_up_the_last_copy_needs_explicit_consent() {
     view.apply(dropped, NOW).unwrap();
     stage(&mut view, leave(0));
     assert_eq!(plan_of(&view).refusals, []);
+    assert!(!codes(&plan_of(&view).warnings).contains(&"force_remove"));
     assert!(stage::drop_staged(&view, WALL).is_some());
     let dropped = stage::drop_staged(&view, WALL).unwrap();
     view.apply(dropped, NOW).unwrap();
@@ -188,6 +189,7 @@ fn giving_up_the_last_copy_needs_explicit_consent() {
     let plan = plan_of(&view);
     assert_eq!(plan.refusals, []);
     assert!(codes(&plan.warnings).contains(&"data_loss"));
+    assert!(codes(&plan.warnings).contains(&"force_remove"));
 }
 
 #[test]
