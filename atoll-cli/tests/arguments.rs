@@ -396,3 +396,13 @@ fn https_without_a_ca_names_the_option() {
     let said = String::from_utf8(status.output().unwrap().stderr).unwrap();
     assert!(said.contains("--ca"), "{said}");
 }
+
+#[test]
+fn set_aside_without_a_node_fails_only_if_forced() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().to_str().unwrap();
+    assert!(atoll(&["set-aside", data]).status.success());
+    let forced = atoll(&["set-aside", "--force", data]);
+    assert!(!forced.status.success());
+    assert!(String::from_utf8_lossy(&forced.stderr).contains("is missing or empty"));
+}

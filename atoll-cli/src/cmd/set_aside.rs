@@ -8,7 +8,7 @@
 //! Invariants: nothing is deleted. The agent's directory is moved last. Until then the next run
 //! still finds the node removed, and continues.
 
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -62,7 +62,7 @@ impl SetAside {
         let aside = removed.map(|node| self.data.join(format!("removed-{node}")));
         if let Some(aside) = &aside {
             set_aside(&self.data, aside).map_err(|error| {
-                Failure::new(exit::FAILURE, format!("{}: {error}", aside.display()))
+                Failure::new(exit::FAILURE, format!("cannot move to {}: {error}", aside.display()))
             })?;
         }
         if output.is_json() {
@@ -77,18 +77,40 @@ impl SetAside {
     }
 }
 
+/// The entries of `dir`; none if it does not exist.
+fn entries(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    match std::fs::read_dir(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        entries => entries?.map(|entry| Ok(entry?.path())).collect(),
+    }
+}
+
+/// Fails if a process has a database in `dir` open. It would go on writing to the moved file.
+fn check_unused(dir: &Path) -> io::Result<()> {
+    for path in entries(dir)?.iter().filter(|path| path.extension() == Some("redb".as_ref())) {
+        if let Err(TryLockError::WouldBlock) = File::open(path)?.try_lock() {
+            let reason = format!("{} is in use: stop the host first", path.display());
+            return Err(io::Error::other(reason));
+        }
+    }
+    Ok(())
+}
+
 fn set_aside(data: &Path, aside: &Path) -> io::Result<()> {
+    OF_THE_NODE.iter().try_for_each(|name| check_unused(&data.join(name)))?;
     create_private_dir(aside)?;
     for name in OF_THE_NODE {
-        match std::fs::rename(data.join(name), aside.join(name)) {
-            // An earlier run has moved it, and the container's mount has made an empty one since.
-            Err(error)
-                if matches!(
-                    error.kind(),
-                    ErrorKind::NotFound | ErrorKind::DirectoryNotEmpty | ErrorKind::AlreadyExists
-                ) => {}
-            renamed => renamed?,
+        // After an interrupted run, the container's mount has made an empty directory.
+        if entries(&data.join(name))?.is_empty() {
+            continue;
         }
+        // The name is taken if the node's data was set aside before, and then copied back.
+        let (mut target, mut copy) = (aside.join(name), 1);
+        while target.try_exists()? {
+            copy += 1;
+            target = aside.join(format!("{name}-{copy}"));
+        }
+        std::fs::rename(data.join(name), target)?;
         File::open(aside)?.sync_all()?;
         File::open(data)?.sync_all()?;
     }
@@ -98,6 +120,22 @@ fn set_aside(data: &Path, aside: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_open_database_stays_and_a_second_copy_moves_beside_the_first() {
+        let data = tempfile::tempdir().unwrap();
+        let (aside, storage) = (data.path().join("removed-1"), data.path().join("storage"));
+        for moved in ["storage/records.redb", "storage-2/records.redb"] {
+            create_private_dir(&storage).unwrap();
+            let database = File::create(storage.join("records.redb")).unwrap();
+            database.lock().unwrap();
+            let error = set_aside(data.path(), &aside).unwrap_err();
+            assert!(error.to_string().contains("is in use") && storage.exists(), "{error}");
+            database.unlock().unwrap();
+            set_aside(data.path(), &aside).unwrap();
+            assert!(aside.join(moved).exists() && !storage.exists());
+        }
+    }
 
     #[test]
     fn an_interrupted_move_goes_on_and_loses_nothing() {
