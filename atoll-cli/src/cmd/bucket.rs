@@ -308,9 +308,7 @@ fn print(document: &BucketDocument, output: Output) -> Result<(), Failure> {
     if document.delete_wins {
         rows.add_row(vec!["delete_wins", "true"]);
     }
-    if !document.regions.is_all() {
-        rows.add_row(vec!["regions", "none"]);
-    }
+    rows.add_row(vec!["regions", if document.regions.is_all() { "all" } else { "none" }]);
     output.table(&rows)?;
     for warning in &document.warnings {
         output.note(format!("warning: {warning}"));

@@ -36,10 +36,11 @@ impl Hints {
         }
         let mut rows = table(vec!["NODE", "REACHABLE", "HINTS", "BYTES", "FOR"]);
         let empty = Vec::new();
-        for node in hints["nodes"].as_array().unwrap_or(&empty) {
+        let nodes = hints["nodes"].as_array().unwrap_or(&empty);
+        for node in nodes {
             let report = &node["report"];
             let targets = report["targets"].as_array().unwrap_or(&empty);
-            let targets: Vec<String> = targets.iter().map(target).collect();
+            let targets: Vec<String> = targets.iter().map(|to| target(to, nodes)).collect();
             rows.add_row(vec![
                 cell(&node["name"]),
                 cell(&node["reachable"]),
@@ -92,6 +93,8 @@ impl Hints {
 }
 
 /// A node that hints wait for, and the number of these hints.
-fn target(target: &Value) -> String {
-    format!("{}:{}", cell(&target["node"]), cell(&target["hints"]))
+fn target(target: &Value, nodes: &[Value]) -> String {
+    let id = &target["node"];
+    let name = nodes.iter().find(|node| node["node"] == *id).map_or(id, |node| &node["name"]);
+    format!("{}:{}", cell(name), cell(&target["hints"]))
 }
