@@ -5,6 +5,7 @@ use bytes::Bytes;
 use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::{Just, ProptestConfig, Strategy, any, prop_oneof};
+use proptest::test_runner::TestRunner;
 
 use crate::values::node;
 use dynamo_core::id::{ActorId, NodeId, PutId};
@@ -33,6 +34,19 @@ pub fn count(plain: u32) -> u32 {
 #[must_use]
 pub fn cases(plain: u32) -> ProptestConfig {
     ProptestConfig::with_cases(count(plain))
+}
+
+/// Runs [`count`] cases of a slow test. With `proptest!`, `PROPTEST_CASES` would replace that number.
+///
+/// # Panics
+/// With the smallest input for which `test` panics.
+pub fn for_cases<S: Strategy>(plain: u32, inputs: &S, test: impl Fn(S::Value)) {
+    let config = ProptestConfig { failure_persistence: None, ..cases(plain) };
+    let outcome = TestRunner::new(config).run(inputs, |input| {
+        test(input);
+        Ok(())
+    });
+    outcome.expect("the property holds");
 }
 
 /// A node: one of four, so that clocks have nodes in common, or any.

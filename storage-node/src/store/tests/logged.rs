@@ -115,11 +115,10 @@ fn compare(engine: &dyn Engine, model: &dyn Engine, random: &mut SplitMix) {
     }
 }
 
-proptest! {
-    #![proptest_config(simulation::strategy::cases(30))]
-
-    #[test]
-    fn the_engine_is_its_model(steps in prop::collection::vec(step(), 1..80), seed in any::<u64>()) {
+#[test]
+fn the_engine_is_its_model() {
+    let inputs = (prop::collection::vec(step(), 1..80), any::<u64>());
+    strategy::for_cases(30, &inputs, |(steps, seed)| {
         let (disk, model) = (FaultyDisk::default(), MemoryEngine::new(TABLES));
         if seed % 2 == 0 {
             disk.claim_length(LARGE);
@@ -155,7 +154,7 @@ proptest! {
         assert_eq!(engine.get(RECORDS, &[0]), Err(EngineError::Closed));
         drop(engine);
         compare(disk.open_alone(super::MAIN_TABLES).as_ref().unwrap(), &model, &mut random);
-    }
+    });
 }
 
 #[test]

@@ -106,16 +106,15 @@ fn check(engine: Arc<dyn Engine>, steps: &[StoreAction]) {
     assert!(store.close());
 }
 
-proptest! {
-    #![proptest_config(simulation::strategy::cases(24))]
-
-    #[test]
-    fn the_store_is_its_model(steps in prop::collection::vec(step(), 1..40)) {
+#[test]
+fn the_store_is_its_model() {
+    let inputs = prop::collection::vec(step(), 1..40);
+    simulation::strategy::for_cases(24, &inputs, |steps| {
         check(Arc::new(MemoryEngine::new(super::MAIN_TABLES.len())), &steps);
         check(FaultyDisk::default().open().unwrap(), &steps);
         let alone = FaultyDisk::default().open_alone(super::MAIN_TABLES).unwrap();
         check(Arc::new(alone), &steps);
-    }
+    });
 }
 
 #[test]

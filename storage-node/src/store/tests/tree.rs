@@ -267,14 +267,13 @@ fn run(disk: Option<&FaultyDisk>, steps: &[StoreAction]) {
     assert!(current.close());
 }
 
-proptest! {
-    #![proptest_config(simulation::strategy::cases(16))]
-
-    #[test]
-    fn the_tree_is_what_a_scan_gives(steps in prop::collection::vec(step(), 1..30)) {
+#[test]
+fn the_tree_is_what_a_scan_gives() {
+    let inputs = prop::collection::vec(step(), 1..30);
+    simulation::strategy::for_cases(16, &inputs, |steps| {
         run(None, &steps);
         run(Some(&FaultyDisk::default()), &steps);
-    }
+    });
 }
 
 #[test]

@@ -14,7 +14,6 @@ use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::requests::quorum::{ReplicaFailure, ReplicaReport, Reported};
 use dynamo_core::ring::{ReplicaSets, Role};
 use dynamo_core::time::Mono;
-use proptest::test_runner::TestRunner;
 use simulation::strategy;
 
 use crate::quorum::script::at_ms;
@@ -24,12 +23,7 @@ const NODES: u64 = 11;
 const STEPS: u64 = 24;
 
 fn for_seeds(walk: impl Fn(u64)) {
-    let mut runner = TestRunner::new(strategy::cases(1000));
-    let outcome = runner.run(&proptest::num::u64::ANY, |seed| {
-        walk(seed);
-        Ok(())
-    });
-    outcome.unwrap();
+    strategy::for_cases(1000, &proptest::num::u64::ANY, walk);
 }
 
 #[test]
