@@ -81,13 +81,13 @@ metrics! {
 
     pub struct ExchangeMetrics {
         let rounds: IntCounterVec = "atoll_anti_entropy_rounds_total",
-            "Anti-entropy exchanges with another node, by result.", by(&["result"]);
+            "Repair sessions with another node, by result.", by(&["result"]);
         agreed: IntCounter = rounds["agreed"];
         left: IntCounter = rounds["differences_left"];
         failed: IntCounter = rounds["failed"];
         /// Rounds skipped because the peer was unreachable.
         pub skipped: IntCounter = rounds["skipped"];
-        seconds: Histogram = "atoll_anti_entropy_round_seconds", "Duration of comparisons.";
+        seconds: Histogram = "atoll_anti_entropy_round_seconds", "Duration of repair sessions.";
         compared: IntCounter = "atoll_anti_entropy_keys_compared_total",
             "Keys compared individually.";
         differing: IntCounter = "atoll_anti_entropy_keys_differing_total",
@@ -102,10 +102,10 @@ metrics! {
         pulled: IntCounter = repaired["pulled"];
         pushed: IntCounter = repaired["pushed"];
         let bytes: IntCounterVec = "atoll_anti_entropy_record_bytes_total",
-            "Bytes of records moved by comparisons, by direction.", by(&["direction"]);
+            "Bytes of records moved by anti-entropy, by direction.", by(&["direction"]);
         bytes_pulled: IntCounter = bytes["pulled"];
         bytes_pushed: IntCounter = bytes["pushed"];
-        pub running: IntGauge = "atoll_anti_entropy_rounds_running", "Comparisons under way.";
+        pub running: IntGauge = "atoll_anti_entropy_rounds_running", "Repair sessions in progress.";
         pub partners: IntGauge = "atoll_anti_entropy_partners", "Peers that share partitions.";
         pub agreed_age: GaugeVec = "atoll_anti_entropy_agreed_age_seconds",
             "Seconds since all shared partitions were last in sync; -1 if never.", by(&["peer"]);
@@ -113,9 +113,9 @@ metrics! {
             "Upper bound on replica staleness: seconds since every partition was in sync with \
              every other owner that holds it; -1 before the first full round.", starts_at(-1.0);
         pub keys_behind: IntGauge = "atoll_anti_entropy_keys_behind",
-            "Keys still out of sync after the latest exchanges.";
+            "Keys still out of sync after the latest repair sessions.";
         pub partitions_behind: IntGauge = "atoll_anti_entropy_partitions_behind",
-            "Partitions out of sync with a peer after the latest exchanges.";
+            "Partitions out of sync with a peer after the latest repair sessions.";
         behind: GaugeVec = "atoll_anti_entropy_partition_behind_seconds",
             "Seconds since a partition was in sync with a peer, for the stalest partitions; -1 if \
              never. Absent while all are in sync.", by(&["partition", "peer_name"]);
@@ -134,9 +134,9 @@ metrics! {
             "Records that a source could not read.";
         pub held: IntCounter = "atoll_transfer_held_partitions_total", "Partitions taken over.";
         pub released: IntCounter = "atoll_transfer_released_partitions_total",
-            "Partitions given up.";
+            "Partitions handed off.";
         pub dropped: IntCounter = "atoll_transfer_dropped_records_total",
-            "Records deleted from released partitions.";
+            "Records deleted from handed-off partitions.";
         pub failures: IntCounter = "atoll_transfer_failures_total",
             "Transfer steps that failed and will be retried.";
         pub stalled: Gauge = "atoll_transfer_stalled_seconds",
@@ -152,6 +152,8 @@ metrics! {
             "Keys whose vector clock was truncated.";
         pub postponed: IntCounter = "atoll_reap_postponed_keys_total",
             "Keys not confirmed safe to reap.";
+        pub retries: IntGauge = "atoll_reap_retry_keys",
+            "Keys waiting for another attempt to truncate their vector clocks.";
         pub overdue: IntGauge = "atoll_reap_overdue_seconds",
             "Longest time for which a partition has waited for a scan that removes all its old \
              tombstones.";

@@ -115,7 +115,7 @@ impl Reaper {
             if shutdown.unless_requested(news).await.is_none() {
                 return;
             }
-            self.show_overdue();
+            self.update_gauges();
             while let Some((view, partition)) = self.next() {
                 match shutdown.unless_requested(self.visit(&view, partition)).await {
                     Some(()) => {}
@@ -181,11 +181,12 @@ impl Reaper {
         !self.runner.pause.is_paused() && holders.all(|node| reach.reachable(node.id))
     }
 
-    fn show_overdue(&self) {
+    fn update_gauges(&self) {
         let now = self.runner.clock.mono();
         let due = self.visits.values().map(|visit| visit.blocked_since.unwrap_or(visit.dead));
         let overdue = now.since(due.fold(now, Mono::min));
         self.metrics.overdue.set(i64::try_from(overdue.as_secs()).unwrap_or(i64::MAX));
+        self.metrics.retries.set(i64::try_from(self.postponed.lock().len()).unwrap_or(i64::MAX));
     }
 
     /// The next partition to scan, if there is one.
@@ -282,7 +283,7 @@ impl Reaper {
             }
         });
         loop {
-            self.show_overdue();
+            self.update_gauges();
             if let Ok(result) = tokio::time::timeout(REAP_TICK, &mut scan).await {
                 return result;
             }

@@ -48,7 +48,7 @@ revisionHistoryLimit: 5
 ring:
   ## @param ring.partitions Number of partitions, a power of two; immutable
   partitions: 1024
-  ## @param ring.replicationFactor Default N, and the spacing of the ring; immutable
+  ## @param ring.replicationFactor Default replication factor, also used for replica placement; immutable
   replicationFactor: 3
 
 ## @section Membership

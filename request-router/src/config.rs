@@ -40,7 +40,7 @@ pub struct RouterConfig {
     pub data_dir: Option<PathBuf>,
     /// Include each replica's response in errors. For development: it exposes node ids.
     pub expose_replicas: bool,
-    /// The audit log: a file to which every change of the cluster is written, before and after it
+    /// The audit log: a file to which every administrative change is written, before and after it
     /// is made.
     pub audit_file: Option<PathBuf>,
     /// Origins of web pages that may use the client API from a browser, such as

@@ -169,7 +169,7 @@ pub const LEASE_INTERVAL: Duration = Duration::from_secs(1);
 pub const LEASE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Time for which a taken Lease proves that another router can serve. It covers one failed request,
-/// and bounds the wait of a cut-off pod for its return to the Service when all others have died.
+/// and bounds the wait of a partitioned pod for its return to the Service when all others have died.
 pub const LEASE_EVIDENCE: Duration = Duration::from_secs(7);
 
 /// Client addresses that are remembered to use Sentinel: as many as can be connected, in 200 KiB.

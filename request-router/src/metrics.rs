@@ -15,9 +15,9 @@ metrics! {
         pub forwards: IntCounter = "atoll_router_forwards_total",
             "Object requests that were forwarded to a coordinator; each is forwarded once.";
         pub retries: IntCounter = "atoll_router_retries_total",
-            "Requests sent to a further coordinator because one had failed.";
+            "Retries at another coordinator after a failure.";
         pub hedges: IntCounter = "atoll_router_hedges_total",
-            "Requests sent to a further coordinator because one was late.";
+            "Hedged requests, sent because a coordinator was slow.";
         pub hedges_won: IntCounter = "atoll_router_hedges_won_total",
             "Hedged requests that completed first.";
         pub hedges_denied: IntCounter = "atoll_router_hedges_denied_total",
@@ -39,7 +39,7 @@ metrics! {
         pub not_serving: IntGaugeVec = "atoll_router_not_serving",
             "1 while /servingz fails for this reason, otherwise 0.", by(&["reason"]);
         pub lease_errors: IntCounter = "atoll_router_lease_errors_total",
-            "Failed requests for the Kubernetes Lease that takes a cut-off pod out of the Service.";
+            "Failed requests for the Kubernetes Lease that takes a partitioned pod out of the Service.";
         pub list: ListMetrics;
         pub batch: BatchMetrics;
         pub redis: RedisMetrics;
@@ -65,7 +65,7 @@ metrics! {
         pub items: Histogram = "atoll_router_batch_items",
             "Items of each batch.", buckets(&COUNT_BUCKETS);
         let seconds: HistogramVec = "atoll_router_batch_item_seconds",
-            "Time of each item of a batch, from its begin to its result.", by(&["operation"]);
+            "Latency of each batch item.", by(&["operation"]);
         let errors: IntCounterVec = "atoll_router_batch_item_errors_total",
             "Items of batches that ended with a status of 500 or more.", by(&["operation"]);
         pub operations: OperationMetrics => OperationMetrics::new(&seconds, &errors);
@@ -77,10 +77,10 @@ metrics! {
             "Redis commands by result: ok, refused, denied, unavailable (nothing was applied), or \
              unknown.", by(&["command", "result"]);
         let seconds: HistogramVec = "atoll_redis_command_seconds",
-            "Time of each Redis command about data, from its begin to its result.",
+            "Latency of Redis data commands.",
             by(&["operation"]);
         let errors: IntCounterVec = "atoll_redis_command_errors_total",
-            "Redis commands that began, and that the cluster could not do.", by(&["operation"]);
+            "Redis commands that failed in the cluster.", by(&["operation"]);
         pub operations: OperationMetrics => OperationMetrics::new(&seconds, &errors);
     }
 }

@@ -190,7 +190,7 @@ impl<T: Send + Sync + 'static> RingWatch<T> {
         self.wake.notify_one();
     }
 
-    /// Time since the publisher last confirmed the snapshot; `None` if it has not since the start.
+    /// Time since the membership agent last confirmed the snapshot; `None` if it has not since the start.
     pub fn age(&self) -> Option<Duration> {
         self.confirmed.age()
     }

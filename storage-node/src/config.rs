@@ -90,7 +90,7 @@ pub struct StoreSettings {
     /// Maximum bytes of memory for idempotency keys. Ten minutes of keys take about 35 MB
     /// for every 1,000 writes a second. At the limit the oldest keys are evicted early.
     pub idempotency_bytes: usize,
-    /// Keep the Merkle tree. Without it replicas are not compared and nothing is scrubbed. Switch
+    /// Maintain the Merkle tree. Without it replicas are not compared and nothing is scrubbed. Switch
     /// it off only to measure its cost.
     pub tree: bool,
 }

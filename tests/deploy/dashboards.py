@@ -72,7 +72,7 @@ OVERVIEW = {
     "Failover": [[
         Panel("Routers that cannot serve", "none", "1 while a router fails /servingz, so that load balancers and Sentinel clients avoid it.",
               ("{{pod}}", "sum by (pod) (atoll_router_not_serving{@})"), alerts=("AtollRouterNotServing",)),
-        Panel("Lease errors", "reqps", "Failed requests for the Kubernetes Lease that takes a cut-off pod out of the Service.",
+        Panel("Lease errors", "reqps", "Failed requests for the Kubernetes Lease that takes a partitioned pod out of the Service.",
               ("{{pod}}", per_second("atoll_router_lease_errors_total", "pod")), alerts=("AtollLeaseUnavailable",)),
     ]],
     "Redis": [[
@@ -244,6 +244,8 @@ REPLICATION = {
     ], [
         Panel("Tombstone removal overdue", "s", "By host: the longest time for which a partition has waited for the removal of its old tombstones.",
               ("{{pod}}", "max by (pod) (atoll_reap_overdue_seconds{@})"), alerts=("AtollTombstonesNotReaped",)),
+        Panel("Vector clocks waiting for truncation", "short", "By host: keys whose truncation met a concurrent write or a failure, and will be retried.",
+              ("{{pod}}", "max by (pod) (atoll_reap_retry_keys{@})")),
     ]],
 }
 
@@ -258,7 +260,7 @@ NODE = {
         stat("Ring", "none", "Ring version in use. It should be the same on all hosts.", "max(atoll_ring_version{@})",
              alerts=("AtollRingVersionsDiffer",)),
         stat("Held", "none", "Partitions held completely.", "sum(atoll_partitions_held{@})"),
-        stat("Free", "bytes", "Free space on the fullest disk, excluding the reserve.", "min(atoll_store_free_bytes{@})",
+        stat("Free", "bytes", "Free space on the fullest disk, excluding reserved space.", "min(atoll_store_free_bytes{@})",
              alerts=("AtollDiskFillsUp",)),
         stat("Uptime", "s", "Time since the most recent process start.", f"min(time() - process_start_time_seconds{{{OURS}}})",
              alerts=("AtollProcessRestarts",)),

@@ -366,7 +366,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, region: us, severity: warning}
             exp_annotations:
-              summary: "Another region lacks writes"
+              summary: "Cross-region replication is lagging"
               description: "us is reachable, but lags by more than a minute or rejects records. `atoll region list` shows the backlog."
               runbook_url: docs/runbooks/AtollRegionBehind.md
   - name: AtollRegionBehind fires for refused records
@@ -380,7 +380,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, region: us, severity: warning}
             exp_annotations:
-              summary: "Another region lacks writes"
+              summary: "Cross-region replication is lagging"
               description: "us is reachable, but lags by more than a minute or rejects records. `atoll region list` shows the backlog."
               runbook_url: docs/runbooks/AtollRegionBehind.md
   - name: AtollRegionBehind rests
@@ -861,7 +861,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
             exp_annotations:
-              summary: "Anti-entropy is halted"
+              summary: "Anti-entropy is paused"
               description: "The worker on atoll-0 has been paused for an hour. Repair, rebalancing and tombstone removal are stopped there."
               runbook_url: docs/runbooks/AtollWorkerPaused.md
   - name: AtollWorkerPaused rests

@@ -174,7 +174,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: Anti-entropy is halted
+          summary: Anti-entropy is paused
           description: "The worker on {{ $labels.pod }} has been paused for an hour. Repair, rebalancing and tombstone removal are stopped there."
           runbook_url: docs/runbooks/AtollWorkerPaused.md
       - alert: AtollUpgradeUnfinalized
@@ -246,7 +246,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Another region lacks writes
+          summary: Cross-region replication is lagging
           description: "{{ $labels.region }} is reachable, but lags by more than a minute or rejects records. `atoll region list` shows the backlog."
           runbook_url: docs/runbooks/AtollRegionBehind.md
       - alert: AtollRegionClockSkew

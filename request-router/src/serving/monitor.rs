@@ -60,6 +60,9 @@ fn outage(view: &ClusterView, reach: &Reach, databases: &[Bucket]) -> Option<Out
         (Coverage::Majority, _) => return None,
         (_, Some(why)) => (Reason::Rejected, format!("storage nodes reject this router: {why}")),
         (Coverage::Nothing, None) => (Reason::NoQuorum, nodes),
+        (Coverage::Minority, None) if reach.lost.is_empty() => {
+            (Reason::Minority, format!("{nodes}, but they do not hold their partitions yet"))
+        }
         (Coverage::Minority, None) => {
             (Reason::Minority, format!("{nodes}, and most keys lack a quorum of their replicas"))
         }

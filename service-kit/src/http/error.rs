@@ -138,7 +138,7 @@ error_table! {
         "Credentials are missing, unknown, expired or revoked.",
         "Send a valid API key: Authorization: Bearer atoll_…; docs/security.md says how keys are made.";
     Forbidden "forbidden" 403 false "Not permitted",
-        "The credentials do not permit this effect.",
+        "The credentials do not permit this operation.",
         "Use credentials that permit this, or ask for the permission.";
     ForeignOrigin "foreign_origin" 403 false "Origin not allowed",
         "A browser sent the request for a web page of another origin.",
@@ -162,7 +162,7 @@ error_table! {
         "The request conflicts with the current state; the detail says how.",
         "Read the current state before you retry.";
     TooManySiblings "too_many_siblings" 409 false "Too many siblings",
-        "The key has as many concurrent versions as are kept; write with the context of this response to merge them.",
+        "The key has reached the sibling limit; write with the context of this response to merge them.",
         "Read the siblings, merge them, and write the result with the context of this response.";
     KeyDeleted "key_deleted" 409 false "Key deleted",
         "The bucket has delete_wins, and the key was deleted after the read that this write is based on.",
@@ -198,14 +198,14 @@ error_table! {
         "Content-Type or Content-Encoding is not one that this route accepts.",
         "Send the documented Content-Type, and the body without Content-Encoding.";
     ExpectationFailed "expectation_failed" 417 false "Unknown expectation",
-        "Expect knows 100-continue only.",
+        "Only Expect: 100-continue is supported.",
         "Leave out Expect, or send 100-continue.";
     NotOwner "not_owner" 421 true "Not a replica of this key",
         "This node is not in the preference list of the key under its ring; the detail names the ring version.",
         "Fetch the ring again and send the request to a node of the key's preference list; routers do so automatically.";
     WrongNode "wrong_node" 421 true "Wrong node",
         "The message is for another node, whose address this one has now.",
-        "Nothing, if it ends within a minute; else look at the addresses that names lead to.";
+        "Nothing, if it ends within a minute; else check DNS.";
     Unprocessable "unprocessable" 422 false "Invalid content",
         "The body is well-formed but its content is not valid for this route.",
         "Correct the content; the detail says which part.";
@@ -249,7 +249,7 @@ error_table! {
         "The deadline of the request passed before its quorum was reached, or before every queried node responded.",
         "Allow more time with timeout_ms; if the outcome is unknown, repeat with the same idempotency key.";
     VersionNotSupported "version_not_supported" 505 false "HTTP version not supported",
-        "HTTP/1.1 and HTTP/1.0 are spoken here.",
+        "HTTP/1.1 and HTTP/1.0 are supported.",
         "Use HTTP/1.1; HTTP/2 is not supported.";
 }
 

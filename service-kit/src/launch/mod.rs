@@ -129,7 +129,7 @@ impl<C: ServiceConfig> ServiceContext<C> {
         metrics::register_constant(
             &registry,
             "atoll_insecure",
-            "1 if the settings switch authentication off in words.",
+            "1 if the settings explicitly disable authentication.",
             insecure,
         )?;
         let (clock, reload_metrics) = (Clock::system(), ReloadMetrics::register(&registry)?);

@@ -62,7 +62,7 @@ pub fn register_process(registry: &Registry) -> Result<(), MetricsError> {
 
 /// Registers `atoll_build_info`, a constant 1 labelled with service and version.
 pub fn register_build_info(registry: &Registry, service: &str) -> Result<(), MetricsError> {
-    let opts = Opts::new("atoll_build_info", "Constant 1; the labels say what runs here.")
+    let opts = Opts::new("atoll_build_info", "Constant 1; the labels identify the build.")
         .const_label("service", service)
         .const_label("version", env!("CARGO_PKG_VERSION"));
     let gauge = IntGauge::with_opts(opts)?;

@@ -27,7 +27,7 @@ metrics! {
         pub(super) seconds: HistogramVec = "atoll_http_request_seconds",
             "Time from request headers to response headers.", by(&["route", "method"]);
         pub(super) request_bytes: IntCounterVec = "atoll_http_request_bytes_total",
-            "Announced bytes of request bodies.", by(&["route", "method"]);
+            "Declared bytes of request bodies.", by(&["route", "method"]);
         pub(super) response_bytes: IntCounterVec = "atoll_http_response_bytes_total",
             "Bytes of responses of known length.", by(&["route", "method"]);
         pub(super) in_flight: IntGauge = "atoll_http_requests_in_flight",
@@ -38,9 +38,9 @@ metrics! {
         pub(crate) shed: IntCounter = "atoll_admission_shed_total",
             "Requests refused because their pool was full.";
         pub(crate) in_flight: IntGauge = "atoll_admission_in_flight",
-            "Requests of the pool that run now.";
+            "In-flight requests, by admission pool.";
         pub(crate) limit: IntGauge = "atoll_admission_limit",
-            "Requests of the pool that may run at once.";
+            "Concurrency limit of the admission pool.";
     }
 
     pub(crate) struct AddressRateMetrics {
@@ -71,7 +71,7 @@ metrics! {
     /// All reloaded files of a process.
     pub struct ReloadMetrics {
         pub(crate) reloads: IntCounterVec = "atoll_file_reloads_total",
-            "Changed files that were read again.", by(&["file", "result"]);
+            "Reloads of changed files.", by(&["file", "result"]);
         pub(crate) stale: IntGaugeVec = "atoll_file_stale",
             "1 if a file has changed and its new content cannot be used.", by(&["file"]);
     }
@@ -79,7 +79,7 @@ metrics! {
     /// All calls of a process to its peers.
     pub struct PeerMetrics {
         pub(crate) calls: IntCounterVec = "atoll_peer_calls_total",
-            "Calls to peers by how they ended.", by(&["result"]);
+            "Calls to peers by result.", by(&["result"]);
         pub(crate) ok: IntCounter = calls["answered"];
         let durations: Histogram = "atoll_peer_call_seconds",
             "Duration of peer calls that received a response.";
@@ -90,9 +90,9 @@ metrics! {
         pub(crate) retries: IntCounter = "atoll_peer_stale_retries_total",
             "Calls sent again because a pooled connection had closed.";
         pub(crate) pipes: IntCounter = "atoll_peer_pipes_total",
-            "Connections to peers that carry many calls at a time.";
+            "Multiplexed peer connections.";
         pub(crate) lookups: IntCounterVec = "atoll_peer_lookups_total",
-            "Look-ups of the names of peers by how they ended.", by(&["result"]), values(["found", "absent", "unanswered"]);
+            "DNS lookups for peers, by result.", by(&["result"]), values(["found", "absent", "unanswered"]);
     }
 
     pub(crate) struct PeerGateMetrics {
@@ -108,10 +108,10 @@ metrics! {
 
     pub struct RingWatchMetrics {
         pub(crate) polls: IntCounterVec = "atoll_ring_watch_polls_total",
-            "Polls of the ring by how they ended.", by(&["result"]);
+            "Polls of the ring by result.", by(&["result"]);
         pub(crate) version: IntGauge = "atoll_ring_watch_version",
             "Version of the ring that is in use.";
         pub(crate) age_s: IntGauge = "atoll_ring_watch_age_seconds",
-            "Time since the publisher last confirmed the ring, as of the last poll.";
+            "Time since the membership agent last confirmed the ring, as of the last poll.";
     }
 }

@@ -10,7 +10,7 @@ use service_kit::http::error::{ErrorCode, Problem};
 
 const INTRODUCTION: &str = "# Errors
 
-Every refusal of every Atoll process has the media type `application/problem+json` (RFC 9457), at most
+Every error response has the media type `application/problem+json` (RFC 9457), at most
 1 KiB, and one of the codes below. Codes are part of the API: they are never renamed, and never used for
 something else.
 
@@ -31,17 +31,17 @@ something else.
 
 - `code` is for programs, `detail` for people. `type` is the code as a name; it is not an address to fetch,
   and its fragment is the anchor of the code on this page.
-- `outcome` says whether a refused write may have happened: `not_applied` is a promise that nothing was
-  changed and nothing will be, `unknown` that it may be there, in part or in whole, now or later. An answer
+- `outcome` says whether a failed write may have happened: `not_applied` is a promise that nothing was
+  changed and nothing will be, `unknown` that it may be there, in part or in whole, now or later. A status
   below 500 is always `not_applied`.
 - `retryable` says whether the same request may succeed later without change. Outcome and retryability below
-  are those of the code; a single answer may know better.
+  are those of the code; a response may override them.
 - `request_id` is also in the header `X-Request-Id` and in the logs of every process that took part.
-- Refusals that leave in doubt where the next request begins close the connection.
+- Framing errors close the connection.
 
 [Retries](retries.md) says which errors the clients retry, and lists the codes that only clients report.
 
-This page is written from the table in `service-kit/src/http/error.rs`, and a test keeps it in step.
+This page is generated from the table in `service-kit/src/http/error.rs`, and a test keeps it in sync.
 ";
 
 fn document() -> String {

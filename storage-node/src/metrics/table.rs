@@ -69,7 +69,7 @@ metrics! {
 
     pub struct SpaceMetrics {
         pub free_bytes: IntGauge = "atoll_store_free_bytes",
-            "Free bytes on the data disk, excluding the reserve.";
+            "Free bytes on the data disk, excluding reserved space.";
         pub total_bytes: IntGauge = "atoll_store_disk_bytes",
             "Size of the data disk.";
         pub data_bytes: IntGauge = "atoll_store_data_bytes",
@@ -149,7 +149,7 @@ metrics! {
     pub struct PartitionMetrics {
         pub wanted: IntGauge = "atoll_partitions_wanted", "Partitions assigned to this node.";
         pub leftover: IntGauge = "atoll_partitions_leftover",
-            "Released partitions whose data is not fully deleted yet.";
+            "Handed-off partitions whose data is not fully deleted yet.";
         pub page_records: IntCounter = "atoll_page_records_total",
             "Records streamed to other nodes.";
         pub page_bytes: IntCounter = "atoll_page_bytes_total",
@@ -157,7 +157,7 @@ metrics! {
         pub page_unreadable: IntCounter = "atoll_page_unreadable_total",
             "Unreadable records skipped while streaming.";
         pub dropped: IntCounter = "atoll_records_dropped_total",
-            "Records deleted from released partitions.";
+            "Records deleted from handed-off partitions.";
         let orders: IntCounterVec = "atoll_reap_orders_total",
             "Requests to reap a record or truncate its vector clock.", by(&["result"]);
         pub reaped: IntCounter = orders["removed"];
@@ -191,7 +191,7 @@ metrics! {
         pub put: RequestMetrics => RequestMetrics::new(&seconds, "put");
         pub delete: RequestMetrics => RequestMetrics::new(&seconds, "delete");
         let edits: IntCounterVec = "atoll_coordinator_changes_total",
-            "Changes of sets and counters, and touches, that this node coordinated. They also \
+            "CRDT updates and TTL renewals that this node coordinated. They also \
              count as puts.", by(&["kind", "outcome"]);
         pub changes: RequestMetrics<IntCounter> => RequestMetrics::new(&edits, "change");
         pub touches: RequestMetrics<IntCounter> => RequestMetrics::new(&edits, "touch");
@@ -282,7 +282,7 @@ metrics! {
 
     /// Permits for background work.
     pub struct SliceMetrics {
-        pub slices: IntGauge = "atoll_slices", "Current number of background permits.";
+        pub slices: IntGauge = "atoll_slices", "Current concurrency limit for background work, in permits.";
         pub slices_max: IntGauge = "atoll_slices_max",
             "Maximum number of background permits.";
         pub in_use: IntGauge = "atoll_slices_in_use", "Background permits in use.";
@@ -327,7 +327,7 @@ metrics! {
     }
 
     pub struct EpochMetrics {
-        pub epoch: IntGauge = "atoll_actor_epoch", "Epoch in which this node creates versions.";
+        pub epoch: IntGauge = "atoll_actor_epoch", "Epoch of this node's current vector clock entry.";
         pub ended: IntCounter = "atoll_actor_epochs_ended_total",
             "Epochs ended because data was lost or has moved.";
         pub losses: IntCounter = "atoll_actor_losses_total",
