@@ -50,28 +50,28 @@ impl SetAside {
     }
 
     pub(crate) fn run(self, output: Output) -> Done {
-        let removed = match self.node().map_err(|reason| format!("nothing was moved: {reason}")) {
-            Ok(node) => Some(node),
+        let node = match self.node().map_err(|reason| format!("nothing was moved: {reason}")) {
+            Ok(node) => node,
             Err(reason) if self.force => return Err(Failure::new(exit::FAILURE, reason)),
             // The chart runs this before every start, and the agent reports a damaged state itself.
             Err(reason) => {
+                if output.is_json() {
+                    let none = json!({ "removed": null, "set_aside": null, "reason": reason });
+                    output.document(&none)?;
+                }
                 output.note(reason);
-                None
+                return Ok(exit::OK);
             }
         };
-        let aside = removed.map(|node| self.data.join(format!("removed-{node}")));
-        if let Some(aside) = &aside {
-            set_aside(&self.data, aside).map_err(|error| {
-                Failure::new(exit::FAILURE, format!("cannot move to {}: {error}", aside.display()))
-            })?;
-        }
+        let aside = self.data.join(format!("removed-{node}"));
+        let moved = set_aside(&self.data, &aside).map_err(|error| {
+            Failure::new(exit::FAILURE, format!("cannot move to {}: {error}", aside.display()))
+        })?;
         if output.is_json() {
-            output.document(&json!({ "removed": removed, "set_aside": aside }))?;
-        } else if let (Some(node), Some(aside)) = (removed, aside) {
-            output.line(format!(
-                "the data of node {node} was moved to {}, and this host starts as a new node",
-                aside.display()
-            ))?;
+            output.document(&json!({ "removed": node, "set_aside": aside, "moved": moved }))?;
+        } else {
+            let (moved, aside) = (moved.join(", "), aside.display());
+            output.line(format!("moved {moved} to {aside}: this host starts as a new node"))?;
         }
         Ok(exit::OK)
     }
@@ -85,8 +85,15 @@ fn entries(dir: &Path) -> io::Result<Vec<PathBuf>> {
     }
 }
 
-/// Fails if a process has a database in `dir` open. It would go on writing to the moved file.
-fn check_unused(dir: &Path) -> io::Result<()> {
+/// Fails if a process has a database in `dir` open: it would go on writing to the moved file. Also
+/// fails for a link: the new node would silently use another disk.
+fn check_movable(dir: &Path) -> io::Result<()> {
+    if dir.is_symlink() {
+        return Err(io::Error::other(format!(
+            "{} is a symbolic link: empty storage, worker and membership by hand",
+            dir.display()
+        )));
+    }
     for path in entries(dir)?.iter().filter(|path| path.extension() == Some("redb".as_ref())) {
         if let Err(TryLockError::WouldBlock) = File::open(path)?.try_lock() {
             let reason = format!("{} is in use: stop the host first", path.display());
@@ -96,9 +103,11 @@ fn check_unused(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn set_aside(data: &Path, aside: &Path) -> io::Result<()> {
-    OF_THE_NODE.iter().try_for_each(|name| check_unused(&data.join(name)))?;
+/// Returns the names of the directories that it moved.
+fn set_aside(data: &Path, aside: &Path) -> io::Result<Vec<&'static str>> {
+    OF_THE_NODE.iter().try_for_each(|name| check_movable(&data.join(name)))?;
     create_private_dir(aside)?;
+    let mut moved = Vec::new();
     for name in OF_THE_NODE {
         // After an interrupted run, the container's mount has made an empty directory.
         if entries(&data.join(name))?.is_empty() {
@@ -113,13 +122,23 @@ fn set_aside(data: &Path, aside: &Path) -> io::Result<()> {
         std::fs::rename(data.join(name), target)?;
         File::open(aside)?.sync_all()?;
         File::open(data)?.sync_all()?;
+        moved.push(name);
     }
-    Ok(())
+    Ok(moved)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_symbolic_link_is_refused_before_anything_moves() {
+        let data = tempfile::tempdir().unwrap();
+        let aside = data.path().join("removed-1");
+        std::os::unix::fs::symlink("unmounted", data.path().join("worker")).unwrap();
+        let error = set_aside(data.path(), &aside).unwrap_err();
+        assert!(error.to_string().contains("symbolic link") && !aside.exists(), "{error}");
+    }
 
     #[test]
     fn an_open_database_stays_and_a_second_copy_moves_beside_the_first() {
@@ -132,7 +151,7 @@ mod tests {
             let error = set_aside(data.path(), &aside).unwrap_err();
             assert!(error.to_string().contains("is in use") && storage.exists(), "{error}");
             database.unlock().unwrap();
-            set_aside(data.path(), &aside).unwrap();
+            assert_eq!(set_aside(data.path(), &aside).unwrap(), ["storage"]);
             assert!(aside.join(moved).exists() && !storage.exists());
         }
     }
