@@ -2,6 +2,7 @@
 
 use atoll_client::{Client, Stage as Change};
 use clap::Subcommand;
+use dynamo_core::membership::plan::FORCE_REMOVE_WARNING;
 use serde_json::json;
 
 use crate::exit;
@@ -79,6 +80,10 @@ impl Stage {
         if output.is_json() {
             output.document(&answers)?;
         } else {
+            // The plan has the warning too, but not at an older host, and it may never be shown.
+            if changes.iter().any(|change| matches!(change, Change::ForceRemove { .. })) {
+                output.note(FORCE_REMOVE_WARNING);
+            }
             output.note("staged; see `atoll plan`, then `atoll commit`");
         }
         Ok(exit::OK)

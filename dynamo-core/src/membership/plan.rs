@@ -23,6 +23,10 @@ use crate::params::BucketProps;
 use crate::ring::{ClaimViolation, Partitions, Ring, RingDiff, RingVersion};
 use crate::time::WallMs;
 
+/// The consequences of a forced removal.
+pub const FORCE_REMOVE_WARNING: &str =
+    "force-remove is final: shut the host down first; writes that only removed hosts have are lost";
+
 /// Parameters with which a cluster is founded; the same on all nodes before the founding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FoundingParams {
@@ -343,7 +347,8 @@ fn warnings(view: &Membership, after: &Fold, diff: &RingDiff) -> Vec<Note> {
         );
         notes.push(Note::new("zones_short", detail));
     }
-    if diff.spread.zones > 1 && diff.spread.zones < u32::from(after.spacing) {
+    let has_zones = after.members.values().any(|member| member.zone.is_some());
+    if has_zones && diff.spread.zones > 1 && diff.spread.zones < u32::from(after.spacing) {
         let detail = format!("{} zones for {} replicas", diff.spread.zones, after.spacing);
         notes.push(Note::new("few_zones", detail));
     }
@@ -353,9 +358,7 @@ fn warnings(view: &Membership, after: &Fold, diff: &RingDiff) -> Vec<Note> {
         notes.push(Note::new("moves_pending", detail));
     }
     if view.staged().iter().any(|change| matches!(change, StagedChange::ForceRemove { .. })) {
-        let detail = "force-remove is final: shut the host down first; writes that only removed \
-             hosts have are lost";
-        notes.push(Note::new("force_remove", detail));
+        notes.push(Note::new("force_remove", FORCE_REMOVE_WARNING));
     }
     notes
 }

@@ -193,6 +193,15 @@ fn giving_up_the_last_copy_needs_explicit_consent() {
 }
 
 #[test]
+fn zones_are_counted_only_if_a_member_has_one() {
+    let mut view = cluster(2, 2);
+    for (index, warns) in [(0, true), (1, false)] {
+        stage(&mut view, StagedChange::SetZone { node: node(index), zone: None });
+        assert_eq!(codes(&plan_of(&view).warnings).contains(&"few_zones"), warns);
+    }
+}
+
+#[test]
 fn impossible_changes_are_refused_when_staged_or_planned() {
     let mut view = cluster(5, 3);
     let refused =
