@@ -36,7 +36,7 @@ metrics! {
         lag: GaugeVec = "atoll_region_lag_seconds",
             "Age of the oldest write that is being replicated to the region.", by(&["region"]);
         waiting: IntGaugeVec = "atoll_region_waiting",
-            "Keys in the outbox for the region.", by(&["region"]);
+            "Keys in the outbox (replication queue) for the region.", by(&["region"]);
         last_equal: GaugeVec = "atoll_region_last_equal_timestamp_seconds",
             "Time up to which the region has all of this host's data; 0 if not yet confirmed.",
             by(&["region"]);
@@ -48,7 +48,7 @@ metrics! {
             "Lower bound on the region's clock offset: positive if ahead, negative if behind.",
             by(&["region"]);
         secrets_differ: IntGaugeVec = "atoll_region_secrets_differ",
-            "1 if contexts from the region are rejected because its cluster secret differs.",
+            "1 if causal contexts from the region are rejected because its cluster secret differs.",
             by(&["region"]);
         without_quorum: IntGaugeVec = "atoll_region_without_quorum",
             "1 if a bucket cannot be replicated because it has no quorum in the region.",
@@ -147,11 +147,11 @@ metrics! {
         pub examined: IntCounter = "atoll_reap_examined_keys_total",
             "Keys that were old enough to be removed.";
         pub removed: IntCounter = "atoll_reap_removed_keys_total",
-            "Deleted or expired keys reaped on all owners.";
+            "Deleted or expired keys purged on all replicas.";
         pub truncated: IntCounter = "atoll_reap_truncated_keys_total",
             "Keys whose vector clock was truncated.";
         pub postponed: IntCounter = "atoll_reap_postponed_keys_total",
-            "Keys not confirmed safe to reap.";
+            "Keys not confirmed safe to purge.";
         pub retries: IntGauge = "atoll_reap_retry_keys",
             "Keys waiting for another attempt to truncate their vector clocks.";
         pub overdue: IntGauge = "atoll_reap_overdue_seconds",

@@ -51,8 +51,8 @@ pub struct StorageConfig {
     pub data_dir: PathBuf,
     /// `host:port` of the membership agent of this host.
     pub membership: String,
-    /// The secret that all nodes of the cluster share. The keys that sign contexts are derived from
-    /// it.
+    /// The secret that all nodes of the cluster share. The keys that sign causal contexts are
+    /// derived from it.
     pub cluster_secret: Secret,
     /// File with the secret, readable by its owner only.
     pub cluster_secret_file: Option<PathBuf>,

@@ -273,7 +273,7 @@ class Scenario:
         self.say(f"us is lost and forgotten, with the {late} of its last {len(theirs)} writes that came after the cut; eu has its own and all that it has seen")
 
     def rebuild(self) -> None:
-        """Clients come back as soon as the other site has a time for `LAST EQUAL`."""
+        """Clients come back as soon as the other site has a time for `LAST IN SYNC`."""
         self.line.heal()
         self.us.found_anew(PARTITIONS[2])
         self.us.link(self.eu)

@@ -82,7 +82,7 @@ fn print_behind(state: &ClusterAntiEntropy, output: Output) -> std::io::Result<(
     };
     let now = Clock::system().wall();
     output.line(format!("partitions behind {}", state.partitions_behind))?;
-    let mut rows = table(vec!["PARTITION", "LAST EQUAL", "WHY", "REPLICA", "OUT OF SYNC WITH"]);
+    let mut rows = table(vec!["PARTITION", "LAST IN SYNC", "WHY", "REPLICA", "OUT OF SYNC WITH"]);
     for partition in &state.behind {
         let age = |at: WallMs| u64::try_from(now.since(at).as_millis()).unwrap_or(u64::MAX);
         let equal = partition.agreed_at.map(|at| format!("{} ago", human::time(age(at))));

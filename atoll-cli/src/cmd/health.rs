@@ -55,7 +55,7 @@ impl Health {
             let of = |part: u64, whole: u64| format!("{part} of {whole}");
             rows.add_row(vec!["nodes reachable".into(), of(health.nodes_reachable, health.nodes)]);
             rows.add_row(vec![
-                "partitions complete".into(),
+                "fully replicated".into(),
                 of(health.partitions_all_ok, health.partitions),
             ]);
             rows.add_row(vec![

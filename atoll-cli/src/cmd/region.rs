@@ -169,7 +169,7 @@ async fn list(client: &Client, output: Output) -> Done {
         output.line("this cluster has no other region")?;
         return Ok(exit::OK);
     }
-    let mut rows = table(vec!["REGION", "LINK", "LAG", "WAITING", "LAST EQUAL", "DEAD KEPT"]);
+    let mut rows = table(vec!["REGION", "LINK", "LAG", "WAITING", "LAST IN SYNC", "TOMBSTONES"]);
     let links = client.cluster().ring().await?.links;
     let is_forgotten = |of: &RegionStatus| {
         of.cluster.is_none() && links.iter().any(|link| link.forgotten && link.name == of.region)

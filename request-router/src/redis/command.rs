@@ -202,7 +202,7 @@ impl Command {
                 Some("with NX two clients can both succeed, so it is not a lock")
             }
             Self::Key(_, Verb::Add(Addition::Increment(_) | Addition::FieldIncrement(..), _)) => {
-                Some("two clients can get the same number, so it makes no id, lock or exact limit")
+                Some("two clients can get the same number, which breaks IDs, locks and limits")
             }
             Self::Rename { .. } => Some("it copies and then deletes, so both keys can exist"),
             _ => None,

@@ -197,7 +197,7 @@ impl<'r> Session<'r> {
         {
             return Err(Failure::refused(format_args!(
                 "this command is not atomic in Atoll: {race}. Keep locks, limits and caches in a \
-                 real Redis. If the key '{}' is a session, add all before its random id to the \
+                 real Redis. If the key '{}' is a session, add its prefix to the \
                  setting redis.relaxed_prefixes (atoll dev --relaxed-prefix)",
                 escape_echo(key)
             )));

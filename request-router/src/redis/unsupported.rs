@@ -42,7 +42,7 @@ const REFUSED: &[(&str, &str)] = &[
     ("the write quorum is a bucket property", "wait waitaof"),
     ("use FLUSHDB for each database", "flushall"),
     (
-        "the cluster is run with the command atoll, and has settings of its own",
+        "use the atoll CLI and Atoll's own settings",
         "config acl command debug memory object save bgsave bgrewriteaof shutdown slowlog",
     ),
 ];

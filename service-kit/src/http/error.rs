@@ -117,7 +117,7 @@ error_table! {
         "A key has at most 1,024 bytes after percent-decoding.",
         "Use a shorter key, for example a hash of the long one.";
     BadContext "bad_context" 400 false "Invalid causal context",
-        "X-Atoll-Context is not a token that this cluster issued for this bucket and key.",
+        "X-Atoll-Context is not a vector clock that this cluster issued for this bucket and key.",
         "Read the key again and use the context from that response, unchanged and for this key only. Regions need the same cluster secret.";
     ContextVersion "context_version" 400 false "Causal context of another version",
         "X-Atoll-Context was issued by a version of Atoll that this node does not understand.",
@@ -162,14 +162,14 @@ error_table! {
         "The request conflicts with the current state; the detail says how.",
         "Read the current state before you retry.";
     TooManySiblings "too_many_siblings" 409 false "Too many siblings",
-        "The key has reached the sibling limit; write with the context of this response to merge them.",
+        "The key has too many concurrent versions; write with the context of this response to merge them.",
         "Read the siblings, merge them, and write the result with the context of this response.";
     KeyDeleted "key_deleted" 409 false "Key deleted",
         "The bucket has delete_wins, and the key was deleted after the read that this write is based on.",
         "Treat the session as ended. To create the key again, read it and use the new context, or send none.";
     WrongType "wrong_type" 409 false "Wrong type",
         "The write does not fit the type of the object, or of one of its fields.",
-        "Send a change of the type that the detail names, or delete the object or drop the field first.";
+        "Send a CRDT update of the type that the detail names, or delete the object or drop the field first.";
     WrongCluster "wrong_cluster" 409 false "Wrong cluster",
         "The message belongs to another cluster.",
         "Correct the address or the cluster of the configuration: two clusters must not be mixed.";

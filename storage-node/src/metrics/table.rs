@@ -101,7 +101,7 @@ metrics! {
         pub read_failures: IntCounter = "atoll_store_read_failures_total",
             "Failed reads of the file.";
         pub siblings_warned: IntCounter = "atoll_siblings_warned_total",
-            "Keys that reached the sibling warning threshold.";
+            "Keys with many siblings (concurrent versions).";
         pub idempotency_window: IntGauge = "atoll_idempotency_window_seconds",
             "Retention of idempotency keys: 600, or less if their cache is full.";
         pub idempotency_bytes: IntGauge = "atoll_idempotency_bytes",
@@ -159,7 +159,7 @@ metrics! {
         pub dropped: IntCounter = "atoll_records_dropped_total",
             "Records deleted from handed-off partitions.";
         let orders: IntCounterVec = "atoll_reap_orders_total",
-            "Requests to reap a record or truncate its vector clock.", by(&["result"]);
+            "Requests to purge a tombstone or truncate its vector clock.", by(&["result"]);
         pub reaped: IntCounter = orders["removed"];
         pub truncated: IntCounter = orders["truncated"];
         /// Orders refused because the record had changed.
@@ -215,7 +215,7 @@ metrics! {
         pub read_repairs: IntCounter = "atoll_read_repairs_total",
             "Stale replicas repaired after a get.";
         pub read_repairs_skipped: IntCounter = "atoll_read_repairs_skipped_total",
-            "Read repairs skipped because no background permit was free.";
+            "Read repairs skipped because background work was throttled.";
         pub replication_lag_seconds: Histogram = "atoll_replication_lag_seconds",
             "Time from the response to a put until all N replicas had the write.";
     }
