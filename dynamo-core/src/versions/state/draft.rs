@@ -4,7 +4,7 @@
 //! in it, or was removed.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use xxhash_rust::xxh3::xxh3_64;
@@ -145,7 +145,9 @@ impl<'a> Draft<'a> {
             // After a delete, the twins of what it took may still arrive.
             let is_deleted = !life.has_expired(self.now);
             let receipts = if is_deleted { life.receipts } else { Receipts::default() };
-            self.state.life = Life { seen: life.seen, receipts, ..Life::default() };
+            let adds = self.edit().is_some_and(|edit| edit.change.adds());
+            let expiry = if adds { BTreeSet::new() } else { life.expiry };
+            self.state.life = Life { seen: life.seen, receipts, expiry, ..Life::default() };
         }
     }
 
@@ -299,7 +301,10 @@ impl<'a> Draft<'a> {
             }
         }
         format.check_removal(!is_unsure.get())?;
-        if asked.is_some() || command.edit == Some(Edit::Touch) {
+        // An empty CRDT in the first format has no creation time. Its expiry would revive content that
+        // has expired on other replicas.
+        let may_renew = format == Format::Second || life.root.kind().is_some();
+        if (asked.is_some() && may_renew) || command.edit == Some(Edit::Touch) {
             life.expiry = [Mark { stamp, dot, value: asked }].into();
         }
         Ok(())

@@ -189,3 +189,25 @@ fn a_waiting_removal_does_not_repeat_the_hosts_that_its_state_has_seen() {
     assert!((0..bytes.len()).all(|length| form::decode(bytes.slice(..length)).is_err()));
     assert_eq!(form::decode(bytes), Ok(state));
 }
+
+#[test]
+fn a_removal_at_a_stale_replica_revives_nothing_that_has_expired() {
+    for format in Format::ALL {
+        for (has_book, renews) in [(false, false), (false, true), (true, false), (true, true)] {
+            let mut replicas = Replicas { format, ttl_ms: Some(100), ..Replicas::new(Siblings) };
+            replicas.change(0, &json!({"add": ["book"]})).unwrap();
+            if has_book {
+                replicas.heal();
+            }
+            replicas.ttl_ms = renews.then_some(100);
+            replicas.change(0, &json!({"add": ["pen"]})).unwrap();
+            replicas.now.0 += 200;
+            replicas.ttl_ms = Some(100);
+            replicas.change(1, &json!({"remove": ["book"]})).unwrap();
+            replicas.heal();
+            assert_eq!(replicas.read(2), None, "{format:?}, {has_book}, {renews}");
+            replicas.change(1, &json!({"add": ["ink"]})).unwrap();
+            assert_eq!(replicas.read(1), Some(json!(["ink"])));
+        }
+    }
+}
