@@ -236,7 +236,9 @@ impl Run {
 
     fn measure_counters(&mut self) {
         let views = self.objects.iter().filter(|object| object.kind == Kind::Views);
-        let replicas = views.flat_map(|object| self.world.regions[0].replicas(&object.key));
+        // One region alone may lack most increments, after a restore or while its link is down.
+        let regions = || self.world.regions.iter();
+        let replicas = views.flat_map(|map| regions().flat_map(|region| region.replicas(&map.key)));
         self.report.weekly_bytes.extend(replicas.map(|record| record.payload_bytes()).max());
     }
 
