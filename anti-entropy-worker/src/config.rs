@@ -33,7 +33,7 @@ pub struct WorkerConfig {
     pub metrics_listen: String,
     /// Directory for transfer progress. No other process may use it.
     pub data_dir: PathBuf,
-    /// `host:port` of the membership agent of this host.
+    /// `host:port` of this host's membership (gossip) agent.
     pub membership: String,
     /// `host:port` of the storage node of this host.
     pub storage: String,

@@ -108,7 +108,7 @@ metrics! {
         pub running: IntGauge = "atoll_anti_entropy_rounds_running", "Repair sessions in progress.";
         pub partners: IntGauge = "atoll_anti_entropy_partners", "Peers that share partitions.";
         pub agreed_age: GaugeVec = "atoll_anti_entropy_agreed_age_seconds",
-            "Seconds since all shared partitions were last in sync; -1 if never.", by(&["peer"]);
+            "Seconds since all shared partitions (token ranges) were last in sync; -1 if never.", by(&["peer"]);
         pub lag: Gauge = "atoll_anti_entropy_lag_seconds",
             "Upper bound on replica staleness: seconds since every partition was in sync with \
              every other owner that holds it; -1 before the first full round.", starts_at(-1.0);

@@ -49,7 +49,7 @@ pub struct AdvertiseConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct FoundingConfig {
-    /// Number of partitions for the life of the cluster: a power of two.
+    /// Number of partitions (token ranges), fixed at bootstrap: a power of two.
     pub partitions: u32,
     /// Default replication factor. This many replicas are placed on distinct nodes and zones.
     pub spacing: u8,

@@ -28,7 +28,7 @@ metrics! {
             "Partitions with copies on too few nodes or zones, and nodes whose share does not fit \
              their weight.", by(&["kind"]);
         pub partitions_pending: IntGauge = "atoll_membership_partitions_pending",
-            "Partitions with an owner that does not hold the data yet.";
+            "Token ranges with a replica that does not have the data yet.";
         pub staged: IntGauge = "atoll_membership_staged_changes", "Staged membership changes.";
         pub cluster_version: IntGauge = "atoll_membership_cluster_version",
             "The cluster version, which decides the formats that are written.";
@@ -47,7 +47,7 @@ metrics! {
             "Gossip messages rejected entirely, by reason.",
             by(&["reason"]), values(GOSSIP_CODES.map(ErrorCode::as_str));
         pub refused_parts: IntCounter = "atoll_membership_gossip_refused_parts_total",
-            "Events, states and registers in gossip that were invalid.";
+            "Invalid gossip entries.";
         /// Replays and normal overlap cause them.
         pub known_parts: IntCounter = "atoll_membership_gossip_known_parts_total",
             "Duplicate or outdated gossip entries.";

@@ -34,7 +34,7 @@ pub struct RouterConfig {
     pub listen: String,
     /// `address:port` of metrics and health.
     pub metrics_listen: String,
-    /// `host:port` of the membership agent of this host.
+    /// `host:port` of this host's membership (gossip) agent.
     pub membership: String,
     /// Directory for the last ring seen; without one a restart needs the membership agent.
     pub data_dir: Option<PathBuf>,

@@ -49,7 +49,7 @@ pub struct StorageConfig {
     pub metrics_listen: String,
     /// Data directory. No other process may use it.
     pub data_dir: PathBuf,
-    /// `host:port` of the membership agent of this host.
+    /// `host:port` of this host's membership (gossip) agent.
     pub membership: String,
     /// The secret that all nodes of the cluster share. The keys that sign causal contexts are
     /// derived from it.

@@ -145,7 +145,7 @@ error_table! {
         "List the page's origin in the setting allowed_origins of the routers.";
     NotFound "not_found" 404 false "Not found",
         "There is no such object, or nothing else with this name.",
-        "An object that is not there can be put; check the name of anything else.";
+        "Check the name, or create the object.";
     UnknownRoute "unknown_route" 404 false "No such route",
         "This process has no such route.",
         "Check path and port: objects are at /v1/kv/{bucket}/{key} of a router, port 7700 by default.";
@@ -192,7 +192,7 @@ error_table! {
         "The body is larger than this route accepts.",
         "Send a smaller body; split large values.";
     UriTooLong "uri_too_long" 414 false "Request line too long",
-        "The request line is larger than a whole request head may be.",
+        "The request line exceeds the header size limit.",
         "Shorten path and query.";
     UnsupportedMediaType "unsupported_media_type" 415 false "Unsupported media type",
         "Content-Type or Content-Encoding is not one that this route accepts.",
@@ -201,8 +201,8 @@ error_table! {
         "Only Expect: 100-continue is supported.",
         "Leave out Expect, or send 100-continue.";
     NotOwner "not_owner" 421 true "Not a replica of this key",
-        "This node is not in the preference list of the key under its ring; the detail names the ring version.",
-        "Fetch the ring again and send the request to a node of the key's preference list; routers do so automatically.";
+        "This node is not a replica of the key under its ring; the detail names the ring version.",
+        "Fetch the ring again and send the request to a replica of the key; routers do so automatically.";
     WrongNode "wrong_node" 421 true "Wrong node",
         "The message is for another node, whose address this one has now.",
         "Nothing, if it ends within a minute; else check DNS.";
@@ -231,7 +231,7 @@ error_table! {
         "Fewer replicas responded than the request asked for; required and got give the counts.",
         "Try again, or ask for fewer replicas; if the outcome is unknown, repeat with the same idempotency key.";
     AbsenceUnconfirmed "absence_unconfirmed" 503 true "Absence not confirmed",
-        "The key was not found, but too few primaries responded to confirm that it does not exist.",
+        "The key was not found, but too few natural replicas responded to confirm that it does not exist.",
         "Try again, or accept an unconfirmed result with notfound_ok.";
     Overloaded "overloaded" 503 true "Overloaded",
         "The node sheds load; Retry-After says when to try again.",

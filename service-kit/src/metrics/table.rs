@@ -63,7 +63,7 @@ metrics! {
 
     pub(crate) struct CertificateMetrics {
         pub(crate) expires: IntGauge = "atoll_tls_certificate_expires_timestamp_seconds",
-            "When the certificate in use, or one between it and its CA, expires.";
+            "Earliest expiry of the certificate and its intermediates.";
         pub(crate) lifetime: IntGauge = "atoll_tls_certificate_lifetime_seconds",
             "Validity period of the certificate that expires first.";
     }

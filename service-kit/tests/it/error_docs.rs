@@ -32,7 +32,7 @@ something else.
 - `code` is for programs, `detail` for people. `type` is the code as a name; it is not an address to fetch,
   and its fragment is the anchor of the code on this page.
 - `outcome` says whether a failed write may have happened: `not_applied` is a promise that nothing was
-  changed and nothing will be, `unknown` that it may be there, in part or in whole, now or later. A status
+  changed and nothing will be. `unknown` means that it may have reached replicas, or still may. A status
   below 500 is always `not_applied`.
 - `retryable` says whether the same request may succeed later without change. Outcome and retryability below
   are those of the code; a response may override them.

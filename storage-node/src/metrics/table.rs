@@ -37,7 +37,7 @@ metrics! {
         pub commit_seconds: Histogram = "atoll_store_commit_seconds",
             "Duration of a group commit, including fsync.";
         pub checkpoint_wait_seconds: Histogram = "atoll_store_checkpoint_wait_seconds",
-            "Time that a commit stalled waiting for a checkpoint.";
+            "Time that a commit stalled waiting for a checkpoint (memtable flush).";
         pub batch_jobs: Histogram = "atoll_store_batch_jobs",
             "Writes per group commit.", buckets(&COUNT_BUCKETS);
         pub queue_wait_seconds: Histogram = "atoll_store_queue_wait_seconds",
@@ -201,9 +201,9 @@ metrics! {
         pub versions_per_read: Histogram = "atoll_versions_per_read",
             "Live versions that a get returned.", buckets(&COUNT_BUCKETS);
         pub fallbacks_used: IntCounter = "atoll_fallbacks_used_total",
-            "Requests in which a fallback substituted for a primary.";
+            "Requests in which another node substituted for a replica (sloppy quorum).";
         pub hints_sent: IntCounter = "atoll_hints_sent_total",
-            "Replicas handed to a fallback as a hint.";
+            "Writes sent to a substitute node as hints.";
         pub replayed: IntCounter = "atoll_puts_replayed_total",
             "Retries of puts that had been applied before.";
         pub repeated: IntCounter = "atoll_puts_repeated_total",
