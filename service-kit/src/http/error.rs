@@ -132,8 +132,8 @@ error_table! {
         "The body does not have the digest that the request announced; nothing was stored.",
         "Compute the digest over the bytes that are sent and send them again; look for what changes them on the way.";
     BadFrame "bad_frame" 400 false "Invalid peer frame",
-        "A message between processes does not have the documented frame.",
-        "Check that both processes run compatible versions; only Atoll sends frames.";
+        "An internode message is malformed.",
+        "Check that both processes run compatible versions; only Atoll sends such messages.";
     Unauthorized "unauthorized" 401 false "Credentials required",
         "Credentials are missing, unknown, expired or revoked.",
         "Send a valid API key: Authorization: Bearer atoll_…; docs/security.md says how keys are made.";
@@ -144,7 +144,7 @@ error_table! {
         "A browser sent the request for a web page of another origin.",
         "List the page's origin in the setting allowed_origins of the routers.";
     NotFound "not_found" 404 false "Not found",
-        "There is no such object, or nothing else with this name.",
+        "The object or resource does not exist.",
         "Check the name, or create the object.";
     UnknownRoute "unknown_route" 404 false "No such route",
         "This process has no such route.",
@@ -177,7 +177,7 @@ error_table! {
         "A newer process has taken over this node ID; the older one is refused.",
         "Stop the older process: two of them run with the same node id.";
     StalePlan "stale_plan" 412 false "Plan out of date",
-        "The membership changed since the plan was made; look at the new plan first.",
+        "The membership changed since the plan (the preview of topology changes) was made.",
         "Look at the new plan and commit that one by its hash.";
     ClockSkew "clock_skew" 409 true "Clocks too far apart",
         "A timestamp of the message is more than a minute off this node's clock.",
@@ -204,7 +204,7 @@ error_table! {
         "This node is not a replica of the key under its ring; the detail names the ring version.",
         "Fetch the ring again and send the request to a replica of the key; routers do so automatically.";
     WrongNode "wrong_node" 421 true "Wrong node",
-        "The message is for another node, whose address this one has now.",
+        "The message is for a node that previously had this address.",
         "Nothing, if it ends within a minute; else check DNS.";
     Unprocessable "unprocessable" 422 false "Invalid content",
         "The body is well-formed but its content is not valid for this route.",
@@ -214,7 +214,7 @@ error_table! {
         "Use a new idempotency key for every new request.";
     ProtocolVersion "protocol_version" 426 false "Protocol version not supported",
         "The peer speaks a protocol version outside the stated range.",
-        "Upgrade the older of both processes.";
+        "Upgrade the older of the two processes.";
     TooManyRequests "too_many_requests" 429 true "Too many requests",
         "The caller is over its own limit; Retry-After says when to try again.",
         "Wait as long as Retry-After says; send less.";
