@@ -202,3 +202,34 @@ def test_sessions(proxied: Proxied) -> None:
                 reply = proxied.door.redis("proxy", "GET", "session")
                 assert reply == Reply("$", value.encode()), f"{value}: {reply}"
             proxied.dev(remedy, fault[1])
+
+
+@contextlib.contextmanager
+def without_quorum(proxied: Proxied):
+    """Kills two of the three storage nodes."""
+    for host in "23":
+        proxied.dev("stop", host, "--service", "storage-node", "--kill")
+    try:
+        yield
+    finally:
+        proxied.dev("start", "2")
+        proxied.start("3")
+
+
+def test_outcome_covers_all_attempts(proxied: Proxied) -> None:
+    """The first attempt reaches one replica. The proxy's retries are rejected before they write anything."""
+    paths = [f"/v1/kv/{proxied.bucket}/partial-{number}" for number in range(6)]
+    with without_quorum(proxied):
+        outcomes = {path: json.loads(proxied.ask("PUT", path, b"v").body)["outcome"] for path in paths}
+    stored = [path for path in paths if proxied.ask("GET", f"{path}?r=all").status == 200]
+    assert {outcomes[path] for path in stored} == {"unknown"}, (stored, outcomes)
+
+
+def test_region_failover(proxied: Proxied) -> None:
+    """A client with fallback endpoints receives the response that makes it fail over."""
+    def put() -> Response:
+        return proxied.ask("PUT", f"/v1/kv/{proxied.bucket}/elsewhere", b"v", X_Atoll_Require_Serving="region")
+
+    until("the region serves", 30, lambda: put().status == 204)
+    with without_quorum(proxied):
+        until("the region reports the outage", 30, lambda: "x-atoll-not-serving" in (response := put()).headers and b'"not_applied"' in response.body)

@@ -33,6 +33,8 @@ pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// have reached another coordinator. Also set on a first attempt that may be a client's own retry
 /// ([`crate::versions::repetition::WriteShape::is_harmful_twice`]).
 pub const REPEATED: &str = "x-atoll-repeated";
+/// Set on all requests by a proxy that retries writes, and returns only the last response.
+pub const PROXY_RETRIES: &str = "x-atoll-proxy-retries";
 /// Between processes: the time at which the sender got the request, as milliseconds of its wall
 /// clock. A put that was long on its way may have been repeated elsewhere.
 pub const SENT: &str = "x-atoll-sent";

@@ -5,7 +5,8 @@
 //!
 //! Not here: the text of a single refusal, and its form on the wire ([`Problem`]).
 
-use http::StatusCode;
+use dynamo_core::wire::headers::PROXY_RETRIES;
+use http::{HeaderMap, HeaderName, StatusCode};
 use serde::{Deserialize, Serialize};
 
 pub use super::problem::{Problem, ReplicaResult, escape_echo};
@@ -28,6 +29,13 @@ impl Outcome {
             Self::Unknown => "unknown",
         }
     }
+}
+
+/// True if a proxy may have made an earlier attempt of this request. A write that fails with a 5xx
+/// then has the outcome [`Outcome::Unknown`], because the client sees only the last response.
+pub fn is_behind_retrying_proxy(headers: &HeaderMap) -> bool {
+    let value = headers.get(const { HeaderName::from_static(PROXY_RETRIES) });
+    value.is_some_and(|value| value != "false")
 }
 
 macro_rules! error_table {

@@ -28,7 +28,7 @@ use tracing::Span;
 use super::activity::Activity;
 use super::body::discard;
 use super::connection::AnswerBody;
-use super::error::{ErrorCode, Problem};
+use super::error::{ErrorCode, Outcome, Problem, is_behind_retrying_proxy};
 use super::framing::Fault;
 use super::origins::Origins;
 use super::problem::ResponseProblem;
@@ -72,6 +72,7 @@ impl ConnectionContext {
         let (mut parts, incoming) = request.into_parts();
         let id = RequestId::accept_or_mint(&parts.headers);
         let listed = self.origins.listed(&parts.headers);
+        let is_in_doubt = !parts.method.is_safe() && is_behind_retrying_proxy(&parts.headers);
         let mut response = match self.prepare(&mut parts, incoming, fault).await {
             Ok(_) if opened.is_some() => {
                 let mut agreed = StatusCode::SWITCHING_PROTOCOLS.into_response();
@@ -87,7 +88,7 @@ impl ConnectionContext {
             },
             Err(problem) => self.way.refusal(problem),
         };
-        finish(&mut response, &id);
+        finish(&mut response, &id, is_in_doubt);
         self.origins.share(listed, response.headers_mut());
         let requests = self.requests.fetch_add(1, Ordering::Relaxed) + 1;
         if requests >= self.requests_max || self.activity.is_ending() {
@@ -180,7 +181,7 @@ impl pipe::Answer for Way {
             Ok(()) => self.route(parts, body, &id).await,
             Err(problem) => self.refusal(problem),
         };
-        finish(&mut response, &id);
+        finish(&mut response, &id, false);
         response
     }
 
@@ -194,12 +195,18 @@ fn takes_body(method: &Method) -> bool {
     !matches!(*method, Method::GET | Method::HEAD | Method::DELETE | Method::OPTIONS)
 }
 
-/// Adds the request id to the response, also inside a problem.
-fn finish(response: &mut Response, id: &RequestId) {
-    if let Some(ResponseProblem(problem)) = response.extensions_mut().remove::<ResponseProblem>()
-        && problem.known_request_id().is_none()
-    {
-        let json = Problem::clone(&problem).request_id(id.as_str()).to_json();
+/// Adds the request id to the response, also inside a problem. `is_in_doubt` if an earlier attempt
+/// may have applied the write.
+fn finish(response: &mut Response, id: &RequestId, is_in_doubt: bool) {
+    if let Some(ResponseProblem(problem)) = response.extensions_mut().remove::<ResponseProblem>() {
+        let mut problem = Arc::unwrap_or_clone(problem);
+        if problem.known_request_id().is_none() {
+            problem = problem.request_id(id.as_str());
+        }
+        if is_in_doubt {
+            problem = problem.outcome(Outcome::Unknown);
+        }
+        let json = problem.to_json();
         response.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(json.len()));
         *response.body_mut() = Body::from(json);
     }

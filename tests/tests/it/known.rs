@@ -28,3 +28,16 @@ fn bulk_deletes_are_audited_in_every_client_mode() {
     assert!(logs.contains("bulk delete in routed"), "{logs}");
     assert!(logs.contains("bulk delete in direct"), "direct-deletes-not-audited");
 }
+
+#[test]
+#[should_panic(expected = "proxy-hides-earlier-attempt")]
+fn a_rejected_retry_of_a_proxy_is_in_doubt() {
+    let cluster = scene(1);
+    let session = cluster.object(1, "b/session");
+    let headers = [("idempotency-key", "renewal"), ("x-atoll-proxy-retries", "true")];
+    let attempt = || cluster.http.call("PATCH", &format!("{session}?ttl_s=3600"), &headers, b"");
+    assert_eq!(cluster.http.call("POST", &session, &[], br#"{"increment":1}"#).status, 204);
+    assert_eq!(attempt().status, 204, "the response that the proxy loses");
+    assert_eq!(cluster.http.call("DELETE", &session, &[], b"").status, 204);
+    assert!(!attempt().text().contains("not_applied"), "proxy-hides-earlier-attempt");
+}

@@ -22,6 +22,7 @@ mod load;
 mod modes;
 mod operations;
 mod operators;
+mod proxy;
 mod redis;
 mod regions;
 mod restart;

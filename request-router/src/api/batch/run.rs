@@ -15,7 +15,7 @@ use http::StatusCode;
 use service_kit::auth::address_rate::CountedAddress;
 use service_kit::auth::api_keys::Admitted;
 use service_kit::http::body::ByteReservation;
-use service_kit::http::error::{ErrorCode, Outcome, Problem};
+use service_kit::http::error::{ErrorCode, Outcome, Problem, is_behind_retrying_proxy};
 use tokio::task::{JoinError, JoinSet};
 use tracing::{Instrument, Span};
 
@@ -178,7 +178,7 @@ impl Batch {
                 }
                 Err(problem) => {
                     self.writes_left -= usize::from(is_write);
-                    self.place(index, self.shared.refused(problem.into()));
+                    self.place(index, self.shared.refused(problem.into(), is_write));
                 }
             }
         }
@@ -217,7 +217,7 @@ impl Batch {
             let is_waiting = self.waiting.iter().any(|waiting| waiting.index == index);
             if !is_waiting && self.lines[index - self.sent].is_none() {
                 let problem = Problem::new(ErrorCode::Internal, "the server failed unexpectedly");
-                self.place(index, self.shared.refused(problem.into()));
+                self.place(index, self.shared.refused(problem.into(), true));
             }
         }
     }
@@ -306,14 +306,18 @@ impl BatchContext {
             text.as_ref().map_or_else(|refused| refused.problem.status(), |_| StatusCode::OK);
         let took = self.app.clock.mono().since(began);
         self.app.metrics.batch.answered(operation, took, status);
-        let line = text.map_or_else(|refused| self.refused(refused), |text| Line { text, memory });
+        let line = text
+            .map_or_else(|refused| self.refused(refused, !is_get), |text| Line { text, memory });
         if is_get { Progress::Read(line) } else { Progress::Written(line) }
     }
 
     /// The line of an item that was refused.
-    fn refused(&self, refused: Refused) -> Line {
+    fn refused(&self, refused: Refused, may_write: bool) -> Line {
         self.app.metrics.refused(&refused.problem);
-        let problem = self.call().problem(refused);
+        let mut problem = self.call().problem(refused);
+        if may_write && is_behind_retrying_proxy(self.call().headers()) {
+            problem = problem.outcome(Outcome::Unknown);
+        }
         Line { text: answer::refused(&problem), memory: None }
     }
 }

@@ -1,0 +1,32 @@
+//! Outcomes behind a proxy that retries. `tests/deploy/test_proxies.py` runs real proxies.
+
+use std::time::Duration;
+
+use tests::harness::{Service, eventually};
+
+use crate::scene::scene;
+
+#[test]
+fn only_failed_writes_are_in_doubt_behind_a_retrying_proxy() {
+    let mut cluster = scene(1);
+    cluster.kill(1, Service::Storage);
+    for (method, path, body, expected) in [
+        ("PUT", "kv/b/k", "v", "unknown"),
+        ("DELETE", "kv/b/k", "", "unknown"),
+        ("POST", "batch", r#"{"op":"put","bucket":"b","key":"k","value":"v"}"#, "unknown"),
+        ("POST", "batch", r#"{"op":"get","bucket":"b","key":"k"}"#, "not_applied"),
+        ("GET", "kv/b/k", "", "not_applied"),
+        ("PUT", "kv/b/k?w=none", "v", "not_applied"),
+    ] {
+        let url = format!("{}/v1/{path}", cluster.router(1));
+        let reports = |retries, outcome| {
+            let headers = [("x-atoll-proxy-retries", retries)];
+            let response = cluster.http.call(method, &url, &headers, body.as_bytes());
+            response.text().contains(&format!(r#""outcome":"{outcome}""#))
+        };
+        eventually("a single attempt is rejected", Duration::from_secs(60), || {
+            reports("false", "not_applied")
+        });
+        assert!(reports("true", expected), "{method} {path} {body}");
+    }
+}
