@@ -31,7 +31,7 @@ metrics! {
     pub struct RegionMetrics {
         up: IntGaugeVec = "atoll_region_up", "1 if the link with the region is up.", by(&["region"]);
         recovering: IntGaugeVec = "atoll_region_recovering",
-            "1 while this host refuses a replicated bucket until it has synced with the region.",
+            "1 while this host rejects requests for a replicated bucket until it has synced with the region.",
             by(&["region"]);
         lag: GaugeVec = "atoll_region_lag_seconds",
             "Age of the oldest write that is being replicated to the region.", by(&["region"]);
@@ -48,7 +48,7 @@ metrics! {
             "Lower bound on the region's clock offset: positive if ahead, negative if behind.",
             by(&["region"]);
         secrets_differ: IntGaugeVec = "atoll_region_secrets_differ",
-            "1 if causal contexts from the region are rejected because its cluster secret differs.",
+            "1 if causal contexts from the region are rejected because its signing key (cluster secret) differs.",
             by(&["region"]);
         without_quorum: IntGaugeVec = "atoll_region_without_quorum",
             "1 if a bucket cannot be replicated because it has no quorum in the region.",
@@ -102,7 +102,7 @@ metrics! {
         pulled: IntCounter = repaired["pulled"];
         pushed: IntCounter = repaired["pushed"];
         let bytes: IntCounterVec = "atoll_anti_entropy_record_bytes_total",
-            "Bytes of records moved by anti-entropy, by direction.", by(&["direction"]);
+            "Bytes of objects moved by anti-entropy, by direction.", by(&["direction"]);
         bytes_pulled: IntCounter = bytes["pulled"];
         bytes_pushed: IntCounter = bytes["pushed"];
         pub running: IntGauge = "atoll_anti_entropy_rounds_running", "Repair sessions in progress.";
@@ -111,7 +111,7 @@ metrics! {
             "Seconds since all shared partitions (token ranges) were last in sync; -1 if never.", by(&["peer"]);
         pub lag: Gauge = "atoll_anti_entropy_lag_seconds",
             "Upper bound on replica staleness: seconds since every partition was in sync with \
-             every other owner that holds it; -1 before the first full round.", starts_at(-1.0);
+             every other complete replica; -1 before the first full round.", starts_at(-1.0);
         pub keys_behind: IntGauge = "atoll_anti_entropy_keys_behind",
             "Keys still out of sync after the latest repair sessions.";
         pub partitions_behind: IntGauge = "atoll_anti_entropy_partitions_behind",

@@ -29,7 +29,7 @@ metrics! {
              their weight.", by(&["kind"]);
         pub partitions_pending: IntGauge = "atoll_membership_partitions_pending",
             "Token ranges with a replica that does not have the data yet.";
-        pub staged: IntGauge = "atoll_membership_staged_changes", "Staged membership changes.";
+        pub staged: IntGauge = "atoll_membership_staged_changes", "Membership changes that are staged but not committed.";
         pub cluster_version: IntGauge = "atoll_membership_cluster_version",
             "The cluster version, which decides the formats that are written.";
         pub upgrade_unfinalized: IntGauge = "atoll_membership_upgrade_unfinalized",

@@ -13,7 +13,7 @@ use service_kit::metrics::{COUNT_BUCKETS, SIZE_BUCKETS};
 metrics! {
     pub struct RouterMetrics {
         pub forwards: IntCounter = "atoll_router_forwards_total",
-            "Object requests that were forwarded to a coordinator; each is forwarded once.";
+            "Object requests that were forwarded to a coordinator; retries are not counted.";
         pub retries: IntCounter = "atoll_router_retries_total",
             "Retries at another coordinator after a failure.";
         pub hedges: IntCounter = "atoll_router_hedges_total",

@@ -42,8 +42,7 @@ pub(super) struct Problem {
     /// One sentence for people.
     detail: String,
     /// `unknown` if a refused write may have been applied, otherwise `not_applied`. A response
-    /// below
-    /// 500 is always `not_applied`.
+    /// below 500 is always `not_applied`.
     outcome: String,
     /// True if the same request may succeed later.
     retryable: bool,

@@ -38,7 +38,7 @@ metrics! {
         pub(crate) shed: IntCounter = "atoll_admission_shed_total",
             "Requests refused because their pool was full.";
         pub(crate) in_flight: IntGauge = "atoll_admission_in_flight",
-            "In-flight requests, by admission pool.";
+            "In-flight requests, by concurrency limiter.";
         pub(crate) limit: IntGauge = "atoll_admission_limit",
             "Concurrency limit of the admission pool.";
     }

@@ -97,7 +97,7 @@ metrics! {
             "Writes not queued because the outbox was full. Anti-entropy replicates them to the \
              other regions.";
         pub corrupt_keys: IntGauge = "atoll_corrupt_keys",
-            "Keys whose record is unreadable and not repaired yet.";
+            "Keys whose stored data is unreadable and not repaired yet.";
         pub read_failures: IntCounter = "atoll_store_read_failures_total",
             "Failed reads of the file.";
         pub siblings_warned: IntCounter = "atoll_siblings_warned_total",
@@ -116,9 +116,9 @@ metrics! {
         pub built: IntGauge = "atoll_tree_built",
             "1 if the Merkle tree is complete, 0 while it is being built.";
         pub log_entries: IntGauge = "atoll_tree_log_entries",
-            "Merkle tree log entries not yet merged into its blocks.";
+            "Pending updates not yet flushed into the stored Merkle tree.";
         pub folds: IntCounter = "atoll_tree_folds_total",
-            "Merges of the Merkle tree log into its blocks.";
+            "Flushes of pending updates into the stored Merkle tree.";
         pub scrubbed_leaves: IntCounter = "atoll_scrub_leaves_total",
             "Merkle tree leaves verified against their records.";
         pub scrubbed_records: IntCounter = "atoll_scrub_records_total",
@@ -327,9 +327,9 @@ metrics! {
     }
 
     pub struct EpochMetrics {
-        pub epoch: IntGauge = "atoll_actor_epoch", "Epoch of this node's current vector clock entry.";
+        pub epoch: IntGauge = "atoll_actor_epoch", "Generation number (actor epoch) of this node's current vector clock entry.";
         pub ended: IntCounter = "atoll_actor_epochs_ended_total",
-            "Epochs ended because data was lost or has moved.";
+            "Times that this node started a new vector clock entry, because data was lost or has moved.";
         pub losses: IntCounter = "atoll_actor_losses_total",
             "Times that data of this node was found missing or unreadable.";
     }
