@@ -77,6 +77,8 @@ known_issues! {
     RemovedHostUndoesDelete = "removed-host-undoes-delete",
     /// A restarted process trusts cached pages that a failed fsync never wrote.
     CrashAfterFailedFsync = "crash-after-failed-fsync",
+    /// A partitioned host changes a CRDT that has expired by a TTL which it has not received.
+    ChangeMissesExpiry = "change-misses-expiry",
     /// A proxy's retry is rejected as `not_applied`, although its first attempt was applied.
     ProxyHidesEarlierAttempt = "proxy-hides-earlier-attempt",
     /// Bulk deletes that bypass the routers leave no audit entry.

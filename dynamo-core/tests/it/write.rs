@@ -179,7 +179,7 @@ impl Run {
 }
 
 #[test]
-fn a_write_asks_first_only_if_another_attempt_may_have_been_applied() {
+fn a_write_asks_for_another_attempt_only_if_one_may_have_been_applied() {
     let (first, ask) = (Attempt::default(), "ask Repetition");
     let named = Attempt { is_named: true, ..first };
     let rows = [
@@ -189,7 +189,7 @@ fn a_write_asks_first_only_if_another_attempt_may_have_been_applied() {
         (value(), Attempt { sent: Some(WallMs(WALL.0 - 60_000)), ..first }, Siblings, ask),
         (value(), named, Siblings, "put"),
         (value(), named, Lww, ask),
-        (change(r#"{"increment":1}"#), first, Siblings, "put"),
+        (change(r#"{"increment":1}"#), first, Siblings, "ask Expiry"),
         (change(r#"{"increment":1}"#), named, Siblings, ask),
     ];
     for (action, attempt, rule, effect) in rows {
@@ -257,6 +257,7 @@ fn a_change_that_the_local_record_refuses_is_tried_once_more() {
         refused(PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Edit(EditRefusal::Plain))))
     };
     Run::start(write(change(r#"{"increment":1}"#)), Siblings)
+        .then("ask Expiry", nothing_found())
         .then("put", misfit())
         .then("ask Misfit", nothing_found())
         .then("put", misfit())
@@ -326,4 +327,22 @@ fn a_coordinator_that_missed_a_winning_delete_fetches_it_and_writes_after_it() {
     again().then("put again", stored(false)).is("ok");
     let stale = PutFailureKind::Local(LocalFailure::Refused(EditRefusal::Deleted.into()));
     again().then("put again", refused(stale)).is("ok");
+}
+
+#[test]
+fn a_change_learns_the_expiry_from_its_quorum() {
+    let context = Some(context_of(&minted(1).record));
+    for (json, context) in [(r#"{"add":["a"]}"#, None), (r#"{"remove":["a"]}"#, context)] {
+        let start = |w| {
+            let mut own = Own { record: minted(1).record, ..Own::default() };
+            own.cache.expire(Mono(0));
+            let write = Write { context: context.clone(), ..write(change(json)) };
+            Run::start_at(write, Siblings, w, own)
+        };
+        start(1).is("put");
+        start(2)
+            .then("ask Expiry", WriteEvent::CatchUp(minted(2).record, Vec::new()))
+            .then("merge", WriteEvent::Merge(Ok(())))
+            .is("put");
+    }
 }

@@ -218,7 +218,7 @@ error_table! {
         "The body is well-formed but its content is not valid for this route.",
         "Correct the content; the detail says which part.";
     IdempotencyMismatch "idempotency_mismatch" 422 false "Idempotency key reused",
-        "The idempotency key was used before with another request.",
+        "The idempotency key was used before for another value or CRDT update.",
         "Use a new idempotency key for every new request.";
     ProtocolVersion "protocol_version" 426 false "Protocol version not supported",
         "The peer speaks a protocol version outside the stated range.",

@@ -8,7 +8,7 @@ use crate::scene::scene;
 
 #[test]
 fn only_failed_writes_are_in_doubt_behind_a_retrying_proxy() {
-    let mut cluster = scene(1);
+    let cluster = scene(1);
     cluster.kill(1, Service::Storage);
     for (method, path, body, expected) in [
         ("PUT", "kv/b/k", "v", "unknown"),

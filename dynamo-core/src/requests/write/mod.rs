@@ -10,6 +10,7 @@
 //! | ask for an earlier attempt | another attempt may have been applied ([`super::quorum::catch_up`]) |
 //! | check the condition | the write has one ([`crate::versions::conditions`]) |
 //! | read first | the effect depends on the stored value ([`crate::versions::blind_delete`], [`crate::versions::edit`]) |
+//! | ask for the expiry | a change with `w` above 1 has not yet asked or read |
 //! | look for a delete | with `delete_wins`: the put might miss it, or has lost ([`crate::versions::generation`]) |
 //! | put | always ([`super::quorum::PutOp`]) |
 //! | put again | replicas have a later last write, or an outdated local record has refused a change |
@@ -177,6 +178,8 @@ pub enum CatchUpCause {
     UnseenState,
     /// The local record has refused a change, and may be outdated.
     Misfit,
+    /// A change depends on whether its CRDT has expired, and the local record may lack a new TTL.
+    Expiry,
 }
 
 /// A request to the other replicas, see [`super::quorum::CatchUp`].

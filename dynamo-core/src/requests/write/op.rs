@@ -75,6 +75,7 @@ enum Next {
     Condition,
     /// Asks about these puts, and checks the condition once more.
     Doubt(Vec<PutId>),
+    Prepare,
     /// Deletes the versions of this record.
     Delete(Box<Record>),
     Put,
@@ -177,7 +178,7 @@ impl WriteOp {
     fn proceed(&mut self, next: Next, own: &mut impl OwnReplica, now: Now) -> WriteEffect {
         match next {
             Next::Condition if self.condition.is_some() => self.read_condition(false),
-            Next::Condition => self.prepare(own, now),
+            Next::Condition | Next::Prepare => self.prepare(own, now),
             Next::Doubt(mut puts) => match puts.pop() {
                 Some(put) => {
                     self.catch_up(put, CatchUpCause::Condition, Next::Doubt(puts), own, now)
@@ -199,7 +200,9 @@ impl WriteOp {
         now: Now,
     ) -> WriteEffect {
         let is_patient = match cause {
-            CatchUpCause::Repetition | CatchUpCause::Misfit => self.is_harmful_twice(),
+            CatchUpCause::Repetition | CatchUpCause::Misfit | CatchUpCause::Expiry => {
+                self.is_harmful_twice()
+            }
             CatchUpCause::Condition | CatchUpCause::UnseenState => false,
         };
         self.note_asked();
@@ -272,6 +275,12 @@ impl WriteOp {
         if context.is_some_and(asks_first) {
             let id = self.command.put_id;
             return self.catch_up(id, CatchUpCause::UnseenState, Next::Put, own, now);
+        }
+        // A write with `w=1` has chosen not to wait for other replicas.
+        let is_unasked = matches!(&self.command.edit, Some(Edit::Change(edit)) if !edit.has_asked);
+        if is_unasked && self.plan.w > 1 {
+            let id = self.command.put_id;
+            return self.catch_up(id, CatchUpCause::Expiry, Next::Prepare, own, now);
         }
         if !self.plan.quorums_overlap && self.follows_deletes() {
             return self.read_generation();

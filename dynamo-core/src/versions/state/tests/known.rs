@@ -95,3 +95,18 @@ fn concurrent_imports_count_once_in_the_first_format() {
     replicas.heal();
     assert_eq!(replicas.read(2), Some(json!(5)), "initial-value-counts-twice");
 }
+
+#[test]
+#[should_panic(expected = "change-misses-expiry")]
+fn a_change_survives_an_expiry_that_its_host_has_missed() {
+    let mut replicas = Replicas::new(Siblings);
+    replicas.change(0, &json!({"add": ["book"]})).unwrap();
+    replicas.heal();
+    replicas.ttl_ms = Some(100);
+    replicas.change(0, &json!({"add": ["pen"]})).unwrap();
+    replicas.now.0 += 200;
+    replicas.ttl_ms = None;
+    replicas.change(1, &json!({"add": ["ink"]})).unwrap();
+    replicas.heal();
+    assert_eq!(replicas.read(2), Some(json!(["ink"])), "change-misses-expiry");
+}
