@@ -94,6 +94,7 @@ impl Caller {
             hedge_at: None,
             retry_at: None,
             noticed_by: None,
+            launched_at: None,
             queued: None,
             maybe_applied: false,
             failure: None,
@@ -148,8 +149,10 @@ struct Call<'a> {
     hedge_at: Option<Instant>,
     /// The end of the pause after a failed attempt.
     retry_at: Option<Instant>,
-    /// Until then the routers may still notice an outage, so the attempts are not limited.
+    /// Until then the routers may still notice an outage. Attempts continue until one starts later.
     noticed_by: Option<Instant>,
+    /// The start of the latest attempt.
+    launched_at: Option<Instant>,
     queued: Option<Queued>,
     maybe_applied: bool,
     /// The failure to report.
@@ -191,7 +194,7 @@ impl Call<'_> {
     }
 
     fn may_attempt(&self) -> bool {
-        let awaits_notice = self.noticed_by.is_some_and(|at| Instant::now() < at);
+        let awaits_notice = self.launched_at.zip(self.noticed_by).is_some_and(|(at, by)| at < by);
         !self.is_final && (self.has_attempts() || awaits_notice)
     }
 
@@ -232,6 +235,7 @@ impl Call<'_> {
             on_retry.notify_one();
         }
         self.attempts += 1;
+        self.launched_at = Some(now);
         self.hedge_at = policy::hedge_delay(request, self.timeout).map(|delay| now + delay);
         let (to, remaining) = (Arc::clone(&base), self.deadline - now);
         let exchange = async move {

@@ -68,8 +68,9 @@ export class Call {
   #isRepeated = false;
   /** True while the target can be left, and fails this call. */
   #keepsTrying = false;
-  /** Until then the routers may still notice an outage, so the attempts are not limited. */
+  /** Until then the routers may still notice an outage. Attempts continue until one starts later. */
   #noticedBy = 0;
+  #lastAttemptAt = 0;
   #nextAttemptAt = 0;
   #maybeApplied = false;
   /** A failure that is not retried. */
@@ -200,6 +201,7 @@ export class Call {
     this.#waiting = undefined;
     this.#order.push(...this.#order.splice(this.#order.indexOf(endpoint), 1));
     this.#attempts++;
+    this.#lastAttemptAt = flight.sentAt;
     this.#isRepeated = true;
     this.#keepsTrying = this.#target?.region !== undefined;
     this.#nextAttemptAt = silentAt;
@@ -276,7 +278,7 @@ export class Call {
   #mayRepeat(): boolean {
     const hasMoved = this.#target !== this.#regions.target;
     const hasAttempts =
-      hasMoved || this.#keepsTrying || !this.#hasUsedAttempts || this.#nextAttemptAt < this.#noticedBy;
+      hasMoved || this.#keepsTrying || !this.#hasUsedAttempts || this.#lastAttemptAt < this.#noticedBy;
     return !this.#final && hasAttempts && Math.max(this.#nextAttemptAt, performance.now()) < this.#deadline;
   }
 

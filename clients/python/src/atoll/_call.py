@@ -62,8 +62,11 @@ class _Attempts(Generic[T]):
         self._target = target
         self._route = deque(endpoint for region in self._regions.of_target(target) for endpoint in region.route())
         self._pings = self._new_pings(target)
-        # Until then the routers may still notice an outage, so the attempts are not limited.
+        # Until then the routers may still notice an outage. Attempts continue until one starts later.
         self._noticed_by = 0.0
+        self._last_attempt_at = 0.0
+        # True if the last failure counts toward a failover. A response to another call may have reset the region's count.
+        self._is_failing = False
         self._count = 0
         # When the next attempt is due.
         self._next_at = 0.0
@@ -101,7 +104,8 @@ class _Attempts(Generic[T]):
 
     def _due_at(self) -> float:
         """When the next attempt starts, unless something happens before."""
-        is_exhausted = self._has_used_attempts() and not self._target.is_failing and self._next_at >= self._noticed_by
+        may_fail_over = self._is_failing or self._target.is_failing or self._last_attempt_at < self._noticed_by
+        is_exhausted = self._has_used_attempts() and not may_fail_over
         if self._final is not None or is_exhausted or self._next_at >= self._deadline or not any(map(self._is_free, self._route)):
             return math.inf
         return self._next_at
@@ -125,6 +129,7 @@ class _Attempts(Generic[T]):
         self._open.append(self._last)
         self._route.rotate(-1)
         self._count += 1
+        self._last_attempt_at = time.monotonic()
         self._is_repeated = True
         self._next_at = math.inf
         self._is_paused = False
@@ -189,7 +194,8 @@ class _Attempts(Generic[T]):
         if self._target.requires_serving and may_be_outage(error):
             self._noticed_by = self._noticed_by or time.monotonic() + limits.OUTAGE_NOTICE_TIME
         retry_after = None if failure.is_not_serving else error.retry_after
-        if (failure.is_endpoint_down or failure.is_not_serving) and self._target.is_failing:
+        self._is_failing = self._target.region is not None and (failure.is_endpoint_down or failure.is_not_serving)
+        if self._is_failing and (self._target.is_failing or self._has_used_attempts()):
             pause = limits.UNANSWERED_PAUSE
         elif send.is_crowded_out:
             pause = backoff(len(self._failures) - 1, None)
