@@ -34,6 +34,30 @@ fn a_remove_cancels_both_attempts_of_an_add() {
 }
 
 #[test]
+#[should_panic(expected = "retry-applied-twice")]
+fn a_retried_remove_spares_a_later_add() {
+    let mut replicas = Replicas::new(Siblings);
+    replicas.apply(0, json!({"add": ["book"]}));
+    let put = replicas.change(0, &json!({"remove": ["book"]})).unwrap();
+    replicas.apply(0, json!({"add": ["book"]}));
+    replicas.repeats = Some(put);
+    replicas.apply(0, json!({"remove": ["book"]}));
+    assert_eq!(replicas.read(0), Some(json!(["book"])), "retry-applied-twice");
+}
+
+#[test]
+#[should_panic(expected = "retry-applied-twice")]
+fn a_retried_change_does_not_recreate_an_expired_object() {
+    let mut replicas = Replicas::new(Siblings);
+    let put = replicas.change(0, &json!({"add": ["book"]})).unwrap();
+    replicas.touch(0, 100).unwrap();
+    replicas.now.0 += 200;
+    replicas.repeats = Some(put);
+    replicas.apply(0, json!({"add": ["book"]}));
+    assert_eq!(replicas.read(0), None, "retry-applied-twice");
+}
+
+#[test]
 #[should_panic(expected = "reset-of-busy-counter")]
 fn a_delete_removes_every_increment_that_it_has_seen() {
     let mut replicas = Replicas::new(Siblings);
