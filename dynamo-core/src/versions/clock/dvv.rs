@@ -14,7 +14,8 @@
 //! times beside them.
 //!
 //! Each entry also has the time at which its actor last updated the key (paper section 4.4), or at
-//! which its last version was superseded. Only truncation uses it; no comparison does.
+//! which its last version was superseded. Truncation and counter compaction use it; no comparison
+//! does.
 
 use std::collections::BTreeMap;
 use std::fmt;

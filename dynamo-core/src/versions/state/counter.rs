@@ -20,6 +20,7 @@ use crate::id::NodeId;
 use crate::limits::{PUT_ID_MEMORY_S, SHARE_IDLE_S, SHARE_INCREMENTS_MAX};
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
+use crate::versions::clock::dvv::Dvv;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Increment {
@@ -317,7 +318,7 @@ impl Counter {
     }
 
     /// Folds the shares of retired epochs, and sums up the idle shares of a busy counter.
-    pub(super) fn compact(&mut self, seen: &SeenDots, now: WallMs) {
+    pub(super) fn compact(&mut self, seen: &SeenDots, clock: &Dvv, now: WallMs) {
         if self.shares.keys().any(|run| seen.is_retired(run.actor)) {
             self.fold(seen);
         }
@@ -326,11 +327,15 @@ impl Counter {
         {
             return;
         }
-        let is_idle = |share: &Share| match share.recent.as_slice() {
-            [_, .., newest] => newest.write.at_s.saturating_add(SHARE_IDLE_S) < now.0 / 1_000,
-            _ => false,
+        // The first format stores no times, but the vector clock has the actor's last update.
+        let written_s = |run: &Dot, increment: &Increment| match increment.write.at_s {
+            0 => clock.updated_at(run.actor).map_or(0, |at| at.0 / 1_000),
+            at_s => at_s,
         };
-        let idle = self.shares.iter().filter(|(_, share)| is_idle(share));
+        let idle = self.shares.iter().filter(|(run, share)| match share.recent.as_slice() {
+            [_, .., newest] => written_s(run, newest).saturating_add(SHARE_IDLE_S) < now.0 / 1_000,
+            _ => false,
+        });
         for run in idle.map(|(run, _)| *run).collect::<Vec<_>>() {
             let others = Names::of(self.shares.iter().filter(|(other, _)| **other != run));
             self.shares.entry(run).and_modify(|share| share.sum_up(1, &others, Format::Second));

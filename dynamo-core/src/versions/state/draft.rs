@@ -356,7 +356,7 @@ impl<'a> Draft<'a> {
         }
         let Life { seen, root, receipts, .. } = &mut state.life;
         seen.retire(clock);
-        root.compact(seen, self.now);
+        root.compact(seen, clock, self.now);
         receipts.0.retain(|dot, _| !seen.is_retired(dot.actor));
     }
 

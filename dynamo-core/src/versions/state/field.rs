@@ -11,6 +11,7 @@ use super::removal::Part;
 use super::{EditRefusal, Event, Format, Mark, SeenDots, Side, join_entries};
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
+use crate::versions::clock::dvv::Dvv;
 
 /// The type that a change gave to a field. A register has its JSON here.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -310,9 +311,9 @@ impl Field {
     }
 
     /// Makes all counters as small as their history allows.
-    pub(super) fn compact(&mut self, seen: &SeenDots, now: WallMs) {
-        self.counter.compact(seen, now);
-        self.fields.values_mut().for_each(|field| field.compact(seen, now));
+    pub(super) fn compact(&mut self, seen: &SeenDots, clock: &Dvv, now: WallMs) {
+        self.counter.compact(seen, clock, now);
+        self.fields.values_mut().for_each(|field| field.compact(seen, clock, now));
     }
 
     /// The number of members and fields in it.

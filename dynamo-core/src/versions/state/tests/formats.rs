@@ -4,6 +4,7 @@ use super::second::book;
 use super::*;
 use crate::id::ActorId;
 use crate::key::ObjectKey;
+use crate::limits::SHARE_IDLE_S;
 use crate::versions::clock::context::ContextKeys;
 use crate::versions::clock::dot::Dot;
 use crate::versions::state::downgrade::in_first_format;
@@ -46,6 +47,41 @@ fn the_first_format_is_written_until_the_second_is_allowed() {
         (all.state(2).format, all.state(2).expires_at()),
         (Format::Second, all.state(1).expires_at())
     );
+}
+
+/// A counter in the first format that lists more increments than an idle one may keep.
+fn busy_counter() -> Replicas {
+    let now = WallMs(1_800_000_000_000);
+    let mut all = Replicas { format: Format::First, now, ..Replicas::new(Siblings) };
+    all.count(2, SHARE_INCREMENTS_MAX);
+    all.count(0, 1);
+    all.heal();
+    all
+}
+
+#[test]
+fn a_retry_across_finalization_counts_once() {
+    let mut all = busy_counter();
+    let put = all.change(0, &json!({"increment": 100})).unwrap();
+    all.count(0, 1);
+    all.format = Format::Second;
+    all.count(0, 1);
+    all.repeats = Some(put);
+    all.apply(1, json!({"increment": 100}));
+    all.heal();
+    assert_eq!(all.read(2), Some(json!(SHARE_INCREMENTS_MAX + 103)));
+}
+
+#[test]
+fn a_counter_of_the_first_format_is_compacted_only_when_idle() {
+    let mut all = busy_counter();
+    all.format = Format::Second;
+    for (idle_s, listed) in [(1, SHARE_INCREMENTS_MAX), (SHARE_IDLE_S + 1, 1)] {
+        all.now.0 += idle_s * 1_000;
+        all.count(0, 1);
+        let shares = all.state(0).life.root.counter.shares;
+        assert_eq!(shares[&Dot { actor: all.actors[2].id(), counter: 1 }].recent.len(), listed);
+    }
 }
 
 #[test]
