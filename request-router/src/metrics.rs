@@ -48,7 +48,7 @@ metrics! {
         choices: [IntCounter; ChoiceReason::ALL.len()] =>
             ChoiceReason::ALL.map(|reason| reasons.with_label_values(&[reason.as_str()]));
         refusals: IntCounterVec = "atoll_router_refusals_total",
-            "Object requests that were refused, by code, and whether a write may have happened.",
+            "Object requests that were refused, by code, and whether that attempt may have been applied.",
             by(&["code", "outcome"]);
     }
 

@@ -100,10 +100,11 @@ OVERVIEW = {
     ], [
         Panel("Read repairs", "reqps", "Stale replicas repaired by reads, or left to anti-entropy.",
               ("repaired", per_second("atoll_read_repairs_total")), ("left undone", per_second("atoll_read_repairs_skipped_total"))),
-        Panel("Retries and hedges", "reqps", "Requests sent to an additional coordinator, and duplicate puts.",
+        Panel("Retries and hedges", "reqps", "Requests sent to an additional coordinator, duplicate puts, and puts that a slow replica delayed.",
               ("retries", per_second("atoll_router_retries_total")), ("hedges", per_second("atoll_router_hedges_total")),
               ("hedges that won", per_second("atoll_router_hedges_won_total")),
-              ("puts repeated", per_second("atoll_puts_repeated_total")), ("puts known already", per_second("atoll_puts_replayed_total"))),
+              ("puts repeated", per_second("atoll_puts_repeated_total")), ("puts known already", per_second("atoll_puts_replayed_total")),
+              ("replica query timeouts", per_second("atoll_put_query_timeouts_total"))),
         Panel("Load shedding", "reqps", "Requests rejected because of overload, by pool.",
               ("{{container}} {{pool}}", per_second("atoll_admission_shed_total", "container, pool")), alerts=("AtollShedding",)),
     ]],

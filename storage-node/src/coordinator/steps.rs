@@ -117,11 +117,11 @@ async fn catch_up(node: &Node, request: &Request, question: Question) -> WriteEv
                 op.on_answer(from, &record, applied);
             }
             Ok(Some((from, _))) => op.on_silence(from),
-            Ok(None) | Err(_) => {
-                tracing::debug!("some replicas timed out during the check for a duplicate put");
-                break;
-            }
+            Ok(None) | Err(_) => break,
         }
+    }
+    if !op.is_over() || node.clock.remaining(wait.latest).is_zero() {
+        node.metrics.coordinator.query_timeouts.inc();
     }
     let (found, applied) = op.finish();
     WriteEvent::CatchUp(found, applied)

@@ -209,6 +209,9 @@ metrics! {
         pub repeated: IntCounter = "atoll_puts_repeated_total",
             "Puts that queried the other replicas first, because another attempt may have been \
              applied.";
+        pub query_timeouts: IntCounter = "atoll_put_query_timeouts_total",
+            "Replica queries before a write that timed out. The write continued without the slow \
+             replicas.";
         pub outdone: IntCounter = "atoll_puts_outdone_total",
             "Last-write-wins puts reissued because replicas had a later version unknown to the \
              coordinator.";

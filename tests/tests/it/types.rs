@@ -366,3 +366,20 @@ fn a_plain_value_is_converted_on_request() {
     }
     assert_eq!(read(cluster, 3, "b/cart").json(), json!({"book": 5}));
 }
+
+#[test]
+fn a_change_continues_without_a_frozen_replica_and_counts_the_timeout() {
+    let cluster = scene(3);
+    let has_counted = |host| {
+        let metrics = cluster.http.get(&format!("{}/metrics", cluster.url(host, 11))).text();
+        let name = "atoll_put_query_timeouts_total ";
+        metrics.lines().filter_map(|line| line.strip_prefix(name)).any(|count| count != "0")
+    };
+    // A replica that is already known to be down is not queried, so one round may not be enough.
+    eventually("a timeout is counted", PATIENCE, || {
+        cluster.dev("pause", 3, &[]);
+        change(&cluster, 1, "carts/slow", "", &add("book"));
+        cluster.dev("resume", 3, &[]);
+        [1, 2].into_iter().any(has_counted)
+    });
+}

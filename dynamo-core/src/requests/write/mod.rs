@@ -179,6 +179,7 @@ pub enum CatchUpCause {
     /// The local record has refused a change, and may be outdated.
     Misfit,
     /// A change depends on whether its CRDT has expired, and the local record may lack a new TTL.
+    /// A quorum of responses is not enough: after a sloppy write, only one primary may have the TTL.
     Expiry,
 }
 
