@@ -292,7 +292,12 @@ impl Call<'_> {
         (self.hedge_at, self.retry_at, self.queued) = (None, None, None);
         if policy::is_retried(&error, answer.as_ref(), kind) {
             let now = Instant::now();
-            if self.request.requires_serving() && error.may_be_outage() {
+            let is_hidden =
+                self.failure.as_ref().is_some_and(|kept| policy::says_more(kept, &error));
+            // The caller will see only the earlier response, although the region may have failed since.
+            let may_hide_outage =
+                is_hidden && self.attempts >= ATTEMPTS_MAX && !self.caller.endpoints.are_failing();
+            if self.request.requires_serving() && (error.may_be_outage() || may_hide_outage) {
                 self.noticed_by.get_or_insert(now + OUTAGE_NOTICE_TIME);
             }
             let has_tried_all = self.attempts >= self.route.order.len();
@@ -306,7 +311,7 @@ impl Call<'_> {
             if self.may_attempt() && pause < self.deadline.saturating_duration_since(now) {
                 self.retry_at = Some(now + pause);
             }
-            if self.failure.as_ref().is_some_and(|kept| policy::says_more(kept, &error)) {
+            if is_hidden {
                 return None;
             }
         } else {
