@@ -48,9 +48,9 @@ class Proxied(NamedTuple):
         address, port = self.door.hosts["proxy"]
         return f"http://{address}:{port}"
 
-    def start(self, host: str) -> None:
-        """Starts a host, and waits until all is well."""
-        self.dev("start", host)
+    def start(self, host: str, how: str = "start") -> None:
+        """Starts or resumes a host, and waits until all is well."""
+        self.dev(how, host)
         health = [self.atoll, "--endpoint", self.url, "health", "--strict"]
         until("it is back", 60, lambda: subprocess.run(health, check=False, capture_output=True).returncode == 0)
 
@@ -169,6 +169,22 @@ def test_failover(proxied: Proxied) -> None:
     print(f"{load.count()} writes, none failed or lost, none twice")
 
 
+def test_frozen_host(proxied: Proxied) -> None:
+    """While one request waits for a frozen host, later requests go to the other hosts."""
+    requests = []
+    with concurrent.futures.ThreadPoolExecutor(4 * HOSTS) as pool:
+        proxied.dev("pause", "3")
+        try:
+            for _ in range(4 * HOSTS):
+                requests.append(pool.submit(proxied.ask, "GET", "/v1/ring"))
+                concurrent.futures.wait(requests[-1:], timeout=15)
+            waiting = sum(not request.done() for request in requests)
+        finally:
+            proxied.start("3", "resume")
+    assert waiting <= 1
+    assert {request.result().status for request in requests} == {200}
+
+
 @pytest.mark.parametrize("proxied", ["haproxy"], indirect=True)
 def test_sessions(proxied: Proxied) -> None:
     """Over the Redis protocol: a host stops, dies or hangs. Its connections end, the others stay, and new ones find the session."""
@@ -218,10 +234,13 @@ def without_quorum(proxied: Proxied):
 
 def test_outcome_covers_all_attempts(proxied: Proxied) -> None:
     """The first attempt reaches one replica. The proxy's retries are rejected before they write anything."""
-    paths = [f"/v1/kv/{proxied.bucket}/partial-{number}" for number in range(6)]
-    with without_quorum(proxied):
-        outcomes = {path: json.loads(proxied.ask("PUT", path, b"v").body)["outcome"] for path in paths}
-    stored = [path for path in paths if proxied.ask("GET", f"{path}?r=all").status == 200]
+    # Nothing is stored if the failure is detected before the first write. The scenario is then repeated.
+    for run in range(5):
+        paths = [f"/v1/kv/{proxied.bucket}/partial-{run}-{number}" for number in range(6)]
+        with without_quorum(proxied):
+            outcomes = {path: json.loads(proxied.ask("PUT", path, b"v").body)["outcome"] for path in paths}
+        if stored := [path for path in paths if proxied.ask("GET", f"{path}?r=all").status == 200]:
+            break
     assert {outcomes[path] for path in stored} == {"unknown"}, (stored, outcomes)
 
 
