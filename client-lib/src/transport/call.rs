@@ -296,7 +296,7 @@ impl Call<'_> {
                 self.failure.as_ref().is_some_and(|kept| policy::says_more(kept, &error));
             // The caller will see only the earlier response, although the region may have failed since.
             let may_hide_outage =
-                is_hidden && self.attempts >= ATTEMPTS_MAX && !self.caller.endpoints.are_failing();
+                is_hidden && !self.has_attempts() && !self.caller.endpoints.are_failing();
             if self.request.requires_serving() && (error.may_be_outage() || may_hide_outage) {
                 self.noticed_by.get_or_insert(now + OUTAGE_NOTICE_TIME);
             }
