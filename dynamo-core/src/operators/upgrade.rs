@@ -104,7 +104,7 @@ fn state_of(view: &ClusterView, version: &ProcessVersion) -> ProcessState {
         ProcessState::Older
     } else if version.cluster_version.is_finalized() {
         ProcessState::Finalized
-    } else if version.ring.is_some_and(|ring| ring != view.version()) {
+    } else if version.starting || version.ring.is_some_and(|ring| ring != view.version()) {
         ProcessState::Syncing
     } else {
         ProcessState::Upgraded
@@ -132,7 +132,7 @@ fn obstacle(view: &ClusterView, host: &[ProcessUpgrade]) -> Option<String> {
         return Some(format!("{name} does not respond ({which}): start it, or {otherwise}"));
     }
     those(ProcessState::Syncing)
-        .map(|_| format!("{name} is catching up with a membership change: try again"))
+        .map(|_| format!("{name} is catching up after a restart or membership change: try again"))
 }
 
 impl UpgradeStatus {

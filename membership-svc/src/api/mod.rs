@@ -28,6 +28,7 @@ use std::sync::Arc;
 use axum::Router;
 use dynamo_core::limits::PEER_MESSAGE_BYTES_MAX;
 use dynamo_core::regions::linking::KeyStates;
+use dynamo_core::time::Mono;
 use parking_lot::Mutex;
 use service_kit::http::admission::AdmissionPool;
 use service_kit::http::body::{BodyLimits, BodyReader, ByteBudget};
@@ -61,6 +62,7 @@ pub struct ApiState {
     stopping: service_kit::shutdown::Shutdown,
     /// The address that the agent listens on.
     own_ip: Option<IpAddr>,
+    started: Mono,
     older_routers: upgrade::OlderRouters,
     /// The API keys of this host's router, as it last reported them.
     api_keys: Arc<Mutex<KeyStates>>,
@@ -88,6 +90,7 @@ pub fn router(
         bodies,
         stopping,
         own_ip,
+        started: context.clock.mono(),
         older_routers,
         api_keys: Arc::default(),
     };

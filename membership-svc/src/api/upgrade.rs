@@ -12,6 +12,7 @@ use dynamo_core::time::Mono;
 use parking_lot::Mutex;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::StrictJson;
+use service_kit::limits::WATCH_RETRY;
 use service_kit::peer::ProcessRole;
 use service_kit::peer::gate::PeerSender;
 use service_kit::time::Clock;
@@ -20,6 +21,9 @@ use super::{ApiState, no_query, problem};
 
 /// Time for which a router counts as running after a poll. It polls again at once.
 const BETWEEN_POLLS: Duration = Duration::from_secs(1);
+
+/// Time after the agent's start within which its routers poll again, with a margin for busy hosts.
+const RECONNECT: Duration = WATCH_RETRY.saturating_mul(6);
 
 /// The routers of older releases that poll the ring here. Routers are no nodes, and have no address
 /// between hosts, so their polls are the only evidence of them.
@@ -69,10 +73,12 @@ pub async fn version(
     RawQuery(query): RawQuery,
 ) -> Result<Json<ProcessVersion>, Problem> {
     no_query(query.as_deref())?;
-    let older_router = state.older_routers.any(state.agent.clock.mono());
+    let now = state.agent.clock.mono();
+    let older_router = state.older_routers.any(now);
+    let starting = now.since(state.started) < RECONNECT;
     let view = state.agent.view();
     let own = ProcessVersion::new(view.cluster_version());
-    Ok(Json(ProcessVersion { ring: Some(view.version()), older_router, ..own }))
+    Ok(Json(ProcessVersion { ring: Some(view.version()), older_router, starting, ..own }))
 }
 
 /// `POST /v1/cluster/upgrade/finalize`, from a router that has checked all hosts.

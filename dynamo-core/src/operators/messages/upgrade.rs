@@ -28,13 +28,23 @@ pub struct ProcessVersion {
     /// True if a router of an older release gets its ring from this agent.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub older_router: bool,
+    /// True if this agent has just started, so that its routers may not have reconnected yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub starting: bool,
 }
 
 impl ProcessVersion {
     /// A process of this build that knows `cluster_version`.
     pub fn new(cluster_version: ClusterVersion) -> Self {
         let (release, supports) = (RELEASE.to_owned(), ClusterVersion::LATEST);
-        Self { release, supports, cluster_version, ring: None, older_router: false }
+        Self {
+            release,
+            supports,
+            cluster_version,
+            ring: None,
+            older_router: false,
+            starting: false,
+        }
     }
 }
 
@@ -46,7 +56,8 @@ pub enum ProcessState {
     Older,
     /// Its release is unknown.
     Unreachable,
-    /// Its agent knows other members than the responding router, so a host may have been missed.
+    /// Its agent has just started, or knows other members than the responding router. A router or
+    /// a host may have been missed.
     Syncing,
     /// It supports the latest cluster version.
     Upgraded,

@@ -126,12 +126,14 @@ fn each_obstacle_names_its_host() {
     let ready = || ProcessVersion::new(FIRST);
     let router = Reply::Version(ProcessVersion { older_router: true, ..ready() });
     let behind = Reply::Version(ProcessVersion { ring: Some(RingVersion::default()), ..ready() });
+    let starting = Reply::Version(ProcessVersion { starting: true, ..ready() });
     let cases = [
         (1, Storage, Reply::Older, "n1 runs an older release (storage-node)"),
         (2, Agent, router, "n2 runs an older release (request-router)"),
         (0, Agent, Reply::Unreachable, "n0 does not respond (membership-svc): start it, or remove"),
         (3, Storage, Reply::Unreachable, "n3 does not respond (storage-node): start it, or leave"),
         (1, Agent, behind, "n1 is catching up"),
+        (2, Agent, starting, "n2 is catching up"),
     ];
     for (index, process, reply, expected) in cases {
         let found = status(&view, |asked, of| {
