@@ -63,6 +63,14 @@ pub const TOMBSTONE_GRACE_MS_MIN: u64 = TIMEOUT_MS_MAX + HINT_BACKOFF_MS_MAX;
 /// store that was only stopped is never taken for an old snapshot.
 pub const IN_USE_INTERVAL_MS: u64 = TOMBSTONE_GRACE_MS_MIN / 3;
 
+/// A store that took part in a round of reaping was in use at most this long before the removal.
+/// It covers [`IN_USE_INTERVAL_MS`] and the calls of a slow round.
+pub const REAP_ROUND_MS_MAX: u64 = 10 * 60_000;
+
+/// A store that has only missed a round is rebuilt if its peers respond within this time. Later it
+/// has new writes, and the first responses are outdated.
+pub const AGE_CHECK_REBUILD_MS: u64 = 60_000;
+
 /// Largest number of permits for background work that a node gives out.
 pub const SLICES_MAX: u32 = 16;
 

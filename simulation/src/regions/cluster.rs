@@ -14,6 +14,7 @@ use dynamo_core::membership::links::Link;
 use dynamo_core::membership::messages::ring::RING_FORMAT;
 use dynamo_core::params::{BucketProps, Reconciliation};
 use dynamo_core::regions::far;
+use dynamo_core::repair::messages::reap::HorizonAnswer;
 use dynamo_core::repair::reap::age::AgeCheck;
 use dynamo_core::ring::{PartitionSet, Partitions, RingVersion};
 use dynamo_core::time::WallMs;
@@ -236,8 +237,11 @@ impl Region {
             self.nodes[*index].start(now);
             self.publish(*index, None);
         }
-        let outdated: Vec<usize> =
-            started.iter().copied().filter(|index| self.is_outdated(*index, now)).collect();
+        let outdated: Vec<usize> = started
+            .iter()
+            .copied()
+            .filter(|index| self.is_outdated(*index, started, now))
+            .collect();
         for index in &outdated {
             let node = &mut self.nodes[*index];
             node.disk = Disk::default();
@@ -247,14 +251,19 @@ impl Region {
         !outdated.is_empty()
     }
 
-    fn is_outdated(&self, index: usize, now: WallMs) -> bool {
+    fn is_outdated(&self, index: usize, started: &[usize], now: WallMs) -> bool {
         let node = &self.nodes[index];
         let Some(mut check) = AgeCheck::start(node.id(), node.disk.in_use, now) else {
             return false;
         };
-        let mut peers = check.open(&self.view).into_iter().map(|peer| (peer, Self::index(peer)));
-        peers.any(|(peer, at)| {
-            self.reaches(index, at) && check.on_horizon(peer, self.nodes[at].disk.horizon, now)
+        let mut responses = Vec::new();
+        let peers = check.open(&self.view).into_iter().map(|peer| (peer, Self::index(peer)));
+        peers.filter(|(_, at)| self.reaches(index, *at)).any(|(peer, at)| {
+            let Disk { horizon, reaped_at, ref recovery, .. } = self.nodes[at].disk;
+            let is_complete = !started.contains(&at) && recovery.gap.is_none();
+            responses.push(HorizonAnswer { horizon, clock: None, reaped_at, is_complete });
+            check.on_horizon(peer, horizon, now)
+                || check.should_rebuild(&self.view, &responses, now)
         })
     }
 

@@ -54,9 +54,10 @@ pub(crate) struct Disk {
     /// By the index of the node that is owed the write.
     pub(crate) hints: BTreeMap<(usize, ObjectKey), Hint>,
     pub(crate) outbox: BTreeMap<(dynamo_core::id::ClusterId, ObjectKey), Row>,
-    /// The two times of [`dynamo_core::repair::reap::age`].
+    /// The times of [`dynamo_core::repair::reap::age`].
     pub(crate) in_use: WallMs,
     pub(crate) horizon: Option<WallMs>,
+    pub(crate) reaped_at: Option<WallMs>,
     pub(crate) recovery: Recovery,
     /// The epoch of the last process.
     epoch: u64,
@@ -312,6 +313,7 @@ impl Node {
             ReapAction::Remove => {
                 let since = dead_since(&stored.record, now);
                 self.disk.horizon = self.disk.horizon.max(since);
+                self.disk.reaped_at = Some(now);
                 self.disk.recovery.note_removal(
                     view,
                     item.object.bucket(),
@@ -328,6 +330,7 @@ impl Node {
                 }
                 let since = superseded_at(&stored.record, actors);
                 self.disk.horizon = self.disk.horizon.max(since);
+                self.disk.reaped_at = Some(now);
                 self.disk.recovery.note_removal(
                     view,
                     item.object.bucket(),

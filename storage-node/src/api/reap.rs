@@ -84,8 +84,7 @@ async fn hand_over_strays(
 
 /// `GET /v1/reap/horizon`.
 pub async fn horizon(State(api): State<Api>) -> Result<JsonAnswer<HorizonAnswer>, Problem> {
-    let horizon = api.node.store.horizon().map_err(store_problem)?;
-    Ok(JsonAnswer(HorizonAnswer { horizon, clock: Some(api.node.clock.own_wall()) }))
+    api.node.horizon().map(JsonAnswer).map_err(store_problem)
 }
 
 /// `POST /v1/reap`.

@@ -45,6 +45,18 @@ impl Node {
         self.check_verified()
     }
 
+    /// The response to the age check of a peer.
+    pub(crate) fn horizon(&self) -> Result<HorizonAnswer, StoreError> {
+        Ok(HorizonAnswer {
+            horizon: self.store.horizon()?,
+            clock: Some(self.clock.own_wall()),
+            reaped_at: self.store.reaped_at()?,
+            is_complete: self.is_age_checked.load(Ordering::Acquire)
+                && self.store.gap().is_none()
+                && self.possession.inventory().is_some_and(|all| all.is_complete()),
+        })
+    }
+
     /// Notes that the store is in use at `now`, if that is due.
     ///
     /// Also fails while some node has not yet reported whether the store is too old.
@@ -64,6 +76,7 @@ pub(crate) struct AgeKeeper {
     node: Arc<Node>,
     client: PeerClient,
     check: Option<AgeCheck>,
+    responses: Vec<HorizonAnswer>,
     grace_ms: Option<u64>,
 }
 
@@ -81,7 +94,8 @@ impl AgeKeeper {
         }
         let check = in_use.and_then(|in_use| AgeCheck::start(node.me, in_use, node.clock.wall()));
         let check = check.zip(served).map(|(check, served)| check.served_until(served));
-        let mut keeper = Self { node, client, check, grace_ms: stored.grace_ms };
+        let mut keeper =
+            Self { node, client, check, responses: Vec::new(), grace_ms: stored.grace_ms };
         keeper.ask(view).await;
         keeper
     }
@@ -122,8 +136,12 @@ impl AgeKeeper {
             asked.spawn(horizon_of(self.client.clone(), peer, address));
         }
         while let (Some(check), Some(answer)) = (&mut self.check, asked.join_next().await) {
-            let Ok(Some((peer, HorizonAnswer { horizon, .. }))) = answer else { continue };
-            if check.on_horizon(peer, horizon, node.clock.wall()) {
+            let Ok(Some((peer, response))) = answer else { continue };
+            self.responses.push(response);
+            let now = node.clock.wall();
+            if check.on_horizon(peer, response.horizon, now)
+                || check.should_rebuild(view, &self.responses, now)
+            {
                 self.check = None;
                 discard(&node, peer).await;
                 node.store.change_gap(|_| None);
@@ -147,7 +165,7 @@ pub(crate) async fn horizon_of(
     let request = PeerRequest::get(address.as_deref()?, REAP_HORIZON_PATH, PROBE_TIMEOUT).to(peer);
     let answer = client.call(request).await.ok()?;
     if answer.status == StatusCode::NOT_FOUND {
-        return Some((peer, HorizonAnswer { horizon: None, clock: None }));
+        return Some((peer, HorizonAnswer::default()));
     }
     let answer: HorizonAnswer = serde_json::from_slice(&answer.into_success().ok()?.body).ok()?;
     Some((peer, answer))
@@ -158,7 +176,7 @@ pub(crate) async fn horizon_of(
 async fn discard(node: &Node, peer: NodeId) {
     tracing::error!(
         %peer,
-        "this store comes from a snapshot that is older than the tombstone grace period, and may \
+        "this store comes from a snapshot that is older than the last tombstone purge, and may \
          have values that were deleted since; it is set aside and will be rebuilt from the other \
          nodes"
     );

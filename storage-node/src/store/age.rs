@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use dynamo_core::repair::reap::age::is_note_due;
 use dynamo_core::time::WallMs;
 
 use super::Store;
@@ -21,6 +22,7 @@ const IN_USE_KEY: &[u8] = b"in_use";
 /// The last time at which the store served, while `in_use` could not advance.
 const SERVED_KEY: &[u8] = b"served";
 const HORIZON_KEY: &[u8] = b"horizon";
+const REAPED_KEY: &[u8] = b"reaped";
 
 /// The version of the format of these rows.
 const FORMAT: u8 = 1;
@@ -60,7 +62,14 @@ pub(super) fn keep_in_use(
 }
 
 /// Records the reaping of a record that was deleted or expired at `died`.
-pub(super) fn note_removal(tables: &mut dyn Tables, died: WallMs) -> Result<(), EngineError> {
+pub(super) fn note_removal(
+    tables: &mut dyn Tables,
+    died: WallMs,
+    now: WallMs,
+) -> Result<(), EngineError> {
+    if is_note_due(read(tables, REAPED_KEY)?.map(|(_, at)| at).filter(|at| *at <= now), now) {
+        write(tables, REAPED_KEY, now)?;
+    }
     let is_later = read(tables, HORIZON_KEY)?.is_none_or(|(_, horizon)| died > horizon);
     if is_later { write(tables, HORIZON_KEY, died) } else { Ok(()) }
 }
@@ -85,8 +94,7 @@ impl Store {
 
     /// Like [`Self::in_use`], but includes the times from [`Self::note_served`].
     pub(crate) fn last_served(&self) -> Result<Option<WallMs>, StoreError> {
-        let row = read(&Newest(self.engine.as_ref()), SERVED_KEY);
-        let (_, served) = row.map_err(|_| StoreError::Unavailable)?.unwrap_or_default();
+        let served = self.time_row(SERVED_KEY)?.unwrap_or_default();
         Ok(self.in_use()?.map(|in_use| in_use.max(served)))
     }
 
@@ -102,7 +110,16 @@ impl Store {
 
     /// The latest deletion or expiry time among the records that the store has reaped.
     pub(crate) fn horizon(&self) -> Result<Option<WallMs>, StoreError> {
-        let row = read(&Newest(self.engine.as_ref()), HORIZON_KEY);
+        self.time_row(HORIZON_KEY)
+    }
+
+    /// The approximate time at which the store last reaped a record.
+    pub(crate) fn reaped_at(&self) -> Result<Option<WallMs>, StoreError> {
+        self.time_row(REAPED_KEY)
+    }
+
+    fn time_row(&self, key: &[u8]) -> Result<Option<WallMs>, StoreError> {
+        let row = read(&Newest(self.engine.as_ref()), key);
         Ok(row.map_err(|_| StoreError::Unavailable)?.map(|(_, time)| time))
     }
 

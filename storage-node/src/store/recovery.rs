@@ -56,7 +56,7 @@ impl StoreShared {
         bucket: &Bucket,
         died: WallMs,
     ) -> Result<(), EngineError> {
-        super::age::note_removal(tables, died)?;
+        super::age::note_removal(tables, died, self.clock.wall())?;
         let Some(view) = self.outbox.linked.load_full() else { return Ok(()) };
         let removal = Horizon { died, removed: self.clock.wall() };
         self.write_recovery(tables, |recovery| recovery.note_removal(&view, bucket, removal))

@@ -15,19 +15,18 @@ use storage_node::store::RECORDS_FILE;
 use crate::client::{Ask, Client, r, w, with};
 use crate::cluster::{Cluster, PATIENCE, until};
 
-const TWO_DAYS_MS: u64 = 2 * 86_400_000;
+const DAY_MS: u64 = 86_400_000;
 
-/// Makes the last use of a stopped store two days earlier.
-fn age(data_dir: &Path) {
+/// Makes a time in a stopped store earlier.
+fn age(data_dir: &Path, key: &[u8], days: u64) {
     let database = redb::Database::open(data_dir.join(RECORDS_FILE)).unwrap();
     let transaction = database.begin_write().unwrap();
     let mut meta = transaction.open_table(TableDefinition::<&[u8], &[u8]>::new("meta")).unwrap();
-    let row =
-        meta.get(b"in_use".as_slice()).unwrap().expect("the store notes its use").value().to_vec();
+    let row = meta.get(key).unwrap().expect("the store has the time").value().to_vec();
     let words: Vec<&str> = str::from_utf8(&row).unwrap().split(' ').collect();
-    let text = format!("1 {} {}", words[1], words[2].parse::<u64>().unwrap() - TWO_DAYS_MS);
+    let text = format!("1 {} {}", words[1], words[2].parse::<u64>().unwrap() - days * DAY_MS);
     let row = format!("{text} {:08x}", crc32c::crc32c(text.as_bytes()));
-    meta.insert(b"in_use".as_slice(), row.as_bytes()).unwrap();
+    meta.insert(key, row.as_bytes()).unwrap();
     drop(meta);
     transaction.commit().unwrap();
 }
@@ -49,7 +48,7 @@ async fn cluster_with_an_old_store(client: &Client) -> Cluster {
     client.put(cluster.address(1), "k", "v", w(3)).await.unwrap();
     check(client, &cluster, 3).await;
     cluster.stop(3).await.unwrap();
-    age(&cluster.data_dir(3));
+    age(&cluster.data_dir(3), b"in_use", 2);
     cluster
 }
 
@@ -117,6 +116,38 @@ async fn a_store_that_starts_alone_is_checked_when_another_node_answers() {
     until("the store is set aside", || cluster.metric(3, "atoll_store_quarantines_total") > 0.0)
         .await;
     client.until_replica(cluster.address(3), "k", &[]).await;
+}
+
+/// Restores a snapshot that was taken a day after a delete which its node had not received yet.
+async fn restore_lagging_snapshot(client: &Client, peers: &[usize]) -> Cluster {
+    let mut cluster = cluster_with_an_old_store(client).await;
+    delete_and_go_back(client, &mut cluster).await;
+    for id in [1, 2] {
+        cluster.stop(id).await.unwrap();
+        age(&cluster.data_dir(id), b"horizon", 3);
+    }
+    for id in peers.iter().chain(&[3]) {
+        cluster.start_node(*id).await.unwrap();
+        cluster.ready(*id).await;
+    }
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_of_a_lagging_node_is_set_aside() {
+    let client = Client::new(36);
+    let cluster = restore_lagging_snapshot(&client, &[1, 2]).await;
+    until("the store is set aside", || cluster.metric(3, "atoll_store_quarantines_total") > 0.0)
+        .await;
+    assert_eq!(first_read(&client, &cluster).await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[should_panic(expected = "snapshot-serves-deleted-values")]
+async fn a_snapshot_of_a_lagging_node_is_detected_while_a_peer_is_down() {
+    let client = Client::new(37);
+    let cluster = restore_lagging_snapshot(&client, &[1]).await;
+    assert_eq!(first_read(&client, &cluster).await, 0, "snapshot-serves-deleted-values");
 }
 
 async fn check_refuses_reads(client: &Client, cluster: &Cluster) {

@@ -23,7 +23,7 @@ pub const REAP_PATH: &str = "/v1/reap";
 pub const REAP_HORIZON_PATH: &str = "/v1/reap/horizon";
 
 /// See [`crate::repair::reap::age`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HorizonAnswer {
     /// The latest deletion or expiry time among the records that the node has reaped.
     pub horizon: Option<WallMs>,
@@ -31,6 +31,12 @@ pub struct HorizonAnswer {
     /// ([`crate::versions::clock::expired::shed_horizon`]). Absent from older nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock: Option<WallMs>,
+    /// The time at which the node last reaped a record or truncated a clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reaped_at: Option<WallMs>,
+    /// True if the node has passed its own age check, and has all its partitions.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_complete: bool,
 }
 
 /// A message that breaks a limit or does not fit its request.

@@ -11,19 +11,27 @@
 //! A reaped record was deleted or expired at least one grace period before the round. No horizon is
 //! therefore later than the last-use time of a store that took part. If a horizon is later, that
 //! store has lost at least its last day.
+//!
+//! A snapshot from after the horizon can still lack a tombstone, if its node was lagging then. So a
+//! store that has missed any round is rebuilt too, provided that the peers have all its data.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::id::NodeId;
-use crate::limits::{IN_USE_INTERVAL_MS, TOMBSTONE_GRACE_MS_DEFAULT, TOMBSTONE_GRACE_MS_MIN};
+use crate::limits::{
+    AGE_CHECK_REBUILD_MS, IN_USE_INTERVAL_MS, REAP_ROUND_MS_MAX, TOMBSTONE_GRACE_MS_DEFAULT,
+    TOMBSTONE_GRACE_MS_MIN,
+};
 use crate::membership::cluster_view::ClusterView;
+use crate::repair::messages::reap::HorizonAnswer;
 use crate::time::WallMs;
 
 /// The peer queries made by a store that has not been in use for a while.
 #[derive(Debug, Clone)]
 pub struct AgeCheck {
     in_use: WallMs,
+    started: WallMs,
     unused_ms: u64,
     /// Includes the node itself.
     answered: BTreeSet<NodeId>,
@@ -35,7 +43,12 @@ impl AgeCheck {
     pub fn start(me: NodeId, in_use: WallMs, now: WallMs) -> Option<Self> {
         let is_recent = in_use.0.abs_diff(now.0) < TOMBSTONE_GRACE_MS_MIN;
         let unused_ms = now.0.saturating_sub(in_use.0);
-        (!is_recent).then(|| Self { in_use, unused_ms, answered: BTreeSet::from([me]) })
+        (!is_recent).then(|| Self {
+            in_use,
+            started: now,
+            unused_ms,
+            answered: BTreeSet::from([me]),
+        })
     }
 
     /// Counts the store as unused only from `served`. The last-use time does not advance while a
@@ -66,6 +79,22 @@ impl AgeCheck {
     pub fn on_horizon(&mut self, node: NodeId, horizon: Option<WallMs>, now: WallMs) -> bool {
         self.answered.insert(node);
         horizon.is_some_and(|horizon| self.in_use < horizon && horizon <= now)
+    }
+
+    /// True if the store has missed a round of reaping, and rebuilding it loses nothing: all peers
+    /// are complete, and every bucket has another replica. `responses` has one entry per peer.
+    pub fn should_rebuild(
+        &self,
+        view: &ClusterView,
+        responses: &[HorizonAnswer],
+        now: WallMs,
+    ) -> bool {
+        let missed = self.in_use.plus(Duration::from_millis(REAP_ROUND_MS_MAX))..=now;
+        let nodes = view.nodes().filter(|node| node.status.may_hold()).count();
+        responses.iter().filter_map(|peer| peer.reaped_at).any(|at| missed.contains(&at))
+            && responses.iter().filter(|peer| peer.is_complete).count() + 1 == nodes
+            && !view.copies().contains(&1)
+            && now.since(self.started) < Duration::from_millis(AGE_CHECK_REBUILD_MS)
     }
 }
 

@@ -189,6 +189,13 @@ impl Inventory {
         self.leftover.partitions().iter().map(info).filter(some).collect()
     }
 
+    /// True if everything that is needed is held.
+    pub fn is_complete(&self) -> bool {
+        self.leftover.partitions().iter().all(|partition| {
+            self.shares.values().all(|s| !self.needs(partition, s) || s.held.contains(partition))
+        })
+    }
+
     /// True if nothing is held and nothing left over.
     pub fn is_empty(&self) -> bool {
         self.leftover.is_empty()
