@@ -45,7 +45,7 @@ pub struct WorkerConfig {
     /// immediately.
     pub region_interval_s: u64,
     /// Remote regions: one `[regions.NAME]` table each, with `routers`, `ca_file`, `key_file` and
-    /// `merge_data`.
+    /// `merge_data` (true confirms a new link between two clusters that both hold data).
     pub regions: BTreeMap<String, RegionSettings>,
     /// The `[limits]` table.
     pub limits: LimitSettings,

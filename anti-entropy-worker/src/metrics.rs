@@ -111,7 +111,7 @@ metrics! {
             "Seconds since all shared partitions (token ranges) were last in sync; -1 if never.", by(&["peer"]);
         pub lag: Gauge = "atoll_anti_entropy_lag_seconds",
             "Upper bound on replica staleness: seconds since every partition was in sync with \
-             every other complete replica; -1 before the first full round.", starts_at(-1.0);
+             every other fully bootstrapped replica; -1 before the first full round.", starts_at(-1.0);
         pub keys_behind: IntGauge = "atoll_anti_entropy_keys_behind",
             "Keys still out of sync after the latest repair sessions.";
         pub partitions_behind: IntGauge = "atoll_anti_entropy_partitions_behind",

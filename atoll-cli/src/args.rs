@@ -181,7 +181,7 @@ pub enum Command {
     /// or the environment variable REDISCLI_AUTH.
     Import(load::args::Import),
 
-    /// Show the members and their states
+    /// Show the nodes and their states
     #[command(visible_alias = "nodes")]
     Status,
     /// Show the ring: the number of partitions that each node owns
@@ -208,7 +208,7 @@ pub enum Command {
     /// Rates cover the last 15 to 30 seconds, are summed over all routers, and include batches and
     /// Redis commands. Requires the admin scope.
     Top(cmd::top::TopArgs),
-    /// Show each node's latency as measured by its peers, to find a slow host
+    /// Show each node's latency as measured by its peers, to find a slow node
     Peers,
     /// Show and finalize an upgrade
     #[command(subcommand)]
@@ -264,7 +264,7 @@ pub enum Command {
     /// Run an anti-entropy worker
     AntiEntropyWorker(cmd::service::AntiEntropyWorker),
 
-    /// Set aside the data of a removed node, so that its host can start as a new node
+    /// Archive a removed node's data, so that the machine can rejoin with a new node ID
     SetAside(cmd::set_aside::SetAside),
     /// Write the zone of a Kubernetes node to a file, for the membership agent of its pod
     KubeZone(cmd::kube_zone::KubeZone),

@@ -52,7 +52,7 @@ pub struct RouterConfig {
     pub kubernetes_lease: Option<String>,
     /// Limits.
     pub limits: LimitsConfig,
-    /// The listener for session stores that speak the Redis protocol.
+    /// The listener for Redis clients.
     pub redis: RedisConfig,
     /// Authentication of clients.
     pub auth: AuthConfig,

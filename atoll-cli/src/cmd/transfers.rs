@@ -138,7 +138,7 @@ fn summary(transfers: &ClusterTransfers) -> String {
         .iter()
         .map(|(state, count)| format!("{} {count}", state.as_str()))
         .collect();
-    let mut line = format!("to copy {}  to give up {}", transfers.incoming, transfers.outgoing);
+    let mut line = format!("to copy {}  to hand off {}", transfers.incoming, transfers.outgoing);
     if let Some(eta) = transfers.eta_ms {
         line.push_str(&format!("  eta {}", human::time(eta)));
     }

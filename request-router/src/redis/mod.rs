@@ -1,4 +1,4 @@
-//! The listener for session stores that speak the Redis protocol, RESP2 and RESP3. It translates
+//! The listener for Redis clients, RESP2 and RESP3. It translates
 //! their commands to [operations](crate::operations), and refuses what these cannot promise.
 //!
 //! | module | does |

@@ -86,7 +86,7 @@ macro_rules! error_table {
 
 error_table! {
     BadRequest "bad_request" 400 false "Malformed request",
-        "The request is malformed in a way that no other code names.",
+        "The request is malformed and no more specific code applies.",
         "Correct the request; the detail says what is wrong with it.";
     BadHost "bad_host" 400 false "Host header missing or invalid",
         "HTTP/1.1 requires exactly one valid Host header.",
@@ -96,21 +96,21 @@ error_table! {
         "Percent-encode a literal '%' as %25.";
     BadParameter "bad_parameter" 400 false "Invalid query parameter",
         "A query parameter has a value outside its documented range; the detail names it.",
-        "Give the named parameter a value in its range.";
+        "Use a value within the range.";
     UnknownParameter "unknown_parameter" 400 false "Unknown query parameter",
-        "A query parameter is not known to this route; the detail names it.",
-        "Check the spelling of the named parameter and whether the method has it.";
+        "Unknown query parameter; the detail names it.",
+        "Check the spelling, and whether the method supports the parameter.";
     DuplicateParameter "duplicate_parameter" 400 false "Query parameter given twice",
         "A query parameter was given more than once; the detail names it.",
-        "Give the named parameter once.";
+        "Remove the duplicate.";
     DuplicateHeader "duplicate_header" 400 false "Header given twice",
-        "A header that may be given once was given more often; the detail names it.",
+        "A single-value header was repeated; the detail names it.",
         "Send the named header once.";
     BadHeader "bad_header" 400 false "Invalid header",
         "A header has an invalid value; the detail names it.",
         "Correct the value of the named header.";
     BadFraming "bad_framing" 400 false "Invalid message framing",
-        "Content-Length and Transfer-Encoding do not say where the body ends. The connection is closed.",
+        "Content-Length and Transfer-Encoding are invalid or conflicting. The connection is closed.",
         "Send one Content-Length or 'Transfer-Encoding: chunked', not both; look for a proxy that rewrites messages.";
     BadBucket "bad_bucket" 400 false "Invalid bucket name",
         "Bucket names are 1 to 64 of a-z, 0-9, '.', '_' and '-', and start with a letter or digit.",
@@ -126,7 +126,7 @@ error_table! {
         "Use a shorter key, for example a hash of the long one.";
     BadContext "bad_context" 400 false "Invalid causal context",
         "X-Atoll-Context is not a vector clock that this cluster issued for this bucket and key.",
-        "Read the key again and use the context from that response, unchanged and for this key only. Regions need the same cluster secret.";
+        "Read the key again and use the context from that response, unchanged and for this key only. Unfinalized regions need the same cluster secret.";
     ContextVersion "context_version" 400 false "Causal context of another version",
         "X-Atoll-Context was issued by a version of Atoll that this node does not understand.",
         "Read the key again and use the context from that response; finish a rolling upgrade.";
@@ -134,17 +134,17 @@ error_table! {
         "The body is not one JSON value, repeats a key, or is nested too deeply.",
         "Send one JSON value in UTF-8, each key once.";
     TruncatedBody "truncated_body" 400 false "Body ended early",
-        "The connection ended before the announced end of the body; nothing was stored.",
-        "Send the request again, whole.";
+        "The connection closed before the body was complete; nothing was stored.",
+        "Check Content-Length, and send the complete body.";
     DigestMismatch "digest_mismatch" 400 false "Digest does not match",
-        "The body does not have the digest that the request announced; nothing was stored.",
-        "Compute the digest over the bytes that are sent and send them again; look for what changes them on the way.";
+        "The body does not match the digest header; nothing was stored.",
+        "Recompute the digest and retry; check for a proxy that modifies the body.";
     BadFrame "bad_frame" 400 false "Invalid peer frame",
         "An internode message is malformed.",
         "Check that both processes run compatible versions; only Atoll sends such messages.";
     Unauthorized "unauthorized" 401 false "Credentials required",
         "Credentials are missing, unknown, expired or revoked.",
-        "Send a valid API key: Authorization: Bearer atoll_…; docs/security.md says how keys are made.";
+        "Send a valid API key: Authorization: Bearer atoll_…; see docs/security.md to create one.";
     Forbidden "forbidden" 403 false "Not permitted",
         "The credentials do not permit this operation.",
         "Use credentials that permit this, or ask for the permission.";
@@ -158,7 +158,7 @@ error_table! {
         "This process has no such route.",
         "Check path and port: objects are at /v1/kv/{bucket}/{key} of a router, port 7700 by default.";
     MethodNotAllowed "method_not_allowed" 405 false "Method not allowed",
-        "The resource does not have this method; Allow lists those it has.",
+        "The resource does not support this method; see the Allow header.",
         "Use one of the methods in Allow.";
     NotAcceptable "not_acceptable" 406 false "Not acceptable",
         "No representation of the resource matches Accept.",
@@ -176,25 +176,25 @@ error_table! {
         "The bucket has delete_wins, and the key was deleted after the read that this write is based on.",
         "Treat the session as ended. To create the key again, read it and use the new context, or send none.";
     WrongType "wrong_type" 409 false "Wrong type",
-        "The write does not fit the type of the object, or of one of its fields.",
+        "The write does not match the type of the object, or of one of its fields.",
         "Send a CRDT update of the type that the detail names, or delete the object or drop the field first.";
     WrongCluster "wrong_cluster" 409 false "Wrong cluster",
         "The message belongs to another cluster.",
-        "Correct the address or the cluster of the configuration: two clusters must not be mixed.";
+        "Check the configured seeds and addresses: they must belong to one cluster.";
     StaleIncarnation "stale_incarnation" 409 false "Stale incarnation",
         "A newer process has taken over this node ID; the older one is refused.",
         "Stop the older process: two of them run with the same node id.";
     StalePlan "stale_plan" 412 false "Plan out of date",
         "The membership changed since the plan (the preview of topology changes) was made.",
-        "Look at the new plan and commit that one by its hash.";
+        "Review the new plan, and commit it by its hash.";
     ClockSkew "clock_skew" 409 true "Clocks too far apart",
         "A timestamp of the message is more than a minute off this node's clock.",
-        "Correct the clock of the host that is wrong; try again when both agree.";
+        "Synchronize the clocks, then retry.";
     Gone "gone" 410 false "Gone",
         "The addressed member, hint target or cursor no longer exists.",
-        "Forget the reference, and start again if you still need it.";
+        "Refresh the membership, or restart the listing.";
     PreconditionFailed "precondition_failed" 412 false "Precondition failed",
-        "If-Match or If-None-Match does not hold.",
+        "The If-Match or If-None-Match condition failed.",
         "Read the object again before you retry.";
     PayloadTooLarge "payload_too_large" 413 false "Body too large",
         "The body is larger than this route accepts.",
@@ -209,11 +209,11 @@ error_table! {
         "Only Expect: 100-continue is supported.",
         "Leave out Expect, or send 100-continue.";
     NotOwner "not_owner" 421 true "Not a replica of this key",
-        "This node is not a replica of the key under its ring; the detail names the ring version.",
+        "This node is not a replica of the key in its view of the ring; the detail names the ring version.",
         "Fetch the ring again and send the request to a replica of the key; routers do so automatically.";
     WrongNode "wrong_node" 421 true "Wrong node",
         "The message is for a node that previously had this address.",
-        "Nothing, if it ends within a minute; else check DNS.";
+        "Check DNS if it persists for more than a minute.";
     Unprocessable "unprocessable" 422 false "Invalid content",
         "The body is well-formed but its content is not valid for this route.",
         "Correct the content; the detail says which part.";
@@ -224,38 +224,38 @@ error_table! {
         "The peer speaks a protocol version outside the stated range.",
         "Upgrade the older of the two processes.";
     TooManyRequests "too_many_requests" 429 true "Too many requests",
-        "The caller is over its own limit; Retry-After says when to try again.",
-        "Wait as long as Retry-After says; send less.";
+        "The caller exceeded its rate limit; Retry-After says when to try again.",
+        "Honor Retry-After, and reduce the request rate.";
     HeaderTooLarge "header_too_large" 431 false "Request head too large",
-        "The request head has more bytes or lines than allowed. The connection is closed.",
+        "The request headers exceed the size or count limit. The connection is closed.",
         "Send fewer or shorter headers.";
     Internal "internal" 500 false "Internal error",
-        "The server failed in a way it did not foresee; its log has the request id.",
-        "Look for the request id in the server's log and report it; a write may be there, so read before repeating it.";
+        "An unexpected server error occurred; the log has the request id.",
+        "Look for the request id in the server's log and report it; a write may have been applied, so read before you retry.";
     NotImplemented "not_implemented" 501 false "Not implemented",
         "Some host runs a release that lacks this feature, or the upgrade is not finalized.",
         "Upgrade all hosts, then run `atoll upgrade finalize`, also in linked regions.";
     QuorumUnavailable "quorum_unavailable" 503 true "Quorum not reached",
-        "Fewer replicas responded than the request asked for; required and got give the counts.",
-        "Try again, or ask for fewer replicas; if the outcome is unknown, repeat with the same idempotency key.";
+        "Fewer replicas responded than the quorum requires; required and got give the counts.",
+        "Retry, or lower the quorum; if the outcome is unknown, use the same idempotency key.";
     AbsenceUnconfirmed "absence_unconfirmed" 503 true "Absence not confirmed",
         "The key was not found, but too few natural replicas responded to confirm that it does not exist.",
         "Try again, or accept an unconfirmed result with notfound_ok.";
     Overloaded "overloaded" 503 true "Overloaded",
         "The node sheds load; Retry-After says when to try again.",
-        "Wait as long as Retry-After says, with jitter; add nodes if it lasts.";
+        "Honor Retry-After, with jitter; add nodes if it persists.";
     NotReady "not_ready" 503 true "Not ready",
         "The node has not finished starting, or is stopping.",
         "Try again, or use another node.";
     StoreUnavailable "store_unavailable" 503 true "Store unavailable",
         "The node's store does not accept this operation now.",
-        "Try again elsewhere; look at the node's disk and log.";
+        "Retry on another node; check the node's disk and log.";
     StoreFull "store_full" 503 true "Disk full",
-        "The node's disk is full; it still reads and deletes.",
-        "Try again elsewhere; give the node's disk more space, or remove data.";
+        "The node's disk is full; reads and deletes still work.",
+        "Retry on another node; add disk space, or delete data.";
     DeadlineExceeded "deadline_exceeded" 504 true "Deadline exceeded",
         "The deadline of the request passed before its quorum was reached, or before every queried node responded.",
-        "Allow more time with timeout_ms; if the outcome is unknown, repeat with the same idempotency key.";
+        "Allow more time with timeout_ms; if the outcome is unknown, retry with the same idempotency key.";
     VersionNotSupported "version_not_supported" 505 false "HTTP version not supported",
         "HTTP/1.1 and HTTP/1.0 are supported.",
         "Use HTTP/1.1; HTTP/2 is not supported.";

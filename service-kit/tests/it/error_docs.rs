@@ -29,13 +29,13 @@ something else.
 }
 ```
 
-- `code` is for programs, `detail` for people. `type` is the code as a name; it is not an address to fetch,
+- `code` is for programs, `detail` for people. `type` identifies the code; it is not a URL to fetch,
   and its fragment is the anchor of the code on this page.
-- `outcome` says whether a failed write may have happened: `not_applied` is a promise that nothing was
+- `outcome` says whether a failed write may have happened: `not_applied` guarantees that nothing was
   changed and nothing will be. `unknown` means that it may have reached replicas, or still may. A status
   below 500 is always `not_applied`.
 - `retryable` says whether the same request may succeed later without change. Outcome and retryability below
-  are those of the code; a response may override them.
+  are defaults; a response may override them.
 - `request_id` is also in the header `X-Request-Id` and in the logs of every process that took part.
 - Framing errors close the connection.
 

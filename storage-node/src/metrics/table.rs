@@ -201,9 +201,9 @@ metrics! {
         pub versions_per_read: Histogram = "atoll_versions_per_read",
             "Live versions that a get returned.", buckets(&COUNT_BUCKETS);
         pub fallbacks_used: IntCounter = "atoll_fallbacks_used_total",
-            "Requests in which another node substituted for a replica (sloppy quorum).";
+            "Requests in which a fallback node stood in for a replica (sloppy quorum).";
         pub hints_sent: IntCounter = "atoll_hints_sent_total",
-            "Writes sent to a substitute node as hints.";
+            "Writes sent to a fallback node as hints.";
         pub replayed: IntCounter = "atoll_puts_replayed_total",
             "Retries of puts that had been applied before.";
         pub repeated: IntCounter = "atoll_puts_repeated_total",
