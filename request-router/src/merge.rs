@@ -9,14 +9,13 @@ use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{EXCHANGE_BATCH_BYTES, REPLICA_BATCH_MAX};
 use dynamo_core::operators::messages::operations::{MergedAt, MergedDocument};
-use dynamo_core::params::Durability;
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::survey::spread::Spread;
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::ring::ReplicaSets;
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::messages::replica::{
-    REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response, encode_request,
+    PutsByKey, REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response, encode_request,
 };
 use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, FrameError};
 use dynamo_core::wire::headers::BACKGROUND;
@@ -49,7 +48,7 @@ pub async fn merge_everywhere(
     records: Vec<(ObjectKey, Record)>,
 ) -> MergedDocument {
     let count = records.len();
-    let (sets, calls) = begin(app, ring, records, Some(Kind::Backup), |_| true);
+    let (sets, calls) = begin(app, ring, records, PutsByKey::new(), Some(Kind::Backup), |_| true);
     let mut taken = calls.join_all().await;
     // No outbox has these records.
     app.compare_regions(ring, None).await;
@@ -81,10 +80,11 @@ pub async fn merge_at_quorum(
     app: &App,
     ring: &Arc<RingView>,
     records: Vec<(ObjectKey, Record)>,
+    puts: PutsByKey,
     work: Option<Kind>,
 ) -> Vec<Spread> {
     let is_up = |node| app.balance.state(node) != PeerState::Down;
-    let (sets, mut calls) = begin(app, ring, records, work, is_up);
+    let (sets, mut calls) = begin(app, ring, records, puts, work, is_up);
     let mut taken = Vec::new();
     while spreads(&sets, &taken).any(|spread| spread == Spread::Short)
         && let Some(outcome) = calls.join_next().await
@@ -100,6 +100,7 @@ fn begin(
     app: &App,
     ring: &Arc<RingView>,
     records: Vec<(ObjectKey, Record)>,
+    puts: PutsByKey,
     work: Option<Kind>,
     wanted: impl Fn(NodeId) -> bool,
 ) -> (Vec<ReplicaSets>, JoinSet<MergeOutcome>) {
@@ -111,11 +112,14 @@ fn begin(
             of_node.entry(node).or_default().push(place);
         }
     }
-    let records = Arc::new(records);
+    let shared = Arc::new((records, puts));
     let mut calls = JoinSet::new();
     for (node, places) in of_node.into_iter().filter(|(node, _)| wanted(*node)) {
-        let (app, ring, records) = (app.clone(), Arc::clone(ring), Arc::clone(&records));
-        calls.spawn(async move { merge_at(&app, &ring, (node, work), &records, places).await });
+        let (app, ring, shared) = (app.clone(), Arc::clone(ring), Arc::clone(&shared));
+        calls.spawn(async move {
+            let (records, puts) = &*shared;
+            merge_at(&app, &ring, (node, work), records, puts, places).await
+        });
     }
     (sets, calls)
 }
@@ -133,12 +137,13 @@ async fn merge_at(
     ring: &RingView,
     (node, work): (NodeId, Option<Kind>),
     records: &[(ObjectKey, Record)],
+    puts: &PutsByKey,
     places: Vec<usize>,
 ) -> MergeOutcome {
     let mut taken = MergeOutcome { node, merged: BTreeSet::new(), failed: 0, error: None };
     let mut rest = places.as_slice();
     while !rest.is_empty() {
-        let (body, length) = match encode_batch(records, rest) {
+        let (body, length) = match encode_batch(records, puts, rest) {
             Ok(encoded) => encoded,
             Err(error) => {
                 tracing::error!(%node, %error, "a record could not be encoded");
@@ -192,19 +197,14 @@ fn batch_len(records: &[(ObjectKey, Record)], places: &[usize]) -> usize {
 /// is long.
 fn encode_batch(
     records: &[(ObjectKey, Record)],
+    puts: &PutsByKey,
     places: &[usize],
 ) -> Result<(Bytes, usize), FrameError> {
     let mut length = batch_len(records, places);
     loop {
         let batch = places.iter().take(length).filter_map(|place| records.get(*place));
         let ops: Vec<ReplicaOp> = batch
-            .map(|(object, record)| ReplicaOp::Merge {
-                object: object.clone(),
-                record: record.clone(),
-                hint_for: None,
-                durability: Durability::Fsync,
-                puts: Vec::new(),
-            })
+            .map(|(object, record)| ReplicaOp::copy(object.clone(), record.clone(), puts))
             .collect();
         match encode_request(&ops) {
             Ok(body) => return Ok((body, length)),
@@ -335,10 +335,10 @@ mod tests {
         for (count, bytes, meta, expected) in cases {
             let records = records(count, bytes, meta);
             let places: Vec<usize> = (0..count).collect();
-            let (_, length) = encode_batch(&records, &places).unwrap();
+            let (_, length) = encode_batch(&records, &PutsByKey::new(), &places).unwrap();
             assert_eq!(length, expected, "{count} of {bytes} bytes, {meta} of metadata");
         }
         let monster = records(1, 1, dynamo_core::limits::FRAME_HEADER_BYTES_MAX);
-        assert!(encode_batch(&monster, &[0]).is_err());
+        assert!(encode_batch(&monster, &PutsByKey::new(), &[0]).is_err());
     }
 }

@@ -20,6 +20,7 @@ use dynamo_core::repair::transfer::{Inventory, Ticket as MoveTicket};
 use dynamo_core::ring::RingVersion;
 use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::messages::replica::RecentPuts;
 
 /// Keys in one page of keys; small, so that there are several.
 const KEYS_PAGE: usize = 2;
@@ -221,10 +222,16 @@ impl World {
             let record = node.store.peek(key_of(&entry.object)?);
             Some((entry.object, record))
         };
+        let records: Vec<_> = keys.into_iter().filter_map(record).collect();
+        let recent = |(object, record): &(ObjectKey, Record)| {
+            (object.clone(), RecentPuts(node.memory.of(object.position()).superseded(record)))
+        };
+        let puts = records.iter().map(recent).collect();
         Page {
             ring: node.agent.version(),
             store: node.store_id,
-            records: keys.into_iter().filter_map(record).collect(),
+            records,
+            puts,
             unreadable: 0,
             next,
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::compare::RunningExchange;
-use crate::founding::{PARTITIONS, object, partition_of};
+use crate::founding::{PARTITIONS, key_of, object, partition_of};
 use crate::mutant::Mutant;
 use crate::network::Request;
 use crate::node::{AfterCommit, Purpose};
@@ -16,6 +16,7 @@ use crate::world::{World, index_of};
 use dynamo_core::by_bucket::ByBucket;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::{NodeId, PartitionId};
+use dynamo_core::key::ObjectKey;
 use dynamo_core::params::Durability;
 use dynamo_core::repair::merkle::exchange::{ExchangeMode, ExchangePlan, ExchangeWitness};
 use dynamo_core::repair::merkle::partners::partners;
@@ -23,6 +24,7 @@ use dynamo_core::repair::reap::must_end_epoch;
 use dynamo_core::repair::transfer::{MoveEffect, MoveEvent, Progress, Ticket, TransferScheduler};
 use dynamo_core::time::Mono;
 use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::messages::replica::PutsByKey;
 
 /// Time between two rounds of comparisons once everything has healed.
 const ROUND_HEALED: Duration = Duration::from_secs(3);
@@ -208,10 +210,8 @@ impl World {
                 self.call(at, source, Request::Work(work), Purpose::Work(job));
                 None
             }
-            MoveEffect::Merge { ticket, records } => {
-                if !records.is_empty() {
-                    self.covered("page of a partition merged");
-                }
+            MoveEffect::Merge { ticket, records, puts } => {
+                self.receive_page(at, &records, &puts);
                 let (answer, durable) = self.do_work(at, Work::Merge { records, ring });
                 let job = Job::Move { life, ticket };
                 let durable = durable.unwrap_or_default();
@@ -262,6 +262,17 @@ impl World {
             MoveEffect::Forget { partition } => {
                 self.nodes[at].progress.remove(&partition);
                 None
+            }
+        }
+    }
+
+    fn receive_page(&mut self, at: usize, records: &[(ObjectKey, Record)], puts: &PutsByKey) {
+        for (object, record) in records {
+            self.covered("page of a partition merged");
+            if let Some((key, puts)) =
+                key_of(object).zip(puts.get(object)).filter(|(_, puts)| !puts.is_empty())
+            {
+                self.remember(at, key, record, &puts.0);
             }
         }
     }

@@ -425,6 +425,9 @@ pub const OUTBOX_WAIT: Duration = Duration::from_secs(1);
 /// the number of all rows stands for them.
 pub const OUTBOX_COUNTED_MAX: usize = 10_000;
 
+/// A put is cached at most this long before its outbox row gets its time.
+pub const OUTBOX_PUTS_MARGIN: Duration = Duration::from_millis(250);
+
 /// Time for the agent to store the credentials of a link, and to announce them to the other hosts.
 pub const VAULT_TIMEOUT: Duration = Duration::from_secs(5);
 

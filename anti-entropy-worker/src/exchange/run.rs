@@ -6,6 +6,7 @@ use dynamo_core::id::NodeId;
 use dynamo_core::repair::merkle::exchange::{
     Exchange, ExchangeCounts, ExchangeEffect, ExchangeEvent, ExchangePlan, ExchangeResult, Side,
 };
+use dynamo_core::versions::messages::replica::PutsByKey;
 use service_kit::time::Clock;
 use tokio::task::JoinSet;
 
@@ -91,7 +92,7 @@ impl Runner {
                 (side, answer.map(|answers| ExchangeEvent::Records { side, answers }))
             }
             ExchangeEffect::Merge { side, records } => {
-                let answer = stores.merge(node(side), records).await;
+                let answer = stores.merge(node(side), records, &PutsByKey::new()).await;
                 (side, answer.map(|answers| ExchangeEvent::Merged { side, answers }))
             }
             ExchangeEffect::Wait { until } => {

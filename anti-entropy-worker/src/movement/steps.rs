@@ -15,6 +15,7 @@ use dynamo_core::repair::transfer::{MoveEffect, MoveEvent, Progress, Ticket};
 use dynamo_core::ring::Partitions;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::messages::replica::PutsByKey;
 use parking_lot::Mutex;
 use service_kit::disk::state_file::StateFileError;
 
@@ -70,8 +71,8 @@ impl Steps {
                 let page = stores.page(source, ticket.partition, me, after.as_ref()).await;
                 (ticket, page.map(|page| MoveEvent::Page { ticket, page }).map_err(text))
             }
-            MoveEffect::Merge { ticket, records } => {
-                (ticket, self.merge(records).await.map(|()| MoveEvent::Merged { ticket }))
+            MoveEffect::Merge { ticket, records, puts } => {
+                (ticket, self.merge(records, &puts).await.map(|()| MoveEvent::Merged { ticket }))
             }
             MoveEffect::Checkpoint { ticket, progress } => {
                 let noted = self.note(ticket.partition, Some(&progress)).await;
@@ -126,12 +127,16 @@ impl Steps {
     }
 
     /// Merges a page into the local store, in as many messages as it takes.
-    async fn merge(&self, records: Vec<(ObjectKey, Record)>) -> Result<(), String> {
+    async fn merge(
+        &self,
+        records: Vec<(ObjectKey, Record)>,
+        puts: &PutsByKey,
+    ) -> Result<(), String> {
         let stores = &self.runner.stores;
         let mut records = records.into_iter().peekable();
         while records.peek().is_some() {
             let batch: Vec<_> = records.by_ref().take(REPLICA_BATCH_MAX).collect();
-            let answers = stores.merge(stores.caller().me(), batch).await.map_err(text)?;
+            let answers = stores.merge(stores.caller().me(), batch, puts).await.map_err(text)?;
             if answers.contains(&MergeAnswer::Refused) {
                 return Err("the local store refused a record".to_owned());
             }

@@ -5,7 +5,6 @@ use bytes::Bytes;
 use dynamo_core::class::Class;
 use dynamo_core::id::{ClusterId, NodeId, PartitionId};
 use dynamo_core::key::ObjectKey;
-use dynamo_core::params::Durability;
 use dynamo_core::regions::messages::{OUTBOX_PATH, OutboxPage, OutboxRequest};
 use dynamo_core::regions::recovery::RecoveryUpdate;
 use dynamo_core::regions::sync::{
@@ -30,7 +29,7 @@ use dynamo_core::ring::RingVersion;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::messages::replica::{
-    REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response, encode_request,
+    PutsByKey, REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response, encode_request,
 };
 use dynamo_core::wire::frame::FRAME_CONTENT_TYPE;
 use http::Method;
@@ -151,14 +150,9 @@ impl Stores {
         &self,
         node: NodeId,
         records: Vec<(ObjectKey, Record)>,
+        puts: &PutsByKey,
     ) -> Result<Vec<MergeAnswer>, CallError> {
-        let op = |(object, record)| ReplicaOp::Merge {
-            object,
-            record,
-            hint_for: None,
-            durability: Durability::Fsync,
-            puts: Vec::new(),
-        };
+        let op = |(object, record)| ReplicaOp::copy(object, record, puts);
         let results = self.batch(node, records.into_iter().map(op).collect()).await?;
         let answer = |result| match result {
             ReplicaResult::Merged { .. } => MergeAnswer::Merged,

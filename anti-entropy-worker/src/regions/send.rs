@@ -16,6 +16,7 @@ use dynamo_core::regions::mismatch;
 use dynamo_core::regions::outbox::{Lane, Row, messages};
 use dynamo_core::regions::sending::{Page, Sorted};
 use dynamo_core::repair::merkle::exchange::{MergeAnswer, ReadAnswer, RecordRead};
+use dynamo_core::versions::messages::replica::PutsByKey;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -58,7 +59,8 @@ impl Regions {
         region: &Region,
         request: &OutboxRequest,
     ) -> Result<(OutboxRequest, Duration), CallError> {
-        let OutboxPage { rows, next, read_at, waiting, has_gap } = stores.outbox(request).await?;
+        let OutboxPage { rows, puts, next, read_at, waiting, has_gap } =
+            stores.outbox(request).await?;
         {
             let mut progress = region.progress.lock();
             match request.lane {
@@ -83,12 +85,15 @@ impl Regions {
         // During a recovery, one record without a quorum would fail its whole message.
         let omitted = if has_gap { mismatch::omitted(&view, &hello) } else { BucketSet::default() };
         let held_back = mismatch::held_back(&view, &hello).union(&omitted);
+        let keyed =
+            |(Waiting(object, _), puts): (&Waiting, _)| Some((object.try_into().ok()?, puts));
+        let puts = Arc::new(rows.iter().zip(puts).filter_map(keyed).collect());
         let Sorted { wanted, dropped, hopeless } = Sorted::of(rows, &view, &held_back);
         report.sent = dropped;
         let missed = if has_gap && !is_empty { self.missed(far, &omitted).await? } else { None };
         let stores = &stores.having_missed(missed);
         let began = self.runner.clock.mono();
-        let failure = self.deliver_all(stores, (region, far), wanted, &mut report).await?;
+        let failure = self.deliver_all(stores, (region, far), wanted, puts, &mut report).await?;
         let took = failure.is_none().then(|| self.runner.clock.mono().since(began));
         if request.lane == Lane::Fresh {
             region.progress.lock().failure = failure;
@@ -104,6 +109,7 @@ impl Regions {
         stores: &Stores,
         (region, far): (&Region, Far),
         rows: Vec<Waiting>,
+        puts: Arc<PutsByKey>,
         report: &mut OutboxRequest,
     ) -> Result<Option<String>, CallError> {
         let objects = rows.iter().map(|Waiting(object, _)| ObjectKey::try_from(object));
@@ -111,8 +117,9 @@ impl Regions {
             objects.collect::<Result<_, _>>().map_err(CallError::bad)?;
         let mut batches = JoinSet::new();
         for all in messages(&rows.iter().map(|Waiting(_, row)| *row).collect::<Vec<Row>>()) {
-            let (stores, objects) = (stores.clone(), Arc::clone(&objects));
-            batches.spawn(async move { deliver(&stores, far.as_node(), &objects, all).await });
+            let (stores, objects, puts) = (stores.clone(), Arc::clone(&objects), Arc::clone(&puts));
+            batches
+                .spawn(async move { deliver(&stores, far.as_node(), &objects, &puts, all).await });
         }
         let (mut last_failure, metrics) = (None, self.metrics.of(&region.name));
         let mut link = region.link.subscribe();
@@ -178,11 +185,12 @@ async fn deliver(
     stores: &Stores,
     far: NodeId,
     objects: &[ObjectKey],
+    puts: &PutsByKey,
     all: Range<usize>,
 ) -> (Vec<(usize, MergeAnswer)>, Option<CallError>) {
     let (mut answers, mut left) = (Vec::new(), vec![all]);
     while let Some(part) = left.pop() {
-        match deliver_at_once(stores, far, &objects[part.clone()]).await {
+        match deliver_at_once(stores, far, &objects[part.clone()], puts).await {
             Ok(of_part) => answers.extend(part.zip(of_part)),
             Err(error) if !error.is_too_large() => return (answers, Some(error)),
             Err(_) if part.len() == 1 => answers.push((part.start, MergeAnswer::Refused)),
@@ -199,6 +207,7 @@ async fn deliver_at_once(
     stores: &Stores,
     far: NodeId,
     objects: &[ObjectKey],
+    puts: &PutsByKey,
 ) -> Result<Vec<MergeAnswer>, CallError> {
     let reads = objects.iter().map(|object| RecordRead { object: object.clone(), unless: None });
     let found = stores.read(stores.caller().me(), reads.collect()).await?;
@@ -213,7 +222,7 @@ async fn deliver_at_once(
         }
     }
     if !records.is_empty() {
-        let merged = stores.merge(far, records).await?;
+        let merged = stores.merge(far, records, puts).await?;
         places.into_iter().zip(merged).for_each(|(place, answer)| answers[place] = answer);
     }
     Ok(answers)

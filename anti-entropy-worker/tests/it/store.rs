@@ -215,7 +215,7 @@ impl Store {
         let full = records.len() == PAGE_RECORDS;
         let next = records.last().filter(|_| full).map(|(object, _)| object.clone());
         let ring = self.agents.snapshot().version;
-        let page = Page { ring, store: content.id, records, unreadable: 0, next };
+        let page = Page { ring, store: content.id, records, puts: [].into(), unreadable: 0, next };
         Some(encode_page(&page).unwrap())
     }
 

@@ -20,7 +20,7 @@ const GOLDEN: &str = include_str!("golden/archive_v1.txt");
 
 fn page(records: Vec<(ObjectKey, Record)>) -> Page {
     let (ring, store) = (RingVersion { number: 3, hash: 4 }, StoreId(5));
-    Page { ring, store, records, unreadable: 0, next: None }
+    Page { ring, store, records, puts: [].into(), unreadable: 0, next: None }
 }
 
 fn header() -> Header {

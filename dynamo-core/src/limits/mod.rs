@@ -214,8 +214,8 @@ pub const DEDUP_BYTES_MIN: usize = 8 * 1024 * 1024;
 /// [`PUT_ID_MEMORY_S`] when they arrived: 300,000 by default. Beyond it the oldest are forgotten.
 pub const DEDUP_PART_FOR_OLD: usize = 16;
 
-/// Superseded puts of one object that are sent along with a hint. Beyond the limit, a late version
-/// of an omitted put may appear as a sibling.
+/// Superseded puts of one object that are sent with a hint, a partition or to another region. The
+/// receiver takes the retry of an omitted put for a new write.
 pub const TOLD_PUTS_MAX: usize = 32;
 
 /// Time in milliseconds that the coordinator of a put waits for the other replicas to say what they

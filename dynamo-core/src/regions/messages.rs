@@ -22,6 +22,7 @@ use crate::repair::messages::tree::{ObjectDto, TREE_DIGESTS_PATH, TREE_KEYS_PATH
 use crate::ring::Partitions;
 use crate::time::WallMs;
 use crate::versions::messages::replica::REPLICA_BATCH_PATH;
+use crate::versions::messages::replica::RecentPuts;
 
 /// `GET` at a router or a worker: a list of [`RegionStatus`]. `DELETE` of a name below it, at a router
 /// or an agent, forgets that region. `PUT` of a [`LinkRequest`] there, at an agent, links it.
@@ -188,6 +189,9 @@ impl OutboxRequest {
 pub struct OutboxPage {
     /// As many as [`page_len`](super::outbox::page_len) allows.
     pub rows: Vec<Waiting>,
+    /// For each row, the puts since its first unsent write. Empty from earlier releases.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub puts: Vec<RecentPuts>,
     /// The end of this page; `None` at the end of the lane.
     pub next: Option<ObjectDto>,
     pub read_at: WallMs,

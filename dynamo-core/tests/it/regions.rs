@@ -120,7 +120,14 @@ fn region_messages_v1() {
         line("outbox request", &report),
         line(
             "outbox page",
-            &OutboxPage { rows, next: Some(name), read_at: at, waiting: 1, has_gap: false },
+            &OutboxPage {
+                rows,
+                puts: Vec::new(),
+                next: Some(name),
+                read_at: at,
+                waiting: 1,
+                has_gap: false,
+            },
         ),
         line("status", &status),
     ];

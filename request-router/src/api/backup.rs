@@ -217,7 +217,8 @@ async fn fetch(app: &App, objects: &[ObjectKey]) -> Result<Page, Problem> {
     })
     .await;
     let (ring, store) = (ring.view.version(), StoreId(ring.view.cluster().0));
-    let mut page = Page { ring, store, records: Vec::new(), unreadable: 0, next: None };
+    let mut page =
+        Page { ring, store, records: Vec::new(), puts: [].into(), unreadable: 0, next: None };
     let did_not_fit = ReplicaResult::Refused { code: ErrorCode::PayloadTooLarge.as_str().into() };
     let mut bytes = 0;
     for (at, (object, sources)) in objects.iter().zip(&sources).enumerate() {

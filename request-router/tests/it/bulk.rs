@@ -139,7 +139,9 @@ fn a_newer_format_is_not_restored_before_the_upgrade_is_finalized() {
     let newer = plain.siblings().map(|sibling| Sibling { content: content.clone(), ..*sibling });
     let records = vec![(object.clone(), Record::new(plain.clock().clone(), newer))];
     let (ring, store) = (RingVersion::default(), StoreId(1));
-    let body = encode_page(&Page { ring, store, records, unreadable: 0, next: None }).unwrap();
+    let body =
+        encode_page(&Page { ring, store, records, puts: [].into(), unreadable: 0, next: None })
+            .unwrap();
     assert_eq!(request(cluster.router, "POST", "/v1/admin/merge", &FRAME, &body).status, 501);
     assert!(cluster.nodes.iter().all(|node| node.kept(&object).is_none()));
 }
@@ -151,7 +153,8 @@ fn records_are_merged_at_every_replica() {
     cluster.nodes[1].keep(&objects[0], &record(9, 9));
     let page = |records: Vec<(ObjectKey, Record)>| {
         let (ring, store) = (RingVersion::default(), StoreId(1));
-        encode_page(&Page { ring, store, records, unreadable: 0, next: None }).unwrap()
+        encode_page(&Page { ring, store, records, puts: [].into(), unreadable: 0, next: None })
+            .unwrap()
     };
     let body = page(objects.iter().map(|object| (object.clone(), record(1, 1))).collect());
     let merge = |body: &[u8]| request(cluster.router, "POST", "/v1/admin/merge", &FRAME, body);
@@ -191,7 +194,9 @@ fn buckets_with_fewer_copies_go_to_fewer_nodes() {
     let object = ObjectKey::parse("pairs", "k").unwrap();
     let (ring, store) = (RingVersion::default(), StoreId(1));
     let records = vec![(object.clone(), record(1, 1))];
-    let body = encode_page(&Page { ring, store, records, unreadable: 0, next: None }).unwrap();
+    let body =
+        encode_page(&Page { ring, store, records, puts: [].into(), unreadable: 0, next: None })
+            .unwrap();
     let merged = request(cluster.router, "POST", "/v1/admin/merge", &FRAME, &body).json();
     assert_eq!(merged["everywhere"], 1);
     assert_eq!(cluster.nodes.iter().filter(|node| node.kept(&object).is_some()).count(), 2);

@@ -8,11 +8,11 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use bytes::Bytes;
 use dynamo_core::id::PartitionId;
-use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::repair::messages::partition::{
     DropAnswer, DropRequest, Page, PageRequest, PartitionMessageError, PartitionsDocument,
     PartitionsRequest, encode_page,
 };
+use dynamo_core::versions::messages::replica::RecentPuts;
 use dynamo_core::wire::frame::FrameError;
 use http::HeaderMap;
 use service_kit::http::error::{ErrorCode, Problem};
@@ -55,7 +55,7 @@ pub async fn page(
         let _slice = slice;
         let of = PageOf { view: &view, partition, for_node: request.for_node };
         let read = node.store.partition_page(&of, after.as_ref()).map_err(store_problem)?;
-        let (unreadable, (frame, records)) = (read.unreadable, encoded(&node, &view, read)?);
+        let (unreadable, (frame, records)) = (read.unreadable, encoded(&node, &of, read)?);
         let metrics = &node.metrics.store.partitions;
         metrics.page_records.inc_by(records);
         metrics.page_unreadable.inc_by(unreadable);
@@ -68,15 +68,18 @@ pub async fn page(
 
 /// Encodes a page as a frame, and returns its number of records. Halves the page until its metadata
 /// fits.
-fn encoded(
-    node: &Node,
-    view: &ClusterView,
-    mut read: PartitionPage,
-) -> Result<(Bytes, u64), Problem> {
-    let (ring, store) = (view.version(), node.epochs.file().store_id);
+fn encoded(node: &Node, of: &PageOf<'_>, mut read: PartitionPage) -> Result<(Bytes, u64), Problem> {
+    let (ring, store) = (of.view.version(), node.epochs.file().store_id);
     loop {
         let (records, next) = (read.records.clone(), read.next.clone());
-        let page = Page { ring, store, records, unreadable: read.unreadable, next };
+        let moved = records.iter().filter(|_| of.for_node.is_some());
+        let puts = moved
+            .filter_map(|(object, record)| {
+                let puts = RecentPuts(node.store.superseded_puts(object, record));
+                (!puts.is_empty()).then(|| (object.clone(), puts))
+            })
+            .collect();
+        let page = Page { ring, store, records, puts, unreadable: read.unreadable, next };
         match encode_page(&page) {
             Ok(frame) => return Ok((frame, page.records.len() as u64)),
             Err(FrameError::HeaderTooLong) if read.halve() => {}

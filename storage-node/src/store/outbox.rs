@@ -14,6 +14,7 @@ use dynamo_core::regions::outbox::{Lane, Row, destinations, page_len, row_key};
 use dynamo_core::repair::messages::tree::ObjectDto;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::messages::replica::RecentPuts;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
@@ -23,7 +24,7 @@ use super::tables::OUTBOX;
 use crate::engine::error::{EngineError, StoreError};
 use crate::engine::writer::JobOptions;
 use crate::engine::{Rows, Tables};
-use crate::limits::OUTBOX_COUNTED_MAX;
+use crate::limits::{OUTBOX_COUNTED_MAX, OUTBOX_PUTS_MARGIN};
 
 /// The state of the outbox that is not on disk.
 #[derive(Debug, Default)]
@@ -148,7 +149,15 @@ impl Store {
         rows.truncate(length);
         let next = rows.last().filter(|_| has_more).map(|Waiting(object, _)| object.clone());
         let (waiting, has_gap) = (self.outbox_count(region)?, self.gap().is_some());
-        Ok(OutboxPage { rows, next, read_at, waiting, has_gap })
+        let puts = rows.iter().map(|row| self.unsent_puts(row)).collect();
+        Ok(OutboxPage { rows, puts, next, read_at, waiting, has_gap })
+    }
+
+    fn unsent_puts(&self, Waiting(object, row): &Waiting) -> RecentPuts {
+        let Ok(object) = ObjectKey::try_from(object) else { return RecentPuts::default() };
+        let (now, wall) = (self.shared.clock.mono(), self.shared.clock.wall());
+        let age = wall.since(row.since).saturating_add(OUTBOX_PUTS_MARGIN);
+        RecentPuts(self.dedup_cache().of(object.position()).within(age, now))
     }
 
     /// The rows of one region, or of all regions if there are several and it has very many.

@@ -46,7 +46,14 @@ fn oversized(siblings: usize) -> Page {
     };
     let record = Record::new(Dvv::new(), (1..=siblings).map(sibling));
     let records = vec![(ObjectKey::parse("files", "report").expect("a legal name"), record)];
-    Page { ring: RingVersion::default(), store: StoreId(1), records, unreadable: 0, next: None }
+    Page {
+        ring: RingVersion::default(),
+        store: StoreId(1),
+        records,
+        puts: [].into(),
+        unreadable: 0,
+        next: None,
+    }
 }
 
 #[test]

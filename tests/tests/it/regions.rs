@@ -39,10 +39,20 @@ impl Site {
 
     /// A request that is repeated under one name until it has an answer below 500.
     fn call(&self, method: &str, path: &str, context: Option<&str>, body: &str) -> Answer {
-        let id = uuid::Uuid::new_v4().to_string();
+        self.call_as(&uuid::Uuid::new_v4().to_string(), method, path, context, body)
+    }
+
+    fn call_as(
+        &self,
+        id: &str,
+        method: &str,
+        path: &str,
+        context: Option<&str>,
+        body: &str,
+    ) -> Answer {
         let mut headers = vec![("authorization", self.authorization.trim())];
         if path.starts_with("kv/") {
-            headers.extend((method != "GET").then_some(("idempotency-key", id.as_str())));
+            headers.extend((method != "GET").then_some(("idempotency-key", id)));
         } else {
             headers.extend((method == "PUT").then_some(("content-type", "application/json")));
         }
@@ -366,4 +376,57 @@ fn a_link_that_carries_only_greetings_is_down() {
     two.comes_to("notes/k", Some("v"));
     one.until_idle();
     assert!(worker.wait().unwrap().success());
+}
+
+/// Sends a login, a note and an increment, always with the same idempotency key.
+fn attempt_writes(site: &Site) {
+    let increment = ("POST", "kv/views/k", r#"{"increment":100}"#);
+    for (method, path, body) in
+        [("PUT", "kv/sessions/k", "v"), ("PUT", "kv/notes/k", "v"), increment]
+    {
+        assert_eq!(site.call_as("first", method, path, None, body).status, 204, "{path}");
+    }
+}
+
+/// Cuts the link, and supersedes the writes of [`attempt_writes`] in the first region.
+fn regions_with_superseded_writes() -> (Cluster, [Site; 2]) {
+    let cluster = Cluster::start_regions(ATOLL, 3, false);
+    let sites = Site::both(&cluster);
+    sites.iter().for_each(Site::until_idle);
+    let [one, two] = &sites;
+    one.write("PUT", "buckets/sessions", r#"{"reconciliation":"lww"}"#);
+    two.until("sessions is lww", |_| two.call("GET", "ring", None, "").text().contains("lww"));
+    link(&cluster, "cut");
+    attempt_writes(one);
+    one.write("DELETE", "kv/sessions/k", "");
+    one.write("DELETE", "kv/notes/k", "");
+    (0..25).for_each(|_| one.write("POST", "kv/views/k", r#"{"increment":1}"#));
+    (cluster, sites)
+}
+
+fn heal(cluster: &Cluster, sites: &[Site; 2]) {
+    sites[0].until("writes are waiting", |region| region["waiting"].as_u64() >= Some(3));
+    link(cluster, "heal");
+    sites.iter().for_each(Site::until_idle);
+}
+
+#[test]
+fn a_retry_of_a_superseded_write_is_recognized_in_the_other_region() {
+    let (cluster, sites) = regions_with_superseded_writes();
+    heal(&cluster, &sites);
+    attempt_writes(&sites[1]);
+    assert_eq!(["sessions/k", "notes/k"].map(|name| sites[1].get(name).status), [404; 2]);
+    assert_eq!(sites[1].get("views/k").text(), "125");
+}
+
+#[test]
+#[ignore = "slow: `just nightly cluster`"]
+#[should_panic(expected = "retry-applied-twice")]
+fn a_retry_that_overtakes_replication_undoes_no_delete() {
+    let (cluster, sites) = regions_with_superseded_writes();
+    attempt_writes(&sites[1]);
+    heal(&cluster, &sites);
+    // In a bucket with siblings, both regions drop the duplicate.
+    sites.iter().for_each(|site| site.comes_to("notes/k", None));
+    assert_eq!(sites[1].get("sessions/k").status, 404, "retry-applied-twice");
 }

@@ -115,7 +115,7 @@ impl<'a> Merge<'a> {
             self.compares.set(false);
         }
         let (ring, store) = (RingVersion::default(), StoreId(0));
-        let page = Page { ring, store, records, unreadable: 0, next: None };
+        let page = Page { ring, store, records, puts: [].into(), unreadable: 0, next: None };
         let (cluster, mut attempt) = (self.job.client.cluster(), 1);
         loop {
             let merged = patiently(|| cluster.merge(&page)).await?;

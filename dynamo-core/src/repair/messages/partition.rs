@@ -19,6 +19,7 @@ use crate::repair::messages::tree::{ObjectDto, TreeState};
 use crate::ring::{PartitionSet, RingVersion};
 use crate::versions::clock::record::Record;
 use crate::versions::messages::record::{RecordDto, record_from_wire, record_to_wire};
+use crate::versions::messages::replica::{PutsByKey, RecentPuts};
 use crate::wire::frame::{FrameError, decode_frame, encode_frame};
 
 /// `GET`; returns a [`PartitionsDocument`].
@@ -211,6 +212,8 @@ pub struct Page {
     pub store: StoreId,
     /// The objects with their records.
     pub records: Vec<(ObjectKey, Record)>,
+    /// Only in the pages of a transfer.
+    pub puts: PutsByKey,
     /// Records that could not be read; they were left out.
     pub unreadable: u64,
     /// The end of this page, if there may be more; `None` at the end of the partition.
@@ -233,6 +236,8 @@ struct PageRecordDto {
     bucket: String,
     key: usize,
     record: RecordDto,
+    #[serde(default, skip_serializing_if = "RecentPuts::is_empty")]
+    puts: RecentPuts,
 }
 
 /// Encodes a page as one frame.
@@ -246,7 +251,8 @@ pub fn encode_page(page: &Page) -> Result<Bytes, FrameError> {
         let (record, values) = record_to_wire(record);
         parts.extend(values);
         let (bucket, key) = (object.bucket().to_string(), object.key().len());
-        records.push(PageRecordDto { bucket, key, record });
+        let puts = page.puts.get(object).cloned().unwrap_or_default();
+        records.push(PageRecordDto { bucket, key, record, puts });
     }
     let dto = PageDto {
         ring: page.ring,
@@ -265,10 +271,14 @@ pub fn decode_page(message: Bytes) -> Result<Page, FrameError> {
         return Err(FrameError::Body);
     }
     let mut records = Vec::with_capacity(dto.records.len());
+    let mut puts = PutsByKey::new();
     for item in dto.records {
         let bucket = item.bucket.parse().map_err(|_| FrameError::Body)?;
         let key = parts.take(item.key)?;
         let object = ObjectKey::new(bucket, key).map_err(|_| FrameError::Body)?;
+        if !item.puts.is_empty() {
+            puts.insert(object.clone(), item.puts);
+        }
         records.push((object, record_from_wire(item.record, &mut parts)?));
     }
     parts.finish()?;
@@ -277,6 +287,7 @@ pub fn decode_page(message: Bytes) -> Result<Page, FrameError> {
         ring: dto.ring,
         store: dto.store,
         records,
+        puts,
         unreadable: dto.unreadable,
         next: next.map_err(|_| FrameError::Body)?,
     })

@@ -46,7 +46,7 @@ pub fn join_pages(pages: Vec<Page>) -> Option<Page> {
         bytes += more;
         records.push((object, record));
     }
-    Some(Page { ring, store, records, unreadable, next: end })
+    Some(Page { ring, store, records, puts: [].into(), unreadable, next: end })
 }
 
 /// The first half of a page with metadata too large for one message. The rest comes with the next
@@ -115,6 +115,7 @@ mod tests {
             ring: RingVersion::default(),
             store: StoreId(holder),
             records: names.into_iter().map(|name| (name, record(holder, 3))).collect(),
+            puts: [].into(),
             unreadable: 0,
             next,
         }

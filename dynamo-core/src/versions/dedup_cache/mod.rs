@@ -276,8 +276,16 @@ impl PutsOf<'_> {
         arrivals.any(|at| now.since(at) < age)
     }
 
+    /// The last [`TOLD_PUTS_MAX`] puts that arrived at most `age` ago.
+    pub fn within(&self, age: Duration, now: Mono) -> Vec<(PutId, AppliedPut)> {
+        let Some(memory) = self.memory else { return Vec::new() };
+        let is_new = |number| memory.recent.arrival(number).is_some_and(|at| now.since(at) <= age);
+        let newest = memory.recent.find(memory.search(self.key, None)).take(TOLD_PUTS_MAX);
+        newest.take_while(|found| is_new(found.number)).map(|it| (it.put, it.applied)).collect()
+    }
+
     /// The last [`TOLD_PUTS_MAX`] cached puts that a record has superseded. They are sent with a
-    /// hint, because a replica that was down at the time does not know that they were applied.
+    /// hint or a partition, because the receiver does not know that they were applied.
     pub fn superseded(&self, record: &Record) -> Vec<(PutId, AppliedPut)> {
         let Some(memory) = self.memory else { return Vec::new() };
         memory

@@ -2,6 +2,8 @@
 //! message to a peer is in flight, further operations for that peer gather for the next one, as a
 //! group commit gathers writes.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -49,6 +51,15 @@ pub enum ReplicaOp {
         /// its record, even an empty one. Earlier releases return "same" or "absent" first.
         put: Option<PutId>,
     },
+}
+
+impl ReplicaOp {
+    /// A durable merge of a whole record, with those of its `recent` puts that it has superseded.
+    pub fn copy(object: ObjectKey, record: Record, recent: &PutsByKey) -> Self {
+        let puts = recent.get(&object).into_iter().flat_map(|puts| &puts.0);
+        let puts = puts.filter(|(_, put)| record.supersedes(&put.dot)).copied().collect();
+        Self::Merge { object, record, hint_for: None, durability: Durability::Fsync, puts }
+    }
 }
 
 /// The result of one operation.
@@ -186,6 +197,40 @@ impl AppliedDto {
         let dot = Dot { actor: ActorId { node, epoch }, counter };
         let content = Fingerprint { exact: exact.0, canonical: alias.unwrap_or(exact).0 };
         Ok(AppliedPut { dot, content })
+    }
+}
+
+/// Up to [`TOLD_PUTS_MAX`] cached puts of one object. They accompany its record to a new owner or
+/// to another region, so that a retry is recognized there.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "RecentDto", try_from = "RecentDto")]
+pub struct RecentPuts(pub Vec<(PutId, AppliedPut)>);
+
+/// The [`RecentPuts`] of those records in a batch that have any.
+pub type PutsByKey = BTreeMap<ObjectKey, RecentPuts>;
+
+#[derive(Serialize, Deserialize)]
+struct RecentDto(Vec<(PutId, AppliedDto, Option<RecordDigest>)>);
+
+impl RecentPuts {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl From<RecentPuts> for RecentDto {
+    fn from(RecentPuts(puts): RecentPuts) -> Self {
+        Self(puts.into_iter().map(|(id, put)| (id, put.into(), alias_of(put))).collect())
+    }
+}
+
+impl TryFrom<RecentDto> for RecentPuts {
+    type Error = FrameError;
+
+    fn try_from(RecentDto(all): RecentDto) -> Result<Self, FrameError> {
+        let (puts, aliases): (_, Vec<_>) =
+            all.into_iter().map(|(id, put, alias)| ((id, put), alias)).unzip();
+        puts_from_wire(puts, &aliases).map(Self)
     }
 }
 

@@ -1,9 +1,9 @@
 //! Messages about partitions and reaping: their contents, and the messages that are refused.
 
 use dynamo_core::by_bucket::ByBucket;
-use dynamo_core::id::{ActorId, NodeId, PartitionId, StoreId};
+use dynamo_core::id::{ActorId, NodeId, PartitionId, PutId, StoreId};
 use dynamo_core::key::ObjectKey;
-use dynamo_core::limits::{PARTITIONS_MAX, REAP_KEYS_MAX, REPLICAS_MAX};
+use dynamo_core::limits::{PARTITIONS_MAX, REAP_KEYS_MAX, REPLICAS_MAX, TOLD_PUTS_MAX};
 use dynamo_core::repair::messages::partition::{
     Page, PageRequest, PartitionInfo, PartitionMessageError, PartitionsDocument, PartitionsRequest,
     decode_page, encode_page, page_path,
@@ -17,6 +17,8 @@ use dynamo_core::ring::RingVersion;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::dedup_cache::{AppliedPut, Fingerprint};
+use dynamo_core::versions::messages::replica::RecentPuts;
 use dynamo_core::versions::replica::coordinate_put;
 use simulation::values::{node, put};
 
@@ -30,6 +32,21 @@ fn record() -> Record {
     coordinate_put(&Record::default(), &put(1, None), &mut actor, now).unwrap().record
 }
 
+fn recent(count: usize) -> RecentPuts {
+    let dot = record().siblings().next().unwrap().dot;
+    let content = Fingerprint { exact: 10, canonical: 11 };
+    RecentPuts(vec![(PutId(7), AppliedPut { dot, content }); count])
+}
+
+#[test]
+fn recent_puts_have_a_fixed_format_and_a_limit() {
+    let golden = include_str!("../../../testdata/golden/recent_puts_v1.json").trim();
+    assert_eq!(serde_json::to_string(&recent(1)).unwrap(), golden);
+    assert_eq!(serde_json::from_str::<RecentPuts>(golden).unwrap(), recent(1));
+    let too_many = serde_json::to_string(&recent(TOLD_PUTS_MAX + 1)).unwrap();
+    assert!(serde_json::from_str::<RecentPuts>(&too_many).is_err());
+}
+
 #[test]
 fn pages_round_trip() {
     for count in [0, 1, 3] {
@@ -37,6 +54,7 @@ fn pages_round_trip() {
             ring: RingVersion { number: 3, hash: 9 },
             store: StoreId(4),
             records: (0..count).map(|key| (object(&format!("k%00{key}")), record())).collect(),
+            puts: (1..count).map(|key| (object(&format!("k%00{key}")), recent(key))).collect(),
             unreadable: 2,
             next: (count > 0).then(|| object("z")),
         };

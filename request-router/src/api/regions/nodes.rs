@@ -23,7 +23,8 @@ use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::messages::replica::{
-    REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response, encode_request,
+    PutsByKey, REPLICA_BATCH_PATH, RecentPuts, ReplicaOp, ReplicaResult, decode_response,
+    encode_request,
 };
 use dynamo_core::wire::frame::FRAME_CONTENT_TYPE;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -151,7 +152,7 @@ impl Nodes<'_> {
         let (view, value_bytes) = (&self.ring.view, self.app.config.limits.value_bytes);
         let mut results = vec![refused(ErrorCode::Forbidden); operations.len()];
         let mut reads: BTreeMap<NodeId, (Vec<usize>, Vec<ReplicaOp>)> = BTreeMap::new();
-        let (mut places, mut records) = (Vec::new(), Vec::new());
+        let (mut places, mut records, mut recent) = (Vec::new(), Vec::new(), PutsByKey::new());
         for (place, operation) in operations.into_iter().enumerate() {
             match operation {
                 ReplicaOp::Read { object, unless, .. } => {
@@ -163,7 +164,7 @@ impl Nodes<'_> {
                     places.push(place);
                     reads.push(ReplicaOp::Read { object, unless, token: false, put: None });
                 }
-                ReplicaOp::Merge { object, record, .. } => {
+                ReplicaOp::Merge { object, record, puts, .. } => {
                     match far::check_record(view, (&object, &record), value_bytes) {
                         Err(RecordRefusal::LocalBucket) => {}
                         Err(RecordRefusal::TooLarge) => {
@@ -171,6 +172,7 @@ impl Nodes<'_> {
                         }
                         Ok(()) => {
                             places.push(place);
+                            recent.insert(object.clone(), RecentPuts(puts));
                             records.push((object, record));
                         }
                     }
@@ -183,7 +185,7 @@ impl Nodes<'_> {
                 *record = without_removed(std::mem::take(record), here, horizon);
             }
         }
-        let spreads = merge_at_quorum(self.app, &self.ring, records, work).await;
+        let spreads = merge_at_quorum(self.app, &self.ring, records, recent, work).await;
         if missed.is_some() && spreads.contains(&Spread::Short) {
             return Err(no_quorum());
         }

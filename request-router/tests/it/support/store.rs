@@ -130,7 +130,9 @@ async fn page(
     records.truncate(PAGE);
     let next = if more { records.last().map(|(object, _)| object.clone()) } else { None };
     let (ring, store) = (RingVersion::default(), StoreId(node.id.0));
-    encode_page(&Page { ring, store, records, unreadable: 1, next }).unwrap().into_response()
+    encode_page(&Page { puts: [].into(), ring, store, records, unreadable: 1, next })
+        .unwrap()
+        .into_response()
 }
 
 async fn keys(

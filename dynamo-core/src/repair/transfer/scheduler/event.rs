@@ -9,6 +9,7 @@ use crate::repair::messages::partition::{Page, PartitionsDocument};
 use crate::repair::transfer::Progress;
 use crate::ring::RingVersion;
 use crate::versions::clock::record::Record;
+use crate::versions::messages::replica::PutsByKey;
 
 /// Names one step of one partition, so that late responses can be recognized.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -45,6 +46,7 @@ pub enum MoveEffect {
         ticket: Ticket,
         /// The page's records.
         records: Vec<(ObjectKey, Record)>,
+        puts: PutsByKey,
     },
     /// Store the partition's progress durably; the result is [`MoveEvent::Saved`].
     Checkpoint {

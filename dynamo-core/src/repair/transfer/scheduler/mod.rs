@@ -262,7 +262,13 @@ impl TransferScheduler {
         match (event, work.step.clone()) {
             (MoveEvent::Page { page, .. }, incoming::Awaiting::Fetch { .. }) => {
                 match work.paged(view.partitions(), partition, &page) {
-                    Ok(()) => return vec![MoveEffect::Merge { ticket, records: page.records }],
+                    Ok(()) => {
+                        return vec![MoveEffect::Merge {
+                            ticket,
+                            records: page.records,
+                            puts: page.puts,
+                        }];
+                    }
                     Err(reason) => work.failed(reason.to_owned(), now, entropy),
                 }
             }

@@ -58,6 +58,17 @@ fn a_retried_change_does_not_recreate_an_expired_object() {
 }
 
 #[test]
+#[should_panic(expected = "retry-applied-twice")]
+fn a_retried_increment_of_a_busy_counter_counts_once_after_a_restart() {
+    let mut replicas = Replicas::new(Siblings);
+    let put = replicas.change(0, &json!({"increment": 1000})).unwrap();
+    replicas.count(0, 70);
+    replicas.repeats = Some(put);
+    replicas.apply(0, json!({"increment": 1000}));
+    assert_eq!(replicas.read(0), Some(json!(1070)), "retry-applied-twice");
+}
+
+#[test]
 #[should_panic(expected = "reset-of-busy-counter")]
 fn a_delete_removes_every_increment_that_it_has_seen() {
     let mut replicas = Replicas::new(Siblings);

@@ -231,7 +231,7 @@ impl World {
                 let page = self.page(peer, at, ticket.partition, after.as_ref());
                 MoveEvent::Page { ticket, page }
             }
-            MoveEffect::Merge { ticket, records } => {
+            MoveEffect::Merge { ticket, records, .. } => {
                 if !up || !self.view.wants(self.hosts[at].id, ticket.partition) {
                     return Some(failed(ticket));
                 }
@@ -311,7 +311,14 @@ impl World {
         keys.retain(|key| self.view.needs(target, partition, key.bucket()));
         let host = &self.hosts[source];
         let records = keys.iter().map(|key| (key.clone(), host.records[key].clone())).collect();
-        Page { ring: self.view.version(), store: host.store, records, unreadable: 0, next }
+        Page {
+            ring: self.view.version(),
+            store: host.store,
+            records,
+            puts: [].into(),
+            unreadable: 0,
+            next,
+        }
     }
 
     /// Merges a record. Returns false if the host refuses it.
