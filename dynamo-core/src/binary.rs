@@ -20,7 +20,7 @@ pub enum DecodeError {
     #[error("invalid {0}")]
     Invalid(&'static str),
     /// A version of the format that this build does not know.
-    #[error("format version {0} is not known to this build")]
+    #[error("format version {0} is not supported by this build")]
     Version(u8),
     /// The checksum does not match the bytes.
     #[error("checksum mismatch")]

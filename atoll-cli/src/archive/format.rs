@@ -38,7 +38,7 @@ pub enum ArchiveError {
     #[error("not a partition file of a backup")]
     Magic,
     /// Written by another version.
-    #[error("archive version {0} is not known to this build (it reads {VERSION})")]
+    #[error("archive version {0} is not supported by this build (it reads {VERSION})")]
     Version(u16),
     /// The file ends early.
     #[error("the archive is incomplete")]

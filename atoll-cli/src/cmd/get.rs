@@ -84,7 +84,7 @@ impl Get {
                 let count = read.versions.len();
                 let message = format!(
                     "{}/{} has {count} concurrent versions: choose one with --sibling or \
-                     --resolve lww; to make one of them all, put a value with the context of this \
+                     --resolve lww; to merge them, put a value with the context of this \
                      get, or with `atoll put --replace`",
                     self.bucket, self.key
                 );

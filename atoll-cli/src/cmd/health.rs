@@ -68,7 +68,7 @@ impl Health {
             rows.add_row(vec!["hints".into(), hints]);
             if let Some(ms) = health.more.get("clocks_apart_ms").and_then(serde_json::Value::as_u64)
             {
-                rows.add_row(vec!["clocks apart".into(), clocks_apart(ms)]);
+                rows.add_row(vec!["clock skew".into(), clocks_apart(ms)]);
             }
             output.table(&rows)?;
             let outdated = health.more.get("outdated").and_then(serde_json::Value::as_array);

@@ -29,7 +29,7 @@ pub use crate::membership::messages::ring::{NodeInfo, RingSnapshot};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
     /// This build does not read the format.
-    #[error("ring snapshot format {0} is not known to this build (it reads {RING_FORMAT})")]
+    #[error("ring snapshot format {0} is not supported by this build (it reads {RING_FORMAT})")]
     Format(u32),
     #[error(transparent)]
     Unsupported(#[from] Unsupported),

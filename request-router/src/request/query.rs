@@ -143,7 +143,7 @@ fn unknown(name: &[u8]) -> Problem {
     let detail = if is_credential_name(name) {
         format!("parameter '{shown}': credentials belong in the Authorization header")
     } else {
-        format!("parameter '{shown}' is not known to this method of this route")
+        format!("parameter '{shown}' is not supported by this method and route")
     };
     Problem::new(ErrorCode::UnknownParameter, detail)
 }

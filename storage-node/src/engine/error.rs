@@ -19,7 +19,7 @@ pub enum EngineError {
     #[error("the file is open in another process")]
     Locked,
     /// A version of the file format that this build does not read.
-    #[error("file format {0} is not known to this build")]
+    #[error("file format {0} is not supported by this build")]
     Format(u8),
     /// The file is closed, or being reopened.
     #[error("the file is being reopened")]

@@ -25,7 +25,7 @@ pub enum ProgressError {
     #[error("invalid transfer progress: {0}")]
     Json(String),
     /// A form of a newer build.
-    #[error("progress format {0} is not known to this build")]
+    #[error("progress format {0} is not supported by this build")]
     Format(u32),
     /// A cursor that is no object.
     #[error("the cursor is not a valid object key")]

@@ -20,7 +20,7 @@ pub enum ParseInventoryError {
     #[error("not an inventory: {0}")]
     Json(String),
     /// A form of a newer build.
-    #[error("inventory format {0} is not known to this build")]
+    #[error("inventory format {0} is not supported by this build")]
     Format(u32),
     /// Tables that do not fit together.
     #[error("an inventory has one depth from 0 to {REPLICAS_MAX} per partition")]
