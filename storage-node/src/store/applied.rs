@@ -51,7 +51,7 @@ impl Store {
         metrics.idempotency_bytes.set(i64::try_from(cache.bytes()).unwrap_or(i64::MAX));
     }
 
-    /// The remembered puts that `record` has superseded.
+    /// The remembered puts that `record` reflects without naming them.
     pub fn superseded_puts(&self, object: &ObjectKey, record: &Record) -> Vec<(PutId, AppliedPut)> {
         self.shared.dedup_cache().of(object.position()).superseded(record)
     }

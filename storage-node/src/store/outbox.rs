@@ -157,7 +157,7 @@ impl Store {
         let Ok(object) = ObjectKey::try_from(object) else { return RecentPuts::default() };
         let (now, wall) = (self.shared.clock.mono(), self.shared.clock.wall());
         let age = wall.since(row.since).saturating_add(OUTBOX_PUTS_MARGIN);
-        RecentPuts(self.dedup_cache().of(object.position()).within(age, now))
+        RecentPuts(self.dedup_cache().of(object.position()).unsent(age, now))
     }
 
     /// The rows of one region, or of all regions if there are several and it has very many.

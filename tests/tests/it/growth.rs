@@ -45,25 +45,20 @@ fn a_fourth_host_joins_and_the_old_holders_keep_answering() {
 #[ignore = "slow: `just nightly cluster`"]
 fn idempotency_keys_move_with_their_partition() {
     let cluster = scene(1);
-    let call = |method, id, body: &str| {
-        let url = cluster.object(1, "b/session");
-        cluster.http.call(method, &url, &[("idempotency-key", id)], body.as_bytes()).status
-    };
-    assert_eq!((call("PUT", "login", "v"), call("DELETE", "logout", "")), (204, 204));
+    // Each key has one replica, and about half of them move.
+    let urls: Vec<_> = (0..16).map(|key| cluster.object(1, &format!("b/{key}"))).collect();
+    let log_in =
+        |url: &str| cluster.http.call("PUT", url, &[("idempotency-key", "login")], b"v").status;
+    for url in &urls {
+        assert_eq!((log_in(url), cluster.http.call("DELETE", url, &[], b"").status), (204, 204));
+    }
     cluster.atoll_ok(&["dev", "add-host", "--data", &cluster.data().display().to_string()]);
     eventually("the candidate can be staged", Duration::from_secs(20), || {
         cluster.atoll(&["stage", "join", "host-2"]).status.success()
     });
     cluster.atoll_ok(&["commit", "--yes"]);
     cluster.atoll_ok(&["transfers", "--watch"]);
-    cluster.dev("stop", 1, &[]);
-    let url = cluster.object(2, "b/session");
-    eventually("the retry is acknowledged", Duration::from_secs(20), || {
-        cluster
-            .http
-            .call("PUT", &format!("{url}?w=1"), &[("idempotency-key", "login")], b"v")
-            .status
-            == 204
-    });
-    assert_eq!(cluster.http.get(&format!("{url}?r=1")).status, 404);
+    for url in &urls {
+        assert_eq!((log_in(url), cluster.http.get(url).status), (204, 404), "{url}");
+    }
 }

@@ -410,11 +410,32 @@ fn heal(cluster: &Cluster, sites: &[Site; 2]) {
     sites.iter().for_each(Site::until_idle);
 }
 
+fn retries_without_a_value_spare_a_later_put([one, two]: &[Site; 2]) {
+    let attempt = |site: &Site| {
+        for (method, path) in
+            [("DELETE", "kv/notes/late?w=all"), ("PATCH", "kv/sessions/late?ttl_s=500")]
+        {
+            assert!(site.call_as("first", method, path, None, "").status < 300, "{path}");
+        }
+    };
+    let has_ttl = || !two.get("sessions/late").header("x-atoll-expires-at").is_empty();
+    one.write("PUT", "kv/sessions/late", "old");
+    attempt(one);
+    eventually("the touch arrives", PATIENCE, has_ttl);
+    for name in ["notes/late", "sessions/late"] {
+        one.write("PUT", &format!("kv/{name}"), "new");
+        two.comes_to(name, Some("new"));
+    }
+    attempt(two);
+    assert_eq!((two.get("notes/late").status, has_ttl()), (200, false));
+}
+
 #[test]
 fn a_retry_of_a_superseded_write_is_recognized_in_the_other_region() {
     let (cluster, sites) = regions_with_superseded_writes();
     heal(&cluster, &sites);
     attempt_writes(&sites[1]);
+    retries_without_a_value_spare_a_later_put(&sites);
     assert_eq!(["sessions/k", "notes/k"].map(|name| sites[1].get(name).status), [404; 2]);
     assert_eq!(sites[1].get("views/k").text(), "125");
 }
@@ -428,5 +449,19 @@ fn a_retry_that_overtakes_replication_undoes_no_delete() {
     heal(&cluster, &sites);
     // In a bucket with siblings, both regions drop the duplicate.
     sites.iter().for_each(|site| site.comes_to("notes/k", None));
+    assert_eq!(sites[1].get("sessions/k").status, 404, "retry-applied-twice");
+}
+
+#[test]
+#[ignore = "slow: `just nightly cluster`"]
+#[should_panic(expected = "retry-applied-twice")]
+fn a_restarted_coordinator_still_replicates_its_idempotency_keys() {
+    let (cluster, sites) = regions_with_superseded_writes();
+    for host in 1..=3 {
+        cluster.dev("stop", host, &[]);
+        cluster.dev("start", host, &[]);
+    }
+    heal(&cluster, &sites);
+    attempt_writes(&sites[1]);
     assert_eq!(sites[1].get("sessions/k").status, 404, "retry-applied-twice");
 }

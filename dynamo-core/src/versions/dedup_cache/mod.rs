@@ -68,6 +68,12 @@ impl AppliedPut {
     pub fn is_within(&self, clock: &Dvv) -> bool {
         self.dot == NO_VERSION || clock.covers(&self.dot)
     }
+
+    /// True if `record` reflects the put `id` without naming it: the put was superseded, or is a
+    /// touch, or a delete that found nothing.
+    pub fn is_hidden_in(&self, id: PutId, record: &Record) -> bool {
+        self.is_within(record.clock()) && record.sibling(&self.dot).is_none_or(|it| it.put_id != id)
+    }
 }
 
 /// The versions of the puts of the last [`PUT_ID_MEMORY_S`] seconds, within a limit of bytes. The
@@ -276,22 +282,26 @@ impl PutsOf<'_> {
         arrivals.any(|at| now.since(at) < age)
     }
 
-    /// The last [`TOLD_PUTS_MAX`] puts that arrived at most `age` ago.
-    pub fn within(&self, age: Duration, now: Mono) -> Vec<(PutId, AppliedPut)> {
+    /// Of the last [`TOLD_PUTS_MAX`] puts, those that arrived at most `age` ago. Also the deletes
+    /// that found nothing, which had no record to be sent with.
+    pub fn unsent(&self, age: Duration, now: Mono) -> Vec<(PutId, AppliedPut)> {
         let Some(memory) = self.memory else { return Vec::new() };
         let is_new = |number| memory.recent.arrival(number).is_some_and(|at| now.since(at) <= age);
         let newest = memory.recent.find(memory.search(self.key, None)).take(TOLD_PUTS_MAX);
-        newest.take_while(|found| is_new(found.number)).map(|it| (it.put, it.applied)).collect()
+        newest
+            .filter(|it| it.applied.dot == NO_VERSION || is_new(it.number))
+            .map(|it| (it.put, it.applied))
+            .collect()
     }
 
-    /// The last [`TOLD_PUTS_MAX`] cached puts that a record has superseded. They are sent with a
+    /// The last [`TOLD_PUTS_MAX`] cached puts that are hidden in a record. They are sent with a
     /// hint or a partition, because the receiver does not know that they were applied.
     pub fn superseded(&self, record: &Record) -> Vec<(PutId, AppliedPut)> {
         let Some(memory) = self.memory else { return Vec::new() };
         memory
             .find(memory.search(self.key, None))
             .map(|found| (found.put, found.applied))
-            .filter(|(put, applied)| *put != LAPSED && record.supersedes(&applied.dot))
+            .filter(|(put, applied)| *put != LAPSED && applied.is_hidden_in(*put, record))
             .take(TOLD_PUTS_MAX)
             .collect()
     }

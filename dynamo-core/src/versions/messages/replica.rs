@@ -54,10 +54,10 @@ pub enum ReplicaOp {
 }
 
 impl ReplicaOp {
-    /// A durable merge of a whole record, with those of its `recent` puts that it has superseded.
+    /// A durable merge of a whole record, with those of its `recent` puts that it does not name.
     pub fn copy(object: ObjectKey, record: Record, recent: &PutsByKey) -> Self {
         let puts = recent.get(&object).into_iter().flat_map(|puts| &puts.0);
-        let puts = puts.filter(|(_, put)| record.supersedes(&put.dot)).copied().collect();
+        let puts = puts.filter(|(id, put)| put.is_hidden_in(*id, &record)).copied().collect();
         Self::Merge { object, record, hint_for: None, durability: Durability::Fsync, puts }
     }
 }

@@ -296,7 +296,7 @@ fn compare<'r>(
     let mut clock = Dvv::new();
     clock.insert_up_to(ActorId { node: node(0), epoch: u64::MAX }, 1 << 24, WALL);
     let record = Record::new(clock, []);
-    let gone = rows.iter().filter(|row| record.clock().covers(&row.applied.dot));
+    let gone = rows.iter().filter(|row| row.applied.is_within(record.clock()));
     let gone: Vec<_> = gone.map(|row| (row.put, row.applied)).take(TOLD_PUTS_MAX).collect();
     assert_eq!(puts.superseded(&record), gone, "seed {seed}");
 }
