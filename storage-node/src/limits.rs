@@ -418,6 +418,10 @@ pub const FRESHNESS_INTERVAL: Duration = Duration::from_secs(10);
 /// use.
 pub const AGE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A restored store does not report itself complete for this long, so that no peer of a restored
+/// cluster discards a newer snapshot.
+pub const RESTORED_TIME: Duration = Duration::from_secs(3_600);
+
 /// Time that a request for an empty outbox waits for a write. An orderly stop waits as long.
 pub const OUTBOX_WAIT: Duration = Duration::from_secs(1);
 

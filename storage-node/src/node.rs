@@ -50,6 +50,8 @@ pub struct Node {
     pub possession: Possession,
     /// True once every node has confirmed that the store is not too old.
     pub is_age_checked: AtomicBool,
+    /// True for a while after that check has found a snapshot, and kept it.
+    pub is_restored: AtomicBool,
     /// True while the store may be an old snapshot, and no peer has responded to tell.
     pub is_unverified: AtomicBool,
     /// The records.

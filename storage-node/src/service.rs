@@ -193,6 +193,7 @@ impl Parts {
             view,
             possession: Possession::new(inventory, store.lives()),
             is_age_checked: false.into(),
+            is_restored: false.into(),
             is_unverified: false.into(),
             store,
             hints,

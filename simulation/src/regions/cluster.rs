@@ -259,8 +259,8 @@ impl Region {
         let mut responses = Vec::new();
         let peers = check.open(&self.view).into_iter().map(|peer| (peer, Self::index(peer)));
         peers.filter(|(_, at)| self.reaches(index, *at)).any(|(peer, at)| {
-            let Disk { horizon, reaped_at, ref recovery, .. } = self.nodes[at].disk;
-            let is_complete = !started.contains(&at) && recovery.gap.is_none();
+            let Disk { horizon, reaped_at, .. } = self.nodes[at].disk;
+            let is_complete = !started.contains(&at);
             responses.push(HorizonAnswer { horizon, clock: None, reaped_at, is_complete });
             check.on_horizon(peer, horizon, now)
                 || check.should_rebuild(&self.view, &responses, now)

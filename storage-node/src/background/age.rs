@@ -11,13 +11,13 @@ use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::recovery::Gap;
 use dynamo_core::repair::messages::reap::{HorizonAnswer, REAP_HORIZON_PATH};
 use dynamo_core::repair::reap::age::{AgeCheck, is_note_due};
-use dynamo_core::time::WallMs;
+use dynamo_core::time::{Mono, WallMs};
 use http::StatusCode;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::peer::{PeerClient, PeerRequest};
 use tokio::task::JoinSet;
 
-use crate::limits::{AGE_INTERVAL, AGENT_RETRY, PROBE_TIMEOUT};
+use crate::limits::{AGE_INTERVAL, AGENT_RETRY, PROBE_TIMEOUT, RESTORED_TIME};
 use crate::node::Node;
 use crate::store::StoreError;
 
@@ -52,7 +52,7 @@ impl Node {
             clock: Some(self.clock.own_wall()),
             reaped_at: self.store.reaped_at()?,
             is_complete: self.is_age_checked.load(Ordering::Acquire)
-                && self.store.gap().is_none()
+                && !self.is_restored.load(Ordering::Acquire)
                 && self.possession.inventory().is_some_and(|all| all.is_complete()),
         })
     }
@@ -77,6 +77,7 @@ pub(crate) struct AgeKeeper {
     client: PeerClient,
     check: Option<AgeCheck>,
     responses: Vec<HorizonAnswer>,
+    restored_until: Mono,
     grace_ms: Option<u64>,
 }
 
@@ -94,8 +95,14 @@ impl AgeKeeper {
         }
         let check = in_use.and_then(|in_use| AgeCheck::start(node.me, in_use, node.clock.wall()));
         let check = check.zip(served).map(|(check, served)| check.served_until(served));
-        let mut keeper =
-            Self { node, client, check, responses: Vec::new(), grace_ms: stored.grace_ms };
+        let mut keeper = Self {
+            node,
+            client,
+            check,
+            responses: Vec::new(),
+            restored_until: Mono(0),
+            grace_ms: stored.grace_ms,
+        };
         keeper.ask(view).await;
         keeper
     }
@@ -147,6 +154,14 @@ impl AgeKeeper {
                 node.store.change_gap(|_| None);
             }
         }
+        if self
+            .check
+            .as_ref()
+            .is_some_and(|it| it.has_missed_round(&self.responses, node.clock.wall()))
+        {
+            self.restored_until = node.clock.deadline(RESTORED_TIME);
+        }
+        node.is_restored.store(node.clock.mono() < self.restored_until, Ordering::Release);
         self.check.take_if(|check| check.open(view).is_empty());
         node.is_age_checked.store(self.check.is_none(), Ordering::Release);
         let must_wait = self.check.as_ref().is_some_and(|it| it.must_wait(view, self.grace_ms));

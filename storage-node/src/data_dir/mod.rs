@@ -136,7 +136,8 @@ pub fn open_data_dir(
 
     let named = records.identity.map(|identity| identity.store);
     let store_id = named.unwrap_or_else(|| StoreId::random(entropy));
-    let incarnation = Incarnation(before.incarnation.0 + 1);
+    // Peers reject a lower incarnation than they have seen, and a snapshot or a new disk has one.
+    let incarnation = Incarnation((before.incarnation.0 + 1).max(now.0 / 1_000));
     let error = |source| OpenError::Engine { path: path.clone(), source };
     let clean = was_clean && named.is_some() && before.is_checked();
     let actor = Actor::started(me, before.epoch, now);

@@ -10,7 +10,7 @@
 //! |---|---|---|
 //! | incarnation n, closed | incarnation n, clean | closed cleanly |
 //! | incarnation n, either | incarnation n, not clean | the process crashed; the epoch ends |
-//! | life n+1, open | life n, either | the next start ended before it wrote `node.json` |
+//! | a later incarnation, open | incarnation n, either | the next start ended before it wrote `node.json` |
 //! | incarnation n, open | incarnation n, clean | the last commits are gone: lost |
 //! | an earlier life | life n, either | an old copy, or commits of a whole life are gone: lost |
 //!
@@ -24,7 +24,7 @@ use super::meta;
 pub use super::seal_row::Seal;
 use super::seal_row::{SEAL_KEY, write_seal};
 use super::tables::{META, RECORDS};
-use super::{age, names};
+use super::{age, names, usage};
 use crate::engine::error::EngineError;
 use crate::engine::{Commit, Engine, Tables};
 use crate::node_file::NodeFile;
@@ -74,6 +74,7 @@ pub fn identify(engine: &dyn Engine) -> Result<Option<Identity>, EngineError> {
 pub fn seal_open(engine: &dyn Engine, node: &NodeFile) -> Result<(), EngineError> {
     engine.transact(Commit::Durable, &mut |tables| {
         meta::write_node(tables, node)?;
+        usage::saved::carry_over(tables, node.incarnation.0)?;
         let seal = Seal::new(node.store_id, node.incarnation, false);
         age::keep_in_use(tables, |tables| names::keep_complete(tables, |t| write_seal(t, seal)))
     })

@@ -25,7 +25,7 @@ async fn data_survives_and_each_start_begins_an_epoch() {
     let resumed = file(&cluster, 1);
     assert_eq!((resumed.clean, resumed.store_id), (false, before.store_id));
     assert!(resumed.epoch > before.epoch);
-    assert_eq!(resumed.incarnation.0, before.incarnation.0 + 1);
+    assert!(resumed.incarnation > before.incarnation);
     client.put(cluster.address(1), "k", "w", with(put.versions.context)).await.unwrap();
     cluster.kill(1).await;
     cluster.start_node(1).await.unwrap();

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use dynamo_core::key::ObjectKey;
 use dynamo_core::repair::messages::reap::{
-    REAP_CHECK_PATH, REAP_PATH, ReapAction, ReapAnswer, ReapCheckAnswer, ReapCheckRequest,
-    ReapItem, ReapRequest, ReapResult,
+    HorizonAnswer, REAP_CHECK_PATH, REAP_HORIZON_PATH, REAP_PATH, ReapAction, ReapAnswer,
+    ReapCheckAnswer, ReapCheckRequest, ReapItem, ReapRequest, ReapResult,
 };
 use redb::{ReadableTable, TableDefinition};
+use service_kit::time::Clock;
 use storage_node::node_file::read_node_file;
 use storage_node::store::RECORDS_FILE;
 
@@ -85,6 +86,7 @@ async fn a_store_that_was_only_away_keeps_its_data() {
     cluster.start_node(3).await.unwrap();
     cluster.ready(3).await;
     assert_eq!(client.replica(cluster.address(3), "k").await, ["v"]);
+    assert!(is_complete(&client, &cluster, 3).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -148,6 +150,53 @@ async fn a_snapshot_of_a_lagging_node_is_detected_while_a_peer_is_down() {
     let client = Client::new(37);
     let cluster = restore_lagging_snapshot(&client, &[1]).await;
     assert_eq!(first_read(&client, &cluster).await, 0, "snapshot-serves-deleted-values");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn peers_accept_a_node_that_has_restarted_since_its_snapshot() {
+    let client = Client::new(38);
+    let mut cluster = cluster_with_an_old_store(&client).await;
+    let (snapshot, dir) = (tempfile::tempdir().unwrap(), cluster.data_dir(3));
+    copy_files(&dir, snapshot.path());
+    for round in 0..3 {
+        if round == 2 {
+            let last = read_node_file(&dir).unwrap().unwrap().incarnation.0;
+            until("the clock passes the incarnation", || Clock::system().wall().0 / 1_000 > last)
+                .await;
+            copy_files(snapshot.path(), &dir);
+        }
+        cluster.start_node(3).await.unwrap();
+        assert_eq!(first_read(&client, &cluster).await, 1);
+        client.put(cluster.address(3), "other", "v", w(2)).await.unwrap();
+        cluster.stop(3).await.unwrap();
+    }
+}
+
+async fn is_complete(client: &Client, cluster: &Cluster, id: usize) -> bool {
+    let request = ReapCheckRequest::new([&ObjectKey::parse("b", "k").unwrap()]);
+    // A node takes part in reaping only after its age check.
+    let checked = async {
+        loop {
+            match client.ask(cluster.address(id), REAP_CHECK_PATH, &request).await {
+                Ok(ReapCheckAnswer { .. }) => return,
+                Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
+            }
+        }
+    };
+    tokio::time::timeout(PATIENCE, checked).await.unwrap();
+    client.json::<HorizonAnswer>(cluster.address(id), REAP_HORIZON_PATH).await.unwrap().is_complete
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hosts_that_are_restored_together_keep_their_data() {
+    let client = Client::new(39);
+    let mut cluster = restore_lagging_snapshot(&client, &[1]).await;
+    age(&cluster.data_dir(2), b"in_use", 1);
+    cluster.start_node(2).await.unwrap();
+    for id in [2, 3] {
+        assert!(!is_complete(&client, &cluster, id).await);
+        assert!(cluster.metric(id, "atoll_store_quarantines_total") < 1.0);
+    }
 }
 
 async fn check_refuses_reads(client: &Client, cluster: &Cluster) {

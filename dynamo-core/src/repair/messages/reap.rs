@@ -34,7 +34,7 @@ pub struct HorizonAnswer {
     /// The time at which the node last reaped a record or truncated a clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reaped_at: Option<WallMs>,
-    /// True if the node has passed its own age check, and has all its partitions.
+    /// True if the node has all its partitions, and has verified that it was not just restored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_complete: bool,
 }

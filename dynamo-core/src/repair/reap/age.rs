@@ -81,6 +81,12 @@ impl AgeCheck {
         horizon.is_some_and(|horizon| self.in_use < horizon && horizon <= now)
     }
 
+    /// True if a peer has reaped without this store, which is therefore a snapshot.
+    pub fn has_missed_round(&self, responses: &[HorizonAnswer], now: WallMs) -> bool {
+        let missed = self.in_use.plus(Duration::from_millis(REAP_ROUND_MS_MAX))..=now;
+        responses.iter().filter_map(|peer| peer.reaped_at).any(|at| missed.contains(&at))
+    }
+
     /// True if the store has missed a round of reaping, and rebuilding it loses nothing: all peers
     /// are complete, and every bucket has another replica. `responses` has one entry per peer.
     pub fn should_rebuild(
@@ -89,9 +95,8 @@ impl AgeCheck {
         responses: &[HorizonAnswer],
         now: WallMs,
     ) -> bool {
-        let missed = self.in_use.plus(Duration::from_millis(REAP_ROUND_MS_MAX))..=now;
         let nodes = view.nodes().filter(|node| node.status.may_hold()).count();
-        responses.iter().filter_map(|peer| peer.reaped_at).any(|at| missed.contains(&at))
+        self.has_missed_round(responses, now)
             && responses.iter().filter(|peer| peer.is_complete).count() + 1 == nodes
             && !view.copies().contains(&1)
             && now.since(self.started) < Duration::from_millis(AGE_CHECK_REBUILD_MS)

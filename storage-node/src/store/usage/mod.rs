@@ -11,7 +11,7 @@
 //! Invariant: while nothing is being counted, the counts are those of the readable records.
 
 mod count;
-mod saved;
+pub(super) mod saved;
 #[cfg(test)]
 pub(super) mod tests;
 

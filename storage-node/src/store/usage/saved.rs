@@ -46,6 +46,14 @@ pub(super) fn read(tables: &dyn Snapshot) -> Result<Option<Tally>, EngineError> 
     Ok(tables.get(META, KEY)?.and_then(|stored| decode(before, &stored)))
 }
 
+/// Keeps the counts that the sealed incarnation saved valid in `next`, which may skip numbers.
+pub(in crate::store) fn carry_over(tables: &mut dyn Tables, next: u64) -> Result<(), EngineError> {
+    let life = life_of(tables)?;
+    let saved = tables.get(META, KEY)?.filter(|_| next > life + 1);
+    let form = saved.and_then(|stored| encode(next - 1, &decode(life, &stored)?));
+    form.map_or(Ok(()), |form| tables.put(META, KEY, &form))
+}
+
 pub(super) fn remove(tables: &mut dyn Tables) -> Result<(), EngineError> {
     tables.remove(META, KEY)
 }

@@ -15,8 +15,9 @@ use simulation::strategy::count;
 
 use super::{BUCKETS_COUNTED_MAX, Tally, saved};
 use crate::engine::memory::MemoryEngine;
+use crate::node_file::NodeFile;
 use crate::store::Store;
-use crate::store::seal::{Seal, write_seal_of};
+use crate::store::seal::{Seal, seal_open, write_seal_of};
 use crate::store::tests::{MAIN_TABLES, ME, command, context, object, put, store};
 
 /// Checks that the counts are those of the records, unless a count is due or a record unreadable.
@@ -78,6 +79,19 @@ fn records_are_counted_while_they_change() {
         }
         check(&second);
     }
+}
+
+#[test]
+fn saved_counts_survive_a_start_that_skips_incarnations() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = Arc::new(MemoryEngine::new(MAIN_TABLES.len()));
+    let first = start(&engine, &dir, 1);
+    put(&first, "a", command(1, "abc", None), Durability::Fsync).unwrap();
+    first.save_usage();
+    drop(first);
+    seal_open(engine.as_ref(), &NodeFile { incarnation: Incarnation(99), ..NodeFile::sample() })
+        .unwrap();
+    assert_eq!(start(&engine, &dir, 99).total_usage(), Amount { objects: 1, bytes: 3 });
 }
 
 #[test]
