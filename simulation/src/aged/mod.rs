@@ -84,7 +84,7 @@ pub struct AgedReport {
     /// The bytes of the largest record and of the longest context.
     pub record_bytes: usize,
     pub context_bytes: usize,
-    /// The bytes of the map of busy counters at the end of each week.
+    /// The bytes of one version of the map of busy counters at the end of each week.
     pub weekly_bytes: Vec<usize>,
 }
 
@@ -239,7 +239,9 @@ impl Run {
         // One region alone may lack most increments, after a restore or while its link is down.
         let regions = || self.world.regions.iter();
         let replicas = views.flat_map(|map| regions().flat_map(|region| region.replicas(&map.key)));
-        self.report.weekly_bytes.extend(replicas.map(|record| record.payload_bytes()).max());
+        // Each concurrent version is a whole map. `check_size` bounds their sum.
+        let per_version = |record: Record| record.payload_bytes() / record.sibling_count().max(1);
+        self.report.weekly_bytes.extend(replicas.map(per_version).max());
     }
 
     fn check_size(&mut self, index: usize, record: &Record, shown: &Shown) -> Result<(), String> {
