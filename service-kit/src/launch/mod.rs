@@ -5,6 +5,7 @@
 
 mod flags;
 mod listeners;
+mod watchdog;
 
 pub use flags::CommonFlags;
 pub use listeners::{BaseSettings, Listeners, RuntimeConfig};
@@ -201,6 +202,7 @@ pub fn run<S: Service>(flags: &CommonFlags, extra: Vec<Override>) -> ExitCode {
     let ended = runtime.block_on(async {
         let shutdown = Shutdown::new();
         shutdown.listen_to_signals().map_err(|e| RunError::io("signal handlers", e))?;
+        tokio::spawn(watchdog::run());
         S::run(ServiceContext::new(S::NAME, config, shutdown)?).await
     });
     runtime.shutdown_timeout(RUNTIME_STOP);
