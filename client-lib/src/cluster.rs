@@ -13,8 +13,9 @@ use dynamo_core::membership::messages::membership::{
     StageRequest as Stage, StagedDocument,
 };
 use dynamo_core::membership::messages::ring::{RING_PATH, RingSnapshot};
+use dynamo_core::operators::messages::hosts::{ClusterHosts, HOSTS_PATH};
 use dynamo_core::operators::messages::upgrade::{UPGRADE_PATH, UpgradeStatus};
-use dynamo_core::operators::messages::usage::{BucketList, ClusterHosts, HOSTS_PATH};
+use dynamo_core::operators::messages::usage::BucketList;
 use dynamo_core::operators::usage::estimate::Estimate;
 use dynamo_core::params::{BucketProps, Regions};
 use dynamo_core::regions::linking::{
@@ -189,7 +190,21 @@ impl Cluster {
     ///
     /// Fails with `stale_plan` if the membership has changed since the plan was made.
     pub async fn commit(&self, plan_hash: &str) -> Result<CommitDocument, Error> {
-        let mut request = Request::new(Method::POST, COMMIT_PATH, Kind::Write);
+        self.commit_at(COMMIT_PATH, plan_hash).await
+    }
+
+    /// Like [`Self::commit`], but also if the plan leaves too few hosts or too little space, or if
+    /// most members do not respond.
+    pub async fn force_commit(&self, plan_hash: &str) -> Result<CommitDocument, Error> {
+        match self.commit_at(&format!("{COMMIT_PATH}?force=true"), plan_hash).await {
+            // Releases before 0.5.0 have neither these checks nor the parameter.
+            Err(error) if error.code() == Some("unknown_parameter") => self.commit(plan_hash).await,
+            result => result,
+        }
+    }
+
+    async fn commit_at(&self, target: &str, plan_hash: &str) -> Result<CommitDocument, Error> {
+        let mut request = Request::new(Method::POST, target, Kind::Write);
         request.header("if-match", &format!("\"{}\"", plan_hash.trim_matches('"')))?;
         self.send(request).await
     }
@@ -356,7 +371,7 @@ impl Cluster {
         self.send(Request::new(Method::POST, FINALIZE_PATH, Kind::NamedWrite)).await
     }
 
-    /// Version, capacity and objects of each host.
+    /// Version, capacity, objects and problems of each host.
     ///
     /// Fails with 404 from a router of an earlier release.
     pub async fn hosts(&self) -> Result<ClusterHosts, Error> {

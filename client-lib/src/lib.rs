@@ -59,6 +59,7 @@ pub use dynamo_core::membership::messages::ring::{NodeInfo, RingSnapshot};
 pub use dynamo_core::operators::messages::compaction::{
     ClusterCompaction, CompactionDocument, CompactionEnd,
 };
+pub use dynamo_core::operators::messages::hosts::{ClusterHosts, HostDocument, HostProblem};
 pub use dynamo_core::operators::messages::log_level::{
     ClusterLogLevels, LogLevelChange, LogLevelDocument, ProcessLogLevel, ProcessName,
 };
@@ -70,9 +71,7 @@ pub use dynamo_core::operators::messages::operations::{
 pub use dynamo_core::operators::messages::peers::{ClusterPeers, NodeSight};
 pub use dynamo_core::operators::messages::top::{MissingRouter, Top, TopRow, Traffic};
 pub use dynamo_core::operators::messages::upgrade::{ProcessState, ProcessUpgrade, UpgradeStatus};
-pub use dynamo_core::operators::messages::usage::{
-    BucketEntry, BucketList, ClusterHosts, HostDocument,
-};
+pub use dynamo_core::operators::messages::usage::{BucketEntry, BucketList};
 pub use dynamo_core::params::Regions;
 pub use dynamo_core::params::{BucketProps, Durability, Quorum, Reconciliation, WriteQuorum};
 pub use dynamo_core::regions::messages::RegionStatus;

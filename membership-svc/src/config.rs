@@ -82,9 +82,13 @@ pub struct JoinConfig {
     /// Join the ring automatically, unless this node is or was a member.
     pub auto: bool,
     /// Names of the nodes that bootstrap a cluster if there is none. The list must be the same on
-    /// all of them. The first node creates the cluster once it has discovered all the others.
+    /// all of them. The first node creates the cluster once it has discovered all the others, unless
+    /// a seed has a cluster or an address of `seed_dns` does not respond.
     /// Empty: only join an existing cluster.
     pub founders: Vec<String>,
+    /// If a member with this node's name and storage address no longer responds, take its place and
+    /// force-remove it, once the other replicas have confirmed their copies. Only with `join.auto`.
+    pub replace: bool,
 }
 
 /// All settings.

@@ -1,20 +1,29 @@
-//! Joins the ring automatically, if configured. Runs the steps chosen by the core until none
-//! remain.
+//! Joins the ring automatically, or replaces this host's former self, if configured. Gathers what
+//! the core needs to decide, and commits its event.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use dynamo_core::id::ClusterId;
-use dynamo_core::membership::auto_join::{AutoJoin, Waiting, auto_join};
+use dynamo_core::id::{ClusterId, NodeId};
+use dynamo_core::membership::auto_join::{self, AutoJoin, Waiting};
+use dynamo_core::membership::capacity::Disks;
+use dynamo_core::membership::cluster_view::{ClusterView, MemberStatus};
+use dynamo_core::membership::view::{Delta, Membership};
+use dynamo_core::operators::replacement;
 use service_kit::peer::PeerClient;
 use service_kit::rng::{OsEntropy, jittered};
 use service_kit::shutdown::Shutdown;
 
 use crate::agent::{Agent, ChangeError};
 use crate::commit::commit;
+use crate::config::Config;
+use crate::peers;
 
 /// Pause between two attempts.
 const INTERVAL: Duration = Duration::from_millis(500);
+
+/// The same if the last attempt has asked the members, and may need an operator.
+const BLOCKED_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Variation of the pause, so that pods that start together do not plan at the same moment.
 const JITTER_PERCENT: u32 = 50;
@@ -25,51 +34,117 @@ enum Idle {
     Waiting(Waiting),
 }
 
-/// Runs until the node is settled, or until the stop.
-pub(crate) async fn run(
-    agent: Arc<Agent>,
-    client: PeerClient,
-    founders: Vec<String>,
-    stop: Shutdown,
-) {
-    let mut said = None;
-    loop {
-        let pause = jittered(INTERVAL, JITTER_PERCENT, &mut OsEntropy);
-        tokio::select! {
-            () = stop.requested() => return,
-            () = tokio::time::sleep(pause) => {}
-        }
-        let (founding, wall, now) = (agent.founding(), agent.clock.wall(), agent.clock.mono());
-        let new_cluster = ClusterId::random(&mut OsEntropy);
-        let decided = commit(&agent, &client, |view| {
-            match auto_join(view, &founders, founding, new_cluster, wall, now) {
-                AutoJoin::Settled => Err(Idle::Settled),
-                AutoJoin::Waiting(reason) => Err(Idle::Waiting(reason)),
-                AutoJoin::Commit(delta) => Ok(delta),
-            }
-        });
-        match decided.await {
-            Ok(()) => {
-                let node = agent.node();
-                tracing::info!(
-                    target: "audit",
-                    node = %node.node,
-                    name = node.name,
-                    ring = %node.version,
-                    "joined the ring automatically"
-                );
-            }
-            Err(ChangeError::Refused(Idle::Settled) | ChangeError::Fenced) => return,
-            Err(ChangeError::Refused(Idle::Waiting(reason))) => {
-                // One line per reason, not one per attempt.
-                if said.as_ref() != Some(&reason) {
-                    tracing::info!(%reason, "not joining the ring yet");
-                    said = Some(reason);
+type Attempt = Result<(), ChangeError<Idle>>;
+
+/// The task that brings this node into the ring.
+pub(crate) struct Joiner {
+    pub(crate) agent: Arc<Agent>,
+    pub(crate) client: PeerClient,
+    pub(crate) config: Arc<Config>,
+}
+
+impl Joiner {
+    /// Runs until the node is settled or may never join, or until the stop.
+    pub(crate) async fn run(self, stop: Shutdown) {
+        stop.unless_requested(self.join()).await;
+    }
+
+    async fn join(&self) {
+        let mut interval = INTERVAL;
+        loop {
+            tokio::time::sleep(jittered(interval, JITTER_PERCENT, &mut OsEntropy)).await;
+            match self.attempt().await {
+                Ok(()) => {
+                    let node = self.agent.node();
+                    tracing::info!(
+                        target: "audit",
+                        node = %node.node,
+                        name = node.name,
+                        ring = %node.version,
+                        "joined the ring automatically"
+                    );
                 }
-            }
-            Err(ChangeError::Store(error)) => {
-                tracing::error!(%error, "the join could not be saved");
+                Err(ChangeError::Refused(Idle::Settled) | ChangeError::Fenced) => return,
+                Err(ChangeError::Refused(Idle::Waiting(reason))) => {
+                    // One line per reason, not one per attempt.
+                    if self.agent.set_join_obstacle(reason.to_string()) {
+                        tracing::info!(%reason, "not joining the ring yet");
+                    }
+                    interval = match reason {
+                        Waiting::WasLeaving(_) => return,
+                        Waiting::OnlyCopy { .. } | Waiting::Refused(_) => BLOCKED_INTERVAL,
+                        _ => INTERVAL,
+                    };
+                }
+                Err(ChangeError::Store(error)) => {
+                    tracing::error!(%error, "the join could not be saved");
+                }
             }
         }
     }
+
+    async fn attempt(&self) -> Attempt {
+        let (me, cluster) = {
+            let view = self.agent.view();
+            if view.status(view.me()) != Some(MemberStatus::Candidate) {
+                return Err(ChangeError::Refused(Idle::Settled));
+            }
+            (view.me(), view.cluster_view())
+        };
+        let Some(cluster) = cluster else { return self.bootstrap().await };
+        let disks = match cluster.namesake(me) {
+            Some(old) if self.config.join.replace => {
+                return match old.status {
+                    MemberStatus::Member => self.replace(&cluster, old.id, me).await,
+                    _ => Err(waiting(Waiting::WasLeaving(old.id))),
+                };
+            }
+            Some(old) if old.status == MemberStatus::Member => Disks::new(),
+            _ => peers::disks(&self.agent, &self.client).await,
+        };
+        commit(&self.agent, &self.client, |view| self.decide(view, &disks)).await
+    }
+
+    async fn bootstrap(&self) -> Attempt {
+        let (config, disks) = (&self.config, Disks::new());
+        let decide = |view: &Membership| match view.fold() {
+            // The next attempt joins the cluster that has just been found.
+            Some(_) => Err(Idle::Waiting(Waiting::History(view.me()))),
+            None => self.decide(view, &disks),
+        };
+        decide(&self.agent.view()).map_err(ChangeError::Refused)?;
+        let seeds = peers::seeds(&self.client, &config.seeds, &config.seed_dns).await;
+        auto_join::check_seeds(&seeds).map_err(waiting)?;
+        commit(&self.agent, &self.client, decide).await
+    }
+
+    async fn replace(&self, cluster: &ClusterView, old: NodeId, me: NodeId) -> Attempt {
+        let agent = &self.agent;
+        let inventories = peers::inventories(cluster, &self.client, old, me).await;
+        let (founding, wall, now) = (agent.founding(), agent.clock.wall(), agent.clock.mono());
+        let replacing = agent.change(|view| {
+            let current = view.cluster_view().ok_or(Waiting::History(me))?;
+            replacement::check(&current, old, me, &inventories)?;
+            auto_join::replace(view, old, founding, wall, now).map(Some)
+        });
+        replacing.await.map_err(|error| error.map(Idle::Waiting))?;
+        tracing::warn!(target: "audit", %old, "replaced and force-removed this host's former node");
+        crate::gossip::announce(agent, &self.client).await;
+        Ok(())
+    }
+
+    fn decide(&self, view: &Membership, disks: &Disks) -> Result<Delta, Idle> {
+        let (agent, founders) = (&self.agent, &self.config.join.founders);
+        let (founding, wall, now) = (agent.founding(), agent.clock.wall(), agent.clock.mono());
+        let new_cluster = ClusterId::random(&mut OsEntropy);
+        match auto_join::auto_join(view, founders, founding, disks, new_cluster, wall, now) {
+            AutoJoin::Settled => Err(Idle::Settled),
+            AutoJoin::Waiting(reason) => Err(Idle::Waiting(reason)),
+            AutoJoin::Commit(delta) => Ok(delta),
+        }
+    }
+}
+
+fn waiting(reason: Waiting) -> ChangeError<Idle> {
+    ChangeError::Refused(Idle::Waiting(reason))
 }

@@ -12,7 +12,8 @@
 //! | `commit` | commits a plan, at a cluster version that all founders support |
 //! | `gossip` | performs the effects of gossip, once a second |
 //! | [`host_time`] | the clocks of the other hosts, and the time that this host uses |
-//! | `join` | joins the ring automatically, once, if configured |
+//! | `join` | joins the ring or replaces a former self automatically, once, if configured |
+//! | `peers`, `reservation` | requests to other hosts before a change |
 //! | [`seeds`] | addresses of the seeds, from a list and from DNS |
 //! | `removed` | tells if the node of a directory was removed, before any process starts |
 //! | [`api`] | routes |
@@ -32,7 +33,9 @@ pub mod store;
 mod commit;
 mod gossip;
 mod join;
+mod peers;
 mod removed;
+mod reservation;
 mod service;
 
 pub use config::Config;

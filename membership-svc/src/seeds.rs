@@ -40,23 +40,14 @@ impl Seeds {
             let due = self.looked_up_at.is_none_or(|at| now.since(at) >= LOOKUP_INTERVAL);
             if due {
                 self.looked_up_at = Some(now);
-                self.look_up(&name).await;
+                self.refresh(&name).await;
             }
         }
         self.listed.iter().chain(&self.found).cloned().collect()
     }
 
-    async fn look_up(&mut self, name: &str) {
-        let looked_up = tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host(name)).await;
-        let failed = match looked_up {
-            Ok(Ok(addresses)) => {
-                let addresses = addresses.take(LOOKUP_ADDRESSES_MAX);
-                self.found = addresses.map(|address| address.to_string()).collect();
-                None
-            }
-            Ok(Err(error)) => Some(error.to_string()),
-            Err(_) => Some("timeout".to_owned()),
-        };
+    async fn refresh(&mut self, name: &str) {
+        let failed = look_up(name).await.map(|found| self.found = found).err();
         // One line at the start and one at the end of an outage, not one per look-up.
         match (&failed, self.failing) {
             (Some(error), false) => tracing::warn!(name, error, "seed DNS lookup failed"),
@@ -65,6 +56,13 @@ impl Seeds {
         }
         self.failing = failed.is_some();
     }
+}
+
+/// The current addresses of `name` (`host:port`), or the reason why there are none.
+pub(crate) async fn look_up(name: &str) -> Result<Vec<String>, String> {
+    let looked_up = tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host(name)).await;
+    let addresses = looked_up.map_err(|_| "timeout")?.map_err(|error| error.to_string())?;
+    Ok(addresses.take(LOOKUP_ADDRESSES_MAX).map(|address| address.to_string()).collect())
 }
 
 #[cfg(test)]

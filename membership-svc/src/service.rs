@@ -17,7 +17,7 @@ use crate::agent::{Agent, Parts};
 use crate::api;
 use crate::config::Config;
 use crate::gossip;
-use crate::join;
+use crate::join::Joiner;
 use crate::metrics::Metrics;
 use crate::seeds::Seeds;
 use crate::store::{Identity, Store};
@@ -140,8 +140,8 @@ pub async fn run(context: ServiceContext<Config>, listeners: Listeners) -> Resul
         context.shutdown.clone(),
     ));
     let joining = config.join.auto.then(|| {
-        let (founders, stop) = (config.join.founders.clone(), context.shutdown.clone());
-        tokio::spawn(join::run(Arc::clone(&agent), client.clone(), founders, stop))
+        let (agent, client, config) = (Arc::clone(&agent), client.clone(), Arc::clone(&config));
+        tokio::spawn(Joiner { agent, client, config }.run(context.shutdown.clone()))
     });
     let routes = api::router(Arc::clone(&agent), client, &gate, &context)?;
     let served = context.serve_pair(listeners, routes, ServerLimits::peer()).await;

@@ -102,8 +102,7 @@ pub fn reports<T: DeserializeOwned>(answers: Vec<NodeAnswer>) -> Vec<NodeReport<
 }
 
 impl App {
-    /// Asks every node that may hold data for its hints. This also shows which nodes can be
-    /// reached. Simultaneous callers share one round.
+    /// Asks every node that may hold data for its hints. Simultaneous callers share one round.
     pub async fn ask_for_hints(&self, ring: &Arc<RingView>) -> Answers {
         let question = Question::storage(Method::GET, "/v1/hints");
         self.hints.join(&self.clock, self.ask_all(ring, question)).await

@@ -77,6 +77,9 @@ pub const BULK_DELETE_CLIENTS_MAX: usize = 4096;
 /// deadline.
 pub const BULK_DELETE_ENTRY_WAIT: Duration = Duration::from_millis(250);
 
+/// Pause between two pings of a storage node that stores no writes.
+pub const UNWRITABLE_CHECK: Duration = Duration::from_secs(1);
+
 /// Calls of one fan-out to the storage nodes that run at once.
 pub const FAN_OUT_PARALLEL_MAX: usize = 32;
 

@@ -48,13 +48,13 @@ impl NodeAnswer {
 /// The responses of all nodes to one question, as of a moment.
 pub type Answers = Arc<Vec<NodeAnswer>>;
 
-/// The last round of questions about hints, and the time at which it began.
+/// The last round of one question to all nodes, and the time at which it began.
 #[derive(Debug, Default)]
-pub struct HintsRound {
+pub struct SharedRound {
     last: Mutex<Option<(Mono, Answers)>>,
 }
 
-impl HintsRound {
+impl SharedRound {
     /// The responses of one round, which `ask` gets. Simultaneous callers share a round, so a crowd
     /// costs no more than one. A round that began before this call is not reused, so that the
     /// responses are never outdated.

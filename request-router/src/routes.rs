@@ -25,8 +25,8 @@ use service_kit::http::routes;
 use crate::api::backup;
 use crate::api::regions::{link, setup};
 use crate::api::{
-    anti_entropy, batch, buckets, bulk, cluster, compaction, health, hints, kv, load, log_level,
-    regions, ring, top, transfers, upgrade, usage,
+    anti_entropy, batch, buckets, bulk, cluster, compaction, health, hints, hosts, kv, load,
+    log_level, regions, ring, top, transfers, upgrade, usage,
 };
 use crate::request::path::{BUCKET_ROUTE, OBJECT_ROUTE};
 use crate::state::App;
@@ -143,7 +143,7 @@ fn of_cluster() -> Vec<Route> {
             .delete(Operator, buckets::delete),
         route("/v1/cluster", Admin).get(Known, cluster::cluster),
         route("/v1/cluster/health", Admin).get(Known, health::health),
-        route("/v1/cluster/hosts", Admin).get(Known, usage::hosts),
+        route("/v1/cluster/hosts", Admin).get(Known, hosts::hosts),
         route("/v1/cluster/load", Admin).get(Known, load::load),
         route("/v1/cluster/peers", Admin).get(Known, load::peers),
         route("/v1/cluster/safe-to-stop", Admin).get(Known, health::safe_to_stop),

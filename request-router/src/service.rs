@@ -34,7 +34,7 @@ use crate::dispatch::probe;
 use crate::guard::Guard;
 use crate::limits::BATCH_READ_AHEAD_DIVISOR;
 use crate::metrics::RouterMetrics;
-use crate::node_answer::HintsRound;
+use crate::node_answer::SharedRound;
 use crate::redis::Redis;
 use crate::ring_view::RingView;
 use crate::routes::{self, Pool};
@@ -162,7 +162,8 @@ fn assemble(context: &ServiceContext<RouterConfig>, http: HttpMetrics) -> Result
         messages: Messages::new(peers.clone(), clock.clone(), metrics.message_operations.clone()),
         metrics,
         requests: RecentRequests::new(http),
-        hints: HintsRound::default(),
+        hints: SharedRound::default(),
+        hosts: SharedRound::default(),
         shutdown: context.shutdown.clone(),
         config,
         keys,

@@ -22,7 +22,7 @@ use crate::config::{LimitsConfig, RouterConfig};
 use crate::dispatch::Messages;
 use crate::dispatch::balance::Balance;
 use crate::metrics::RouterMetrics;
-use crate::node_answer::HintsRound;
+use crate::node_answer::SharedRound;
 use crate::ring_view::RingView;
 use crate::serving::Status;
 use crate::serving::region::RegionState;
@@ -111,7 +111,9 @@ pub struct Router {
     /// Recent rates and latencies of client requests.
     pub requests: RecentRequests,
     /// The last responses of all storage nodes about their hints.
-    pub hints: HintsRound,
+    pub hints: SharedRound,
+    /// The same about their hosts.
+    pub hosts: SharedRound,
     /// Ends long polls when the process stops.
     pub shutdown: Shutdown,
 }

@@ -25,6 +25,7 @@ use dynamo_core::membership::judge::{Judged, Refusal};
 use dynamo_core::membership::member::MemberStatus;
 use dynamo_core::membership::messages::gossip::GossipMessage;
 use dynamo_core::membership::messages::membership::StorageReport;
+use dynamo_core::membership::reservation::Reservation;
 use dynamo_core::membership::state::{NodeState, Stamp};
 use dynamo_core::membership::view::{Delta, Membership};
 use dynamo_core::repair::transfer::Inventory;
@@ -45,6 +46,7 @@ pub(super) struct Agent {
     /// The membership as stored on the agent's disk. A restart decides how much a crash has lost.
     pub(super) membership: Membership,
     gossip: Gossip,
+    pub(super) reservation: Reservation,
     /// The request of each round under way, and the time when it was sent.
     rounds: BTreeMap<RoundId, (u64, Mono)>,
     /// The current view of the storage node; `None` before a cluster is known.
@@ -61,6 +63,7 @@ impl Agent {
         Self {
             membership,
             gossip: Gossip::new(),
+            reservation: Reservation::default(),
             rounds: BTreeMap::new(),
             view: None,
             sets: Vec::new(),
@@ -75,6 +78,7 @@ impl Agent {
 
     pub(super) fn stop(&mut self) {
         self.gossip = Gossip::new();
+        self.reservation = Reservation::default();
         self.rounds.clear();
         self.reported = None;
     }
@@ -109,6 +113,7 @@ impl World {
         let now = self.now;
         self.note_agreement();
         self.follow_time(at);
+        self.try_replacement(at);
         if let Some(delta) = self.nodes[at].agent.membership.refresh(now) {
             self.learn(at, delta);
         }
@@ -197,7 +202,7 @@ impl World {
         }
     }
 
-    fn accept(&mut self, at: usize, judged: Judged) {
+    pub(super) fn accept(&mut self, at: usize, judged: Judged) {
         for refusal in &judged.refused {
             let broken = match refusal {
                 // A later delta has overtaken this one. Gossip sends it again.

@@ -5,15 +5,20 @@ use std::time::Duration;
 
 use crate::faults::Fault;
 use crate::founding::{params, zone};
+use crate::mutant::Mutant;
 use crate::node::ProcessState;
 use crate::world::{Event, World, id_of, index_of};
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::{ClusterId, NodeId};
+use dynamo_core::membership::capacity::Disks;
+use dynamo_core::membership::gossip::audience;
 use dynamo_core::membership::member::MemberStatus;
+use dynamo_core::membership::messages::membership::ReservationRequest;
 use dynamo_core::membership::plan::{self, CommitError};
 use dynamo_core::membership::registers::StagedChange;
+use dynamo_core::membership::reservation::{self, Ballot};
 use dynamo_core::membership::stage;
-use dynamo_core::membership::view::Membership;
+use dynamo_core::membership::view::{Delta, Membership};
 
 impl World {
     pub(super) fn plan_changes(&mut self) {
@@ -88,22 +93,68 @@ impl World {
             Ok(delta) => self.learn(at, delta),
             Err(error) => return self.violate(format!("node {at} cannot stage: {error}")),
         }
+        let reserves = reservation::is_needed(&self.nodes[at].agent.membership)
+            && !self.config.is(Mutant::LeavesUnreserved)
+            && !self.config.is(Mutant::DeadIsRemoved);
+        let ballot = reserves.then(|| self.reserve(at));
         let membership = &self.nodes[at].agent.membership;
-        let tag = plan::plan(membership, params(), |_| None).map(|plan| plan.tag());
-        let cluster = ClusterId(0);
-        let committed = tag.and_then(|tag| plan::commit(membership, params(), &tag, cluster, wall));
+        let committed = plan::plan(membership, params(), &Disks::new()).and_then(|plan| {
+            let tag = plan.tag();
+            let delta = plan::commit(membership, plan, &tag, ClusterId(0), wall)?;
+            ballot.as_ref().map_or(Ok(()), |ballot| ballot.check(membership, self.now))?;
+            Ok(delta)
+        });
         match committed {
             Ok(delta) => {
                 self.commits += 1;
                 self.covered(what);
                 self.learn(at, delta);
+                if reserves {
+                    self.announce(at);
+                }
             }
-            Err(CommitError::Refused(_) | CommitError::Removed) => {
+            Err(
+                CommitError::Refused(_) | CommitError::Removed | CommitError::NoMajority { .. },
+            ) => {
+                if let Some(ballot) = ballot {
+                    self.ask_members(at, ballot, true);
+                }
                 self.covered("plan refused");
                 let dropped = stage::drop_staged(&self.nodes[at].agent.membership, wall);
                 self.learn(at, dropped.unwrap_or_default());
             }
             Err(error) => self.violate(format!("node {at} cannot commit: {error}")),
+        }
+    }
+
+    /// Asks the members for the reservation of a removal.
+    fn reserve(&mut self, at: usize) -> Ballot {
+        self.announce(at);
+        self.ask_members(at, Ballot::new(&self.nodes[at].agent.membership, self.now), false)
+    }
+
+    fn ask_members(&mut self, at: usize, mut ballot: Ballot, release: bool) -> Ballot {
+        let request = ReservationRequest { holder: id_of(at), parent: ballot.parent(), release };
+        for member in ballot.members().clone() {
+            let responds = self.responds(at, index_of(member));
+            let agent = &mut self.nodes[index_of(member)].agent;
+            if responds && agent.reservation.on_request(&agent.membership, request, self.now) {
+                ballot.grant(member);
+            }
+        }
+        ballot
+    }
+
+    /// Exchanges the history with every member that responds, at once.
+    fn announce(&mut self, at: usize) {
+        let mut peers = audience(&self.nodes[at].agent.membership);
+        peers.retain(|peer| self.responds(at, index_of(*peer)));
+        let pulls = peers.iter().map(|peer| (index_of(*peer), at));
+        for (from, to) in pulls.chain(peers.iter().map(|peer| (at, index_of(*peer)))) {
+            let events = self.nodes[from].agent.membership.everything().events;
+            let delta = Delta { events, ..Delta::default() };
+            let judged = self.nodes[to].agent.membership.judge(delta, true);
+            self.accept(to, judged);
         }
     }
 

@@ -43,6 +43,8 @@ pub struct SimConfig {
     pub candidates: usize,
     /// Membership changes that are committed during the run.
     pub changes: usize,
+    /// Founders that lose their volume. As many candidates are the same hosts with an empty one.
+    pub lost_volumes: usize,
     /// Time between two gossip rounds of a node.
     pub gossip: Duration,
     /// A founder whose processes start late.
@@ -145,6 +147,7 @@ impl SimConfig {
             nodes,
             candidates,
             changes,
+            lost_volumes: 0,
             gossip: Duration::from_millis(one_of(&mut rng, &[150, 400, 1_000])),
             late: (changes > 0 && rng.chance(1, 4)).then(|| index(&mut rng, nodes)),
             n: 3,
@@ -258,6 +261,27 @@ impl SimConfig {
     pub fn moving(seed: u64) -> Self {
         let zones = usize::try_from(seed % 4).unwrap_or(0);
         Self { candidates: 2, changes: 4, zones, ..Self::of(seed) }
+    }
+
+    /// The run of a seed in which one or two hosts lose their volumes. With two, quorums are strict:
+    /// a write that only these two have as fallbacks is lost with them.
+    #[must_use]
+    pub fn replacing(seed: u64) -> Self {
+        let run = Self::of(seed).settled();
+        let lost_volumes = if seed.is_multiple_of(3) { 1 } else { 2 };
+        Self {
+            lost_volumes,
+            candidates: lost_volumes,
+            gossip: Duration::from_millis(150),
+            w: run.w.max(2),
+            strict: run.strict || lost_volumes > 1,
+            durability: Durability::Fsync,
+            amnesiac: None,
+            keys: 12,
+            requests: 40,
+            pause_ms: 500,
+            ..run
+        }
     }
 
     /// The run of a seed in which keys are listed while the ring changes. Nothing is deleted or lost.
@@ -416,5 +440,6 @@ impl SimConfig {
             && self.durability == Durability::Fsync
             && self.amnesiac.is_none()
             && self.changes == 0
+            && self.lost_volumes == 0
     }
 }

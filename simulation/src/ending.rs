@@ -49,6 +49,7 @@ impl World {
             self.check_membership();
             self.reap();
             self.stay_quiet();
+            self.check_readiness();
             self.compare_all();
         }
         if self.violation.is_none() {
@@ -77,6 +78,8 @@ impl World {
     fn settle(&mut self) {
         self.healed = true;
         self.network.heal();
+        (0..self.config.lost_volumes).for_each(|host| self.return_volume(host));
+        self.detached.clear();
         for node in 0..self.nodes.len() {
             self.revive(node);
         }
@@ -158,8 +161,14 @@ impl World {
     }
 
     /// Checks that the history of each node has the founding and every committed change, and no
-    /// other event.
+    /// other event. Concurrent leaves must have left enough members.
     fn check_membership(&mut self) {
+        // Forced removals and replacements take no reservation.
+        let only_leaves = self.given_up.is_empty() && !self.coverage.contains_key("node replaced");
+        let members = self.nodes[0].agent.view.as_ref().map(|view| view.members().count());
+        if only_leaves && members.is_some_and(|members| members < self.config.n.into()) {
+            self.violate(format!("too few members: {members:?} are left"));
+        }
         for at in 0..self.nodes.len() {
             let membership = &self.nodes[at].agent.membership;
             let events = membership.history().len();

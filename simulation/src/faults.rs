@@ -22,6 +22,10 @@ pub(super) enum Fault {
     Join,
     /// An administrator changes the membership.
     Change,
+    /// A host starts again with an empty volume.
+    LoseVolume(usize),
+    /// Its old volume is back.
+    ReturnVolume(usize),
 }
 
 impl Fault {
@@ -32,6 +36,8 @@ impl Fault {
             Self::Change => 2,
             Self::Start(node) => 100 + node as u64,
             Self::Resume(node) => 200 + node as u64,
+            Self::LoseVolume(host) => 300 + host as u64,
+            Self::ReturnVolume(host) => 400 + host as u64,
         }
     }
 }
@@ -54,6 +60,8 @@ impl World {
             Fault::Resume(node) => self.resume(node),
             Fault::Join => self.network.join(),
             Fault::Change => self.change_membership(),
+            Fault::LoseVolume(host) => self.lose_volume(host),
+            Fault::ReturnVolume(host) => self.return_volume(host),
         }
     }
 
@@ -116,7 +124,7 @@ impl World {
     }
 
     fn start(&mut self, at: usize) {
-        if self.nodes[at].life != ProcessState::Down {
+        if self.nodes[at].life != ProcessState::Down || self.detached.contains(&at) {
             return;
         }
         let clean = self.nodes[at].clean;
@@ -172,9 +180,6 @@ impl World {
     /// Makes the disk of the amnesiac lose a record, or everything.
     fn forget(&mut self) {
         let Some(at) = self.config.amnesiac else { return };
-        let view = self.nodes[at].agent.view.as_ref();
-        self.only_member_lost_data |= self.config.n > 1
-            && view.is_some_and(|view| view.ring().nodes() == [self.nodes[at].id]);
         if self.rng.chance(3, 4) {
             let key = self.rng.below(self.config.keys as u64);
             self.nodes[at].store.rot(usize::try_from(key).unwrap_or(0));

@@ -181,13 +181,16 @@ pub(super) fn zone(number: usize) -> String {
 
 fn state(index: usize, holds: Option<PartitionSet>, config: &SimConfig) -> NodeState {
     let membership = Some(address(index));
+    // In a run with lost volumes, each candidate is the host of a founder.
+    let host = (config.lost_volumes > 0).then_some(index % config.nodes);
+    let storage = host.map(|host| format!("host-{host}:7710"));
     NodeState {
         node: id_of(index),
         stamp: Stamp { incarnation: Incarnation(1), life: index as u64, version: 1 },
-        name: format!("n{index}"),
+        name: format!("n{}", host.unwrap_or(index)),
         zone: (config.zones > 0).then(|| zone(index % config.zones)),
         weight: 100,
-        addresses: Addresses { membership, ..Addresses::default() },
+        addresses: Addresses { membership, storage, ..Addresses::default() },
         store: Some(StoreState {
             store_id: first_store(index),
             epoch: 1,

@@ -59,8 +59,6 @@ known_issues! {
     SaveInFlightUndoesLogout = "save-in-flight-undoes-logout",
     /// The clock of a key that is written without a pause is never truncated.
     HotKeyKeepsGrowing = "hot-key-keeps-growing",
-    /// Leaves that are committed at different hosts together leave fewer members than replicas.
-    ConcurrentLeavesDropReplicas = "concurrent-leaves-drop-replicas",
     /// A conversion to a CRDT keeps a plain value that was deleted concurrently.
     ConversionUndoesDelete = "conversion-undoes-delete",
     /// An import from Redis recreates a key that was deleted after its check.

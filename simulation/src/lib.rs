@@ -24,6 +24,7 @@
 //! | `world`, `event`, `faults`, `changes` | the event loop, the faults, the membership changes |
 //! | `agent`, `founding` | the membership agent beside each storage node |
 //! | `serve`, `peers`, `hints`, `coordinate`, `writing` | the driver around the core |
+//! | `volumes` | hosts that lose their volume and replace themselves |
 //! | `listing`, `watching` | clients that list keys; clients that wait for changes |
 //! | `retrying`, `sizes` | writes that are sent again, deletes without a context, and large records |
 //! | `editing`, `cart`, [`edit_check`] | changes and touches, and their checks |
@@ -112,6 +113,7 @@ mod sizes;
 mod store;
 pub mod strategy;
 pub mod values;
+mod volumes;
 mod watching;
 mod work;
 mod worker;
@@ -121,6 +123,7 @@ mod writing;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+pub use self::volumes::REPLACING_MUST_COVER;
 pub use config::{SimConfig, Workload};
 pub use copies::COPIES_MUST_COVER;
 pub use editing::EDITING_MUST_COVER;

@@ -26,6 +26,10 @@ pub enum Mutant {
     IgnoredPartition,
     /// A node removes a peer that does not respond.
     DeadIsRemoved,
+    /// A host with an empty volume replaces its former self although other replicas do not confirm.
+    ReplacesUnconfirmed,
+    /// A removal is committed without a reservation.
+    LeavesUnreserved,
     /// A node that left the ring forgets its data at once.
     LeaverDropsAll,
     /// A node holds a partition before it has been compared with the holders.
@@ -97,7 +101,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 42] = [
+    pub const ALL: [Self; 44] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
@@ -108,6 +112,8 @@ impl Mutant {
         Self::LastArrivalWins,
         Self::IgnoredPartition,
         Self::DeadIsRemoved,
+        Self::ReplacesUnconfirmed,
+        Self::LeavesUnreserved,
         Self::LeaverDropsAll,
         Self::HoldBeforeAgreement,
         Self::RaisedCountsAsHeld,
@@ -179,6 +185,10 @@ impl Mutant {
             }
             Self::GreaterSumWins | Self::JoinUnderOldDot => SimConfig::editing(seed),
             Self::TouchWithNewStamp => SimConfig::sessions(seed),
+            Self::ReplacesUnconfirmed => SimConfig::replacing(seed),
+            Self::LeavesUnreserved => {
+                SimConfig { nodes: 4, changes: 12, amnesiac: None, ..SimConfig::of(seed).settled() }
+            }
             Self::FallbackConfirmsDelete => SimConfig::deleting(seed),
             Self::RecordBytesUnbounded => SimConfig::large(seed),
             _ => SimConfig::of(seed),

@@ -186,6 +186,11 @@ impl Network {
         self.cut.insert((from, to));
     }
 
+    /// True if neither direction between the two is cut.
+    pub(super) fn connects(&self, one: Endpoint, other: Endpoint) -> bool {
+        !self.cut.contains(&(one, other)) && !self.cut.contains(&(other, one))
+    }
+
     /// Joins all links.
     pub(super) fn join(&mut self) {
         self.cut.clear();

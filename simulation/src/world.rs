@@ -14,7 +14,7 @@ use crate::editing::Version;
 pub(super) use crate::event::Event;
 use crate::founding::{Founding, first_store};
 use crate::history::History;
-use crate::known::{Findings, KnownIssue};
+use crate::known::Findings;
 use crate::listing::Lister;
 use crate::network::{Body, Endpoint, Message, Network};
 use crate::node::{Node, ProcessState};
@@ -58,8 +58,8 @@ pub(super) struct World {
     pub(super) commits: usize,
     /// Nodes that were removed by force.
     pub(super) given_up: BTreeSet<usize>,
-    /// True if concurrent leaves left one member, and its disk then lost data.
-    pub(super) only_member_lost_data: bool,
+    /// Nodes whose volume is not attached to their host, so that they cannot start.
+    pub(super) detached: BTreeSet<usize>,
     pub(super) audit: Audit,
     pub(super) history: History,
     /// The versions of a run with changes and touches.
@@ -119,7 +119,7 @@ impl World {
             truth,
             commits: 0,
             given_up: BTreeSet::new(),
-            only_member_lost_data: false,
+            detached: BTreeSet::new(),
             history,
             versions: Vec::new(),
             cart: Cart::default(),
@@ -146,11 +146,6 @@ impl World {
             }
         }
         self.conclude();
-        if self.only_member_lost_data
-            && let Some(what) = self.violation.take_if(|what| what.contains("NoHolder"))
-        {
-            self.findings.insert(KnownIssue::ConcurrentLeavesDropReplicas, what);
-        }
         SimReport {
             violation: self.violation,
             findings: self.findings,
@@ -186,6 +181,7 @@ impl World {
         }
         self.plan_strike();
         self.plan_changes();
+        self.plan_lost_volumes();
     }
 
     /// Processes the next event. Returns false if there is none.

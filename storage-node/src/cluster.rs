@@ -21,7 +21,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::background::age::AgeKeeper;
-use crate::limits::{ADVERTISE_INTERVAL, AGENT_RETRY, AGENT_TIMEOUT, SIZE_INTERVAL};
+use crate::host::AgentContact;
+use crate::limits::{ADVERTISE_INTERVAL, AGENT_RETRY, AGENT_TIMEOUT, RING_CATCH_UP, SIZE_INTERVAL};
 use crate::node::Node;
 use crate::node_file::NodeFileError;
 use crate::peers::probe::Prober;
@@ -109,6 +110,9 @@ pub async fn follow(
 ) -> Result<(), ClusterError> {
     // They end with this function. New rings do not wait for silent peers.
     let mut tasks = JoinSet::new();
+    if shutdown.unless_requested(catch_up(&mut rings, &prober)).await.is_none() {
+        return Ok(());
+    }
     let mut unready = Some((prober, readiness));
     loop {
         let view = rings.borrow_and_update().clone();
@@ -144,6 +148,20 @@ pub async fn follow(
             None | Some(Err(_)) => return Ok(()),
             Some(Ok(())) => {}
         }
+    }
+}
+
+/// Waits for the first ring, and then briefly for a newer one if a peer uses that. The node may have
+/// been replaced while it was down, and would acknowledge writes that the cluster rejects.
+async fn catch_up(rings: &mut watch::Receiver<Option<Arc<ClusterView>>>, prober: &Prober) {
+    let stored = rings.wait_for(Option::is_some).await.ok().and_then(|view| view.clone());
+    let Some(stored) = stored else { return };
+    let theirs = prober.ring_of_a_peer(&stored).await;
+    let is_current = |view: &Option<Arc<ClusterView>>| {
+        view.as_ref().is_some_and(|view| !view.is_behind(theirs, None))
+    };
+    if tokio::time::timeout(RING_CATCH_UP, rings.wait_for(is_current)).await.is_err() {
+        tracing::warn!("a peer has a newer ring, which the agent of this host does not provide");
     }
 }
 
@@ -205,12 +223,19 @@ pub async fn advertise(
         };
         // Ids, numbers and text always encode. The agent would refuse an empty body.
         let body = serde_json::to_vec(&local).unwrap_or_default().into();
+        let sent = node.clock.mono();
         match call(&client, &agent, Method::POST, LOCAL_STORAGE_PATH, body).await {
-            Ok(_) => healthy = true,
+            Ok(response) => {
+                healthy = true;
+                let view = serde_json::from_slice::<NodeView>(&response.body).ok();
+                let join_obstacle = view.and_then(|view| view.join_obstacle);
+                *node.agent.lock() = AgentContact { failing_since: None, join_obstacle };
+            }
             Err(problem) if problem.code() == ErrorCode::StaleIncarnation => {
                 return Err(ClusterError::Fenced(problem.detail().to_owned()));
             }
             Err(problem) => {
+                node.agent.lock().failing_since.get_or_insert(sent);
                 // One line per outage, not one per second.
                 if std::mem::replace(&mut healthy, false) {
                     tracing::warn!(%problem, "the report to the membership agent failed");

@@ -13,6 +13,7 @@
 //! | [`freshness`] | estimates how fresh reads are, from the requests coordinated here |
 //! | [`possession`], [`partitions`] | the state of each partition on this node, and its changes |
 //! | [`background`] | permits for background work, and the scrub |
+//! | [`host`], [`standing`] | the report on this host; readiness during a rebuild |
 //! | [`cluster`] | follows the ring, and reports the store to the membership agent |
 //! | [`store`], [`engine`] | records and hints; below them the files, one writer each |
 //! | [`data_dir`], [`node_file`], [`epoch`] | the owner of the data, and the actor that mints |
@@ -33,6 +34,7 @@ pub mod engine;
 pub mod epoch;
 pub mod freshness;
 pub mod handoff;
+pub mod host;
 pub mod last_backup;
 pub mod limits;
 pub mod metrics;
@@ -44,6 +46,7 @@ pub mod possession;
 mod readiness;
 pub mod replica;
 pub mod service;
+pub mod standing;
 pub mod store;
 pub mod vault;
 

@@ -246,6 +246,20 @@ pub const SPACE_COMMIT_BYTES: u64 = 1024 * 1024;
 /// Pause between two checks of the free space. So a node is back within seconds.
 pub const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Pause between two probes of the disk. Each costs one sync.
+pub const DISK_PROBE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The unit in which the time of a probe is counted.
+pub const DISK_PROBE_TICK: Duration = Duration::from_millis(500);
+
+/// Ticks after which a probe shows that the disk is stalled. No busy disk needs so long for a sync,
+/// and it is well beyond the default timeout of requests.
+pub const DISK_STALL_TICKS: u32 = 10;
+
+/// Time for which a starting node waits for the newer ring that a peer uses. Gossip brings it within
+/// seconds. After that the node serves under its stored ring: its agent may be down.
+pub const RING_CATCH_UP: Duration = Duration::from_secs(10);
+
 /// Time for which a store may be neither readable nor writable before the node reports that it is
 /// not ready. Most reopenings take milliseconds, and probes should not see them.
 pub const STORE_READY_GRACE: Duration = Duration::from_secs(2);

@@ -24,14 +24,17 @@ use crate::background::Permits;
 use crate::background::load::RecentLoad;
 use crate::coordinator::group::{Group, Runner};
 use crate::engine::compaction::Compactor;
+use crate::engine::space::Space;
 use crate::epoch::EpochKeeper;
 use crate::freshness::ResponseTimes;
 use crate::handoff::schedule::Handoff;
+use crate::host::AgentContact;
 use crate::last_backup::LastBackup;
 use crate::metrics::Metrics;
 use crate::peers::health::PeerHealth;
 use crate::peers::sender::Peers;
 use crate::possession::Possession;
+use crate::standing::Standing;
 use crate::store::hints::HintStore;
 use crate::store::merge::MergeRequest;
 use crate::store::preload::{Access, Urgency};
@@ -54,6 +57,12 @@ pub struct Node {
     pub is_restored: AtomicBool,
     /// True while the store may be an old snapshot, and no peer has responded to tell.
     pub is_unverified: AtomicBool,
+    /// Whether the node is ready to stand for its partitions.
+    pub standing: Standing,
+    /// The last reports to the agent.
+    pub agent: Mutex<AgentContact>,
+    /// The disk of the records and hints.
+    pub space: Arc<Space>,
     /// The records.
     pub store: Store,
     pub hints: HintStore,
@@ -98,6 +107,15 @@ impl Node {
         self.view
             .load_full()
             .ok_or_else(|| Problem::new(ErrorCode::NotReady, "the ring is not known yet"))
+    }
+
+    /// Refuses to act for the ring after a forced removal. Routers send requests to an address, and
+    /// this one may belong to the node that replaced this one.
+    pub fn check_not_replaced(&self) -> Result<(), Problem> {
+        if self.view.load().as_ref().is_some_and(|view| view.is_force_removed(self.me)) {
+            return Err(Problem::new(ErrorCode::WrongNode, "this node was force-removed"));
+        }
+        Ok(())
     }
 
     /// The reconciliation rule of `bucket` under the ring in use.

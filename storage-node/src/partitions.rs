@@ -53,7 +53,13 @@ impl Node {
             Some(inventory) => inventory.as_ref().clone(),
             // The cluster is new, so a founder lacks no data.
             None if founds => Inventory::founding(view, self.me),
-            None => Inventory::empty(view.partitions()),
+            None => {
+                self.standing.begin_rebuild().await.map_err(|error| {
+                    tracing::warn!(%error, "the marker of the rebuild could not be written");
+                    StoreError::Unavailable
+                })?;
+                Inventory::empty(view.partitions())
+            }
         };
         let adopted = inventory.adopt(view, self.me);
         if adopted.gained {
@@ -67,6 +73,7 @@ impl Node {
             dropping.clear();
         }
         self.show_inventory(view, &inventory);
+        self.standing.update(view, self.me, &inventory).await;
         self.possession.keep(inventory, life);
         self.store.sort_buckets(view).await
     }
@@ -102,8 +109,9 @@ impl Node {
         if news {
             self.store.set_inventory(&inventory, life).await.map_err(store_problem)?;
             self.show_inventory(&view, &inventory);
-            self.possession.keep(inventory, life);
+            self.possession.keep(inventory.clone(), life);
             self.possession.changed.notify_one();
+            self.standing.update(&view, self.me, &inventory).await;
         }
         Ok(())
     }

@@ -21,8 +21,8 @@ use tokio::task::JoinSet;
 use tokio_util::task::TaskTracker;
 
 use crate::background::load::RecentLoad;
-use crate::background::measure;
 use crate::background::{self, Permits};
+use crate::background::{measure, stall};
 use crate::cluster::{ClusterError, RING_READY, advertise, follow, learn_node, parse_view};
 use crate::config::{BackgroundSettings, StorageConfig};
 use crate::data_dir::{OpenError, OpenedDir, open_data_dir};
@@ -35,6 +35,7 @@ use crate::epoch::EpochKeeper;
 use crate::freshness::ResponseTimes;
 use crate::handoff;
 use crate::handoff::schedule::Handoff;
+use crate::host::publish_problems;
 use crate::last_backup::LastBackup;
 use crate::metrics::Metrics;
 use crate::node::Node;
@@ -44,6 +45,7 @@ use crate::peers::probe::Prober;
 use crate::peers::sender::Peers;
 use crate::possession::Possession;
 use crate::readiness::{await_opening, watch_store};
+use crate::standing::{MEMBER_READY, Standing};
 use crate::store::hints::{HINTS_FILE, HintCaps, HintFile, HintStore};
 use crate::store::{RECORDS_FILE, Store};
 use crate::vault::Vault;
@@ -80,6 +82,7 @@ pub async fn run(
 ) -> Result<(), RunError> {
     context.readiness.require(RING_READY);
     context.readiness.require(STORE_READY);
+    context.readiness.require(MEMBER_READY);
     let secrets = context.config.secrets()?;
     let data_dir = context.config.data_dir.clone();
     create_private_dir(&data_dir)
@@ -195,6 +198,9 @@ impl Parts {
             is_age_checked: false.into(),
             is_restored: false.into(),
             is_unverified: false.into(),
+            standing: Standing::open(&config.data_dir, context.readiness.clone()),
+            agent: parking_lot::Mutex::default(),
+            space: Arc::clone(space),
             store,
             hints,
             compactor,
@@ -236,11 +242,7 @@ impl Parts {
         let stop = Shutdown::new();
         let mut tasks = spawn_tasks(context, &node, identity, client, &stop)?;
         if let Some(keys) = keys {
-            let following = keys.follow(stop.clone());
-            tasks.spawn(async move {
-                following.await;
-                Ok(())
-            });
+            tasks.spawn(infallible(keys.follow(stop.clone())));
         }
         let shutdown = context.shutdown.clone();
         tokio::spawn(end_watches(Arc::clone(&node), shutdown.clone()));
@@ -352,42 +354,27 @@ fn spawn_tasks(
     );
     tasks.spawn(async move { following.await.map_err(cluster_failure) });
     tasks.spawn(follow_links(Arc::clone(node), rings.clone(), stop.clone()));
-    let shedding = background::shed::run(Arc::clone(node), client.clone(), stop.clone());
-    tasks.spawn(async move {
-        shedding.await;
-        Ok(())
-    });
+    tasks.spawn(infallible(background::shed::run(Arc::clone(node), client.clone(), stop.clone())));
     let telling =
         advertise(Arc::clone(node), client, config.membership.clone(), changed, stop.clone());
     tasks.spawn(async move { telling.await.map_err(cluster_failure) });
-    let probing = prober.run(stop.clone());
-    tasks.spawn(async move {
-        probing.await;
-        Ok(())
-    });
-    let delivering = handoff::run(Arc::clone(node), stop.clone());
-    tasks.spawn(async move {
-        delivering.await;
-        Ok(())
-    });
+    tasks.spawn(infallible(prober.run(stop.clone())));
+    tasks.spawn(infallible(handoff::run(Arc::clone(node), stop.clone())));
     let max_age = Duration::from_secs(config.hints.max_age_s);
-    let expiring = handoff::run_expiry(Arc::clone(node), max_age, stop.clone());
-    tasks.spawn(async move {
-        expiring.await;
-        Ok(())
-    });
-    let estimating = measure::estimate_freshness(Arc::clone(node), stop.clone());
-    tasks.spawn(async move {
-        estimating.await;
-        Ok(())
-    });
+    tasks.spawn(infallible(handoff::run_expiry(Arc::clone(node), max_age, stop.clone())));
+    tasks.spawn(infallible(measure::estimate_freshness(Arc::clone(node), stop.clone())));
     spawn_background(&mut tasks, &config.background, node, stop);
-    let watching = watch_store(Arc::clone(node), context.readiness.clone(), stop.clone());
-    tasks.spawn(async move {
-        watching.await;
-        Ok(())
-    });
+    tasks.spawn(infallible(watch_store(Arc::clone(node), context.readiness.clone(), stop.clone())));
+    tasks.spawn(infallible(publish_problems(Arc::clone(node), stop.clone())));
+    let (probing, stop) =
+        (stall::run(config.data_dir.clone(), Arc::clone(&node.space)), stop.clone());
+    tasks.spawn(infallible(async move { stop.unless_requested(probing).await }));
     Ok(tasks)
+}
+
+async fn infallible(task: impl Future) -> Result<(), RunError> {
+    task.await;
+    Ok(())
 }
 
 /// Starts the controller of background work if it is on, the counting of load, and the scrub.
@@ -398,23 +385,15 @@ fn spawn_background(
     stop: &Shutdown,
 ) {
     if settings.controller {
-        let run = background::control::run(Arc::clone(node), settings.start(), stop.clone());
-        tasks.spawn(async move {
-            run.await;
-            Ok(())
-        });
+        tasks.spawn(infallible(background::control::run(
+            Arc::clone(node),
+            settings.start(),
+            stop.clone(),
+        )));
     }
-    let counting = measure::count_load(Arc::clone(node), stop.clone());
-    tasks.spawn(async move {
-        counting.await;
-        Ok(())
-    });
+    tasks.spawn(infallible(measure::count_load(Arc::clone(node), stop.clone())));
     let interval = Duration::from_secs(settings.scrub_interval_s);
-    let scrubbing = background::scrub::run(Arc::clone(node), interval, stop.clone());
-    tasks.spawn(async move {
-        scrubbing.await;
-        Ok(())
-    });
+    tasks.spawn(infallible(background::scrub::run(Arc::clone(node), interval, stop.clone())));
 }
 
 async fn follow_links(

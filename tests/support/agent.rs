@@ -230,6 +230,7 @@ fn assign(ring: &mut RingSnapshot, nodes: usize) {
 
 async fn identity(State(agents): State<Agents>, node: NodeId) -> Json<NodeView> {
     Json(NodeView {
+        join_obstacle: None,
         node,
         name: format!("n{}", node.0),
         incarnation: Incarnation(1),

@@ -1,9 +1,11 @@
 //! Every bound of the system, with its reason and the effect of reaching it. A bound that is
 //! tunable has its default here and its setting in the service's configuration.
 
+mod hosts;
 mod regions;
 mod repair;
 
+pub use self::hosts::*;
 pub use self::regions::*;
 pub use self::repair::*;
 

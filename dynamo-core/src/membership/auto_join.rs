@@ -8,16 +8,22 @@
 //! events, which the history merges.
 //!
 //! One node founds the cluster: the first of the named founders, when it knows all of them. Two
-//! agents that found at the same time would make two clusters, which never merge.
+//! agents that found at the same time would make two clusters, which never merge. So would
+//! founders that have lost their volumes, unless they ask the other hosts first ([`check_seeds`]).
 //!
-//! Not here: the time of the next attempt (membership-svc).
+//! A node with the name of a member does not join. It may [`replace`] that member.
+//!
+//! Not here: the time of the next attempt (membership-svc), and whether a replacement is safe
+//! ([`crate::operators::replacement`]).
 
+use super::capacity::Disks;
 use super::member::MemberStatus;
 use super::plan::{self, CommitError, FoundingParams};
 use super::registers::StagedChange;
 use super::stage::{self, StageError};
 use super::view::{Delta, Membership};
 use crate::id::{ClusterId, NodeId};
+use crate::key::Bucket;
 use crate::time::{Mono, WallMs};
 
 /// The next step of a node that joins by itself.
@@ -52,10 +58,39 @@ pub enum Waiting {
     #[error("{0} belongs to a cluster that is not known here yet")]
     History(NodeId),
     /// A member has this node's name: its disk may have been lost, or it may come back.
-    #[error("member {0} has the same name: replace it, or remove it")]
+    #[error("member {0} has the same name")]
     NameTaken(NodeId),
+    /// That member responds.
+    #[error("member {0} has the same name, and is running")]
+    StillRunning(NodeId),
+    /// That member was another host.
+    #[error("member {0} has the same name, but another address")]
+    OtherAddress(NodeId),
+    /// The address of that member does not lead to this node yet.
+    #[error("this host does not respond at its advertised storage address yet")]
+    OwnAddress,
+    /// Too few other replicas of that member's partitions have confirmed their copies.
+    #[error(
+        "the old volume may have the only copy of writes in {partitions} partitions{}",
+        bucket.as_ref().map(|name| format!(" of bucket {name}")).unwrap_or_default()
+    )]
+    OnlyCopy {
+        partitions: usize,
+        /// The first bucket at risk; `None` for those without properties.
+        bucket: Option<Bucket>,
+    },
+    /// A node of this name was leaving when this one started, so its pod is about to be deleted. It
+    /// must not join, even after that node is gone.
+    #[error("node {0}, which has the same name, was leaving when this host started")]
+    WasLeaving(NodeId),
+    /// A seed belongs to a cluster.
+    #[error("the host at {0} belongs to a cluster, so no new one is bootstrapped")]
+    SeedInCluster(String),
+    /// An address of the seeds' DNS name, or the name itself, does not respond.
+    #[error("{0} does not respond and may belong to a cluster, so no new one is bootstrapped")]
+    SeedSilent(String),
     /// The plan is refused.
-    #[error("the join is refused: {0}")]
+    #[error("{0}")]
     Refused(String),
 }
 
@@ -66,6 +101,7 @@ pub fn auto_join(
     view: &Membership,
     founders: &[String],
     founding: FoundingParams,
+    disks: &Disks,
     new_cluster: ClusterId,
     wall: WallMs,
     now: Mono,
@@ -78,13 +114,50 @@ pub fn auto_join(
     }
     let joining = if view.fold().is_some() { joiner(view) } else { founders_of(view, founders) };
     let committed = joining.and_then(|nodes| {
-        commit(view, &nodes, founding, new_cluster, wall, now)
-            .map_err(|error| Waiting::Refused(error.to_string()))
+        let joins =
+            nodes.into_iter().map(|node| StagedChange::Join { node, zone: None, weight: None });
+        Ok(commit(view, joins, founding, disks, new_cluster, wall, now)?)
     });
     match committed {
         Ok(delta) => AutoJoin::Commit(delta),
         Err(reason) => AutoJoin::Waiting(reason),
     }
+}
+
+/// The event with which this node takes the place of the member `old`, and force-removes it. Space
+/// is not checked: a full replica is better than none.
+pub fn replace(
+    view: &Membership,
+    old: NodeId,
+    founding: FoundingParams,
+    wall: WallMs,
+    now: Mono,
+) -> Result<Delta, Waiting> {
+    let cluster = view.cluster().ok_or(Waiting::Founding)?;
+    let changes = [
+        StagedChange::Replace { node: old, with: view.me() },
+        StagedChange::ForceRemove { node: old, accept_data_loss: false },
+    ];
+    Ok(commit(view, changes, founding, &Disks::new(), cluster, wall, now)?)
+}
+
+/// The response of a seed to a node that is about to bootstrap a cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SeedResponse {
+    pub address: String,
+    /// True if it was found in DNS, so that a host exists there. A listed seed may be yet to come.
+    pub exists: bool,
+    /// Whether it belongs to a cluster; `None` if it did not respond.
+    pub has_cluster: Option<bool>,
+}
+
+/// Checks that no seed belongs to a cluster, and that every host that exists has said so.
+pub fn check_seeds(seeds: &[SeedResponse]) -> Result<(), Waiting> {
+    if let Some(seed) = seeds.iter().find(|seed| seed.has_cluster == Some(true)) {
+        return Err(Waiting::SeedInCluster(seed.address.clone()));
+    }
+    let silent = seeds.iter().find(|seed| seed.exists && seed.has_cluster.is_none());
+    silent.map_or(Ok(()), |seed| Err(Waiting::SeedSilent(seed.address.clone())))
 }
 
 /// This node, if it can join the cluster.
@@ -136,11 +209,18 @@ enum Refusal {
     History(#[from] super::history::HistoryError),
 }
 
-/// The event with which `nodes` join, planned on a copy of the view without other staged changes.
+impl From<Refusal> for Waiting {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal.to_string())
+    }
+}
+
+/// The event with `changes`, planned on a copy of the view without other staged changes.
 fn commit(
     view: &Membership,
-    nodes: &[NodeId],
+    changes: impl IntoIterator<Item = StagedChange>,
     founding: FoundingParams,
+    disks: &Disks,
     new_cluster: ClusterId,
     wall: WallMs,
     now: Mono,
@@ -149,13 +229,13 @@ fn commit(
     if let Some(delta) = stage::drop_staged(&draft, wall) {
         draft.apply(delta, now)?;
     }
-    for &node in nodes {
-        let join = StagedChange::Join { node, zone: None, weight: None };
-        let delta = stage::stage(&draft, join, wall)?;
+    for change in changes {
+        let delta = stage::stage(&draft, change, wall)?;
         draft.apply(delta, now)?;
     }
-    let tag = plan::plan(&draft, founding, |_| None)?.tag();
-    let delta = plan::commit(&draft, founding, &tag, new_cluster, wall)?;
+    let plan = plan::plan(&draft, founding, disks)?;
+    let tag = plan.tag();
+    let delta = plan::commit(&draft, plan, &tag, new_cluster, wall)?;
     // The changes that an administrator has staged stay as they are.
     Ok(Delta { staged: None, ..delta })
 }

@@ -172,6 +172,13 @@ fn check_room(view: &Membership, bucket: &Bucket) -> Result<(), BucketError> {
     if is_full && !known.contains_key(bucket.as_str()) { Err(BucketError::TooMany) } else { Ok(()) }
 }
 
+/// The warning of an agent whose host replaces its former self, if the bucket prevents that.
+pub fn replacement_warning(view: &Membership, props: &BucketProps) -> Option<String> {
+    let warning = "n=1: a host that loses its volume has lost the only copy, so it is not replaced \
+                   automatically, and no bucket is rebuilt until you accept the loss";
+    (props.n == 1 && view.fold()?.spacing > 1).then(|| warning.to_owned())
+}
+
 /// Warnings about properties that are legal but may surprise.
 pub fn warnings(view: &Membership, props: &BucketProps, delete_wins: bool) -> Vec<String> {
     let mut warnings = Vec::new();

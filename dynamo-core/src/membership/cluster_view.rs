@@ -319,6 +319,13 @@ impl ClusterView {
         None
     }
 
+    /// The member, or else the leaving node, that has the name of the candidate `node`.
+    pub fn namesake(&self, node: NodeId) -> Option<&NodeInfo> {
+        let candidate = self.node(node).filter(|info| info.status == MemberStatus::Candidate)?;
+        let named = self.nodes().filter(|info| info.name == candidate.name);
+        named.filter(|info| info.status.may_hold()).min_by_key(|info| info.status)
+    }
+
     /// True if `node` founded the cluster with `store`. If that store has never held anything, it
     /// holds what the node owns: an empty cluster has no data that could be missing.
     pub fn is_founding_store(&self, node: NodeId, store: StoreId) -> bool {

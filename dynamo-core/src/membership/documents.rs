@@ -158,6 +158,7 @@ impl PlanDocument {
             },
             warnings: plan.warnings.iter().map(NoteView::from).collect(),
             refusals: plan.refusals.iter().map(NoteView::from).collect(),
+            lost_partitions: plan.lost.clone(),
         }
     }
 }

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::host_addresses::{HostAddresses, agent_address};
+use super::host_addresses::HostAddresses;
 use super::judge::Judged;
 use super::member::MemberStatus;
 use super::reconcile::{compare, digest, give, summary};
@@ -194,7 +194,7 @@ impl Gossip {
             GossipEvent::Announce(node) => {
                 // Half of the rounds are left to the ticks.
                 let has_room = self.rounds.len() < GOSSIP_ROUNDS_MAX / 2;
-                let address = agent_address(view, node).filter(|_| has_room).map(str::to_owned);
+                let address = view.agent_address(node).filter(|_| has_room).map(str::to_owned);
                 let peer = address.map(|address| Peer { address, node: Some(node) });
                 peer.map(|peer| self.open(view, peer, now)).into_iter().collect()
             }
@@ -423,7 +423,7 @@ fn choose_node(view: &Membership, entropy: &mut impl Entropy) -> Option<Peer> {
         if view.status(node) == Some(MemberStatus::Removed) {
             continue;
         }
-        if let Some(address) = agent_address(view, node) {
+        if let Some(address) = view.agent_address(node) {
             return Some(Peer { address: address.to_owned(), node: Some(node) });
         }
     }

@@ -76,7 +76,7 @@ impl HostAddresses {
         let mut members = view.fold()?.members.range((after, Unbounded));
         let (node, _) = members.find(|(node, _)| **node != view.me())?;
         self.greeted = Some(*node);
-        Some(Peer { address: agent_address(view, *node)?.to_owned(), node: Some(*node) })
+        Some(Peer { address: view.agent_address(*node)?.to_owned(), node: Some(*node) })
     }
 
     /// `node` has answered what was sent to `peer`. Returns true if its address is new.
@@ -99,7 +99,7 @@ impl HostAddresses {
             view.status(**node).is_some_and(|status| status != MemberStatus::Removed)
         });
         let named = present.filter_map(|(node, at)| {
-            let (host, _) = named_host(agent_address(view, *node)?)?;
+            let (host, _) = named_host(view.agent_address(*node)?)?;
             Some((host.to_owned(), at.ip))
         });
         named.collect()
@@ -113,15 +113,8 @@ impl HostAddresses {
     }
 }
 
-/// The address of a node's agent: the advertised address, or else the address in the history.
-pub(super) fn agent_address(view: &Membership, node: NodeId) -> Option<&str> {
-    let said = view.states().get(node).and_then(|state| state.addresses.membership.as_deref());
-    let recorded = || view.fold()?.members.get(&node)?.addresses.membership.as_deref();
-    said.or_else(recorded)
-}
-
 fn port_behind_name(view: &Membership, node: NodeId) -> Option<u16> {
-    named_host(agent_address(view, node)?).map(|(_, port)| port)
+    named_host(view.agent_address(node)?).map(|(_, port)| port)
 }
 
 /// Host and port of an address, if the host is a name.

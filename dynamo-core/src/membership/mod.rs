@@ -13,6 +13,7 @@
 //! | [`credentials`], [`shared_buckets`] | the credentials of links; bucket properties between regions |
 //! | [`view`], [`judge`] | all of it together, as one agent knows it; checks of incoming data |
 //! | [`stage`](mod@stage), [`plan`](mod@plan) | stage, plan, commit |
+//! | [`capacity`], [`reservation`] | whether a plan fits, also beside a concurrent one |
 //! | [`auto_join`](mod@auto_join) | joining without an administrator, once |
 //! | [`finalize`](mod@finalize) | raising the cluster version |
 //! | [`gossip`] | exchange of knowledge between two agents |
@@ -21,8 +22,8 @@
 //! | `host_addresses` | the IP addresses at which other hosts respond |
 //!
 //! Invariants:
-//! - changes are explicit: no failure, timeout or restart changes membership; a new node joins by
-//!   itself only if it was configured to;
+//! - changes are explicit: no failure, timeout or restart changes membership; a new node joins, or
+//!   replaces its former self, only if it was configured to;
 //! - merging is commutative, associative and idempotent, so the order of messages is irrelevant;
 //! - equal histories give equal rings, on every node and in every process;
 //! - no node says of another that it is up or down.
@@ -32,6 +33,7 @@
 
 pub mod auto_join;
 pub mod buckets;
+pub mod capacity;
 pub mod cluster_view;
 pub mod credentials;
 mod documents;
@@ -48,6 +50,7 @@ pub mod moves;
 pub mod plan;
 mod reconcile;
 pub mod registers;
+pub mod reservation;
 pub mod shared_buckets;
 pub mod stage;
 pub mod state;

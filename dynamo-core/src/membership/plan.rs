@@ -1,6 +1,6 @@
 //! Plan and commit: shows the effect of the staged changes before anything is done.
 //!
-//! A plan is a pure function of the view. It has the new ring, the moves, the balance and spread of
+//! A plan is a pure function of the view and the reported disks. It has the new ring, the moves, the balance and spread of
 //! the result, and the objections. Its hash covers every change and the history it was made on. A
 //! commit names the hash, so it does exactly what the administrator saw, or nothing.
 //!
@@ -11,6 +11,8 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::capacity::{self, Disks, FORCE_HINT, can_be_forced};
+use super::cluster_view::ClusterView;
 use super::fold::Fold;
 use super::history::{Change, Event, EventId, Joiner};
 use super::registers::{StagedChange, StagedEntry};
@@ -48,7 +50,7 @@ pub struct Note {
 }
 
 impl Note {
-    fn new(code: &'static str, detail: impl Into<String>) -> Self {
+    pub(super) fn new(code: &'static str, detail: impl Into<String>) -> Self {
         Self { code, detail: detail.into() }
     }
 }
@@ -73,6 +75,8 @@ pub struct Plan {
     pub warnings: Vec<Note>,
     /// Reasons for which a commit is refused.
     pub refusals: Vec<Note>,
+    /// Partitions of which some bucket would have no holder.
+    pub lost: Vec<PartitionId>,
     /// Hash of parent and changes: identifies the plan.
     pub hash: u64,
 }
@@ -81,6 +85,12 @@ impl Plan {
     /// True if the commit would found the cluster.
     pub fn founds(&self) -> bool {
         matches!(self.changes.first(), Some(Change::Init { .. }))
+    }
+
+    /// The plan without the refusals that an operator can override.
+    pub fn forced(mut self) -> Self {
+        self.refusals.retain(|note| !can_be_forced(note.code));
+        self
     }
 
     /// The plan's ID, as used in `If-Match` and in responses.
@@ -113,17 +123,22 @@ pub enum CommitError {
     /// The plan has refusals.
     #[error("the plan is refused: {0}")]
     Refused(String),
+    /// Too few members have granted the [reservation](super::reservation).
+    #[error(
+        "a removal needs the consent of a majority of the {members} members, and has that of \
+         {granted}: another change is in progress, or hosts are down; try again, or use --force"
+    )]
+    NoMajority { granted: usize, members: usize },
     /// This node is no longer a member.
     #[error("this node was removed from the cluster and cannot change it")]
     Removed,
 }
 
-/// Makes the plan of all staged changes. `partition_bytes` estimates the bytes of a partition;
-/// `None` if unknown.
+/// Makes the plan of all staged changes. Space is checked on the `disks` that are known.
 pub fn plan(
     view: &Membership,
     founding: FoundingParams,
-    partition_bytes: impl Fn(PartitionId) -> Option<u64>,
+    disks: &Disks,
 ) -> Result<Plan, CommitError> {
     if view.staged().is_empty() {
         return Err(CommitError::Nothing);
@@ -145,13 +160,24 @@ pub fn plan(
     let diff = RingDiff::between(&old, &after.ring, after.spacing, &after.claim_members())
         .expect("a cluster keeps its number of partitions for life");
     let mut warnings = warnings(view, &after, &diff);
-    let lost = lost_partitions(view, &after);
+    let mut lost = Vec::new();
+    if let Some(current) = view.cluster_view() {
+        let space = capacity::check_space(&current, &after, disks);
+        refusals.extend(capacity::check_replicas(&current, &after, view.staged()));
+        refusals.extend(space.refusals);
+        warnings.extend(space.warnings);
+        lost = lost_partitions(&current, &after);
+    }
     if let Some(first) = lost.first() {
         let detail = format!("no node would hold {} partitions, first {}", lost.len(), first.0);
-        let note = Note::new("data_loss", detail);
-        if data_loss_accepted(view) { warnings.push(note) } else { refusals.push(note) }
+        if data_loss_accepted(view) {
+            warnings.push(Note::new("data_loss", detail));
+        } else {
+            let remedy = "bring back a host that has them, or use --accept-data-loss";
+            refusals.push(Note::new("data_loss", format!("{detail}: {remedy}")));
+        }
     }
-    let bytes = if before.is_some() { bytes(&diff, partition_bytes) } else { Some(0) };
+    let bytes = if before.is_some() { bytes(view, &diff) } else { Some(0) };
     let members_after = after.members.len();
     Ok(Plan {
         parent,
@@ -162,16 +188,17 @@ pub fn plan(
         bytes,
         warnings,
         refusals,
+        lost,
         hash,
     })
 }
 
-/// Issues the event of the current plan if that is the one named by `tag`.
+/// Issues the event of `plan`, which was made of `view`, if that is the one named by `tag`.
 ///
 /// On error, nothing is changed.
 pub fn commit(
     view: &Membership,
-    founding: FoundingParams,
+    plan: Plan,
     tag: &str,
     new_cluster: ClusterId,
     wall: WallMs,
@@ -179,12 +206,12 @@ pub fn commit(
     if view.fold().is_some_and(|fold| fold.former.contains_key(&view.me())) {
         return Err(CommitError::Removed);
     }
-    let plan = plan(view, founding, |_| None)?;
     if plan.tag() != tag {
         return Err(CommitError::Stale { present: plan.tag() });
     }
     if let Some(note) = plan.refusals.first() {
-        return Err(CommitError::Refused(note.detail.clone()));
+        let remedy = if can_be_forced(note.code) { FORCE_HINT } else { "" };
+        return Err(CommitError::Refused(format!("{}{remedy}", note.detail)));
     }
     let mut changes = plan.changes;
     if let Some(Change::Init { cluster, .. }) = changes.first_mut() {
@@ -236,13 +263,28 @@ fn change(view: &Membership, staged: &StagedChange) -> Option<Change> {
         }
         StagedChange::Leave { node } => Change::Leave { node, forced: false },
         StagedChange::Replace { node, with } => {
-            Change::Replace { node, joiner: joiner(view, with)? }
+            Change::Replace { node, joiner: successor(view, node, joiner(view, with)?) }
         }
         StagedChange::ForceRemove { node, .. } => Change::Leave { node, forced: true },
         StagedChange::SetWeight { node, weight } => Change::SetWeight { node, weight },
         StagedChange::SetZone { node, zone } => Change::SetZone { node, zone },
         StagedChange::SetAddress { node, addresses } => Change::SetAddress { node, addresses },
     })
+}
+
+/// The node that replaces `old`. If that is its former self and is lost, it keeps the weight and
+/// zone that an operator may have set.
+fn successor(view: &Membership, old: NodeId, new: Joiner) -> Joiner {
+    let is_lost = view
+        .staged()
+        .iter()
+        .any(|change| matches!(change, StagedChange::ForceRemove { node, .. } if *node == old));
+    match view.fold().and_then(|fold| fold.members.get(&old)) {
+        Some(member) if is_lost && member.name == new.name => {
+            Joiner { weight: member.weight, zone: new.zone.or_else(|| member.zone.clone()), ..new }
+        }
+        _ => new,
+    }
 }
 
 /// A node as it describes itself.
@@ -364,8 +406,7 @@ fn warnings(view: &Membership, after: &Fold, diff: &RingDiff) -> Vec<Note> {
 }
 
 /// Partitions of any bucket that some node holds now and none would hold after the commit.
-fn lost_partitions(view: &Membership, after: &Fold) -> Vec<PartitionId> {
-    let Some(before) = view.cluster_view() else { return Vec::new() };
+fn lost_partitions(before: &ClusterView, after: &Fold) -> Vec<PartitionId> {
     let is_lost = |partition: &PartitionId| {
         before.replication().values().any(|bucket| {
             let mut holders = bucket.placement.holdings().holders_of(*partition).peekable();
@@ -381,14 +422,15 @@ fn data_loss_accepted(view: &Membership) -> bool {
         .any(|change| matches!(change, StagedChange::ForceRemove { accept_data_loss: true, .. }))
 }
 
-/// The sum over all moves; `None` if one size is unknown.
-fn bytes(diff: &RingDiff, of: impl Fn(PartitionId) -> Option<u64>) -> Option<u64> {
-    diff.moves.iter().try_fold(0_u64, |sum, step| Some(sum.saturating_add(of(step.partition)?)))
+/// The bytes of all moves; `None` if there are moves and their size is unknown.
+fn bytes(view: &Membership, diff: &RingDiff) -> Option<u64> {
+    let each = if diff.moves.is_empty() { 0 } else { mean_partition_bytes(view)? };
+    Some(each.saturating_mul(diff.moves.len() as u64))
 }
 
 /// An estimate of the bytes of one partition from the reports of the members: their stored bytes
 /// over the partitions they hold; `None` if no member reports.
-pub fn mean_partition_bytes(view: &Membership) -> Option<u64> {
+fn mean_partition_bytes(view: &Membership) -> Option<u64> {
     let (mut bytes, mut held) = (0_u64, 0_u64);
     for store in view.states().iter().filter_map(|state| state.store.as_ref()) {
         if let (Some(stored), Some(holds)) = (store.bytes, &store.holds) {

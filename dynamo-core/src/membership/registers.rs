@@ -118,6 +118,12 @@ pub enum StagedChange {
 }
 
 impl StagedChange {
+    /// True if it takes a running node out of the ring. A forced removal does not: the replicas of a
+    /// dead node are already gone.
+    pub fn removes_replicas(&self) -> bool {
+        matches!(self, Self::Leave { .. } | Self::SetWeight { weight: 0, .. })
+    }
+
     /// The node that the change is about.
     pub fn node(&self) -> NodeId {
         match self {

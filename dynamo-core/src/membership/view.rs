@@ -216,6 +216,12 @@ impl Membership {
         state.map(|_| MemberStatus::Candidate)
     }
 
+    /// The address of a node's agent: the advertised address, or else the address in the history.
+    pub fn agent_address(&self, node: NodeId) -> Option<&str> {
+        let said = self.states.get(node).and_then(|state| state.addresses.membership.as_deref());
+        said.or_else(|| self.fold()?.members.get(&node)?.addresses.membership.as_deref())
+    }
+
     /// All other nodes that are known and not removed.
     pub fn peers(&self) -> BTreeSet<NodeId> {
         let members = self.fold.iter().flat_map(|fold| fold.members.keys().copied());

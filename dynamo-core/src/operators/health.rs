@@ -1,9 +1,10 @@
 //! Health of the cluster: the number of partitions that the reachable nodes can serve.
 //!
-//! Not here: how reachability is found out; whether a node may stop ([`super::stopping`]).
+//! Not here: the availability of a node ([`super::hosts`]); whether a node may stop ([`super::stopping`]).
 
 use std::collections::BTreeSet;
 
+use super::hosts::Availability;
 use crate::id::{NodeId, PartitionId};
 use crate::membership::cluster_view::ClusterView;
 use crate::membership::moves::Moves;
@@ -14,9 +15,9 @@ use crate::ring::ReplicaSets;
 pub struct PartitionHealth {
     /// Partitions of the ring.
     pub partitions: u32,
-    /// Partitions whose N owners all hold them and are all reachable.
+    /// Partitions whose N owners all hold them, and all store writes.
     pub all_ok: u32,
-    /// Partitions with enough reachable owners for a write and enough reachable holders for a read
+    /// Partitions with enough writable owners for a write and enough reachable holders for a read
     /// that confirms absence. Both need a majority of N, without any fallback.
     pub quorum_ok: u32,
     /// Members that still have to get or to give up a copy, summed over the partitions.
@@ -50,7 +51,7 @@ impl HealthStatus {
 impl PartitionHealth {
     /// Health of a cluster at the default N of its buckets. Moves count for all buckets: a partition
     /// is not complete while a member has to get or to give up a copy of it.
-    pub fn of_cluster(view: &ClusterView, reachable: impl Fn(NodeId) -> bool) -> Self {
+    pub fn of_cluster(view: &ClusterView, availability: impl Fn(NodeId) -> Availability) -> Self {
         if view.ring().is_empty() {
             return Self::default();
         }
@@ -59,7 +60,7 @@ impl PartitionHealth {
         let default = view.replication().get(None);
         let of = |is_moving: bool| {
             let partitions = view.partitions().iter().filter(|p| moving.contains(p) == is_moving);
-            Self::of(partitions.map(|p| default.replica_sets(p)), default.n, &reachable)
+            Self::of(partitions.map(|p| default.replica_sets(p)), default.n, &availability)
         };
         let (resting, moving) = (of(false), of(true));
         Self {
@@ -75,15 +76,15 @@ impl PartitionHealth {
     pub fn of(
         sets: impl IntoIterator<Item = ReplicaSets>,
         n: u8,
-        reachable: impl Fn(NodeId) -> bool,
+        availability: impl Fn(NodeId) -> Availability,
     ) -> Self {
         let mut health = Self::default();
         for sets in sets {
             health.partitions += 1;
-            let owners = count(&sets.owners, &reachable);
+            let owners = writable(&sets.owners, &availability);
             let all = usize::from(n) == owners && sets.is_settled() && !sets.holders.is_empty();
             health.all_ok += u32::from(all);
-            health.quorum_ok += u32::from(has_quorum(&sets, n, &reachable));
+            health.quorum_ok += u32::from(has_quorum(&sets, n, &availability));
             health.pending_moves = health
                 .pending_moves
                 .saturating_add(u32::try_from(sets.pending.len()).unwrap_or(u32::MAX));
@@ -103,15 +104,16 @@ impl PartitionHealth {
     }
 }
 
-/// True if a majority of N is reachable twice: among the owners for writes, and among the holders
+/// True if a majority of N is available twice: among the owners for writes, and among the holders
 /// for reads.
-fn has_quorum(sets: &ReplicaSets, n: u8, reachable: impl Fn(NodeId) -> bool) -> bool {
+fn has_quorum(sets: &ReplicaSets, n: u8, availability: impl Fn(NodeId) -> Availability) -> bool {
     let quorum = n / 2 + 1;
-    count(&sets.owners, &reachable) >= quorum.into() && sets.is_read_quorum(quorum, reachable)
+    writable(&sets.owners, &availability) >= quorum.into()
+        && sets.is_read_quorum(quorum, |node| availability(node) > Availability::Down)
 }
 
-fn count(nodes: &[NodeId], reachable: impl Fn(NodeId) -> bool) -> usize {
-    nodes.iter().filter(|node| reachable(**node)).count()
+fn writable(nodes: &[NodeId], availability: impl Fn(NodeId) -> Availability) -> usize {
+    nodes.iter().filter(|node| availability(**node) == Availability::Up).count()
 }
 
 #[cfg(test)]
@@ -150,7 +152,9 @@ mod tests {
             (vec![], &[], (0, 0, 0), HealthStatus::Unavailable),
         ];
         for (sets, down, expected, status) in rows {
-            let health = PartitionHealth::of(sets.clone(), 3, |node| !down.contains(&node.0));
+            let health = PartitionHealth::of(sets.clone(), 3, |node| {
+                Availability::of(!down.contains(&node.0))
+            });
             let got = (health.all_ok, health.quorum_ok, health.pending_moves);
             assert_eq!((got, health.status()), (expected, status), "{sets:?} {down:?}");
         }

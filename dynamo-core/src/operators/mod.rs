@@ -2,8 +2,10 @@
 //!
 //! | module | subject |
 //! |---|---|
+//! | [`hosts`] | the problems that keep a host from doing its job |
 //! | [`health`] | the partitions that have all their copies, and those that do not |
 //! | [`stopping`] | the nodes that may stop now |
+//! | [`replacement`] | whether a host with an empty volume may replace its former self |
 //! | [`upgrade`] | whether an upgrade can be finalized |
 //! | [`survey`] | the reports of all hosts on other regions |
 //! | [`evenness`] | balance of load over the nodes |
@@ -16,7 +18,9 @@
 pub mod duration;
 pub mod evenness;
 pub mod health;
+pub mod hosts;
 pub mod messages;
+pub mod replacement;
 pub mod size;
 pub mod stopping;
 pub mod survey;

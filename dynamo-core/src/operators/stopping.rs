@@ -1,9 +1,10 @@
 //! Decides if a node may stop without any partition losing its quorum. It takes into account which
-//! nodes are reachable, which partitions they hold, and which copies are still moving to a new
+//! nodes are available, which partitions they hold, and which copies are still moving to a new
 //! owner. Operators ask this before they restart a host.
 
 use std::collections::BTreeMap;
 
+use super::hosts::Availability;
 use crate::id::{NodeId, PartitionId};
 use crate::limits::QUORUM_SURVIVES_FROM;
 use crate::membership::cluster_view::ClusterView;
@@ -16,7 +17,7 @@ pub enum StopReason {
     LastHolder,
     /// Too few holders would be reachable for a majority: absence could not be confirmed.
     Reads,
-    /// Too few owners would be reachable for a majority: only fallbacks would take writes.
+    /// Too few owners would store writes for a majority: only fallbacks would take writes.
     Writes,
 }
 
@@ -66,7 +67,7 @@ pub struct StopVerdict {
 pub fn stopping(
     view: &ClusterView,
     node: NodeId,
-    reachable: impl Fn(NodeId) -> bool,
+    availability: impl Fn(NodeId) -> Availability,
 ) -> StopVerdict {
     let mut verdict = StopVerdict::default();
     if view.ring().is_empty() {
@@ -75,7 +76,8 @@ pub fn stopping(
     // Objects with fewer copies are no reason against stopping, or no node could ever be restarted.
     let judged = |n: u8| n >= QUORUM_SURVIVES_FROM || n == view.defaults().n;
     verdict.always_short = view.copies().iter().copied().filter(|n| !judged(*n)).collect();
-    let others = |other: NodeId| other != node && reachable(other);
+    let others =
+        |other: NodeId| if other == node { Availability::Down } else { availability(other) };
     let mut risks: BTreeMap<(StopReason, u8), StopRisk> = BTreeMap::new();
     for partition in view.partitions().iter() {
         let mut at_risk = false;
@@ -102,7 +104,7 @@ pub fn stopping(
                 already: 0,
             });
             risk.partitions += 1;
-            risk.already += u32::from(self::reason(&sets, *n, &reachable).is_some());
+            risk.already += u32::from(self::reason(&sets, *n, &availability).is_some());
         }
         verdict.partitions_at_risk += u32::from(at_risk);
         verdict.moves_delayed += u32::from(delays);
@@ -112,14 +114,20 @@ pub fn stopping(
 }
 
 /// The worst reason for a partition with these nodes; `None` if it has its quorum.
-fn reason(sets: &ReplicaSets, n: u8, reachable: impl Fn(NodeId) -> bool) -> Option<StopReason> {
+fn reason(
+    sets: &ReplicaSets,
+    n: u8,
+    availability: impl Fn(NodeId) -> Availability,
+) -> Option<StopReason> {
     let quorum = n / 2 + 1;
+    let reachable = |node| availability(node) > Availability::Down;
+    let writable = sets.owners.iter().filter(|node| availability(**node) == Availability::Up);
     let count = |nodes: &[NodeId]| nodes.iter().filter(|node| reachable(**node)).count();
-    match (count(&sets.holders), count(&sets.owners)) {
+    match (count(&sets.holders), writable.count()) {
         (0, _) => Some(StopReason::LastHolder),
         _ if count(sets.readers()) < quorum.into() => Some(StopReason::Reads),
         (_, owners) if owners < quorum.into() => Some(StopReason::Writes),
-        _ if !sets.is_heard(quorum, &reachable) => Some(StopReason::Reads),
+        _ if !sets.is_heard(quorum, reachable) => Some(StopReason::Reads),
         _ => None,
     }
 }
@@ -197,7 +205,7 @@ mod tests {
         let all = |_: u128, _: u32| true;
         let three = view(3, 3, &[], all);
         let judge = |view: &ClusterView, node: u128, down: &[u128]| {
-            stopping(view, NodeId(node), |other| !down.contains(&other.0))
+            stopping(view, NodeId(node), |other| Availability::of(!down.contains(&other.0)))
         };
         assert_eq!(judge(&three, 1, &[]), StopVerdict::default());
         let second = judge(&three, 1, &[2]);
@@ -212,11 +220,21 @@ mod tests {
     }
 
     #[test]
+    fn a_node_that_stores_no_writes_counts_only_for_reads() {
+        let three = view(3, 3, &[], |_, _| true);
+        let full =
+            |node: NodeId| if node.0 == 3 { Availability::ReadOnly } else { Availability::Up };
+        let other = stopping(&three, NodeId(2), full);
+        assert_eq!(risks(&other), [(StopReason::Writes, 3, PARTITIONS, 0)]);
+        assert_eq!(risks(&stopping(&three, NodeId(3), full)), []);
+    }
+
+    #[test]
     fn holders_count_for_reads_and_owners_for_writes() {
         // Node 4 owns and holds nothing yet; 1, 2, 3 hold everything.
         let moving = view(4, 3, &[], |node, _| node != 4);
         let of = |node: u128, down: &[u128]| {
-            stopping(&moving, NodeId(node), |other| !down.contains(&other.0))
+            stopping(&moving, NodeId(node), |other| Availability::of(!down.contains(&other.0)))
         };
         let pending = of(4, &[]);
         assert_eq!((risks(&pending), pending.moves_delayed), (vec![], 0));
@@ -231,9 +249,9 @@ mod tests {
     #[test]
     fn buckets_with_few_copies_are_reported_but_allow_a_restart() {
         let mixed = view(5, 3, &[1, 2, 5], |_, _| true);
-        let verdict = stopping(&mixed, NodeId(1), |_| true);
+        let verdict = stopping(&mixed, NodeId(1), |_| Availability::Up);
         assert_eq!((verdict.always_short, verdict.partitions_at_risk), (vec![1, 2], 0));
-        let verdict = stopping(&mixed, NodeId(1), |other| other.0 > 3);
+        let verdict = stopping(&mixed, NodeId(1), |other| Availability::of(other.0 > 3));
         assert!(verdict.risks.iter().any(|risk| risk.n == 5), "{verdict:?}");
     }
 }

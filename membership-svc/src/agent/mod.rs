@@ -53,6 +53,17 @@ pub enum ChangeError<E> {
     Store(#[from] StateFileError),
 }
 
+impl<E> ChangeError<E> {
+    /// The same error with another type of refusal.
+    pub fn map<F>(self, convert: impl FnOnce(E) -> F) -> ChangeError<F> {
+        match self {
+            Self::Refused(refusal) => ChangeError::Refused(convert(refusal)),
+            Self::Fenced => ChangeError::Fenced,
+            Self::Store(error) => ChangeError::Store(error),
+        }
+    }
+}
+
 /// Everything that an agent is built from.
 #[derive(Debug)]
 pub struct Parts {
@@ -86,6 +97,8 @@ pub struct Agent {
     fenced: AtomicBool,
     published: watch::Sender<Option<Published>>,
     storage_heard_at: Mutex<Option<Mono>>,
+    /// The reason why the last attempt to join automatically failed.
+    join_obstacle: Mutex<Option<String>>,
     pub metrics: Metrics,
     /// The clock of this process.
     pub clock: Clock,
@@ -114,6 +127,7 @@ impl Agent {
             fenced: AtomicBool::new(false),
             published,
             storage_heard_at: Mutex::new(None),
+            join_obstacle: Mutex::new(None),
             time: HostTime::new(parts.clock.clone(), parts.metrics.clock_ahead.clone()),
             metrics: parts.metrics,
             clock: parts.clock,
@@ -146,15 +160,26 @@ impl Agent {
     pub fn node(&self) -> NodeView {
         let view = self.view();
         let state = view.my_state();
+        let status = view.status(state.node).unwrap_or(MemberStatus::Candidate);
         NodeView {
             node: state.node,
             name: state.name.clone(),
             incarnation: state.stamp.incarnation,
             cluster: view.cluster(),
-            status: view.status(state.node).unwrap_or(MemberStatus::Candidate),
+            status,
             fenced: self.is_fenced(),
             version: view.version(),
+            join_obstacle: self
+                .join_obstacle
+                .lock()
+                .clone()
+                .filter(|_| status == MemberStatus::Candidate),
         }
+    }
+
+    /// Notes why this node has not joined. Returns true if the reason is new.
+    pub fn set_join_obstacle(&self, reason: String) -> bool {
+        self.join_obstacle.lock().replace(reason.clone()) != Some(reason)
     }
 
     /// Notes that the storage node of this host has reported.

@@ -42,7 +42,7 @@ pub async fn get(
     RawQuery(query): RawQuery,
 ) -> Result<Json<BucketDocument>, Problem> {
     no_query(query.as_deref())?;
-    document(&state.agent.view(), &parse(&name)?).map(Json)
+    document(&state, &parse(&name)?).map(Json)
 }
 
 /// `PUT /v1/buckets/{bucket}`: replaces all properties. Absent ones get their documented default.
@@ -70,7 +70,7 @@ pub async fn put(
         false => buckets::set_with(view, &bucket, Some(props), delete_wins, wall),
     };
     set(&state, &bucket, true, decide).await?;
-    document(&state.agent.view(), &bucket).map(Json)
+    document(&state, &bucket).map(Json)
 }
 
 /// `DELETE /v1/buckets/{bucket}`: returns the bucket to the defaults.
@@ -103,7 +103,7 @@ pub async fn put_regions(
         tracing::info!(target: "audit", %bucket, ?regions, "bucket regions updated");
         crate::gossip::announce(agent, &state.client).await;
     }
-    document(&agent.view(), &bucket).map(Json)
+    document(&state, &bucket).map(Json)
 }
 
 async fn set(
@@ -122,17 +122,20 @@ async fn set(
     Ok(())
 }
 
-fn document(view: &Membership, bucket: &Bucket) -> Result<BucketDocument, Problem> {
+fn document(state: &ApiState, bucket: &Bucket) -> Result<BucketDocument, Problem> {
+    let view = &*state.agent.view();
     let props = view.bucket(bucket).ok_or_else(not_founded)?;
     let entry = view.registers().buckets.get(bucket.as_str());
     let delete_wins = entry.is_some_and(|entry| entry.delete_wins);
+    let mut warnings = buckets::warnings(view, &props, delete_wins);
+    warnings.extend(buckets::replacement_warning(view, &props).filter(|_| state.replaces_itself));
     Ok(BucketDocument {
         bucket: bucket.to_string(),
         own: entry.is_some_and(|entry| entry.props.is_some()),
         props,
         regions: view.registers().regions(bucket.as_str()),
         delete_wins,
-        warnings: buckets::warnings(view, &props, delete_wins),
+        warnings,
     })
 }
 

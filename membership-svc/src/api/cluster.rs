@@ -2,21 +2,22 @@
 
 use axum::Json;
 use axum::extract::{RawQuery, State};
-use dynamo_core::id::ClusterId;
 use dynamo_core::membership::messages::membership::{
-    ClusterDocument, CommitDocument, PlanDocument, StageRequest, StagedDocument,
+    ClusterDocument, CommitDocument, PlanDocument, ReservationDocument, ReservationRequest,
+    StageRequest, StagedDocument,
 };
-use dynamo_core::membership::plan::{self, CommitError, Plan, mean_partition_bytes, plan_named};
+use dynamo_core::membership::plan::{self, CommitError, plan_named};
 use dynamo_core::membership::stage::{self, StageError};
 use dynamo_core::membership::view::Membership;
 use http::HeaderMap;
 use http::header::IF_MATCH;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::StrictJson;
-use service_kit::rng::OsEntropy;
 
 use super::{ApiState, no_query, problem};
 use crate::agent::{Agent, describe};
+use crate::commit::commit_staged;
+use crate::peers;
 
 /// `GET /v1/cluster`.
 ///
@@ -72,11 +73,12 @@ pub async fn plan(
     RawQuery(query): RawQuery,
 ) -> Result<Json<PlanDocument>, Problem> {
     no_query(query.as_deref())?;
+    let disks = peers::disks(&state.agent, &state.client).await;
     let view = state.agent.view().clone();
     let founding = state.agent.founding();
     // A claim over a large ring takes up to a second.
     let planned = tokio::task::spawn_blocking(move || {
-        let plan = plan_of(&view, founding)?;
+        let plan = plan::plan(&view, founding, &disks)?;
         Ok(PlanDocument::of(&plan, &view))
     });
     match planned.await {
@@ -88,22 +90,20 @@ pub async fn plan(
 /// `POST /v1/cluster/commit` with the plan's name in `If-Match`.
 ///
 /// Fails with 400 without `If-Match`, 412 `stale_plan` if the plan is not the present one, 409 if
-/// there is nothing to commit or the plan has refusals.
+/// there is nothing to commit, the plan has refusals, or a removal lacks its reservation.
 pub async fn commit(
     State(state): State<ApiState>,
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Result<Json<CommitDocument>, Problem> {
-    no_query(query.as_deref())?;
+    let force = query.as_deref() == Some("force=true");
+    no_query(query.as_deref().filter(|_| !force))?;
     let tag = tag_of(&headers)?;
     let agent = &state.agent;
-    let (founding, wall) = (agent.founding(), agent.clock.wall());
-    let new_cluster = ClusterId::random(&mut OsEntropy);
-    let committing = crate::commit::commit(agent, &state.client, |view| {
-        plan::commit(view, founding, &tag, new_cluster, wall)
-    });
-    committing.await.map_err(|error| problem(error, |error| refused_commit(&error)))?;
-    audit(agent, &tag);
+    let _one_at_a_time = state.committing.lock().await;
+    let committed = commit_staged(agent, &state.client, &tag, force).await;
+    committed.map_err(|error| problem(error, |error| refused_commit(&error)))?;
+    audit(agent, &tag, force);
     let view = agent.view();
     let cluster = view
         .cluster()
@@ -111,17 +111,26 @@ pub async fn commit(
     Ok(Json(CommitDocument { cluster, version: view.version() }))
 }
 
+/// `POST /v1/cluster/reservation`.
+///
+/// Fails with 400 for any query parameter.
+pub async fn reserve(
+    State(state): State<ApiState>,
+    RawQuery(query): RawQuery,
+    StrictJson(request): StrictJson<ReservationRequest>,
+) -> Result<Json<ReservationDocument>, Problem> {
+    no_query(query.as_deref())?;
+    let (view, now) = (state.agent.view(), state.agent.clock.mono());
+    let granted = state.reservation.lock().on_request(&view, request, now);
+    Ok(Json(ReservationDocument { granted }))
+}
+
 fn staged(view: &Membership) -> StagedDocument {
     StagedDocument { staged: view.staged().to_vec() }
 }
 
-fn plan_of(view: &Membership, founding: plan::FoundingParams) -> Result<Plan, CommitError> {
-    let bytes = mean_partition_bytes(view);
-    plan::plan(view, founding, |_| bytes)
-}
-
 /// Writes the committed changes to the audit log, in one line.
-fn audit(agent: &Agent, plan: &str) {
+fn audit(agent: &Agent, plan: &str, force: bool) {
     let view = agent.view();
     let Some(event) = view.history().events().rfind(|event| event.id.issuer == view.me()) else {
         return;
@@ -137,6 +146,7 @@ fn audit(agent: &Agent, plan: &str) {
     tracing::info!(
         target: "audit",
         plan,
+        force,
         ring = %view.version(),
         changes = changes.join(", "),
         "membership plan committed"
@@ -175,9 +185,10 @@ fn refused_stage(error: &StageError) -> Problem {
 fn refused_commit(error: &CommitError) -> Problem {
     let code = match error {
         CommitError::Stale { .. } => ErrorCode::StalePlan,
-        CommitError::Nothing | CommitError::Refused(_) | CommitError::Removed => {
-            ErrorCode::Conflict
-        }
+        CommitError::Nothing
+        | CommitError::Refused(_)
+        | CommitError::NoMajority { .. }
+        | CommitError::Removed => ErrorCode::Conflict,
     };
     Problem::new(code, error.to_string())
 }

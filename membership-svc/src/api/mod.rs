@@ -4,7 +4,7 @@
 //! | module | routes |
 //! |---|---|
 //! | [`ring`] | `GET /v1/ring` |
-//! | [`cluster`] | `GET /v1/cluster`, `…/plan`, `POST …/stage`, `…/commit`, `DELETE …/stage` |
+//! | [`cluster`] | `GET /v1/cluster`, `…/plan`, `POST …/stage`, `…/commit`, `…/reservation`, `DELETE …/stage` |
 //! | [`buckets`] | `/v1/buckets` |
 //! | [`regions`] | `/v1/regions` |
 //! | [`upgrade`] | `GET /v1/version`, `POST /v1/cluster/upgrade/finalize` |
@@ -27,6 +27,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use dynamo_core::limits::PEER_MESSAGE_BYTES_MAX;
+use dynamo_core::membership::reservation::Reservation;
 use dynamo_core::regions::linking::KeyStates;
 use dynamo_core::time::Mono;
 use parking_lot::Mutex;
@@ -66,6 +67,12 @@ pub struct ApiState {
     older_routers: upgrade::OlderRouters,
     /// The API keys of this host's router, as it last reported them.
     api_keys: Arc<Mutex<KeyStates>>,
+    /// The removal that this agent has reserved, for itself or another.
+    reservation: Arc<Mutex<Reservation>>,
+    /// Held during a commit: two at once would share their reservation.
+    committing: Arc<tokio::sync::Mutex<()>>,
+    /// True if `join.replace` is in effect.
+    replaces_itself: bool,
 }
 
 /// All routes.
@@ -93,6 +100,9 @@ pub fn router(
         started: context.clock.mono(),
         older_routers,
         api_keys: Arc::default(),
+        reservation: Arc::default(),
+        committing: Arc::default(),
+        replaces_itself: context.config.join.auto && context.config.join.replace,
     };
     let admission = |name, limit| AdmissionPool::register(name, limit, &context.registry);
     let http = HttpMetrics::register(&context.registry, "api", context.clock.clone())?;

@@ -4,7 +4,7 @@
 use dynamo_core::membership::messages::gossip::GOSSIP_PATH;
 use dynamo_core::membership::messages::membership::{
     BUCKETS_PATH, CLUSTER_PATH, COMMIT_PATH, FINALIZE_PATH, LOCAL_STORAGE_PATH, NODE_PATH,
-    PLAN_PATH, STAGE_PATH,
+    PLAN_PATH, RESERVATION_PATH, STAGE_PATH,
 };
 use dynamo_core::membership::messages::ring::RING_PATH;
 use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
@@ -41,6 +41,7 @@ pub fn table() -> Vec<Route> {
         route(STAGE_PATH, Admin).post(Host, cluster::stage).delete(Host, cluster::drop_staged),
         route(PLAN_PATH, Admin).get(Host, cluster::plan),
         route(COMMIT_PATH, Admin).post(Host, cluster::commit),
+        route(RESERVATION_PATH, Admin).post(Host, cluster::reserve),
         route(FINALIZE_PATH, Admin).post(Host, upgrade::finalize),
         route(VERSION_PATH, Admin).get(Host, upgrade::version),
         route(LOG_LEVEL_PATH, Admin).get(Host, log_level::read).put(Host, log_level::change),

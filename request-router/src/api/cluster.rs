@@ -16,6 +16,7 @@ use super::call::Call;
 use crate::agent::AgentRequest;
 use crate::refused::Refused;
 use crate::request::bad_header;
+use crate::request::query::Query;
 use crate::state::App;
 
 /// Changes that can be staged.
@@ -60,8 +61,10 @@ pub async fn plan(State(app): State<App>, request: Request) -> Response {
 
 /// Commit the staged changes
 #[utoipa::path(post, path = "/v1/cluster/commit", tag = "cluster",
-    params(("If-Match" = String, Header, description = "the hash of the plan to commit: its field `plan`")),
+    params(("If-Match" = String, Header, description = "the hash of the plan to commit: its field `plan`"),
+           ("force" = Option<bool>, Query, description = "commit also if the plan leaves too few hosts or too little space, or if most members do not respond")),
     responses((status = 200, description = "Committed", body = Object),
+              (status = 409, description = "The plan is refused, or another removal is in progress"),
               (status = 412, description = "The membership changed since the plan was made")))]
 pub async fn commit(State(app): State<App>, request: Request) -> Response {
     pass(&app, request, Takes::Plan).await
@@ -84,7 +87,8 @@ async fn pass(app: &App, request: Request, takes: Takes) -> Response {
 }
 
 async fn ask(call: &Call<'_>, body: Body, takes: Takes) -> Result<Response, Refused> {
-    call.no_parameters()?;
+    let known: &[&str] = if takes == Takes::Plan { &["force"] } else { &[] };
+    let force = Query::parse(call.query(), known)?.switch("force")?.unwrap_or(false);
     let if_match = match takes {
         Takes::Plan => Some(plan_hash(call.headers().get(IF_MATCH))?),
         Takes::Nothing | Takes::Change => None,
@@ -93,7 +97,8 @@ async fn ask(call: &Call<'_>, body: Body, takes: Takes) -> Result<Response, Refu
         Takes::Change => change(call.json(body).await?)?,
         Takes::Nothing | Takes::Plan => Bytes::new(),
     };
-    let (method, path) = (call.method().clone(), call.path());
+    let path = &format!("{}{}", call.path(), if force { "?force=true" } else { "" });
+    let method = call.method().clone();
     call.app.ask_agent(AgentRequest { method, path, body, if_match, id: call.id() }).await
 }
 

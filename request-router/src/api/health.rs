@@ -1,14 +1,12 @@
-//! `/v1/cluster/health` and `/v1/cluster/safe-to-stop`: the partitions that the reachable nodes can
-//! serve right now. Every node is asked the same question as for `/v1/hints`. Simultaneous requests
-//! share one round of questions.
-
-use std::collections::BTreeSet;
+//! `/v1/cluster/health` and `/v1/cluster/safe-to-stop`: the partitions that the hosts can serve right
+//! now, according to their reports. Simultaneous requests share one round of questions.
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::operators::health::{HealthStatus, PartitionHealth};
+use dynamo_core::operators::hosts::{Availability, Diagnosis};
+use dynamo_core::operators::messages::hosts::HostProblem;
 use dynamo_core::operators::messages::operations::{SafeToStop, StopReasonView};
 use dynamo_core::operators::stopping::{StopRisk, stopping};
 use dynamo_core::regions::messages::RegionStatus;
@@ -16,9 +14,9 @@ use serde::Serialize;
 use service_kit::http::error::Problem;
 
 use super::call::Call;
+use super::hosts::survey;
 use super::{fresh_json, resolve};
 use crate::limits::FAN_OUT_TIMEOUT;
-use crate::node_answer::Answers;
 use crate::request::bad_parameter;
 use crate::request::query::Query;
 use crate::serving::http::require_caught_up;
@@ -35,9 +33,9 @@ pub struct Health {
     nodes_reachable: usize,
     /// Partitions of the ring.
     partitions: u32,
-    /// Partitions whose replicas are all in place and reachable.
+    /// Partitions whose replicas are all in place and store writes.
     partitions_all_ok: u32,
-    /// Partitions with a reachable quorum of primaries.
+    /// Partitions with a quorum of primaries for reads and writes.
     partitions_quorum_ok: u32,
     /// Members that still have to get or to give up a copy, summed over the partitions.
     pending_moves: u32,
@@ -54,6 +52,11 @@ pub struct Health {
     /// `degraded`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     outdated: Vec<String>,
+    /// Hosts that cannot do their job: `node`, `name`, `problem` and `detail`. A member makes the
+    /// cluster `degraded`, and so does a host that fails to join.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<Object>)]
+    host_problems: Vec<HostProblem>,
     /// Names of the linked regions.
     regions: Vec<String>,
     /// Problems with other regions. After ten seconds they make the cluster `degraded`.
@@ -74,17 +77,20 @@ async fn check(call: &Call<'_>) -> Result<Health, Problem> {
     call.no_parameters()?;
     let ring = call.app.ring()?;
     require_caught_up(call.app, call.headers()).await?;
-    let (answers, links) = tokio::join!(call.app.ask_for_hints(&ring), links(call, &ring.view));
-    let reachable = reachable(&answers);
-    let members: BTreeSet<NodeId> = ring.view.members().map(|info| info.id).collect();
-    let health = PartitionHealth::of_cluster(&ring.view, |node| reachable.contains(&node));
+    let (app, view) = (call.app, &ring.view);
+    let (hosts, answers, links) =
+        tokio::join!(survey(app, view), app.ask_for_hints(&ring), links(call, view));
+    let diagnosis = Diagnosis::new(view, &hosts);
+    let health = PartitionHealth::of_cluster(view, |node| diagnosis.availability(node));
     let clocks = || answers.iter().filter_map(|answer| answer.number("clock_ms"));
-    let is_degraded = links.iter().any(RegionStatus::is_degraded);
-    let of_links = if is_degraded { HealthStatus::Degraded } else { HealthStatus::Healthy };
+    let is_degraded = diagnosis.is_degraded() || links.iter().any(RegionStatus::is_degraded);
+    let at_best = if is_degraded { HealthStatus::Degraded } else { HealthStatus::Healthy };
+    let reachable =
+        view.members().filter(|info| diagnosis.availability(info.id) > Availability::Down);
     Ok(Health {
-        status: health.status().max(of_links).as_str(),
-        nodes: members.len(),
-        nodes_reachable: members.intersection(&reachable).count(),
+        status: health.status().max(at_best).as_str(),
+        nodes: view.members().count(),
+        nodes_reachable: reachable.count(),
         partitions: health.partitions,
         partitions_all_ok: health.all_ok,
         partitions_quorum_ok: health.quorum_ok,
@@ -94,6 +100,7 @@ async fn check(call: &Call<'_>) -> Result<Health, Problem> {
         cluster_version: ring.view.cluster_version().0,
         upgrade_unfinalized: !ring.view.cluster_version().is_finalized(),
         outdated: ring.view.outdated_nodes().map(|node| node.name.clone()).collect(),
+        host_problems: diagnosis.problems(),
         regions: ring.view.links().map(|link| link.name.clone()).collect(),
         region_warnings: links.iter().flat_map(RegionStatus::warnings).collect(),
     })
@@ -111,8 +118,8 @@ async fn links(call: &Call<'_>, view: &ClusterView) -> Vec<RegionStatus> {
 
 /// Check whether a node can be stopped
 ///
-/// It can if no partition loses its quorum. The check considers the nodes that can be reached now,
-/// the partitions that they hold, and unfinished transfers.
+/// It can if no partition loses its quorum. The check considers the nodes that are down or store
+/// no writes, the partitions that they hold, and unfinished transfers.
 #[utoipa::path(get, path = "/v1/cluster/safe-to-stop", tag = "cluster",
     params(("node" = String, Query, description = "id or name")),
     responses((status = 200, description = "The response, with the reasons if it is not safe", body = Object),
@@ -128,10 +135,13 @@ async fn judge(call: &Call<'_>) -> Result<SafeToStop, Problem> {
     let name = query.text("node")?.ok_or_else(|| bad_parameter("node", "is required"))?;
     let ring = call.app.ring()?;
     let node = resolve(&ring.view, name)?;
-    let (answers, links) = tokio::join!(call.app.ask_for_hints(&ring), links(call, &ring.view));
-    let reachable = reachable(&answers);
-    let verdict = stopping(&ring.view, node, |node| reachable.contains(&node));
-    let silent = answers.iter().filter(|answer| !answer.is_reachable()).map(|answer| answer.node);
+    let (app, view) = (call.app, &ring.view);
+    let (hosts, answers, links) =
+        tokio::join!(survey(app, view), app.ask_for_hints(&ring), links(call, view));
+    let diagnosis = Diagnosis::new(view, &hosts);
+    let verdict = stopping(view, node, |node| diagnosis.availability(node));
+    let nodes = view.nodes().map(|info| info.id);
+    let silent = nodes.filter(|node| diagnosis.availability(*node) == Availability::Down);
     let own = answers.iter().find(|answer| answer.node == node);
     let warn = |n: &u8| {
         format!("objects of buckets with n={n} lose their quorum whenever one of their nodes stops")
@@ -149,6 +159,7 @@ async fn judge(call: &Call<'_>) -> Result<SafeToStop, Problem> {
             .always_short
             .iter()
             .map(warn)
+            .chain(diagnosis.problems().into_iter().map(|problem| problem.detail))
             .chain(links.iter().flat_map(RegionStatus::warnings))
             .collect(),
     })
@@ -162,8 +173,4 @@ fn reason(risk: &StopRisk) -> StopReasonView {
         first: risk.first,
         already: risk.already,
     }
-}
-
-fn reachable(answers: &Answers) -> BTreeSet<NodeId> {
-    answers.iter().filter(|answer| answer.is_reachable()).map(|answer| answer.node).collect()
 }

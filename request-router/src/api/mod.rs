@@ -6,7 +6,7 @@
 //! | [`kv`] | `/v1/kv/…`: objects |
 //! | [`buckets`], [`cluster`] | `/v1/buckets…`, `/v1/cluster…`: passed to the membership agent |
 //! | [`upgrade`] | `/v1/cluster/upgrade…`: the releases of all processes, and finalizing |
-//! | [`usage`] | the buckets and the hosts, with their sizes |
+//! | [`usage`], [`hosts`] | the buckets and the hosts, with their sizes |
 //! | [`ring`], [`health`], [`hints`] | `/v1/ring…`, health, `/v1/hints…` |
 //! | [`load`] | what clients experience, how evenly the nodes share it, who is slow |
 //! | [`top`] | the busiest keys, buckets and API keys |
@@ -26,6 +26,7 @@ pub mod cluster;
 pub mod compaction;
 pub mod health;
 pub mod hints;
+pub mod hosts;
 pub mod kv;
 pub mod load;
 pub mod log_level;

@@ -1,4 +1,4 @@
-//! `/v1/buckets` and `/v1/cluster/hosts`: the buckets and the hosts, with their sizes.
+//! `/v1/buckets`: the buckets with their sizes.
 //!
 //! Not here: how the counts of the nodes add up ([`dynamo_core::operators::usage`]).
 
@@ -10,7 +10,7 @@ use dynamo_core::membership::cluster_view::NodeInfo;
 use dynamo_core::membership::messages::membership::{BUCKETS_PATH, BucketsDocument};
 use dynamo_core::operators::messages::operations::NodeReport;
 use dynamo_core::operators::messages::usage::{
-    BucketList, ClusterHosts, HOST_PATH, USAGE_PATH, UsageDocument, UsageRequest,
+    BucketList, USAGE_PATH, UsageDocument, UsageRequest,
 };
 use dynamo_core::operators::usage::estimate::{Estimate, absent};
 use dynamo_core::requests::failure_detector::PeerState;
@@ -107,23 +107,4 @@ pub(super) async fn ask(
         questions.push((node, Question { timeout, ..question.clone() }));
     }
     Ok(reports(app.ask_each(questions.into_iter()).await))
-}
-
-/// The hosts
-///
-/// Version, capacity, objects and requests of each host that may hold data. A host that is down, or
-/// runs an earlier release, has no `report`.
-#[utoipa::path(get, operation_id = "list_hosts", path = "/v1/cluster/hosts", tag = "cluster",
-    responses((status = 200, description = "The hosts", body = Object)))]
-pub async fn hosts(State(app): State<App>, request: Request) -> Response {
-    let (call, _) = Call::begin(&app, request);
-    let result = ask_hosts(&call).await.map(fresh_json);
-    call.conclude(result)
-}
-
-async fn ask_hosts(call: &Call<'_>) -> Result<ClusterHosts, Problem> {
-    call.no_parameters()?;
-    let ring = call.app.ring()?;
-    let answers = call.app.ask_all(&ring, Question::storage(Method::GET, HOST_PATH)).await;
-    Ok(ClusterHosts { nodes: reports(answers) })
 }

@@ -186,10 +186,10 @@ impl<'a> Attempts<'a> {
             Reply::Refused { refusal, .. } => refusal,
         };
         match refusal.problem.code() {
-            ErrorCode::Overloaded
-            | ErrorCode::NotReady
-            | ErrorCode::StoreUnavailable
-            | ErrorCode::StoreFull => balance.failed(node, now, FailureKind::Overloaded),
+            ErrorCode::Overloaded | ErrorCode::NotReady => {
+                balance.failed(node, now, FailureKind::Overloaded);
+            }
+            ErrorCode::StoreUnavailable | ErrorCode::StoreFull => balance.unwritable(node),
             _ => balance.answered(node, now, now.since(sent)),
         }
         let outcome = match refusal.problem.known_outcome() {

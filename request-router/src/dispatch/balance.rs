@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use service_kit::rng::OsEntropy;
 
 use crate::dispatch::hedge_budget::HedgeBudget;
-use crate::limits::WATCH_CHECK;
+use crate::limits::{UNWRITABLE_CHECK, WATCH_CHECK};
 
 /// The state and traffic of all storage nodes, as this process sees them.
 #[derive(Debug)]
@@ -45,8 +45,11 @@ struct Traffic {
     watches: u32,
     /// Time of its last response.
     answered: Mono,
-    /// Time of the last ping on behalf of a watch.
+    /// Time of the last ping on behalf of a watch, or to find out if it stores writes again.
     checked: Mono,
+    /// True from a refusal by its store until a ping finds that healthy. Other nodes are preferred
+    /// meanwhile, also for reads: it misses writes.
+    is_unwritable: bool,
     /// The last response, and the last late request, that the failure detector was told of.
     told_answer: Once,
     told_late: Once,
@@ -176,19 +179,37 @@ impl Balance {
         inner.doubted.insert(node);
     }
 
-    /// The nodes that were late since the last call and are not known to be down yet.
-    pub fn doubted(&self) -> Vec<NodeId> {
+    /// The store of `node` has refused a write, because its disk is full, stalled or failing.
+    pub fn unwritable(&self, node: NodeId) {
+        self.inner.lock().traffic.entry(node).or_default().is_unwritable = true;
+    }
+
+    /// The nodes to ping that are not known to be down: those that were late since the last call,
+    /// and now and then those that store no writes.
+    pub fn doubted(&self, now: Mono) -> Vec<NodeId> {
         let mut inner = self.inner.lock();
-        let doubted = std::mem::take(&mut inner.doubted);
+        let mut doubted = std::mem::take(&mut inner.doubted);
+        for (node, traffic) in &mut inner.traffic {
+            if traffic.is_unwritable && now.since(traffic.checked) >= UNWRITABLE_CHECK {
+                traffic.checked = now;
+                doubted.insert(*node);
+            }
+        }
         doubted.into_iter().filter(|node| inner.failures.reachable(*node)).collect()
     }
 
-    /// Reports the ping of a node that was late; `failure` is `None` if it responded. Otherwise it
-    /// is pinged again until it responds or counts as down.
-    pub fn pinged(&self, node: NodeId, now: Mono, failure: Option<FailureKind>) {
-        let Some(kind) = failure else { return };
-        self.failed(node, now, kind);
-        self.inner.lock().doubted.insert(node);
+    /// Reports the ping of a doubted node: whether it stores writes, or why it did not respond. In
+    /// that case it is pinged again until it responds or counts as down.
+    pub fn pinged(&self, node: NodeId, now: Mono, is_writable: Result<bool, FailureKind>) {
+        match is_writable {
+            Ok(is_writable) => {
+                self.inner.lock().traffic.entry(node).or_default().is_unwritable = !is_writable;
+            }
+            Err(kind) => {
+                self.failed(node, now, kind);
+                self.inner.lock().doubted.insert(node);
+            }
+        }
     }
 
     /// The nodes that are to be probed now.
@@ -236,7 +257,7 @@ impl Inner {
         };
         NodeLoad {
             state: self.failures.state(node),
-            slow: !self.failures.routable(node),
+            slow: traffic.is_unwritable || !self.failures.routable(node),
             in_flight,
             latency_us,
         }
@@ -319,6 +340,24 @@ mod tests {
             balance.answered(NodeId(node), Mono(0), latency);
         }
         assert!(balance.patience(NodeId(1)) > latency);
+    }
+
+    #[test]
+    fn a_node_that_stores_no_writes_is_avoided_until_a_ping_finds_it_healthy() {
+        let owners = vec![NodeId(1), NodeId(2)];
+        let sets =
+            ReplicaSets { holders: owners.clone(), owners, pending: vec![], fallbacks: vec![] };
+        let (balance, node, now) =
+            (Balance::new(Mono(0)), NodeId(1), Mono(0).plus(UNWRITABLE_CHECK));
+        let is_chosen = || {
+            (0..64).any(|_| balance.order(&sets, Purpose::Write, Some(node), now).nodes[0] == node)
+        };
+        balance.unwritable(node);
+        balance.answered(node, now, Duration::ZERO);
+        assert!(!is_chosen(), "a successful read proves nothing");
+        assert_eq!((balance.doubted(now), balance.doubted(now)), (vec![node], vec![]));
+        balance.pinged(node, now, Ok(true));
+        assert!(is_chosen());
     }
 
     #[test]

@@ -1,10 +1,11 @@
-//! Pings storage nodes that are down or were late, beside the traffic. So no client request has to
+//! Pings storage nodes that are down, were late or store no writes, beside the traffic. So no client request has to
 //! find out if a node is back.
 
 use std::collections::HashMap;
 
 use dynamo_core::id::NodeId;
 use dynamo_core::requests::failure_detector::FailureKind;
+use serde_json::Value;
 use service_kit::peer::{NotSentReason, PeerError, PeerRequest};
 use tokio::task::{self, JoinSet};
 
@@ -19,8 +20,8 @@ pub(crate) const PING: &str = "/v1/ping";
 enum Cause {
     /// It counts as down.
     Down,
-    /// It was late.
-    Late,
+    /// It was late, or stores no writes.
+    Doubt,
 }
 
 /// Probes until the process stops.
@@ -40,7 +41,7 @@ async fn probe_forever(app: App) {
         }
         let now = app.clock.mono();
         let down = app.balance.due_probes(now).into_iter().map(|node| (node, Cause::Down));
-        let late = app.balance.doubted().into_iter().map(|node| (node, Cause::Late));
+        let late = app.balance.doubted(now).into_iter().map(|node| (node, Cause::Doubt));
         for (node, cause) in down.chain(late) {
             probes.start(node, probe(app.clone(), node, cause));
         }
@@ -78,30 +79,33 @@ impl Probes {
 }
 
 async fn probe(app: App, node: NodeId, cause: Cause) {
-    let failure = ping(&app, node).await;
+    let is_writable = ping(&app, node).await;
     let now = app.clock.mono();
     match cause {
-        Cause::Down => app.balance.probed(node, now, failure.is_none()),
-        Cause::Late => app.balance.pinged(node, now, failure),
+        Cause::Down => app.balance.probed(node, now, is_writable.is_ok()),
+        Cause::Doubt => app.balance.pinged(node, now, is_writable),
     }
 }
 
-/// `None` if the node responds.
-async fn ping(app: &App, node: NodeId) -> Option<FailureKind> {
+/// Returns whether the node stores writes, if it responds.
+async fn ping(app: &App, node: NodeId) -> Result<bool, FailureKind> {
     let ring = app.watch.current();
     let info = ring.as_ref().and_then(|ring| ring.view.node(node));
     let Some(address) = info.and_then(|info| info.addresses.storage.as_deref()) else {
-        return Some(FailureKind::Refused);
+        return Err(FailureKind::Refused);
     };
     let started = app.clock.mono();
     // Any node at this address may respond, as for client requests.
     let request = PeerRequest::get(address, PING, PROBE_TIMEOUT);
     let error = match app.peers.call(request).await {
-        Ok(response) if response.status.is_success() => return None,
-        Ok(_) => return Some(FailureKind::ConnectionLost),
+        Ok(response) if response.status.is_success() => {
+            let document: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+            return Ok(document["store"].as_str().is_none_or(|state| state == "healthy"));
+        }
+        Ok(_) => return Err(FailureKind::ConnectionLost),
         Err(error) => error,
     };
-    Some(match error {
+    Err(match error {
         PeerError::NotSent(NotSentReason::Connect(_) | NotSentReason::Invalid(_)) => {
             FailureKind::Refused
         }

@@ -16,8 +16,8 @@ use shared::SharedComponents;
 
 use crate::answer::siblings::with_status;
 use crate::api::{
-    anti_entropy, backup, batch, buckets, bulk, cluster, compaction, health, hints, kv, load,
-    log_level, regions, ring, top, transfers, upgrade, usage,
+    anti_entropy, backup, batch, buckets, bulk, cluster, compaction, health, hints, hosts, kv,
+    load, log_level, regions, ring, top, transfers, upgrade, usage,
 };
 
 /// The description.
@@ -39,7 +39,7 @@ use crate::api::{
         kv::get, kv::head, kv::put, kv::delete, kv::change, kv::touch, kv::post, kv::list::list, batch::batch,
         usage::buckets, buckets::get, buckets::put, buckets::delete,
         cluster::cluster, cluster::stage, cluster::unstage, cluster::plan, cluster::commit,
-        health::health, health::safe_to_stop, usage::hosts, load::stats, load::load, load::peers, ring::ring, ring::preference,
+        health::health, health::safe_to_stop, hosts::hosts, load::stats, load::load, load::peers, ring::ring, ring::preference,
         hints::hints, hints::set_sync_point, hints::sync_point,
         top::top, anti_entropy::pause, anti_entropy::resume, buckets::permissions,
         transfers::transfers, transfers::accept_loss,

@@ -6,16 +6,20 @@
 //! changes, the pod is replaced. No clocks are compared, and a healthy cluster only reads.
 //!
 //! Invariant: the router that took the Lease last sees no change, so it stays in the Service. So
-//! does a router that cannot reach the API.
+//! does a router that cannot reach the API. A router whose storage node is unready is not in the
+//! Service, so it never takes the Lease.
 
 use std::path::Path;
 
+use dynamo_core::membership::messages::membership::{NODE_PATH, NodeView};
 use dynamo_core::time::Mono;
 use serde_json::{Value, json};
 use service_kit::kubernetes::{ACCOUNT_DIR, Kubernetes};
+use service_kit::peer::PeerRequest;
 use tokio::time::sleep;
 
 use super::Status;
+use crate::dispatch::probe::PING;
 use crate::limits::{LEASE_EVIDENCE, LEASE_INTERVAL, LEASE_TIMEOUT};
 use crate::state::App;
 
@@ -67,6 +71,7 @@ impl Lease<'_> {
             self.evidence.observe(transitions(&lease), app.clock.mono());
         } else if let Some(lease) = api.get(&self.path).await?
             && lease["spec"]["holderIdentity"].as_str().is_none_or(str::is_empty)
+            && is_storage_ready(app).await
         {
             let pod = std::env::var("HOSTNAME").unwrap_or_else(|_| "router".to_owned());
             let next = transitions(&lease) % i64::from(i32::MAX) + 1;
@@ -85,6 +90,21 @@ impl Lease<'_> {
             "spec": spec,
         })
     }
+}
+
+/// True if the storage node of this pod says that it is ready. Its agent knows which node that is.
+async fn is_storage_ready(app: &App) -> bool {
+    let ask = async {
+        let request = PeerRequest::get(&app.config.membership, NODE_PATH, LEASE_TIMEOUT);
+        let response = app.peers.call(request).await.ok()?;
+        let own: NodeView = serde_json::from_slice(&response.body).ok()?;
+        let ring = app.ring().ok()?;
+        let address = ring.view.node(own.node)?.addresses.storage.as_deref()?;
+        let request = PeerRequest::get(address, PING, LEASE_TIMEOUT).to(own.node);
+        let response = app.peers.call(request).await.ok()?;
+        serde_json::from_slice::<Value>(&response.body).ok()?["ready"].as_bool()
+    };
+    ask.await == Some(true)
 }
 
 fn transitions(lease: &Value) -> i64 {

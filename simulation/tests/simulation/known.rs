@@ -52,11 +52,6 @@ fn replaced_value_returns() {
 }
 
 #[test]
-fn concurrent_leaves_drop_replicas() {
-    check_still_occurs(KnownIssue::ConcurrentLeavesDropReplicas, SimConfig::watching, 10_076);
-}
-
-#[test]
 fn a_stray_copy_does_not_block_reaping() {
     assert_eq!(run(&SimConfig::reaping(33)).violation, None);
 }

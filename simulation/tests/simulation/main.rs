@@ -21,8 +21,8 @@ use std::time::Duration;
 use simulation::history::{History, PutEnd};
 use simulation::{
     COPIES_MUST_COVER, EDITING_MUST_COVER, LARGE_MUST_COVER, LISTING_MUST_COVER, MUST_COVER,
-    Mutant, REAPING_MUST_COVER, RETRYING_MUST_COVER, SimConfig, SimReport, WATCHING_MUST_COVER,
-    run,
+    Mutant, REAPING_MUST_COVER, REPLACING_MUST_COVER, RETRYING_MUST_COVER, SimConfig, SimReport,
+    WATCHING_MUST_COVER, run,
 };
 
 /// Seeds that once showed a bug, or lie in a corner; each runs every time.
@@ -93,6 +93,12 @@ const BUFFERED: Kind = Kind {
 };
 const MOVING: Kind =
     Kind { name: "moving", of: SimConfig::moving, one_of: 6, must_cover: &["zone set"] };
+const REPLACING: Kind = Kind {
+    name: "replacing",
+    of: SimConfig::replacing,
+    one_of: 6,
+    must_cover: REPLACING_MUST_COVER,
+};
 const REAPING: Kind =
     Kind { name: "reaping", of: SimConfig::reaping, one_of: 6, must_cover: REAPING_MUST_COVER };
 const REPEATING: Kind = Kind {
@@ -259,6 +265,11 @@ fn invariants_hold_in_buffered_runs() {
 #[test]
 fn invariants_hold_in_moving_runs() {
     check_kind(&MOVING);
+}
+
+#[test]
+fn invariants_hold_in_replacing_runs() {
+    check_kind(&REPLACING);
 }
 
 #[test]

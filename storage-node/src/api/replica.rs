@@ -48,6 +48,11 @@ pub async fn batch(
             "only nodes of the cluster may request background work",
         ));
     }
+    if api.node.space.is_stalled() && api.node.is_cold() {
+        // Even a read would wait for the disk.
+        let problem = Problem::new(ErrorCode::StoreUnavailable, "the disk is stalled");
+        return Err(problem.outcome(Outcome::NotApplied));
+    }
     let slice = api.node.slices.admit(&headers, peer.deadline).await?;
     let supports =
         headers.get(header_name!(SUPPORTS)).and_then(|version| version.to_str().ok()?.parse().ok());

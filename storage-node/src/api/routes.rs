@@ -3,11 +3,12 @@
 
 use dynamo_core::operators::messages::backup::BACKUP_REPORT_PATH;
 use dynamo_core::operators::messages::compaction::COMPACTION_PATH;
+use dynamo_core::operators::messages::hosts::HOST_PATH;
 use dynamo_core::operators::messages::load::LOAD_PATH;
 use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
 use dynamo_core::operators::messages::peers::PEERS_PATH;
 use dynamo_core::operators::messages::upgrade::VERSION_PATH;
-use dynamo_core::operators::messages::usage::{HOST_PATH, USAGE_PATH};
+use dynamo_core::operators::messages::usage::USAGE_PATH;
 use dynamo_core::regions::linking::LINKS_PATH;
 use dynamo_core::regions::messages::OUTBOX_PATH;
 use dynamo_core::regions::sync::RECOVERY_PATH;

@@ -11,6 +11,7 @@ use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::WallMs;
 use serde::{Deserialize, Serialize};
+use service_kit::http::error::Problem;
 use service_kit::peer::ProcessRole;
 use service_kit::peer::gate::PeerContext;
 
@@ -27,15 +28,18 @@ pub struct PingDocument {
     pub incarnation: Incarnation,
     /// The ring in use.
     pub ring: Option<RingVersion>,
-    /// `healthy`, `full`, `read_only`, `reopening` or `quarantined`.
+    /// `healthy`, `full`, `stalled`, `read_only`, `reopening` or `quarantined`.
     pub store: String,
+    /// The result of `/readyz`.
+    #[serde(default)]
+    pub ready: bool,
 }
 
 /// The store of a node.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct StoreDocument {
     pub store_id: StoreId,
-    /// `healthy`, `full`, `read_only`, `reopening` or `quarantined`.
+    /// `healthy`, `full`, `stalled`, `read_only`, `reopening` or `quarantined`.
     pub state: String,
     /// The state of the hint file.
     pub hints_state: String,
@@ -78,19 +82,21 @@ pub struct TreeDocument {
 pub async fn ping(
     State(api): State<Api>,
     Extension(peer): Extension<PeerContext>,
-) -> Json<PingDocument> {
+) -> Result<Json<PingDocument>, Problem> {
     let node = &api.node;
+    node.check_not_replaced()?;
     if let Some(peer) = peer.sender.filter(|peer| peer.role == ProcessRole::Storage) {
         node.health.on_heard(peer.node, node.clock.mono());
     }
     let file = node.epochs.file();
-    Json(PingDocument {
+    Ok(Json(PingDocument {
         node: node.me,
         cluster: file.cluster_id,
         incarnation: file.incarnation,
         ring: node.view.load().as_deref().map(|view| view.version()),
-        store: node.store.state().as_str().to_owned(),
-    })
+        store: node.store_status().to_owned(),
+        ready: node.standing.is_ready(),
+    }))
 }
 
 /// `GET /v1/store`. Reports the store's state, so it responds in any state.
@@ -100,7 +106,7 @@ pub async fn store(State(api): State<Api>) -> Json<StoreDocument> {
     let tree = node.store.tree_stats();
     Json(StoreDocument {
         store_id: node.epochs.file().store_id,
-        state: stats.state.as_str().to_owned(),
+        state: node.store_status().to_owned(),
         hints_state: node.hints.state().as_str().to_owned(),
         epoch: node.epochs.actor().epoch,
         records: stats.records,
@@ -131,7 +137,7 @@ pub async fn peers(State(api): State<Api>) -> Json<PeersDocument> {
     let nodes = view.iter().flat_map(|view| view.nodes());
     let others = nodes.filter(|info| info.id != node.me && info.status.may_hold());
     let peers = node.health.sights(others.map(|info| info.id));
-    let store = node.store.state().as_str().to_owned();
+    let store = node.store_status().to_owned();
     Json(PeersDocument { node: node.me, window_s: PEER_SIGHT_WINDOW_S, store, peers })
 }
 

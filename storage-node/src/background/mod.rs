@@ -20,6 +20,7 @@ pub mod load;
 pub(crate) mod measure;
 pub mod scrub;
 pub mod shed;
+pub(crate) mod stall;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -27,6 +27,8 @@ metrics! {
         pub load: LoadMetrics;
         pub epochs: EpochMetrics;
         pub backup: BackupMetrics;
+        pub host_problem: IntGaugeVec = "atoll_host_problem",
+            "1 while this host has the problem, as `atoll health` reports it.", by(&["problem"]);
         pub ring_version: IntGauge = "atoll_ring_version", "Version number of the current ring.";
         pub partitions_held: IntGauge = "atoll_partitions_held",
             "Partitions that this node holds completely.";

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use arc_swap::ArcSwapOption;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::ring::RingVersion;
+use serde::Deserialize;
 use service_kit::peer::{PeerClient, PeerRequest};
 use service_kit::shutdown::Shutdown;
 use service_kit::time::Clock;
@@ -54,6 +56,30 @@ impl Prober {
         while let Some(Ok((peer, heard))) = greetings.join_next().await {
             tracing::debug!(%peer, heard, "notified a peer that this node is up");
         }
+    }
+
+    /// The ring of the first node of `view` that responds with one, within [`PROBE_TIMEOUT`].
+    pub async fn ring_of_a_peer(&self, view: &ClusterView) -> Option<RingVersion> {
+        #[derive(Deserialize)]
+        struct Pong {
+            ring: Option<RingVersion>,
+        }
+        let mut pings = JoinSet::new();
+        for peer in view.nodes().filter(|info| info.status.may_hold() && info.id != self.me) {
+            let (client, node, address) =
+                (self.client.clone(), peer.id, peer.addresses.storage.clone());
+            pings.spawn(async move {
+                let request = PeerRequest::get(address.as_deref()?, PING_PATH, PROBE_TIMEOUT);
+                let response = client.call(request.to(node)).await.ok()?;
+                serde_json::from_slice::<Pong>(&response.body).ok()?.ring
+            });
+        }
+        while let Some(response) = pings.join_next().await {
+            if let Ok(Some(ring)) = response {
+                return Some(ring);
+            }
+        }
+        None
     }
 
     /// Probes the peers that are due, until the stop.

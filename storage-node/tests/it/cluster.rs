@@ -14,6 +14,7 @@ use service_kit::launch::{RunError, ServiceContext};
 use service_kit::readiness::Readiness;
 use service_kit::shutdown::Shutdown;
 use storage_node::config::StorageConfig;
+use storage_node::standing::MEMBER_READY;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
@@ -94,10 +95,16 @@ impl Cluster {
         .await;
     }
 
-    /// Waits until node `id` is ready.
+    /// Waits until node `id` serves. An empty store is never rebuilt here, as there are no workers.
     pub(crate) async fn ready(&self, id: usize) {
-        let readiness = &self.nodes[id - 1].as_ref().expect("runs").readiness;
-        tokio::time::timeout(PATIENCE, readiness.ready()).await.unwrap();
+        until("the node serves", || self.pending(id).iter().all(|name| *name == MEMBER_READY))
+            .await;
+    }
+
+    /// The readiness conditions of node `id` that do not hold.
+    pub(crate) fn pending(&self, id: usize) -> Vec<&'static str> {
+        let pending = self.nodes[id - 1].as_ref().expect("runs").readiness.pending();
+        pending.into_iter().map(|(name, _)| name).collect()
     }
 
     pub(crate) fn data_dir(&self, id: usize) -> PathBuf {

@@ -56,6 +56,7 @@ async fn a_lost_disk_is_a_new_store_that_claims_nothing() {
     .await;
     tokio::time::sleep(std::time::Duration::from_millis(300)).await;
     assert_eq!(cluster.metric(2, "atoll_partitions_held"), 0.0);
+    assert_eq!((cluster.pending(1), cluster.pending(2)), (vec![], vec!["member"]));
     for id in 1..=3 {
         let read = client.get(cluster.address(id), "k", Ask::default()).await.unwrap();
         assert_eq!(read.texts(), ["v"], "never a false absence");

@@ -250,11 +250,12 @@ async fn a_reap_check_hands_a_stray_copy_to_the_owners() {
     }
 }
 
-/// Returns once the other nodes refuse the reads of node 3.
+/// Returns once the other nodes refuse the reads of node 3, which has not learned of its removal.
 async fn with_force_removed_node(client: &Client) -> Cluster {
-    let cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start(3).await;
     client.put(cluster.address(3), "k", "v", w(3)).await.unwrap();
-    // It stays an owner, so that it behaves like a node with an outdated ring.
+    cluster.stop(3).await.unwrap();
+    cluster.start_node_without_agent(3).await;
     let mut ring = cluster.agents.snapshot();
     ring.force_removed.insert(node(3));
     cluster.agents.publish(&ring);

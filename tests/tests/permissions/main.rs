@@ -23,7 +23,7 @@ use crate::principal::{Principal, Shown, Signed, Who};
 /// The routes of the membership agent and of the worker; all are for hosts. The list is written by
 /// hand, so that a change of their tables is noticed. Storage nodes have such a list in their own
 /// tests.
-const ROUTES: [(Process, &str, &str); 40] = [
+const ROUTES: [(Process, &str, &str); 41] = [
     (Process::Membership, "POST", "/v1/gossip"),
     (Process::Membership, "GET", "/v1/ring"),
     (Process::Membership, "GET", "/v1/cluster"),
@@ -31,6 +31,7 @@ const ROUTES: [(Process, &str, &str); 40] = [
     (Process::Membership, "DELETE", "/v1/cluster/stage"),
     (Process::Membership, "GET", "/v1/cluster/plan"),
     (Process::Membership, "POST", "/v1/cluster/commit"),
+    (Process::Membership, "POST", "/v1/cluster/reservation"),
     (Process::Membership, "GET", "/v1/version"),
     (Process::Membership, "POST", "/v1/cluster/upgrade/finalize"),
     (Process::Membership, "GET", "/v1/admin/log-level"),

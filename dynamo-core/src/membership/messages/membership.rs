@@ -23,8 +23,11 @@ pub const CLUSTER_PATH: &str = "/v1/cluster";
 pub const STAGE_PATH: &str = "/v1/cluster/stage";
 /// `GET`: a [`PlanDocument`].
 pub const PLAN_PATH: &str = "/v1/cluster/plan";
-/// `POST` with `If-Match: <plan>`: a [`CommitDocument`].
+/// `POST` with `If-Match: <plan>`: a [`CommitDocument`]. `?force=true` overrides the checks of
+/// capacity, and needs no reservation.
 pub const COMMIT_PATH: &str = "/v1/cluster/commit";
+/// `POST` of a [`ReservationRequest`] by another agent; returns a [`ReservationDocument`].
+pub const RESERVATION_PATH: &str = "/v1/cluster/reservation";
 /// `GET`: a [`BucketsDocument`]; `GET`, `PUT`, `DELETE` below it: a [`BucketDocument`].
 pub const BUCKETS_PATH: &str = "/v1/buckets";
 /// `POST`; returns a [`FinalizeDocument`]. A router takes no body, checks all hosts, and sends its
@@ -109,6 +112,26 @@ pub struct NodeView {
     pub fenced: bool,
     /// Version of history and ring.
     pub version: RingVersion,
+    /// The reason why it has not joined the ring, if it is configured to join by itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub join_obstacle: Option<String>,
+}
+
+/// Reserves the next removal: see [`crate::membership::reservation`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReservationRequest {
+    /// The agent that wants to commit.
+    pub holder: NodeId,
+    /// The history that its plan was made on.
+    pub parent: RingVersion,
+    /// True if it gives up.
+    pub release: bool,
+}
+
+/// The response to a [`ReservationRequest`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReservationDocument {
+    pub granted: bool,
 }
 
 /// The report of a storage node to its agent: on every change, and every second.
@@ -308,6 +331,9 @@ pub struct PlanDocument {
     pub warnings: Vec<NoteView>,
     /// Reasons for which a commit is refused.
     pub refusals: Vec<NoteView>,
+    /// Partitions of which some bucket would have no holder.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_partitions: Vec<PartitionId>,
 }
 
 /// The response to a commit.

@@ -5,7 +5,8 @@
 //! | [`load`] | operations of each node |
 //! | [`peers`] | response times and reachability, as the nodes measure them |
 //! | [`top`] | the busiest keys, buckets and API keys |
-//! | [`usage`] | buckets and hosts with their sizes |
+//! | [`hosts`] | capacity and problems of each host |
+//! | [`usage`] | buckets with their sizes |
 //! | [`backup`] | the reads of an incremental backup, and its report |
 //! | [`compaction`] | sizes of files, and their compaction |
 //! | [`log_level`] | log levels, read and set |
@@ -14,6 +15,7 @@
 
 pub mod backup;
 pub mod compaction;
+pub mod hosts;
 pub mod load;
 pub mod log_level;
 pub mod operations;

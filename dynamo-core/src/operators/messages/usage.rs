@@ -1,5 +1,4 @@
-//! The buckets and the hosts with their sizes: the reports of the storage nodes, and the responses
-//! to clients.
+//! The buckets with their sizes: the reports of the storage nodes, and the response to clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +8,6 @@ use crate::by_bucket::ByBucket;
 use crate::id::NodeId;
 use crate::key::Bucket;
 use crate::membership::messages::membership::BucketsDocument;
-use crate::operators::messages::operations::NodeReport;
 use crate::operators::usage::estimate::Estimate;
 use crate::params::BucketProps;
 use crate::ring::PartitionSet;
@@ -17,12 +15,6 @@ use crate::ring::PartitionSet;
 /// `POST` of a [`UsageRequest`] at a storage node; returns a [`UsageDocument`]. Hosts of earlier
 /// releases return 404.
 pub const USAGE_PATH: &str = "/v1/usage";
-
-/// `GET` at a storage node; returns a [`HostDocument`]. Hosts of earlier releases return 404.
-pub const HOST_PATH: &str = "/v1/host";
-
-/// `GET` at a router; returns [`ClusterHosts`].
-pub const HOSTS_PATH: &str = "/v1/cluster/hosts";
 
 /// Asks a node for its part in the counts of all buckets.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -120,42 +112,4 @@ impl BucketList {
         let (complete, truncated) = (counts.complete, counts.truncated);
         Self { defaults, buckets, list, complete, truncated, ..Self::default() }
     }
-}
-
-/// Version, capacity and content of one host.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HostDocument {
-    /// The version of its storage node.
-    pub version: String,
-    /// `healthy`, `full`, `read_only`, `reopening` or `quarantined`.
-    pub store: String,
-    /// Size of the file system of its data; absent if unknown.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub disk_bytes: Option<u64>,
-    /// Free bytes of that file system.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub free_bytes: Option<u64>,
-    /// Bytes of the files of its storage node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub data_bytes: Option<u64>,
-    /// Objects of which it has a copy.
-    pub objects: u64,
-    /// Bytes of their values.
-    pub bytes: u64,
-    /// True while it counts them in the background.
-    pub counting: bool,
-    /// Requests that it has coordinated since its start: gets, puts and deletes.
-    pub requests: u64,
-    pub gets: u64,
-    pub puts: u64,
-    pub deletes: u64,
-    /// Those that have failed through no fault of the client.
-    pub failed: u64,
-}
-
-/// Version, capacity and content of all hosts.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClusterHosts {
-    /// The hosts that may hold data, by id.
-    pub nodes: Vec<NodeReport<HostDocument>>,
 }

@@ -2,7 +2,8 @@
 //! alone.
 
 use dynamo_core::id::ClusterId;
-use dynamo_core::membership::auto_join::{AutoJoin, Waiting, auto_join};
+use dynamo_core::membership::auto_join::{AutoJoin, SeedResponse, Waiting, auto_join, check_seeds};
+use dynamo_core::membership::capacity::Disks;
 use dynamo_core::membership::member::MemberStatus;
 use dynamo_core::membership::plan;
 use dynamo_core::membership::registers::StagedChange;
@@ -28,7 +29,7 @@ fn knowing(me: usize, count: usize) -> Membership {
 }
 
 fn look(view: &Membership) -> AutoJoin {
-    auto_join(view, &founders(), founding(), ClusterId(7), WALL, NOW)
+    auto_join(view, &founders(), founding(), &Disks::new(), ClusterId(7), WALL, NOW)
 }
 
 /// Applies the step that is due.
@@ -94,8 +95,9 @@ fn a_later_node_joins_once_and_never_again() {
     assert_eq!(look(&view), AutoJoin::Settled);
     let leave = StagedChange::Leave { node: node(3) };
     view.apply(stage::stage(&view, leave, WALL).unwrap(), NOW).unwrap();
-    let tag = plan::plan(&view, founding(), |_| None).unwrap().tag();
-    let delta = plan::commit(&founded_with(&view, 0), founding(), &tag, ClusterId(9), WALL);
+    let plan = plan::plan(&view, founding(), &Disks::new()).unwrap();
+    let tag = plan.tag();
+    let delta = plan::commit(&founded_with(&view, 0), plan, &tag, ClusterId(9), WALL);
     view.apply(delta.unwrap(), NOW).unwrap();
     assert_ne!(view.status(node(3)), Some(MemberStatus::Member));
     assert_eq!(look(&view), AutoJoin::Settled);
@@ -143,4 +145,18 @@ fn a_taken_name_or_a_missing_store_keeps_a_node_out() {
     let mut view = Membership::new(reborn, NOW);
     view.apply(founded(3, 4).everything(), NOW).unwrap();
     assert_eq!(look(&view), AutoJoin::Waiting(Waiting::NameTaken(node(1))));
+}
+
+#[test]
+fn no_cluster_is_bootstrapped_beside_a_host_that_may_have_one() {
+    let check = |exists, has_cluster| {
+        let empty = SeedResponse { address: "a:1".into(), exists: true, has_cluster: Some(false) };
+        check_seeds(&[empty, SeedResponse { address: "b:1".into(), exists, has_cluster }])
+    };
+    for exists in [false, true] {
+        assert_eq!(check(exists, Some(false)), Ok(()));
+        assert_eq!(check(exists, Some(true)), Err(Waiting::SeedInCluster("b:1".into())));
+    }
+    assert_eq!(check(true, None), Err(Waiting::SeedSilent("b:1".into())));
+    assert_eq!(check(false, None), Ok(()), "a listed seed may be started later");
 }

@@ -15,6 +15,7 @@ use dynamo_core::membership::messages::gossip::{
     Digest, GOSSIP_PROTOCOL_BUCKETS, GOSSIP_PROTOCOL_VERSIONED, GOSSIP_PROTOCOLS, GossipBody,
     GossipMessage, Summary, Want,
 };
+use dynamo_core::membership::messages::membership::{ReservationDocument, ReservationRequest};
 use dynamo_core::membership::messages::ring::RingSnapshot;
 use dynamo_core::membership::registers::{BucketEntry, StagedChange, StagedEntry, WriteStamp};
 use dynamo_core::membership::state::{NodeState, STATE_RANGES, Stamp, StoreState};
@@ -237,4 +238,15 @@ fn the_ring_has_its_golden_form_and_readers_skip_what_a_later_release_adds() {
     golden["force_removed"] = serde_json::json!([golden["nodes"][1]["id"]]);
     assert_eq!(serde_json::to_value(&removed).unwrap(), golden);
     assert_eq!(serde_json::from_value::<RingSnapshot>(golden).unwrap(), removed);
+}
+
+#[test]
+fn the_reservation_of_a_removal_keeps_its_form() {
+    let parent = RingVersion { number: 7, hash: 0x1234 };
+    let request = ReservationRequest { holder: NodeId(7), parent, release: false };
+    let exchange = (request, ReservationDocument { granted: true });
+    check("reservation_v1.json", &format!("{}\n", serde_json::to_string(&exchange).unwrap()));
+    let read: (ReservationRequest, ReservationDocument) =
+        serde_json::from_str(&stored("reservation_v1.json")).unwrap();
+    assert_eq!(read, exchange);
 }

@@ -8,6 +8,7 @@ use dynamo_core::limits::{
 };
 use dynamo_core::membership::auto_join::{AutoJoin, Waiting, auto_join};
 use dynamo_core::membership::buckets;
+use dynamo_core::membership::capacity::Disks;
 use dynamo_core::membership::gossip::{Gossip, GossipEvent, GossipRefusal, audience, seal};
 use dynamo_core::membership::judge::Refusal;
 use dynamo_core::membership::member::MemberStatus;
@@ -261,11 +262,12 @@ fn a_lost_history_comes_back_before_any_change() {
     assert!(lost.lacks_events() && lost.snapshot().is_none());
     assert_eq!(lost.cluster(), before.cluster());
     let founders = ["n1".to_owned()];
-    let joined = auto_join(&lost, &founders, founding(), ClusterId(9), WALL, sim.now);
+    let joined =
+        auto_join(&lost, &founders, founding(), &Disks::new(), ClusterId(9), WALL, sim.now);
     assert_eq!(joined, AutoJoin::Waiting(Waiting::History(node(1))));
     let mut tempted = lost.clone();
     tempted.apply(stage(&lost, join(1), WALL).unwrap(), sim.now).unwrap();
-    let refusals = plan(&tempted, founding(), |_| None).unwrap().refusals;
+    let refusals = plan(&tempted, founding(), &Disks::new()).unwrap().refusals;
     assert!(refusals.iter().any(|note| note.code == "history_incomplete"), "{refusals:?}");
     let other = cluster(4, 3, 52).agents[0].view.everything();
     let judged = lost.judge(Delta { states: Vec::new(), ..other }, true);

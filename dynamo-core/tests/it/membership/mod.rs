@@ -4,12 +4,16 @@
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod auto_join;
+mod capacity;
+mod cluster;
 mod golden;
 mod gossip;
+mod health;
 mod history;
 mod host_addresses;
 mod links;
 mod plan;
+mod replacement;
 mod shared;
 mod support;
 mod upgrade;

@@ -1,10 +1,11 @@
 //! Stage, plan, commit.
 
 use dynamo_core::id::ClusterId;
+use dynamo_core::membership::capacity::Disks;
 use dynamo_core::membership::links;
 use dynamo_core::membership::member::MemberStatus;
 use dynamo_core::membership::messages::membership::{ClusterDocument, PlanDocument, StageRequest};
-use dynamo_core::membership::plan::{self, CommitError, Plan, mean_partition_bytes};
+use dynamo_core::membership::plan::{self, CommitError, Plan};
 use dynamo_core::membership::registers::StagedChange;
 use dynamo_core::membership::stage::{self, StageError, resolve};
 use dynamo_core::membership::state::StoreState;
@@ -32,12 +33,12 @@ fn stage(view: &mut Membership, change: StagedChange) {
 }
 
 fn plan_of(view: &Membership) -> Plan {
-    plan::plan(view, founding(), |_| Some(10)).unwrap()
+    plan::plan(view, founding(), &Disks::new()).unwrap()
 }
 
 fn commit(view: &mut Membership) -> Result<(), CommitError> {
     let tag = plan_of(view).tag();
-    let delta = plan::commit(view, founding(), &tag, ClusterId(1), WALL)?;
+    let delta = plan::commit(view, plan_of(view), &tag, ClusterId(1), WALL)?;
     view.apply(delta, NOW).unwrap();
     Ok(())
 }
@@ -117,19 +118,16 @@ fn a_plan_is_bound_to_history_and_staged_changes() {
     let first = plan_of(&view).tag();
     assert_eq!(plan_of(&view).tag(), first, "a plan is a function of the view");
     let stale = |view: &Membership, tag: &str| {
-        let refused = plan::commit(view, founding(), tag, ClusterId(1), WALL);
+        let refused = plan::commit(view, plan_of(view), tag, ClusterId(1), WALL);
         matches!(refused, Err(CommitError::Stale { present }) if present == plan_of(view).tag())
     };
     stage(&mut view, join(4));
     assert!(stale(&view, &first), "something else is staged");
     let second = plan_of(&view).tag();
     let mut elsewhere = view.clone();
-    let delta = plan::commit(&view, founding(), &second, ClusterId(1), WALL).unwrap();
+    let delta = plan::commit(&view, plan_of(&view), &second, ClusterId(1), WALL).unwrap();
     view.apply(delta, NOW).unwrap();
-    assert_eq!(
-        plan::commit(&view, founding(), &second, ClusterId(1), WALL),
-        Err(CommitError::Nothing)
-    );
+    assert_eq!(plan::plan(&view, founding(), &Disks::new()), Err(CommitError::Nothing));
     // The same at another agent. Gossip then extends its history.
     stage(&mut elsewhere, join(5));
     let third = plan_of(&elsewhere).tag();
@@ -148,8 +146,6 @@ fn a_plan_shows_its_effects() {
     assert_eq!(plan.members_after, 4);
     let gained = plan.diff.share(node(3)).gained as usize;
     assert!(gained > 0 && gained <= plan.diff.moves.len());
-    assert_eq!(plan.bytes, Some(plan.diff.moves.len() as u64 * 10));
-    assert_eq!(plan::plan(&view, founding(), |_| None).unwrap().bytes, None);
     let before = view.version();
     assert_eq!(plan.parent, before);
     commit(&mut view).unwrap();
@@ -179,7 +175,7 @@ fn giving_up_the_last_copy_needs_explicit_consent() {
     let dropped = stage::drop_staged(&view, WALL).unwrap();
     view.apply(dropped, NOW).unwrap();
     stage(&mut view, leave(0));
-    assert_eq!(plan_of(&view).refusals, []);
+    assert_eq!(codes(&plan_of(&view).refusals), ["too_few_members"]);
     assert!(!codes(&plan_of(&view).warnings).contains(&"force_remove"));
     assert!(stage::drop_staged(&view, WALL).is_some());
     let dropped = stage::drop_staged(&view, WALL).unwrap();
@@ -218,10 +214,11 @@ fn impossible_changes_are_refused_when_staged_or_planned() {
     for index in 0..3 {
         stage(&mut view, leave(index));
     }
-    assert_eq!(codes(&plan_of(&view).refusals), ["impossible"], "the last member cannot leave");
+    let forced = |view: &Membership| plan_of(view).forced().refusals;
+    assert_eq!(codes(&forced(&view)), ["impossible"], "the last member cannot leave");
     assert!(commit(&mut view).is_err());
     stage(&mut view, join(3));
-    assert_eq!(codes(&plan_of(&view).refusals), ["impossible"], "changes apply in their order");
+    assert_eq!(codes(&forced(&view)), ["impossible"], "changes apply in their order");
 }
 
 #[test]
@@ -241,14 +238,14 @@ fn an_earlier_release_cannot_join_a_cluster_with_regions() {
 
 #[test]
 fn a_staged_change_replaces_an_earlier_one_and_removed_agents_do_not_commit() {
-    let mut view = cluster(4, 3);
+    let mut view = cluster(5, 4);
     stage(&mut view, StagedChange::SetWeight { node: node(1), weight: 5 });
     stage(&mut view, StagedChange::SetWeight { node: node(1), weight: 7 });
     assert_eq!(view.staged(), [StagedChange::SetWeight { node: node(1), weight: 7 }]);
     stage(&mut view, leave(0));
     commit(&mut view).unwrap();
     assert_eq!(view.status(node(0)), Some(MemberStatus::Leaving), "it still holds everything");
-    stage(&mut view, join(3));
+    stage(&mut view, join(4));
     assert_eq!(commit(&mut view), Err(CommitError::Removed));
     let nothing = PartitionSet::empty(partitions());
     let mut said = view.states().get(node(0)).unwrap().clone();
@@ -298,13 +295,15 @@ fn nodes_are_named_by_id_or_name() {
 
 #[test]
 fn bytes_are_estimated_from_reports() {
-    let mut view = cluster(3, 3);
-    assert_eq!(mean_partition_bytes(&view), None);
+    let mut view = cluster(4, 3);
+    stage(&mut view, join(3));
+    assert_eq!(plan_of(&view).bytes, None);
     let mut said = view.my_state().clone();
     said.stamp.version += 1;
     if let Some(store) = &mut said.store {
         store.bytes = Some(6_400);
     }
     view.apply(Delta::of_state(said), NOW).unwrap();
-    assert_eq!(mean_partition_bytes(&view), Some(100));
+    let plan = plan_of(&view);
+    assert_eq!(plan.bytes, Some(plan.diff.moves.len() as u64 * 100));
 }

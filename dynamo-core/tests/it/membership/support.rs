@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use dynamo_core::by_bucket::ByBucket;
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::id::{ClusterId, Incarnation, NodeId, StoreId};
+use dynamo_core::membership::capacity::Disks;
 use dynamo_core::membership::gossip::{Gossip, GossipEffect, GossipEvent};
 use dynamo_core::membership::history::{Change, Event, History, Joiner};
 use dynamo_core::membership::member::Addresses;
@@ -168,10 +169,11 @@ impl Sim {
     /// Commits the changes that are staged at one agent.
     pub(crate) fn commit(&mut self, index: usize) {
         let view = &self.agents[index].view;
-        let plan = plan::plan(view, founding(), |_| None).unwrap();
+        let plan = plan::plan(view, founding(), &Disks::new()).unwrap();
         assert_eq!(plan.refusals, []);
         let cluster = ClusterId::random(&mut self.entropy);
-        let mut delta = plan::commit(view, founding(), &plan.tag(), cluster, WALL).unwrap();
+        let tag = plan.tag();
+        let mut delta = plan::commit(view, plan, &tag, cluster, WALL).unwrap();
         delta.cluster_version.take_if(|_| self.founds_unfinalized);
         self.apply(index, delta);
     }

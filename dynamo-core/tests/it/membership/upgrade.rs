@@ -12,6 +12,7 @@ use dynamo_core::membership::messages::membership::FinalizeRequest;
 use dynamo_core::membership::registers::StagedChange;
 use dynamo_core::membership::view::{Delta, Membership};
 use dynamo_core::operators::health::{HealthStatus, PartitionHealth};
+use dynamo_core::operators::hosts::Availability;
 use dynamo_core::operators::messages::log_level::ProcessName;
 use dynamo_core::operators::messages::upgrade::ProcessVersion;
 use dynamo_core::operators::upgrade::{Reply, status};
@@ -162,7 +163,7 @@ fn a_host_that_cannot_read_states_degrades_the_cluster() {
     }
     let health = |ring: &RingSnapshot| {
         let view = ClusterView::from_snapshot(ring.clone()).unwrap();
-        PartitionHealth::of_cluster(&view, |_| true).status()
+        PartitionHealth::of_cluster(&view, |_| Availability::Up).status()
     };
     assert_eq!(health(&ring), HealthStatus::Healthy);
     ring.nodes[0].reads_states = false;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use dynamo_core::id::{ClusterId, NodeId, StoreId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::operators::health::{HealthStatus, PartitionHealth};
+use dynamo_core::operators::hosts::Availability;
 use dynamo_core::regions::far::{self, NoAnswer, RecordRefusal};
 use dynamo_core::regions::recovery::{horizon, overall_horizon, without_removed};
 use dynamo_core::regions::sync::{SyncRequest, SyncState};
@@ -267,7 +268,9 @@ impl Nodes<'_> {
             let store = survey.stores.iter().find(|store| store.node == node);
             store.is_some_and(|store| store.report.is_some() || (may_refuse && store.reachable))
         };
-        let health = PartitionHealth::of_cluster(&self.ring.view, has_responded);
+        let health = PartitionHealth::of_cluster(&self.ring.view, |node| {
+            Availability::of(has_responded(node))
+        });
         if health.status() == HealthStatus::Unavailable {
             return Err(no_quorum());
         }

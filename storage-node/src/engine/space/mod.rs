@@ -31,7 +31,7 @@ mod volume;
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 
 use dynamo_core::time::Mono;
 use parking_lot::Mutex;
@@ -140,6 +140,7 @@ pub struct Space {
     working: AtomicU64,
     /// The sum of all [`Claim`]s.
     claimed: AtomicU64,
+    is_stalled: AtomicBool,
     inner: Mutex<Inner>,
 }
 
@@ -164,6 +165,16 @@ impl Space {
         Self::new(Box::new(DirVolume { dir }), metrics, now)
     }
 
+    /// True while the disk does not complete writes.
+    pub fn is_stalled(&self) -> bool {
+        self.is_stalled.load(Ordering::Relaxed)
+    }
+
+    /// Sets [`Self::is_stalled`], and returns its previous value.
+    pub(crate) fn set_stalled(&self, is_stalled: bool) -> bool {
+        self.is_stalled.swap(is_stalled, Ordering::Relaxed)
+    }
+
     pub(crate) fn new(volume: Box<dyn Volume>, metrics: SpaceMetrics, now: Mono) -> Self {
         let space = Self {
             volume,
@@ -171,6 +182,7 @@ impl Space {
             level: AtomicU8::new(Level::Ample as u8),
             working: AtomicU64::new(0),
             claimed: AtomicU64::new(0),
+            is_stalled: AtomicBool::new(false),
             inner: Mutex::new(Inner { checked: now, granted: now, blind: false }),
         };
         // The reserve does not shrink yet: it has the room for the log of the last process.

@@ -251,7 +251,8 @@ impl Writer {
 
     /// Queues a job; one that cannot be queued is finished at once, with the reason.
     pub(crate) fn submit(&self, job: Box<dyn WriteJob>) {
-        if let Some(error) = self.shared.refusal(job.as_ref()) {
+        let stalled = self.shared.space.is_stalled().then_some(StoreError::Unavailable);
+        if let Some(error) = stalled.or_else(|| self.shared.refusal(job.as_ref())) {
             self.shared.refuse(job, error);
             return;
         }

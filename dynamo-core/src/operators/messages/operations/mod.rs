@@ -327,7 +327,7 @@ pub struct SafeToStop {
     pub hints_kept: Option<u64>,
     /// Nodes that do not respond now.
     pub unreachable: Vec<NodeId>,
-    /// Legal states that operators should know about.
+    /// Problems of hosts and regions, and legal states that operators should know about.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

@@ -138,8 +138,9 @@ impl TransferScheduler {
     /// Returns [`AcceptLossError`] if one of them is not known to be without holder; nothing
     /// changes.
     pub fn accept_loss(&mut self, partitions: &[PartitionId]) -> Result<(), AcceptLossError> {
-        let lost = |task: &Task<IncomingTransfer>| task.work.state == TransferState::NoHolder;
-        let found = |partition: &PartitionId| self.gains.get(partition).is_some_and(lost);
+        let found = |partition: &PartitionId| {
+            self.incoming_state(*partition) == Some(TransferState::NoHolder)
+        };
         if let Some(other) = partitions.iter().find(|partition| !found(partition)) {
             return Err(AcceptLossError(other.0));
         }
@@ -150,6 +151,24 @@ impl TransferScheduler {
             }
         }
         Ok(())
+    }
+
+    /// The state of an incoming partition. One that no node advertises has no holder, even if it is
+    /// still queued behind others: an operator must see all losses at once.
+    fn incoming_state(&self, partition: PartitionId) -> Option<TransferState> {
+        let state = self.gains.get(&partition)?.work.state;
+        let is_queued = matches!(state, TransferState::Waiting | TransferState::Offered);
+        let is_lost = |view: &Arc<ClusterView>| {
+            view.replication().values().any(|bucket| {
+                bucket.owners(partition).contains(&self.me)
+                    && bucket.placement.holdings().holders_of(partition).next().is_none()
+            })
+        };
+        Some(if is_queued && self.view.as_ref().is_some_and(is_lost) {
+            TransferState::NoHolder
+        } else {
+            state
+        })
     }
 
     /// The effects to perform now. Every effect but [`MoveEffect::Forget`] is answered by one

@@ -34,11 +34,11 @@ impl TransferScheduler {
                 }
             } else if task.look_at <= now && work.retry.is_due(now) {
                 let begun = work.progress.records > 0;
-                idle.push((!work.progress.copied, !begun, *partition));
+                idle.push((!work.accepted_loss, !work.progress.copied, !begun, *partition));
             }
         }
         idle.sort_unstable();
-        for (_, _, partition) in idle {
+        for (.., partition) in idle {
             if active >= TRANSFERS_MAX {
                 break;
             }

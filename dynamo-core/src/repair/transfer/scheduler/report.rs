@@ -33,7 +33,7 @@ impl TransferScheduler {
             let eta = work.eta(total, now);
             let view = TransferView {
                 partition: *partition,
-                state: work.state,
+                state: self.incoming_state(*partition).unwrap_or(work.state),
                 peer: work.peer(),
                 records: work.progress.records,
                 bytes: work.progress.bytes,

@@ -1,0 +1,263 @@
+//! Decides whether a host can do its job. [`diagnose`] is the only source of that: cluster health,
+//! the check before a stop, the list of hosts and the metric behind the alerts all use it.
+//!
+//! Not here: probes. A host with a problem may still serve reads and deletes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::messages::hosts::{HostDocument, HostProblem};
+use super::messages::operations::NodeReport;
+use crate::id::NodeId;
+use crate::limits::{AGENT_SILENCE_MS, REMOVED_NODES_ASKED_MAX};
+use crate::membership::cluster_view::{ClusterView, MemberStatus, NodeInfo};
+
+/// A reason why a host cannot do all of its job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Problem {
+    /// Its storage node does not respond.
+    Down,
+    /// Its disk does not complete writes.
+    DiskStalled,
+    /// Its disk is full: it serves reads and deletes.
+    DiskFull,
+    /// Its store is recovering from an I/O error or from damage.
+    StoreFailed,
+    /// Its agent does not respond, so it misses changes of the ring and of buckets.
+    AgentUnresponsive,
+    /// It runs, but has not joined the ring.
+    NotMember,
+    /// It has the name of a member, and has not replaced it.
+    NotReplaced,
+    /// It runs, although it was removed from the ring.
+    Removed,
+}
+
+impl Problem {
+    /// The problems that a host can report of itself.
+    pub const OWN: [Self; 7] = [
+        Self::DiskStalled,
+        Self::DiskFull,
+        Self::StoreFailed,
+        Self::AgentUnresponsive,
+        Self::NotMember,
+        Self::NotReplaced,
+        Self::Removed,
+    ];
+
+    /// Its name in responses and metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Down => "down",
+            Self::DiskStalled => "disk_stalled",
+            Self::DiskFull => "disk_full",
+            Self::StoreFailed => "store_failed",
+            Self::AgentUnresponsive => "agent_unresponsive",
+            Self::NotMember => "not_member",
+            Self::NotReplaced => "not_replaced",
+            Self::Removed => "removed",
+        }
+    }
+
+    fn availability(self) -> Availability {
+        match self {
+            Self::Down => Availability::Down,
+            Self::DiskStalled | Self::DiskFull | Self::StoreFailed => Availability::ReadOnly,
+            Self::AgentUnresponsive | Self::NotMember | Self::NotReplaced | Self::Removed => {
+                Availability::Up
+            }
+        }
+    }
+}
+
+/// The quorums that a node counts for, from worst to best.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Availability {
+    Down,
+    ReadOnly,
+    Up,
+}
+
+impl Availability {
+    /// The availability of a node of which only its reachability is known.
+    pub fn of(is_reachable: bool) -> Self {
+        if is_reachable { Self::Up } else { Self::Down }
+    }
+}
+
+/// The problems of a node that runs. Without a `view`, it knows no cluster yet. `report` is `None`
+/// if it has not sent one, as older releases do not.
+pub fn diagnose(
+    view: Option<&ClusterView>,
+    node: NodeId,
+    report: Option<&HostDocument>,
+) -> Vec<Problem> {
+    let membership = match view.and_then(|view| Some((view.node(node)?.status, view))) {
+        Some((MemberStatus::Member | MemberStatus::Leaving, _)) => None,
+        Some((MemberStatus::Removed, _)) => Some(Problem::Removed),
+        Some((_, view)) if view.namesake(node).is_some() => Some(Problem::NotReplaced),
+        Some((MemberStatus::Candidate, _)) | None => Some(Problem::NotMember),
+    };
+    let store = report.and_then(|report| match report.store.as_str() {
+        "healthy" => None,
+        "stalled" => Some(Problem::DiskStalled),
+        "full" => Some(Problem::DiskFull),
+        _ => Some(Problem::StoreFailed),
+    });
+    let is_silent = report.is_some_and(|report| report.agent_silent_ms >= AGENT_SILENCE_MS);
+    let agent = is_silent.then_some(Problem::AgentUnresponsive);
+    [store, agent, membership].into_iter().flatten().collect()
+}
+
+/// The problems of all hosts.
+#[derive(Debug)]
+pub struct Diagnosis<'a> {
+    view: &'a ClusterView,
+    found: Vec<Finding<'a>>,
+}
+
+#[derive(Debug)]
+struct Finding<'a> {
+    node: &'a NodeInfo,
+    problem: Problem,
+    report: Option<&'a HostDocument>,
+}
+
+impl<'a> Diagnosis<'a> {
+    /// The diagnosis from the responses of all nodes that were asked.
+    pub fn new(view: &'a ClusterView, hosts: &'a [NodeReport<HostDocument>]) -> Self {
+        let responded = hosts.iter().filter(|host| host.reachable);
+        let reports: BTreeMap<_, _> =
+            responded.map(|host| (host.node, host.report.as_ref())).collect();
+        let mut found = Vec::new();
+        for node in view.nodes() {
+            let (problems, report) = match reports.get(&node.id) {
+                Some(&report) => (diagnose(Some(view), node.id, report), report),
+                None => (Vec::from_iter(node.status.may_hold().then_some(Problem::Down)), None),
+            };
+            found.extend(problems.into_iter().map(|problem| Finding { node, problem, report }));
+        }
+        found.sort_by_key(|finding| &finding.node.name);
+        Self { view, found }
+    }
+
+    /// The quorums that `node` counts for.
+    pub fn availability(&self, node: NodeId) -> Availability {
+        let own = self.found.iter().filter(|finding| finding.node.id == node);
+        own.map(|finding| finding.problem.availability()).min().unwrap_or(Availability::Up)
+    }
+
+    /// True if a member has a problem, or a host fails to join. A spare host, and one that has left,
+    /// have no job to do.
+    pub fn is_degraded(&self) -> bool {
+        self.found.iter().any(|finding| {
+            finding.node.status == MemberStatus::Member || finding.join_obstacle().is_some()
+        })
+    }
+
+    /// The removed nodes that may still run: those that were heard of recently, and those at the
+    /// address of a member that is down, where an old volume may have returned.
+    pub fn removed_to_ask(&self) -> impl Iterator<Item = &'a NodeInfo> + use<'a> {
+        let down = self.found.iter().filter(|finding| finding.problem == Problem::Down);
+        let addresses: BTreeSet<_> = down.map(|finding| &finding.node.addresses.storage).collect();
+        let removed = self.view.nodes().filter(|node| node.status == MemberStatus::Removed);
+        removed
+            .filter(move |node| {
+                node.store_id.is_some() || addresses.contains(&node.addresses.storage)
+            })
+            .take(REMOVED_NODES_ASKED_MAX)
+    }
+
+    /// The problems by host name, each with its remedy.
+    pub fn problems(&self) -> Vec<HostProblem> {
+        let describe = |finding: &Finding<'_>| HostProblem {
+            node: finding.node.id,
+            name: finding.node.name.clone(),
+            problem: finding.problem.as_str().to_owned(),
+            detail: self.detail(finding),
+        };
+        self.found.iter().map(describe).collect()
+    }
+
+    fn detail(&self, finding: &Finding<'_>) -> String {
+        let NodeInfo { id, name, status, .. } = finding.node;
+        let obstacle = finding.join_obstacle().map(|why| format!(" ({why})")).unwrap_or_default();
+        match finding.problem {
+            Problem::Down if *status == MemberStatus::Leaving => format!(
+                "{name} is leaving but does not respond, so its data cannot be handed over and no \
+                 tombstone is removed: start it, or if it is lost, run `{}`",
+                force_remove(*id)
+            ),
+            Problem::Down => format!(
+                "{name} does not respond: start it; if its volume is lost, start it with an empty \
+                 one and run `atoll replace {name} --lost`, or remove it with `{}`",
+                force_remove(*id)
+            ),
+            Problem::DiskStalled => {
+                format!("the disk of {name} is stalled, so it stores no writes: check its volume")
+            }
+            Problem::DiskFull => format!(
+                "the disk of {name} is full, so it stores no new values: enlarge it, delete data \
+                 or add a host"
+            ),
+            Problem::StoreFailed => format!(
+                "the store of {name} has failed, so it stores no writes: see its log, and check \
+                 its disk"
+            ),
+            Problem::AgentUnresponsive => format!(
+                "the membership agent of {name} does not respond, so the host misses changes of \
+                 the ring and of buckets: restart the agent"
+            ),
+            Problem::NotMember => {
+                format!("{name} is not a member{obstacle}: add it with `atoll join {name}`")
+            }
+            Problem::NotReplaced => self.not_replaced(finding.node, &obstacle),
+            Problem::Removed => format!(
+                "{name} runs with the data of the removed node {id}: shut it down, or to use it \
+                 again, delete its pod, or stop it and run `atoll set-aside DIR`"
+            ),
+        }
+    }
+
+    fn not_replaced(&self, node: &NodeInfo, obstacle: &str) -> String {
+        let name = &node.name;
+        let Some(old) = self.view.namesake(node.id) else { return String::new() };
+        if self.availability(old.id) != Availability::Down {
+            return format!(
+                "a new host has the name of {name}, which is running: rename it, or run `atoll \
+                 replace {name} --with {name}`"
+            );
+        }
+        let command = if old.status == MemberStatus::Leaving {
+            force_remove(old.id)
+        } else {
+            format!("atoll replace {} --lost", self.lost_members().join(" "))
+        };
+        format!(
+            "{name} has started with an empty volume{obstacle}: bring back its old volume, or if \
+             that is lost, run `{command}`"
+        )
+    }
+
+    /// The names of the members that are down, and for which a new host is waiting.
+    fn lost_members(&self) -> Vec<&str> {
+        let waiting = self.found.iter().filter(|finding| finding.problem == Problem::NotReplaced);
+        let old = waiting.filter_map(|finding| self.view.namesake(finding.node.id));
+        let is_lost = |old: &&NodeInfo| {
+            old.status == MemberStatus::Member && self.availability(old.id) == Availability::Down
+        };
+        old.filter(is_lost).map(|old| old.name.as_str()).collect()
+    }
+}
+
+impl Finding<'_> {
+    fn join_obstacle(&self) -> Option<&str> {
+        self.report?
+            .join_obstacle
+            .as_deref()
+            .filter(|_| self.node.status == MemberStatus::Candidate)
+    }
+}
+
+fn force_remove(node: NodeId) -> String {
+    format!("atoll stage force-remove {node} && atoll commit")
+}

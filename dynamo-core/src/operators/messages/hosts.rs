@@ -1,0 +1,86 @@
+//! The state of the hosts: the report of a storage node, and the response to clients.
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::NodeId;
+use crate::membership::capacity::Disk;
+use crate::operators::messages::operations::NodeReport;
+
+/// `GET` at a storage node; returns a [`HostDocument`]. Hosts of earlier releases return 404.
+pub const HOST_PATH: &str = "/v1/host";
+
+/// `GET` at a router; returns [`ClusterHosts`].
+pub const HOSTS_PATH: &str = "/v1/cluster/hosts";
+
+/// Version, capacity and content of one host.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostDocument {
+    /// The version of its storage node.
+    pub version: String,
+    /// `healthy`, `full`, `stalled`, `read_only`, `reopening` or `quarantined`.
+    pub store: String,
+    /// Size of the file system of its data; absent if unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_bytes: Option<u64>,
+    /// Free bytes of that file system.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub free_bytes: Option<u64>,
+    /// Bytes of the files of its storage node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_bytes: Option<u64>,
+    /// Bytes of the free pages in those files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reclaimable_bytes: Option<u64>,
+    /// Time since its agent last responded.
+    #[serde(default)]
+    pub agent_silent_ms: u64,
+    /// The reason why it has not joined the ring, if it is configured to join by itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub join_obstacle: Option<String>,
+    /// Objects of which it has a copy.
+    pub objects: u64,
+    /// Bytes of their values.
+    pub bytes: u64,
+    /// True while it counts them in the background.
+    pub counting: bool,
+    /// Requests that it has coordinated since its start: gets, puts and deletes.
+    pub requests: u64,
+    pub gets: u64,
+    pub puts: u64,
+    pub deletes: u64,
+    /// Those that have failed through no fault of the client.
+    pub failed: u64,
+}
+
+impl HostDocument {
+    /// Its disk; `None` if it is unknown.
+    pub fn disk(&self) -> Option<Disk> {
+        let reclaimable = self.reclaimable_bytes.unwrap_or(0);
+        Some(Disk {
+            total: self.disk_bytes?,
+            free: self.free_bytes?.saturating_add(reclaimable),
+            data: self.data_bytes?.saturating_sub(reclaimable),
+        })
+    }
+}
+
+/// A reason why a host cannot do all of its job.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostProblem {
+    pub node: NodeId,
+    pub name: String,
+    /// A stable name of its kind: see [`crate::operators::hosts::Problem`].
+    pub problem: String,
+    /// The consequence and the remedy, for people.
+    pub detail: String,
+}
+
+/// Version, capacity and content of all hosts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterHosts {
+    /// The hosts that may hold data, by id.
+    pub nodes: Vec<NodeReport<HostDocument>>,
+    /// Their problems, and those of running hosts that are not members.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<HostProblem>,
+}

@@ -1,0 +1,101 @@
+//! The problems of hosts, and their effect on the health of the cluster.
+
+use dynamo_core::membership::auto_join;
+use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::membership::view::Delta;
+use dynamo_core::operators::health::HealthStatus::{self, Degraded, Healthy, Unavailable};
+use dynamo_core::operators::health::PartitionHealth;
+use dynamo_core::operators::hosts::Diagnosis;
+use dynamo_core::operators::messages::hosts::HostDocument;
+use dynamo_core::operators::messages::operations::NodeReport;
+use serde_json::{Value, json};
+
+use crate::membership::cluster::{NOW, at_rest, commit, leave, on_host};
+use crate::membership::support::{WALL, founding, node};
+
+/// The report of a running host: that of a healthy 0.4.0 host, with `fields` changed.
+fn running(index: usize, fields: &Value) -> NodeReport<HostDocument> {
+    let mut document = json!({
+        "version": "0.4.0", "store": "healthy", "objects": 0, "bytes": 0, "counting": false,
+        "requests": 0, "gets": 0, "puts": 0, "deletes": 0, "failed": 0,
+    });
+    document.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    let report = Some(serde_json::from_value(document).unwrap());
+    NodeReport { node: node(index), name: String::new(), reachable: true, refused: None, report }
+}
+
+fn healthy(nodes: &[usize]) -> Vec<NodeReport<HostDocument>> {
+    nodes.iter().map(|index| running(*index, &json!({}))).collect()
+}
+
+fn judge(view: &ClusterView, hosts: &[NodeReport<HostDocument>]) -> (HealthStatus, Vec<String>) {
+    let diagnosis = Diagnosis::new(view, hosts);
+    let status = PartitionHealth::of_cluster(view, |node| diagnosis.availability(node)).status();
+    let problems = diagnosis.problems().into_iter().map(|p| format!("{} {}", p.name, p.problem));
+    (status.max(if diagnosis.is_degraded() { Degraded } else { Healthy }), problems.collect())
+}
+
+#[test]
+fn a_member_that_cannot_do_its_job_degrades_the_cluster() {
+    let view = at_rest(on_host(0, 0), 3, &[]).cluster_view().unwrap();
+    let rows = [
+        (json!({ "store": "stalled" }), "disk_stalled", Unavailable),
+        (json!({ "store": "full" }), "disk_full", Unavailable),
+        (json!({ "store": "read_only" }), "store_failed", Unavailable),
+        (json!({ "agent_silent_ms": 10_000 }), "agent_unresponsive", Degraded),
+    ];
+    for (fields, problem, beside_a_dead_host) in rows {
+        let mut hosts = vec![running(2, &fields)];
+        hosts.extend(healthy(&[0]));
+        assert_eq!(judge(&view, &hosts).0, beside_a_dead_host, "{fields}");
+        hosts.extend(healthy(&[1]));
+        assert_eq!(judge(&view, &hosts), (Degraded, vec![format!("n2 {problem}")]));
+    }
+    let mut hosts = healthy(&[0, 1]);
+    hosts.push(running(2, &json!({ "agent_silent_ms": 3_000 })));
+    assert_eq!(judge(&view, &hosts), (Healthy, vec![]), "an agent that restarts");
+}
+
+#[test]
+fn a_candidate_is_reported_and_degrades_the_cluster_if_it_fails_to_join() {
+    let view = at_rest(on_host(3, 3), 3, &[]).cluster_view().unwrap();
+    assert_eq!(judge(&view, &healthy(&[0, 1, 2])), (Healthy, vec![]), "it was switched off");
+    let listed = vec!["n3 not_member".to_owned()];
+    assert_eq!(judge(&view, &healthy(&[0, 1, 2, 3])), (Healthy, listed.clone()));
+    let mut hosts = healthy(&[0, 1, 2]);
+    hosts.push(running(3, &json!({ "join_obstacle": "no room" })));
+    assert_eq!(judge(&view, &hosts), (Degraded, listed));
+}
+
+#[test]
+fn hosts_that_wait_for_their_replacement_name_one_command() {
+    let mut view = at_rest(on_host(8, 0), 5, &[]);
+    view.apply(Delta::of_state(on_host(9, 1)), NOW).unwrap();
+    let (view, hosts) = (view.cluster_view().unwrap(), healthy(&[2, 3, 4, 8, 9]));
+    let problems = Diagnosis::new(&view, &hosts).problems();
+    let waiting: Vec<_> = problems.iter().filter(|found| found.problem == "not_replaced").collect();
+    assert_eq!(waiting.len(), 2, "{problems:?}");
+    assert!(waiting.iter().all(|found| found.detail.contains("`atoll replace n0 n1 --lost`")));
+}
+
+#[test]
+fn a_dead_host_that_is_leaving_names_its_forced_removal() {
+    let mut view = at_rest(on_host(0, 0), 4, &[]);
+    commit(&mut view, &[leave(3)]);
+    let (view, hosts) = (view.cluster_view().unwrap(), healthy(&[0, 1, 2]));
+    let problems = Diagnosis::new(&view, &hosts).problems();
+    assert!(problems[0].detail.contains(&format!("force-remove {}", node(3))), "{problems:?}");
+}
+
+#[test]
+fn an_old_volume_is_looked_for_only_if_its_successor_is_down() {
+    let mut view = at_rest(on_host(9, 0), 3, &[]);
+    view.apply(auto_join::replace(&view, node(0), founding(), WALL, NOW).unwrap(), NOW).unwrap();
+    let view = view.cluster_view().unwrap();
+    let asked = |nodes| {
+        let hosts = healthy(nodes);
+        Diagnosis::new(&view, &hosts).removed_to_ask().map(|info| info.id).collect::<Vec<_>>()
+    };
+    assert_eq!((asked(&[1, 2, 9]), asked(&[1, 2])), (vec![], vec![node(0)]));
+    assert!(judge(&view, &healthy(&[0, 1, 2])).1.contains(&"n0 removed".to_owned()));
+}

@@ -1,0 +1,99 @@
+//! Requests to other hosts before a membership change. Each runs in parallel with a short timeout,
+//! and the core decides what a missing response means.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use dynamo_core::id::NodeId;
+use dynamo_core::membership::auto_join::SeedResponse;
+use dynamo_core::membership::capacity::Disks;
+use dynamo_core::membership::cluster_view::{ClusterView, MemberStatus, NodeInfo};
+use dynamo_core::membership::messages::membership::{NODE_PATH, NodeView};
+use dynamo_core::operators::messages::hosts::{HOST_PATH, HostDocument};
+use dynamo_core::operators::replacement::{Inventories, witnesses};
+use dynamo_core::repair::messages::partition::PARTITIONS_PATH;
+use serde::de::DeserializeOwned;
+use service_kit::peer::{PeerClient, PeerRequest};
+use tokio::task::JoinSet;
+
+use crate::agent::Agent;
+use crate::seeds::look_up;
+
+/// Time for a response if an operator is waiting. Clients wait 2 s for a plan or a commit.
+pub(crate) const PROMPT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Time for a response to a node that joins by itself.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The disks of the members and candidates that respond.
+pub(crate) async fn disks(agent: &Agent, client: &PeerClient) -> Disks {
+    let Some(view) = agent.view().cluster_view() else { return Disks::new() };
+    let nodes = view.nodes().filter(|node| node.status != MemberStatus::Removed);
+    let hosts = ask_stores::<HostDocument>(client, nodes, HOST_PATH, PROMPT_TIMEOUT).await;
+    hosts.into_iter().filter_map(|(node, host)| Some((node, host.disk()?))).collect()
+}
+
+/// The partitions of the nodes that decide whether `new` may replace `old`.
+pub(crate) async fn inventories(
+    view: &ClusterView,
+    client: &PeerClient,
+    old: NodeId,
+    new: NodeId,
+) -> Inventories {
+    // The old node goes first: its address is the new one's, whose refusal closes the connection.
+    let mut all = ask_stores(client, view.node(old), PARTITIONS_PATH, JOIN_TIMEOUT).await;
+    let others = witnesses(view, old, new).into_iter().filter(|node| *node != old);
+    let others = others.filter_map(|node| view.node(node));
+    all.extend(ask_stores(client, others, PARTITIONS_PATH, JOIN_TIMEOUT).await);
+    all
+}
+
+/// Asks the `listed` seeds, and the current addresses of `name` unless it is empty, for their cluster.
+pub(crate) async fn seeds(client: &PeerClient, listed: &[String], name: &str) -> Vec<SeedResponse> {
+    let found = match name {
+        "" => Vec::new(),
+        // A name without addresses counts as a host that does not respond.
+        _ => match look_up(name).await {
+            Ok(found) if !found.is_empty() => found,
+            _ => {
+                let address = name.to_owned();
+                return vec![SeedResponse { address, exists: true, has_cluster: None }];
+            }
+        },
+    };
+    let listed = listed.iter().map(|address| (address.clone(), false));
+    let mut asking = JoinSet::new();
+    for (address, exists) in listed.chain(found.into_iter().map(|address| (address, true))) {
+        let client = client.clone();
+        asking.spawn(async move {
+            let request = PeerRequest::get(&address, NODE_PATH, JOIN_TIMEOUT);
+            let node: Option<NodeView> = get(&client, request).await;
+            SeedResponse { has_cluster: node.map(|node| node.cluster.is_some()), address, exists }
+        });
+    }
+    let mut responses = asking.join_all().await;
+    responses.sort_by(|a, b| a.address.cmp(&b.address));
+    responses
+}
+
+async fn ask_stores<T: DeserializeOwned + Send + 'static>(
+    client: &PeerClient,
+    nodes: impl IntoIterator<Item = &NodeInfo>,
+    path: &'static str,
+    timeout: Duration,
+) -> BTreeMap<NodeId, T> {
+    let mut asking = JoinSet::new();
+    for info in nodes {
+        let (client, node, address) = (client.clone(), info.id, info.addresses.storage.clone());
+        asking.spawn(async move {
+            let request = PeerRequest::get(address.as_deref()?, path, timeout).to(node);
+            Some((node, get(&client, request).await?))
+        });
+    }
+    asking.join_all().await.into_iter().flatten().collect()
+}
+
+async fn get<T: DeserializeOwned>(client: &PeerClient, request: PeerRequest<'_>) -> Option<T> {
+    let response = client.call(request).await.ok()?.into_success().ok()?;
+    serde_json::from_slice(&response.body).ok()
+}

@@ -1,0 +1,85 @@
+//! This host's report on itself, and the metric of its problems.
+
+use std::sync::Arc;
+
+use dynamo_core::operators::hosts::{Problem, diagnose};
+use dynamo_core::operators::messages::hosts::HostDocument;
+use dynamo_core::time::Mono;
+use service_kit::shutdown::Shutdown;
+
+use crate::engine::writer::StoreState;
+use crate::limits::ADVERTISE_INTERVAL;
+use crate::metrics::{RequestEnd, RequestMetrics};
+use crate::node::Node;
+
+/// The result of the reports to the agent of this host.
+#[derive(Debug, Clone, Default)]
+pub struct AgentContact {
+    /// Start of the first report since the agent last responded.
+    pub failing_since: Option<Mono>,
+    /// The agent's reason for not joining the ring.
+    pub join_obstacle: Option<String>,
+}
+
+impl Node {
+    /// The state of the store in responses.
+    pub fn store_status(&self) -> &'static str {
+        match (self.store.state(), self.hints.state()) {
+            _ if self.space.is_stalled() => "stalled",
+            // Both files are on one disk, and either may notice first.
+            (StoreState::Healthy, StoreState::Full) => StoreState::Full.as_str(),
+            (state, _) => state.as_str(),
+        }
+    }
+
+    /// The report. It needs neither the disk nor the agent.
+    pub fn host_document(&self) -> HostDocument {
+        use RequestEnd::{Deadline, Failed, Ok, Refused, Unavailable};
+        let (requests, space) = (&self.metrics.coordinator, &self.metrics.space);
+        let count = |kind: &RequestMetrics, ends: &[RequestEnd]| -> u64 {
+            ends.iter().map(|end| kind.of(*end).get_sample_count()).sum()
+        };
+        let kinds = [&requests.get, &requests.put, &requests.delete];
+        let failed = kinds.map(|kind| count(kind, &[Unavailable, Deadline, Failed]));
+        let [gets, puts, deletes] =
+            kinds.map(|kind| count(kind, &[Ok, Refused, Unavailable, Deadline, Failed]));
+        let bytes = |gauge: &prometheus::IntGauge| u64::try_from(gauge.get()).ok();
+        let disk_bytes = bytes(&space.total_bytes).filter(|bytes| *bytes > 0);
+        let total = self.store.total_usage();
+        let AgentContact { failing_since, join_obstacle } = self.agent.lock().clone();
+        let silence = failing_since.map(|since| self.clock.mono().since(since)).unwrap_or_default();
+        HostDocument {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            store: self.store_status().to_owned(),
+            disk_bytes,
+            free_bytes: disk_bytes.and(bytes(&space.free_bytes)),
+            data_bytes: disk_bytes.and(bytes(&space.data_bytes)),
+            reclaimable_bytes: disk_bytes.and(bytes(&space.reclaimable_bytes)),
+            agent_silent_ms: u64::try_from(silence.as_millis()).unwrap_or(u64::MAX),
+            join_obstacle,
+            objects: total.objects,
+            bytes: total.bytes,
+            counting: self.store.is_counting(),
+            requests: gets + puts + deletes,
+            gets,
+            puts,
+            deletes,
+            failed: failed.iter().sum(),
+        }
+    }
+}
+
+/// Keeps the metric of this host's problems up to date, until the stop.
+pub(crate) async fn publish_problems(node: Arc<Node>, stop: Shutdown) {
+    loop {
+        let view = node.view.load_full();
+        let found = diagnose(view.as_deref(), node.me, Some(&node.host_document()));
+        for problem in Problem::OWN {
+            let gauge = node.metrics.host_problem.with_label_values(&[problem.as_str()]);
+            gauge.set(found.contains(&problem).into());
+        }
+        if stop.unless_requested(tokio::time::sleep(ADVERTISE_INTERVAL)).await.is_none() {
+            return;
+        }
+    }
+}
