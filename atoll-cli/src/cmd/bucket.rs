@@ -16,6 +16,7 @@ use serde_json::json;
 use super::bucket_list;
 use super::confirm::{can_ask, is_agreed};
 use super::delete_many::DeleteMany;
+use super::obstacles::Obstacles;
 use super::put::WriteArgs;
 use crate::exit;
 use crate::output::{Done, Failure, Output, cell, table};
@@ -97,6 +98,8 @@ impl Wait {
         }
         let progress = output.progress(None, "{elapsed} {msg}");
         let end = Instant::now() + Duration::from_secs(self.timeout_s.min(u32::MAX.into()));
+        let mut obstacles = Obstacles::of_workers(client, output);
+        output.note("waiting for the replicas of the bucket to move");
         loop {
             let left = match copies_to_move(client, bucket).await {
                 Ok(0) => break,
@@ -106,9 +109,10 @@ impl Wait {
             if Instant::now() >= end {
                 progress.finish_and_clear();
                 let message = format!("not done after {} s: {left}", self.timeout_s);
-                return Err(Failure::new(exit::UNAVAILABLE, message));
+                return Err(obstacles.timed_out(message).await);
             }
             progress.set_message(left);
+            obstacles.report(&progress).await;
             tokio::time::sleep(POLL).await;
         }
         progress.finish_and_clear();

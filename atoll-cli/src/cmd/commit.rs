@@ -17,6 +17,10 @@ pub struct Commit {
     /// Do not ask for confirmation. Implied when a plan is given, or input is not a terminal.
     #[arg(long, short)]
     pub yes: bool,
+    /// Commit even if too few nodes or too little disk space would remain, or if most members do not
+    /// respond.
+    #[arg(long)]
+    pub force: bool,
 }
 
 impl Commit {
@@ -29,17 +33,14 @@ impl Commit {
                 if !output.is_json() {
                     plan::print(&plan, output)?;
                 }
-                if let Some(refusal) = plan.refusals.first() {
-                    let message = format!("the plan is refused: {}", refusal.detail);
-                    return Err(Failure::new(exit::CONFLICT, message));
-                }
+                plan::check(&plan, self.force)?;
                 if !self.yes && !is_agreed(COMMIT)? {
                     return Err(Failure::new(exit::CONFLICT, "not committed"));
                 }
                 plan.plan
             }
         };
-        let committed = cluster.commit(&name).await?;
+        let committed = plan::commit(&cluster, &name, self.force).await?;
         if output.is_json() {
             output.document(&committed)?;
         } else {

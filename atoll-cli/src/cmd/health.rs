@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use atoll_client::Client;
+use atoll_client::{Client, HostProblem};
 use clap::Args;
 
 use crate::args::Global;
@@ -11,7 +11,7 @@ use crate::exit;
 use crate::output::{Done, Output, table};
 
 /// Checks that every partition can be read and written. Exit code 0 while healthy or degraded, 75
-/// while some partition has no quorum. With --process or --local, checks that single processes are
+/// while some partition has no quorum. Lists the hosts that cannot do their job. With --process or --local, checks that single processes are
 /// ready.
 #[derive(Debug, Args)]
 pub struct Health {
@@ -77,6 +77,7 @@ impl Health {
                     "{name} runs a release that cannot read counters, sets and maps: upgrade it"
                 ));
             }
+            host_problems(&health).into_iter().for_each(|problem| output.note(problem.detail));
             note_regions(&health, output);
             if health.more.get("upgrade_unfinalized").is_some_and(|flag| *flag == true) {
                 output.note(super::upgrade::UNFINALIZED);
@@ -85,6 +86,12 @@ impl Health {
         let well = health.status == "healthy" || (health.status == "degraded" && !self.strict);
         Ok(if well { exit::OK } else { exit::UNAVAILABLE })
     }
+}
+
+/// The hosts that cannot do their job. Routers of older releases report none.
+pub(super) fn host_problems(health: &atoll_client::Health) -> Vec<HostProblem> {
+    let problems = health.more.get("host_problems").cloned().unwrap_or_default();
+    serde_json::from_value(problems).unwrap_or_default()
 }
 
 /// Prints the problems with other regions.

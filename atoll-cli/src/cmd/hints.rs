@@ -6,8 +6,9 @@ use atoll_client::Client;
 use clap::Args;
 use serde_json::{Value, json};
 
+use super::obstacles::Obstacles;
 use crate::exit;
-use crate::output::{Done, Failure, Output, cell, table};
+use crate::output::{Done, Output, cell, table};
 
 /// Pause between two polls while waiting.
 const POLL: Duration = Duration::from_millis(200);
@@ -59,7 +60,7 @@ impl Hints {
         let point = cluster.hint_sync_point().await?;
         let id = cell(&point["id"]);
         let progress = output.progress(None, "{spinner} waiting for hints {elapsed} {msg}");
-        let started = Instant::now();
+        let (started, mut obstacles) = (Instant::now(), Obstacles::of_hosts(client, output));
         loop {
             let status = cluster.hint_sync_status(&id).await?;
             if status["done"] == json!(true) {
@@ -83,10 +84,11 @@ impl Hints {
                     self.wait_s,
                     pending.join(", ")
                 );
-                return Err(Failure::new(exit::UNAVAILABLE, message));
+                return Err(obstacles.timed_out(message).await);
             }
             progress.set_message(format!("{} left", cell(&status["hints"])));
             progress.tick();
+            obstacles.report(&progress).await;
             tokio::time::sleep(POLL).await;
         }
     }

@@ -1,5 +1,6 @@
 //! One file per command: options, the call, the printing.
 
+mod accept_loss;
 pub(crate) mod anti_entropy;
 pub(crate) mod audit;
 pub(crate) mod bench;
@@ -25,6 +26,7 @@ pub(crate) mod log_level;
 pub(crate) mod man;
 pub(crate) mod membership;
 pub(crate) mod object;
+mod obstacles;
 pub(crate) mod peers;
 pub(crate) mod plan;
 pub(crate) mod put;
@@ -96,6 +98,13 @@ pub(crate) fn run(cli: Cli) -> ExitCode {
 
 async fn run_with_client(command: Command, global: &Global, output: Output) -> Done {
     let global = &with_endpoints(global);
+    // Before the client is made: at a first installation, its CA may not exist yet.
+    if let Command::Decommission(args) = &command
+        && let Some(reason) = args.is_needless(&global.endpoints).await
+    {
+        output.note(format!("nothing to do: {reason}"));
+        return Ok(exit::OK);
+    }
     let client: Client = client(global)?;
     match command {
         Command::Get(args) => args.run(&client, output).await,
@@ -136,7 +145,7 @@ async fn run_with_client(command: Command, global: &Global, output: Output) -> D
         Command::Join(args) => args.run(&client, output).await,
         Command::Leave(args) => args.run(&client, output).await,
         Command::Replace(args) => args.run(&client, output).await,
-        Command::Decommission(args) => args.run(&client, &global.endpoints, output).await,
+        Command::Decommission(args) => args.run(&client, output).await,
         Command::Smoke(args) => args.run(&client, output).await,
         Command::Dev(_)
         | Command::Idle

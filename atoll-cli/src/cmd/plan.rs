@@ -4,9 +4,12 @@ use atoll_client::{Client, PlanDocument};
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::history::Change;
 
+use atoll_client::{Cluster, CommitDocument, Error};
+use dynamo_core::membership::capacity::{FORCE_HINT, can_be_forced};
+
 use crate::exit;
 use crate::human;
-use crate::output::{Done, Output, table};
+use crate::output::{Done, Failure, Output, table};
 
 /// Prints the effect of committing the staged changes. Exit code 4 if the commit would be refused.
 pub(crate) async fn run(client: &Client, output: Output) -> Done {
@@ -86,4 +89,21 @@ pub(crate) fn print(plan: &PlanDocument, output: Output) -> std::io::Result<()> 
         }
     }
     Ok(())
+}
+
+/// Fails if the plan has a refusal that `force` does not override.
+pub(crate) fn check(plan: &PlanDocument, force: bool) -> Result<(), Failure> {
+    let mut refusals = plan.refusals.iter().filter(|note| !(force && can_be_forced(&note.code)));
+    let Some(refusal) = refusals.next() else { return Ok(()) };
+    let remedy = if can_be_forced(&refusal.code) { FORCE_HINT } else { "" };
+    Err(Failure::new(exit::CONFLICT, format!("the plan is refused: {}{remedy}", refusal.detail)))
+}
+
+/// Commits the plan with this ID.
+pub(crate) async fn commit(
+    cluster: &Cluster,
+    id: &str,
+    force: bool,
+) -> Result<CommitDocument, Error> {
+    if force { cluster.force_commit(id).await } else { cluster.commit(id).await }
 }

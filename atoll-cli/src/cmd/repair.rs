@@ -6,6 +6,7 @@ use atoll_client::{Client, ClusterRepair, RepairRequest, RepairState};
 use clap::Args;
 use dynamo_core::id::PartitionId;
 
+use super::obstacles::Obstacles;
 use crate::exit;
 use crate::output::{Done, Failure, Output};
 
@@ -50,17 +51,18 @@ impl Repair {
         }
         let nodes = repair.nodes.len() as u64;
         let progress = output.progress(Some(nodes), "{bar:30} {pos}/{len} nodes {elapsed} {msg}");
-        let started = Instant::now();
+        let (started, mut obstacles) = (Instant::now(), Obstacles::of_workers(client, output));
         // A repair that has failed at one node goes on at the others.
         while repair.ended + repair.silent < repair.nodes.len() {
             if started.elapsed() >= Duration::from_secs(self.timeout_s) {
                 progress.finish_and_clear();
                 let message =
                     format!("repair {} is still running after {} s", repair.id, self.timeout_s);
-                return Err(Failure::new(exit::UNAVAILABLE, message));
+                return Err(obstacles.timed_out(message).await);
             }
             progress.set_position(repair.ended as u64);
             progress.set_message(format!("{} keys repaired", repair.keys_repaired));
+            obstacles.report(&progress).await;
             tokio::time::sleep(POLL).await;
             repair = client.cluster().repair(&repair.id).await?;
         }

@@ -7,7 +7,7 @@ use crate::exit;
 use crate::output::{Done, Output};
 
 /// Checks that a node may stop without any partition losing its quorum. Takes into account the
-/// nodes that can be reached now, the partitions that each holds, and unfinished transfers. Exit
+/// nodes that are down or store no writes, the partitions that each holds, and unfinished transfers. Exit
 /// code 0 for yes, 1 for no.
 #[derive(Debug, Args)]
 pub struct SafeToStop {
@@ -40,7 +40,7 @@ fn print(verdict: &Verdict, output: Output) -> std::io::Result<()> {
         let what = match reason.reason.as_str() {
             "last_holder" => "could not be read at all",
             "reads" => "could not confirm that a key is absent",
-            "writes" => "could only be written to fallback nodes",
+            "writes" => "would have too few replicas that store writes",
             other => other,
         };
         output.line(format!(

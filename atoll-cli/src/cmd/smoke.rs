@@ -6,6 +6,7 @@ use atoll_client::{Bucket, Client, Context};
 use clap::Args;
 use serde_json::json;
 
+use super::health::host_problems;
 use crate::exit;
 use crate::output::{Done, Failure, Output};
 
@@ -78,7 +79,11 @@ async fn wait_until_serving(client: &Client, patience: Duration) -> Result<Strin
             Ok(health) if matches!(health.status.as_str(), "healthy" | "degraded") => {
                 return Ok(health.status);
             }
-            Ok(health) => format!("the cluster is {}", health.status),
+            Ok(health) => {
+                let status = std::iter::once(format!("the cluster is {}", health.status));
+                let problems = host_problems(&health).into_iter().map(|problem| problem.detail);
+                status.chain(problems).collect::<Vec<_>>().join("; ")
+            }
             Err(error) => error.to_string(),
         };
         if started.elapsed() >= patience {

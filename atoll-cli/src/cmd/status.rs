@@ -13,12 +13,17 @@ pub(crate) async fn run(client: &Client, output: Output) -> Done {
     // Reachability is the router's own view. The members are listed even without it, and without
     // their disks, which earlier releases do not report.
     let (health, hosts) = tokio::join!(asked.health(), asked.hosts());
-    let hosts = hosts.map(|hosts| hosts.nodes).unwrap_or_default();
+    let (hosts, problems) = hosts.map(|hosts| (hosts.nodes, hosts.problems)).unwrap_or_default();
+    let problems_of = |member: &MemberView| -> Vec<&str> {
+        let own = problems.iter().filter(|found| found.node == member.node);
+        own.map(|found| found.problem.as_str()).collect()
+    };
     let host_of = |member: &MemberView| hosts.iter().find(|host| host.node == member.node);
     if output.is_json() {
         let mut document = serde_json::json!(cluster);
         for (index, member) in cluster.members.iter().enumerate() {
             document["members"][index]["reachable"] = host_of(member).map(|h| h.reachable).into();
+            document["members"][index]["problems"] = problems_of(member).into();
         }
         output.document(&document)?;
         return Ok(exit::OK);
@@ -26,7 +31,7 @@ pub(crate) async fn run(client: &Client, output: Output) -> Done {
     let id = cluster.cluster.map_or_else(|| "not founded yet".to_owned(), |id| id.to_string());
     let partitions = cluster.partitions.map_or_else(|| "-".to_owned(), |count| count.to_string());
     output.line(format!("cluster {id}  ring {}  partitions {partitions}", cluster.version))?;
-    if let Ok(health) = health {
+    if let Ok(health) = &health {
         output.line(format!(
             "{}  {} of {} nodes reachable",
             health.status, health.nodes_reachable, health.nodes
@@ -37,7 +42,7 @@ pub(crate) async fn run(client: &Client, output: Output) -> Done {
         "STORAGE", "NODE", "FREE", "DISK",
     ]);
     for member in &cluster.members {
-        rows.add_row(row(member, host_of(member)));
+        rows.add_row(row(member, host_of(member), &problems_of(member)));
     }
     output.table(&rows)?;
     for member in cluster.members.iter().filter(|member| member.status == MemberStatus::Removed) {
@@ -47,8 +52,9 @@ pub(crate) async fn run(client: &Client, output: Output) -> Done {
              run `atoll set-aside DIR` there"
         ));
     }
-    if let Ok(health) = client.cluster().health().await {
-        super::health::note_regions(&health, output);
+    problems.iter().for_each(|found| output.note(&found.detail));
+    if let Ok(health) = &health {
+        super::health::note_regions(health, output);
     }
     if cluster.upgrade_unfinalized {
         output.note(super::upgrade::UNFINALIZED);
@@ -65,14 +71,23 @@ pub(crate) async fn run(client: &Client, output: Output) -> Done {
     Ok(exit::OK)
 }
 
-fn row(member: &MemberView, host: Option<&NodeReport<HostDocument>>) -> Vec<String> {
-    // Without a space, so that scripts find the other columns in their places.
-    let down = if host.is_some_and(|host| !host.reachable) { ",down" } else { "" };
+fn row(
+    member: &MemberView,
+    host: Option<&NodeReport<HostDocument>>,
+    problems: &[&str],
+) -> Vec<String> {
+    let mut state = vec![member.status.as_str()];
+    if host.is_some_and(|host| !host.reachable) {
+        state.push("down");
+    } else if member.status.may_hold() {
+        state.extend(problems);
+    }
     let host = host.and_then(|host| host.report.as_ref());
     let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "-".to_owned());
     vec![
         member.name.clone(),
-        format!("{}{down}", member.status.as_str()),
+        // Without a space, so that scripts find the other columns in their places.
+        state.join(","),
         text(&member.zone),
         member.weight.to_string(),
         member.owns.to_string(),

@@ -1,15 +1,16 @@
 //! `atoll transfers`.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use atoll_client::{Client, ClusterTransfers, TransferState, TransferView};
 use clap::{Args, Subcommand};
-use dynamo_core::id::{NodeId, PartitionId};
+use dynamo_core::id::NodeId;
 
+use super::accept_loss;
+use super::obstacles::Obstacles;
 use crate::exit;
 use crate::human;
-use crate::output::{Done, Failure, Output, table};
+use crate::output::{Done, Output, table};
 
 /// Pause between two polls while watching.
 const POLL: Duration = Duration::from_millis(500);
@@ -40,7 +41,7 @@ pub enum TransfersCommand {
         /// The partitions, each of them in the state no_holder.
         #[arg(required_unless_present = "all")]
         partitions: Vec<u32>,
-        /// All partitions that are in the state no_holder now.
+        /// All partitions that have no holder now.
         #[arg(long, conflicts_with = "partitions")]
         all: bool,
         /// Confirm that the data in these partitions is lost.
@@ -51,13 +52,8 @@ pub enum TransfersCommand {
 
 impl Transfers {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
-        if let Some(TransfersCommand::AcceptLoss { partitions, all, .. }) = &self.command {
-            let partitions: Vec<PartitionId> = if *all {
-                without_holder(client).await?
-            } else {
-                partitions.iter().copied().map(PartitionId).collect()
-            };
-            return accept(client, &partitions, output).await;
+        if let Some(TransfersCommand::AcceptLoss { partitions, .. }) = &self.command {
+            return accept_loss::run(client, partitions, output).await;
         }
         if self.watch {
             return watch(client, output).await;
@@ -155,7 +151,7 @@ fn summary(transfers: &ClusterTransfers) -> String {
 /// one document per poll, each on one line.
 async fn watch(client: &Client, output: Output) -> Done {
     let progress = output.progress(Some(0), "{bar:30} {pos}/{len} partitions {elapsed} {msg}");
-    let mut most = 0;
+    let (mut most, mut obstacles) = (0, Obstacles::of_workers(client, output));
     loop {
         let transfers = client.cluster().transfers().await?;
         if output.is_json() {
@@ -173,6 +169,7 @@ async fn watch(client: &Client, output: Output) -> Done {
         progress.set_length(most);
         progress.set_position(most - left);
         progress.set_message(told(&transfers));
+        obstacles.report(&progress).await;
         tokio::time::sleep(POLL).await;
     }
 }
@@ -189,36 +186,4 @@ fn told(transfers: &ClusterTransfers) -> String {
         parts.push(format!("{} nodes silent", transfers.silent));
     }
     parts.join(", ")
-}
-
-async fn without_holder(client: &Client) -> Result<Vec<PartitionId>, Failure> {
-    let nodes = client.cluster().transfers().await?.nodes;
-    let views = nodes.into_iter().flat_map(|node| node.report).flat_map(|report| report.partitions);
-    let lost = views.filter(|view| view.state == TransferState::NoHolder);
-    let lost: BTreeSet<PartitionId> = lost.map(|view| view.partition).collect();
-    if lost.is_empty() {
-        return Err(Failure::new(exit::FAILURE, "no partition is without a holder"));
-    }
-    Ok(lost.into_iter().collect())
-}
-
-async fn accept(client: &Client, partitions: &[PartitionId], output: Output) -> Done {
-    let accepted = client.cluster().accept_loss(partitions).await?;
-    if output.is_json() {
-        output.document(&accepted)?;
-    } else {
-        let count = accepted.partitions.len();
-        output.line(format!("{count} partitions start again without the data that no host has"))?;
-    }
-    let failed: Vec<&str> = accepted
-        .nodes
-        .iter()
-        .filter(|node| node.report.is_none())
-        .map(|node| node.name.as_str())
-        .collect();
-    if failed.is_empty() {
-        return Ok(exit::OK);
-    }
-    let message = format!("{} did not confirm; run the command again", failed.join(", "));
-    Err(Failure::new(exit::UNAVAILABLE, message))
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 use service_kit::tls::plain_client;
+use storage_node::standing::MEMBER_READY;
 
 use crate::dev::layout::Place;
 use crate::dev::security;
@@ -16,6 +17,7 @@ pub(super) const POLL: Duration = Duration::from_millis(25);
 pub(super) const LOOK: Duration = Duration::from_secs(1);
 
 /// Waits until every place responds to `/readyz` with success, over TLS if there is a `ca_file`.
+/// A storage node need not be a complete member: that may take a command, which needs the cluster.
 ///
 /// # Errors
 /// The process that is not ready, and the reason, when `patience` is over.
@@ -63,5 +65,10 @@ async fn look(http: &reqwest::Client, scheme: &str, place: &Place) -> Result<(),
         return Ok(());
     }
     let text = response.text().await.unwrap_or_default();
+    let problem: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
+    let is_membership = |pending: &str| pending.starts_with(MEMBER_READY);
+    if problem["detail"].as_str().is_some_and(|detail| detail.split("; ").all(is_membership)) {
+        return Ok(());
+    }
     Err(text.split_whitespace().collect::<Vec<_>>().join(" "))
 }

@@ -6,12 +6,15 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use atoll_client::{Client, Cluster, CommitDocument, PlanDocument, Stage};
-use dynamo_core::id::NodeId;
+use atoll_client::{Client, Cluster, PlanDocument, Stage};
+use dynamo_core::id::{NodeId, PartitionId};
 use dynamo_core::membership::history::Change;
+use dynamo_core::ring::RingVersion;
+use service_kit::rng::{OsEntropy, jittered};
 
 use super::{Apply, check_asked};
 use crate::cmd::confirm::{COMMIT, is_agreed};
+use crate::cmd::obstacles::Obstacles;
 use crate::cmd::plan;
 use crate::exit;
 use crate::output::{Failure, Output};
@@ -19,12 +22,13 @@ use crate::output::{Failure, Output};
 /// Pause before a stale plan is made again.
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// One change, in the form of a request and of a plan.
+/// One change, in the form of a request and of a plan. Changes are staged in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Wish {
     Join { node: NodeId },
     Leave { node: NodeId },
     Replace { node: NodeId, with: NodeId },
+    ForceRemove { node: NodeId, accept_data_loss: bool },
 }
 
 impl Wish {
@@ -35,20 +39,33 @@ impl Wish {
             Self::Replace { node, with } => {
                 Stage::Replace { node: node.to_string(), with: with.to_string() }
             }
+            Self::ForceRemove { node, accept_data_loss } => {
+                Stage::ForceRemove { node: node.to_string(), accept_data_loss }
+            }
         }
     }
 
-    /// `None` for a change that no command of this kind stages.
-    fn of(change: &Change) -> Option<Self> {
-        match change {
-            Change::Join { joiner } => Some(Self::Join { node: joiner.node }),
-            Change::Leave { node, forced: false } => Some(Self::Leave { node: *node }),
-            Change::Replace { node, joiner } => {
-                Some(Self::Replace { node: *node, with: joiner.node })
+    fn is(self, change: &Change) -> bool {
+        match (self, change) {
+            (Self::Join { node }, Change::Join { joiner }) => node == joiner.node,
+            (Self::Leave { node }, Change::Leave { node: left, forced: false })
+            | (Self::ForceRemove { node, .. }, Change::Leave { node: left, forced: true }) => {
+                node == *left
             }
-            _ => None,
+            (Self::Replace { node, with }, Change::Replace { node: old, joiner }) => {
+                (node, with) == (*old, joiner.node)
+            }
+            _ => false,
         }
     }
+}
+
+/// A plan that was committed.
+#[derive(Debug)]
+pub(crate) struct Committed {
+    pub(crate) version: RingVersion,
+    /// The partitions whose loss the plan has accepted.
+    pub(crate) lost: BTreeSet<PartitionId>,
 }
 
 /// The changes of a plan compared with the requested changes.
@@ -68,12 +85,12 @@ fn judge(wishes: &BTreeSet<Wish>, changes: &[Change]) -> Staged {
     let joining = wishes.iter().all(|wish| matches!(wish, Wish::Join { .. }));
     let mut met = BTreeSet::new();
     for change in changes {
-        match Wish::of(change) {
-            Some(wish) if wishes.contains(&wish) => {
-                met.insert(wish);
+        match wishes.iter().find(|wish| wish.is(change)) {
+            Some(wish) => {
+                met.insert(*wish);
             }
-            Some(Wish::Join { .. }) if joining => {}
-            _ => return Staged::Foreign,
+            None if joining && matches!(change, Change::Join { .. }) => {}
+            None => return Staged::Foreign,
         }
     }
     if met == *wishes { Staged::Ours } else { Staged::Incomplete }
@@ -118,8 +135,9 @@ pub(crate) async fn commit_alone(
     wishes: &BTreeSet<Wish>,
     apply: &Apply,
     output: Output,
-) -> Result<CommitDocument, NotCommitted> {
+) -> Result<Committed, NotCommitted> {
     let cluster = client.cluster();
+    let mut obstacles = Obstacles::of_hosts(client, output);
     let deadline = Instant::now() + apply.timeout();
     let mut said = None;
     loop {
@@ -130,7 +148,20 @@ pub(crate) async fn commit_alone(
                     output.note(format!("{}; trying again", why.message));
                     said = Some(why.message);
                 }
-                tokio::time::sleep(AGAIN).await;
+                obstacles.report(&indicatif::ProgressBar::hidden()).await;
+                // Two commands that have blocked each other must not retry together.
+                tokio::time::sleep(jittered(AGAIN, 50, &mut OsEntropy)).await;
+            }
+            Err(NotCommitted::Stale(why)) => {
+                // Changes that stay staged would block the next command.
+                if cluster
+                    .plan()
+                    .await
+                    .is_ok_and(|plan| judge(wishes, &plan.changes) == Staged::Ours)
+                {
+                    cluster.unstage().await.ok();
+                }
+                return Err(NotCommitted::Stale(why));
             }
             ended => return ended,
         }
@@ -142,7 +173,7 @@ async fn attempt(
     wishes: &BTreeSet<Wish>,
     apply: &Apply,
     output: Output,
-) -> Result<CommitDocument, NotCommitted> {
+) -> Result<Committed, NotCommitted> {
     let seen = cluster.status().await.map_err(not_now)?;
     check_asked(&seen).map_err(NotCommitted::Failed)?;
     let staged = seen.staged;
@@ -174,9 +205,9 @@ async fn attempt(
         cluster.unstage().await?;
         return Err(NotCommitted::Failed(failure));
     }
-    let committed = cluster.commit(&plan.plan).await.map_err(moved_on)?;
+    let committed = plan::commit(cluster, &plan.plan, apply.force).await.map_err(moved_on)?;
     output.note(format!("committed: ring {}", committed.version));
-    Ok(committed)
+    Ok(Committed { version: committed.version, lost: plan.lost_partitions.into_iter().collect() })
 }
 
 /// A refusal because the membership has changed meanwhile is worth another attempt.
@@ -203,12 +234,11 @@ async fn check(
     if !output.is_json() {
         plan::print(planned, output)?;
     }
-    if let Some(refusal) = planned.refusals.first() {
-        let message = format!("the plan is refused: {}", refusal.detail);
-        return Err(Failure::new(exit::CONFLICT, message));
-    }
+    plan::check(planned, apply.force)?;
+    // Hosts before 0.5.0 do not refuse this themselves.
     let copies = usize::from(cluster.status().await?.spacing.unwrap_or(0));
-    if planned.members_after < copies && !apply.force {
+    let leaves = planned.changes.iter().any(|c| matches!(c, Change::Leave { forced: false, .. }));
+    if leaves && planned.members_after < copies && !apply.force {
         let message = format!(
             "only {} nodes would be left for {copies} copies of each object; use --force to \
              commit anyway",

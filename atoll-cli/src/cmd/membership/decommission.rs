@@ -16,7 +16,10 @@ use super::{Apply, find};
 use crate::exit;
 use crate::output::{Done, Output};
 
-/// Number of lookups before hosts count as absent, and the pause after each. The names of pods that
+/// Number of ordinals whose pods are looked for. A larger scale-down has one among these.
+const ORDINALS_MAX: u64 = 16;
+
+/// Number of lookups before hosts count as absent, and the pause between them. The names of pods that
 /// restart are gone for a moment.
 const ABSENT_TRIES: usize = 5;
 const ABSENT_PAUSE: Duration = Duration::from_secs(2);
@@ -37,16 +40,32 @@ pub struct Decommission {
     /// Succeed if no endpoint's hostname resolves, because there is no cluster yet.
     #[arg(long)]
     pub absent_ok: bool,
+    /// Succeed without contacting the cluster if no host to remove resolves as NAME.DOMAIN, so that
+    /// a hook does not block a change that deletes no pod.
+    #[arg(long, value_name = "DOMAIN", env = "ATOLL_POD_DOMAIN", requires = "prefix")]
+    pub pod_domain: Option<String>,
     #[command(flatten)]
     pub apply: Apply,
 }
 
 impl Decommission {
-    pub(crate) async fn run(self, client: &Client, endpoints: &[String], output: Output) -> Done {
-        if self.absent_ok && are_absent(endpoints).await {
-            output.note("nothing to do: there is no cluster yet");
-            return Ok(exit::OK);
+    /// The reason why the cluster need not be asked, if DNS shows one.
+    pub(crate) async fn is_needless(&self, endpoints: &[String]) -> Option<&'static str> {
+        if let (Some(prefix), Some(from), Some(domain)) =
+            (&self.prefix, self.ordinals_from, &self.pod_domain)
+        {
+            let ordinals = from..from.saturating_add(ORDINALS_MAX);
+            let pods: Vec<_> = ordinals.map(|n| format!("{prefix}{n}.{domain}")).collect();
+            if are_absent(&pods).await {
+                return Some("none of these pods is running");
+            }
         }
+        let host = |url: &String| Some(reqwest::Url::parse(url).ok()?.host_str()?.to_owned());
+        let hosts: Vec<_> = endpoints.iter().map(host).collect::<Option<_>>()?;
+        (self.absent_ok && are_absent(&hosts).await).then_some("there is no cluster yet")
+    }
+
+    pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
         let cluster = client.cluster().status().await?;
         let named = self.named(&cluster);
         let in_state = |state| {
@@ -84,13 +103,13 @@ impl Decommission {
     }
 }
 
-/// True if name servers say on every attempt that none of these URLs has a host.
-async fn are_absent(urls: &[String]) -> bool {
-    for _ in 0..ABSENT_TRIES {
-        for url in urls {
-            let host =
-                reqwest::Url::parse(url).ok().and_then(|url| url.host_str().map(str::to_owned));
-            let Some(host) = host else { return false };
+/// True if name servers say on every attempt that none of these hosts exists.
+async fn are_absent(hosts: &[String]) -> bool {
+    for attempt in 0..ABSENT_TRIES {
+        if attempt > 0 {
+            tokio::time::sleep(ABSENT_PAUSE).await;
+        }
+        for host in hosts.iter().cloned() {
             let answer =
                 tokio::task::spawn_blocking(move || dns_lookup::lookup_host(&host).map(drop));
             let Ok(Err(error)) = answer.await else { return false };
@@ -98,7 +117,6 @@ async fn are_absent(urls: &[String]) -> bool {
                 return false;
             }
         }
-        tokio::time::sleep(ABSENT_PAUSE).await;
     }
     true
 }

@@ -24,7 +24,8 @@ pub struct Apply {
     /// Do not ask for confirmation. Implied when input is not a terminal.
     #[arg(long, short)]
     pub yes: bool,
-    /// Commit even if fewer nodes than the replication factor would remain.
+    /// Commit even if too few nodes or too little disk space would remain, or if most members do not
+    /// respond.
     #[arg(long)]
     pub force: bool,
     /// Wait until the data has moved.

@@ -1,70 +1,167 @@
 //! `atoll replace`.
 
 use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
-use atoll_client::{Client, ClusterDocument};
+use atoll_client::{Client, ClusterDocument, MemberView};
 use clap::Args;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::member::MemberStatus;
 use dynamo_core::membership::stage::{StageError, meant};
+use serde::Serialize;
 use serde_json::json;
 
 use super::Apply;
 use super::commit_alone::{Wish, commit_alone};
 use super::leave::unknown;
 use super::settle::{Goal, wait_for};
+use crate::cmd::accept_loss;
 use crate::exit;
 use crate::output::{Done, Failure, Output};
 
-/// Puts a new node in the place of a member, which leaves. Every partition of the member moves to
-/// the new node, and nothing else moves. The member may be dead: the data comes from the other
-/// holders. Both may have one name, for example if a host comes back with an empty disk.
+/// Time for which `--lost` waits for the new nodes. Gossip makes a running node known in less.
+const UNKNOWN_MAX: Duration = Duration::from_secs(15);
+
+/// Pause between two polls for them.
+const POLL: Duration = Duration::from_millis(500);
+
+/// Puts new nodes in the places of members, which leave. Every partition of a member moves to its
+/// replacement, and nothing else moves. Both may have one name, for example if a host comes back
+/// with an empty disk.
 #[derive(Debug, Args)]
 pub struct Replace {
-    /// The member, by name or id.
-    pub node: String,
-    /// The replacement node.
-    #[arg(long, value_name = "NODE")]
-    pub with: String,
+    /// The members, by name or id.
+    #[arg(required = true)]
+    pub nodes: Vec<String>,
+    /// The replacements, in the same order, separated by commas. With --lost they default to new
+    /// nodes with the same names.
+    #[arg(long, value_name = "NODE", value_delimiter = ',', required_unless_present = "lost")]
+    pub with: Vec<String>,
+    /// The members are dead and their data will not come back: force-remove them in the same step.
+    /// The data comes from the other replicas.
+    #[arg(long)]
+    pub lost: bool,
+    /// Proceed even if they had all replicas of some partitions. Those start again empty.
+    #[arg(long, requires = "lost")]
+    pub accept_data_loss: bool,
     #[command(flatten)]
     pub apply: Apply,
 }
 
+/// A member and its replacement.
+#[derive(Debug, Clone, Copy, Serialize)]
+struct Pair {
+    node: NodeId,
+    with: NodeId,
+}
+
 impl Replace {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
-        let cluster = client.cluster().status().await?;
-        let node = named(&cluster, &self.node, MemberStatus::Member)?;
-        let with = named(&cluster, &self.with, MemberStatus::Candidate)?;
-        if node == with {
-            let message = format!(
-                "{:?} is the member itself, and no new node has this name; start the new node \
-                 first",
-                self.with
-            );
-            return Err(Failure::new(exit::NOT_FOUND, message));
+        if !self.with.is_empty() && self.with.len() != self.nodes.len() {
+            return Err(Failure::new(exit::USAGE, "--with must name one node for each member"));
         }
-        let wishes = BTreeSet::from([Wish::Replace { node, with }]);
+        let pairs = self.find_pairs(client).await?;
+        let mut wishes = BTreeSet::new();
+        for &Pair { node, with } in &pairs {
+            let removal = Wish::ForceRemove { node, accept_data_loss: self.accept_data_loss };
+            wishes.insert(Wish::Replace { node, with });
+            wishes.extend(self.lost.then_some(removal));
+        }
         let committed = commit_alone(client, &wishes, &self.apply, output).await?;
+        let (ring, lost) = (committed.version, committed.lost.len());
+        if lost > 0 {
+            accept_loss::until_held(client, committed.lost, ring, output).await?;
+            output.note(format!("{lost} partitions start again without the data that no host has"));
+        }
         if self.apply.wait {
             // A dead node never reports that it holds nothing. So wait until its successor holds
             // everything.
-            let goal = Goal { complete: BTreeSet::from([with]), ..Goal::default() };
+            let goal = Goal { complete: pairs.iter().map(|p| p.with).collect(), ..Goal::default() };
             wait_for(client, &goal, self.apply.timeout(), output).await?;
-            output.note(format!("{} holds all that {} held", self.with, self.node));
+            output.note(format!("{} replaced: all partitions are copied", self.nodes.join(", ")));
             // The id is printed because both nodes may have one name.
-            output.note(format!(
-                "if the old node will not come back: atoll stage force-remove {node}, atoll \
-                 plan, atoll commit"
-            ));
+            for Pair { node, .. } in pairs.iter().filter(|_| !self.lost) {
+                output.note(format!(
+                    "if the old node will not come back: atoll stage force-remove {node} && atoll \
+                     commit"
+                ));
+            }
         }
         if output.is_json() {
-            let (ring, complete) = (committed.version, self.apply.wait);
-            let document =
-                json!({ "node": node, "with": with, "ring": ring, "complete": complete });
-            output.document(&document)?;
+            let Pair { node, with } = pairs[0];
+            output.document(&json!({
+                "node": node, "with": with, "replacements": pairs, "ring": ring,
+                "complete": self.apply.wait, "lost_partitions": lost,
+            }))?;
         }
         Ok(exit::OK)
     }
+
+    /// Resolves the names. The replacements of lost hosts may have been started a moment ago.
+    async fn find_pairs(&self, client: &Client) -> Result<Vec<Pair>, Failure> {
+        let started = Instant::now();
+        loop {
+            match self.resolve(client).await {
+                Err(failure)
+                    if self.lost
+                        && failure.exit == exit::NOT_FOUND
+                        && started.elapsed() < UNKNOWN_MAX =>
+                {
+                    tokio::time::sleep(POLL).await;
+                }
+                resolved => return resolved,
+            }
+        }
+    }
+
+    async fn resolve(&self, client: &Client) -> Result<Vec<Pair>, Failure> {
+        let mut cluster = client.cluster().status().await?;
+        let mut running = BTreeSet::new();
+        if self.lost {
+            let hosts = client.cluster().hosts().await?;
+            running.extend(hosts.nodes.iter().filter(|host| host.reachable).map(|host| host.node));
+            // A host that was emptied twice is listed twice for a while. Only the running one counts.
+            let responded = |node| hosts.problems.iter().any(|problem| problem.node == node);
+            let is_new = |member: &MemberView| member.status == MemberStatus::Candidate;
+            let live = cluster.members.iter().filter(|m| is_new(m) && responded(m.node));
+            let live: BTreeSet<String> = live.map(|member| member.name.clone()).collect();
+            cluster.members.retain(|m| !is_new(m) || responded(m.node) || !live.contains(&m.name));
+        }
+        let mut pairs: Vec<Pair> = Vec::new();
+        for (index, name) in self.nodes.iter().enumerate() {
+            let node = named(&cluster, name, MemberStatus::Member)?;
+            if running.contains(&node) {
+                let message = format!("{name} responds, so it is not lost; see `atoll status`");
+                return Err(Failure::new(exit::CONFLICT, message));
+            }
+            let own = cluster.members.iter().find(|member| member.node == node).map(|m| &m.name);
+            let new = self.with.get(index).or(own).unwrap_or(name);
+            let with = named(&cluster, new, MemberStatus::Candidate)?;
+            check_pair(&cluster, Pair { node, with }, &pairs, new)?;
+            pairs.push(Pair { node, with });
+        }
+        Ok(pairs)
+    }
+}
+
+/// Refuses a pair that no agent would stage. `new` is the name that was given for its replacement.
+fn check_pair(
+    cluster: &ClusterDocument,
+    pair: Pair,
+    earlier: &[Pair],
+    new: &str,
+) -> Result<(), Failure> {
+    let has = |node, status| cluster.members.iter().any(|m| m.node == node && m.status == status);
+    let (exit, message) = if !has(pair.with, MemberStatus::Candidate) {
+        (exit::NOT_FOUND, format!("no new node has the name {new:?}; start it first"))
+    } else if !has(pair.node, MemberStatus::Member) {
+        (exit::CONFLICT, format!("node {} is not a member; see `atoll status`", pair.node))
+    } else if earlier.iter().any(|other| other.node == pair.node || other.with == pair.with) {
+        (exit::USAGE, "a node is named twice".to_owned())
+    } else {
+        return Ok(());
+    };
+    Err(Failure::new(exit, message))
 }
 
 /// The id of the node with this id or name, in the form that staging takes. If several nodes have

@@ -8,7 +8,7 @@ use dynamo_core::id::NodeId;
 use dynamo_core::membership::member::MemberStatus;
 
 use super::check_asked;
-use crate::exit;
+use crate::cmd::obstacles::Obstacles;
 use crate::human;
 use crate::output::{Failure, Output};
 
@@ -76,6 +76,7 @@ pub(crate) async fn wait_for(
     let cluster = client.cluster();
     let style = "{bar:30} {pos}/{len} partitions moved {elapsed} {msg}";
     let progress = output.progress(Some(0), style);
+    let mut obstacles = Obstacles::of_workers(client, output);
     let (started, mut most, mut said) = (Instant::now(), 0, None);
     loop {
         let seen = views(cluster.views().await);
@@ -93,7 +94,7 @@ pub(crate) async fn wait_for(
                 (None, Ok(_)) => "the state of the cluster is unknown".to_owned(),
             };
             let message = format!("not done after {} s: {what}", patience.as_secs());
-            return Err(Failure::new(exit::UNAVAILABLE, message));
+            return Err(obstacles.timed_out(message).await);
         }
         if let Some(left) = left {
             most = most.max(left);
@@ -107,6 +108,7 @@ pub(crate) async fn wait_for(
                 said = Some(left);
             }
         }
+        obstacles.report(&progress).await;
         tokio::time::sleep(POLL).await;
     }
 }
