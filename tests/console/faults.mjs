@@ -161,9 +161,10 @@ async function partitionBehind() {
   });
   const free = fill(disk);
   await page.goto(`${browser.origin}/console/#overview`);
-  await cell(FULL_HOST, 'Reachable').filter({ hasText: /store full/ }).waitFor();
+  await cell(FULL_HOST, 'Reachable').filter({ hasText: /disk full/ }).waitFor();
+  await browser.sees('.causes', /The disk of host-3 is full, so it stores no new values/);
   await browser.sees('.figure', /Capacity.*▲ fullest: host-\d, (9\d|100) %/);
-  await browser.sees('#hosts tbody tr', /^host-3.*store full.*(9\d|100) % of 64 MiB/);
+  await browser.sees('#hosts tbody tr', /^host-3.*disk full.*(9\d|100) % of 64 MiB/);
   await browser.tile('Replicas in sync').filter({ hasText: /checked/ }).waitFor();
   await browser.shoot('fault-disk-full');
 

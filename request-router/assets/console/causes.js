@@ -1,6 +1,6 @@
 // Current problems, one line each, with their impact.
 
-import { awayKind, isForgotten, nodes, regions, ring, sources } from './cluster.js';
+import { awayKind, hostProblems, isForgotten, nodes, regions, ring, sources } from './cluster.js';
 import { h, state } from './dom.js';
 import { duration, listed, number, plural } from './format.js';
 
@@ -38,6 +38,15 @@ function removedWords(node, byId) {
   return [h('b', {}, node.name), ', which serves this console, was removed from the cluster. Its data is no longer used.', links.length > 0 && [' Others: ', links, '.']];
 }
 
+// The router's sentence, with the host in bold and its commands as code.
+function problemWords({ name, detail }) {
+  const [first, ...rest] = `${detail}.`.split('`');
+  const start = first.replace(/^(the|a) /, (word) => word.replace(/^./, (letter) => letter.toUpperCase()));
+  const at = start.indexOf(name);
+  const named = at < 0 ? [start] : [start.slice(0, at), h('b', {}, name), start.slice(at + name.length)];
+  return [...named, ...rest.map((text, index) => (index % 2 === 0 ? h('code', {}, text) : text))];
+}
+
 // What is wrong with another region, or null. The overview has the reason.
 function regionWords(status) {
   const { region, reachable, refusing, waiting } = status;
@@ -63,9 +72,8 @@ export function causes() {
   const missing = away(byId);
   if (missing.length > 0) add('away', awayKind(), awayWords(missing));
   const present = all.filter((node) => node.reachable);
-  for (const word of new Set(present.map((node) => node.sight?.store).filter((store) => store && store !== 'healthy'))) {
-    const list = present.filter((node) => node.sight?.store === word);
-    add(`store-${word}`, 'warn', [h('b', {}, namesOf(list)), ` ${verb(list, 'rejects', 'reject')} writes: store ${word}.`]);
+  for (const problem of hostProblems()) {
+    if (problem.problem !== 'down' && problem.node !== removed?.node) add(`${problem.problem}-${problem.node}`, 'warn', problemWords(problem));
   }
   const slow = present.filter((node) => node.sight?.slow);
   if (slow.length > 0) add('slow', 'warn', [h('b', {}, namesOf(slow)), ` ${verb(slow, 'is', 'are')} slow for ${verb(slow, 'its', 'their')} peers.`]);

@@ -152,6 +152,8 @@ export const awayKind = () => {
 
 export const nameOf = (id, byId) => byId.get(id)?.name ?? sources.ring.data?.nodes.find((node) => node.id === id)?.name ?? id;
 
+export const hostProblems = () => sources.health.data?.host_problems ?? [];
+
 export const regions = () => sources.regions.data ?? [];
 
 const links = () => sources.ring.data?.links ?? [];

@@ -1,6 +1,6 @@
 // The node table: membership state, partitions and load.
 
-import { awayKind, sources } from './cluster.js';
+import { awayKind, hostProblems, sources } from './cluster.js';
 import { Order, h, state, swatch, table } from './dom.js';
 import { bytes, deviation, latency, number, plural, rate, short } from './format.js';
 
@@ -85,9 +85,9 @@ export function reach(node) {
   if (node.reachable === null) return state('wait', 'asking');
   if (!node.reachable) return state(awayKind(), 'unreachable');
   if (node.refused) return state('warn', node.refused, 'It returned an error');
+  const found = hostProblems().find(({ node: id, problem }) => id === node.node && problem !== 'down');
+  if (found) return state('warn', found.problem.replace('_', ' '), found.detail);
   if (node.sight?.slow) return state('warn', 'slow', slowWords(node.sight));
-  // The state that the node reports, named as in the runbooks.
-  if (node.sight?.store && node.sight.store !== 'healthy') return state('warn', `store ${node.sight.store}`, 'It responds, but rejects writes');
   const kept = node.hints?.hints;
   return state('ok', 'reachable', kept ? `keeps ${plural(kept, 'hint')} for others, ${bytes(node.hints.bytes)}` : null);
 }

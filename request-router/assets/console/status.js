@@ -1,7 +1,7 @@
 // The status bar, data freshness, and polling errors.
 
 import { away, causeList, namesOf } from './causes.js';
-import { NAMES, awayKind, nodes, sources } from './cluster.js';
+import { NAMES, awayKind, hostProblems, nodes, sources } from './cluster.js';
 import { h, put, state } from './dom.js';
 import { gone } from './membership.js';
 import { ago, bytes, duration, number, plural } from './format.js';
@@ -13,7 +13,14 @@ const STATES = {
 };
 
 const REGIONS = ['warn', 'Degraded', 'a region needs attention', 'Every replica here is in place, but a link to another region has a problem.'];
-const onlyRegions = (now) => now?.status === 'degraded' && now.region_warnings && now.partitions_all_ok === now.partitions;
+const HOSTS = ['warn', 'Degraded', 'a host needs attention', 'A host cannot do all of its job; every partition has its quorum.'];
+
+// The cause of a degraded cluster, if it is not a replica that is down or being transferred.
+function otherCause(now) {
+  if (now?.status !== 'degraded') return null;
+  if (now.nodes_reachable === now.nodes && now.pending_moves === 0 && hostProblems().some(({ problem }) => problem !== 'down')) return HOSTS;
+  return now.region_warnings && now.partitions_all_ok === now.partitions ? REGIONS : null;
+}
 
 const tile = (label, value, below, kind = '') =>
   h('div.tile', { class: kind }, h('dt', {}, label), h('dd', {}, h('span.value', {}, value), h('span.below', {}, below ?? '\u00a0')));
@@ -23,7 +30,7 @@ const of = (part, whole) => [number(part), h('span.of', {}, ` of ${number(whole)
 function tiles() {
   const { health, hints, equal, cluster } = sources;
   const now = health.data;
-  const [kind, word, brief, why] = (onlyRegions(now) ? REGIONS : STATES[now?.status]) ?? ['none', '–', 'not known yet', null];
+  const [kind, word, brief, why] = otherCause(now) ?? STATES[now?.status] ?? ['none', '–', 'not known yet', null];
   const lag = equal.data?.lag_ms;
   const behind = equal.data?.partitions_behind ?? 0;
   const staged = cluster.data?.staged ?? 0;
