@@ -227,12 +227,13 @@ REPLICATION = {
     ], [
         Panel("Clock skew of regions", "s", "Lower bound of the clock difference to each region.",
               ("{{region}}", "max by (region) (abs(atoll_region_clock_offset_seconds{@}))"), alerts=("AtollRegionClockSkew",)),
-        Panel("Mismatches between regions", "none", "Buckets with different properties, API keys revoked in only one region, and 1 for rejected contexts or no quorum.",
+        Panel("Mismatches between regions", "none", "Differing buckets and links, API keys revoked in only one region, and 1 for rejected contexts or no quorum.",
               ("{{region}} buckets", "max by (region) (atoll_region_mismatched_buckets{@})"),
               ("{{region}} API keys", "max by (region) (atoll_region_mismatched_api_keys{@})"),
+              ("{{region}} links", "max by (region) (atoll_region_mismatched_links{@})"),
               ("{{region}} secret", "max by (region) (atoll_region_secrets_differ{@})"),
               ("{{region}} no quorum", "max by (region) (atoll_region_without_quorum{@})"),
-              alerts=("AtollRegionBucketsDiffer", "AtollRegionKeyNotRevoked", "AtollRegionSecretsDiffer")),
+              alerts=("AtollRegionBucketsDiffer", "AtollRegionLinksDiffer", "AtollRegionKeyNotRevoked", "AtollRegionSecretsDiffer")),
     ]],
     "Tombstones and scrub": [[
         Panel("Reaped", "cps", "Tombstone removal: keys examined, removed, truncated and postponed.",
@@ -267,6 +268,10 @@ NODE = {
              alerts=("AtollProcessRestarts",)),
     ]],
     "Store": [[
+        Panel("Problems", "none", "Hosts that cannot do all of their job, by reason, as `atoll health` reports them.",
+              ("{{problem}}", "sum by (problem) (atoll_host_problem{@})"),
+              alerts=("AtollDiskStalled", "AtollAgentUnresponsive", "AtollHostNotMember", "AtollHostNotReplaced")),
+    ], [
         Panel("State", "none", "0 healthy, 1 read-only after a failure, 2 reopening, 3 damaged, 4 disk full.",
               ("{{pod}} {{file}}", "max by (pod, file) (atoll_store_state{@})"), mappings=STATES, maximum=4, alerts=("AtollStoreUnhealthy",)),
         Panel("Commits, p99", "s", "Group commit latency, including fsync.",
@@ -296,7 +301,7 @@ NODE = {
         Panel("Free space", "bytes", "Free disk space excluding the reserve, and free pages within the data files.",
               ("{{pod}}", "min by (pod) (atoll_store_free_bytes{@})"),
               ("{{pod}} reclaimable", "max by (pod) (atoll_store_reclaimable_bytes{@})"),
-              alerts=("AtollDiskFillsUp", "AtollDiskFull", "AtollSpaceReclaimable")),
+              alerts=("AtollDiskFillsUp", "AtollDiskAlmostFull", "AtollDiskFull", "AtollSpaceReclaimable")),
         Panel("Damage", "none", "Unreadable keys awaiting repair, and quarantined files.",
               ("{{pod}} keys", "sum by (pod) (atoll_corrupt_keys{@})"),
               ("{{pod}} files", "sum by (pod) (atoll_store_set_aside_files{@})"), alerts=("AtollCorruptRecords", "AtollRecordsUnrepaired", "AtollFilesSetAside")),

@@ -312,6 +312,27 @@ tests:
       - eval_time: 20m
         alertname: AtollRegionBucketsDiffer
         exp_alerts: []
+  - name: AtollRegionLinksDiffer fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_region_mismatched_links{namespace="shop",pod="a",region="us"}', values: '1x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollRegionLinksDiffer
+        exp_alerts:
+          - exp_labels: {namespace: shop, region: us, severity: warning}
+            exp_annotations:
+              summary: "Two regions are not linked with the same regions"
+              description: "A third region is linked with only one of this region and us. `atoll region list` names the command to run."
+              runbook_url: docs/runbooks/AtollRegionLinksDiffer.md
+  - name: AtollRegionLinksDiffer rests
+    interval: 1m
+    input_series:
+      - {series: 'atoll_region_mismatched_links{namespace="shop",pod="a",region="us"}', values: '1x10 0x50'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollRegionLinksDiffer
+        exp_alerts: []
   - name: AtollRegionKeyNotRevoked fires
     interval: 1m
     input_series:
@@ -541,10 +562,54 @@ tests:
       - eval_time: 5m
         alertname: AtollNodeFenced
         exp_alerts: []
+  - name: AtollHostNotReplaced fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="not_replaced"}', values: '1x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollHostNotReplaced
+        exp_alerts:
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: critical}
+            exp_annotations:
+              summary: "A host with an empty volume waits for a decision"
+              description: "atoll-0 has an empty volume, and its old one may have the only copy of some data. Bring that back, or run `atoll replace atoll-0 --lost`. `atoll health` has the reason, and the command for several hosts."
+              runbook_url: docs/runbooks/AtollHostNotReplaced.md
+  - name: AtollHostNotReplaced rests while a pod replaces its former self
+    interval: 1m
+    input_series:
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="not_replaced"}', values: '0x17 1x2 0x10'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="disk_full"}', values: '1x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollHostNotReplaced
+        exp_alerts: []
+  - name: AtollHostNotMember fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="not_member"}', values: '1x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollHostNotMember
+        exp_alerts:
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+            exp_annotations:
+              summary: "A host has not joined the cluster"
+              description: "atoll-0 has been running for 15 minutes without being a member, so it stores no data. `atoll health` has the reason."
+              runbook_url: docs/runbooks/AtollHostNotMember.md
+  - name: AtollHostNotMember rests while a host joins
+    interval: 1m
+    input_series:
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="not_member"}', values: '1x10 0x20'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="disk_full"}', values: '1x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollHostNotMember
+        exp_alerts: []
   - name: AtollNodeRemoved fires
     interval: 1m
     input_series:
-      - {series: 'atoll_membership_removed{namespace="shop",pod="atoll-3"}', values: '1x30'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-3",problem="removed"}', values: '1x30'}
     alert_rule_test:
       - eval_time: 20m
         alertname: AtollNodeRemoved
@@ -557,7 +622,7 @@ tests:
   - name: AtollNodeRemoved rests while a host that has left is switched off
     interval: 1m
     input_series:
-      - {series: 'atoll_membership_removed{namespace="shop",pod="atoll-3"}', values: '0x5 1x8'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-3",problem="removed"}', values: '0x5 1x8'}
     alert_rule_test:
       - eval_time: 13m
         alertname: AtollNodeRemoved
@@ -582,6 +647,28 @@ tests:
     alert_rule_test:
       - eval_time: 20m
         alertname: AtollGossipFlood
+        exp_alerts: []
+  - name: AtollAgentUnresponsive fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="agent_unresponsive"}', values: '1x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollAgentUnresponsive
+        exp_alerts:
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+            exp_annotations:
+              summary: "A membership agent does not respond"
+              description: "The storage node of atoll-0 cannot reach its agent, so the host misses changes of the ring and of buckets. Restart the agent."
+              runbook_url: docs/runbooks/AtollAgentUnresponsive.md
+  - name: AtollAgentUnresponsive rests while an agent restarts
+    interval: 1m
+    input_series:
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="agent_unresponsive"}', values: '0x18 1 0x10'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="disk_full"}', values: '1x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollAgentUnresponsive
         exp_alerts: []
   - name: AtollStorageSilent fires
     interval: 1m
@@ -977,26 +1064,93 @@ tests:
       - eval_time: 20m
         alertname: AtollIdempotencyWindowShort
         exp_alerts: []
+  - name: AtollDiskStalled fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="disk_stalled"}', values: '1x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollDiskStalled
+        exp_alerts:
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: critical}
+            exp_annotations:
+              summary: "A disk is stalled"
+              description: "The disk of atoll-0 does not complete writes. Requests use the other replicas. Check its volume."
+              runbook_url: docs/runbooks/AtollDiskStalled.md
+  - name: AtollDiskStalled rests after a short stall
+    interval: 1m
+    input_series:
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="disk_stalled"}', values: '0x19 1 0x10'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="disk_full"}', values: '1x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollDiskStalled
+        exp_alerts: []
   - name: AtollDiskFull fires
     interval: 1m
     input_series:
-      - {series: 'atoll_store_state{namespace="shop",pod="atoll-0",file="records"}', values: '4x30'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="disk_full"}', values: '1x30'}
     alert_rule_test:
       - eval_time: 10m
         alertname: AtollDiskFull
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, file: records, severity: critical}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: critical}
             exp_annotations:
               summary: "A disk is full"
-              description: "The disk is full for records on atoll-0. Reads and deletes still work, and writes go to the other replicas."
+              description: "The disk of atoll-0 is full. Reads and deletes still work, and writes go to the other replicas."
               runbook_url: docs/runbooks/AtollDiskFull.md
   - name: AtollDiskFull rests
     interval: 1m
     input_series:
-      - {series: 'atoll_store_state{namespace="shop",pod="atoll-0",file="records"}', values: '1x30'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="store_failed"}', values: '1x30'}
     alert_rule_test:
       - eval_time: 10m
         alertname: AtollDiskFull
+        exp_alerts: []
+  - name: AtollDiskAlmostFull fires 20 minutes after tombstone removal stops, at 2,000 deletes per second
+    interval: 1m
+    input_series:
+      - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '3000000000x600 3000000000-33600000x89'}
+      - {series: 'atoll_store_reclaimable_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
+      - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '10000000000x700'}
+    alert_rule_test:
+      - eval_time: 622m
+        alertname: AtollDiskAlmostFull
+        exp_alerts:
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: critical}
+            exp_annotations:
+              summary: "A disk will be full within four hours"
+              description: "The disk of atoll-0 is three quarters full, and will be full within four hours. A host that is down stops tombstone removal on all others: see `atoll health`."
+              runbook_url: docs/runbooks/AtollDiskAlmostFull.md
+  - name: AtollDiskAlmostFull rests on a disk that is steadily 90% full
+    interval: 1m
+    input_series:
+      - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '1000000000x700'}
+      - {series: 'atoll_store_reclaimable_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
+      - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '10000000000x700'}
+    alert_rule_test:
+      - eval_time: 622m
+        alertname: AtollDiskAlmostFull
+        exp_alerts: []
+  - name: AtollDiskAlmostFull rests while the data file grows by free pages
+    interval: 1m
+    input_series:
+      - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '3000000000x600 3000000000-33600000x89'}
+      - {series: 'atoll_store_reclaimable_bytes{namespace="shop",pod="atoll-0"}', values: '0x600 0+33600000x89'}
+      - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '10000000000x700'}
+    alert_rule_test:
+      - eval_time: 622m
+        alertname: AtollDiskAlmostFull
+        exp_alerts: []
+  - name: AtollDiskAlmostFull rests during an import that leaves room
+    interval: 1m
+    input_series:
+      - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '9000000000x600 9000000000-100000000x40'}
+      - {series: 'atoll_store_reclaimable_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
+      - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '10000000000x700'}
+    alert_rule_test:
+      - eval_time: 622m
+        alertname: AtollDiskAlmostFull
         exp_alerts: []
   - name: AtollDiskFillsUp fires
     interval: 1m

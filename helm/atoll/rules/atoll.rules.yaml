@@ -273,6 +273,14 @@ groups:
           summary: Bucket properties differ between regions
           description: "Some buckets have different properties in {{ $labels.region }}, and may not replicate. `atoll region list` has details."
           runbook_url: docs/runbooks/AtollRegionBucketsDiffer.md
+      - alert: AtollRegionLinksDiffer
+        expr: max by (namespace, region) (atoll_region_mismatched_links) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Two regions are not linked with the same regions
+          description: "A third region is linked with only one of this region and {{ $labels.region }}. `atoll region list` names the command to run."
+          runbook_url: docs/runbooks/AtollRegionLinksDiffer.md
       - alert: AtollRegionKeyNotRevoked
         expr: max by (namespace, region) (atoll_region_mismatched_api_keys) > 0
         for: 5m
@@ -313,14 +321,33 @@ groups:
           summary: A write queue is full
           description: "{{ $labels.pod }} refuses {{ $value | humanize }} writes per second to {{ $labels.file }}."
           runbook_url: docs/runbooks/AtollStoreQueueFull.md
+      - alert: AtollDiskStalled
+        expr: max by (namespace, pod) (atoll_host_problem{problem="disk_stalled"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A disk is stalled
+          description: "The disk of {{ $labels.pod }} does not complete writes. Requests use the other replicas. Check its volume."
+          runbook_url: docs/runbooks/AtollDiskStalled.md
       - alert: AtollDiskFull
-        expr: max by (namespace, pod, file) (atoll_store_state) == 4
+        expr: max by (namespace, pod) (atoll_host_problem{problem="disk_full"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: A disk is full
-          description: "The disk is full for {{ $labels.file }} on {{ $labels.pod }}. Reads and deletes still work, and writes go to the other replicas."
+          description: "The disk of {{ $labels.pod }} is full. Reads and deletes still work, and writes go to the other replicas."
           runbook_url: docs/runbooks/AtollDiskFull.md
+      - alert: AtollDiskAlmostFull
+        # For a sudden change, which the long trend of AtollDiskFillsUp would show too late.
+        expr: >-
+          min by (namespace, pod) (atoll_store_free_bytes + atoll_store_reclaimable_bytes < atoll_store_disk_bytes / 4)
+          and min by (namespace, pod) (predict_linear(atoll_store_free_bytes[20m], 14400) + predict_linear(atoll_store_reclaimable_bytes[20m], 14400)) < 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: A disk will be full within four hours
+          description: "The disk of {{ $labels.pod }} is three quarters full, and will be full within four hours. A host that is down stops tombstone removal on all others: see `atoll health`."
+          runbook_url: docs/runbooks/AtollDiskAlmostFull.md
       - alert: AtollDiskFillsUp
         # Also checks the last hour: an import or a join fills a disk only temporarily.
         expr: >-
@@ -416,8 +443,24 @@ groups:
           summary: Two processes have the same node ID
           description: "{{ $labels.pod }} was fenced by a newer process with the same identity: a copied disk, or a pod that was presumed dead."
           runbook_url: docs/runbooks/AtollNodeFenced.md
+      - alert: AtollHostNotReplaced
+        expr: max by (namespace, pod) (atoll_host_problem{problem="not_replaced"}) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: A host with an empty volume waits for a decision
+          description: "{{ $labels.pod }} has an empty volume, and its old one may have the only copy of some data. Bring that back, or run `atoll replace {{ $labels.pod }} --lost`. `atoll health` has the reason, and the command for several hosts."
+          runbook_url: docs/runbooks/AtollHostNotReplaced.md
+      - alert: AtollHostNotMember
+        expr: max by (namespace, pod) (atoll_host_problem{problem="not_member"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A host has not joined the cluster
+          description: "{{ $labels.pod }} has been running for 15 minutes without being a member, so it stores no data. `atoll health` has the reason."
+          runbook_url: docs/runbooks/AtollHostNotMember.md
       - alert: AtollNodeRemoved
-        expr: max by (namespace, pod) (atoll_membership_removed) > 0
+        expr: max by (namespace, pod) (atoll_host_problem{problem="removed"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -432,6 +475,14 @@ groups:
           summary: A host is receiving excessive gossip
           description: "{{ $labels.pod }}: look for a host that restarts in a loop, or for a foreign cluster on these addresses."
           runbook_url: docs/runbooks/AtollGossipFlood.md
+      - alert: AtollAgentUnresponsive
+        expr: max by (namespace, pod) (atoll_host_problem{problem="agent_unresponsive"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A membership agent does not respond
+          description: "The storage node of {{ $labels.pod }} cannot reach its agent, so the host misses changes of the ring and of buckets. Restart the agent."
+          runbook_url: docs/runbooks/AtollAgentUnresponsive.md
       - alert: AtollStorageSilent
         expr: max by (namespace, pod) (atoll_membership_storage_report_age_seconds) > 60
         for: 5m
