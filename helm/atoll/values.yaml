@@ -38,10 +38,17 @@ replicaCount: null
 podManagementPolicy: Parallel
 ## @param minReadySeconds Seconds that a pod must be ready before the next one is replaced
 minReadySeconds: 5
+updateStrategy:
+  ## @param updateStrategy.partition Only pods with this ordinal or higher are updated; for canary updates
+  partition: 0
 ## @param terminationGracePeriodSeconds Must cover the sequential shutdown of all four processes
 terminationGracePeriodSeconds: 60
 ## @param revisionHistoryLimit Old revisions of the StatefulSet that are kept
 revisionHistoryLimit: 5
+
+gitops:
+  ## @param gitops.enabled Render without access to the cluster: require replicaCount and existing Secrets, and check for a scale-down at every sync; set by values-gitops.yaml
+  enabled: false
 
 ## @section Ring
 
@@ -56,6 +63,10 @@ ring:
 membership:
   ## @param membership.autoJoin Join pods with empty volumes automatically; otherwise use `atoll stage join`, `plan` and `commit`
   autoJoin: true
+  ## @param membership.autoReplace A pod with an empty volume takes the place of the host that had its name, and rebuilds from the other replicas; only with autoJoin
+  autoReplace: true
+  ## @param membership.bootstrap Let empty pods create a cluster if no pod has one. Turn it off after the installation, so that the loss of all volumes does not look like an empty cluster
+  bootstrap: true
   ## @param membership.seedOrdinals [array] Ordinals of the seed pods; independent of replicaCount, so that scaling restarts no pods
   seedOrdinals: [0, 1, 2]
   ## @param membership.extraSeeds Extra seeds, `host:port` of membership agents
@@ -63,7 +74,7 @@ membership:
   decommissionOnScaleDown:
     ## @param membership.decommissionOnScaleDown.enabled Decommission hosts with a hook Job before `helm upgrade` deletes their pods
     enabled: true
-    ## @param membership.decommissionOnScaleDown.detect `lookup` renders the Job only if the live StatefulSet is larger; `always` renders it on every upgrade, for GitOps tools
+    ## @param membership.decommissionOnScaleDown.detect `lookup` renders the Job only if the live StatefulSet is larger; `always` renders it on every upgrade, as does gitops.enabled
     detect: lookup
     ## @param membership.decommissionOnScaleDown.activeDeadlineSeconds Time limit for decommissioning; after it, the upgrade fails and nothing is deleted. Set `helm upgrade --timeout` (default: five minutes) to match
     activeDeadlineSeconds: 3600
@@ -254,7 +265,7 @@ antiEntropy:
   ## @param antiEntropy.readinessProbe Overrides of the readiness probe
   readinessProbe: {}
 
-## @param existingConfigMap ConfigMap with `membership.toml`, `storage.toml`, `router.toml` and `anti-entropy.toml`, instead of the generated one; restart the pods after changing it
+## @param existingConfigMap ConfigMap with `membership.toml`, `storage.toml`, `router.toml` and `anti-entropy.toml`, instead of the generated one and the `membership` values; restart the pods after changing it
 existingConfigMap: ""
 
 ## @section Secrets
@@ -380,8 +391,8 @@ podDisruptionBudget:
   enabled: true
   ## @param podDisruptionBudget.maxUnavailable Pods that may be evicted at once
   maxUnavailable: 1
-  ## @param podDisruptionBudget.unhealthyPodEvictionPolicy `AlwaysAllow` lets a broken pod be drained
-  unhealthyPodEvictionPolicy: AlwaysAllow
+  ## @param podDisruptionBudget.unhealthyPodEvictionPolicy `IfHealthyBudget` evicts an unready pod only if all others are ready; `AlwaysAllow` would evict one while another rebuilds
+  unhealthyPodEvictionPolicy: IfHealthyBudget
 podAntiAffinity:
   ## @param podAntiAffinity.type `hard`: never two pods in one topology; `soft`; `none`
   type: hard

@@ -58,6 +58,14 @@ class Release:
             raise RuntimeError(f"atoll {' '.join(words)}: {done.stderr.strip()[-500:]}")
         return done.stdout
 
+    def succeeds(self, *words: str) -> bool | str:
+        """True if that command of `atoll` succeeds, or its error."""
+        try:
+            self.atoll(*words)
+        except RuntimeError as error:
+            return str(error)
+        return True
+
     def secret(self, name: str, key: str) -> str:
         return base64.b64decode(json.loads(self.kubectl("get", "secret", name, "-o", "json"))["data"][key]).decode()
 
@@ -69,7 +77,7 @@ class Release:
         port = json.loads(self.kubectl("get", "service", RELEASE, "-o", "json"))["spec"]["ports"][0]["nodePort"]
         hosts = {name: (address, port) for name, address in self.nodes.items()}
         if not self.encrypted():
-            return Door(key=self.secret("atoll-auth", "admin-key"), hosts=hosts)
+            return Door(key=self.secret("atoll-auth", "admin-key").strip(), hosts=hosts)
         ca = self.folder / "ca.crt"
         ca.write_text(self.secret("atoll-tls", "ca.crt"))
         door = Door(ca, self.secret("atoll-auth", "admin-key"), hosts)

@@ -20,6 +20,8 @@ from tests.support.http import Response, request
 
 RELEASE, NAMESPACE, NETWORK = "atoll", "shop", "pods"
 ZONES = ["zone-a", "zone-b", "zone-c"]
+# A new pod is ready once it has its partitions.
+READY_S = 600
 UNITS = {"": 1, "Ki": 2**10, "Mi": 2**20, "Gi": 2**30}
 
 
@@ -115,7 +117,7 @@ class Pods:
     def start(self, r: Rendered, pod: str) -> None:
         """One pod, until all of its processes have started."""
         domain = f"{r.workload()['spec']['serviceName']}.{NAMESPACE}.svc.cluster.local"
-        names = [f"{pod}.{domain}", f"{RELEASE}.{NAMESPACE}.svc.cluster.local"]
+        names = [f"{pod}.{domain}", domain, f"{RELEASE}.{NAMESPACE}.svc.cluster.local"]
         spec = r.pod()["spec"]
         image = spec["containers"][0]["image"]
         aliases = [arg for name in names for arg in ("--network-alias", name)]
@@ -168,7 +170,7 @@ class Pods:
             list(pool.map(lambda pod: self.start(r, pod), pods))
         for pod in pods:
             for container in r.containers().values():
-                until(f"{pod}, {container['name']}: ready", 60, lambda pod=pod, container=container: self.probe(pod, container, "readinessProbe"))
+                until(f"{pod}, {container['name']}: ready", READY_S, lambda pod=pod, container=container: self.probe(pod, container, "readinessProbe"))
 
     def stop(self, r: Rendered, pod: str) -> None:
         """As Kubernetes deletes a pod: the hook, the containers, then the sidecars, the last first, all within the grace."""
@@ -265,21 +267,15 @@ def helm_test(lab) -> str:
 
 
 def grow(lab) -> str:
-    """Two more pods join by themselves and get their data."""
+    """Two more pods join by themselves, and are ready when they have their data."""
     pods = lab.pods
     for number in range(200):
         answer = pods.ask(f"atoll-{number % 3}", "PUT", f"/v1/kv/carts/k{number}", b"v" * 1000)
         assert answer.status == 204, (answer.status, answer.body)
     r = pods.render("--set", "replicaCount=5")
     pods.start_all(r, names(3, 4))
-    until("five members", 60, lambda: pods.settled(names(0, 1, 2, 3, 4), whole=False))
-    # Two of five have 1,229 of the 3,072 replicas; what leaves again need not have come all.
-    until("data on its way", 120, lambda: 0 < moves(pods) < 1200 or f"{moves(pods)} to move")
-    return f"five members, {moves(pods)} of 1229 replicas to move"
-
-
-def moves(pods: Pods) -> int:
-    return pods.ask("atoll-0", "GET", "/v1/cluster/health").json()["pending_moves"]
+    until("five members", 60, lambda: pods.settled(names(0, 1, 2, 3, 4)))
+    return "five members"
 
 
 def shrink(lab) -> str:

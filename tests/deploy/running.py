@@ -49,10 +49,13 @@ def check(chart, helm: str, server: list[str], objects: dict[str, dict]) -> int:
     return len(CASES) + 2
 
 
-def first_sync(chart) -> None:
-    """Argo CD runs the Job of upgrades before there is anything of the release."""
-    always = chart.render("--set", "membership.decommissionOnScaleDown.detect=always")
+def first_sync(always) -> None:
+    """Argo CD runs the Job of upgrades before there is anything of the release, and during outages."""
     jobs = {job["metadata"]["annotations"]["helm.sh/hook"]: job["spec"]["template"]["spec"] for job in always.of("Job")}
-    pod = jobs["pre-upgrade"]
-    assert pod["serviceAccountName"] == "default" and "--absent-ok" in pod["containers"][0]["args"], pod
+    assert "--absent-ok" in jobs["pre-upgrade"]["containers"][0]["args"], jobs
     assert "--absent-ok" not in jobs["pre-rollback"]["containers"][0]["args"], "where there is a revision there are hosts"
+    for pod in jobs.values():
+        env = {variable["name"]: variable for variable in pod["containers"][0]["env"]}
+        assert env["ATOLL_POD_DOMAIN"]["value"] == "rel-atoll-peers.shop.svc.cluster.local", env
+        secrets = [env["ATOLL_API_KEY"]["valueFrom"]["secretKeyRef"], *(volume["secret"] for volume in pod.get("volumes", []))]
+        assert pod["serviceAccountName"] == "default" and all(secret["optional"] for secret in secrets), pod

@@ -40,7 +40,7 @@ BEFORE = {
     # All that follows asks one host: the others learn a moment later what is staged there.
     "atoll join host-4 --wait": "atoll dev add-host && export ATOLL_ENDPOINT=http://127.0.0.1:7900",
     "atoll replace host-2 --with host-5": "atoll dev add-host && candidate host-5",
-    "atoll replace host-1 --with host-1": "atoll dev stop 1 --kill && rm -r .atoll-dev/host-1 && atoll dev start 1 && candidate host-1",
+    "atoll replace host-1 --lost": "atoll dev stop 1 --kill && rm -r .atoll-dev/host-1 && atoll dev start 1",
     # A reader takes longer to type than the hosts take to hear of the bucket.
     "curl -X PUT 'localhost:7700/v1/kv/sessions": "for p in 77 78 79; do until curl -s localhost:${p}00/v1/ring | grep -q lww; do sleep 0.2; done; done; sleep 1",
     "openssl rand": "mkdir -p /etc/atoll/auth /etc/atoll/tls",
@@ -54,8 +54,6 @@ INSTEAD = {
     "atoll transfers --watch": "a_moment atoll transfers --watch",
     # It gives up at the first request that a busy machine does not answer in time.
     "atoll bench": "again atoll bench",
-    "OLD_ID": "$(member host-1 leaving)",
-    "commit PLAN": "commit $(atoll plan --json | jq -r .plan)",
     "PID,PID,PID,PID": "$(pids 1)",
     "PID,PID,...": "$(pids)",
     "range(300000)": "range(300)",

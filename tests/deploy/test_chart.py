@@ -156,6 +156,32 @@ def test_redis(chart: Chart) -> None:
     print(f"{len(cases)} renderings")
 
 
+def test_gitops(chart: Chart) -> None:
+    """With the values for GitOps, a render names everything that is missing. With those of the README, two renders are equal."""
+    gitops = ["-f", chart.path / "values-gitops.yaml"]
+    refused = chart.helm("helm4", "template", "rel", chart.path, *gitops, "--set", "tls.enabled=true").stderr
+    assert "set replicaCount, auth.existingSecret, clusterSecret.existingSecret, peerAuth.existingSecret, tls.existingSecret," in refused, refused
+    _, values = (block.text for block in blocks.blocks(chart.root, "helm/atoll/README.md") if block.section == "GitOps")
+    given = [word for key, value in yaml.safe_load(values).items() for word in ("--set-json", f"{key}={json.dumps(value)}")]
+    one, two = (chart.render(*gitops, *given, "--set", "tls.enabled=true,tls.existingSecret=own") for _ in range(2))
+    assert one.text == two.text and not one.of("Secret")
+    running.first_sync(one)
+
+
+def test_replacement(chart: Chart) -> None:
+    """Empty pods replace their former selves and ask all pods before they create a cluster, unless the values say otherwise."""
+    def env(*args: str) -> set[str]:
+        return {e["name"] for e in chart.render(*args).containers()["membership-svc"]["env"]} & {"ATOLL_JOIN__REPLACE", "ATOLL_SEED_DNS"}
+
+    assert len(env()) == 2 and env("--set", "membership.autoJoin=false") == env("--set", "existingConfigMap=own") == set()
+    assert env("--set", "membership.autoReplace=false") == env("--set", "image.tag=0.4.0") == {"ATOLL_SEED_DNS"}
+    assert env("--set", "membershipSvc.config.seed_dns=own:7720") == {"ATOLL_JOIN__REPLACE"}
+    r = chart.render("--set", "membership.bootstrap=false,updateStrategy.partition=2")
+    assert r.settings()["membership.toml"]["join"] == {"auto": True}
+    assert r.workload()["spec"]["updateStrategy"]["rollingUpdate"] == {"partition": 2}
+    assert r.of("PodDisruptionBudget")[0]["spec"]["unhealthyPodEvictionPolicy"] == "IfHealthyBudget"
+
+
 def test_regions(chart: Chart) -> None:
     """Workers get the way to each region, and may take it. Its Secret is mounted where their settings say, and in no other container."""
     given = {"us": {"routers": ["https://atoll.us.example:7700"], "existingSecret": "link-us"}, "lab": {"routers": ["http://lab"]}}
@@ -276,7 +302,7 @@ def test_lookups(chart: Chart) -> None:
     for one, two in zip(*drawn, strict=True):
         if set(one["data"].values()) & set(two["data"].values()):
             raise AssertionError("a generated secret is always the same")
-    running.first_sync(chart)
+    running.first_sync(chart.render("--set", "membership.decommissionOnScaleDown.detect=always"))
     print(f"{(len(cases) + upgrades) * len(HELMS)} renderings")
 
 

@@ -20,6 +20,7 @@ from tests.deploy.cluster import Load, lost
 from tests.deploy.devcluster import Prometheus
 from tests.deploy.kubernetes import HOSTS, MORE, RELEASE, Release, run
 from tests.deploy.partition import all_cut_off, all_restart, pod_cut_off
+from tests.deploy.volumes import founders_lost, held_rebuild, lost_volumes, old_volume
 from tests.support.harness import until
 from tests.support.tools import ROOT
 
@@ -34,7 +35,10 @@ QUIET_S = 360
 # It looks back for an hour, in which this run has written all the time.
 LOOKS_BACK = {"AtollDiskFillsUp"}
 # What an operation is not planned to do: whoever is told of it is not misled.
-EXPECTED = {"node_dies": {"AtollPeerDown", "AtollProcessDown"}, "lost_volume": {"AtollPeerDown"}}
+EXPECTED = {
+    "node_dies": {"AtollPeerDown", "AtollProcessDown"}, "lost_volumes": {"AtollPeerDown"}, "held_rebuild": {"AtollPeerDown"},
+    "old_volume": {"AtollPeerDown", "AtollNodeRemoved"},
+}
 # Without it in the cluster, `monitored` adds what it reads for as long as the test runs.
 OPERATOR = "github.com/prometheus-operator/prometheus-operator@v0.86.1"
 WATCHED = ["podmonitors", "prometheusrules"]
@@ -128,21 +132,6 @@ def node_dies(release: Release) -> None:
     release.settled()
 
 
-def lost_volume(release: Release) -> None:
-    """As UPGRADING.md has it: an empty volume is a new node, which takes the place of the old one."""
-    name = f"{RELEASE}-{HOSTS - 1}"
-    members = lambda: json.loads(release.atoll("status", "--json"))["members"]
-    old = next(member["node"] for member in members() if member["name"] == name)
-    release.kubectl("delete", "pvc", f"data-{name}", "--wait=false")
-    release.kubectl("delete", "pod", name)
-    until("the new node is known", 300, lambda: any(m["name"] == name and m["status"] == "candidate" for m in members()))
-    release.atoll("replace", name, "--with", name, "--yes", "--wait")
-    if any(member["node"] == old and member["status"] == "leaving" for member in members()):
-        release.atoll("stage", "force-remove", old)
-        release.atoll("commit")
-    release.settled()
-
-
 def tls_optional(release: Release) -> None:
     """Every pod gets certificates, while clients speak in clear."""
     release.upgrade("tls.enabled=true,tls.optional=true")
@@ -217,7 +206,7 @@ class Scraped(Prometheus):
 def operations(release: Release, prometheus: Scraped) -> list[str]:
     """Runs them, a line each; what was wrong."""
     wrong, acked = [], {}
-    steps = [helm_test, restart, upgrade, rollback, monitored, drains, more_hosts, fewer_hosts, lost_volume]
+    steps = [helm_test, restart, upgrade, rollback, monitored, drains, lost_volumes, more_hosts, fewer_hosts, held_rebuild, old_volume]
     steps += [node_dies] if release.options.kill else []
     steps += [tls_optional, tls_only]
     steps = [step for step in steps if step.__name__ in release.options.only or not release.options.only]
@@ -238,7 +227,7 @@ def operations(release: Release, prometheus: Scraped) -> list[str]:
         for failure in load.failures[:5]:
             print(f"             {failure}", flush=True)
         acked |= load.acked
-        if step not in (node_dies, lost_volume) and load.failures:
+        if step is not node_dies and load.failures:
             wrong.append(f"{step.__name__}: {len(load.failures)} requests failed")
         if load.refused:
             wrong.append(f"{step.__name__}: {len(load.refused)} writes refused")
@@ -247,14 +236,15 @@ def operations(release: Release, prometheus: Scraped) -> list[str]:
         until("no alert is pending", QUIET_S, lambda: not (pending := prometheus.pending()) or ", ".join(sorted(pending)))
     except AssertionError as finding:
         wrong.append(str(finding))
+    outages(release, [*[pod_cut_off, all_cut_off] * bool(release.options.on_node), all_restart])
     missing = lost(acked, (next(iter(release.nodes)),), release.door())
     print(f"{len(acked)} acknowledged keys read back, {len(missing)} missing", flush=True)
     return wrong + missing[:10]
 
 
-def outages(release: Release) -> None:
+def outages(release: Release, steps: list) -> None:
     """The operations in which requests must fail, so they run without the load and the alerts."""
-    for step in [*[pod_cut_off, all_cut_off] * bool(release.options.on_node), all_restart]:
+    for step in steps:
         if step.__name__ in release.options.only or not release.options.only:
             begun = time.time()
             step(release)
@@ -276,7 +266,7 @@ def test_operations(values=None, kill=None, revive=None, on_node=None, only=""):
             print(f"install      {time.time() - begun:5.0f} s", flush=True)
             with Scraped(release, address) as prometheus:
                 wrong = operations(release, prometheus)
-            outages(release)
+            outages(release, [founders_lost])
         finally:
             proxy.terminate()
             proxy.wait()

@@ -85,12 +85,14 @@ membership.toml:
   {{- if $v.membership.autoJoin }}
   join:
     auto: true
+    {{- if dig "bootstrap" true $v.membership }}
     # The first pod bootstraps the cluster with the first N pods as members. This does not use replicaCount, because a
     # changed file would restart all pods on scale-up.
     founders:
       {{- range $ordinal := until (int $v.ring.replicationFactor) }}
       - {{ printf "%s-%d" (include "atoll.fullname" $) $ordinal | quote }}
       {{- end }}
+    {{- end }}
   {{- end }}
 storage.toml:
   {{- include "atoll.commonSettings" (dict "root" . "values" $v.storage "port" $v.ports.storage "metricsPort" $v.ports.storageMetrics "data" "storage") | nindent 2 }}

@@ -114,7 +114,8 @@ Version 0.1 refuses this setting, and its pods read the ConfigMap again when the
 {{- end -}}
 {{- end -}}
 
-{{/* Environment of the membership agent: what differs from pod to pod. */}}
+{{/* Environment of the membership agent: what differs from pod to pod, and what must stay out of the ConfigMap because
+pods of an older release read that again if they restart during an upgrade. */}}
 {{- define "atoll.membershipEnv" -}}
 {{- $domain := include "atoll.peersDomain" . -}}
 - name: ATOLL_NAME
@@ -143,4 +144,20 @@ Version 0.1 refuses this setting, and its pods read the ConfigMap again when the
   value: $(ATOLL_NAME).{{ $domain }}:{{ int .Values.ports.membership }}
 - name: ATOLL_ADVERTISE__WORKER
   value: $(ATOLL_NAME).{{ $domain }}:{{ int .Values.ports.antiEntropy }}
+{{- $given := list }}
+{{- range .Values.membershipSvc.extraEnv }}{{ $given = append $given .name }}{{ end }}
+{{- $own := .Values.membershipSvc.config | default dict }}
+{{- if and .Values.membership.autoJoin (not .Values.existingConfigMap) }}
+{{- if not (or (has "ATOLL_SEED_DNS" $given) (hasKey $own "seed_dns")) }}
+{{- /* All pods are asked before a cluster is created, because the seeds may have lost their volumes together. */}}
+- name: ATOLL_SEED_DNS
+  value: {{ printf "%s:%d" $domain (int .Values.ports.membership) | quote }}
+{{- end }}
+{{- /* Images before 0.5 refuse this setting. */}}
+{{- $isOlder := regexMatch "^v?0\\.[0-4](\\.|$)" (toString .Values.image.tag) }}
+{{- if and (dig "autoReplace" true .Values.membership) (not $isOlder) }}
+- name: ATOLL_JOIN__REPLACE
+  value: "true"
+{{- end }}
+{{- end }}
 {{- end -}}

@@ -125,7 +125,8 @@ API keys: a client without one could pose as a host. */}}
 {{- if (.Values.redis).enabled -}}{{ int (default 7702 .Values.ports.redis) }}{{- end -}}
 {{- end -}}
 
-{{/* The API key and CA for containers that run admin commands; empty if neither is required. */}}
+{{/* The API key and CA for containers that run admin commands; empty if neither is required. With `mayLackSecrets`, the
+container also starts without them. */}}
 {{- define "atoll.adminAccess" -}}
 {{- $ca := or .trustsHosts (include "atoll.encrypted" .) -}}
 {{- if or .Values.auth.enabled $ca -}}
@@ -136,6 +137,9 @@ env:
       secretKeyRef:
         name: {{ include "atoll.authName" . }}
         key: {{ .Values.auth.adminKey }}
+        {{- if .mayLackSecrets }}
+        optional: true
+        {{- end }}
   {{- end }}
   {{- if $ca }}
   - name: ATOLL_CA_FILE
@@ -176,6 +180,9 @@ volumes:
   - name: tls
     secret:
       secretName: {{ include "atoll.tlsName" . }}
+      {{- if .mayLackSecrets }}
+      optional: true
+      {{- end }}
       defaultMode: 0400
       items:
         - key: ca.crt
@@ -238,8 +245,23 @@ silently disable TLS. */}}
 {{- end -}}
 {{- end -}}
 
+{{/* Without access to the cluster, every render would have the default number of hosts and new secrets. */}}
+{{- define "atoll.validateGitops" -}}
+{{- $v := .Values -}}
+{{- $missing := kindIs "invalid" $v.replicaCount | ternary (list "replicaCount") list -}}
+{{- range $name, $isUsed := dict "clusterSecret" true "auth" $v.auth.enabled "peerAuth" $v.peerAuth.enabled "tls" $v.tls.enabled -}}
+{{- if and $isUsed (not (get $v $name).existingSecret) -}}
+{{- $missing = append $missing (printf "%s.existingSecret" $name) -}}
+{{- end -}}
+{{- end -}}
+{{- with $missing -}}
+{{- fail (printf "gitops.enabled: set %s, or a sync could shrink the cluster or replace its secrets; see GitOps in the chart's README.md" (join ", " .)) -}}
+{{- end -}}
+{{- end -}}
+
 {{/* Checks that the schema cannot express. */}}
 {{- define "atoll.validate" -}}
+{{- if (.Values.gitops).enabled }}{{ include "atoll.validateGitops" . }}{{ end -}}
 {{- $n := int .Values.ring.replicationFactor -}}
 {{- $replicas := int (include "atoll.replicas" .) -}}
 {{- if lt $replicas $n -}}

@@ -9,7 +9,8 @@ deleted. */ -}}
 {{- /* A rollback replays the target revision's hooks without rendering them, so the hosts to remove are determined at
 run time. */ -}}
 {{- $_ := set $jobs "pre-rollback" $find }}
-{{- if eq $settings.detect "always" }}
+{{- $always := or (eq $settings.detect "always") (.Values.gitops).enabled }}
+{{- if $always }}
 {{- $_ := set $jobs "pre-upgrade" $find }}
 {{- else }}
 {{- $live := (lookup "apps/v1" "StatefulSet" .Release.Namespace $fullname | default dict).spec | default dict }}
@@ -28,12 +29,16 @@ disabled. Both schemes are then tried, if there is a CA. */ -}}
 {{- $certificates := or .Values.tls.existingSecret (lookup "v1" "Secret" .Release.Namespace (include "atoll.tlsName" .)) }}
 {{- range $hook, $nodes := $jobs }}
 {{- $both := and $transition (or $certificates (eq $hook "pre-rollback")) }}
-{{- $speaker := dict "trustsHosts" $both "Values" $.Values "Release" $.Release "Chart" $.Chart "Capabilities" $.Capabilities "Template" $.Template }}
+{{- /* A Job that runs whether or not hosts leave must not block the change that repairs an outage, or the first sync of
+Argo CD. If DNS knows no pod to delete, it needs no cluster, no Secret and no service account of the release. */ -}}
+{{- $unconditional := or $always (eq $hook "pre-rollback") }}
+{{- $speaker := dict "trustsHosts" $both "mayLackSecrets" $unconditional "Values" $.Values "Release" $.Release "Chart" $.Chart "Capabilities" $.Capabilities "Template" $.Template }}
 {{- $pod := include "atoll.helperPodSpec" $speaker | fromYaml }}
-{{- /* Argo CD runs it before the first installation as well, when there is no account of the release yet, and no host. */ -}}
-{{- $maybeFirst := and (eq $settings.detect "always") (eq $hook "pre-upgrade") }}
-{{- if $maybeFirst }}
+{{- $access := include "atoll.adminAccess" $speaker | fromYaml }}
+{{- if $unconditional }}
 {{- $_ := set $pod "serviceAccountName" "default" }}
+{{- $domain := dict "name" "ATOLL_POD_DOMAIN" "value" (include "atoll.peersDomain" $) }}
+{{- $_ := set $access "env" (append ($access.env | default list) $domain) }}
 {{- end }}
 ---
 apiVersion: batch/v1
@@ -46,6 +51,7 @@ metadata:
     app.kubernetes.io/component: decommission
   {{- include "atoll.annotations" (dict "root" $ "indent" 2 "extra" (dict
         "helm.sh/hook" $hook
+        "helm.sh/hook-output-log-policy" "hook-failed"
         "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded")) }}
 spec:
   backoffLimit: 2
@@ -71,15 +77,16 @@ spec:
             # Planning a large ring can be slow on busy hosts.
             - --timeout-ms=30000
             - --endpoint={{ include "atoll.survivors" $speaker }}
-            {{- if $maybeFirst }}
+            {{- if and $always (eq $hook "pre-upgrade") }}
             - --absent-ok
             {{- end }}
             {{- range $nodes }}
             - {{ . | quote }}
             {{- end }}
-          {{- with include "atoll.adminAccess" $speaker }}
-          {{- . | nindent 10 }}
+          {{- with $access }}
+          {{- toYaml . | nindent 10 }}
           {{- end }}
+          terminationMessagePolicy: FallbackToLogsOnError
           resources:
             {{- toYaml $settings.resources | nindent 12 }}
           securityContext:

@@ -18,6 +18,8 @@ spec:
   revisionHistoryLimit: {{ int $v.revisionHistoryLimit }}
   updateStrategy:
     type: RollingUpdate
+    rollingUpdate:
+      partition: {{ int ($v.updateStrategy).partition }}
   selector:
     matchLabels:
       {{- toYaml $nodeLabels | nindent 6 }}

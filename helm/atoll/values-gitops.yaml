@@ -1,0 +1,9 @@
+# For Argo CD, Flux and other tools that render the chart without access to the cluster. Put your own values after this
+# file: a render fails until they name the number of hosts and the Secrets. README.md, "GitOps", shows how to create those.
+gitops:
+  enabled: true
+# replicaCount: 3
+# clusterSecret: {existingSecret: atoll-cluster-secret}
+# auth: {existingSecret: atoll-auth}
+# peerAuth: {existingSecret: atoll-peer-auth}
+# tls: {enabled: true, existingSecret: atoll-tls}
