@@ -14,7 +14,7 @@ import pytest
 from tests.support.isolation import run_isolated
 from tests.support.tools import ROOT, build, build_release, require
 
-LAST_RELEASE = "0ca4924"
+LAST_RELEASE = "f652c848"
 
 
 def parameter(text: str) -> tuple[str, object]:

@@ -294,6 +294,7 @@ def test_unseen(binary):
 
 
 @pytest.mark.upgrade
+@pytest.mark.parametrize("old_binary", ["0ca4924"], indirect=True)
 def test_earlier(binary, old_binary):
     """The hosts and the backups of the last release."""
     with cluster(old_binary) as live:

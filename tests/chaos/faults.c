@@ -1,5 +1,5 @@
-/* Makes syncs fail with EIO while the file named by FAULTS_CONTROL begins with '1', and moves the wall clock by the seconds in the
- * file named by FAULTS_CLOCK, a signed number of eight bytes. */
+/* Makes syncs fail with EIO while the file named by FAULTS_CONTROL begins with '1', and wait while it begins with '2'. Moves the
+ * wall clock by the seconds in the file named by FAULTS_CLOCK, a signed number of eight bytes. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -10,7 +10,7 @@
 #include <time.h>
 #include <unistd.h>
 
-static int faulty(void) {
+static char fault(void) {
     const char *path = getenv("FAULTS_CONTROL");
     char on = '0';
     int file = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
@@ -18,13 +18,14 @@ static int faulty(void) {
         if (read(file, &on, 1) != 1) on = '0';
         close(file);
     }
-    return on == '1';
+    return on;
 }
 
 #define SYNC(name)                                              \
     int name(int file) {                                        \
         int (*real)(int) = (int (*)(int))dlsym(RTLD_NEXT, #name); \
-        if (faulty()) {                                         \
+        while (fault() == '2') usleep(10000);                   \
+        if (fault() == '1') {                                   \
             errno = EIO;                                        \
             return -1;                                          \
         }                                                       \

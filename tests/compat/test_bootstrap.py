@@ -20,6 +20,7 @@ class AutoJoining(Hosts):
 
 
 @pytest.mark.parametrize("kind", [Hosts, AutoJoining])
+@pytest.mark.parametrize("old_binary", ["0ca4924"], indirect=True)
 def test_older_founder_is_admitted(binary, old_binary, kind):
     """The cluster starts unfinalized, so the older host stores data and can be upgraded later."""
     hosts = kind(binary, 3)

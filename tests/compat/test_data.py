@@ -75,6 +75,7 @@ def stays_finalized(cluster: Cluster) -> None:
     assert formats(cluster) == [3] * 2 * len(HOSTS)
 
 
+FIRST_CLUSTER_VERSION = {"e23218d.tar.xz", "5987fbf.tar.xz", "0ca4924.tar.xz"}
 ARCHIVES = sorted((Path(__file__).parent / "data").glob("*.tar.xz"))
 assert ARCHIVES, "no data of an earlier release"
 
@@ -83,7 +84,8 @@ assert ARCHIVES, "no data of an earlier release"
 def test_data_of_a_release(binary, tmp_path, archive):
     subprocess.run(["tar", "-C", tmp_path, "-xf", archive], check=True)
     want = json.loads((tmp_path / "want.json").read_text(encoding="utf-8"))
-    for upgrade in (finalize, stays_finalized):
+    is_current = archive.name not in FIRST_CLUSTER_VERSION
+    for upgrade in (stays_finalized if is_current else finalize, stays_finalized):
         with Cluster(binary, tmp_path / "data") as cluster:
             check(cluster, want)
             upgrade(cluster)

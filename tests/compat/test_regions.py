@@ -11,6 +11,7 @@ from tests.support.http import request
 pytestmark = [pytest.mark.upgrade, pytest.mark.isolated]
 
 
+@pytest.mark.parametrize("old_binary", ["0ca4924"], indirect=True)
 def test_sync_is_not_confirmed(binary, old_binary):
     """Writes replicate in both directions, but the older region cannot report whether it has sent them all."""
     shared = {"storage-node": {"cluster_secret": secrets.token_hex(32)}}

@@ -1,5 +1,5 @@
-"""Hosts change from a released binary to this build, one by one, back, and forth again, while clients work. Then the upgrade is
-finalized. No request may be refused, and nothing that was acknowledged be lost. After that the released binary must be refused."""
+"""Hosts change from a released binary to this build, one by one, back, and forth again, while clients work. No request may be
+refused, and nothing that was acknowledged be lost. After an upgrade that needs finalizing, the released binary must be refused."""
 
 import json
 import shutil
@@ -16,7 +16,7 @@ from tests.support.harness import eventually
 from tests.support.hosts import Hosts
 from tests.support.http import StatusError, get_json, post_json
 
-pytestmark = [pytest.mark.ci, pytest.mark.upgrade, pytest.mark.isolated]
+pytestmark = [pytest.mark.upgrade, pytest.mark.isolated]
 
 # Clients of these wait for nobody else, so that nothing but the upgrade can refuse a write.
 LOAD = (workloads.Sets, workloads.Registers, workloads.Deletes, workloads.Expiry)
@@ -147,8 +147,36 @@ def older_client_works(hosts: Served, old: str) -> None:
     print("ok   the client of the release reads, backs up and restores", flush=True)
 
 
+@pytest.mark.ci
 def test_rolling_upgrade(old_binary, binary):
-    """Upgrades, goes back, upgrades again and finalizes."""
+    """Upgrades and goes back. On the way, an upgraded host loses its volume, and replaces itself among hosts of the release."""
+    old, new = str(old_binary), str(binary)
+    with Served(old, 3) as hosts:
+        hosts.atoll("bucket", "set", workloads.Registers.bucket, "--reconciliation", "lww")
+        time.sleep(PAUSE_S)
+        with under_load(hosts, 0, "to this build"):
+            hosts.change(1, new)
+            hosts.like(1)
+            hosts.away = 1
+            time.sleep(PAUSE_S)
+            hosts.stop(1)
+            shutil.rmtree(hosts.data(1))
+            hosts.settings = {"membership": {"join.auto": True, "join.replace": True}}
+            hosts.start(1)
+            hosts.ready(1)
+            hosts.settings, hosts.away = {}, None
+            for k in (2, 3):
+                hosts.change(k, new)
+                hosts.like(k)
+        with under_load(hosts, 1, "back to the release"):
+            for k in (1, 2, 3):
+                hosts.change(k, old)
+                hosts.like(k)
+
+
+@pytest.mark.parametrize("old_binary", ["0ca4924"], indirect=True)
+def test_finalization(old_binary, binary):
+    """Upgrades from cluster version 1, goes back, upgrades again and finalizes."""
     old, new = str(old_binary), str(binary)
     with Served(old, 3) as hosts:
         hosts.atoll("bucket", "set", workloads.Registers.bucket, "--reconciliation", "lww")

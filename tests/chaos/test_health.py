@@ -1,0 +1,108 @@
+"""A host that runs but cannot do its job is named by `health`, `status`, `safe-to-stop` and its metric. Plans that do not fit are refused."""
+
+import concurrent.futures
+import signal
+import socket
+import subprocess
+
+import pytest
+
+from tests.chaos.faults import Faults, empty, fill, mount_new
+from tests.support.harness import eventually
+from tests.support.hosts import STORAGE, Hosts, named
+from tests.support.http import fetch, get_json, request
+
+pytestmark = [pytest.mark.chaos, pytest.mark.isolated]
+
+
+def command(hosts, *words, at=1):
+    return subprocess.run([hosts.binary, "--endpoint", hosts.url(at), *words], capture_output=True, text=True, check=False)
+
+
+def is_healthy(hosts):
+    return command(hosts, "health", "--strict").returncode == 0
+
+
+def assert_reported(hosts, problem, blocks_a_stop=True):
+    """Host 3 has this problem, and stays ready."""
+    found = lambda: [(p["name"], p["problem"]) for p in get_json(f"{hosts.url(1)}/v1/cluster/health").get("host_problems", [])]
+    eventually(problem, lambda: found() == [("host-3", problem)])
+    metrics = lambda: fetch("GET", f"{hosts.url(3, STORAGE + 1)}/metrics").text
+    eventually("the metric", lambda: f'atoll_host_problem{{problem="{problem}"}} 1' in metrics())
+    assert not is_healthy(hosts) and problem in hosts.atoll("status")
+    stop = command(hosts, "safe-to-stop", "host-2")
+    assert bool(stop.returncode) == blocks_a_stop and "host-3" in stop.stdout + stop.stderr, stop
+    assert request("GET", f"{hosts.url(3, STORAGE + 1)}/readyz").status == 200
+
+
+@pytest.mark.needs("gcc")
+def test_stalled_disk(binary, tmp_path):
+    faults = Faults(tmp_path)
+    with Hosts(binary, 3, environment=faults.environment) as hosts:
+        faults.file("sync", 3).write_text("2")
+        assert_reported(hosts, "disk_stalled")
+        for number in range(90):
+            fetch("POST", f"{hosts.url(number % 3 + 1)}/v1/kv/likes/{number % 10}", '{"increment":1}', {"Content-Type": "application/json"})
+        faults.file("sync", 3).write_text("0")
+        eventually("the disk has recovered", lambda: is_healthy(hosts))
+        assert [get_json(f"{hosts.url(3)}/v1/kv/likes/{number}?r=all") for number in range(10)] == [9] * 10
+
+
+def test_full_disk(binary, tmp_path):
+    mount = mount_new(tmp_path, "size=200m")
+    with Hosts(binary, 3, data_dirs={(3, "storage-node"): mount / "data"}) as hosts:
+        fill(mount)
+        assert_reported(hosts, "disk_full")
+        empty(mount)
+        eventually("the disk has room", lambda: is_healthy(hosts))
+
+
+def test_frozen_agent(binary):
+    with Hosts(binary, 3) as hosts:
+        hosts.processes[3, "membership"].send_signal(signal.SIGSTOP)
+        assert_reported(hosts, "agent_unresponsive", blocks_a_stop=False)
+        hosts.processes[3, "membership"].send_signal(signal.SIGCONT)
+        eventually("the agent responds", lambda: is_healthy(hosts))
+
+
+def test_watchdog_is_notified(binary, tmp_path):
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind(str(tmp_path / "notify"))
+        systemd.settimeout(30)
+        variables = f"NOTIFY_SOCKET={tmp_path}/notify WATCHDOG_USEC=400000 WATCHDOG_PID=$$"
+        with subprocess.Popen(["sh", "-c", f'{variables} exec "$0" membership --data-dir "$1"', binary, tmp_path / "data"]) as agent:
+            try:
+                assert [systemd.recv(100).strip() for _ in range(3)] == [b"WATCHDOG=1"] * 3
+            finally:
+                agent.kill()
+
+
+def test_plan_without_space(binary, tmp_path):
+    """A leave that would fill the other disks is refused, and so is weight 0."""
+    disks = {(k, "storage-node"): mount_new(tmp_path / str(k), "size=400m") / "data" for k in range(1, 5)}
+    with Hosts(binary, 4, data_dirs=disks) as hosts:
+        hosts.load("large", 2500, bytes_each=60_000)
+        refused = eventually("the plan is refused", lambda: (done := command(hosts, "leave", "host-4", "--yes")).returncode and done)
+        assert "would receive about" in refused.stderr and list(named(hosts, "host-4")) == ["member"], refused
+        hosts.atoll("stage", "set", "host-4", "--weight", "0")
+        assert "would receive about" in command(hosts, "commit").stderr
+
+
+def test_concurrent_leaves(binary):
+    """Of two leaves at different hosts, each of which would fit alone, one is refused."""
+    with Hosts(binary, 4) as hosts, concurrent.futures.ThreadPoolExecutor() as pool:
+        done = list(pool.map(lambda k: command(hosts, "leave", f"host-{k}", "--yes", at=k - 2), (3, 4)))
+        members = get_json(f"{hosts.url(1)}/v1/cluster")["members"]
+        assert sum(member["status"] == "member" for member in members) >= 3 and any(one.returncode for one in done), done
+
+
+def test_wait_names_a_dead_host(binary):
+    """A scale-down that a dead host blocks says so, with the command that ends the wait."""
+    with Hosts(binary, 5) as hosts:
+        hosts.kill(5)
+        waited = command(hosts, "decommission", "host-5", "--yes", "--wait", "--timeout-s", "15")
+        dead = named(hosts, "host-5")["leaving"]
+        assert waited.returncode and f"atoll stage force-remove {dead} && atoll commit" in waited.stderr, waited
+        hosts.atoll("stage", "force-remove", dead)
+        hosts.atoll("commit")
+        hosts.atoll("decommission", "host-5", "--yes", "--wait")
