@@ -58,6 +58,8 @@ metrics! {
         revoked: IntGaugeVec = "atoll_region_mismatched_api_keys",
             "API keys that are revoked in one of the two regions and valid in the other.",
             by(&["region"]);
+        mismatched_links: IntGaugeVec = "atoll_region_mismatched_links",
+            "Third regions that only one of the two regions is linked with.", by(&["region"]);
         sent: IntCounterVec = "atoll_region_sent_total",
             "Records sent to the region, by result: ok or refused (outbox), repaired \
              (anti-entropy). Also counts failed messages.", by(&["region", "result"]);
@@ -193,6 +195,7 @@ impl RegionMetrics {
                 &self.without_quorum,
                 &self.mismatched,
                 &self.revoked,
+                &self.mismatched_links,
             ]
             .into_iter()
             .for_each(IntGaugeVec::reset);
@@ -217,6 +220,8 @@ impl RegionMetrics {
             self.mismatched.with_label_values(&region).set(count(buckets.len() as u64));
             let keys = status.revoked_only_here.union(&status.revoked_only_there).count();
             self.revoked.with_label_values(&region).set(count(keys as u64));
+            let links = status.mismatched_links.len();
+            self.mismatched_links.with_label_values(&region).set(count(links as u64));
             self.of(&status.region);
         }
     }

@@ -50,6 +50,13 @@ const steps = [
     await cluster.dev('heal');
     await browser.seesNo('#alarms li', /region-2/);
   }],
+  ['a missing link is shown with the command that makes it', async () => {
+    const status = { ...JSON.parse(await cluster.atoll('region', 'list', '--json'))[0], mismatched_links: { missing_there: ['ap'] } };
+    await page.route('**/v1/regions', (route) => route.fulfill({ json: [status] }));
+    await browser.goTo('overview');
+    await browser.sees(ROW, /▲ links differIt is not linked with ap\. Run atoll region link ap URL in region-2\./);
+    await page.unroute('**/v1/regions');
+  }],
   ['a bucket is made region-local, and replicated again after a warning', async () => {
     await browser.openKeys('/drafts');
     await browser.press('Make region-local …');

@@ -26,6 +26,7 @@ use dynamo_core::limits::REGION_TROUBLE_MAX;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::linking::Access;
 use dynamo_core::regions::messages::{Hello, RegionStatus};
+use dynamo_core::regions::mismatched_links::MismatchedLinks;
 use dynamo_core::regions::outbox::Lane;
 use dynamo_core::ring::Partitions;
 use dynamo_core::time::{Mono, WallMs};
@@ -256,6 +257,8 @@ impl Regions {
             let cluster = view.as_deref().and_then(|view| self.linked(view, region));
             let lag = progress.oldest.map(|at| now.0.saturating_sub(at.0));
             let config_problem = progress.config_failure.filter(|_| link.is_ok());
+            let hello = region.hello.load_full().filter(|_| link.is_ok());
+            let links = view.as_ref().zip(hello).map(|(view, of)| MismatchedLinks::new(view, &of));
             let problem = link.err().or(progress.failure);
             RegionStatus {
                 region: region.name.clone(),
@@ -277,6 +280,7 @@ impl Regions {
                 revoked_only_here: progress.revoked_only_here,
                 revoked_only_there: progress.revoked_only_there,
                 config_problem,
+                mismatched_links: links.unwrap_or_default(),
                 ..RegionStatus::default()
             }
         };

@@ -9,6 +9,7 @@ use dynamo_core::cluster_version::Format;
 use dynamo_core::limits::REGION_CLOCK_SKEW_MS_MAX;
 use dynamo_core::membership::links::check_name;
 use dynamo_core::regions::linking::{Access, Profile, Step, clock_skew_ms};
+use dynamo_core::regions::mismatched_links::MismatchedLinks;
 use serde_json::json;
 use service_kit::auth::api_key::{KeyDigest, KeyId, mint};
 use service_kit::rng::OsEntropy;
@@ -163,9 +164,12 @@ impl Side {
         let end = Instant::now() + UP_PATIENCE;
         loop {
             let all = self.client.cluster().regions().await.map_err(|e| failed(&self.name, e))?;
-            let status = all.into_iter().find(|of| of.region == other.name).unwrap_or_default();
+            let mut status = all.into_iter().find(|of| of.region == other.name).unwrap_or_default();
+            // A third region takes several commands. The caller names the links that remain.
+            status.mismatched_links = MismatchedLinks::default();
+            let is_settled = !status.transient || status.warnings().is_empty();
             let is_late = Instant::now() >= end;
-            if status.reachable && !status.secrets_differ && (is_late || !status.transient) {
+            if status.reachable && !status.secrets_differ && (is_late || is_settled) {
                 return Ok(status);
             }
             if is_late {

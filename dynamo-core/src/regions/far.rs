@@ -75,6 +75,7 @@ pub fn hello(view: &ClusterView, from: ClusterId) -> Hello {
         buckets: view.buckets().map(rules).collect(),
         is_linked: view.links().any(|link| link.cluster == from),
         cluster_version: view.cluster_version(),
+        links: Some(view.links().chain(view.forgotten_links()).cloned().collect()),
     }
 }
 

@@ -7,6 +7,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use super::mismatched_links::MismatchedLinks;
 use super::outbox::{Lane, Row};
 use super::sync::{Backlog, LINK_SYNC_PATH};
 use crate::by_bucket::BucketSet;
@@ -16,6 +17,7 @@ use crate::id::ClusterId;
 use crate::limits::{
     OUTBOX_PAGE_BYTES_MIN, REGION_CLOCK_SKEW_MS_MAX, REGION_LAG_MS_MAX, REGION_TROUBLE_MAX,
 };
+use crate::membership::links::Link;
 use crate::params::{BucketProps, Reconciliation, Regions};
 use crate::repair::messages::reap::{REAP_CHECK_PATH, REAP_PATH};
 use crate::repair::messages::tree::{ObjectDto, TREE_DIGESTS_PATH, TREE_KEYS_PATH};
@@ -131,6 +133,10 @@ pub struct Hello {
     /// Decides which formats the region reads.
     #[serde(default, skip_serializing_if = "ClusterVersion::is_first")]
     pub cluster_version: ClusterVersion,
+    /// Its links, including forgotten ones: at most [`LINKS_KNOWN_MAX`](crate::limits::LINKS_KNOWN_MAX).
+    /// Releases before 0.5.0 do not state them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub links: Option<Vec<Link>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -258,6 +264,9 @@ pub struct RegionStatus {
     /// Ids of API keys that are revoked there and valid here.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub revoked_only_there: BTreeSet<String>,
+    /// Third regions that are linked with only one of the two.
+    #[serde(default, skip_serializing_if = "MismatchedLinks::is_empty")]
+    pub mismatched_links: MismatchedLinks,
     /// The hosts whose workers did not respond. Their figures are missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent: Vec<String>,
@@ -289,6 +298,7 @@ impl RegionStatus {
             let names = self.unlike.join(", ");
             all.push(format!("these buckets have different properties there: {names}; make them equal with `atoll bucket set`"));
         }
+        all.extend(self.mismatched_links.warnings(&self.region));
         all.extend(self.config_warnings());
         all.iter().map(|warning| format!("region {}: {warning}", self.region)).collect()
     }
@@ -400,6 +410,7 @@ impl RegionStatus {
                 all.config_problem = Some(format!("{host}: {problem}"));
             }
             all.secrets_differ |= report.secrets_differ;
+            all.mismatched_links.merge(&report.mismatched_links);
             all.revoked_only_here.extend(report.revoked_only_here.iter().cloned());
             all.revoked_only_there.extend(report.revoked_only_there.iter().cloned());
             if all.unlike.is_empty() {

@@ -18,6 +18,7 @@
 //! | [`messages`], [`sync`] | between regions, and for operators |
 //! | [`linking`] | making a link, and keeping it configured |
 //! | [`mismatch`] | buckets whose properties differ |
+//! | [`mismatched_links`] | third regions that only one end of a link is linked with |
 //!
 //! Not here: which regions are linked ([`crate::membership::links`]).
 
@@ -26,6 +27,7 @@ pub mod far;
 pub mod linking;
 pub mod messages;
 pub mod mismatch;
+pub mod mismatched_links;
 pub mod outbox;
 pub mod recovery;
 pub mod sending;

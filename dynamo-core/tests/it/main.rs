@@ -11,6 +11,7 @@ mod reap;
 mod region_recovery;
 mod regions;
 mod ring;
+mod third_regions;
 mod transfer;
 mod versions;
 mod write;

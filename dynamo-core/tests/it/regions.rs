@@ -14,8 +14,8 @@ use dynamo_core::membership::links::Link;
 use dynamo_core::params::{BucketProps, Reconciliation, Regions};
 use dynamo_core::regions::far::{self, LinkRefusal, NoAnswer};
 use dynamo_core::regions::messages::{
-    BucketRegions, CALLER_HEADER, Caller, Greeting, LINK_HELLO_PATH, LinkRequest, OutboxPage,
-    OutboxRequest, RegionStatus, Rules, Waiting, link_path,
+    BucketRegions, CALLER_HEADER, Caller, Greeting, Hello, LINK_HELLO_PATH, LinkRequest,
+    OutboxPage, OutboxRequest, RegionStatus, Rules, Waiting, link_path,
 };
 use dynamo_core::regions::mismatch;
 use dynamo_core::regions::outbox::{Lane, Row};
@@ -112,7 +112,7 @@ fn region_messages_v1() {
         format!("routes {LINK_HELLO_PATH} {}\n", of_nodes.map(|p| link_path(p).unwrap()).join(" ")),
         format!("{CALLER_HEADER}: {caller}\n"),
         line("greeting", &Greeting { from: LINKED }),
-        line("hello", &far::hello(&view, LINKED)),
+        line("hello", &Hello { links: None, ..far::hello(&view, LINKED) }),
         line("check answer", &presence(&view, object("carts"))),
         line("link request", &LinkRequest { cluster: LINKED, cluster_version: Default::default() }),
         line("links of a ring", &links()),

@@ -31,13 +31,26 @@ async function act(path, options, done) {
   for (const name of ['ring', 'regions', 'buckets']) sources[name].now();
 }
 
+// One sentence for each third region that only one end of the link is linked with.
+function mismatchedLinks({ region, mismatched_links: links = {} }) {
+  const sentences = {
+    missing_here: (third) => `It is linked with ${third}, but this region is not. Run atoll region link ${third} URL here.`,
+    missing_there: (third) => `It is not linked with ${third}. Run atoll region link ${third} URL in ${region}.`,
+    forgotten_here: (third) => `It is still linked with ${third}, which is forgotten here. Run atoll region forget ${third} in ${region}.`,
+    forgotten_there: (third) => `It has forgotten ${third}. Run atoll region forget ${third} here.`,
+  };
+  return Object.entries(sentences).flatMap(([kind, sentence]) => (links[kind] ?? []).map(sentence));
+}
+
 function link(status) {
+  const mismatches = mismatchedLinks(status);
   const { reachable, refusing, problem, silent = [] } = status;
   const word = isForgotten(status) ? state('warn', 'forgotten') : reachable ? state('ok', status.syncing ? 'syncing' : 'up') : state('warn', 'down');
   return [
-    word, refusing && [' · ', state('warn', 'refusing')],
+    word, refusing && [' · ', state('warn', 'refusing')], mismatches.length > 0 && [' · ', state('warn', 'links differ')],
     problem && h('p.small', {}, problem),
     refusing && h('p.small', {}, 'It refuses some records. They are retried, and do not block other records.'),
+    mismatches.map((words) => h('p.small', {}, words)),
     silent.length > 0 && h('p.small.quiet', {}, `No response from ${listed(silent)}: ${silent.length === 1 ? 'its' : 'their'} figures are missing.`),
   ];
 }
