@@ -3,7 +3,8 @@
 //! needed scope belongs to an effect, not to a route.
 //!
 //! Invariants: nothing is looked up, waited for or counted in a pool of requests before the key is
-//! known to be valid; a method that the table does not have is not served.
+//! known to be valid; a method that the table does not have is not served. A region without a valid
+//! key is refused like any caller, but the ring in memory decides whether the reason is "forgotten".
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,8 +16,10 @@ use service_kit::auth::scope::Scope;
 use service_kit::http::entrance::Check;
 use service_kit::http::error::Problem;
 
+use crate::api::regions::link::refusal_if_forgotten;
 use crate::request::{path, query};
 use crate::routes::{self, Need};
+use crate::state::App;
 
 /// The needs of each method of each route.
 #[derive(Debug, Clone)]
@@ -45,12 +48,13 @@ impl Needs {
 pub struct Guard {
     keys: ApiKeys,
     needs: Needs,
+    app: App,
 }
 
 impl Guard {
     /// A guard of all routes.
-    pub fn new(keys: ApiKeys) -> Self {
-        Self { keys, needs: Needs::of_all_routes() }
+    pub fn new(keys: ApiKeys, app: App) -> Self {
+        Self { keys, needs: Needs::of_all_routes(), app }
     }
 
     /// The caller, if the request may be served; `None` if its route needs no key.
@@ -65,7 +69,14 @@ impl Guard {
         if need == Some(Need::Nothing) {
             return Ok(None);
         }
-        let principal = self.keys.authenticate(request.headers(), source_of(request))?;
+        let explain = |refusal| match need {
+            Some(Need::Replicate) => {
+                refusal_if_forgotten(&self.app, request.headers()).unwrap_or(refusal)
+            }
+            _ => refusal,
+        };
+        let principal =
+            self.keys.authenticate(request.headers(), source_of(request)).map_err(explain)?;
         match need {
             Some(Need::InBucket(scope)) => {
                 // The handler refuses a path that names no bucket. It reads the path in the same

@@ -105,6 +105,10 @@ pub const CATCH_UP_INTERVAL: Duration = Duration::from_secs(1);
 /// lost, and a load balancer would then have no target at all.
 pub const CATCH_UP_PATIENCE: Duration = Duration::from_secs(60);
 
+/// Time between two questions to a worker whether another region has forgotten this one. The worker
+/// responds from memory, and learns it only as often.
+pub const FORGOTTEN_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
 /// The result of a catch-up check holds this many times as long as the check took, so that a
 /// router spends about a quarter of its time on checks at most.
 pub const CATCH_UP_VALIDITY_FACTOR: u32 = 3;

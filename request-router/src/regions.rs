@@ -6,7 +6,7 @@ use std::time::Duration;
 use dynamo_core::id::ClusterId;
 use dynamo_core::operators::survey::Survey;
 use dynamo_core::params::Regions;
-use dynamo_core::regions::messages::REGIONS_PATH;
+use dynamo_core::regions::messages::{REGIONS_PATH, RegionStatus};
 use dynamo_core::regions::recovery::RecoveryUpdate;
 use dynamo_core::regions::sync::{
     CATCH_UP_PATH, COMPARE_PATH, RECOVERY_PATH, SyncRequest, SyncState,
@@ -14,6 +14,7 @@ use dynamo_core::regions::sync::{
 use dynamo_core::requests::failure_detector::PeerState;
 use http::Method;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use service_kit::http::error::{ErrorCode, Problem};
 
 use crate::fan_out::{Question, reports};
@@ -84,14 +85,29 @@ impl App {
         request: SyncRequest,
     ) -> Option<SyncState> {
         let question = Question::workers(Method::POST, CATCH_UP_PATH);
-        let question = with_json(question, &request, CATCH_UP_TIMEOUT);
+        self.ask_any_worker(ring, with_json(question, &request, CATCH_UP_TIMEOUT)).await
+    }
+
+    /// Whether some region has forgotten this one; `None` if no worker responds.
+    pub(crate) async fn is_forgotten(&self, ring: &RingView) -> Option<bool> {
+        let question = Question::workers(Method::GET, REGIONS_PATH);
+        let statuses: Vec<RegionStatus> =
+            self.ask_any_worker(ring, Question { timeout: WORKER_TIMEOUT, ..question }).await?;
+        Some(statuses.iter().any(|status| status.forgotten_there))
+    }
+
+    async fn ask_any_worker<T: DeserializeOwned>(
+        &self,
+        ring: &RingView,
+        question: Question,
+    ) -> Option<T> {
         let mut hosts: Vec<_> = ring.view.members().collect();
         hosts.sort_by_key(|host| self.balance.state(host.id) == PeerState::Down);
         hosts.truncate(CATCH_UP_WORKERS_MAX);
         for host in hosts {
             let response = self.ask_each([(host, question.clone())].into_iter()).await;
-            if let Some(state) = reports(response).pop().and_then(|worker| worker.report) {
-                return Some(state);
+            if let Some(report) = reports(response).pop().and_then(|worker| worker.report) {
+                return Some(report);
             }
         }
         None

@@ -191,7 +191,7 @@ fn entrances(
     ];
     let (per_s, clock) = (limits.requests_per_s_per_address, app.clock.clone());
     let rate = AddressRate::register(per_s, clock, &context.registry)?;
-    let guard = (rate.clone(), app.keys.clone().map(Guard::new));
+    let guard = (rate.clone(), app.keys.clone().map(|keys| Guard::new(keys, app.clone())));
     let entrance = Entrance::new(http.clone(), (guard, RequireServing(app.clone())));
     let release = MapResponseLayer::new({
         let app = app.clone();

@@ -135,7 +135,7 @@ def a_third_region_joins_and_is_forgotten(eu, us):
         asia.sends(us, "h")
         for site in (eu, us):
             site.run("region", "forget", "asia", "--yes", "--force")
-        asia.shows("unauthorized", "region", "list")
+        asia.shows("it has forgotten this region", "region", "list")
         assert "forgotten" in eu.link(asia, "--merge-data", code=4)
 
 

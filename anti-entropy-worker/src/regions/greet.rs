@@ -3,16 +3,20 @@
 
 use std::sync::Arc;
 
+use dynamo_core::id::ClusterId;
 use dynamo_core::limits::REGION_RETRY;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::links::notes_second_crdt;
 use dynamo_core::operators::messages::usage::{USAGE_PATH, UsageRequest};
 use dynamo_core::operators::usage::estimate::buckets_in_use;
-use dynamo_core::regions::far::LinkRefusal;
+use dynamo_core::regions::far::{LinkRefusal, mesh};
 use dynamo_core::regions::linking::{LINK_PROFILE_PATH, Probe, Profile, clock_skew_ms};
-use dynamo_core::regions::messages::{Greeting, Hello, LINK_HELLO_PATH, LinkRequest, REGIONS_PATH};
+use dynamo_core::regions::messages::{
+    Caller, Greeting, Hello, LINK_HELLO_PATH, LinkRequest, REGIONS_PATH,
+};
 use dynamo_core::regions::mismatch;
 use http::{Method, StatusCode};
+use service_kit::http::error::{ErrorCode, Outcome};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -53,13 +57,24 @@ impl Regions {
     async fn look_at(&self, region: &Region) -> Result<Far, String> {
         let view = self.view.load_full().ok_or("this host has no ring yet")?;
         self.load_access(&view, region).await?;
-        let sent = self.runner.clock.wall();
-        let hello = handshake(&region.routers, &view).await?;
+        let (linked, sent) = (self.linked(&view, region), self.runner.clock.wall());
+        let hello = handshake(&region.routers, &view, linked).await;
+        let is_forgotten = linked.is_some() && hello.as_ref().is_err_and(says_forgotten);
+        region.progress.lock().is_forgotten_there = is_forgotten;
+        if is_forgotten {
+            return Err(format!(
+                "it has forgotten this region, and will never accept its writes again; move the \
+                 clients, save what only this region has with `atoll export`, and replace this \
+                 cluster with an empty one for `atoll region link`; or, to keep it without that \
+                 region, run `atoll region forget {}`",
+                region.name
+            ));
+        }
+        let hello = hello.map_err(explain)?;
         let call = (sent, self.runner.clock.wall());
         region.progress.lock().clock_skew_ms = hello.time_ms.map(|time| clock_skew_ms(call, time));
         let cluster_version = hello.cluster_version.min(view.cluster_version());
         let request = LinkRequest { cluster: hello.cluster, cluster_version };
-        let linked = self.linked(&view, region);
         if linked != Some(hello.cluster) {
             let mut known = view.links().chain(view.forgotten_links()).map(|link| link.cluster);
             // In all other cases the agent refuses the link, and says why.
@@ -135,7 +150,8 @@ impl Regions {
             access.routers = vec![url.clone()];
             routers.set(access)?;
             calls.spawn(async move {
-                let is_right = handshake(&routers, &view).await?.cluster == probe.cluster;
+                let hello = handshake(&routers, &view, None).await.map_err(explain)?;
+                let is_right = hello.cluster == probe.cluster;
                 is_right.then_some(()).ok_or(format!("{url} leads to another cluster"))
             });
         }
@@ -143,9 +159,24 @@ impl Regions {
     }
 }
 
-async fn handshake(routers: &Routers, view: &ClusterView) -> Result<Hello, String> {
-    let hello = routers.json(LINK_HELLO_PATH, None, &Greeting { from: view.cluster() }).await;
-    hello.map_err(|error| match error {
+/// Naming the `linked` cluster lets it say that it has forgotten this one, whose key it has erased.
+async fn handshake(
+    routers: &Routers,
+    view: &ClusterView,
+    linked: Option<ClusterId>,
+) -> Result<Hello, CallError> {
+    let caller = linked.map(|to| Caller { from: view.cluster(), to, mesh: mesh(view) });
+    routers.json(LINK_HELLO_PATH, caller, &Greeting { from: view.cluster() }).await
+}
+
+/// A router has no other reason for a `conflict` in a handshake. An error of a proxy has no known outcome.
+fn says_forgotten(error: &CallError) -> bool {
+    matches!(error, CallError::Refused(problem)
+        if problem.code() == ErrorCode::Conflict && problem.known_outcome() != Outcome::Unknown)
+}
+
+fn explain(error: CallError) -> String {
+    match error {
         CallError::Refused(problem) if problem.status() == StatusCode::UNAUTHORIZED => {
             "it refuses the key (unauthorized): the URL leads to another cluster, this region was \
              forgotten there, or the key was replaced; `atoll region link` issues a new one"
@@ -153,5 +184,5 @@ async fn handshake(routers: &Routers, view: &ClusterView) -> Result<Hello, Strin
         }
         CallError::Refused(problem) => format!("it refuses: {problem}"),
         other => other.to_string(),
-    })
+    }
 }

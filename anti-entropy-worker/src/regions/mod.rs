@@ -79,6 +79,7 @@ struct Progress {
     oldest: Option<WallMs>,
     waiting: u64,
     is_refusing: bool,
+    is_forgotten_there: bool,
     comparisons: compare::Comparisons,
     /// Why some records of the last page of fresh rows got no response.
     failure: Option<String>,
@@ -265,6 +266,7 @@ impl Regions {
                 cluster,
                 reachable: problem.is_none(),
                 problem,
+                forgotten_there: progress.is_forgotten_there,
                 lag_ms: lag.unwrap_or(0),
                 waiting: progress.waiting,
                 refusing: progress.is_refusing || progress.comparisons.remainder.refused > 0,
@@ -296,7 +298,7 @@ impl Regions {
             troubled.remove(&status.region);
         } else {
             let since = *troubled.entry(status.region.clone()).or_insert(now);
-            status.transient = now.since(since) < REGION_TROUBLE_MAX;
+            status.transient = !status.forgotten_there && now.since(since) < REGION_TROUBLE_MAX;
         }
     }
 

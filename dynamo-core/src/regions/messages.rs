@@ -46,7 +46,7 @@ pub const LINK_REAP_PATH: &str = "/v1/link/reap";
 /// `POST` of an [`OutboxRequest`] to a storage node; returns an [`OutboxPage`].
 pub const OUTBOX_PATH: &str = "/v1/outbox";
 
-/// The header with the [`Caller`], in every request of a link except the handshake.
+/// The header with the [`Caller`], in every request of a link. It is optional in the handshake.
 pub const CALLER_HEADER: &str = "x-atoll-link";
 
 /// The route of a region for a route of storage nodes.
@@ -219,6 +219,9 @@ pub struct RegionStatus {
     /// Why the link is down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+    /// True while the region refuses this one because it has forgotten it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub forgotten_there: bool,
     /// True while it may lack writes that no outbox has, until a comparison has ended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub syncing: bool,
@@ -399,6 +402,7 @@ impl RegionStatus {
             all.lag_ms = all.lag_ms.max(report.lag_ms);
             all.waiting = all.waiting.saturating_add(report.waiting);
             is_degraded |= report.is_degraded();
+            all.forgotten_there |= report.forgotten_there;
             all.syncing |= report.syncing;
             all.recovering |= report.recovering;
             all.refusing |= report.refusing;

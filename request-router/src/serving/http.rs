@@ -14,7 +14,7 @@ use super::{Reason, region};
 use crate::state::App;
 
 /// With the value `true`, a router that cannot serve refuses the request at once. With `region` it
-/// also does so while its region is behind. For `caught-up`, see [`require_caught_up`].
+/// also does so while its region is behind or forgotten. For `caught-up`, see [`require_caught_up`].
 pub(super) const REQUIRE_SERVING: HeaderName = HeaderName::from_static("x-atoll-require-serving");
 
 /// The reason of such a refusal.
@@ -59,6 +59,11 @@ fn require(app: &App, of_region: bool) -> Result<(), Problem> {
     if let Some(outage) = &app.serving.borrow().outage {
         let reason = HeaderValue::from_static(outage.reason.as_str());
         return Err(unavailable(outage.to_string()).header(NOT_SERVING, reason));
+    }
+    if of_region && region::is_forgotten(app) {
+        let detail = "forgotten: another region has forgotten this one; see `atoll region list`";
+        let reason = HeaderValue::from_static("forgotten");
+        return Err(unavailable(detail.to_owned()).header(NOT_SERVING, reason));
     }
     if of_region && region::is_behind(app) { Err(behind()) } else { Ok(()) }
 }

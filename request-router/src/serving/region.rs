@@ -4,6 +4,9 @@
 //! that is down does not make it so: that would send the clients of both regions away. Routers keep
 //! no state, so one that starts asks the other routers whether the region has served all along.
 //!
+//! A region is *forgotten* while another one refuses it for that reason. That one is alive, so
+//! clients have somewhere to go.
+//!
 //! `/servingz` ignores all this, as the writes of other regions may come through the same balancer.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use super::heartbeat::serves_region;
 use crate::limits::{
     CATCH_UP_INTERVAL, CATCH_UP_PATIENCE, CATCH_UP_TIMEOUT, CATCH_UP_VALIDITY_FACTOR,
-    CATCH_UP_VALIDITY_MAX, CATCH_UP_VALIDITY_MIN, FAN_OUT_PARALLEL_MAX,
+    CATCH_UP_VALIDITY_MAX, CATCH_UP_VALIDITY_MIN, FAN_OUT_PARALLEL_MAX, FORGOTTEN_CHECK_INTERVAL,
 };
 use crate::ring_view::RingView;
 use crate::state::App;
@@ -25,6 +28,7 @@ use crate::state::App;
 #[derive(Debug, Default)]
 pub(crate) struct RegionState {
     is_current: AtomicBool,
+    is_forgotten: AtomicBool,
     /// Notified when a client asks whether it may return.
     asked: Notify,
     /// Whether the other regions have sent everything; `None` if that was not checked just now.
@@ -38,6 +42,11 @@ fn has_links(app: &App) -> bool {
 /// True if the region has had an outage, and has not caught up since.
 pub(super) fn is_behind(app: &App) -> bool {
     !app.region.is_current.load(Ordering::Relaxed) && has_links(app)
+}
+
+/// True if another region has forgotten this one, so that writes here never reach it.
+pub(super) fn is_forgotten(app: &App) -> bool {
+    app.region.is_forgotten.load(Ordering::Relaxed) && has_links(app)
 }
 
 /// True if all links are up, and no other region has a backlog for this one.
@@ -56,12 +65,29 @@ pub(super) async fn has_all_writes(app: &App) -> bool {
 
 /// Runs until it is dropped.
 pub(crate) async fn run(app: App) {
+    tokio::join!(follow_outages(&app), follow_forgotten(&app));
+}
+
+async fn follow_forgotten(app: &App) {
+    loop {
+        let is_forgotten = match app.ring() {
+            Ok(ring) if has_links(app) => app.is_forgotten(&ring).await,
+            _ => Some(false),
+        };
+        if let Some(is_forgotten) = is_forgotten {
+            app.region.is_forgotten.store(is_forgotten, Ordering::Relaxed);
+        }
+        sleep(FORGOTTEN_CHECK_INTERVAL).await;
+    }
+}
+
+async fn follow_outages(app: &App) {
     let mut status = app.serving.subscribe();
     loop {
         status.wait_for(|status| status.outage.is_none()).await.ok();
         tokio::select! {
             _ = status.wait_for(|status| status.outage.is_some()) => {}
-            () = follow(&app) => {}
+            () = follow(app) => {}
         }
         app.region.is_current.store(false, Ordering::Relaxed);
         app.region.last_check.send_replace(None);

@@ -5,7 +5,11 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::TcpStream;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
+use dynamo_core::id::ClusterId;
+use dynamo_core::membership::links::Link;
+use dynamo_core::regions::messages::{CALLER_HEADER, Caller, LINK_HELLO_PATH};
 use dynamo_core::time::WallMs;
 use request_router::routes;
 use request_router::routes::Need;
@@ -230,6 +234,38 @@ fn every_route_has_its_entry_here() {
         assert!(needs.contains_key(route), "{route:?} has no entry");
     }
     assert_eq!(served.len(), needs.len(), "an entry has no route");
+}
+
+#[test]
+fn only_a_forgotten_region_learns_why_its_key_is_refused() {
+    let root = Who::new("root", &Scope::ALL, "*");
+    let (cluster, _dir) = guarded(vec![root.entry()]);
+    let (mut ring, gone, live) = (cluster.agent.snapshot(), ClusterId(20), ClusterId(21));
+    let link = |name: &str, cluster| Link {
+        name: name.to_owned(),
+        cluster,
+        forgotten: cluster == gone,
+        made_finalized: false,
+        reads_second_crdt: false,
+    };
+    ring.links = vec![link("ap", gone), link("us", live)];
+    ring.version.number += 1;
+    cluster.agent.publish(&ring);
+    let status = |path, from, to| {
+        let caller = Caller { from, to, mesh: 0 }.to_string();
+        ask(&cluster, "erased", "POST", path, &[(CALLER_HEADER, &caller)]).status
+    };
+    // The ring must arrive first: failed attempts are rate-limited.
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !ask(&cluster, &root.text, "GET", "/v1/ring", &[]).text().contains("forgotten") {
+        assert!(Instant::now() < deadline, "the router does not get the ring");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    assert_eq!(status(LINK_HELLO_PATH, gone, ring.cluster), 409);
+    assert_eq!(status(LINK_HELLO_PATH, gone, live), 401);
+    assert_eq!(status(LINK_HELLO_PATH, live, ring.cluster), 401);
+    assert_eq!(status(LINK_HELLO_PATH, ClusterId(22), ring.cluster), 401);
+    assert_eq!(status("/v1/batch", gone, ring.cluster), 401);
 }
 
 #[test]

@@ -17,6 +17,7 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::messages::replica::{decode_request, encode_response};
 use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, FrameError};
 use dynamo_core::wire::headers::BACKGROUND;
+use http::HeaderMap;
 use http::header::CONTENT_TYPE;
 use serde::de::DeserializeOwned;
 use service_kit::http::error::{ErrorCode, Problem};
@@ -162,12 +163,22 @@ pub async fn reap(State(app): State<App>, request: Request) -> Response {
 
 /// The nodes of this cluster, if the caller is a region that may use them.
 pub(super) fn admitted<'a>(call: &Call<'a>, is_removal: bool) -> Result<Nodes<'a>, Problem> {
-    let text = call.headers().get(CALLER_HEADER).and_then(|value| value.to_str().ok());
-    let caller: Caller =
-        text.unwrap_or_default().parse().map_err(|why| bad_header(CALLER_HEADER, why))?;
-    let ring = call.app.ring()?;
+    let (caller, ring) = (caller(call.headers())?, call.app.ring()?);
     far::admit(&ring.view, caller, is_removal).map_err(unwelcome)?;
     Ok(Nodes { app: call.app, ring: Arc::clone(&ring), caller: caller.from })
+}
+
+/// The refusal for a region that this cluster has forgotten, and whose key it has therefore erased.
+/// Only a caller that knows the random IDs of both clusters gets it.
+pub(crate) fn refusal_if_forgotten(app: &App, headers: &HeaderMap) -> Option<Problem> {
+    let (caller, ring) = (caller(headers).ok()?, app.ring().ok()?);
+    let refusal = far::admit(&ring.view, caller, false).err();
+    refusal.filter(|why| matches!(why, LinkRefusal::Forgotten(_))).map(unwelcome)
+}
+
+fn caller(headers: &HeaderMap) -> Result<Caller, Problem> {
+    let text = headers.get(CALLER_HEADER).and_then(|value| value.to_str().ok());
+    text.unwrap_or_default().parse().map_err(|why| bad_header(CALLER_HEADER, why))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "used as the function of map_err")]
