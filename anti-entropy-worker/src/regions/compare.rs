@@ -1,5 +1,5 @@
 //! Compares this host's replicas with a region, and sends what that lacks: regularly, and soon after
-//! anything that may have kept a write out of the outboxes.
+//! anything that may have kept a write out of the outboxes, such as the loss of a third region.
 
 use dynamo_core::id::ClusterId;
 use dynamo_core::limits::REGION_RETRY;
@@ -16,7 +16,14 @@ use crate::exchange::run::Runner;
 use crate::limits::REGION_COMPARE_RETRY_MAX;
 
 /// Changes whenever the result of a comparison no longer holds.
-type Premise = (Far, u64, u64);
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Premise {
+    far: Far,
+    disruption: u64,
+    requested: u64,
+    /// See [`Outages::losses`](dynamo_core::regions::outages::Outages::losses).
+    losses: u64,
+}
 
 /// The comparisons with one region.
 #[derive(Debug, Default, Clone)]
@@ -48,24 +55,29 @@ impl Regions {
     fn premise(&self, view: &ClusterView, region: &Region) -> Option<Premise> {
         let reach = self.runner.stores.caller().reach();
         let requested = region.progress.lock().comparisons.requested;
-        Some((region.far()?, disruption(view, |node| reach.reachable(node)), requested))
+        let (far, disruption) = (region.far()?, disruption(view, |node| reach.reachable(node)));
+        let losses = self.outages.lock().losses(view, far.cluster);
+        Some(Premise { far, disruption, requested, losses })
     }
 
     pub(super) async fn compare(&self, region: &Region) {
         let clock = &self.runner.clock;
-        let (mut last, mut due, mut retry) = (None, clock.mono(), REGION_RETRY);
-        let (mut backlog, mut refusals) = (BacklogWait::default(), None);
+        let (mut last, mut ended, mut pause) = (None, clock.mono(), REGION_RETRY);
+        let (mut backlog, mut refusals, mut retry) = (BacklogWait::default(), None, REGION_RETRY);
         loop {
             sleep(REGION_RETRY).await;
             let Some(view) = self.view.load_full() else { continue };
-            let Some(premise @ (far, ..)) = self.premise(&view, region) else {
+            let Some(premise @ Premise { far, .. }) = self.premise(&view, region) else {
                 // The region may come back without its data.
                 region.progress.lock().comparisons.requested += 1;
                 backlog = BacklogWait::default();
                 continue;
             };
             let present = Some((premise, occasion(&view, |_| true)));
-            if present == last && clock.mono() < due {
+            let idle = clock.mono().since(ended);
+            let is_due =
+                idle >= pause || self.outages.lock().is_comparison_due(&view, far.cluster, idle);
+            if present == last && !is_due {
                 continue;
             }
             let Ok(stores) = self.ask_stores().await else { continue };
@@ -91,8 +103,8 @@ impl Regions {
             retry = if present == last { 2 * retry } else { REGION_RETRY };
             retry = retry.min(REGION_COMPARE_RETRY_MAX);
             let is_equal = refusals == Some(0) && !self.is_syncing(region);
-            let pause = if is_equal { self.interval } else { self.interval.min(retry) };
-            (last, due) = (present, clock.deadline(pause));
+            pause = if is_equal { self.interval } else { self.interval.min(retry) };
+            (last, ended) = (present, clock.mono());
         }
     }
 

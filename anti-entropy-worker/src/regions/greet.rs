@@ -32,6 +32,10 @@ impl Regions {
             let was_unlike = !region.progress.lock().unlike.is_empty();
             let link = self.look_at(region).await;
             let (is_up, before) = (link.is_ok(), region.link.borrow().clone());
+            let linked = self.view.load().as_deref().and_then(|view| self.linked(view, region));
+            if let Some(cluster) = linked {
+                self.outages.lock().note_handshake(cluster, is_up, self.runner.clock.mono());
+            }
             if before != link {
                 match &link {
                     Ok(far) if before.is_ok_and(|of| Far { rules: far.rules, ..of } == *far) => {}

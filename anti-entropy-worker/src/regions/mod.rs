@@ -27,6 +27,7 @@ use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::linking::Access;
 use dynamo_core::regions::messages::{Hello, RegionStatus};
 use dynamo_core::regions::mismatched_links::MismatchedLinks;
+use dynamo_core::regions::outages::Outages;
 use dynamo_core::regions::outbox::Lane;
 use dynamo_core::ring::Partitions;
 use dynamo_core::time::{Mono, WallMs};
@@ -113,6 +114,7 @@ pub struct Regions {
     /// The membership agent of this host, and a client for it.
     agent: (String, PeerClient),
     interval: Duration,
+    outages: Mutex<Outages>,
     /// Tombstones that the reaper has left in each partition, as a region was unreachable.
     dead_kept: Mutex<BTreeMap<PartitionId, u64>>,
     /// True while this host's store refuses replicated buckets.
@@ -144,6 +146,7 @@ impl Regions {
             view,
             agent,
             interval: Duration::from_secs(config.region_interval_s),
+            outages: Mutex::default(),
             dead_kept: Mutex::default(),
             is_fenced: false.into(),
             troubled: Mutex::default(),

@@ -55,10 +55,11 @@ impl Regions {
                 {
                     inherited.insert(far.cluster);
                 }
-                if announced.get(&far.cluster) != Some(&process)
-                    && self.sync(far, true).await.is_ok()
+                // The region may have writes of a lost third one, and may not have noticed the loss.
+                let cause = (process, self.outages.lock().losses(&view, far.cluster));
+                if announced.get(&far.cluster) != Some(&cause) && self.sync(far, true).await.is_ok()
                 {
-                    announced.insert(far.cluster, process);
+                    announced.insert(far.cluster, cause);
                 }
             }
         }

@@ -50,6 +50,18 @@ pub const REGION_LAG_MS_MAX: u64 = 2_000;
 /// restart.
 pub const REGION_TROUBLE_MAX: Duration = Duration::from_secs(10);
 
+/// Pause between comparisons with a region while a third is unreachable. So the survivors converge
+/// within a minute of its loss. Regions that are in sync exchange only the roots of their trees.
+pub const REGION_OUTAGE_COMPARE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Outages of a link in a row that each restart the comparisons with the other regions. Further ones
+/// wait for the pause above: a link that flaps would otherwise keep every sync from completing.
+pub const REGION_FLAPS_MAX: u32 = 3;
+
+/// Time without a failed handshake after which a link no longer counts as flapping. With it, flaps
+/// cause about as many comparisons as a link that stays down.
+pub const REGION_STABLE_AFTER: Duration = Duration::from_secs(60);
+
 /// A comparison waits for a backlog, unless that has not shrunk for this long.
 pub const BACKLOG_STALL_MAX: Duration = OUTBOX_PAGE_TIME.saturating_mul(3);
 

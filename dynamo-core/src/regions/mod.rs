@@ -13,6 +13,7 @@
 //! | [`outbox`] | the keys that wait to be sent |
 //! | [`sending`] | which of them travel, and at what pace |
 //! | [`compare`] | what a node compares with another region, and when |
+//! | [`outages`] | the comparisons that follow the loss of a third region |
 //! | [`far`] | a whole cluster that answers as one node |
 //! | [`recovery`] | the return of a region from snapshots |
 //! | [`messages`], [`sync`] | between regions, and for operators |
@@ -28,6 +29,7 @@ pub mod linking;
 pub mod messages;
 pub mod mismatch;
 pub mod mismatched_links;
+pub mod outages;
 pub mod outbox;
 pub mod recovery;
 pub mod sending;

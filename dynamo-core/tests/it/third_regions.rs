@@ -2,12 +2,17 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
+use std::time::Duration;
+
 use dynamo_core::id::ClusterId;
+use dynamo_core::limits::{REGION_FLAPS_MAX, REGION_OUTAGE_COMPARE_INTERVAL, REGION_STABLE_AFTER};
 use dynamo_core::membership::cluster_view::{ClusterView, RingSnapshot};
 use dynamo_core::membership::links::Link;
 use dynamo_core::regions::far;
 use dynamo_core::regions::messages::{Hello, RegionStatus};
 use dynamo_core::regions::mismatched_links::MismatchedLinks;
+use dynamo_core::regions::outages::Outages;
+use dynamo_core::time::Mono;
 
 use crate::merkle::golden::check;
 use crate::regions::line;
@@ -79,4 +84,58 @@ fn region_links_v1() {
     let hello = far::hello(&view(US, &[forgotten("ap", AP), linked("sa", ClusterId(4))]), EU);
     let status = RegionStatus { forgotten_there: true, ..status(&[linked("ap", AP)], &hello) };
     check("region_links_v1.txt", &[line("hello", &hello), line("status", &status)].concat());
+}
+
+fn at(second: usize) -> Mono {
+    Mono::default().plus(Duration::from_secs(second as u64))
+}
+
+/// The outages after one handshake with `AP` per second: `+` succeeds, and `-` fails.
+fn outages(handshakes: &str) -> Outages {
+    let mut outages = Outages::default();
+    for (second, result) in handshakes.chars().enumerate() {
+        outages.note_handshake(AP, result == '+', at(second));
+    }
+    outages
+}
+
+#[test]
+fn an_outage_invalidates_other_comparisons_a_bounded_number_of_times() {
+    let view = view(EU, &[linked("ap", AP)]);
+    let check = |handshakes: &str, losses: u32| {
+        let outages = outages(handshakes);
+        assert_eq!(outages.losses(&view, US), u64::from(losses), "{handshakes}");
+        assert_eq!(outages.losses(&view, AP), 0, "{handshakes}");
+    };
+    let (flaps, stable) = ("+-".repeat(100), "+".repeat(REGION_STABLE_AFTER.as_secs() as usize));
+    check("+++", 0);
+    check("--+", 0);
+    check("+-", 1);
+    check(&format!("+{}+", "-".repeat(200)), 1);
+    check("+-+-", 2);
+    check(&flaps, REGION_FLAPS_MAX);
+    check(&format!("{flaps}{stable}-"), REGION_FLAPS_MAX + 1);
+}
+
+#[test]
+fn forgetting_a_region_invalidates_other_comparisons() {
+    for outages in ["+", "+-"].map(outages) {
+        let losses = |third| outages.losses(&view(EU, &[third]), US);
+        assert!(losses(forgotten("ap", AP)) > losses(linked("ap", AP)));
+    }
+}
+
+#[test]
+fn comparisons_repeat_only_while_a_third_region_is_down() {
+    let (pause, ap) = (REGION_OUTAGE_COMPARE_INTERVAL, || linked("ap", AP));
+    let is_due = |handshakes: &str, third, with, idle| {
+        outages(handshakes).is_comparison_due(&view(EU, &[third]), with, idle)
+    };
+    assert!(is_due("-", ap(), US, pause));
+    assert!(is_due(&"+-".repeat(100), ap(), US, pause));
+    assert!(!is_due("-", ap(), US, pause / 2));
+    assert!(!is_due("", ap(), US, pause));
+    assert!(!is_due("-+", ap(), US, pause));
+    assert!(!is_due("-", ap(), AP, pause));
+    assert!(!is_due("-", forgotten("ap", AP), US, pause));
 }

@@ -6,6 +6,7 @@
 //!
 //! After the last fault the run must end like this: all replicas in all regions are equal, counters
 //! are exact, no write is lost, nothing deleted is back, the dead are gone, and nothing moves.
+//! Then one of three regions is lost, and the survivors must share the writes that reached either.
 
 mod clients;
 pub(crate) mod cluster;
@@ -31,6 +32,9 @@ const NODES: usize = 4;
 /// Time for which deleted and expired records stay.
 const GRACE: Duration = Duration::from_secs(120);
 
+/// Longer than any run.
+const FOREVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+
 /// Events with clients and faults.
 const BUSY_EVENTS: usize = 4_000;
 
@@ -47,6 +51,8 @@ pub enum RegionMutant {
     RowRemovedAfterWrite,
     /// No comparison follows the loss of a disk.
     LostDiskUnnoticed,
+    /// No comparison follows the loss of a third region.
+    LostRegionUnnoticed,
 }
 
 /// Behaviours that every batch of runs must reach.
@@ -74,6 +80,9 @@ pub fn run(seed: u64, mutant: Option<RegionMutant>) -> Result<BTreeSet<&'static 
     }
     run.end_with_long_cut();
     run.settle()?;
+    if count == 3 {
+        run.lose_region()?;
+    }
     Ok(run.world.covered)
 }
 
@@ -149,6 +158,19 @@ impl Run {
         }
         self.world.check_at_rest(Duration::ZERO)?;
         self.check_values()
+    }
+
+    /// The last writes of region 0 reach only region 2. No regular comparison follows.
+    fn lose_region(&mut self) -> Result<(), String> {
+        self.world.cut(0, 1, FOREVER);
+        // The comparisons that this cut starts at once must not carry the writes.
+        self.rest();
+        (0..20).for_each(|_| self.ledger.client_writes(&mut self.world, 0));
+        self.world.compares = false;
+        self.until(|run| run.ledger.check(&run.world.regions[2], run.world.now))?;
+        self.world.cut(0, 2, FOREVER);
+        self.world.compares = true;
+        self.until(Self::check_values).map_err(|broken| format!("after a lost region: {broken}"))
     }
 
     fn rest(&mut self) {

@@ -41,10 +41,12 @@ enum Task {
         to: usize,
         page: Page,
     },
-    /// `done` is the occasion for which both of its plans have ended in agreement.
+    /// `done` is the occasion for which both of its plans have ended in agreement. `busy_at` is the
+    /// time of the last step of a comparison.
     Compare {
         with: usize,
         done: Option<u64>,
+        busy_at: WallMs,
         running: Option<Box<Comparison>>,
     },
     Reap(Option<Round>),
@@ -75,7 +77,8 @@ impl Worker {
         let of_node = |region: usize, node| {
             let others = (0..regions).filter(move |other| *other != region);
             let for_others = others.flat_map(|other| {
-                let compare = Task::Compare { with: other, done: None, running: None };
+                let compare =
+                    Task::Compare { with: other, done: None, busy_at: WallMs(0), running: None };
                 [Task::Send { to: other, page: Page::None }, compare]
             });
             let tasks = for_others.chain([Task::Reap(None)]);
@@ -159,9 +162,12 @@ impl World {
         let at = (worker.region, worker.node);
         self.workers[index].task = match std::mem::replace(&mut worker.task, Task::Reap(None)) {
             Task::Send { to, page } => Task::Send { to, page: self.send(at, to, page) },
-            Task::Compare { with, mut done, running } => {
+            Task::Compare { with, done, busy_at, running } => {
+                let is_due = self.handshake(at, with, self.now.since(busy_at));
+                let mut done = done.filter(|_| !is_due);
                 let running = self.compare(at, with, &mut done, running);
-                Task::Compare { with, done, running }
+                let busy_at = if running.is_some() { self.now } else { busy_at };
+                Task::Compare { with, done, busy_at, running }
             }
             Task::Reap(Some(round)) => Task::Reap(self.reap(at, round)),
             Task::Reap(None) => {
@@ -217,6 +223,15 @@ impl World {
         }
     }
 
+    /// Notes whether the link is up. True if the outage of a third region calls for a comparison.
+    fn handshake(&mut self, at: (usize, usize), with: usize, idle: Duration) -> bool {
+        let is_up = !self.is_cut(at.0, with) || self.is(RegionMutant::LostRegionUnnoticed);
+        let (view, cluster) = (&self.regions[at.0].view, self.regions[with].view.cluster());
+        let outages = self.outages.entry(at).or_default();
+        outages.note_handshake(cluster, is_up, mono(self.now));
+        outages.is_comparison_due(view, cluster, idle)
+    }
+
     /// Runs a whole comparison. True if it ends in agreement.
     pub(super) fn compare_now(&mut self, at: (usize, usize), with: usize) -> bool {
         let mut done = None;
@@ -245,7 +260,9 @@ impl World {
             return None;
         }
         let Some(mut running) = running else {
-            let present = occasion(&view, |_| true);
+            let cluster = self.regions[with].view.cluster();
+            let losses = self.outages.get(&at).map_or(0, |of| of.losses(&view, cluster));
+            let present = occasion(&view, |_| true).wrapping_add(losses);
             return if *done == Some(present) { None } else { begin(present, 0) };
         };
         // The effects of one turn are performed together.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::key::ObjectKey;
+use dynamo_core::regions::outages::Outages;
 use dynamo_core::time::WallMs;
 
 use super::RegionMutant;
@@ -23,6 +24,8 @@ pub(crate) struct World {
     pub(super) workers: Vec<Worker>,
     /// The links that are cut, with the time at which they heal.
     cuts: BTreeMap<[usize; 2], WallMs>,
+    /// What the handshakes of each host have shown, by its region and its index there.
+    pub(super) outages: BTreeMap<(usize, usize), Outages>,
     /// True if workers compare their nodes with the other regions.
     pub(super) compares: bool,
     /// Records that have been sent from one region to another.
@@ -43,6 +46,7 @@ impl World {
             regions: (0..count).map(|index| Region::new((index, count), hosts, START)).collect(),
             workers: Worker::all(count, hosts),
             cuts: BTreeMap::new(),
+            outages: BTreeMap::new(),
             compares: true,
             moved: 0,
             truncated: BTreeSet::new(),

@@ -24,8 +24,11 @@ fn regions_end_equal_and_right() {
 
 #[test]
 fn bugs_of_regions_are_noticed() {
-    use RegionMutant::{LostDiskUnnoticed, ReapWithoutAsking, RowRemovedAfterWrite};
-    for mutant in [ReapWithoutAsking, RowRemovedAfterWrite, LostDiskUnnoticed] {
+    use RegionMutant::{
+        LostDiskUnnoticed, LostRegionUnnoticed, ReapWithoutAsking, RowRemovedAfterWrite,
+    };
+    for mutant in [ReapWithoutAsking, RowRemovedAfterWrite, LostDiskUnnoticed, LostRegionUnnoticed]
+    {
         let noticed =
             (0..SEEDS / ONE_OF).find_map(|seed| Some((seed, run(seed, Some(mutant)).err()?)));
         let (seed, broken) = noticed.unwrap_or_else(|| panic!("{mutant:?} was not noticed"));
