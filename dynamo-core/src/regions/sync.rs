@@ -1,13 +1,15 @@
 //! The messages that start comparisons and report on them, and the messages of
 //! [recovery](super::recovery).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::recovery::{Gap, Horizon, Recovery, horizon};
 use crate::by_bucket::BucketSet;
 use crate::id::ClusterId;
+use crate::time::Mono;
 
 /// `POST` of a [`SyncRequest`] to a router of another region. The response is a [`SyncState`].
 pub const LINK_SYNC_PATH: &str = "/v1/link/sync";
@@ -101,6 +103,59 @@ impl SyncState {
 pub fn may_close_partly(gap: &Gap, others: &[SyncState]) -> bool {
     others.len() == 1
         || others.iter().all(|other| gap.has_missed(other.horizon) && !other.is_fenced)
+}
+
+/// The wait of a region for the writes that it has missed during an outage.
+///
+/// Invariant: a region that responds is always waited for. It may have the writes of one that is lost.
+#[derive(Debug)]
+pub struct CatchUp {
+    /// How long to wait for a region that does not respond.
+    timeout: Duration,
+    /// The regions that have started a comparison.
+    started: BTreeSet<ClusterId>,
+    /// When all regions last responded.
+    last_contact: Mono,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CatchUpProgress {
+    Waiting,
+    Done,
+    /// Some region stays unreachable, and the others have sent everything.
+    TimedOut,
+}
+
+impl CatchUp {
+    pub fn new(timeout: Duration, now: Mono) -> Self {
+        Self { timeout, started: BTreeSet::new(), last_contact: now }
+    }
+
+    /// The next request about `region`. Starting a comparison again would discard the running one.
+    pub fn request(&self, region: ClusterId) -> SyncRequest {
+        SyncRequest { region: Some(region), start: !self.started.contains(&region) }
+    }
+
+    /// Takes the response about each linked region; `None` for one that is unreachable.
+    pub fn on_responses(
+        &mut self,
+        responses: &[(ClusterId, Option<SyncState>)],
+        now: Mono,
+    ) -> CatchUpProgress {
+        let reachable = || responses.iter().filter_map(|(id, state)| Some((*id, state.as_ref()?)));
+        self.started.extend(reachable().map(|(region, _)| region));
+        if reachable().count() == responses.len() {
+            self.last_contact = now;
+            if reachable().all(|(_, state)| state.is_caught_up()) {
+                return CatchUpProgress::Done;
+            }
+        } else if now.since(self.last_contact) >= self.timeout
+            && reachable().all(|(_, state)| state.is_sent)
+        {
+            return CatchUpProgress::TimedOut;
+        }
+        CatchUpProgress::Waiting
+    }
 }
 
 /// The response of `/v1/regions/{name}/sync`.

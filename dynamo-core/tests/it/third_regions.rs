@@ -12,6 +12,7 @@ use dynamo_core::regions::far;
 use dynamo_core::regions::messages::{Hello, RegionStatus};
 use dynamo_core::regions::mismatched_links::MismatchedLinks;
 use dynamo_core::regions::outages::Outages;
+use dynamo_core::regions::sync::{CatchUp, CatchUpProgress, SyncState};
 use dynamo_core::time::Mono;
 
 use crate::merkle::golden::check;
@@ -138,4 +139,34 @@ fn comparisons_repeat_only_while_a_third_region_is_down() {
     assert!(!is_due("-+", ap(), US, pause));
     assert!(!is_due("-", ap(), AP, pause));
     assert!(!is_due("-", forgotten("ap", AP), US, pause));
+}
+
+#[test]
+fn catch_up_waits_for_a_survivor_beyond_the_timeout() {
+    use CatchUpProgress::{Done, TimedOut, Waiting};
+    // Each round has its second, and whether `US` and `AP` have sent everything, if they respond.
+    let check = |rounds: &[(usize, Option<bool>, Option<bool>)], last| {
+        let (mut catch_up, mut progress) = (CatchUp::new(Duration::from_secs(60), at(0)), Waiting);
+        let state =
+            |sent: Option<_>| sent.map(|is_sent| SyncState { is_sent, ..Default::default() });
+        for (second, us, ap) in rounds {
+            assert_eq!(progress, Waiting, "{rounds:?}");
+            progress = catch_up.on_responses(&[(US, state(*us)), (AP, state(*ap))], at(*second));
+        }
+        assert_eq!(progress, last, "{rounds:?}");
+    };
+    let (sent, sending) = (Some(true), Some(false));
+    check(&[(1, sent, sending), (99, sent, sending), (100, sent, sent)], Done);
+    check(&[(59, sent, None), (60, sent, None)], TimedOut);
+    check(&[(59, None, None), (60, None, None)], TimedOut);
+    check(&[(99, sending, None), (100, sent, None)], TimedOut);
+    check(&[(50, sent, sending), (100, sent, None)], Waiting);
+}
+
+#[test]
+fn catch_up_starts_one_comparison_per_region() {
+    let mut catch_up = CatchUp::new(Duration::from_secs(60), at(0));
+    assert!(catch_up.request(US).start);
+    catch_up.on_responses(&[(US, Some(SyncState::default())), (AP, None)], at(1));
+    assert_eq!([US, AP].map(|region| catch_up.request(region).start), [false, true]);
 }

@@ -12,7 +12,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use dynamo_core::regions::recovery::Gap;
-use dynamo_core::regions::sync::SyncRequest;
+use dynamo_core::regions::sync::{CatchUp, CatchUpProgress, SyncRequest};
+use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
@@ -96,24 +97,26 @@ async fn follow_outages(app: &App) {
 
 /// Waits until the region has caught up. Then it checks again whenever clients ask.
 async fn follow(app: &App) {
-    let mut request = SyncRequest { region: None, start: true };
-    let mut last_contact = app.clock.mono();
+    let mut catch_up = CatchUp::new(CATCH_UP_PATIENCE, app.clock.mono());
     while let Some(ring) = app.ring().ok().filter(|_| has_links(app)) {
         if has_current_router(app, &ring).await {
             break;
         }
-        match app.catch_up(&ring, request).await {
-            Some(state) if state.is_caught_up() => break,
-            Some(_) => (request.start, last_contact) = (false, app.clock.mono()),
-            None if app.clock.mono().since(last_contact) < CATCH_UP_PATIENCE => {}
-            None if app
-                .survey_regions(&ring, CATCH_UP_TIMEOUT)
-                .await
-                .gaps()
-                .any(Gap::fences_most) => {}
-            None => {
-                tracing::warn!("another region is unreachable; serving without its latest writes");
-                break;
+        let calls = ring.view.links().map(|link| {
+            let response = app.catch_up(&ring, catch_up.request(link.cluster));
+            async move { (link.cluster, response.await) }
+        });
+        let responses = join_all(calls).await;
+        match catch_up.on_responses(&responses, app.clock.mono()) {
+            CatchUpProgress::Waiting => {}
+            CatchUpProgress::Done => break,
+            CatchUpProgress::TimedOut => {
+                if !app.survey_regions(&ring, CATCH_UP_TIMEOUT).await.gaps().any(Gap::fences_most) {
+                    tracing::warn!(
+                        "another region is unreachable; serving without its latest writes"
+                    );
+                    break;
+                }
             }
         }
         sleep(CATCH_UP_INTERVAL).await;
