@@ -30,6 +30,7 @@ mod retries;
 mod rolling;
 mod scene;
 mod security;
+mod third_regions;
 mod tls;
 mod tour;
 mod tracing;

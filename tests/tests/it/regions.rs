@@ -321,7 +321,7 @@ fn one_command_links_two_clusters() {
 }
 
 /// The URL of a proxy before `url`. While `is_broken`, it closes connections that carry records.
-fn proxy(url: &str, is_broken: Arc<AtomicBool>) -> String {
+pub(super) fn proxy(url: &str, is_broken: Arc<AtomicBool>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let own = format!("http://{}", listener.local_addr().unwrap());
     let target = url.trim_start_matches("http://").to_owned();
