@@ -1,9 +1,11 @@
 """A host that runs but cannot do its job is named by `health`, `status`, `safe-to-stop` and its metric. Plans that do not fit are refused."""
 
 import concurrent.futures
+import shutil
 import signal
 import socket
 import subprocess
+import uuid
 
 import pytest
 
@@ -79,10 +81,14 @@ def test_watchdog_is_notified(binary, tmp_path):
 
 def test_plan_without_space(binary, tmp_path):
     """A leave that would fill the other disks is refused, and so is weight 0."""
-    disks = {(k, "storage-node"): mount_new(tmp_path / str(k), "size=400m") / "data" for k in range(1, 5)}
+    disks = {(k, "storage-node"): mount_new(tmp_path / str(k), "size=200m") / "data" for k in range(1, 5)}
     with Hosts(binary, 4, data_dirs=disks) as hosts:
-        hosts.load("large", 2500, bytes_each=60_000)
-        refused = eventually("the plan is refused", lambda: (done := command(hosts, "leave", "host-4", "--yes")).returncode and done)
+        while min(shutil.disk_usage(disk).free for disk in disks.values()) > 40 << 20:
+            fetch("PUT", f"{hosts.url(1)}/v1/kv/large/{uuid.uuid4()}?w=all&timeout_ms=20000", bytes(100_000), timeout=30)
+        hosts.atoll("stage", "leave", "host-4")
+        eventually("the plan is refused", lambda: "no_space" in hosts.atoll("plan", check=False))
+        hosts.atoll("stage", "clear")
+        refused = command(hosts, "leave", "host-4", "--yes")
         assert "would receive about" in refused.stderr and list(named(hosts, "host-4")) == ["member"], refused
         hosts.atoll("stage", "set", "host-4", "--weight", "0")
         assert "would receive about" in command(hosts, "commit").stderr

@@ -1,7 +1,8 @@
 //! `atoll transfers accept-loss`: lets partitions without a holder start over.
 //!
 //! A worker forgets an acceptance when it restarts or the ring changes, and may not have the newest
-//! ring yet. So the request is repeated until the ring shows a holder for every partition.
+//! ring yet. It also accepts nothing while it copies the partition's other buckets. So the request
+//! is repeated until the ring shows a holder for every partition.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -9,6 +10,8 @@ use std::time::{Duration, Instant};
 use atoll_client::{Client, TransferState};
 use dynamo_core::id::PartitionId;
 use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::operators::messages::operations::{LossAccepted, NodeReport};
+use dynamo_core::repair::messages::worker::TransfersDocument;
 use dynamo_core::ring::RingVersion;
 
 use super::obstacles::Obstacles;
@@ -18,23 +21,23 @@ use crate::output::{Done, Failure, Output};
 /// Pause between two polls.
 const POLL: Duration = Duration::from_millis(500);
 
-/// Time within which the partitions must have a holder. Nothing is copied for that.
+/// Time within which the next partition must have a holder.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Accepts the loss of `partitions`, or of all that have no holder if there are none.
 pub(super) async fn run(client: &Client, partitions: &[u32], output: Output) -> Done {
-    let mut lost: BTreeSet<PartitionId> = partitions.iter().copied().map(PartitionId).collect();
-    let mut first = lost.clone();
-    if partitions.is_empty() {
-        first = reported(client).await?;
-        lost = &first | &without_holder(&view(client).await?);
+    let known = &reported(client).await? | &without_holder(&view(client).await?);
+    let named: BTreeSet<PartitionId> = partitions.iter().copied().map(PartitionId).collect();
+    if let Some(PartitionId(other)) = named.difference(&known).next() {
+        let message = format!("no reachable node reports partition {other} as lost");
+        return Err(Failure::new(exit::CONFLICT, message));
     }
-    if first.is_empty() {
+    let lost = if named.is_empty() { known } else { named };
+    if lost.is_empty() {
         return Err(Failure::new(exit::FAILURE, "no partition is without a holder"));
     }
-    let mut accepted = client.cluster().accept_loss(&Vec::from_iter(first)).await?;
-    accepted.partitions = lost.iter().copied().collect();
-    until_held(client, lost, RingVersion::default(), output).await?;
+    let nodes = until_held(client, lost.clone(), RingVersion::default(), output).await?;
+    let accepted = LossAccepted { partitions: lost.into_iter().collect(), nodes };
     if output.is_json() {
         output.document(&accepted)?;
     } else {
@@ -44,29 +47,41 @@ pub(super) async fn run(client: &Client, partitions: &[u32], output: Output) -> 
     Ok(exit::OK)
 }
 
-/// Accepts the loss of `lost` until each has a holder under `ring` or a later one.
+/// Accepts the loss of `lost` until each has a holder under `ring` or a later one. Returns the last
+/// responses of the workers.
 pub(super) async fn until_held(
     client: &Client,
     mut lost: BTreeSet<PartitionId>,
     ring: RingVersion,
     output: Output,
-) -> Result<(), Failure> {
-    let (started, mut obstacles) = (Instant::now(), Obstacles::of_hosts(client, output));
+) -> Result<Vec<NodeReport<TransfersDocument>>, Failure> {
+    let (mut progressed, mut obstacles) = (Instant::now(), Obstacles::of_hosts(client, output));
+    let mut nodes = Vec::new();
     loop {
         if let Ok(view) = view(client).await
             && !view.is_behind(Some(ring), None)
+            && let Ok(reported) = reported(client).await
         {
-            lost = &lost & &without_holder(&view);
-            if lost.is_empty() {
-                return Ok(());
+            let left = &lost & &(&without_holder(&view) | &reported);
+            if left.is_empty() {
+                return Ok(nodes);
             }
-            let due = &lost & &reported(client).await.unwrap_or_default();
+            if left.len() < lost.len() {
+                progressed = Instant::now();
+            }
+            lost = left;
+            let due = Vec::from_iter(&lost & &reported);
+            // The state of a partition may have changed meanwhile. The next poll shows what is left.
             if !due.is_empty() {
-                // A partition may have got its holder meanwhile. The next poll shows what is left.
-                client.cluster().accept_loss(&Vec::from_iter(due)).await.ok();
+                match client.cluster().accept_loss(&due).await.map_err(Failure::from) {
+                    Ok(accepted) => nodes = accepted.nodes,
+                    Err(failure) if [exit::CONFLICT, exit::UNAVAILABLE].contains(&failure.exit) => {
+                    }
+                    Err(failure) => return Err(failure),
+                }
             }
         }
-        if started.elapsed() >= TIMEOUT {
+        if progressed.elapsed() >= TIMEOUT {
             let message = format!("{} lost partitions have not started again", lost.len());
             return Err(Obstacles::of_workers(client, output).timed_out(message).await);
         }

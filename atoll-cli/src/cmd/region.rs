@@ -8,6 +8,7 @@ use dynamo_core::limits::REGION_TROUBLE_MAX;
 use serde_json::json;
 
 use super::confirm::{can_ask, is_agreed};
+use super::obstacles::Obstacles;
 use crate::args::Global;
 use crate::exit;
 use crate::human::{rfc3339, time};
@@ -123,17 +124,14 @@ pub(super) async fn wait_for_sync(
     name: &str,
     output: Output,
 ) -> Result<(), Failure> {
-    if client.cluster().health().await.is_ok_and(|health| health.status == "unavailable") {
-        output.note(
-            "some partitions have no quorum, and the sync may wait for them; see `atoll health`",
-        );
-    }
+    let mut obstacles = Obstacles::of_region(client, output, name);
     let (cluster, bar) = (client.cluster(), output.progress(None, "{spinner} {msg} {elapsed}"));
     let (mut sent, mut received, mut partial) = (false, false, false);
     while !(sent && received) {
         let state = |is_done| if is_done { "done" } else { "running" };
         bar.set_message(format!("to {name}: {}, from {name}: {}", state(sent), state(received)));
         tokio::time::sleep(SYNC_POLL).await;
+        obstacles.report(&bar).await;
         let progress = patiently(|| cluster.sync_region(name, false)).await?;
         (sent, received) = (sent || progress.sent, received || progress.received);
         partial = progress.partial;
