@@ -60,7 +60,8 @@ fn a_plan_leaves_room_on_every_disk_that_receives_data() {
             assert_eq!(plan.forced().refusals, []);
         }
     }
-    let plan = plan_of(&mut at_rest(state(0), 4, &[]), &[leave(3)], &disks(1, 10));
+    let others = Disks::from([(node(1), disk(10))]);
+    let plan = plan_of(&mut at_rest(state(0), 4, &[]), &[leave(3)], &others);
     assert!(has(&plan.warnings, "space_unknown") && plan.refusals.is_empty());
 }
 
