@@ -5,6 +5,7 @@
 
 mod admin;
 mod answers;
+mod audit;
 #[path = "../bad_input/mod.rs"]
 mod bad_input;
 mod bad_requests;

@@ -43,14 +43,17 @@ const NOTICED_AT: &[(Mutant, u64)] = &[
     (Mutant::DeleteReadsTooFew, 13),
     (Mutant::FallbackConfirmsDelete, 17),
     (Mutant::FirstVersionRemembered, 47),
-    (Mutant::KeepsEpochOnRemoval, 188),
+    (Mutant::KeepsEpochOnRemoval, 155),
     (Mutant::LeaverDropsAll, 22),
     (Mutant::LossReportedOnce, 26),
     (Mutant::LostLastWriteAcknowledged, 125),
     (Mutant::NewDiskOldEpoch, 12),
     (Mutant::OwnClockOnly, 31),
     (Mutant::RaisedCountsAsHeld, 106),
-    (Mutant::ReadersAloneConfirm, 146),
+    (Mutant::ReadersAloneConfirm, 814),
+    (Mutant::RefusalForgetsFirstCopy, 16),
+    (Mutant::ReplacesUnconfirmed, 160),
+    (Mutant::TouchWithNewStamp, 15),
 ];
 
 /// Seeds of a kind that reach a rare behaviour, or once showed a bug.

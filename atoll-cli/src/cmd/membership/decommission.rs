@@ -109,7 +109,8 @@ async fn are_absent(hosts: &[String]) -> bool {
         if attempt > 0 {
             tokio::time::sleep(ABSENT_PAUSE).await;
         }
-        for host in hosts.iter().cloned() {
+        for host in hosts {
+            let host = host.clone();
             let answer =
                 tokio::task::spawn_blocking(move || dns_lookup::lookup_host(&host).map(drop));
             let Ok(Err(error)) = answer.await else { return false };
