@@ -20,7 +20,7 @@ use dynamo_core::repair::merkle::exchange::{ReadAnswer, RecordRead};
 use dynamo_core::repair::merkle::{Leaf, Prefix, led};
 use dynamo_core::repair::reap::{Candidate, NotNow, ReapEffect, ReapEvent, ReapRound};
 use dynamo_core::time::Mono;
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::record::Record;
 use parking_lot::Mutex;
 use service_kit::rng::{OsEntropy, jittered};
 use service_kit::shutdown::Shutdown;

@@ -79,7 +79,7 @@ pub use dynamo_core::regions::sync::SyncProgress;
 pub use dynamo_core::repair::messages::worker::{
     RepairRequest, RepairState, TransferState, TransferView,
 };
-pub use dynamo_core::versions::state::change::Kind;
+pub use dynamo_core::versions::crdt::change::Kind;
 pub use error::{Error, Outcome, Problem, ReplicaResult};
 pub use kv::batch::{Batch, BatchAnswer, BatchAnswers, BatchCall};
 pub use kv::bucket::Bucket;

@@ -60,7 +60,7 @@ pub(crate) struct Round<'a> {
     role: Role,
     timeout: Duration,
     /// True if there was an earlier round.
-    is_repeated: bool,
+    is_retry: bool,
     /// True if an earlier round may have applied the write.
     in_doubt: bool,
     /// True if the round bypasses the routers.
@@ -70,7 +70,7 @@ pub(crate) struct Round<'a> {
 impl Round<'_> {
     /// Sends `request` to any router of the region.
     pub(crate) async fn routed(&self, mut request: Request) -> Result<Answer, Error> {
-        if self.is_repeated && request.kind == Kind::NamedWrite {
+        if self.is_retry && request.kind == Kind::NamedWrite {
             let repeated = dynamo_core::wire::headers::REPEATED;
             request.headers.insert(repeated, HeaderValue::from_static("true"));
         }
@@ -90,7 +90,7 @@ impl Round<'_> {
     }
 
     fn may_be_direct(&self) -> bool {
-        !self.is_repeated
+        !self.is_retry
             && self.role == Role::First
             && (self.target != Target::Serving(Role::First)
                 || self.regions.first.endpoints.have_served_within(DIRECT_LEASE))
@@ -240,9 +240,9 @@ impl Regions {
         loop {
             let target = self.target();
             let next = if last == Some(Target::All) { Role::Fallback } else { Role::First };
-            let (role, is_repeated) = (target.region().unwrap_or(next), last.is_some());
+            let (role, is_retry) = (target.region().unwrap_or(next), last.is_some());
             let mut round =
-                Round { regions: self, target, role, timeout, is_repeated, in_doubt, is_direct };
+                Round { regions: self, target, role, timeout, is_retry, in_doubt, is_direct };
             round.is_direct = is_direct && round.may_be_direct();
             let error = match make(round).await {
                 Ok(done) => return Ok(done),

@@ -22,13 +22,13 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
 use dynamo_core::versions::messages::coordinate::{
-    ContentDto, Evidence, GetMessage, PutAnswer, PutMessage, VersionsView,
+    ContentDto, Evidence, GetMessage, PutMessage, PutResponse, VersionsView,
 };
 use dynamo_core::versions::messages::replica::{
     ReplicaOp, ReplicaResult, decode_request, encode_response,
 };
+use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 use dynamo_core::wire::frame::{decode_frame, encode_frame};
 
 /// The answers of a node, and the requests that it received.
@@ -100,7 +100,7 @@ async fn answer(
                 sibling_count: 1,
                 ..VersionsView::default()
             };
-            let answer = PutAnswer { versions, evidence, replayed: false };
+            let answer = PutResponse { versions, evidence, replayed: false };
             (StatusCode::OK, encode_frame(&answer, []).unwrap())
         }
         "/v1/coordinate/get" => {

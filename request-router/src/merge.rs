@@ -13,10 +13,10 @@ use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::survey::spread::Spread;
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::ring::ReplicaSets;
-use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::messages::replica::{
     PutsByKey, REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response, encode_request,
 };
+use dynamo_core::versions::record::Record;
 use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, FrameError};
 use dynamo_core::wire::headers::BACKGROUND;
 use http::header::CONTENT_TYPE;
@@ -298,7 +298,7 @@ mod tests {
     use dynamo_core::versions::clock::dot::Dot;
     use dynamo_core::versions::clock::dvv::Dvv;
     use dynamo_core::versions::clock::hlc::Hlc;
-    use dynamo_core::versions::clock::record::{Content, Sibling, Value};
+    use dynamo_core::versions::record::{Content, Sibling, Value};
 
     use super::*;
 

@@ -11,12 +11,12 @@ use crate::store::Key;
 use dynamo_core::id::{ActorId, PutId};
 use dynamo_core::limits::SIBLINGS_MAX;
 use dynamo_core::params::Reconciliation;
+use dynamo_core::versions::apply::put::Minted;
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::record::{Record, Sibling};
-use dynamo_core::versions::replica::Minted;
+use dynamo_core::versions::record::{Record, Sibling};
 
 #[derive(Debug)]
 struct Write {
@@ -200,7 +200,7 @@ impl Audit {
         for write in known {
             match (record.sibling(&write.dot), is_over(&write.dot)) {
                 (Some(_), Some(later))
-                    if self.twins(key, &write.dot).count() == 1 || was_shown(&write.dot) =>
+                    if self.duplicates(key, &write.dot).count() == 1 || was_shown(&write.dot) =>
                 {
                     return Err(format!(
                         "resurrected version: key {key} still has {}, superseded by {}",
@@ -208,7 +208,9 @@ impl Audit {
                     ));
                 }
                 (None, None)
-                    if !self.twins(key, &write.dot).any(|twin| is_over(&twin).is_some()) =>
+                    if !self
+                        .duplicates(key, &write.dot)
+                        .any(|duplicate| is_over(&duplicate).is_some()) =>
                 {
                     return Err(format!(
                         "vanished version: key {key} knows {}, lacks it, and nothing supersedes it",
@@ -222,7 +224,7 @@ impl Audit {
     }
 
     /// All dots of the put that `dot` names.
-    fn twins(&self, key: Key, dot: &Dot) -> impl Iterator<Item = Dot> + '_ {
+    fn duplicates(&self, key: Key, dot: &Dot) -> impl Iterator<Item = Dot> + '_ {
         let put = self.puts.get(&(key, *dot)).copied();
         put.into_iter().flat_map(move |put| self.dots_of(key, put))
     }

@@ -16,14 +16,14 @@ use dynamo_core::id::PutId;
 use dynamo_core::params::Reconciliation;
 use dynamo_core::requests::quorum::Outcome;
 use dynamo_core::time::WallMs;
+use dynamo_core::versions::apply::command::{Action, PutCommand};
+use dynamo_core::versions::apply::shed::KEPT_BYTES_MAX;
 use dynamo_core::versions::clock::context::CausalContext;
-use dynamo_core::versions::clock::digest::Etag;
 use dynamo_core::versions::clock::dvv::Dvv;
-use dynamo_core::versions::clock::expired::KEPT_BYTES_MAX;
-use dynamo_core::versions::clock::record::Content;
 use dynamo_core::versions::messages::coordinate::Condition;
-use dynamo_core::versions::repetition::WriteShape;
-use dynamo_core::versions::replica::PutCommand;
+use dynamo_core::versions::messages::coordinate::WriteShape;
+use dynamo_core::versions::record::Content;
+use dynamo_core::versions::record::digest::Etag;
 
 /// A client's knowledge of one key.
 #[derive(Debug, Clone, Default)]
@@ -136,9 +136,9 @@ impl World {
         let delete = choice == 20 || (!blind && choice >= 18);
         let body = (!delete).then(|| format!("{} by {client} in {key}", id.0));
         let value = if self.config.workload == Workload::Large { large } else { text };
-        command.content = body.as_deref().map_or(Content::Tombstone, value);
+        command.action = body.as_deref().map_or(Content::Tombstone, value).into();
         let expires = self.config.expiry && self.rng.chance(1, 4);
-        if let (true, Content::Value(value)) = (expires, &mut command.content) {
+        if let (true, Action::Put(value)) = (expires, &mut command.action) {
             let host = self.clients[client].router.host;
             let life = 500 + self.rng.below(4_000);
             value.expires_at = Some(WallMs(self.wall(host).0 + life));
@@ -155,7 +155,7 @@ impl World {
         let Some(command) = self.next_edit(host, key, value, session.context) else {
             return Task::Get;
         };
-        let body = text_of(&command.content).filter(|_| command.edit.is_none());
+        let body = command.action.content().as_ref().and_then(text_of);
         let entry = PutEntry { body, ..PutEntry::begun(client, key, self.now) };
         self.history.puts.insert(command.put_id, entry);
         Task::Put(command, None)

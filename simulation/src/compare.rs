@@ -15,7 +15,7 @@ use dynamo_core::repair::merkle::exchange::{
 };
 use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::repair::transfer::{MoveEvent, Ticket};
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::record::Record;
 
 /// A comparison under way.
 #[derive(Debug)]

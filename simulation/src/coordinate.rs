@@ -21,11 +21,13 @@ use dynamo_core::requests::quorum::{
 };
 use dynamo_core::requests::write::{ReadNeeds, WriteEvent};
 use dynamo_core::time::Mono;
-use dynamo_core::versions::actor::Actor;
-use dynamo_core::versions::client_view::{read_context, version_set_etag};
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::minting::{Epochs, apply_put};
-use dynamo_core::versions::replica::{Minted, PutCommand, PutRefusal};
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::minting::{Epochs, apply_put};
+use dynamo_core::versions::apply::put::{Minted, PutRefusal};
+use dynamo_core::versions::client_view::version_set_etag;
+use dynamo_core::versions::clock::actor::Actor;
+use dynamo_core::versions::crdt::visible::read_context;
+use dynamo_core::versions::record::Record;
 
 /// Gets.
 impl World {
@@ -329,7 +331,7 @@ impl World {
                     let record = minted.delta.clone();
                     let mut merge = self.merge_request(at, key, record, hint_for, durability);
                     if !self.config.is(Mutant::EmptyDeleteForgotten) {
-                        merge.puts = minted.told(run.command.put_id);
+                        merge.puts = minted.forwarded_ids(run.command.put_id);
                     }
                     self.call(at, node, Request::Merge(merge), Purpose::Put(id));
                 }

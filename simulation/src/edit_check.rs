@@ -11,8 +11,8 @@ use crate::known::{Findings, KnownIssue};
 use crate::store::Key;
 use dynamo_core::id::PutId;
 use dynamo_core::params::Reconciliation;
+use dynamo_core::versions::clock::generation::Generation;
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::generation::Generation;
 
 /// All keys from this one on are sessions.
 pub(super) const FIRST_SESSION: Key = 3;

@@ -15,7 +15,7 @@ use dynamo_core::membership::view::Membership;
 use dynamo_core::params::Durability;
 use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::time::Mono;
-use dynamo_core::versions::clock::digest::RecordDigest;
+use dynamo_core::versions::record::digest::RecordDigest;
 
 /// Virtual time within which everything must have settled after the last fault. It is the longest
 /// time that a recovered peer may be avoided, plus the longest pause of a hint. Runs take up to 17

@@ -13,8 +13,8 @@ use dynamo_core::id::NodeId;
 use dynamo_core::membership::member::MemberStatus;
 use dynamo_core::params::Durability;
 use dynamo_core::repair::handoff::{BatchEnd, HintWork, may_delete};
-use dynamo_core::versions::clock::digest::RecordDigest;
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::digest::RecordDigest;
 
 /// Hints of one delivery.
 const HINT_BATCH: usize = 4;

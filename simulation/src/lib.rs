@@ -3,7 +3,7 @@
 //! Every node drives the core exactly as a storage node does
 //! ([`GetOp`](dynamo_core::requests::quorum::GetOp),
 //! [`PutOp`](dynamo_core::requests::quorum::PutOp),
-//! [`coordinate_put`](dynamo_core::versions::replica::coordinate_put),
+//! [`coordinate_put`](dynamo_core::versions::apply::put::coordinate_put),
 //! [`FailureDetector`](dynamo_core::requests::failure_detector::FailureDetector),
 //! [`HintSchedule`](dynamo_core::repair::handoff::HintSchedule)). Only the driver is simulated:
 //!
@@ -224,7 +224,7 @@ pub const MUST_COVER: &[&str] = &[
     "siblings merged",
     "target killed between apply and acknowledgement",
     "time of a host set",
-    "twin taken out",
+    "duplicate taken out",
     "two active sets",
     "unreadable record",
     "weight set",

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynamo_core::params::Reconciliation;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::record::Record;
 
 /// A set of write events.
 pub type Events = BTreeSet<Dot>;
@@ -48,7 +48,7 @@ impl History {
         }
     }
 
-    /// Compares a record with the set of events that it ought to know. `twins` gives the other
+    /// Compares a record with the set of events that it ought to know. `duplicates` gives the other
     /// events of the put that made an event. The record may lack a sibling if another event of the
     /// same put is superseded.
     pub fn check(
@@ -56,12 +56,14 @@ impl History {
         record: &Record,
         known: &Events,
         reconciliation: Reconciliation,
-        twins: impl Fn(&Dot) -> Vec<Dot>,
+        duplicates: impl Fn(&Dot) -> Vec<Dot>,
     ) -> Result<(), String> {
         let dots: Events = record.siblings().map(|sibling| sibling.dot).collect();
         let expected = self.siblings(known, reconciliation);
         let is_over = |dot: &Dot| {
-            twins(dot).iter().any(|twin| known.contains(twin) && !expected.contains(twin))
+            duplicates(dot)
+                .iter()
+                .any(|duplicate| known.contains(duplicate) && !expected.contains(duplicate))
         };
         let differs = |dot: &&Dot| !(expected.contains(dot) && is_over(dot));
         if dots.symmetric_difference(&expected).any(|dot| differs(&dot)) {

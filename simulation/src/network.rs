@@ -14,16 +14,16 @@ use dynamo_core::membership::messages::gossip::GossipMessage;
 use dynamo_core::params::Durability;
 use dynamo_core::requests::listing::message::{NamesPage, NamesRequest};
 use dynamo_core::requests::quorum::{Outcome, ReplicaReply};
-use dynamo_core::requests::write::Attempt;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::Mono;
+use dynamo_core::versions::apply::command::Attempt;
+use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::clock::context::CausalContext;
-use dynamo_core::versions::clock::digest::{Etag, RecordDigest};
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::dedup_cache::AppliedPut;
+use dynamo_core::versions::idempotency::cache::AppliedPut;
 use dynamo_core::versions::messages::coordinate::Condition;
-use dynamo_core::versions::replica::PutCommand;
+use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::digest::{Etag, RecordDigest};
 
 /// A node by its index, or a client by the number of nodes plus its own index.
 pub(super) type Endpoint = usize;

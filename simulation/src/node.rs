@@ -20,13 +20,14 @@ use dynamo_core::requests::quorum::catch_up::CatchUpWait;
 use dynamo_core::requests::quorum::{CatchUp, GetOp, PutOp};
 use dynamo_core::requests::write::ReadNeeds;
 use dynamo_core::time::Mono;
-use dynamo_core::versions::actor::Actor;
-use dynamo_core::versions::clock::digest::RecordDigest;
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::lost_writes::LostWrites;
+use dynamo_core::versions::apply::put::Minted;
+use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::dedup_cache::DedupCache;
-use dynamo_core::versions::lost_writes::LostWrites;
-use dynamo_core::versions::replica::{Minted, PutCommand};
+use dynamo_core::versions::idempotency::cache::DedupCache;
+use dynamo_core::versions::record::digest::RecordDigest;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ProcessState {

@@ -18,8 +18,8 @@ use dynamo_core::repair::messages::reap::{
 use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::repair::reap::{Candidate, ReapEffect, ReapEvent, ReapRound, stray};
 use dynamo_core::ring::RingVersion;
-use dynamo_core::versions::clock::digest::RecordDigest;
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::digest::RecordDigest;
 
 /// A round under way.
 #[derive(Debug)]

@@ -9,16 +9,17 @@ use crate::store::Key;
 use crate::world::{Event, World};
 use dynamo_core::id::{KeyHash, NodeId, PutId};
 use dynamo_core::requests::quorum::{CatchUp, ReplicaReply};
-use dynamo_core::requests::write::{Question, WriteEvent};
+use dynamo_core::requests::write::{ReplicaQuery, WriteEvent};
 use dynamo_core::time::Mono;
-use dynamo_core::versions::clock::digest::RecordDigest;
-use dynamo_core::versions::clock::record::{Record, Sibling};
-use dynamo_core::versions::dedup_cache::{AppliedPut, DedupCache, fingerprint};
+use dynamo_core::versions::crdt::stored::fingerprint;
+use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache};
+use dynamo_core::versions::record::digest::RecordDigest;
+use dynamo_core::versions::record::{Record, Sibling};
 
 impl World {
     /// Asks the other replicas for their records of the key and their memory of a put.
-    pub(super) fn catch_up(&mut self, at: usize, write: u64, key: Key, question: Question) {
-        let Question { put, unless, wait, .. } = question;
+    pub(super) fn catch_up(&mut self, at: usize, write: u64, key: Key, question: ReplicaQuery) {
+        let ReplicaQuery { put, unless, wait, .. } = question;
         let (id, node) = (self.number(), &self.nodes[at]);
         let op = CatchUp::start(node.id, self.sets(at, key), |peer| node.view.may_answer(peer));
         let others: Vec<NodeId> = op.open().collect();

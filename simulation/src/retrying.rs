@@ -15,9 +15,9 @@ use crate::world::World;
 use dynamo_core::id::PutId;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::versions::clock::dot::Dot;
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::dedup_cache::AppliedPut;
-use dynamo_core::versions::repetition::is_applied;
+use dynamo_core::versions::idempotency::cache::AppliedPut;
+use dynamo_core::versions::idempotency::retry::is_applied;
+use dynamo_core::versions::record::Record;
 
 /// Behaviours that the runs of [`SimConfig::retrying`] must reach.
 pub const RETRYING_MUST_COVER: &[&str] = &[
@@ -60,7 +60,7 @@ impl SimConfig {
     }
 
     /// True if the client has sent an idempotency key with this write.
-    pub(super) fn is_named(&self, put: PutId) -> bool {
+    pub(super) fn has_idempotency_key(&self, put: PutId) -> bool {
         self.is_sent_again(put) || (self.edits() && put.0.is_multiple_of(4))
     }
 

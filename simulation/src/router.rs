@@ -23,14 +23,13 @@ use dynamo_core::requests::quorum::Outcome;
 use dynamo_core::requests::routing::{
     AttemptCause, AttemptEnd, Coordinators, Race, RaceEffect, RaceEvent, RaceFailure, RaceKind,
 };
-use dynamo_core::requests::write::Attempt;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::clock::record::Content;
+use dynamo_core::versions::apply::command::Attempt;
+use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::messages::coordinate::Condition;
+use dynamo_core::versions::messages::coordinate::WriteShape;
 use dynamo_core::versions::messages::operations::Deadlines;
-use dynamo_core::versions::repetition::WriteShape;
-use dynamo_core::versions::replica::PutCommand;
 
 /// Time after which the connection of an attempt without a response breaks.
 const ATTEMPT: Duration = Duration::from_millis(700);
@@ -111,11 +110,8 @@ impl Coordinators for Opinion {
 
 fn kind_of(task: &Task) -> RaceKind {
     let Task::Put(command, _) = task else { return RaceKind::Read };
-    let bytes = match &command.content {
-        Content::Value(value) => value.bytes.len(),
-        Content::Tombstone => 0,
-    };
-    if command.edit.is_some() { RaceKind::Edit(bytes) } else { RaceKind::Write(bytes) }
+    let bytes = command.action.length();
+    if command.action.is_edit() { RaceKind::Edit(bytes) } else { RaceKind::Write(bytes) }
 }
 
 impl World {
@@ -201,14 +197,14 @@ impl World {
     ) {
         for effect in effects {
             match effect {
-                RaceEffect::Ask { node, cause, is_repeated } => {
+                RaceEffect::Ask { node, cause, is_retry } => {
                     match (cause, &forward.task) {
                         (AttemptCause::Hedge, Task::Get) => self.covered("hedge of a read"),
                         (AttemptCause::Hedge, Task::Put(..)) => self.covered("hedge of a write"),
                         _ if forward.running.is_empty() => {}
                         _ => self.covered("late coordinator replaced"),
                     }
-                    self.ask(client, &mut forward, node, is_repeated);
+                    self.ask(client, &mut forward, node, is_retry);
                 }
                 RaceEffect::Overdue(_) => {}
                 RaceEffect::HedgeDenied => self.covered("hedge denied"),
@@ -251,14 +247,14 @@ impl World {
     }
 
     /// Sends the request to one coordinator.
-    fn ask(&mut self, client: usize, forward: &mut Forward, node: NodeId, is_repeated: bool) {
+    fn ask(&mut self, client: usize, forward: &mut Forward, node: NodeId, is_retry: bool) {
         let key = forward.key;
         let ask = match forward.task.clone() {
             Task::Get => ClientOp::Get { key },
             Task::Put(command, condition) => {
                 let attempt = Attempt {
                     sent: Some(forward.began),
-                    ..self.attempt_of(&command, condition.as_ref(), is_repeated)
+                    ..self.attempt_of(&command, condition.as_ref(), is_retry)
                 };
                 let ring = self.clients[client].router.version();
                 let timeout_ms = Deadlines::stated_ms(forward.deadline, self.now);
@@ -269,21 +265,21 @@ impl World {
         self.send_attempt(client, forward, Running { node, ask, is_resent: false });
     }
 
-    /// What the message of a write says about other attempts. Only a change or touch has `is_named`.
+    /// What the message of a write says about other attempts. Only a change or touch has `has_idempotency_key`.
     fn attempt_of(
         &self,
         command: &PutCommand,
         condition: Option<&Condition>,
-        is_repeated: bool,
+        is_retry: bool,
     ) -> Attempt {
-        let is_named =
-            self.config.is_named(command.put_id) && !self.config.is(Mutant::RetryAsksNobody);
-        if command.edit.is_some() {
-            return Attempt { is_repeated, is_named, sent: None };
+        let has_idempotency_key = self.config.has_idempotency_key(command.put_id)
+            && !self.config.is(Mutant::RetryAsksNobody);
+        if command.action.is_edit() {
+            return Attempt { is_retry, has_idempotency_key, sent: None };
         }
         let shape = WriteShape::of_command(command, condition.is_some());
         Attempt {
-            is_repeated: is_repeated || shape.is_sent_as_repeated(is_named),
+            is_retry: is_retry || shape.is_sent_as_repeated(has_idempotency_key),
             ..Attempt::default()
         }
     }

@@ -21,12 +21,12 @@ use dynamo_core::limits::TIMEOUT_MS_DEFAULT;
 use dynamo_core::membership::member::MemberStatus;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::requests::quorum::{Outcome, PutEvent, ReplicaReply};
-use dynamo_core::versions::clock::digest::RecordDigest;
+use dynamo_core::versions::apply::merge::{merge_in, reconciled};
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::record::{Content, Record, Sibling};
 use dynamo_core::versions::messages::operations::Deadlines;
-use dynamo_core::versions::replica::{merge_in, reconciled};
+use dynamo_core::versions::record::digest::RecordDigest;
+use dynamo_core::versions::record::{Content, Record, Sibling};
 
 /// Longest time that a buffered write stays in memory.
 const BUFFER_AGE_MAX: Duration = Duration::from_millis(50);
@@ -277,7 +277,7 @@ impl World {
         if merged_fewer {
             self.covered(match rule {
                 Reconciliation::Lww => "last write chosen",
-                Reconciliation::Siblings => "twin taken out",
+                Reconciliation::Siblings => "duplicate taken out",
             });
         }
         self.demand(self.audit.record(key, &record));

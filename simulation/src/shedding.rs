@@ -10,8 +10,9 @@ use crate::store::Key;
 use crate::world::World;
 use dynamo_core::params::Durability;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::clock::expired::{ExpiredMark, next_shed, shed, shed_horizon};
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::apply::shed::{next_shed, shed, shed_horizon};
+use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::expired::ExpiredMark;
 
 /// The lead of the wrong clock: longer than any value of a run lives.
 const AHEAD: Duration = Duration::from_secs(3_600);

@@ -6,7 +6,7 @@ use crate::store::Key;
 use crate::world::World;
 use dynamo_core::limits::RECORD_BYTES_MAX;
 use dynamo_core::params::Reconciliation;
-use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
+use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 
 /// Bytes of each value in [`Workload::Large`]: four fill a record.
 const LARGE_BYTES: usize = RECORD_BYTES_MAX / 4;

@@ -8,8 +8,8 @@ use dynamo_core::by_bucket::ByBucket;
 use dynamo_core::class::Class;
 use dynamo_core::id::NodeId;
 use dynamo_core::repair::merkle::Tree;
-use dynamo_core::versions::clock::digest::RecordDigest;
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::digest::RecordDigest;
 
 /// An object, by its number in the run.
 pub(super) type Key = usize;

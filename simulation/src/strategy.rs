@@ -16,7 +16,7 @@ use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::{Dvv, Run};
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
+use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 
 /// The cases of a random test: `plain` ones, times `CASES_FACTOR` if that is set.
 ///

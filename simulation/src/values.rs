@@ -4,13 +4,13 @@ use bytes::Bytes;
 
 use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::limits::VALUE_BYTES_MAX;
-use dynamo_core::params::Reconciliation;
-use dynamo_core::requests::write::{Action, ChangeAction};
 use dynamo_core::time::WallMs;
+use dynamo_core::versions::apply::command::Action;
+use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::clock::context::CausalContext;
-use dynamo_core::versions::clock::record::{Content, Record, Value};
-use dynamo_core::versions::replica::PutCommand;
-use dynamo_core::versions::state::change::Change;
+use dynamo_core::versions::crdt::action::ChangeAction;
+use dynamo_core::versions::crdt::change::Change;
+use dynamo_core::versions::record::{Content, Record, Value};
 
 /// The `number`-th node of a test.
 #[must_use]
@@ -39,16 +39,7 @@ pub fn text_of(content: &Content) -> Option<String> {
 /// The `id`-th put of a test: it writes its own number, in a bucket that keeps siblings.
 #[must_use]
 pub fn put(id: u128, context: Option<CausalContext>) -> PutCommand {
-    PutCommand {
-        put_id: PutId(id),
-        context,
-        content: text(&id.to_string()),
-        reconciliation: Reconciliation::Siblings,
-        after: None,
-        edit: None,
-        format: Default::default(),
-        deletes: Default::default(),
-    }
+    PutCommand { context, ..PutCommand::new(PutId(id), text(&id.to_string())) }
 }
 
 /// The change that a client has sent as `json`.
@@ -58,6 +49,7 @@ pub(crate) fn change_action(json: &str, expires_at: Option<WallMs>) -> Action {
         json: Bytes::copy_from_slice(json.as_bytes()),
         expires_at,
         bytes_max: VALUE_BYTES_MAX,
+        is_initial: false,
         converts: false,
     }))
 }

@@ -16,11 +16,11 @@ use crate::world::{Event, World, index_of};
 use crate::writing::{Terms, write_of};
 use dynamo_core::entropy::Entropy;
 use dynamo_core::limits::TIMEOUT_MS_DEFAULT;
-use dynamo_core::requests::write::Attempt;
 use dynamo_core::time::Mono;
+use dynamo_core::versions::apply::command::Attempt;
 use dynamo_core::versions::client_view::news::{KnownVersions, NextStep, next_step};
 use dynamo_core::versions::clock::context::CausalContext;
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::record::Record;
 
 /// Time of one poll. Changes must arrive much sooner.
 const POLL: Duration = Duration::from_secs(20);

@@ -18,9 +18,9 @@ use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::repair::transfer::{Inventory, Ticket as MoveTicket};
 use dynamo_core::ring::RingVersion;
-use dynamo_core::versions::clock::digest::RecordDigest;
-use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::messages::replica::RecentPuts;
+use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::digest::RecordDigest;
 
 /// Keys in one page of keys; small, so that there are several.
 const KEYS_PAGE: usize = 2;
@@ -93,7 +93,7 @@ impl Node {
     }
 
     /// True if the partition of `key` is being given up.
-    pub(super) fn gives_up(&self, key: Key) -> bool {
+    pub(super) fn is_dropping_partition(&self, key: Key) -> bool {
         let inventory = self.inventory.as_ref();
         let leftover = inventory.is_some_and(|inventory| inventory.is_leftover(partition_of(key)));
         leftover && !self.accepts(key)

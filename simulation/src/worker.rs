@@ -23,8 +23,8 @@ use dynamo_core::repair::merkle::partners::partners;
 use dynamo_core::repair::reap::must_end_epoch;
 use dynamo_core::repair::transfer::{MoveEffect, MoveEvent, Progress, Ticket, TransferScheduler};
 use dynamo_core::time::Mono;
-use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::messages::replica::PutsByKey;
+use dynamo_core::versions::record::Record;
 
 /// Time between two rounds of comparisons once everything has healed.
 const ROUND_HEALED: Duration = Duration::from_secs(3);

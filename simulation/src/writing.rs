@@ -10,17 +10,17 @@ use crate::world::World;
 use dynamo_core::id::PutId;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::requests::write::{
-    Action, Attempt, CatchUpCause, ChangeAction, Now, OwnReplica, Write, WriteEffect, WriteEvent,
-    WriteFailure, WriteOp, WritePlan, Written, quorums_overlap,
+    CatchUpCause, Now, OwnReplica, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp,
+    WritePlan, Written, quorums_overlap,
 };
 use dynamo_core::time::Mono;
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::command::{Action, Attempt};
 use dynamo_core::versions::client_view::{version_set_etag, write_context};
-use dynamo_core::versions::clock::record::{Content, Record};
-use dynamo_core::versions::dedup_cache::DedupCache;
-use dynamo_core::versions::edit::Edit;
+use dynamo_core::versions::crdt::Format;
+use dynamo_core::versions::idempotency::cache::DedupCache;
 use dynamo_core::versions::messages::coordinate::Condition;
-use dynamo_core::versions::replica::PutCommand;
-use dynamo_core::versions::state::Format;
+use dynamo_core::versions::record::Record;
 
 /// The request that a write belongs to.
 #[derive(Debug, Clone, Copy)]
@@ -51,25 +51,9 @@ pub(super) fn write_of(
     condition: Option<Condition>,
     attempt: Attempt,
 ) -> Write {
-    let action = match (command.content, command.edit) {
-        (Content::Tombstone, _) => Action::Delete,
-        (Content::Value(value), None) => Action::Put(value),
-        (Content::Value(value), Some(Edit::Touch)) => {
-            Action::Touch { expires_at: value.expires_at }
-        }
-        (Content::Value(value), Some(Edit::Change(edit))) => {
-            Action::Change(Box::new(ChangeAction {
-                change: edit.change,
-                json: value.bytes,
-                expires_at: value.expires_at,
-                bytes_max: edit.bytes_max,
-                converts: edit.converts,
-            }))
-        }
-    };
     Write {
         id: command.put_id,
-        action,
+        action: command.action,
         context: command.context,
         condition,
         attempt,
@@ -84,8 +68,8 @@ struct Own<'w> {
 }
 
 impl OwnReplica for Own<'_> {
-    fn gives_up(&self) -> bool {
-        self.world.nodes[self.at].gives_up(self.key)
+    fn is_dropping_partition(&self) -> bool {
+        self.world.nodes[self.at].is_dropping_partition(self.key)
     }
 
     fn record(&mut self) -> Record {
@@ -197,7 +181,7 @@ impl World {
     /// Records the behaviours that a write has reached, and checks the read of a delete.
     fn watch_write(&mut self, at: usize, run: &mut WriteRun, effect: &WriteEffect) {
         match effect {
-            WriteEffect::CatchUp(question) if question.cause == CatchUpCause::Misfit => {
+            WriteEffect::CatchUp(question) if question.cause == CatchUpCause::LocalRejection => {
                 self.covered("change asked the other replicas");
             }
             WriteEffect::Put(command) if command.after.is_some() => {
@@ -208,7 +192,7 @@ impl World {
                 if run.has_condition {
                     self.covered("condition held");
                 }
-                if command.edit.is_some() {
+                if command.action.is_edit() {
                     self.covered("edit read first");
                 }
                 if run.is_blind_delete {

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::{ActorId, ClusterId, StoreId};
-use dynamo_core::versions::actor::Actor;
+use dynamo_core::versions::clock::actor::Actor;
 use parking_lot::Mutex;
 
 use crate::engine::error::EngineError;

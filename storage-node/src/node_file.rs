@@ -47,7 +47,7 @@ pub struct NodeFile {
     pub node_id: NodeId,
     /// Id of this store. Every empty directory gets a new one.
     pub store_id: StoreId,
-    /// The actor epoch, see [`dynamo_core::versions::actor`].
+    /// The actor epoch, see [`dynamo_core::versions::clock::actor`].
     pub epoch: u64,
     /// True if the store was closed cleanly.
     pub clean: bool,

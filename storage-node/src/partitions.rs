@@ -33,7 +33,7 @@ impl Node {
     }
 
     /// True if the object's partition is being given up and the object does not stay.
-    pub fn gives_up(&self, view: &ClusterView, object: &ObjectKey) -> bool {
+    pub fn is_dropping_partition(&self, view: &ClusterView, object: &ObjectKey) -> bool {
         let partition = view.ring().partition_of(object.position());
         let inventory = self.possession.inventory();
         inventory.is_some_and(|inventory| inventory.is_leftover(partition))

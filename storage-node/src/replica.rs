@@ -8,11 +8,11 @@ use dynamo_core::params::Durability;
 use dynamo_core::regions::recovery::must_wait;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::Mono;
-use dynamo_core::versions::client_view::read_context;
-use dynamo_core::versions::clock::digest::RecordDigest;
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::crdt::downgrade::in_first_format;
+use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::messages::replica::{ReplicaOp, ReplicaResult};
-use dynamo_core::versions::state::downgrade::in_first_format;
+use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::digest::RecordDigest;
 use service_kit::http::error::ErrorCode;
 
 use crate::engine::writer::StoreState;

@@ -16,7 +16,7 @@ def unhex(path: Path) -> bytes:
 
 
 def golden_states() -> list[bytes]:
-    return [unhex(path) for path in sorted((ROOT / "dynamo-core/src/versions/state/golden").glob("state_*.txt"))]
+    return [unhex(path) for path in sorted((ROOT / "dynamo-core/src/versions/crdt/golden").glob("state_*.txt"))]
 
 
 def states() -> list[bytes]:

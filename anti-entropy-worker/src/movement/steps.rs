@@ -14,8 +14,8 @@ use dynamo_core::repair::messages::partition::{
 use dynamo_core::repair::transfer::{MoveEffect, MoveEvent, Progress, Ticket};
 use dynamo_core::ring::Partitions;
 use dynamo_core::time::Mono;
-use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::messages::replica::PutsByKey;
+use dynamo_core::versions::record::Record;
 use parking_lot::Mutex;
 use service_kit::disk::state_file::StateFileError;
 

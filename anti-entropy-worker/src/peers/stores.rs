@@ -27,10 +27,10 @@ use dynamo_core::repair::messages::tree::{
 };
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::messages::replica::{
     PutsByKey, REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response, encode_request,
 };
+use dynamo_core::versions::record::Record;
 use dynamo_core::wire::frame::FRAME_CONTENT_TYPE;
 use http::Method;
 use serde::Serialize;

@@ -1,6 +1,6 @@
 //! Tombstones are removed only when every owner has them and no node keeps a hint.
 
-use dynamo_core::versions::clock::record::Content;
+use dynamo_core::versions::record::Content;
 
 use crate::scene::{Scene, object, until, value, written};
 

@@ -8,12 +8,12 @@ use anti_entropy_worker::config::WorkerConfig;
 use bytes::Bytes;
 use dynamo_core::id::{Incarnation, NodeId, PutId};
 use dynamo_core::key::ObjectKey;
-use dynamo_core::params::Reconciliation;
 use dynamo_core::ring::Partitions;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::actor::Actor;
-use dynamo_core::versions::clock::record::{Content, Record, Value};
-use dynamo_core::versions::replica::{PutCommand, coordinate_put};
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::put::coordinate_put;
+use dynamo_core::versions::clock::actor::Actor;
+use dynamo_core::versions::record::{Content, Record, Value};
 use http::{HeaderMap, Method};
 use prometheus::Registry;
 use serde_json::Value as Json;
@@ -66,16 +66,7 @@ pub(crate) fn object(number: usize) -> ObjectKey {
 
 /// A record that `writer` has written.
 pub(crate) fn written(writer: usize, content: Content) -> Record {
-    let command = PutCommand {
-        put_id: PutId(writer as u128),
-        context: None,
-        content,
-        reconciliation: Reconciliation::Siblings,
-        after: None,
-        edit: None,
-        format: Default::default(),
-        deletes: Default::default(),
-    };
+    let command = PutCommand::new(PutId(writer as u128), content);
     let mut actor = Actor::restarted(node(writer), 0);
     coordinate_put(&Record::default(), &command, &mut actor, WallMs(1_000)).unwrap().record
 }

@@ -26,11 +26,11 @@ use dynamo_core::repair::messages::tree::{
 };
 use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::clock::digest::RecordDigest;
-use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::messages::replica::{
     ReplicaOp, ReplicaResult, decode_request, encode_response,
 };
+use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::digest::RecordDigest;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use service_kit::http::error::{ErrorCode, Problem};

@@ -25,7 +25,7 @@ use atoll_client::{Cluster, Error};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::REPLICA_BATCH_MAX;
 use dynamo_core::operators::messages::backup::FetchRequest;
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::record::Record;
 
 use crate::exit;
 use crate::output::Failure;

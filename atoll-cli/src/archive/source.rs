@@ -9,7 +9,7 @@ use clap::Args;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::TREE_LEAF_BITS;
 use dynamo_core::repair::merkle::Leaf;
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::record::Record;
 use futures_util::stream::{self, LocalBoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use serde_json::json;

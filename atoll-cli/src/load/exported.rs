@@ -12,7 +12,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use dynamo_core::limits::VALUE_BYTES_MAX;
-use dynamo_core::versions::state::check_first_change;
+use dynamo_core::versions::crdt::check_first_change;
 use encoding_rs::UTF_8;
 use serde::{Deserialize, Serialize};
 use service_kit::http::json::check_change;

@@ -10,7 +10,7 @@ use dynamo_core::id::{ClusterId, PartitionId, StoreId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::repair::messages::partition::{Page, encode_page};
 use dynamo_core::ring::RingVersion;
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::record::Record;
 use proptest::prelude::*;
 use simulation::strategy::{object_keys, records};
 use simulation::values::{node, put, text};
@@ -58,12 +58,13 @@ fn read(file: &[u8]) -> Result<(Header, Vec<Page>, Summary), ArchiveError> {
 fn example() -> Vec<Page> {
     use dynamo_core::params::Reconciliation;
     use dynamo_core::time::WallMs;
-    use dynamo_core::versions::actor::Actor;
-    use dynamo_core::versions::replica::{PutCommand, coordinate_put};
+    use dynamo_core::versions::apply::command::PutCommand;
+    use dynamo_core::versions::apply::put::coordinate_put;
+    use dynamo_core::versions::clock::actor::Actor;
     let mut actor = Actor::restarted(node(1), 0);
     let mut store = |key: &str, value: &str| {
         let command = PutCommand {
-            content: text(value),
+            action: text(value).into(),
             reconciliation: Reconciliation::Siblings,
             ..put(9, None)
         };

@@ -19,7 +19,7 @@ use dynamo_core::requests::quorum::{
 };
 use dynamo_core::time::Mono;
 use dynamo_core::versions::client_view::read_view;
-use dynamo_core::versions::clock::digest::RecordDigest;
+use dynamo_core::versions::record::digest::RecordDigest;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;

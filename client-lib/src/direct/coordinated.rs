@@ -9,12 +9,12 @@ use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::requests::routing::{NodeLoad, Purpose, coordinator_order};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::context::peek_fastest;
-use dynamo_core::versions::expiry::expiry_to_ask;
+use dynamo_core::versions::messages::coordinate::WriteShape;
 use dynamo_core::versions::messages::coordinate::{
-    COORDINATE_GET_PATH, COORDINATE_PUT_PATH, ContentDto, GetAnswer, GetMessage, PutAnswer,
-    PutMessage, SiblingView, VersionsView,
+    COORDINATE_GET_PATH, COORDINATE_PUT_PATH, ContentDto, GetMessage, GetResponse, PutMessage,
+    PutResponse, SiblingView, VersionsView,
 };
-use dynamo_core::versions::repetition::WriteShape;
+use dynamo_core::versions::record::expiry::expiry_to_ask;
 use dynamo_core::wire::frame::{FrameError, Parts, decode_frame, encode_frame};
 use dynamo_core::wire::headers;
 use reqwest::header::HeaderValue;
@@ -77,7 +77,7 @@ pub(super) async fn get(direct: &Direct, operation: &GetOperation) -> Result<Get
         return Err(Error::refused(&answer, Kind::Read));
     }
     let bad = |error: FrameError| bad_frame(&error, Outcome::NotApplied);
-    let (header, parts) = decode_frame::<GetAnswer>(answer.body.clone()).map_err(bad)?;
+    let (header, parts) = decode_frame::<GetResponse>(answer.body.clone()).map_err(bad)?;
     let evidence = Evidence::of_frame(&header.evidence, answer.text(headers::REQUEST_ID));
     let deleted = header.versions.deleted;
     let context = header.versions.context.as_deref().map(Context::from_token);
@@ -106,13 +106,15 @@ pub(super) async fn put(direct: &Direct, operation: &PutOperation) -> Result<Put
     };
     let mut request = direct.sender.request(COORDINATE_PUT_PATH, &view, Kind::NamedWrite)?;
     request.body = encode_frame(&message, &body).map_err(|error| unencodable(&error))?;
-    if operation.is_named && WriteShape::of(&message, props.reconciliation).is_harmful_twice() {
+    if operation.has_idempotency_key
+        && WriteShape::of(&message, props.reconciliation).is_harmful_twice()
+    {
         request.headers.insert(headers::REPEATED, HeaderValue::from_static("true"));
     }
     let context = operation.context.as_ref();
     let route = coordinators(direct, &view, &operation.object, Purpose::Write, context);
     let answer = direct.nodes.call(&request, route, operation.timeout).await?;
-    let (header, _) = decode_frame::<PutAnswer>(answer.body.clone())
+    let (header, _) = decode_frame::<PutResponse>(answer.body.clone())
         .map_err(|error| bad_frame(&error, Outcome::Unknown))?;
     Ok(PutResult {
         context: header.versions.context.as_deref().map(Context::from_token),

@@ -10,11 +10,11 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::Quorum;
 use dynamo_core::requests::quorum::{ReplicaFailure, ReplicaReply};
-use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::messages::coordinate::{COORDINATE_GET_PATH, GetMessage};
 use dynamo_core::versions::messages::replica::{
     REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response, encode_request,
 };
+use dynamo_core::versions::record::digest::RecordDigest;
 use dynamo_core::wire::frame::{FrameError, encode_frame};
 use dynamo_core::wire::headers;
 

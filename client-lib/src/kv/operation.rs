@@ -59,7 +59,7 @@ pub(crate) struct PutOperation {
     pub(crate) object: ObjectKey,
     pub(crate) put_id: PutId,
     /// True if the caller has chosen `put_id`, so that this may be its retry.
-    pub(crate) is_named: bool,
+    pub(crate) has_idempotency_key: bool,
     pub(crate) content: PutContent,
     pub(crate) context: Option<Context>,
     pub(crate) w: Option<WriteQuorum>,

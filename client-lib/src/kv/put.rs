@@ -44,7 +44,7 @@ pub struct Put {
     client: Client,
     object: Result<ObjectKey, NameError>,
     put_id: PutId,
-    is_named: bool,
+    has_idempotency_key: bool,
     content: PutContent,
     context: Option<Context>,
     w: Option<WriteQuorum>,
@@ -83,7 +83,7 @@ impl Put {
             client,
             object,
             put_id: PutId(uuid::Uuid::new_v4().as_u128()),
-            is_named: false,
+            has_idempotency_key: false,
             content,
             context: None,
             w: None,
@@ -198,7 +198,7 @@ impl Put {
     /// random name.
     pub fn idempotency_key(mut self, id: PutId) -> Self {
         self.put_id = id;
-        self.is_named = true;
+        self.has_idempotency_key = true;
         self
     }
 
@@ -213,7 +213,7 @@ impl Put {
         Ok(PutOperation {
             object: self.object?,
             put_id: self.put_id,
-            is_named: self.is_named,
+            has_idempotency_key: self.has_idempotency_key,
             content: self.content,
             context: self.context,
             w: self.w,

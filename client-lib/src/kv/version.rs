@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::expiry::latest_expiry;
+use dynamo_core::versions::record::expiry::latest_expiry;
 use serde::de::DeserializeOwned;
 
 use crate::Kind;

@@ -38,14 +38,14 @@ pub const SIZE_WARN_PERCENT: usize = 80;
 
 /// Fields and members of one CRDT. Every change rewrites all of them, on the thread that all
 /// commits wait for. More: 413.
-pub const STATE_ENTRIES_MAX: usize = 10_000;
+pub const CRDT_ENTRIES_MAX: usize = 10_000;
 
 /// Levels of a register's JSON in which order and whitespace do not count when a retry is compared.
 /// Routers accept no deeper JSON. It bounds the recursion for changes that come another way.
 pub const CANONICAL_DEPTH_MAX: usize = 64;
 
 /// Bytes of a member of a set, or of the name of a field. As for a key.
-pub const STATE_NAME_BYTES_MAX: usize = KEY_BYTES_MAX;
+pub const CRDT_NAME_BYTES_MAX: usize = KEY_BYTES_MAX;
 
 /// Increments that one actor's share of a counter lists one by one. A removal is exact, and a write
 /// that two coordinators took counts once, while no more than these are made unaware of it.
@@ -57,28 +57,28 @@ pub const SHARE_IDLE_S: u64 = 12 * 60 * 60;
 
 /// Maps inside each other, including the object itself. A cart with lines and their options has
 /// three. Every level takes stack space in each join.
-pub const STATE_DEPTH_MAX: usize = 4;
+pub const CRDT_DEPTH_MAX: usize = 4;
 
 /// Removals that wait in one CRDT for writes that it has not received. Each takes some hundred
 /// bytes, and time in every join. More: 409.
-pub const STATE_REMOVALS_MAX: usize = 64;
+pub const CRDT_REMOVALS_MAX: usize = 64;
 
 /// Bytes of the names in these removals. They count against the size of the CRDT. More: 409.
-pub const STATE_REMOVALS_BYTES_MAX: usize = 32 * 1024;
+pub const CRDT_REMOVALS_BYTES_MAX: usize = 32 * 1024;
 
 /// Seconds for which a CRDT keeps its expired content after a new life has begun. If the expiry was
 /// extended behind a network partition, the removals from that content still count at the heal.
-pub const STATE_PAST_KEPT_S: u64 = 7 * 24 * 60 * 60;
+pub const CRDT_PAST_KEPT_S: u64 = 7 * 24 * 60 * 60;
 
 /// Changes that a CRDT tracks by write id, so that a removal also cancels a duplicate applied by
 /// another coordinator. Beyond the limit, the duplicate stays. This covers increments and register
 /// assignments. It is small because each adds about 20 bytes to every read and write of a small
 /// object.
-pub const STATE_RECEIPTS_BRIEF_MAX: usize = SHARE_INCREMENTS_MAX;
+pub const CRDT_RECEIPTS_BRIEF_MAX: usize = SHARE_INCREMENTS_MAX;
 
-/// As [`STATE_RECEIPTS_BRIEF_MAX`], for changes that add members, came as a repetition, or were seen
+/// As [`CRDT_RECEIPTS_BRIEF_MAX`], for changes that add members, came as a repetition, or were seen
 /// by a removal. They take about 1.3 kB.
-pub const STATE_RECEIPTS_LASTING_MAX: usize = 64;
+pub const CRDT_RECEIPTS_LASTING_MAX: usize = 64;
 
 /// Siblings of one key. A put that would leave more is refused with 409 `too_many_siblings` and
 /// the context that resolves them: without a cap, blind writers grow one record without bound.
@@ -218,7 +218,7 @@ pub const DEDUP_PART_FOR_OLD: usize = 16;
 
 /// Superseded puts of one object that are sent with a hint, a partition or to another region. The
 /// receiver takes the retry of an omitted put for a new write.
-pub const TOLD_PUTS_MAX: usize = 32;
+pub const FORWARDED_IDS_MAX: usize = 32;
 
 /// Time in milliseconds that the coordinator of a put waits for the other replicas to say what they
 /// remember of it, if another attempt may have been applied. Later responses are ignored: the put

@@ -213,7 +213,7 @@ impl ClusterView {
             && self.links().all(|link| link.reads_second_crdt)
     }
 
-    /// True if a delete in this bucket begins a [generation](crate::versions::generation). Linked
+    /// True if a delete in this bucket begins a [generation](crate::versions::apply::delete_wins). Linked
     /// regions read generations from the same cluster version on as the second format of CRDTs.
     pub fn delete_wins(&self, bucket: &Bucket) -> bool {
         self.delete_wins.contains(bucket.as_str()) && self.allows_second_crdt()
@@ -291,7 +291,7 @@ impl ClusterView {
         self.nodes().filter(|node| node.status == MemberStatus::Member)
     }
 
-    /// A node that is not known to read states ([`crate::versions::state`]); none may be written
+    /// A node that is not known to read states ([`crate::versions::crdt`]); none may be written
     /// while there is one.
     pub fn node_without_states(&self) -> Option<&NodeInfo> {
         self.nodes().find(|node| node.status.may_hold() && !node.reads_states)

@@ -40,7 +40,7 @@ pub struct BucketEntry {
     /// The regions that get its objects. A change of the properties keeps it.
     #[serde(default, skip_serializing_if = "Regions::is_all")]
     pub regions: Regions,
-    /// See [`crate::versions::generation`]. Released clients refuse new fields in the properties.
+    /// See [`crate::versions::apply::delete_wins`]. Released clients refuse new fields in the properties.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub delete_wins: bool,
     /// Orders the properties among regions. If it is empty, only this region has written them.

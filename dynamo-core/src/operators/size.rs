@@ -1,8 +1,8 @@
 //! Finds objects that are close to a size limit, before their writes are refused.
 
-use crate::limits::{RECORD_BYTES_MAX, SIZE_WARN_PERCENT, STATE_ENTRIES_MAX};
-use crate::versions::replica::Minted;
-use crate::versions::state::stored::is_delete;
+use crate::limits::{CRDT_ENTRIES_MAX, RECORD_BYTES_MAX, SIZE_WARN_PERCENT};
+use crate::versions::apply::put::Minted;
+use crate::versions::crdt::stored::is_delete;
 
 /// The names of the limits, in metrics and logs.
 pub const SIZE_LIMITS: [&str; 3] = ["value_bytes", "sibling_bytes", "entries"];
@@ -24,7 +24,7 @@ pub fn near_limit(write: &Minted, value_bytes_max: usize) -> Option<NearLimit> {
     let sizes = [
         (written.content.length(), value_bytes_max),
         (sibling_bytes, RECORD_BYTES_MAX),
-        (write.entries, STATE_ENTRIES_MAX),
+        (write.entries, CRDT_ENTRIES_MAX),
     ];
     (SIZE_LIMITS.into_iter().zip(sizes))
         .map(|(limit, (size, max))| NearLimit { limit, size, max })

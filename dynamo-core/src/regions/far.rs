@@ -13,9 +13,9 @@ use crate::membership::cluster_view::ClusterView;
 use crate::repair::merkle::{KeyEntry, Leaf, Prefix};
 use crate::repair::messages::reap::{ReapCheckAnswer, ReapItem, ReapPresence, ReapResult};
 use crate::ring::ReplicaSets;
-use crate::versions::clock::digest::RecordDigest;
-use crate::versions::clock::record::{Content, Record};
-use crate::versions::state::stored::is_state;
+use crate::versions::crdt::stored::is_crdt;
+use crate::versions::record::digest::RecordDigest;
+use crate::versions::record::{Content, Record};
 
 /// Why a request of another region is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -124,7 +124,7 @@ pub fn check_record(
     if view.class(object.bucket()).is_local() {
         return Err(RecordRefusal::LocalBucket);
     }
-    let mut plain = record.siblings().filter(|sibling| !is_state(sibling));
+    let mut plain = record.siblings().filter(|sibling| !is_crdt(sibling));
     let is_large =
         |content: &Content| matches!(content, Content::Value(v) if v.bytes.len() > value_bytes);
     if plain.any(|sibling| is_large(&sibling.content)) {

@@ -19,8 +19,8 @@ use crate::limits::{
 };
 use crate::membership::cluster_view::ClusterView;
 use crate::time::WallMs;
-use crate::versions::clock::digest::RecordDigest;
-use crate::versions::clock::record::Record;
+use crate::versions::record::Record;
+use crate::versions::record::digest::RecordDigest;
 
 /// The row format version.
 const FORMAT: u8 = 1;

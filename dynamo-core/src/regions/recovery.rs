@@ -27,7 +27,7 @@ use crate::limits::{REGION_REMOVAL_DELAY_MAX, TOMBSTONE_GRACE_MS_DEFAULT, TOMBST
 use crate::membership::cluster_view::ClusterView;
 use crate::regions::outbox::destinations;
 use crate::time::WallMs;
-use crate::versions::clock::record::Record;
+use crate::versions::record::Record;
 
 /// How far two regions have removed tombstones together.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

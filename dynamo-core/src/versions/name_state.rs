@@ -2,8 +2,8 @@
 //! record alone, without a clock. So it changes only if the record does, and a write that replaces
 //! a value by another one leaves it as it is.
 
-use crate::versions::clock::record::{Content, Record};
-use crate::versions::state::stored::has_several;
+use crate::versions::crdt::stored::has_several;
+use crate::versions::record::{Content, Record};
 
 /// The state of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,7 +43,7 @@ mod tests {
     use crate::versions::clock::dot::Dot;
     use crate::versions::clock::dvv::Dvv;
     use crate::versions::clock::hlc::Hlc;
-    use crate::versions::clock::record::{Sibling, Value};
+    use crate::versions::record::{Sibling, Value};
 
     fn record(contents: &[Content]) -> Record {
         let sibling = |(counter, content): (u64, &Content)| Sibling {

@@ -31,7 +31,7 @@ pub const REQUEST_ID: &str = "x-request-id";
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// Set on every further attempt of a put, by a client library and by a router: an earlier one may
 /// have reached another coordinator. Also set on a first attempt that may be a client's own retry
-/// ([`crate::versions::repetition::WriteShape::is_harmful_twice`]).
+/// ([`crate::versions::messages::coordinate::WriteShape::is_harmful_twice`]).
 pub const REPEATED: &str = "x-atoll-repeated";
 /// Set on all requests by a proxy that retries writes, and returns only the last response.
 pub const PROXY_RETRIES: &str = "x-atoll-proxy-retries";

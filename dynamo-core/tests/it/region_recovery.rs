@@ -16,9 +16,9 @@ use dynamo_core::regions::sync::{
 use dynamo_core::regions::{far, mismatch};
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::clock::dot::Dot;
+use dynamo_core::versions::clock::generation::Generation;
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
-use dynamo_core::versions::generation::Generation;
+use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 
 use crate::merkle::golden::check;
 use crate::regions::{LINKED, line, view};

@@ -26,8 +26,8 @@ use dynamo_core::repair::messages::reap::{
 };
 use dynamo_core::repair::messages::tree::{ObjectDto, TREE_DIGESTS_PATH, TREE_KEYS_PATH};
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::messages::replica::REPLICA_BATCH_PATH;
+use dynamo_core::versions::record::digest::RecordDigest;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

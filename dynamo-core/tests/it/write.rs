@@ -11,19 +11,19 @@ use dynamo_core::requests::quorum::{
     GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind, PutOutcome,
 };
 use dynamo_core::requests::write::{
-    Action, Attempt, ChangeAction, Now, OwnReplica, Write, WriteEffect, WriteEvent, WriteFailure,
-    WriteOp, WritePlan,
+    Now, OwnReplica, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan,
 };
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::actor::Actor;
-use dynamo_core::versions::clock::record::{Record, Value};
-use dynamo_core::versions::dedup_cache::DedupCache;
+use dynamo_core::versions::apply::command::{Action, Attempt};
+use dynamo_core::versions::apply::merge::merge;
+use dynamo_core::versions::apply::put::{Minted, PutRefusal, coordinate_put, coordinate_put_in};
+use dynamo_core::versions::clock::actor::Actor;
+use dynamo_core::versions::crdt::EditRefusal;
+use dynamo_core::versions::crdt::action::ChangeAction;
+use dynamo_core::versions::crdt::change::Change;
+use dynamo_core::versions::idempotency::cache::DedupCache;
 use dynamo_core::versions::messages::coordinate::Condition;
-use dynamo_core::versions::replica::{
-    Minted, PutRefusal, coordinate_put, coordinate_put_in, merge,
-};
-use dynamo_core::versions::state::EditRefusal;
-use dynamo_core::versions::state::change::Change;
+use dynamo_core::versions::record::{Record, Value};
 use simulation::values::{context_of, node, put};
 
 const WALL: WallMs = WallMs(1_800_000_000_000);
@@ -32,13 +32,13 @@ const WALL: WallMs = WallMs(1_800_000_000_000);
 struct Own {
     record: Record,
     cache: DedupCache,
-    gives_up: bool,
+    is_dropping_partition: bool,
     delete_wins: bool,
 }
 
 impl OwnReplica for Own {
-    fn gives_up(&self) -> bool {
-        self.gives_up
+    fn is_dropping_partition(&self) -> bool {
+        self.is_dropping_partition
     }
 
     fn record(&mut self) -> Record {
@@ -79,8 +79,7 @@ fn value() -> Action {
 
 fn change(json: &'static str) -> Action {
     let (change, json) = (Change::parse(json.as_bytes()).expect("a change"), Bytes::from(json));
-    let action = ChangeAction { change, json, expires_at: None, bytes_max: 1000, converts: false };
-    Action::Change(Box::new(action))
+    ChangeAction::new(change, json).into()
 }
 
 /// The result of a put at another node, a second ago.
@@ -143,7 +142,7 @@ impl Run {
             bucket_w: 2,
             delete_wins: own.delete_wins,
             quorums_overlap: w == 2,
-            format: dynamo_core::versions::state::Format::Second,
+            format: dynamo_core::versions::crdt::Format::Second,
             deadline,
         };
         let (op, effect) = WriteOp::start(write, plan, &mut own, now());
@@ -181,10 +180,10 @@ impl Run {
 #[test]
 fn a_write_asks_for_another_attempt_only_if_one_may_have_been_applied() {
     let (first, ask) = (Attempt::default(), "ask Repetition");
-    let named = Attempt { is_named: true, ..first };
+    let named = Attempt { has_idempotency_key: true, ..first };
     let rows = [
         (value(), first, Siblings, "put"),
-        (value(), Attempt { is_repeated: true, ..first }, Siblings, ask),
+        (value(), Attempt { is_retry: true, ..first }, Siblings, ask),
         (value(), Attempt { sent: Some(WALL), ..first }, Siblings, "put"),
         (value(), Attempt { sent: Some(WallMs(WALL.0 - 60_000)), ..first }, Siblings, ask),
         (value(), named, Siblings, "put"),
@@ -212,7 +211,7 @@ fn a_last_write_is_made_again_and_is_then_never_called_not_applied() {
     run.then("put again", stored(true)).is("ok");
     lost_once().then("put again", refused(PutFailureKind::Deadline)).is("Unknown");
     let mut run = Run::start(write(value()), Lww);
-    run.own.gives_up = true;
+    run.own.is_dropping_partition = true;
     let run = run.then("put", stored(true));
     let WriteEffect::Respond(Err(WriteFailure::Put(failure))) = run.effect else { panic!() };
     assert_eq!(
@@ -248,7 +247,7 @@ fn a_context_beyond_the_local_record_makes_a_removal_read_and_a_delete_ask() {
     let context = Some(context_of(&minted(1).record));
     let start = |action| Run::start(Write { context: context.clone(), ..write(action) }, Siblings);
     start(change(r#"{"remove":["a"]}"#)).then("read 2", read(Record::default())).is("OutOfReach");
-    start(Action::Delete).then("ask UnseenState", nothing_found()).is("put");
+    start(Action::Delete).then("ask UnseenCrdt", nothing_found()).is("put");
 }
 
 #[test]
@@ -259,7 +258,7 @@ fn a_change_that_the_local_record_refuses_is_tried_once_more() {
     Run::start(write(change(r#"{"increment":1}"#)), Siblings)
         .then("ask Expiry", nothing_found())
         .then("put", misfit())
-        .then("ask Misfit", nothing_found())
+        .then("ask LocalRejection", nothing_found())
         .then("put", misfit())
         .is("NotApplied");
 }
@@ -281,7 +280,7 @@ fn a_condition_that_fails_for_siblings_is_checked_twice() {
 
 #[test]
 fn a_node_that_gives_up_the_partition_begins_nothing() {
-    let own = Own { gives_up: true, ..Own::default() };
+    let own = Own { is_dropping_partition: true, ..Own::default() };
     Run::start_at(write(Action::Delete), Siblings, 2, own).is("NotOwner");
 }
 

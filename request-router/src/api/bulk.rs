@@ -28,8 +28,8 @@ use dynamo_core::repair::messages::tree::{
 use dynamo_core::repair::survey::page::{halve, join_pages};
 use dynamo_core::repair::survey::sources::Sources;
 use dynamo_core::requests::failure_detector::PeerState;
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::generation::would_undo;
+use dynamo_core::versions::apply::delete_wins::would_undo;
+use dynamo_core::versions::record::Record;
 use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, FrameError};
 use dynamo_core::wire::headers::ACKS;
 use futures_util::{StreamExt, stream};

@@ -29,7 +29,7 @@ use crate::answer::refusal;
 use crate::limits::ADMIN_BODY_BYTES_MAX;
 use crate::operations::Origin;
 use crate::refused::Refused;
-use crate::request::headers::is_repeated;
+use crate::request::headers::is_retry;
 use crate::request::path;
 use crate::request::query::Query;
 use crate::state::App;
@@ -101,7 +101,7 @@ impl<'a> Call<'a> {
             started: self.started(),
             id: self.id(),
             trace: traceparent(self.headers()),
-            is_repeated: is_repeated(self.headers()),
+            is_retry: is_retry(self.headers()),
             api_key: self.principal().map(Principal::id),
             source: self.extension::<ConnectInfo<SocketAddr>>().map(|from| from.0.ip()),
         }

@@ -84,9 +84,9 @@ impl<'a> Attempts<'a> {
             let mut wants_ring = false;
             for effect in effects {
                 match effect {
-                    RaceEffect::Ask { node, cause, is_repeated } => {
+                    RaceEffect::Ask { node, cause, is_retry } => {
                         metrics.attempted(cause);
-                        self.ask(node, is_repeated, now);
+                        self.ask(node, is_retry, now);
                     }
                     RaceEffect::Overdue(node) => balance.overdue(node, now),
                     RaceEffect::HedgeDenied => metrics.hedges_denied.inc(),
@@ -128,7 +128,7 @@ impl<'a> Attempts<'a> {
     }
 
     /// Sends the operation to `node`.
-    fn ask(&mut self, node: NodeId, is_repeated: bool, now: Mono) {
+    fn ask(&mut self, node: NodeId, is_retry: bool, now: Mono) {
         let Self { router, message, value, began, .. } = *self;
         let Forward { origin, deadline, .. } = self.forward;
         let ring = Arc::clone(&self.forward.ring);
@@ -137,7 +137,7 @@ impl<'a> Attempts<'a> {
             timeout_ms: Some(Deadlines::stated_ms(deadline, now)),
             id: origin.id.map(RequestId::as_str).map(Cow::Borrowed),
             traceparent: origin.trace.and_then(|trace| trace.to_str().ok()).map(Cow::Borrowed),
-            repeated: is_repeated || origin.is_repeated,
+            repeated: is_retry || origin.is_retry,
             sent: began,
         };
         let counted = router.balance.sending(node);

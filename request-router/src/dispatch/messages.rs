@@ -12,7 +12,7 @@ use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::limits::OPERATIONS_MAX;
 use dynamo_core::time::Mono;
-use dynamo_core::versions::messages::coordinate::{GetAnswer, PutAnswer};
+use dynamo_core::versions::messages::coordinate::{GetResponse, PutResponse};
 use dynamo_core::versions::messages::operations::{
     AnswerReader, COORDINATE_OPERATIONS_PATH, OPERATIONS_CONTENT_TYPE, OperationLine,
     OperationResult, Refusal, encode_line,
@@ -246,10 +246,10 @@ impl Waiting {
 
 fn reply_of(result: OperationResult, values: Vec<Bytes>, is_resent: bool) -> Reply {
     match result {
-        OperationResult::Got(GetAnswer { versions, evidence, replicas }) => {
+        OperationResult::Got(GetResponse { versions, evidence, replicas }) => {
             Reply::Answered(Answer { versions, values, evidence, replicas })
         }
-        OperationResult::Written(PutAnswer { versions, evidence, .. }) => {
+        OperationResult::Written(PutResponse { versions, evidence, .. }) => {
             Reply::Answered(Answer { versions, values, evidence, replicas: Vec::new() })
         }
         OperationResult::Refused(Refusal { status, headers, problem }) => {

@@ -13,9 +13,9 @@ use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::Quorum;
 use dynamo_core::time::Mono;
+use dynamo_core::versions::crdt::CRDT_CONTENT_TYPE;
 use dynamo_core::versions::messages::coordinate::GetMessage;
 use dynamo_core::versions::messages::operations::OperationMessage;
-use dynamo_core::versions::state::STATE_CONTENT_TYPE;
 use http::HeaderValue;
 use service_kit::auth::api_key::KeyId;
 use service_kit::auth::scope::Scope;
@@ -39,7 +39,7 @@ pub struct Origin<'a> {
     /// Its well-formed `traceparent`.
     pub trace: Option<&'a HeaderValue>,
     /// True if the client says that it has sent it before.
-    pub is_repeated: bool,
+    pub is_retry: bool,
     /// The id of the client's API key, and its address.
     pub api_key: Option<&'a KeyId>,
     pub source: Option<IpAddr>,
@@ -48,7 +48,7 @@ pub struct Origin<'a> {
 impl Origin<'_> {
     /// The origin of an operation that the router makes for itself.
     pub fn internal(started: Mono) -> Self {
-        Self { started, id: None, trace: None, is_repeated: false, api_key: None, source: None }
+        Self { started, id: None, trace: None, is_retry: false, api_key: None, source: None }
     }
 }
 
@@ -174,7 +174,7 @@ impl Router {
     /// returns their stored bytes as if they were a plain value.
     pub(crate) fn check_decoded(&self, found: &Coordinated) -> Result<(), Problem> {
         let mut siblings = found.versions.siblings.iter();
-        if !siblings.any(|sibling| sibling.content_type.as_deref() == Some(STATE_CONTENT_TYPE)) {
+        if !siblings.any(|sibling| sibling.content_type.as_deref() == Some(CRDT_CONTENT_TYPE)) {
             return Ok(());
         }
         let ring = self.ring()?;

@@ -5,11 +5,11 @@ use dynamo_core::id::PutId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::{Durability, Quorum, WriteQuorum};
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::expiry::expiry_to_ask;
-use dynamo_core::versions::generation::SessionHints;
+use dynamo_core::versions::apply::delete_wins::SessionHints;
+use dynamo_core::versions::messages::coordinate::WriteShape;
 use dynamo_core::versions::messages::coordinate::{Condition, ContentDto, EditMessage, PutMessage};
 use dynamo_core::versions::messages::operations::OperationMessage;
-use dynamo_core::versions::repetition::WriteShape;
+use dynamo_core::versions::record::expiry::expiry_to_ask;
 use service_kit::http::error::ErrorCode;
 use service_kit::rng::OsEntropy;
 
@@ -116,7 +116,12 @@ impl Write {
             expires_at,
             kept_expires_at: None,
         });
-        EditMessage { write, touch: json.is_none(), is_named: self.name.is_some(), convert: false }
+        EditMessage {
+            write,
+            touch: json.is_none(),
+            has_idempotency_key: self.name.is_some(),
+            convert: false,
+        }
     }
 }
 
@@ -153,17 +158,17 @@ impl Router {
             }
         };
         self.busiest.count(&write.object, self.hit(origin, kind, bytes.len()));
-        let mut is_repeated = origin.is_repeated;
+        let mut is_retry = origin.is_retry;
         if let OperationMessage::Put(put) = &message {
             // With an idempotency key, the first attempt of a write is indistinguishable from a
             // retry.
-            is_repeated |=
+            is_retry |=
                 WriteShape::of(put, props.reconciliation).is_sent_as_repeated(write.name.is_some());
         } else if let Some(node) = ring.view.outdated_nodes().next() {
             // As a replica it could drop concurrent changes.
             return Err(too_old(ErrorCode::NotImplemented, &node.name).into());
         }
-        let forward = Forward::write(write, ring, Origin { is_repeated, ..origin });
+        let forward = Forward::write(write, ring, Origin { is_retry, ..origin });
         self.forward(forward, &message, &bytes).await
     }
 }

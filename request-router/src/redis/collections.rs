@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use dynamo_core::limits::STATE_NAME_BYTES_MAX;
+use dynamo_core::limits::CRDT_NAME_BYTES_MAX;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::expiry::expiry_of_put;
-use dynamo_core::versions::state::change::{Change, Kind};
+use dynamo_core::versions::crdt::change::{Change, Kind};
+use dynamo_core::versions::record::expiry::expiry_of_put;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
@@ -111,11 +111,11 @@ fn field_json(field: &Change) -> Value {
 
 /// The name of a field, or a member.
 fn name(bytes: &[u8]) -> Result<&str, Failure> {
-    let text = std::str::from_utf8(bytes).ok().filter(|text| text.len() <= STATE_NAME_BYTES_MAX);
+    let text = std::str::from_utf8(bytes).ok().filter(|text| text.len() <= CRDT_NAME_BYTES_MAX);
     text.ok_or_else(|| {
         Failure::refused(format_args!(
             "the name of a field and a member of a set are UTF-8 of at most \
-             {STATE_NAME_BYTES_MAX} bytes"
+             {CRDT_NAME_BYTES_MAX} bytes"
         ))
     })
 }

@@ -1,6 +1,6 @@
 //! The last read of each key. Redis commands have no context, so this tells whether a write saves
 //! a session that its client has read although it was already deleted elsewhere
-//! ([`dynamo_core::versions::generation::SessionHints::alive_at`]).
+//! ([`dynamo_core::versions::apply::delete_wins::SessionHints::alive_at`]).
 //!
 //! The last read on the writer's own connection counts. A pool may read on one connection and write
 //! on another, so otherwise the last read on any connection counts.

@@ -6,7 +6,7 @@ use dynamo_core::limits::{
     META_ENTRIES_MAX, TIMEOUT_MS_MAX,
 };
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::state::STATE_CONTENT_TYPE;
+use dynamo_core::versions::crdt::CRDT_CONTENT_TYPE;
 use dynamo_core::wire::headers::{
     CONTEXT, EXPIRES_AT, IDEMPOTENCY_KEY, META_PREFIX, REPEATED, TIMEOUT_MS,
 };
@@ -84,7 +84,7 @@ pub fn put_id_of(bytes: &[u8]) -> Result<PutId, String> {
 }
 
 /// True if the client says that this is a retry. Generated clients send `false` with a first attempt.
-pub fn is_repeated(headers: &HeaderMap) -> bool {
+pub fn is_retry(headers: &HeaderMap) -> bool {
     let value = headers.get(const { http::HeaderName::from_static(REPEATED) });
     value.is_some_and(|value| value != "false")
 }
@@ -131,8 +131,8 @@ pub(crate) fn parse_content_type(value: impl AsRef<[u8]>) -> Result<String, Prob
         return refuse(format!("longer than {CONTENT_TYPE_BYTES_MAX} bytes"));
     }
     let text = ascii(value);
-    if text == STATE_CONTENT_TYPE {
-        return refuse(format!("{STATE_CONTENT_TYPE} is reserved"));
+    if text == CRDT_CONTENT_TYPE {
+        return refuse(format!("{CRDT_CONTENT_TYPE} is reserved"));
     }
     match text.parse::<mime::Mime>() {
         // A range such as `text/*` belongs in `Accept`, and is not the type of a value. The parser
@@ -325,8 +325,8 @@ mod tests {
 
     #[test]
     fn a_first_attempt_may_say_that_it_is_no_retry() {
-        assert!(is_repeated(&headers(&[(REPEATED, b"true")])));
-        assert!(!is_repeated(&headers(&[(REPEATED, b"false")])));
-        assert!(!is_repeated(&HeaderMap::new()));
+        assert!(is_retry(&headers(&[(REPEATED, b"true")])));
+        assert!(!is_retry(&headers(&[(REPEATED, b"false")])));
+        assert!(!is_retry(&HeaderMap::new()));
     }
 }

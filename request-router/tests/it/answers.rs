@@ -240,9 +240,7 @@ fn explanations_and_lifetimes() {
 
     let records = cluster.shared.records.lock().unwrap();
     let sibling = records.values().next().unwrap().siblings().next().unwrap().clone();
-    let dynamo_core::versions::clock::record::Content::Value(value) = sibling.content else {
-        panic!()
-    };
+    let dynamo_core::versions::record::Content::Value(value) = sibling.content else { panic!() };
     let expires_at = value.expires_at.unwrap();
     assert!(expires_at.since(sibling.stamp.wall()) >= std::time::Duration::from_secs(3590));
 }

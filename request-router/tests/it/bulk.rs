@@ -12,8 +12,8 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
-use dynamo_core::versions::state::STATE_CONTENT_TYPE;
+use dynamo_core::versions::crdt::CRDT_CONTENT_TYPE;
+use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 use service_kit::http::error::{ErrorCode, Outcome};
 
 use crate::support::{Cluster, Mode, Reply, dead_address, request, snapshot};
@@ -134,7 +134,7 @@ fn a_page_needs_a_majority_of_the_holders_unless_partial() {
 #[test]
 fn a_newer_format_is_not_restored_before_the_upgrade_is_finalized() {
     let (cluster, object, plain) = (Cluster::start(3), objects(0, 1).remove(0), record(1, 1));
-    let (bytes, content_type) = (vec![2; 17].into(), Some(STATE_CONTENT_TYPE.to_owned()));
+    let (bytes, content_type) = (vec![2; 17].into(), Some(CRDT_CONTENT_TYPE.to_owned()));
     let content = Content::Value(Value { bytes, content_type, ..Value::default() });
     let newer = plain.siblings().map(|sibling| Sibling { content: content.clone(), ..*sibling });
     let records = vec![(object.clone(), Record::new(plain.clock().clone(), newer))];

@@ -1,7 +1,7 @@
 //! Listings of keys: pages, streams, nodes in trouble, and nodes that disagree.
 
 use dynamo_core::key::ObjectKey;
-use dynamo_core::versions::clock::record::{Content, Record, Sibling};
+use dynamo_core::versions::record::{Content, Record, Sibling};
 use service_kit::http::error::{ErrorCode, Outcome};
 
 use crate::support::{Cluster, Mode, Reply, request};

@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use dynamo_core::membership::messages::ring::RingSnapshot;
-use dynamo_core::versions::clock::record::{Content, Record};
-use dynamo_core::versions::state::STATE_CONTENT_TYPE;
+use dynamo_core::versions::crdt::CRDT_CONTENT_TYPE;
+use dynamo_core::versions::record::{Content, Record};
 
 use crate::support::{Cluster, Mode, SLOW_KEY, request, snapshot};
 
@@ -94,7 +94,7 @@ fn undecoded_bytes_of_an_outdated_coordinator_are_refused() {
     for record in cluster.shared.records.lock().unwrap().values_mut() {
         let mut sibling = record.siblings().next().unwrap().clone();
         let Content::Value(value) = &mut sibling.content else { panic!("a value was put") };
-        value.content_type = Some(STATE_CONTENT_TYPE.to_owned());
+        value.content_type = Some(CRDT_CONTENT_TYPE.to_owned());
         *record = Record::new(record.clock().clone(), [sibling]);
     }
     assert_eq!(cluster.put("/v1/kv/b/plain", &[], b"v").status, 204);

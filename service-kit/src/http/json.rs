@@ -8,7 +8,7 @@ use std::fmt;
 use axum::extract::{FromRequest, Request};
 use axum::response::{IntoResponse, Response};
 use dynamo_core::limits::PEER_MESSAGE_BYTES_MAX;
-use dynamo_core::versions::state::change::Change;
+use dynamo_core::versions::crdt::change::Change;
 use http::HeaderMap;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use serde::de::{DeserializeOwned, DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};

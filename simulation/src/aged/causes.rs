@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::state::stored::is_state;
+use dynamo_core::versions::crdt::stored::is_crdt;
+use dynamo_core::versions::record::Record;
 
 use super::reference::{Operation, Removal, Response, Violation};
 use super::shop::Kind;
@@ -41,7 +41,7 @@ impl Causes {
         }
         let had = kind.shown(before, operation.at).items;
         for expired in
-            before.siblings().filter(|s| is_first && is_state(s) && !s.is_live(operation.at))
+            before.siblings().filter(|s| is_first && is_crdt(s) && !s.is_live(operation.at))
         {
             let alone = Record::new(before.clock().clone(), [expired.clone()]);
             let items = kind.shown(&alone, expired.stamp.wall()).items.into_iter();

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use dynamo_core::entropy::Entropy;
-use dynamo_core::versions::codec::record::{decode_record, encode_record};
+use dynamo_core::versions::record::codec::{decode_record, encode_record};
 
 use super::{PERIOD, PERIODS_OF_A_DAY};
 use crate::regions::node::Disk;

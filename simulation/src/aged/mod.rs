@@ -21,11 +21,11 @@ use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::PutId;
 use dynamo_core::limits::{CONTEXT_BYTES_MAX, TOMBSTONE_GRACE_MS_DEFAULT};
-use dynamo_core::versions::client_view::read_context;
 use dynamo_core::versions::clock::context::ContextKeys;
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::codec::record::encode_record;
-use dynamo_core::versions::state::stored::{has_second_format, is_state};
+use dynamo_core::versions::crdt::stored::{has_second_format, is_crdt};
+use dynamo_core::versions::crdt::visible::read_context;
+use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::codec::encode_record;
 
 use self::faults::Faults;
 use self::reference::{Shown, Violation};
@@ -262,7 +262,7 @@ impl Run {
             return Ok(());
         }
         let details = format!("{key:?} has {bytes} bytes, and its content explains {most}");
-        if !record.siblings().any(is_state) || has_second_format(record) {
+        if !record.siblings().any(is_crdt) || has_second_format(record) {
             return Err(details);
         }
         // The shop moves to a new key, so that the run stays fast.

@@ -7,13 +7,14 @@ use dynamo_core::entropy::Entropy;
 use dynamo_core::id::PutId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::requests::quorum::Outcome;
-use dynamo_core::requests::write::{Action, Attempt, Write, WriteFailure};
+use dynamo_core::requests::write::{Write, WriteFailure};
 use dynamo_core::time::WallMs;
+use dynamo_core::versions::apply::command::{Action, Attempt};
+use dynamo_core::versions::apply::delete_wins::SessionHints;
 use dynamo_core::versions::client_view::news::context_at;
 use dynamo_core::versions::clock::context::CausalContext;
-use dynamo_core::versions::clock::record::{Record, Value};
-use dynamo_core::versions::generation::SessionHints;
-use dynamo_core::versions::state::stored::{is_state, joined};
+use dynamo_core::versions::crdt::stored::{is_crdt, joined};
+use dynamo_core::versions::record::{Record, Value};
 use serde_json::{Value as Json, json};
 
 use super::DAY;
@@ -83,7 +84,7 @@ impl Kind {
 
     /// What a read of `record` shows at `now`.
     pub(super) fn shown(self, record: &Record, now: WallMs) -> Shown {
-        let plain = record.visible(now).into_iter().filter(|sibling| !is_state(sibling));
+        let plain = record.visible(now).into_iter().filter(|sibling| !is_crdt(sibling));
         let mut items: Items = plain.filter_map(|sibling| text_of(&sibling.content)).collect();
         let state = joined(record).filter(|state| state.is_live(now));
         let json = state.and_then(|state| serde_json::from_slice(&state.to_json()).ok());

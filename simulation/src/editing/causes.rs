@@ -6,8 +6,8 @@ use crate::store::Key;
 use crate::world::World;
 use dynamo_core::id::PutId;
 use dynamo_core::limits::{
-    PUT_ID_MEMORY_S, SHARE_IDLE_S, SHARE_INCREMENTS_MAX, STATE_RECEIPTS_BRIEF_MAX,
-    STATE_RECEIPTS_LASTING_MAX,
+    CRDT_RECEIPTS_BRIEF_MAX, CRDT_RECEIPTS_LASTING_MAX, PUT_ID_MEMORY_S, SHARE_IDLE_S,
+    SHARE_INCREMENTS_MAX,
 };
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::context::CausalContext;
@@ -28,7 +28,7 @@ pub(crate) struct Version {
     pub(super) context: Option<CausalContext>,
     /// True if its coordinator wrote it again, after an earlier version had lost.
     pub(super) is_rewritten: bool,
-    pub(super) is_state: bool,
+    pub(super) is_crdt: bool,
     pub(super) is_tombstone: bool,
 }
 
@@ -59,7 +59,7 @@ impl<'a> Versions<'a> {
     fn attempts(&self, put: PutId) -> impl Iterator<Item = &'a Version> + Clone {
         let all = self.iter().filter(move |version| version.put == put);
         all.clone().filter(move |own| {
-            (!own.is_state && !own.is_rewritten)
+            (!own.is_crdt && !own.is_rewritten)
                 || !all
                     .clone()
                     .any(|first| own.known.covers(&first.dot) && own.is_same_write(first))
@@ -73,27 +73,30 @@ impl<'a> Versions<'a> {
             && adds.filter(|add| holder.has(add) && !attempt.has(add)).count() >= max
     }
 
-    /// True if `removal` must take `twin`, as it has seen `seen`.
-    fn must_take(&self, removal: &Version, seen: &Version, twin: &Version) -> bool {
+    /// True if `removal` must take `duplicate`, as it has seen `seen`.
+    fn must_take(&self, removal: &Version, seen: &Version, duplicate: &Version) -> bool {
         let max = match Role::of(removal.key) {
-            Role::Set => STATE_RECEIPTS_LASTING_MAX,
-            _ => STATE_RECEIPTS_BRIEF_MAX,
+            Role::Set => CRDT_RECEIPTS_LASTING_MAX,
+            _ => CRDT_RECEIPTS_BRIEF_MAX,
         };
         let is_forgotten = |holder: &Version| {
-            let max_seen = if holder.has(removal) { STATE_RECEIPTS_LASTING_MAX } else { max };
-            self.has_forgotten(holder, twin, max) || self.has_forgotten(holder, seen, max_seen)
+            let max_seen = if holder.has(removal) { CRDT_RECEIPTS_LASTING_MAX } else { max };
+            self.has_forgotten(holder, duplicate, max) || self.has_forgotten(holder, seen, max_seen)
         };
-        let mut apart = self.iter().filter(|holder| !(holder.has(removal) && holder.has(twin)));
+        let mut apart =
+            self.iter().filter(|holder| !(holder.has(removal) && holder.has(duplicate)));
         // An attempt replaces other logins, and an attempt that it takes for another write.
-        let replaces = |other: &Version| other.effect == Effect::Login || other.put == twin.put;
-        let replaces = self.iter().any(|other| replaces(other) && twin.known.covers(&other.dot));
+        let replaces =
+            |other: &Version| other.effect == Effect::Login || other.put == duplicate.put;
+        let replaces =
+            self.iter().any(|other| replaces(other) && duplicate.known.covers(&other.dot));
         let is_alike = |other: &Version| {
             other.effect == Effect::Touch
-                || twin.known.covers(&other.dot) == seen.known.covers(&other.dot)
+                || duplicate.known.covers(&other.dot) == seen.known.covers(&other.dot)
         };
         removal.has_shown(seen)
             && removal.has(seen)
-            && seen.is_same_write(twin)
+            && seen.is_same_write(duplicate)
             && (!replaces || self.iter().all(is_alike))
             && !apart.any(is_forgotten)
     }
@@ -135,19 +138,20 @@ impl World {
         if folding.is_some() {
             self.covered("share with a sum");
         }
-        for twin in versions.iter().filter(|v| v.put == increment.put && v.dot.actor != actor) {
+        for duplicate in versions.iter().filter(|v| v.put == increment.put && v.dot.actor != actor)
+        {
             self.covered("increment taken by two coordinators");
             let seems_idle = versions.iter().any(|later| {
                 later.has(increment)
-                    && !later.has(twin)
+                    && !later.has(duplicate)
                     && later.at.since(increment.at).as_secs() >= SHARE_IDLE_S
             });
-            let seems_reused = self.config.is_named(twin.put)
-                && twin.at < increment.at
-                && !twin.is_same_write(increment);
+            let seems_reused = self.config.has_idempotency_key(duplicate.put)
+                && duplicate.at < increment.at
+                && !duplicate.is_same_write(increment);
             if seems_reused
                 || (seems_idle && increment.effect != Effect::Add)
-                || folding.is_some_and(|folding| !folding.has(twin))
+                || folding.is_some_and(|folding| !folding.has(duplicate))
             {
                 self.history.edits.entry(increment.put).and_modify(|entry| entry.recounts += 1);
                 return;
@@ -169,9 +173,10 @@ impl World {
         if attempts.clone().count() < 2 {
             return;
         }
-        for twin in attempts.clone().filter(|twin| !removal.has_shown(twin)) {
-            let is_taken = attempts.clone().any(|seen| versions.must_take(removal, seen, twin));
-            if is_taken && twin.is_state {
+        for duplicate in attempts.clone().filter(|duplicate| !removal.has_shown(duplicate)) {
+            let is_taken =
+                attempts.clone().any(|seen| versions.must_take(removal, seen, duplicate));
+            if is_taken && duplicate.is_crdt {
                 self.covered("removal saw one of two attempts");
             } else {
                 self.history.edits.entry(removal.put).and_modify(|entry| {

@@ -18,14 +18,15 @@ use dynamo_core::entropy::Entropy;
 use dynamo_core::id::PutId;
 use dynamo_core::params::Reconciliation;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::actor::Actor;
+use dynamo_core::versions::apply::command::{Action, PutCommand};
+use dynamo_core::versions::apply::edit::to_touch;
+use dynamo_core::versions::apply::put::{Minted, coordinate_put};
+use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::context::CausalContext;
-use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
-use dynamo_core::versions::edit::{ChangeEdit, Edit, to_touch};
-use dynamo_core::versions::replica::{Minted, PutCommand, coordinate_put};
-use dynamo_core::versions::state::STATE_CONTENT_TYPE;
-use dynamo_core::versions::state::change::Change;
-use dynamo_core::versions::state::stored::{is_state, joined};
+use dynamo_core::versions::crdt::action::ChangeAction;
+use dynamo_core::versions::crdt::change::Change;
+use dynamo_core::versions::crdt::stored::{is_crdt, joined};
+use dynamo_core::versions::record::{Content, Record, Sibling};
 
 /// Ten days: clocks differ by two at most.
 const TTL_MS: u64 = 864_000_000;
@@ -101,28 +102,13 @@ impl SimConfig {
 fn value_of(record: &Record, now: WallMs) -> Option<String> {
     let state = joined(record).filter(|state| state.is_live(now));
     let json = state.map(|state| String::from_utf8_lossy(&state.to_json()).into_owned());
-    let plain = record.siblings().find(|sibling| !is_state(sibling) && sibling.is_live(now));
+    let plain = record.siblings().find(|sibling| !is_crdt(sibling) && sibling.is_live(now));
     json.or_else(|| text_of(&plain?.content))
-}
-
-fn edit_command(id: PutId, json: &str, edit: Edit, expires_at: Option<WallMs>) -> PutCommand {
-    let (bytes, content_type) = (Bytes::from(json.to_owned()), Some(STATE_CONTENT_TYPE.to_owned()));
-    let content = Content::Value(Value { bytes, content_type, meta: Vec::new(), expires_at });
-    PutCommand { content, edit: Some(edit), ..put(id.0, None) }
 }
 
 fn change(id: PutId, json: &str) -> PutCommand {
     let change = Change::parse(json.as_bytes()).expect("clients send well-formed changes");
-    let edit = ChangeEdit {
-        change,
-        bytes_max: usize::MAX,
-        is_repeated: false,
-        has_asked: false,
-        converts: false,
-        is_initial: false,
-        is_named: false,
-    };
-    edit_command(id, json, Edit::Change(Box::new(edit)), None)
+    PutCommand::new(id, ChangeAction::new(change, Bytes::from(json.to_owned())))
 }
 
 fn is_delete(effect: &Effect) -> bool {
@@ -190,8 +176,8 @@ impl World {
         let (effect, mut command) = match (role, self.draw_request(key, !shown.is_empty())) {
             (Role::Counter, 0) | (Role::Set | Role::Cart | Role::Session, 0..TOUCH) => return None,
             (_, TOUCH) | (Role::Session, TOUCH..6) => {
-                let expiry = Some(WallMs(self.wall(host).0 + TTL_MS));
-                (Effect::Touch, edit_command(id, "", Edit::Touch, expiry))
+                let expires_at = Some(WallMs(self.wall(host).0 + TTL_MS));
+                (Effect::Touch, PutCommand::new(id, Action::Touch { expires_at }))
             }
             (Role::Counter, _) => {
                 let amount = 1 + self.rng.below(9);
@@ -209,14 +195,15 @@ impl World {
             }
             (Role::Cart, 6) if needs_context && !has_context => return None,
             (Role::Set | Role::Cart, 6) | (Role::Session, 6..LOGIN) => {
-                let command = PutCommand { content: Content::Tombstone, ..put(id.0, context) };
+                let command = PutCommand { action: Action::Delete, ..put(id.0, context) };
                 (Effect::Delete { shown, has_context }, command)
             }
             (Role::Set, _) => (Effect::Add, change(id, &format!(r#"{{"add":["{}"]}}"#, id.0))),
             (Role::Cart, _) => (Effect::Add, change(id, &self.cart.increment(id))),
-            (Role::Session, _) if self.config.reconciliation == Reconciliation::Lww => {
-                (Effect::Login, PutCommand { content: text(&id.0.to_string()), ..put(id.0, None) })
-            }
+            (Role::Session, _) if self.config.reconciliation == Reconciliation::Lww => (
+                Effect::Login,
+                PutCommand { action: text(&id.0.to_string()).into(), ..put(id.0, None) },
+            ),
             (Role::Session, _) => (Effect::Login, change(id, &format!(r#"{{"set":{}}}"#, id.0))),
         };
         command.reconciliation = self.config.reconciliation;
@@ -232,20 +219,20 @@ impl World {
         minted: &Minted,
     ) {
         let Some(sibling) = minted.delta.sibling(&minted.dot) else { return };
-        match (&command.edit, is_state(sibling)) {
-            (Some(Edit::Touch), true) => self.covered("state touched"),
-            (Some(Edit::Touch), false) => self.covered("plain value touched"),
-            (None, true) => self.covered("state deleted"),
+        match (&command.action, is_crdt(sibling)) {
+            (Action::Touch { .. }, true) => self.covered("state touched"),
+            (Action::Touch { .. }, false) => self.covered("plain value touched"),
+            (Action::Delete, true) => self.covered("state deleted"),
             _ => {}
         }
-        if local.siblings().filter(|sibling| is_state(sibling)).count() > 1 {
+        if local.siblings().filter(|sibling| is_crdt(sibling)).count() > 1 {
             self.covered("states joined");
         }
         if let Some(entry) = self.history.edits.get_mut(&command.put_id) {
             entry.rank = entry.rank.max(Some((sibling.generation, sibling.stamp)));
         }
         // A state that only gets a later stamp has no new entry.
-        if command.after.is_some() && is_state(sibling) {
+        if command.after.is_some() && is_crdt(sibling) {
             return;
         }
         let at = self.nodes.iter().position(|node| node.id == minted.dot.actor.node);
@@ -258,7 +245,7 @@ impl World {
             known: local.clock().clone(),
             context: command.context.clone(),
             is_rewritten: command.after.is_some(),
-            is_state: is_state(sibling),
+            is_crdt: is_crdt(sibling),
             is_tombstone: sibling.content == Content::Tombstone,
         });
     }
@@ -270,11 +257,13 @@ impl World {
         local: &Record,
         touch: &PutCommand,
     ) -> Option<PutCommand> {
-        if !self.config.is(Mutant::TouchWithNewStamp) || touch.edit != Some(Edit::Touch) {
+        if !self.config.is(Mutant::TouchWithNewStamp)
+            || !matches!(touch.action, Action::Touch { .. })
+        {
             return None;
         }
         let value = to_touch(local, touch.reconciliation, self.wall(at)).ok()??;
-        Some(PutCommand { content: value.content, edit: None, ..touch.clone() })
+        Some(PutCommand { action: value.content.into(), ..touch.clone() })
     }
 }
 
@@ -287,7 +276,7 @@ pub(super) fn greater_sum(merged: Record, now: WallMs) -> Record {
 
 /// The merge of [`Mutant::JoinUnderOldDot`]. Only a write gives the bytes of a join: here a touch.
 pub(super) fn joined_under_old_dot(merged: Record, now: WallMs) -> Record {
-    let touch = edit_command(PutId(0), "", Edit::Touch, None);
+    let touch = PutCommand::new(PutId(0), Action::Touch { expires_at: None });
     let join = coordinate_put(&merged, &touch, &mut Actor::restarted(node(99), 0), now).ok();
     let content = join.and_then(|join| Some(join.delta.sibling(&join.dot)?.content.clone()));
     let second = merged.siblings().nth(1).cloned();

@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use dynamo_core::id::PutId;
 use dynamo_core::key::ObjectKey;
-use dynamo_core::requests::write::{Action, Attempt, Write};
+use dynamo_core::requests::write::Write;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::client_view::read_context;
-use dynamo_core::versions::clock::record::Value;
-use dynamo_core::versions::state::stored::joined;
+use dynamo_core::versions::apply::command::{Action, Attempt};
+use dynamo_core::versions::crdt::stored::joined;
+use dynamo_core::versions::crdt::visible::read_context;
+use dynamo_core::versions::record::Value;
 
 use super::NODES;
 use super::cluster::{LWW_BUCKET, Region};

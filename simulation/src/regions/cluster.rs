@@ -18,7 +18,7 @@ use dynamo_core::repair::messages::reap::HorizonAnswer;
 use dynamo_core::repair::reap::age::AgeCheck;
 use dynamo_core::ring::{PartitionSet, Partitions, RingVersion};
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::record::Record;
 
 use super::node::{Disk, Node};
 

@@ -16,17 +16,17 @@ use dynamo_core::repair::messages::reap::{
 use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::repair::reap::must_end_epoch;
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::actor::Actor;
-use dynamo_core::versions::clock::digest::RecordDigest;
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::delete_wins::retired;
+use dynamo_core::versions::apply::merge::{joined, merge_in, reconciled};
+use dynamo_core::versions::apply::minting::{Epochs, apply_put};
+use dynamo_core::versions::apply::put::{Minted, PutRefusal};
+use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::clock::truncate::{may_truncate, superseded_at, truncate};
-use dynamo_core::versions::dedup_cache::{AppliedPut, DedupCache};
-use dynamo_core::versions::generation::retired;
-use dynamo_core::versions::minting::{Epochs, apply_put};
-use dynamo_core::versions::replica::{
-    Minted, PutCommand, PutRefusal, joined, merge_in, reconciled,
-};
+use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache};
+use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::digest::RecordDigest;
+use dynamo_core::versions::record::truncate::{may_truncate, superseded_at, truncate};
 
 use crate::store::Hint;
 

@@ -3,7 +3,7 @@
 use dynamo_core::key::ObjectKey;
 use dynamo_core::regions::recovery::{Horizon, RecoveryUpdate, horizon, without_removed};
 use dynamo_core::repair::merkle::exchange::MergeAnswer;
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::record::Record;
 
 use super::world::World;
 

@@ -16,15 +16,16 @@ use dynamo_core::requests::quorum::{
     PutEvent, PutFailure, PutOp, PutOutcome, PutPlan, ReplicaFailure, ReplicaReply, WriteGoal,
 };
 use dynamo_core::requests::write::{
-    Now, OwnReplica, Question, ReadNeeds, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp,
-    WritePlan, Written, quorums_overlap,
+    Now, OwnReplica, ReadNeeds, ReplicaQuery, Write, WriteEffect, WriteEvent, WriteFailure,
+    WriteOp, WritePlan, Written, quorums_overlap,
 };
 use dynamo_core::ring::ReplicaSets;
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::dedup_cache::DedupCache;
-use dynamo_core::versions::replica::{Minted, PutCommand};
-use dynamo_core::versions::state::Format;
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::put::Minted;
+use dynamo_core::versions::crdt::Format;
+use dynamo_core::versions::idempotency::cache::DedupCache;
+use dynamo_core::versions::record::Record;
 
 use super::cluster::Region;
 use super::node::mono;
@@ -77,7 +78,7 @@ impl Region {
 }
 
 impl OwnReplica for Request<'_> {
-    fn gives_up(&self) -> bool {
+    fn is_dropping_partition(&self) -> bool {
         false
     }
 
@@ -213,7 +214,7 @@ impl Request<'_> {
         GetEvent::Reply { from, reply }
     }
 
-    fn catch_up(&mut self, question: Question) -> WriteEvent {
+    fn catch_up(&mut self, question: ReplicaQuery) -> WriteEvent {
         let may_answer = |node| self.state(node) == PeerState::Up;
         let mut op = CatchUp::start(self.me(), &self.sets, may_answer);
         for node in op.open().collect::<Vec<_>>() {
@@ -294,7 +295,7 @@ impl Request<'_> {
             return PutEvent::Failed { from, failure: ReplicaFailure::Unreachable };
         }
         let (node, delta) = (&mut self.region.nodes[Region::index(from)], &minted.delta);
-        node.learn((self.object, delta), &minted.told(command.put_id), self.now);
+        node.learn((self.object, delta), &minted.forwarded_ids(command.put_id), self.now);
         match hint_for.filter(|owed| *owed != from) {
             _ if delta.is_empty() => {}
             Some(owed) => {

@@ -16,7 +16,7 @@ use dynamo_core::repair::messages::reap::{ReapAction, ReapCheckAnswer, ReapItem,
 use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::repair::reap::{Candidate, ReapEffect, ReapEvent, ReapRound};
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::record::Record;
 
 use super::RegionMutant;
 use super::cluster::{Region, viewed};

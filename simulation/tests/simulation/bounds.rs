@@ -42,12 +42,12 @@ fn blind_writers_leave_one_sibling_for_each_put() {
 
 /// A hedge may make a second version of a put. It stays until a write supersedes the put.
 fn check_one_sibling_for_each_put(history: &History, acked: usize) {
-    let twins: usize =
+    let duplicates: usize =
         history.puts.values().map(|put| (put.minted as usize).saturating_sub(1)).sum();
     for versions in &history.last[&0] {
         let puts: BTreeSet<_> = versions.iter().map(|(put, _)| put).collect();
         assert_eq!(puts.len(), acked, "{versions:?}");
-        assert!(versions.len() <= acked + twins, "{twins} twins, {versions:?}");
+        assert!(versions.len() <= acked + duplicates, "{duplicates} duplicates, {versions:?}");
     }
 }
 

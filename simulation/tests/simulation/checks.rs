@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use dynamo_core::id::PutId;
 use dynamo_core::params::Reconciliation;
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::actor::Actor;
+use dynamo_core::versions::apply::put::{Minted, coordinate_put};
+use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::replica::{Minted, coordinate_put};
+use dynamo_core::versions::record::Record;
 use simulation::audit::Audit;
 use simulation::check::{self, Promises};
 use simulation::history::{GetEntry, History, PutEnd, PutEntry};
@@ -210,15 +210,15 @@ fn the_audit_accepts_a_second_version_of_a_put() {
         minted
     };
     let first = mint(0, &Record::default(), 1, None);
-    let twin = mint(1, &Record::default(), 1, None);
+    let duplicate = mint(1, &Record::default(), 1, None);
     let seen = context_of(&first.record);
-    let both = first.record.sync(&twin.record);
+    let both = first.record.sync(&duplicate.record);
     let later = mint(2, &both, 2, Some(&seen));
     assert_eq!(later.record.sibling_count(), 1, "who supersedes one supersedes both");
     let with = |minted: &Minted| {
         let siblings = minted.delta.siblings().chain(later.delta.siblings()).cloned();
         Record::new(later.record.clock().clone(), siblings)
     };
-    assert_eq!(audit.record(0, &with(&twin)), Ok(()));
+    assert_eq!(audit.record(0, &with(&duplicate)), Ok(()));
     assert!(audit.record(0, &with(&first)).expect_err("was shown").contains("resurrected version"));
 }

@@ -66,7 +66,7 @@ pub(super) fn attempt(caller: &Caller, headers: &HeaderMap) -> Attempt {
         group: Arc::default(),
         deadline: caller.peer().deadline,
         ring: senders_ring(headers),
-        is_repeated: headers.contains_key(header_name!(REPEATED)),
+        is_retry: headers.contains_key(header_name!(REPEATED)),
         sent: headers
             .get(header_name!(SENT))
             .and_then(|sent| number(sent.to_str().ok()?))

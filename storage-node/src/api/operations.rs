@@ -108,8 +108,8 @@ async fn run_all(
     let timeouts = operations.iter().filter_map(|(line, _)| line.timeout_ms);
     let deadlines = Deadlines::new(timeouts, api.node.clock.mono(), shared.deadline);
     let running = operations.into_iter().map(|(line, value)| {
-        let (deadline, is_repeated) = (deadlines.of(line.timeout_ms), line.repeated);
-        let attempt = Attempt { deadline, is_repeated, sent: line.sent, ..shared.clone() };
+        let (deadline, is_retry) = (deadlines.of(line.timeout_ms), line.repeated);
+        let attempt = Attempt { deadline, is_retry, sent: line.sent, ..shared.clone() };
         // Boxed, because it is moved several times until it runs.
         Box::pin(run_one(&api, attempt, line, value))
     });

@@ -7,7 +7,7 @@ use std::time::Duration;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::clock::expired::shed_horizon;
+use dynamo_core::versions::apply::shed::shed_horizon;
 use service_kit::peer::PeerClient;
 use service_kit::rng::OsEntropy;
 use service_kit::shutdown::Shutdown;

@@ -14,10 +14,10 @@ use dynamo_core::requests::write::ReadNeeds;
 use dynamo_core::ring::Role;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::client_view::{read_view, show_as_change};
-use dynamo_core::versions::clock::digest::RecordDigest;
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::messages::coordinate::{Evidence, GetAnswer, GetMessage, ReplicaView};
+use dynamo_core::versions::messages::coordinate::{Evidence, GetMessage, GetResponse, ReplicaView};
 use dynamo_core::versions::messages::replica::{ReplicaOp, ReplicaResult};
+use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::digest::RecordDigest;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::rng::OsEntropy;
 
@@ -35,7 +35,7 @@ pub async fn get(
     node: &Arc<Node>,
     request: &Arc<Request>,
     message: &GetMessage,
-) -> Result<(GetAnswer, Vec<Bytes>), Problem> {
+) -> Result<(GetResponse, Vec<Bytes>), Problem> {
     let result = answer(node, request, message).await;
     let end = result.as_ref().map_or_else(RequestEnd::of, |_| RequestEnd::Ok);
     let seconds = node.clock.mono().since(request.started).as_secs_f64();
@@ -47,7 +47,7 @@ async fn answer(
     node: &Arc<Node>,
     request: &Arc<Request>,
     message: &GetMessage,
-) -> Result<(GetAnswer, Vec<Bytes>), Problem> {
+) -> Result<(GetResponse, Vec<Bytes>), Problem> {
     let needs = needs_of(request, message)?;
     let outcome = gather(node, request, needs).await.map_err(|failure| get_problem(&failure))?;
     let (mut answer, mut values) = shown(node, request, &outcome, message.values)?;
@@ -75,7 +75,7 @@ pub(super) fn shown(
     request: &Request,
     outcome: &GetOutcome,
     values: bool,
-) -> Result<(GetAnswer, Vec<Bytes>), Problem> {
+) -> Result<(GetResponse, Vec<Bytes>), Problem> {
     let metrics = &node.metrics.coordinator;
     metrics.acks.observe(f64::from(outcome.acks));
     let stands_in = |role: &Role| matches!(role, Role::Fallback { .. });
@@ -88,7 +88,7 @@ pub(super) fn shown(
             .map_err(|error| context_too_long(&error))?;
     metrics.versions_per_read.observe(versions.sibling_count as f64);
     let replicas = outcome.replicas.iter().map(ReplicaView::from).collect();
-    Ok((GetAnswer { versions, evidence: evidence(node, request, outcome), replicas }, values))
+    Ok((GetResponse { versions, evidence: evidence(node, request, outcome), replicas }, values))
 }
 
 /// Facts about a read.

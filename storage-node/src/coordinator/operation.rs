@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dynamo_core::requests::write::Attempt as WriteAttempt;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::{Mono, WallMs};
+use dynamo_core::versions::apply::command::Attempt as WriteAttempt;
 use dynamo_core::versions::messages::coordinate::{
-    EditMessage, GetAnswer, GetMessage, PutAnswer, PutMessage,
+    EditMessage, GetMessage, GetResponse, PutMessage, PutResponse,
 };
 use service_kit::http::error::Problem;
 
@@ -26,7 +26,7 @@ pub struct Attempt {
     /// The ring with which the sender chose this node.
     pub ring: Option<RingVersion>,
     /// True if another attempt of a write may have been applied.
-    pub is_repeated: bool,
+    pub is_retry: bool,
     /// Time at which the first attempt of a write began.
     pub sent: Option<WallMs>,
 }
@@ -36,7 +36,7 @@ pub async fn get(
     node: &Arc<Node>,
     attempt: Attempt,
     message: &GetMessage,
-) -> Result<(GetAnswer, Vec<Bytes>), Problem> {
+) -> Result<(GetResponse, Vec<Bytes>), Problem> {
     let Attempt { group, deadline, ring, .. } = attempt;
     let request = Request::new(node, group, &message.bucket, message.key.clone(), deadline, ring)?;
     get::get(node, &Arc::new(request), message).await
@@ -48,7 +48,7 @@ pub async fn put(
     attempt: Attempt,
     message: PutMessage,
     value: Bytes,
-) -> Result<(PutAnswer, Vec<Bytes>), Problem> {
+) -> Result<(PutResponse, Vec<Bytes>), Problem> {
     coordinate(node, attempt, (Kind::PutOrDelete, message, value), false).await
 }
 
@@ -58,20 +58,20 @@ pub async fn edit(
     attempt: Attempt,
     message: EditMessage,
     json: Bytes,
-) -> Result<(PutAnswer, Vec<Bytes>), Problem> {
-    let EditMessage { write, touch, is_named, convert: converts } = message;
+) -> Result<(PutResponse, Vec<Bytes>), Problem> {
+    let EditMessage { write, touch, has_idempotency_key, convert: converts } = message;
     let kind = if touch { Kind::Touch } else { Kind::Change { converts } };
-    coordinate(node, attempt, (kind, write, json), is_named).await
+    coordinate(node, attempt, (kind, write, json), has_idempotency_key).await
 }
 
 async fn coordinate(
     node: &Arc<Node>,
     attempt: Attempt,
     (kind, message, body): (Kind, PutMessage, Bytes),
-    is_named: bool,
-) -> Result<(PutAnswer, Vec<Bytes>), Problem> {
-    let Attempt { group, deadline, ring, is_repeated, sent } = attempt;
+    has_idempotency_key: bool,
+) -> Result<(PutResponse, Vec<Bytes>), Problem> {
+    let Attempt { group, deadline, ring, is_retry, sent } = attempt;
     let request = Request::new(node, group, &message.bucket, message.key.clone(), deadline, ring)?;
-    let attempt = WriteAttempt { is_repeated, is_named, sent };
+    let attempt = WriteAttempt { is_retry, has_idempotency_key, sent };
     write(node, &Arc::new(request), (kind, message, body), attempt).await
 }

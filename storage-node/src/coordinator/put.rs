@@ -10,9 +10,10 @@ use dynamo_core::requests::quorum::{
     LocalFailure, PutEffect, PutEvent, PutFailure, PutOp, PutOutcome, PutPlan, ReplicaFailure,
 };
 use dynamo_core::time::Mono;
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::put::Minted;
 use dynamo_core::versions::messages::replica::{ReplicaOp, ReplicaResult};
-use dynamo_core::versions::replica::{Minted, PutCommand};
+use dynamo_core::versions::record::Record;
 use service_kit::http::error::ErrorCode;
 use tracing::Instrument;
 
@@ -40,7 +41,7 @@ pub async fn write(
     plan: &PutPlan<'_>,
     command: PutCommand,
 ) -> Result<(PutOutcome, Arc<Minted>), PutFailure> {
-    let (now, bytes) = (node.clock.mono(), command.content.length());
+    let (now, bytes) = (node.clock.mono(), command.action.length());
     let (op, effects) = node.health.with(|h| {
         let patience = |peer| patience_with_value(h.patience(peer), bytes);
         PutOp::start(plan, |peer| h.state(peer), patience, now)
@@ -178,7 +179,7 @@ impl Put {
         }
         let record: Record = minted.delta.clone();
         let object = self.request.object.clone();
-        let puts = minted.told(self.id);
+        let puts = minted.forwarded_ids(self.id);
         let op = ReplicaOp::Merge { object, record, hint_for, durability, puts };
         let reply = Box::new(run.listener(move |result| Event::Op(event_of(to, result))));
         run.node().peers.send(to, op, self.request.deadline, reply);

@@ -5,11 +5,12 @@ use dynamo_core::requests::quorum::{
     ReplicaReport,
 };
 use dynamo_core::requests::write::WriteFailure;
-use dynamo_core::versions::client_view::{distinct_count, read_context, version_set_etag};
+use dynamo_core::versions::apply::put::PutRefusal;
+use dynamo_core::versions::client_view::version_set_etag;
 use dynamo_core::versions::clock::context::ContextError;
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::replica::PutRefusal;
-use dynamo_core::versions::state::EditRefusal;
+use dynamo_core::versions::crdt::EditRefusal;
+use dynamo_core::versions::crdt::visible::{distinct_count, read_context};
+use dynamo_core::versions::record::Record;
 use dynamo_core::wire::headers::{CONTEXT, RING_VERSION, SIBLINGS};
 use http::header::ETAG;
 use http::{HeaderName, HeaderValue, StatusCode};

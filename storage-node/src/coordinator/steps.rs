@@ -5,13 +5,13 @@ use std::sync::Arc;
 use dynamo_core::params::Durability;
 use dynamo_core::requests::quorum::{CatchUp, PutPlan, WriteGoal};
 use dynamo_core::requests::write::{
-    CatchUpCause, Now, OwnReplica, Question, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp,
-    WritePlan, Written, quorums_overlap,
+    CatchUpCause, Now, OwnReplica, ReplicaQuery, Write, WriteEffect, WriteEvent, WriteFailure,
+    WriteOp, WritePlan, Written, quorums_overlap,
 };
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::dedup_cache::DedupCache;
+use dynamo_core::versions::crdt::Format;
+use dynamo_core::versions::idempotency::cache::DedupCache;
 use dynamo_core::versions::messages::replica::{ReplicaOp, ReplicaResult};
-use dynamo_core::versions::state::Format;
+use dynamo_core::versions::record::Record;
 use tokio::sync::mpsc;
 
 use super::get::gather;
@@ -77,8 +77,8 @@ struct Own<'a> {
 }
 
 impl OwnReplica for Own<'_> {
-    fn gives_up(&self) -> bool {
-        self.node.gives_up(&self.request.view, &self.request.object)
+    fn is_dropping_partition(&self) -> bool {
+        self.node.is_dropping_partition(&self.request.view, &self.request.object)
     }
 
     fn record(&mut self) -> Record {
@@ -90,8 +90,8 @@ impl OwnReplica for Own<'_> {
     }
 }
 
-async fn catch_up(node: &Node, request: &Request, question: Question) -> WriteEvent {
-    let Question { put, unless, wait, cause } = question;
+async fn catch_up(node: &Node, request: &Request, question: ReplicaQuery) -> WriteEvent {
+    let ReplicaQuery { put, unless, wait, cause } = question;
     if cause == CatchUpCause::Repetition {
         node.metrics.coordinator.repeated.inc();
     }

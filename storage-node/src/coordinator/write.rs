@@ -4,13 +4,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dynamo_core::requests::quorum::{PutPlan, WriteGoal};
-use dynamo_core::requests::write::{Action, Attempt, ChangeAction, Write, Written};
+use dynamo_core::requests::write::{Write, Written};
+use dynamo_core::versions::apply::command::{Action, Attempt};
 use dynamo_core::versions::client_view::{edit_view, put_view, tag_after};
-use dynamo_core::versions::clock::record::Value;
-use dynamo_core::versions::expiry::expiry_of_put;
-use dynamo_core::versions::messages::coordinate::{ContentDto, Evidence, PutAnswer, PutMessage};
-use dynamo_core::versions::state::STATE_CONTENT_TYPE;
-use dynamo_core::versions::state::change::Change;
+use dynamo_core::versions::crdt::CRDT_CONTENT_TYPE;
+use dynamo_core::versions::crdt::action::ChangeAction;
+use dynamo_core::versions::crdt::change::Change;
+use dynamo_core::versions::messages::coordinate::{ContentDto, Evidence, PutMessage, PutResponse};
+use dynamo_core::versions::record::Value;
+use dynamo_core::versions::record::expiry::expiry_of_put;
 use service_kit::http::error::{ErrorCode, Problem};
 
 use super::refusal::{context_problem, context_too_long, write_problem};
@@ -34,7 +36,7 @@ pub(super) async fn write(
     request: &Arc<Request>,
     (kind, message, body): (Kind, PutMessage, Bytes),
     attempt: Attempt,
-) -> Result<(PutAnswer, Vec<Bytes>), Problem> {
+) -> Result<(PutResponse, Vec<Bytes>), Problem> {
     let metrics = &node.metrics.coordinator;
     let is_delete = matches!(message.content, ContentDto::Tombstone);
     let result = answer(node, request, (kind, message, body), attempt).await;
@@ -54,7 +56,7 @@ async fn answer(
     request: &Arc<Request>,
     (kind, message, body): (Kind, PutMessage, Bytes),
     attempt: Attempt,
-) -> Result<(PutAnswer, Vec<Bytes>), Problem> {
+) -> Result<(PutResponse, Vec<Bytes>), Problem> {
     let plan = plan(node, request, &message)?;
     let action = action(node, request, kind, message.content, body)?;
     let context = message
@@ -102,7 +104,7 @@ async fn answer(
         durability: plan.durability,
     };
     let replayed = minted.replayed && !minted.found_nothing();
-    Ok((PutAnswer { versions, evidence, replayed }, values))
+    Ok((PutResponse { versions, evidence, replayed }, values))
 }
 
 fn plan<'r>(
@@ -151,8 +153,8 @@ fn action(
         let detail = format!("a value has at most {} bytes", node.value_bytes_max);
         return Err(Problem::new(ErrorCode::PayloadTooLarge, detail));
     }
-    if content_type.as_deref() == Some(STATE_CONTENT_TYPE) {
-        let detail = format!("Content-Type: {STATE_CONTENT_TYPE} is reserved");
+    if content_type.as_deref() == Some(CRDT_CONTENT_TYPE) {
+        let detail = format!("Content-Type: {CRDT_CONTENT_TYPE} is reserved");
         return Err(Problem::new(ErrorCode::BadHeader, detail));
     }
     let with_default =
@@ -163,8 +165,8 @@ fn action(
             let change = Change::parse(&body)
                 .map_err(|error| Problem::new(ErrorCode::Unprocessable, error.to_string()))?;
             let (expires_at, bytes_max) = (with_default(), node.value_bytes_max);
-            let action = ChangeAction { change, json: body, expires_at, bytes_max, converts };
-            Ok(Action::Change(Box::new(action)))
+            let action = ChangeAction::new(change, body);
+            Ok(ChangeAction { expires_at, bytes_max, converts, ..action }.into())
         }
         Kind::PutOrDelete => {
             let value = Value { bytes: body, content_type, meta, expires_at: with_default() };

@@ -25,7 +25,7 @@ use dynamo_core::entropy::Entropy;
 use dynamo_core::id::{Incarnation, NodeId, StoreId};
 use dynamo_core::repair::transfer::Inventory;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::actor::{Actor, forgotten_epoch};
+use dynamo_core::versions::clock::actor::{Actor, forgotten_epoch};
 use prometheus::Gauge;
 
 use crate::config::StoreSettings;

@@ -9,10 +9,10 @@ use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::Durability;
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::handoff::hint::{BatchEnd, HintBatchBudget, HintWork};
-use dynamo_core::versions::clock::digest::RecordDigest;
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::apply::merge::reconciled;
 use dynamo_core::versions::messages::replica::{ReplicaOp, ReplicaResult};
-use dynamo_core::versions::replica::reconciled;
+use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::digest::RecordDigest;
 use tokio::sync::oneshot;
 
 use crate::limits::{HINT_DELIVERY_TIMEOUT, HINT_SLICE_WAIT};

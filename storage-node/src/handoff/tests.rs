@@ -7,9 +7,10 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::repair::handoff::hint::{BatchEnd, HintWork};
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::actor::Actor;
-use dynamo_core::versions::clock::record::{Content, Record};
-use dynamo_core::versions::replica::{PutCommand, coordinate_put};
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::put::coordinate_put;
+use dynamo_core::versions::clock::actor::Actor;
+use dynamo_core::versions::record::{Content, Record};
 use prometheus::Registry;
 use service_kit::time::Clock;
 
@@ -40,16 +41,7 @@ fn hint_store(dir: &std::path::Path) -> HintStore {
 
 fn hint() -> KeepRequest {
     let reconciliation = Reconciliation::Siblings;
-    let command = PutCommand {
-        put_id: PutId(1),
-        context: None,
-        content: Content::Tombstone,
-        reconciliation,
-        after: None,
-        edit: None,
-        format: Default::default(),
-        deletes: Default::default(),
-    };
+    let command = PutCommand { reconciliation, ..PutCommand::new(PutId(1), Content::Tombstone) };
     let mut actor = Actor::resumed(NodeId(2), 1);
     let minted = coordinate_put(&Record::default(), &command, &mut actor, WallMs(1)).unwrap();
     let object = ObjectKey::parse("b", "k").unwrap();

@@ -1,12 +1,12 @@
 //! The deduplication cache: the puts of the last minutes, of this node and of others that sent
 //! theirs. It is in memory only, and is cleared when the file is replaced.
 //!
-//! Not here: the cache itself and its rules ([`dynamo_core::versions::dedup_cache`]).
+//! Not here: the cache itself and its rules ([`dynamo_core::versions::idempotency::cache`]).
 
 use dynamo_core::id::PutId;
 use dynamo_core::key::ObjectKey;
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::dedup_cache::{AppliedPut, DedupCache};
+use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache};
+use dynamo_core::versions::record::Record;
 use parking_lot::MutexGuard;
 
 use super::Store;
@@ -22,7 +22,7 @@ impl StoreShared {
 
 impl Store {
     /// The version that this node remembers of a put to an object: one that the clock of `known`
-    /// covers, or else any ([`dynamo_core::versions::dedup_cache::PutsOf::get`]).
+    /// covers, or else any ([`dynamo_core::versions::idempotency::cache::PutsOf::get`]).
     pub fn applied_put(
         &self,
         put: PutId,

@@ -1,5 +1,5 @@
 //! The expiry index, which finds expired values without a scan so that their space can be reclaimed
-//! ([`dynamo_core::versions::clock::expired`]).
+//! ([`dynamo_core::versions::apply::shed`]).
 //!
 //! | part of a row | bytes |
 //! |---|---|
@@ -17,8 +17,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::clock::expired::shed;
-use dynamo_core::versions::codec::record::encode_record;
+use dynamo_core::versions::apply::shed::shed;
+use dynamo_core::versions::record::codec::encode_record;
 
 use super::Store;
 use super::shared::{Derived, StoreShared};

@@ -9,7 +9,7 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::TREE_KEYS_MAX;
 use dynamo_core::repair::merkle::{KeyEntry, Leaf, entry_digest};
 use dynamo_core::repair::reap::candidate::dead_since;
-use dynamo_core::versions::clock::digest::RecordDigest;
+use dynamo_core::versions::record::digest::RecordDigest;
 
 use super::Store;
 use super::scrub::records_of;

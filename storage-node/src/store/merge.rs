@@ -5,13 +5,13 @@ use std::sync::Arc;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::time::Mono;
-use dynamo_core::versions::actor::{Completeness, may_have_vanished};
+use dynamo_core::versions::apply::merge::merge_in;
+use dynamo_core::versions::clock::actor::{Completeness, may_have_vanished};
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::codec::record::encode_record;
+use dynamo_core::versions::crdt::stored::is_made_by_delete;
 use dynamo_core::versions::name_state::NameState;
-use dynamo_core::versions::replica::merge_in;
-use dynamo_core::versions::state::stored::is_made_by_delete;
+use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::codec::encode_record;
 use tokio::sync::oneshot;
 
 use super::preload::Access;
@@ -51,7 +51,7 @@ pub(super) fn has_values(record: &Record) -> bool {
 }
 
 /// Records of a job that lost against a later version: their index, and the stamp of that version
-/// ([`dynamo_core::versions::replica::Merged::later`]).
+/// ([`dynamo_core::versions::apply::merge::Merged::later`]).
 pub type LaterStamps = Vec<(usize, Hlc)>;
 
 /// Receives the result of a merge job. It has merged all of its records, or none.

@@ -13,8 +13,8 @@ use dynamo_core::regions::messages::{OutboxPage, Waiting};
 use dynamo_core::regions::outbox::{Lane, Row, destinations, page_len, row_key};
 use dynamo_core::repair::messages::tree::ObjectDto;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::messages::replica::RecentPuts;
+use dynamo_core::versions::record::Record;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 

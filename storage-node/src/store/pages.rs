@@ -7,7 +7,7 @@ use dynamo_core::id::{NodeId, PartitionId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{TRANSFER_PAGE_BYTES_MAX, TRANSFER_PAGE_RECORDS_MAX};
 use dynamo_core::membership::cluster_view::ClusterView;
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::record::Record;
 
 use super::Store;
 use super::partitions::records_of;

@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering;
 
 use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
-use dynamo_core::requests::write::Action;
-use dynamo_core::versions::clock::expired::next_shed;
-use dynamo_core::versions::codec::record::decode_record;
+use dynamo_core::versions::apply::command::Action;
+use dynamo_core::versions::apply::shed::next_shed;
 use dynamo_core::versions::name_state::NameState;
+use dynamo_core::versions::record::codec::decode_record;
 
 use super::hints::form::{hint_key, index_key};
 use super::hints::{BY_TARGET, HINTS, HintStore, hints_of};

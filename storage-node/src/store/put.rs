@@ -7,12 +7,13 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::SIBLINGS_WARN;
 use dynamo_core::params::Durability;
 use dynamo_core::time::Mono;
-use dynamo_core::versions::actor::Actor;
+use dynamo_core::versions::apply::command::{Action, PutCommand};
+use dynamo_core::versions::apply::minting::{Epochs, apply_put};
+use dynamo_core::versions::apply::put::{Minted, PutRefusal};
+use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::dot::Dot;
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::codec::record::encode_record;
-use dynamo_core::versions::minting::{Epochs, apply_put};
-use dynamo_core::versions::replica::{Minted, PutCommand, PutRefusal};
+use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::codec::encode_record;
 
 use super::shared::{Derived, StoreShared};
 use super::tables::RECORDS;
@@ -122,11 +123,7 @@ impl Epochs for &StoreShared {
 
 impl WriteJob for PutJob {
     fn bytes(&self) -> usize {
-        use dynamo_core::versions::clock::record::Content;
-        match &self.request.command.content {
-            Content::Value(value) => value.bytes.len(),
-            Content::Tombstone => 0,
-        }
+        self.request.command.action.length()
     }
 
     fn is_durable(&self) -> bool {
@@ -134,10 +131,7 @@ impl WriteJob for PutJob {
     }
 
     fn adds_values(&self) -> bool {
-        matches!(
-            self.request.command.content,
-            dynamo_core::versions::clock::record::Content::Value(_)
-        )
+        self.request.command.action != Action::Delete
     }
 
     fn deadline(&self) -> Option<Mono> {

@@ -9,10 +9,10 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::TOMBSTONE_GRACE_MS_MIN;
 use dynamo_core::repair::messages::reap::{ReapAction, ReapItem, ReapPresence, ReapResult};
 use dynamo_core::repair::reap::candidate::dead_since;
-use dynamo_core::versions::clock::digest::RecordDigest;
-use dynamo_core::versions::clock::truncate::{may_truncate, superseded_at, truncate};
-use dynamo_core::versions::codec::record::encode_record;
-use dynamo_core::versions::generation::retired;
+use dynamo_core::versions::apply::delete_wins::retired;
+use dynamo_core::versions::record::codec::encode_record;
+use dynamo_core::versions::record::digest::RecordDigest;
+use dynamo_core::versions::record::truncate::{may_truncate, superseded_at, truncate};
 
 use super::Store;
 use super::preload::{Access, Urgency};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use dynamo_core::id::StoreId;
-use dynamo_core::versions::codec::record::decode_record;
+use dynamo_core::versions::record::codec::decode_record;
 use service_kit::rng::OsEntropy;
 
 use super::meta;

@@ -16,7 +16,7 @@ use dynamo_core::class::Class;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::repair::merkle::{Leaf, entry_digest};
 use dynamo_core::repair::messages::tree::TreeState;
-use dynamo_core::versions::clock::digest::RecordDigest;
+use dynamo_core::versions::record::digest::RecordDigest;
 
 use super::Store;
 use super::tables::RECORDS;
@@ -318,7 +318,7 @@ fn add_leaf(
             found.records += 1;
             found.bytes += (key.len() + stored.len()) as u64;
             let read = ObjectKey::from_storage_key(&key).and_then(|object| {
-                let record = dynamo_core::versions::codec::record::decode_record(&key, stored)?;
+                let record = dynamo_core::versions::record::codec::decode_record(&key, stored)?;
                 Ok((object, RecordDigest::of(&record)))
             });
             match read {

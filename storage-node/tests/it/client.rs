@@ -10,14 +10,14 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::params::{Durability, Quorum, WriteQuorum};
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::messages::coordinate::{
-    COORDINATE_GET_PATH, COORDINATE_PUT_PATH, Condition, ContentDto, GetAnswer, GetMessage,
-    PutAnswer, PutMessage,
+    COORDINATE_GET_PATH, COORDINATE_PUT_PATH, Condition, ContentDto, GetMessage, GetResponse,
+    PutMessage, PutResponse,
 };
 use dynamo_core::versions::messages::replica::{
     REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response, encode_request,
 };
+use dynamo_core::versions::record::Record;
 use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, decode_frame, encode_frame};
 use dynamo_core::wire::headers::{BACKGROUND, REPEATED, RING_VERSION, SENT};
 use http::header::CONTENT_TYPE;
@@ -35,7 +35,7 @@ use crate::agent::CLUSTER;
 /// The result of a get.
 #[derive(Debug)]
 pub(crate) struct Read {
-    pub(crate) answer: GetAnswer,
+    pub(crate) answer: GetResponse,
     pub(crate) values: Vec<Bytes>,
 }
 
@@ -208,7 +208,7 @@ impl Client {
         };
         let body = encode_frame(&message, &[]).unwrap();
         let answer = self.frame(to, COORDINATE_GET_PATH, body, &ask).await?;
-        let (answer, mut parts) = decode_frame::<GetAnswer>(answer.body).unwrap();
+        let (answer, mut parts) = decode_frame::<GetResponse>(answer.body).unwrap();
         let siblings = answer.versions.siblings.iter();
         let values = siblings.map(|sibling| parts.take(sibling.len).unwrap()).collect();
         parts.finish().unwrap();
@@ -221,7 +221,7 @@ impl Client {
         key: &str,
         value: &str,
         ask: Ask,
-    ) -> Result<PutAnswer, Problem> {
+    ) -> Result<PutResponse, Problem> {
         let value = Bytes::copy_from_slice(value.as_bytes());
         let content = ContentDto::Value {
             len: value.len(),
@@ -238,7 +238,7 @@ impl Client {
         to: SocketAddr,
         key: &str,
         ask: Ask,
-    ) -> Result<PutAnswer, Problem> {
+    ) -> Result<PutResponse, Problem> {
         self.write(to, key, ContentDto::Tombstone, Vec::new(), ask).await
     }
 
@@ -249,7 +249,7 @@ impl Client {
         content: ContentDto,
         values: Vec<Bytes>,
         ask: Ask,
-    ) -> Result<PutAnswer, Problem> {
+    ) -> Result<PutResponse, Problem> {
         let fresh = PutId::random(&mut *self.entropy.borrow_mut());
         let message = PutMessage {
             bucket: "b".to_owned(),
@@ -266,7 +266,7 @@ impl Client {
         };
         let body = encode_frame(&message, &values).unwrap();
         let answer = self.frame(to, COORDINATE_PUT_PATH, body, &ask).await?;
-        Ok(decode_frame::<PutAnswer>(answer.body).unwrap().0)
+        Ok(decode_frame::<PutResponse>(answer.body).unwrap().0)
     }
 
     /// Sends a merge as a coordinator with this ring does, and returns the result.
@@ -327,7 +327,7 @@ impl Client {
         use tokio::io::{AsyncReadExt, AsyncWriteExt};
         let op = ReplicaOp::Merge {
             object: ObjectKey::parse("b", key).unwrap(),
-            record: dynamo_core::versions::clock::record::Record::default(),
+            record: dynamo_core::versions::record::Record::default(),
             hint_for: None,
             durability: Durability::Fsync,
             puts: Vec::new(),
@@ -358,10 +358,10 @@ impl Client {
             .visible(Clock::system().wall())
             .into_iter()
             .map(|sibling| match &sibling.content {
-                dynamo_core::versions::clock::record::Content::Value(value) => {
+                dynamo_core::versions::record::Content::Value(value) => {
                     String::from_utf8(value.bytes.to_vec()).unwrap()
                 }
-                dynamo_core::versions::clock::record::Content::Tombstone => unreachable!("visible"),
+                dynamo_core::versions::record::Content::Tombstone => unreachable!("visible"),
             })
             .collect();
         texts.sort();

@@ -5,14 +5,15 @@ use bytes::Bytes;
 use dynamo_core::id::PutId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::Reconciliation;
-use dynamo_core::versions::actor::Actor;
-use dynamo_core::versions::client_view::read_context;
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::put::{Minted, coordinate_put};
+use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::context::{CausalContext, ContextKeys};
-use dynamo_core::versions::clock::digest::Etag;
-use dynamo_core::versions::clock::record::{Content, Record, Value};
+use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::messages::coordinate::Condition;
 use dynamo_core::versions::messages::replica::ReplicaResult;
-use dynamo_core::versions::replica::{Minted, PutCommand, coordinate_put};
+use dynamo_core::versions::record::digest::Etag;
+use dynamo_core::versions::record::{Content, Record, Value};
 use service_kit::time::Clock;
 
 use crate::client::{Ask, Client, r};
@@ -30,16 +31,7 @@ fn put(coordinator: usize, put_id: PutId, value: &'static str, seen: &Record) ->
     });
     let context = read_context(seen, None);
     let reconciliation = Reconciliation::Siblings;
-    let command = PutCommand {
-        put_id,
-        context,
-        content,
-        reconciliation,
-        after: None,
-        edit: None,
-        format: Default::default(),
-        deletes: Default::default(),
-    };
+    let command = PutCommand { context, reconciliation, ..PutCommand::new(put_id, content) };
     let mut actor = Actor::restarted(node(coordinator), 0);
     coordinate_put(seen, &command, &mut actor, Clock::system().wall()).unwrap()
 }

@@ -7,11 +7,12 @@ use dynamo_core::id::PutId;
 use dynamo_core::params::{BucketProps, Durability, Reconciliation};
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::actor::Actor;
-use dynamo_core::versions::clock::record::{Content, Record, Value};
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::put::{Minted, coordinate_put};
+use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::messages::coordinate::{COORDINATE_GET_PATH, Condition};
 use dynamo_core::versions::messages::replica::ReplicaResult;
-use dynamo_core::versions::replica::{Minted, PutCommand, coordinate_put};
+use dynamo_core::versions::record::{Content, Record, Value};
 use http::{HeaderMap, Method};
 use service_kit::http::error::ErrorCode;
 use service_kit::time::Clock;
@@ -104,16 +105,7 @@ fn put_of_a_stranger(put_id: PutId) -> Minted {
         expires_at: None,
     });
     let reconciliation = Reconciliation::Siblings;
-    let command = PutCommand {
-        put_id,
-        context: None,
-        content,
-        reconciliation,
-        after: None,
-        edit: None,
-        format: Default::default(),
-        deletes: Default::default(),
-    };
+    let command = PutCommand { reconciliation, ..PutCommand::new(put_id, content) };
     let mut stranger = Actor::restarted(node(9), 0);
     let now = Clock::system().wall();
     coordinate_put(&Record::default(), &command, &mut stranger, now).unwrap()

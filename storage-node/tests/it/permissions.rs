@@ -14,11 +14,11 @@ use dynamo_core::id::{Incarnation, PutId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::{Durability, Quorum, WriteQuorum};
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::messages::coordinate::{
     COORDINATE_GET_PATH, COORDINATE_PUT_PATH, Condition, ContentDto, GetMessage, PutMessage,
 };
 use dynamo_core::versions::messages::replica::{REPLICA_BATCH_PATH, ReplicaOp, encode_request};
+use dynamo_core::versions::record::Record;
 use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, encode_frame};
 use dynamo_core::wire::headers::BACKGROUND;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};

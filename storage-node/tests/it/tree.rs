@@ -17,9 +17,9 @@ use dynamo_core::repair::messages::tree::{
 };
 use dynamo_core::ring::Partitions;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::actor::Actor;
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::replica::coordinate_put;
+use dynamo_core::versions::apply::put::coordinate_put;
+use dynamo_core::versions::clock::actor::Actor;
+use dynamo_core::versions::record::Record;
 use service_kit::http::error::ErrorCode;
 use service_kit::peer::ProcessRole;
 use storage_node::api::status::StoreDocument;

@@ -6,17 +6,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynamo_core::id::{Incarnation, NodeId, PutId};
 use dynamo_core::key::ObjectKey;
-use dynamo_core::params::Reconciliation;
-use dynamo_core::versions::actor::Actor;
-use dynamo_core::versions::client_view::read_context;
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::put::coordinate_put;
+use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::context::ContextKeys;
-use dynamo_core::versions::clock::record::{Content, Record, Value};
+use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::messages::coordinate::GetMessage;
 use dynamo_core::versions::messages::replica::ReplicaResult;
 use dynamo_core::versions::messages::watch::{
     COORDINATE_WATCH_PATH, WATCH_ANSWER_MS, WatchAnswer, WatchMessage,
 };
-use dynamo_core::versions::replica::{PutCommand, coordinate_put};
+use dynamo_core::versions::record::{Content, Record, Value};
 use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, decode_frame, encode_frame};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method};
@@ -166,14 +166,8 @@ async fn a_merge_at_the_watched_replica_wakes() {
 fn changed(record: &Record) -> Record {
     let bytes = Bytes::from_static(b"from elsewhere");
     let command = PutCommand {
-        put_id: PutId(1),
         context: read_context(record, None),
-        content: Content::Value(Value { bytes, ..Value::default() }),
-        reconciliation: Reconciliation::Siblings,
-        after: None,
-        edit: None,
-        format: Default::default(),
-        deletes: Default::default(),
+        ..PutCommand::new(PutId(1), Content::Value(Value { bytes, ..Value::default() }))
     };
     let mut actor = Actor::resumed(NodeId(0xabc), 1);
     coordinate_put(record, &command, &mut actor, Clock::system().wall()).unwrap().record

@@ -8,15 +8,15 @@
 use bytes::Bytes;
 use dynamo_core::binary::DecodeError;
 use dynamo_core::time::WallMs;
+use dynamo_core::versions::apply::shed::shed;
 use dynamo_core::versions::client_view::read_view;
-use dynamo_core::versions::clock::digest::RecordDigest;
-use dynamo_core::versions::clock::expired::shed;
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::codec::record::{decode_record, encode_record};
 use dynamo_core::versions::messages::replica::{
     ReplicaOp, ReplicaResult, decode_request, decode_response, encode_request, encode_response,
 };
 use dynamo_core::versions::name_state::NameState;
+use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::codec::{decode_record, encode_record};
+use dynamo_core::versions::record::digest::RecordDigest;
 use fuzz::{in_proportion, parts};
 use serde_json::value::RawValue;
 

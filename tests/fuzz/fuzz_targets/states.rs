@@ -8,18 +8,18 @@
 
 use bytes::Bytes;
 use dynamo_core::id::{NodeId, PutId};
-use dynamo_core::params::Reconciliation::Siblings;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::actor::Actor;
-use dynamo_core::versions::client_view::read_context;
+use dynamo_core::versions::apply::command::{Action, Attempt, PutCommand};
+use dynamo_core::versions::apply::put::coordinate_put;
+use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::dvv::Dvv;
-use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
 use dynamo_core::versions::clock::{dot::Dot, hlc::Hlc};
-use dynamo_core::versions::edit::{ChangeEdit, Edit};
-use dynamo_core::versions::replica::{PutCommand, coordinate_put};
-use dynamo_core::versions::state::change::{Change, Kind};
-use dynamo_core::versions::state::stored::{is_state, joined};
-use dynamo_core::versions::state::{Crdt, Format, STATE_CONTENT_TYPE, decode, encode};
+use dynamo_core::versions::crdt::action::ChangeAction;
+use dynamo_core::versions::crdt::change::{Change, Kind};
+use dynamo_core::versions::crdt::stored::{is_crdt, joined};
+use dynamo_core::versions::crdt::visible::read_context;
+use dynamo_core::versions::crdt::{CRDT_CONTENT_TYPE, Crdt, Format, decode, encode};
+use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 use fuzz::{in_proportion, parts};
 use serde_json::value::RawValue;
 
@@ -34,7 +34,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     let Some(state) = decoded(&parts[0]) else { return check_conversion(&parts) };
     let own = state.join(&state);
     assert_eq!((own.to_json(), own.join(&own)), (state.to_json(), own));
-    let mut replicas = Replicas::with(&parts[0], Some(STATE_CONTENT_TYPE));
+    let mut replicas = Replicas::with(&parts[0], Some(CRDT_CONTENT_TYPE));
     for (turn, part) in parts.iter().enumerate().skip(1).take(STEPS_MAX) {
         match decoded(part) {
             Some(other) => check_strangers(&state, &other),
@@ -108,42 +108,28 @@ impl Replicas {
     fn step(&mut self, turn: usize, part: &Bytes) {
         let Some(choice) = part.first().map(|byte| usize::from(*byte)) else { return };
         let (at, next, json) = (choice % 3, (choice + 1) % 3, part.slice(1..));
-        let value = |bytes| Content::Value(Value { bytes, ..Value::default() });
-        let (step, is_repeated) = (choice / 3 % 4, choice / 12 % 2 == 1);
-        let (content, edit) = match step {
+        let (step, is_retry) = (choice / 3 % 4, choice / 12 % 2 == 1);
+        let action = match step {
             0 => {
                 let Ok(change) = in_proportion(json.len(), || Change::parse(&json)) else { return };
-                let (bytes_max, has_asked, converts) = (usize::MAX, true, true);
-                let edit = ChangeEdit {
-                    change,
-                    bytes_max,
-                    is_repeated,
-                    has_asked,
-                    converts,
-                    is_initial: false,
-                    is_named: false,
-                };
-                (value(json), Some(Edit::Change(Box::new(edit))))
+                ChangeAction { converts: true, ..ChangeAction::new(change, json) }.into()
             }
-            1 => (value(Bytes::new()), Some(Edit::Touch)),
-            2 => (Content::Tombstone, None),
+            1 => Action::Touch { expires_at: None },
+            2 => Action::Delete,
             _ => return self.records[at] = self.records[at].sync(&self.records[next]),
         };
         let command = PutCommand {
-            put_id: PutId((turn - usize::from(is_repeated)) as u128),
             context: read_context(&self.records[at], None),
-            content,
-            edit,
-            reconciliation: Siblings,
-            after: None,
+            attempt: Attempt { is_retry, ..Attempt::default() },
+            has_read: true,
             format: Format::allowed(choice / 24 % 2 == 1),
-            deletes: Default::default(),
+            ..PutCommand::new(PutId((turn - usize::from(is_retry)) as u128), action)
         };
         if let Ok(put) = coordinate_put(&self.records[at], &command, &mut self.actors[at], NOW) {
-            let was_state = self.records[at].siblings().all(is_state);
-            assert!(!was_state || put.delta.siblings().all(is_state), "a state stays a state");
+            let was_state = self.records[at].siblings().all(is_crdt);
+            assert!(!was_state || put.delta.siblings().all(is_crdt), "a state stays a state");
             let is_read = joined(&put.record).is_some();
-            assert_eq!(is_read, put.delta.siblings().all(is_state), "what is written can be read");
+            assert_eq!(is_read, put.delta.siblings().all(is_crdt), "what is written can be read");
             self.records[at] = put.record;
         }
     }

@@ -48,6 +48,20 @@ const CORE_DEPENDENCIES: &[&str] = &[
 const CHAPTERS: &[&str] =
     &["wire", "ring", "versions", "membership", "requests", "repair", "regions", "operators"];
 
+/// Layers of the core's `versions`, the lowest first. A module imports only from lower layers.
+const VERSION_LAYERS: &[&str] = &[
+    "clock",
+    "record",
+    "crdt",
+    "idempotency",
+    "apply",
+    "messages",
+    "client_view",
+    "conditions",
+    "name_state",
+    "mod",
+];
+
 /// Floors of the kit, the lowest first. A module imports only from lower floors.
 const KIT_FLOORS: &[&[&str]] = &[
     &["allocator", "limits"],
@@ -167,6 +181,43 @@ fn chapters_of_the_core_import_only_lower_ones() {
 }
 
 #[test]
+fn layers_of_versions_import_only_lower_ones() {
+    let versions = Path::new(env!("CARGO_MANIFEST_DIR")).join("../dynamo-core/src/versions");
+    let height = |name: &str| {
+        let height = VERSION_LAYERS.iter().position(|layer| *layer == name);
+        height.unwrap_or_else(|| panic!("{name:?} is no layer"))
+    };
+    let (mut wrong, mut seen) = (Vec::new(), 0);
+    for entry in std::fs::read_dir(versions).expect("a source folder") {
+        let path = entry.expect("a folder entry").path();
+        let name = path.file_stem().and_then(|stem| stem.to_str()).expect("a name").to_owned();
+        let code = product_code(&path);
+        assert!(!code.contains("super::super::"), "{name} hides an import");
+        for layer in named_after(&code, "crate::versions::") {
+            seen += 1;
+            if height(&layer) > height(&name) {
+                wrong.push(format!("{name} imports {layer}"));
+            }
+        }
+    }
+    assert!(seen > 20, "only {seen} imports were found");
+    assert!(wrong.is_empty(), "{wrong:?}");
+}
+
+/// The source of a file or folder, without its tests.
+fn product_code(path: &Path) -> String {
+    if path.file_stem().is_some_and(|stem| stem == "tests") {
+        return String::new();
+    }
+    if path.is_dir() {
+        let entries = std::fs::read_dir(path).expect("a source folder");
+        return entries.map(|entry| product_code(&entry.expect("a folder entry").path())).collect();
+    }
+    let source = std::fs::read_to_string(path).expect("a source file");
+    source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default().to_owned()
+}
+
+#[test]
 fn modules_of_the_kit_import_only_from_lower_floors() {
     let kit = Path::new(env!("CARGO_MANIFEST_DIR")).join("../service-kit/src");
     let floor = |module: &str| {
@@ -207,9 +258,13 @@ fn imports(path: &Path) -> BTreeSet<String> {
         sources = std::fs::read_to_string(path).expect("a source file");
     }
     // A macro's paths are imported by its user.
-    let sources = sources.replace("$crate::", "");
+    named_after(&sources.replace("$crate::", ""), "crate::")
+}
+
+/// The identifiers that follow `prefix` in code.
+fn named_after(sources: &str, prefix: &str) -> BTreeSet<String> {
     let code = sources.lines().filter(|line| !line.trim_start().starts_with("//"));
-    code.flat_map(|line| line.split("crate::").skip(1))
+    code.flat_map(|line| line.split(prefix).skip(1))
         .map(|rest| rest.split(|c: char| !c.is_alphanumeric() && c != '_').next())
         .map(|module| module.unwrap_or_default().to_owned())
         .collect()

@@ -10,7 +10,7 @@ use dynamo_core::ring::RingVersion;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
+use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 use dynamo_core::wire::frame::FRAME_CONTENT_TYPE;
 use tests::harness::eventually;
 

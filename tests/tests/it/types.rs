@@ -4,7 +4,7 @@ use std::thread::scope;
 use std::time::Duration;
 
 use atoll_client::{Change, Client, Kind, Update};
-use dynamo_core::limits::STATE_RECEIPTS_LASTING_MAX;
+use dynamo_core::limits::CRDT_RECEIPTS_LASTING_MAX;
 use serde_json::{Value, json};
 use tests::harness::{Answer, Cluster, Service, eventually};
 
@@ -181,7 +181,7 @@ fn a_retry_may_be_other_json_of_the_same_change() {
     };
     assert_eq!(post(cluster.object(1, "carts/bob"), first).status, 204);
     // After so many changes the object has no receipt of the first one.
-    for _ in 0..=STATE_RECEIPTS_LASTING_MAX {
+    for _ in 0..=CRDT_RECEIPTS_LASTING_MAX {
         change(&cluster, 1, "carts/bob", "", &json!({"update": {"tags": {"add": ["a"]}}}));
     }
     for host in 1..=3 {

@@ -14,7 +14,7 @@ use dynamo_core::limits::{REPLICA_BATCH_MAX, TREE_LEAF_BITS, TREE_LEAVES_MAX};
 use dynamo_core::operators::messages::backup::{LeafKeysRequest, LeafSums, SumsRequest};
 use dynamo_core::repair::merkle::{Leaf, TreeDigest, entry_digest, scan_order};
 use dynamo_core::repair::messages::partition::Page;
-use dynamo_core::versions::clock::digest::RecordDigest;
+use dynamo_core::versions::record::digest::RecordDigest;
 
 use super::Backup;
 use crate::archive::repository::Repository;

@@ -3,8 +3,8 @@ use std::time::{Duration, SystemTime};
 
 use dynamo_core::key::ObjectKey;
 use dynamo_core::repair::merkle::scan_order;
-use dynamo_core::versions::clock::digest::RecordDigest;
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::digest::RecordDigest;
 use proptest::prelude::*;
 use simulation::strategy::records;
 

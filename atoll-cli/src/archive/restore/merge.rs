@@ -11,7 +11,7 @@ use dynamo_core::limits::{FRAME_HEADER_BYTES_MAX, TRANSFER_PAGE_RECORDS_MAX};
 use dynamo_core::repair::messages::partition::Page;
 use dynamo_core::repair::survey::restore::{MergeEffect, merge_effect};
 use dynamo_core::ring::RingVersion;
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::record::Record;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use serde_json::json;

@@ -17,7 +17,7 @@ use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::repair::survey::restore::{fitted, is_readable};
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::replica::reconciled;
+use dynamo_core::versions::apply::merge::reconciled;
 use futures_util::{StreamExt, TryStreamExt};
 use serde_json::{Value, json};
 

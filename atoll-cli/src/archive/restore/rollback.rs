@@ -11,7 +11,7 @@ use atoll_client::{Bucket, BucketProps, Context, Error, Put, Siblings};
 use bytes::Bytes;
 use dynamo_core::key::{Bucket as BucketName, ObjectKey};
 use dynamo_core::repair::survey::restore::{has_expired, rollback_quorum, saved_versions};
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::record::Record;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
 use serde::Serialize;

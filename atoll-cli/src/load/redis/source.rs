@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use dynamo_core::limits::{KEY_BYTES_MAX, STATE_NAME_BYTES_MAX, VALUE_BYTES_MAX};
+use dynamo_core::limits::{CRDT_NAME_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use parking_lot::Mutex;
 use redis::{
     Client, ClientTlsConfig, Connection, ConnectionInfo, ErrorKind, RedisError, RedisResult,
@@ -269,7 +269,7 @@ impl Reader {
             Some(change) if change.len() > VALUE_BYTES_MAX => Err(too_large()),
             Some(change) => check_new_state(&change).map(|()| change).map_err(Fate::Skipped),
             None => Err(Fate::Skipped(format!(
-                "field names and members must be UTF-8 of at most {STATE_NAME_BYTES_MAX} bytes"
+                "field names and members must be UTF-8 of at most {CRDT_NAME_BYTES_MAX} bytes"
             ))),
         })
     }

@@ -126,7 +126,7 @@ mod tests {
 
     fn put(key: usize, bytes: usize, w: Option<WriteQuorum>) -> Operation {
         Operation::Put(PutOperation {
-            is_named: false,
+            has_idempotency_key: false,
             object: object(key),
             put_id: PutId(7),
             content: PutContent::Value {

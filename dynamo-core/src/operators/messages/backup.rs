@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::PartitionId;
 use crate::repair::merkle::TreeDigest;
 use crate::repair::messages::tree::ObjectDto;
-use crate::versions::clock::digest::RecordDigest;
+use crate::versions::record::digest::RecordDigest;
 
 /// `POST` of a [`SumsRequest`]; the response is a [`LeafSums`].
 pub const BACKUP_SUMS_PATH: &str = "/v1/admin/backup/sums";

@@ -7,9 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::KeyHash;
 use crate::time::WallMs;
-use crate::versions::clock::record::{Content, Record};
-use crate::versions::edit::touched_at;
-use crate::versions::state::stored::{has_several, is_state, joined};
+use crate::versions::crdt::stored::{has_several, is_crdt, joined};
+use crate::versions::record::{Content, Record};
 
 const SLICE_BITS: u32 = 10;
 
@@ -39,7 +38,7 @@ impl Footprint {
     pub fn of(record: &Record) -> Option<Self> {
         // One state may have removed all that another has.
         if has_several(record)
-            && record.siblings().all(is_state)
+            && record.siblings().all(is_crdt)
             && joined(record).is_some_and(|state| state.kind().is_none())
         {
             return None;
@@ -51,14 +50,14 @@ impl Footprint {
                 return None;
             }
             let end_s = value.expires_at.map(|at| {
-                let written = sibling.stamp.max(touched_at(sibling)).wall();
+                let written = sibling.stamp.max(sibling.touched_at()).wall();
                 let step = (at.0.saturating_sub(written.0) / 1000 / EXPIRY_STEPS).max(1);
                 at.0.div_ceil(1000).next_multiple_of(1 << step.ilog2())
             });
             // Equal siblings are one value for readers.
             let mut earlier = record.siblings().take(index);
-            let is_repeated = earlier.any(|other| other.content.is_same_object(&sibling.content));
-            Some(Self { bytes: if is_repeated { 0 } else { value.bytes.len() as u64 }, end_s })
+            let is_retry = earlier.any(|other| other.content.is_same_object(&sibling.content));
+            Some(Self { bytes: if is_retry { 0 } else { value.bytes.len() as u64 }, end_s })
         });
         each.reduce(|a, b| Self {
             bytes: a.bytes + b.bytes,

@@ -13,18 +13,19 @@ use crate::membership::messages::ring::RING_FORMAT;
 use crate::operators::messages::operations::NodeReport;
 use crate::operators::messages::usage::UsageDocument;
 use crate::operators::visibility::restricted_ring;
-use crate::params::{BucketProps, Reconciliation};
+use crate::params::BucketProps;
 use crate::ring::{PartitionSet, Partitions, RingVersion};
 use crate::time::WallMs;
-use crate::versions::actor::Actor;
-use crate::versions::client_view::read_context;
+use crate::versions::apply::command::{Action, Attempt, PutCommand};
+use crate::versions::apply::put::coordinate_put;
+use crate::versions::clock::actor::Actor;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::hlc::Hlc;
-use crate::versions::clock::record::{Content, Record, Sibling, Value};
-use crate::versions::edit::{ChangeEdit, Edit};
-use crate::versions::replica::{PutCommand, coordinate_put};
-use crate::versions::state::change::Change;
+use crate::versions::crdt::action::ChangeAction;
+use crate::versions::crdt::change::Change;
+use crate::versions::crdt::visible::read_context;
+use crate::versions::record::{Content, Record, Sibling, Value};
 
 const OBJECTS: u64 = 500;
 
@@ -197,30 +198,13 @@ fn states_that_join_to_nothing_are_no_object() {
     let write = |node, local: &Record, command: &PutCommand| {
         coordinate_put(local, command, &mut Actor::resumed(NodeId(node), 1), now).unwrap().record
     };
-    let change = Change::parse(&json).unwrap();
-    let edit = ChangeEdit {
-        change,
-        bytes_max: 1 << 20,
-        is_repeated: true,
-        has_asked: true,
-        converts: false,
-        is_initial: false,
-        is_named: false,
-    };
-    let add = PutCommand {
-        put_id: PutId(1),
-        context: None,
-        content: Content::Value(Value { bytes: json, ..Value::default() }),
-        edit: Some(Edit::Change(Box::new(edit))),
-        reconciliation: Reconciliation::Siblings,
-        after: None,
-        format: Default::default(),
-        deletes: Default::default(),
-    };
+    let action = ChangeAction::new(Change::parse(&json).unwrap(), json);
+    let attempt = Attempt { is_retry: true, ..Attempt::default() };
+    let add = PutCommand { attempt, has_read: true, ..PutCommand::new(PutId(1), action) };
     // Two hosts take one add, and the second takes a delete.
     let (first, second) = (write(1, &Record::default(), &add), write(2, &Record::default(), &add));
     let (put_id, context) = (PutId(2), read_context(&second, None));
-    let delete = PutCommand { put_id, context, content: Content::Tombstone, edit: None, ..add };
+    let delete = PutCommand { action: Action::Delete, put_id, context, ..add };
     let both = first.sync(&write(2, &second, &delete));
     assert!(both.sibling_count() == 2 && both.is_deleted(now));
     assert_eq!((Footprint::of(&first).is_some(), Footprint::of(&both)), (true, None));

@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::text::{self, Hex};
-use crate::versions::clock::digest::{ParseDigestError, RecordDigest};
+use crate::versions::record::digest::{ParseDigestError, RecordDigest};
 
 /// Digest of a leaf or of a subtree; 0 for an empty one. As text 32 hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]

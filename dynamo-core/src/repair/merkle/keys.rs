@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use crate::key::ObjectKey;
 use crate::time::WallMs;
-use crate::versions::clock::digest::RecordDigest;
+use crate::versions::record::digest::RecordDigest;
 
 /// One key, with the digest of its record.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -20,7 +20,7 @@
 //! - a leaf's digest is a sum of its entries: a write is one delta, deltas commute, and an entry
 //!   that a scan finds missing is added while writes go on;
 //! - digests are over canonical forms, never over stored bytes (see
-//!   [`crate::versions::clock::digest`]);
+//!   [`crate::versions::record::digest`]);
 //! - equal records give equal trees, whatever order the writes came in.
 //!
 //! Not here: persistence, scans, and when a comparison runs.

@@ -9,7 +9,7 @@ use crate::key::ObjectKey;
 use crate::repair::merkle::digest::{TreeDigest, entry_delta};
 use crate::repair::merkle::leaf_sums::{Block, BlockIndex, LeafSums};
 use crate::repair::merkle::prefix::{Leaf, Prefix};
-use crate::versions::clock::digest::RecordDigest;
+use crate::versions::record::digest::RecordDigest;
 
 /// The leaf sums of every class.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

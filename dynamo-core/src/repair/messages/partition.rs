@@ -17,9 +17,9 @@ use crate::key::{Bucket, NameError, ObjectKey};
 use crate::limits::{PARTITIONS_MAX, REPLICAS_MAX, TRANSFER_PAGE_RECORDS_MAX};
 use crate::repair::messages::tree::{ObjectDto, TreeState};
 use crate::ring::{PartitionSet, RingVersion};
-use crate::versions::clock::record::Record;
 use crate::versions::messages::record::{RecordDto, record_from_wire, record_to_wire};
 use crate::versions::messages::replica::{PutsByKey, RecentPuts};
+use crate::versions::record::Record;
 use crate::wire::frame::{FrameError, decode_frame, encode_frame};
 
 /// `GET`; returns a [`PartitionsDocument`].
@@ -91,7 +91,7 @@ pub struct PartitionsDocument {
     /// The ring that the node works with.
     pub ring: RingVersion,
     pub store: StoreId,
-    /// Its present actor epoch: an actor that no clock may lose ([`crate::versions::clock::truncate`]).
+    /// Its present actor epoch: an actor that no clock may lose ([`crate::versions::record::truncate`]).
     pub epoch: u64,
     /// State of its Merkle tree.
     pub tree: TreeState,

@@ -11,7 +11,7 @@ use crate::limits::{CLOCK_ENTRIES_MAX, REAP_KEYS_MAX};
 use crate::repair::messages::tree::ObjectDto;
 use crate::ring::RingVersion;
 use crate::time::WallMs;
-use crate::versions::clock::digest::RecordDigest;
+use crate::versions::record::digest::RecordDigest;
 
 /// `POST` of a [`ReapCheckRequest`]; returns a [`ReapCheckAnswer`].
 pub const REAP_CHECK_PATH: &str = "/v1/reap/check";
@@ -28,7 +28,7 @@ pub struct HorizonAnswer {
     /// The latest deletion or expiry time among the records that the node has reaped.
     pub horizon: Option<WallMs>,
     /// The time on the clock of its host, not that of the cluster
-    /// ([`crate::versions::clock::expired::shed_horizon`]). Absent from older nodes.
+    /// ([`crate::versions::apply::shed::shed_horizon`]). Absent from older nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock: Option<WallMs>,
     /// The time at which the node last reaped a record or truncated a clock.

@@ -12,7 +12,7 @@ use crate::limits::{REPLICAS_MAX, TREE_KEYS_MAX, TREE_LEAVES_MAX, TREE_PREFIXES_
 use crate::repair::merkle::{KeyEntry, Leaf, Prefix, PrefixError, TreeDigest};
 use crate::ring::RingVersion;
 use crate::time::WallMs;
-use crate::versions::clock::digest::RecordDigest;
+use crate::versions::record::digest::RecordDigest;
 
 /// `POST` of a [`DigestsRequest`]; returns a [`DigestsAnswer`].
 pub const TREE_DIGESTS_PATH: &str = "/v1/tree/digests";

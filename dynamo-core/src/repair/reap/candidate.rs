@@ -10,11 +10,11 @@ use crate::membership::cluster_view::ClusterView;
 use crate::repair::merkle::KeyEntry;
 use crate::repair::messages::reap::ReapAction;
 use crate::time::WallMs;
-use crate::versions::clock::digest::RecordDigest;
-use crate::versions::clock::expired::written_expiry;
-use crate::versions::clock::record::Record;
-use crate::versions::clock::truncate::truncatable;
-use crate::versions::generation::written_at;
+use crate::versions::apply::delete_wins::written_at;
+use crate::versions::record::Record;
+use crate::versions::record::digest::RecordDigest;
+use crate::versions::record::expired::written_expiry;
+use crate::versions::record::truncate::truncatable;
 
 /// The reason why a record is a candidate.
 #[derive(Debug, Clone, PartialEq, Eq)]

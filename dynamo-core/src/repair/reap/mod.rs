@@ -13,7 +13,7 @@
 //! of its coordinator. If that clock was far behind, a second, shorter period still protects the
 //! record. It is not removed if any node remembers a write of it in the last
 //! [`TOMBSTONE_GRACE_MS_MIN`](crate::limits::TOMBSTONE_GRACE_MS_MIN)
-//! ([`crate::versions::dedup_cache`]).
+//! ([`crate::versions::idempotency::cache`]).
 //!
 //! The same evidence allows truncating a clock: no node can show the dropped entries again.
 //!

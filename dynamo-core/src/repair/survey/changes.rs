@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::key::ObjectKey;
 use crate::repair::merkle::{KeyEntry, TreeDigest, scan_order};
-use crate::versions::clock::digest::RecordDigest;
+use crate::versions::record::digest::RecordDigest;
 
 /// The sum of one leaf over all classes, from the sums at the replicas of each class. `None` if
 /// replicas differ, or a class has none.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::id::NodeId;
 use crate::key::ObjectKey;
 use crate::repair::merkle::KeyEntry;
-use crate::versions::clock::digest::RecordDigest;
+use crate::versions::record::digest::RecordDigest;
 
 /// A key that is not equal on all its replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]

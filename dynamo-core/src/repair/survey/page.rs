@@ -5,7 +5,7 @@ use crate::key::ObjectKey;
 use crate::limits::{TRANSFER_PAGE_BYTES_MAX, TRANSFER_PAGE_RECORDS_MAX};
 use crate::repair::merkle::scan_order;
 use crate::repair::messages::partition::Page;
-use crate::versions::clock::record::Record;
+use crate::versions::record::Record;
 
 /// Joins pages that were all requested from the same start. The result ends with the shortest of
 /// them. Up to there it has every object that any page has, with the versions of all pages. `None`
@@ -77,7 +77,7 @@ mod tests {
     use crate::versions::clock::dot::Dot;
     use crate::versions::clock::dvv::Dvv;
     use crate::versions::clock::hlc::Hlc;
-    use crate::versions::clock::record::{Content, Sibling, Value};
+    use crate::versions::record::{Content, Sibling, Value};
 
     fn object(index: u32) -> ObjectKey {
         ObjectKey::parse("b", &format!("k{index}")).unwrap()

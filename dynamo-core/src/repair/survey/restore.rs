@@ -7,12 +7,12 @@ use bytes::Bytes;
 use crate::cluster_version::{ClusterVersion, Format};
 use crate::params::{BucketProps, Quorum, Reconciliation, WriteQuorum};
 use crate::time::WallMs;
+use crate::versions::apply::delete_wins::would_undo;
+use crate::versions::apply::merge::{joined, reconciled};
 use crate::versions::client_view::{read_view, show_as_change};
-use crate::versions::clock::record::Record;
-use crate::versions::generation::would_undo;
+use crate::versions::crdt::stored::{has_second_format, is_delete};
 use crate::versions::messages::coordinate::SiblingView;
-use crate::versions::replica::{joined, reconciled};
-use crate::versions::state::stored::{has_second_format, is_delete};
+use crate::versions::record::Record;
 
 /// What a merge changes for the readers of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -116,10 +116,10 @@ mod tests {
     use crate::id::{ActorId, NodeId, PutId};
     use crate::versions::clock::dot::Dot;
     use crate::versions::clock::dvv::Dvv;
+    use crate::versions::clock::generation::Generation;
     use crate::versions::clock::hlc::Hlc;
-    use crate::versions::clock::record::{Content, Sibling, Value};
-    use crate::versions::generation::Generation;
-    use crate::versions::state::STATE_CONTENT_TYPE;
+    use crate::versions::crdt::CRDT_CONTENT_TYPE;
+    use crate::versions::record::{Content, Sibling, Value};
 
     #[test]
     fn a_rollback_reads_all_replicas_if_it_can() {
@@ -131,7 +131,7 @@ mod tests {
     #[test]
     fn new_formats_need_a_finalized_cluster() {
         let crdt = |format: u8| {
-            let (bytes, content_type) = (vec![format; 32].into(), Some(STATE_CONTENT_TYPE.into()));
+            let (bytes, content_type) = (vec![format; 32].into(), Some(CRDT_CONTENT_TYPE.into()));
             Content::Value(Value { bytes, content_type, ..Value::default() })
         };
         let dot = Dot { actor: ActorId { node: NodeId(1), epoch: 1 }, counter: 1 };

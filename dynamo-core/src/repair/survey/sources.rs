@@ -7,8 +7,8 @@ use crate::id::{NodeId, PartitionId};
 use crate::key::ObjectKey;
 use crate::membership::cluster_view::ClusterView;
 use crate::ring::ReplicaSets;
-use crate::versions::clock::record::Record;
 use crate::versions::messages::replica::ReplicaResult;
+use crate::versions::record::Record;
 
 /// The replica sets of all buckets in one partition.
 #[derive(Debug, Clone)]

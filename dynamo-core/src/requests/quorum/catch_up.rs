@@ -1,17 +1,17 @@
 //! Duplicate check before a put, used if another attempt may have been applied. Before it mints a
 //! dot, the coordinator queries the other replicas or their fallbacks for the object's record, and
-//! for the put in their [`crate::versions::dedup_cache`].
+//! for the put in their [`crate::versions::idempotency::cache`].
 //!
 //! An earlier attempt may have reached another coordinator, which minted a dot and was then too
 //! slow, or cut off, to say so. Minting a second dot for the same put is harmless while both
 //! versions are there, as readers see them as one. But a client that replaces the version it saw
-//! may leave the other one alive, if no node has seen both ([`crate::versions::clock::twin`]).
+//! may leave the other one alive, if no node has seen both ([`crate::versions::idempotency::duplicate`]).
 //!
 //! The put does not depend on the responses: it is accepted even if none comes. The coordinator
 //! waits as [`CatchUpWait`] says, merges the records found into its own replica, remembers the put,
 //! and then coordinates it like any other ([`crate::requests::write`]).
 //!
-//! Not here: finding the put in the record ([`crate::versions::replica::coordinate_put_in`]).
+//! Not here: finding the put in the record ([`crate::versions::apply::put::coordinate_put_in`]).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,8 +20,8 @@ use crate::id::NodeId;
 use crate::limits::{CATCH_UP_MS, LATE_PUT_MS};
 use crate::ring::ReplicaSets;
 use crate::time::{Mono, WallMs};
-use crate::versions::clock::record::Record;
-use crate::versions::dedup_cache::AppliedPut;
+use crate::versions::idempotency::cache::AppliedPut;
+use crate::versions::record::Record;
 
 /// True if an attempt sent at `sent` took so long that its sender may have turned to another
 /// coordinator: it waited for a process that hung, or in the network. A wrong clock of the sender

@@ -2,7 +2,7 @@
 
 use crate::id::NodeId;
 use crate::versions::clock::dvv::Dvv;
-use crate::versions::clock::record::Record;
+use crate::versions::record::Record;
 
 /// Read repair only adds causality. Each sibling of the repair is in some replica's record, and the
 /// clock of the repair covers only events that some replica's clock covers.

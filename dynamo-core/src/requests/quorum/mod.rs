@@ -19,7 +19,7 @@
 //! set before. Events that answer no request (duplicates, unknown nodes) are ignored.
 //!
 //! Not here: reachability ([`crate::requests::failure_detector`]), merging at a replica
-//! ([`crate::versions::replica`]), the transport.
+//! ([`crate::versions::apply::put`]), the transport.
 
 pub mod catch_up;
 pub mod get_op;

@@ -2,10 +2,10 @@
 
 use crate::id::NodeId;
 use crate::ring::Role;
-use crate::versions::clock::digest::RecordDigest;
 use crate::versions::clock::dot::Dot;
-use crate::versions::clock::record::Record;
 use crate::versions::messages::coordinate::ReplicaView;
+use crate::versions::record::Record;
+use crate::versions::record::digest::RecordDigest;
 
 /// The reason why a replica failed.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -9,9 +9,9 @@
 //! |---|---|
 //! | ask for an earlier attempt | another attempt may have been applied ([`super::quorum::catch_up`]) |
 //! | check the condition | the write has one ([`crate::versions::conditions`]) |
-//! | read first | the effect depends on the stored value ([`crate::versions::blind_delete`], [`crate::versions::edit`]) |
+//! | read first | the effect depends on the stored value ([`crate::versions::apply::blind_delete`], [`crate::versions::apply::edit`]) |
 //! | ask for the expiry | a change with `w` above 1 has not yet asked or read |
-//! | look for a delete | with `delete_wins`: the put might miss it, or has lost ([`crate::versions::generation`]) |
+//! | look for a delete | with `delete_wins`: the put might miss it, or has lost ([`crate::versions::apply::delete_wins`]) |
 //! | put | always ([`super::quorum::PutOp`]) |
 //! | put again | replicas have a later last write, or an outdated local record has refused a change |
 //!
@@ -19,14 +19,11 @@
 //! the event of the same name. [`WriteEffect::Respond`] is the last effect.
 //!
 //! Not here: the messages to the replicas ([`super::quorum`]), and the new version
-//! ([`crate::versions::replica`]).
+//! ([`crate::versions::apply::put`]).
 
-mod command;
 mod op;
 
 use std::sync::Arc;
-
-use bytes::Bytes;
 
 pub use self::op::WriteOp;
 use super::failure_detector::PeerState;
@@ -39,16 +36,16 @@ use crate::id::{KeyHash, NodeId, PutId};
 use crate::params::Reconciliation;
 use crate::ring::ReplicaSets;
 use crate::time::{Mono, WallMs};
+use crate::versions::apply::command::{Action, Attempt, PutCommand};
+use crate::versions::apply::delete_wins::SessionHints;
+use crate::versions::apply::put::{Minted, PutRefusal};
 use crate::versions::clock::context::CausalContext;
-use crate::versions::clock::digest::RecordDigest;
-use crate::versions::clock::record::{Record, Value};
 use crate::versions::conditions::ConditionFailed;
-use crate::versions::dedup_cache::{AppliedPut, DedupCache};
-use crate::versions::generation::SessionHints;
+use crate::versions::crdt::{EditRefusal, Format};
+use crate::versions::idempotency::cache::{AppliedPut, DedupCache};
 use crate::versions::messages::coordinate::Condition;
-use crate::versions::replica::{Minted, PutCommand, PutRefusal};
-use crate::versions::state::change::Change;
-use crate::versions::state::{EditRefusal, Format};
+use crate::versions::record::Record;
+use crate::versions::record::digest::RecordDigest;
 
 /// One attempt of a client's write.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,44 +57,6 @@ pub struct Write {
     pub condition: Option<Condition>,
     pub attempt: Attempt,
     pub session: SessionHints,
-}
-
-/// What a write does.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Action {
-    /// Stores a value.
-    Put(Value),
-    /// Deletes what the context has seen. Without a context, it deletes what a read finds.
-    Delete,
-    /// Changes a CRDT.
-    Change(Box<ChangeAction>),
-    /// Sets the expiry and nothing else.
-    Touch { expires_at: Option<WallMs> },
-}
-
-/// The change of a CRDT.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ChangeAction {
-    pub change: Change,
-    /// The change as the client sent it. It tells a retry from another write with the same id.
-    pub json: Bytes,
-    /// Without one, the CRDT keeps its expiry.
-    pub expires_at: Option<WallMs>,
-    /// Bytes that the CRDT may have after a change that adds to it.
-    pub bytes_max: usize,
-    /// True if a plain JSON value becomes a CRDT first.
-    pub converts: bool,
-}
-
-/// What the sender knows about other attempts of a write.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Attempt {
-    /// True if another attempt may have been applied.
-    pub is_repeated: bool,
-    /// True if the client has chosen the id, so that it may have sent the write before.
-    pub is_named: bool,
-    /// The time at which the first attempt began.
-    pub sent: Option<WallMs>,
 }
 
 /// The object of a write, and the properties of its bucket.
@@ -145,7 +104,7 @@ pub struct Now {
 /// What the coordinator has in memory about the object. No call waits.
 pub trait OwnReplica {
     /// True if the node is deleting its copy of the object's partition.
-    fn gives_up(&self) -> bool;
+    fn is_dropping_partition(&self) -> bool;
 
     /// The stored record. It is empty if it is unreadable: the put then reports that.
     fn record(&mut self) -> Record;
@@ -175,9 +134,9 @@ pub enum CatchUpCause {
     /// The condition fails for a sibling that may be the duplicate of a superseded version.
     Condition,
     /// The context of a removal belongs, or may belong, to a CRDT.
-    UnseenState,
+    UnseenCrdt,
     /// The local record has refused a change, and may be outdated.
-    Misfit,
+    LocalRejection,
     /// A change depends on whether its CRDT has expired, and the local record may lack a new TTL.
     /// A quorum of responses is not enough: after a sloppy write, only one primary may have the TTL.
     Expiry,
@@ -185,7 +144,7 @@ pub enum CatchUpCause {
 
 /// A request to the other replicas, see [`super::quorum::CatchUp`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Question {
+pub struct ReplicaQuery {
     /// The write that the replicas may remember.
     pub put: PutId,
     /// A replica with this record, which does not remember the write, need not send the record.
@@ -200,7 +159,7 @@ pub enum WriteEffect {
     /// Run a [`super::quorum::GetOp`].
     Read(ReadNeeds),
     /// Run a [`super::quorum::CatchUp`].
-    CatchUp(Question),
+    CatchUp(ReplicaQuery),
     /// Merge `record` into the local replica, without a sync. If a delete of its versions follows,
     /// a full disk must take it too.
     Merge { record: Record, precedes_delete: bool },

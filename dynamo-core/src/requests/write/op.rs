@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::{
-    Attempt, CatchUpCause, Now, OwnReplica, Question, ReadNeeds, Write, WriteEffect, WriteEvent,
-    WriteFailure, WritePlan, Written, command,
+    CatchUpCause, Now, OwnReplica, ReadNeeds, ReplicaQuery, Write, WriteEffect, WriteEvent,
+    WriteFailure, WritePlan, Written,
 };
 use crate::id::PutId;
 use crate::limits::LAST_WRITE_TRIES;
@@ -14,19 +14,20 @@ use crate::requests::quorum::{
     GetFailure, GetFailureKind, GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind,
     PutOutcome,
 };
-use crate::versions::blind_delete::{context_to_delete, replies_needed, replies_with_value};
+use crate::versions::apply::blind_delete::{context_to_delete, replies_needed, replies_with_value};
+use crate::versions::apply::command::{Action, Attempt, PutCommand};
+use crate::versions::apply::delete_wins::{self, DeleteRule};
+use crate::versions::apply::edit::{is_out_of_reach, may_hide_crdt, reads_first, to_touch};
+use crate::versions::apply::put::{Minted, PutRefusal};
 use crate::versions::clock::context::CausalContext;
-use crate::versions::clock::digest::RecordDigest;
-use crate::versions::clock::record::{Content, Record};
 use crate::versions::conditions::{check_condition, doubted_puts};
-use crate::versions::dedup_cache::AppliedPut;
-use crate::versions::edit::{Edit, is_out_of_reach, may_hide_state, to_touch};
-use crate::versions::generation;
-use crate::versions::messages::coordinate::Condition;
-use crate::versions::repetition::{WriteShape, is_applied, predates_memory};
-use crate::versions::replica::{Minted, PutCommand, PutRefusal};
-use crate::versions::state::EditRefusal;
-use crate::versions::state::stored::is_state;
+use crate::versions::crdt::EditRefusal;
+use crate::versions::crdt::stored::is_crdt;
+use crate::versions::idempotency::cache::AppliedPut;
+use crate::versions::idempotency::retry::{is_applied, predates_memory};
+use crate::versions::messages::coordinate::{Condition, WriteShape};
+use crate::versions::record::Record;
+use crate::versions::record::digest::RecordDigest;
 
 /// One write at its coordinator, see [the module](super).
 #[derive(Debug)]
@@ -89,10 +90,9 @@ impl WriteOp {
         own: &mut impl OwnReplica,
         now: Now,
     ) -> (Self, WriteEffect) {
-        write.attempt.is_repeated =
-            write.attempt.is_repeated || may_be_repeated(write.attempt, own, now);
+        write.attempt.is_retry = write.attempt.is_retry || may_be_repeated(write.attempt, own, now);
         let Write { id, attempt, .. } = write;
-        let (command, condition) = command::of(write, &plan);
+        let (command, condition) = command_of(write, &plan);
         let mut op = Self {
             plan,
             command,
@@ -105,9 +105,9 @@ impl WriteOp {
             lost: 0,
             last_lost: None,
         };
-        let effect = if own.gives_up() {
+        let effect = if own.is_dropping_partition() {
             op.fail(WriteFailure::NotOwner)
-        } else if attempt.is_repeated || (attempt.is_named && op.is_harmful_twice()) {
+        } else if attempt.is_retry || (attempt.has_idempotency_key && op.is_harmful_twice()) {
             op.catch_up(id, CatchUpCause::Repetition, Next::Condition, own, now)
         } else {
             op.proceed(Next::Condition, own, now)
@@ -127,16 +127,19 @@ impl WriteOp {
     ) -> WriteEffect {
         match (std::mem::replace(&mut self.step, Step::Done), event) {
             (Step::CatchUp(put, next), WriteEvent::CatchUp(found, applied)) => {
-                let told: Vec<_> = applied.into_iter().map(|applied| (put, applied)).collect();
+                let forwarded_ids: Vec<_> =
+                    applied.into_iter().map(|applied| (put, applied)).collect();
                 let key = self.plan.key;
-                own.with_cache(|cache| cache.learn_at(key, &found, &told, now.mono, now.wall));
+                own.with_cache(|cache| {
+                    cache.learn_at(key, &found, &forwarded_ids, now.mono, now.wall)
+                });
                 let local = own.record();
-                // A known record may still show that a sibling is the twin of a superseded version.
+                // A known record may still show that a sibling is the duplicate of a superseded version.
                 if found.is_empty() || (local.contains(&found) && local.sibling_count() < 2) {
                     return self.proceed(next, own, now);
                 }
                 self.step = Step::MergeFound(next);
-                let precedes_delete = self.is_delete() && found.siblings().any(is_state);
+                let precedes_delete = self.is_delete() && found.siblings().any(is_crdt);
                 WriteEffect::Merge { record: found, precedes_delete }
             }
             (Step::MergeFound(next), WriteEvent::Merge(_))
@@ -162,12 +165,16 @@ impl WriteOp {
     }
 
     fn is_delete(&self) -> bool {
-        self.command.content == Content::Tombstone
+        self.command.action == Action::Delete
     }
 
     fn is_harmful_twice(&self) -> bool {
         let shape = WriteShape::of_command(&self.command, self.condition.is_some());
-        self.command.edit.is_some() || shape.is_harmful_twice()
+        self.command.action.is_edit() || shape.is_harmful_twice()
+    }
+
+    fn is_touch(&self) -> bool {
+        matches!(self.command.action, Action::Touch { .. })
     }
 
     fn fail(&mut self, failure: WriteFailure) -> WriteEffect {
@@ -200,24 +207,18 @@ impl WriteOp {
         now: Now,
     ) -> WriteEffect {
         let is_patient = match cause {
-            CatchUpCause::Repetition | CatchUpCause::Misfit | CatchUpCause::Expiry => {
+            CatchUpCause::Repetition | CatchUpCause::LocalRejection | CatchUpCause::Expiry => {
                 self.is_harmful_twice()
             }
-            CatchUpCause::Condition | CatchUpCause::UnseenState => false,
+            CatchUpCause::Condition | CatchUpCause::UnseenCrdt => false,
         };
-        self.note_asked();
+        self.command.has_read = true;
         // After a restart the others may run an earlier release, whose "same" hides what it remembers.
         let is_young = own.with_cache(|cache| cache.age_if_young(now.mono).is_some());
         let unless = (!is_young).then(|| RecordDigest::of(&own.record()));
         let wait = CatchUpWait::new(now.mono, self.plan.deadline, is_patient);
         self.step = Step::CatchUp(put, next);
-        WriteEffect::CatchUp(Question { put, unless, wait, cause })
-    }
-
-    fn note_asked(&mut self) {
-        if let Some(Edit::Change(edit)) = &mut self.command.edit {
-            edit.has_asked = true;
-        }
+        WriteEffect::CatchUp(ReplicaQuery { put, unless, wait, cause })
     }
 
     /// Absence need not be confirmed: conditional writes must work while primaries are down.
@@ -256,9 +257,11 @@ impl WriteOp {
     /// Reads or asks first if the effect of the write depends on what other replicas have.
     fn prepare(&mut self, own: &mut impl OwnReplica, now: Now) -> WriteEffect {
         let context = self.command.context.as_ref();
-        let reads_first = match &self.command.edit {
-            Some(edit) => edit.reads_first(context, || own.record()),
-            None => self.is_delete() && context.is_none(),
+        let reads_first = match &self.command.action {
+            Action::Change(action) => reads_first(action, context, || own.record()),
+            Action::Touch { .. } => true,
+            Action::Delete => context.is_none(),
+            Action::Put(_) => false,
         };
         if reads_first {
             let WritePlan { r, w, bucket_w, .. } = self.plan;
@@ -267,17 +270,17 @@ impl WriteOp {
         // A removal from a CRDT can do without the other replicas. But only they may know that it
         // would split a sum, and it cannot be refused later.
         let is_removal = self.is_delete()
-            || matches!(&self.command.edit, Some(Edit::Change(edit)) if edit.change.removes() && !edit.has_asked);
+            || matches!(&self.command.action, Action::Change(edit) if edit.change.removes() && !self.command.has_read);
         let asks_first = |context: &CausalContext| {
             (is_removal && context.seen.is_some())
-                || (self.is_delete() && may_hide_state(&own.record(), context, now.wall))
+                || (self.is_delete() && may_hide_crdt(&own.record(), context, now.wall))
         };
         if context.is_some_and(asks_first) {
             let id = self.command.put_id;
-            return self.catch_up(id, CatchUpCause::UnseenState, Next::Put, own, now);
+            return self.catch_up(id, CatchUpCause::UnseenCrdt, Next::Put, own, now);
         }
         // A write with `w=1` has chosen not to wait for other replicas.
-        let is_unasked = matches!(&self.command.edit, Some(Edit::Change(edit)) if !edit.has_asked);
+        let is_unasked = matches!(self.command.action, Action::Change(_)) && !self.command.has_read;
         if is_unasked && self.plan.w > 1 {
             let id = self.command.put_id;
             return self.catch_up(id, CatchUpCause::Expiry, Next::Prepare, own, now);
@@ -290,7 +293,7 @@ impl WriteOp {
 
     /// True if the write must know the latest winning delete, or else would lose against it.
     fn follows_deletes(&self) -> bool {
-        self.plan.delete_wins && !generation::begins(&self.command)
+        self.plan.delete_wins && !delete_wins::begins(&self.command)
     }
 
     fn read_generation(&mut self) -> WriteEffect {
@@ -340,21 +343,21 @@ impl WriteOp {
         }
         let is_out_of_reach = |context| is_out_of_reach(&seen, context, primaries, n);
         // The tombstone of another attempt must be replayed. A tombstone that superseded it would
-        // be dropped as the twin of a superseded version.
-        let needs_merge = seen.siblings().any(|s| is_state(s) || s.put_id == self.command.put_id);
-        let next = match &self.command.edit {
-            None if !needs_merge => return self.delete(&seen, own, now),
-            None => Next::Delete(Box::new(seen.clone())),
-            Some(Edit::Touch) => match to_touch(&seen, self.plan.reconciliation, now.wall) {
+        // be dropped as the duplicate of a superseded version.
+        let needs_merge = seen.siblings().any(|s| is_crdt(s) || s.put_id == self.command.put_id);
+        let next = match &self.command.action {
+            Action::Delete if !needs_merge => return self.delete(&seen, own, now),
+            Action::Delete => Next::Delete(Box::new(seen.clone())),
+            Action::Touch { .. } => match to_touch(&seen, self.plan.reconciliation, now.wall) {
                 Ok(_) => Next::Put,
                 Err(refusal) => return self.fail(WriteFailure::Touch(refusal)),
             },
-            Some(Edit::Change(_)) if self.command.context.as_ref().is_some_and(is_out_of_reach) => {
+            Action::Change(_) if self.command.context.as_ref().is_some_and(is_out_of_reach) => {
                 return self.fail(WriteFailure::OutOfReach);
             }
-            Some(Edit::Change(_)) => Next::Put,
+            Action::Change(_) | Action::Put(_) => Next::Put,
         };
-        self.note_asked();
+        self.command.has_read = true;
         self.is_record_current = true;
         if own.record().contains(&seen) {
             return self.proceed(next, own, now);
@@ -384,7 +387,7 @@ impl WriteOp {
 
     fn put(&mut self, own: &mut impl OwnReplica, now: Now) -> WriteEffect {
         // The node may have begun to give up the partition during an earlier step.
-        if own.gives_up() {
+        if own.is_dropping_partition() {
             let (kind, outcome) = (PutFailureKind::NotOwner, Outcome::NotApplied);
             let failure = PutFailure { kind, outcome, required: 0, got: 0, replicas: Vec::new() };
             return self.on_refused(failure, own, now);
@@ -407,7 +410,7 @@ impl WriteOp {
         now: Now,
     ) -> WriteEffect {
         let must_win = self.plan.reconciliation == Reconciliation::Lww
-            && self.command.edit != Some(Edit::Touch)
+            && !self.is_touch()
             && self.lost + 1 < LAST_WRITE_TRIES;
         if must_win && outcome.later.is_some() && minted.is_current() {
             self.lost += 1;
@@ -456,14 +459,14 @@ impl WriteOp {
             let dot = AppliedPut::nothing_to_delete().dot;
             own.with_cache(|cache| cache.remove(id, self.plan.key, dot));
         }
-        let is_misfit = self.command.edit != Some(Edit::Touch)
+        let is_local_rejection = !self.is_touch()
             && matches!(
                 failure.kind,
                 PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Edit(_)))
             );
         // Without a response of the other replicas, the local record decides all the same.
-        if is_misfit && !std::mem::replace(&mut self.is_record_current, true) {
-            return self.catch_up(id, CatchUpCause::Misfit, Next::Put, own, now);
+        if is_local_rejection && !std::mem::replace(&mut self.is_record_current, true) {
+            return self.catch_up(id, CatchUpCause::LocalRejection, Next::Put, own, now);
         }
         self.fail(WriteFailure::Put(failure))
     }
@@ -477,4 +480,16 @@ fn may_be_repeated(attempt: Attempt, own: &mut impl OwnReplica, now: Now) -> boo
     }
     let age = own.with_cache(|cache| cache.age_if_young(now.mono));
     age.is_some_and(|age| predates_memory(&own.record(), age, now.wall))
+}
+
+/// The command of `write`, and its condition.
+fn command_of(write: Write, plan: &WritePlan) -> (PutCommand, Option<Condition>) {
+    let Write { id, mut action, context, condition, attempt, session: hints } = write;
+    if let Action::Change(change) = &mut action {
+        change.is_initial = change.converts && condition == Some(Condition::Absent);
+    }
+    let WritePlan { reconciliation, format, delete_wins: wins, .. } = *plan;
+    let deletes = DeleteRule { wins, hints, ..DeleteRule::default() };
+    let first = PutCommand::new(id, action);
+    (PutCommand { context, attempt, reconciliation, format, deletes, ..first }, condition)
 }

@@ -12,16 +12,18 @@ use bytes::Bytes;
 use crate::id::NodeId;
 use crate::limits::TAG_CHOICES_MAX;
 use crate::time::WallMs;
+use crate::versions::apply::put::Minted;
 use crate::versions::clock::context::CausalContext;
-use crate::versions::clock::digest::Etag;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::hlc::Hlc;
-use crate::versions::clock::record::{Content, Record, Sibling, Value};
-use crate::versions::dedup_cache::{AppliedPut, PutsOf, fingerprint};
+use crate::versions::crdt::stored::fingerprint;
+use crate::versions::crdt::stored::{has_second_format, is_crdt, joined};
+use crate::versions::crdt::visible::distinct;
+use crate::versions::idempotency::cache::{AppliedPut, PutsOf};
 use crate::versions::messages::coordinate::{SiblingView, VersionsView};
-use crate::versions::replica::Minted;
-use crate::versions::state::stored::{has_second_format, is_state, joined, shown_dots};
+use crate::versions::record::digest::Etag;
+use crate::versions::record::{Content, Record, Sibling};
 
 /// The entity tag of the versions that a reader at `now` is shown; `None` if there are none.
 pub fn version_set_etag(record: &Record, now: WallMs) -> Option<Etag> {
@@ -64,8 +66,9 @@ pub fn is_tag_of(tag: Etag, record: &Record, puts: PutsOf<'_>, now: WallMs) -> b
 
 /// The versions that coordinators have made of the put behind `sibling`.
 fn dots_of(sibling: &Sibling, record: &Record, puts: PutsOf<'_>) -> Vec<Dot> {
-    let is_twin = |other: &&Sibling| other.is_same_put(sibling);
-    let mut dots: Vec<Dot> = record.siblings().filter(is_twin).map(|twin| twin.dot).collect();
+    let is_duplicate = |other: &&Sibling| other.is_same_put(sibling);
+    let mut dots: Vec<Dot> =
+        record.siblings().filter(is_duplicate).map(|duplicate| duplicate.dot).collect();
     let remembered = puts.versions(sibling.put_id).filter(|applied| !dots.contains(&applied.dot));
     let remembered: Vec<AppliedPut> = remembered.collect();
     if !remembered.is_empty() {
@@ -74,17 +77,6 @@ fn dots_of(sibling: &Sibling, record: &Record, puts: PutsOf<'_>) -> Vec<Dot> {
         dots.extend(same.map(|applied| applied.dot));
     }
     dots
-}
-
-/// The context of a reader who is shown all of `record`; `None` if nothing was ever written.
-pub fn read_context(record: &Record, fastest: Option<NodeId>) -> Option<CausalContext> {
-    (!record.is_empty()).then(|| CausalContext {
-        clock: record.clock().clone(),
-        stamp: record.latest_stamp(),
-        generation: record.generation(),
-        fastest,
-        seen: shown_dots(record).map(Box::new),
-    })
 }
 
 /// The context of a client that has put with `before` and is shown nothing but its own write.
@@ -100,7 +92,7 @@ pub fn write_context(
     let own = minted.record.sibling(&minted.dot).or_else(|| minted.delta.sibling(&minted.dot));
     // If a replayed put was superseded, the latest stamp of the record is no earlier than its own.
     let stamp = own.map_or_else(|| minted.record.latest_stamp(), |sibling| sibling.stamp).max(seen);
-    // The put followed the versions that the client was shown, and twins of them. A replayed put
+    // The put followed the versions that the client was shown, and duplicates of them. A replayed put
     // has the whole record for its delta, which the client was not shown.
     let mut clock = if minted.replayed { shown } else { minted.delta.clock().clone() };
     if !minted.found_nothing() {
@@ -113,7 +105,7 @@ pub fn write_context(
         }
     }
     // The delete of a CRDT has shown nothing, but its clock covers content that may return.
-    let is_of_crdt = own.is_none_or(is_state) && has_second_format(&minted.record);
+    let is_of_crdt = own.is_none_or(is_crdt) && has_second_format(&minted.record);
     let generation = own
         .map(|own| own.generation)
         .or(before.map(|context| context.generation))
@@ -170,8 +162,8 @@ pub fn put_view<E>(
         let shown = if minted.record.is_deleted(now) { &minted.record } else { &absent };
         return read_view(shown, now, false, Some(coordinator), token);
     }
-    if minted.record.sibling(&minted.dot).is_none_or(is_state)
-        && minted.record.visible(now).into_iter().any(is_state)
+    if minted.record.sibling(&minted.dot).is_none_or(is_crdt)
+        && minted.record.visible(now).into_iter().any(is_crdt)
     {
         // A delete has left entries of a CRDT, which its client has not seen.
         return edit_view(&minted.record, before, now, token);
@@ -248,32 +240,6 @@ fn view(record: &Record, now: WallMs, shown: Shown) -> (VersionsView, Vec<Bytes>
     (versions, values)
 }
 
-/// The number of values that a reader at `now` is shown.
-pub fn distinct_count(record: &Record, now: WallMs) -> usize {
-    distinct(record.visible(now)).len()
-}
-
-/// One representative of each group of equal siblings: the last to expire, and among those the
-/// newest. One CRDT sibling represents all CRDT siblings.
-fn distinct(visible: Vec<&Sibling>) -> Vec<&Sibling> {
-    let life = |sibling: &Sibling| match &sibling.content {
-        Content::Value(Value { expires_at: Some(at), .. }) => (*at, sibling.stamp),
-        _ => (WallMs(u64::MAX), sibling.stamp),
-    };
-    let mut distinct: Vec<&Sibling> = Vec::with_capacity(visible.len());
-    for sibling in visible {
-        let is_same = |shown: &Sibling| {
-            shown.content.is_same_object(&sibling.content) || (is_state(shown) && is_state(sibling))
-        };
-        match distinct.iter_mut().find(|shown| is_same(shown)) {
-            Some(shown) if life(sibling) > life(shown) => *shown = sibling,
-            Some(_) => {}
-            None => distinct.push(sibling),
-        }
-    }
-    distinct
-}
-
 /// A sibling as clients see it, and its bytes; `None` for a tombstone, which no client is shown. A
 /// CRDT is shown as the JSON of all CRDTs of `record`.
 fn sibling_view(sibling: &Sibling, etag: String, record: &Record) -> Option<(SiblingView, Bytes)> {
@@ -287,11 +253,11 @@ fn sibling_view(sibling: &Sibling, etag: String, record: &Record) -> Option<(Sib
         expires_at: value.expires_at,
         kind: None,
     };
-    let Some(state) = is_state(sibling).then(|| joined(record)).flatten() else {
+    let Some(state) = is_crdt(sibling).then(|| joined(record)).flatten() else {
         return Some((view, value.bytes.clone()));
     };
     let json = state.to_json();
-    let stamps = record.siblings().filter(|other| is_state(other)).map(|other| other.stamp);
+    let stamps = record.siblings().filter(|other| is_crdt(other)).map(|other| other.stamp);
     let view = SiblingView {
         last_modified: stamps.max().unwrap_or_default().wall(),
         len: json.len(),

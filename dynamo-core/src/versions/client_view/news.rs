@@ -6,14 +6,15 @@
 //! An expiry changes no record and has no dot. It shows in the stamp of a reader's context instead:
 //! that is the latest stamp of the record, plus one tick for each version that has expired.
 
-use super::{read_context, version_set_etag};
+use super::version_set_etag;
 use crate::id::NodeId;
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::hlc::Hlc;
-use crate::versions::clock::record::{Content, Record};
-use crate::versions::state::SeenDots;
-use crate::versions::state::stored::{has_several, is_state, joined};
+use crate::versions::clock::seen::SeenDots;
+use crate::versions::crdt::stored::{has_several, is_crdt, joined};
+use crate::versions::crdt::visible::read_context;
+use crate::versions::record::{Content, Record};
 
 /// The versions that a waiting client has seen. Without any, it waits until the key exists.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -89,7 +90,7 @@ fn stamp_after_expiries(record: &Record, now: WallMs) -> Option<Hlc> {
 fn expiries(record: &Record) -> impl Iterator<Item = WallMs> {
     // Several CRDTs expire together, at a time that only their join tells.
     let together = has_several(record).then(|| joined(record)?.expires_at());
-    let alone = record.siblings().filter(move |sibling| together.is_none() || !is_state(sibling));
+    let alone = record.siblings().filter(move |sibling| together.is_none() || !is_crdt(sibling));
     let alone = alone.filter_map(|sibling| match &sibling.content {
         Content::Value(value) => value.expires_at,
         Content::Tombstone => None,
@@ -104,10 +105,11 @@ mod tests {
     use super::*;
     use crate::entropy::{Entropy, SplitMix};
     use crate::id::PutId;
-    use crate::params::Reconciliation;
-    use crate::versions::actor::Actor;
-    use crate::versions::clock::record::Value;
-    use crate::versions::replica::{PutCommand, coordinate_put};
+
+    use crate::versions::apply::command::PutCommand;
+    use crate::versions::apply::put::coordinate_put;
+    use crate::versions::clock::actor::Actor;
+    use crate::versions::record::Value;
 
     const NOW: WallMs = WallMs(1_000_000);
 
@@ -127,14 +129,8 @@ mod tests {
         fn put(&mut self, at: usize, local: &Record, read: &Record, content: Content) -> Record {
             self.puts += 1;
             let command = PutCommand {
-                put_id: PutId(self.puts),
                 context: read_context(read, None),
-                content,
-                reconciliation: Reconciliation::Siblings,
-                after: None,
-                edit: None,
-                format: Default::default(),
-                deletes: Default::default(),
+                ..PutCommand::new(PutId(self.puts), content)
             };
             coordinate_put(local, &command, &mut self.actors[at], NOW).unwrap().record
         }

@@ -4,26 +4,20 @@ use bytes::Bytes;
 
 use super::{put_view, read_view, tag_after, version_set_etag, write_context};
 use crate::id::{NodeId, PutId};
-use crate::params::Reconciliation;
 use crate::time::WallMs;
-use crate::versions::actor::Actor;
+use crate::versions::apply::command::PutCommand;
+use crate::versions::apply::put::{Minted, coordinate_put};
+use crate::versions::clock::actor::Actor;
 use crate::versions::clock::context::CausalContext;
-use crate::versions::clock::digest::Etag;
-use crate::versions::clock::record::{Content, Record, Value};
-use crate::versions::replica::{Minted, PutCommand, coordinate_put};
+use crate::versions::record::digest::Etag;
+use crate::versions::record::{Content, Record, Value};
 
 const NOW: WallMs = WallMs(1_000_000);
 
 fn put(local: &Record, node: u128, context: Option<&CausalContext>, content: Content) -> Minted {
     let command = PutCommand {
-        put_id: PutId(node * 1000 + local.clock().len() as u128),
         context: context.cloned(),
-        content,
-        reconciliation: Reconciliation::Siblings,
-        after: None,
-        edit: None,
-        format: Default::default(),
-        deletes: Default::default(),
+        ..PutCommand::new(PutId(node * 1000 + local.clock().len() as u128), content)
     };
     coordinate_put(local, &command, &mut Actor::resumed(NodeId(node), 1), NOW).unwrap()
 }

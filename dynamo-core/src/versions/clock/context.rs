@@ -23,11 +23,11 @@ use crate::binary::{DecodeError, Reader, Writer};
 use crate::id::NodeId;
 use crate::key::ObjectKey;
 use crate::limits::{CONTEXT_BYTES_MAX, CONTEXT_TOKENS_MAX};
+use crate::versions::clock::codec::{NodeTable, actors, read_clock, write_clock};
 use crate::versions::clock::dvv::Dvv;
+use crate::versions::clock::generation::Generation;
 use crate::versions::clock::hlc::Hlc;
-use crate::versions::codec::clock::{NodeTable, actors, read_clock, write_clock};
-use crate::versions::generation::Generation;
-use crate::versions::state::SeenDots;
+use crate::versions::clock::seen::SeenDots;
 
 /// The version of the form that this build writes.
 pub const CONTEXT_FORMAT: u8 = 1;
@@ -133,7 +133,7 @@ impl ContextKeys {
 
     /// As [`Self::encode`], for a client before 0.4.0, which knows neither generations nor the second
     /// format of CRDTs
-    /// ([`crate::versions::state::downgrade`]).
+    /// ([`crate::versions::crdt::downgrade`]).
     pub fn encode_downgraded(
         &self,
         object: &ObjectKey,

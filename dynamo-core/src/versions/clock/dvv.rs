@@ -173,7 +173,7 @@ impl Dvv {
     }
 
     /// The highest epoch of `node` of which `self` covers a dot that `held` does not, if any
-    /// ([`crate::versions::actor::lost_epoch`]).
+    /// ([`crate::versions::clock::actor::lost_epoch`]).
     pub fn unheld_epoch(&self, node: NodeId, held: &Self) -> Option<u64> {
         let vector = self
             .vector()
@@ -189,7 +189,7 @@ impl Dvv {
     }
 
     /// Forgets an actor's vector entry. Only truncation may: see
-    /// [`crate::versions::clock::truncate`].
+    /// [`crate::versions::record::truncate`].
     pub(crate) fn forget(&mut self, actor: ActorId) {
         self.vector.retain(|(known, _)| *known != actor);
     }

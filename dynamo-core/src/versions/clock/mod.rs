@@ -1,23 +1,21 @@
-//! Versions of one key: write events, sets of them, and records that can be compared and joined.
+//! Write events, sets of them, and their times.
 //!
 //! | module | content |
 //! |---|---|
 //! | [`dot`] | the name of one write event |
 //! | [`dvv`] | a set of write events: version vector plus loose dots |
-//! | [`record`] | clock and siblings of one key, and their join |
+//! | [`actor`] | the name under which a replica mints dots |
+//! | [`seen`] | the dots that a CRDT has seen |
 //! | [`hlc`] | hybrid timestamps for last-write-wins |
+//! | [`generation`] | the latest winning delete that a version has seen |
+//! | [`codec`] | the binary form of a clock |
 //! | [`context`] | the opaque, authenticated token that clients carry |
-//! | [`digest`] | canonical digests of records and version sets |
-//! | [`truncate`] | keeping clocks short without losing causality |
-//! | [`expired`] | the mark that is left of an expired value |
-//! | [`twin`] | two versions of one put |
 
+pub mod actor;
+pub mod codec;
 pub mod context;
-pub mod digest;
 pub mod dot;
 pub mod dvv;
-pub mod expired;
+pub mod generation;
 pub mod hlc;
-pub mod record;
-pub mod truncate;
-pub mod twin;
+pub mod seen;

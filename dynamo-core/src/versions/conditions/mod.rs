@@ -13,11 +13,11 @@ use crate::id::PutId;
 use crate::limits::DOUBTED_PUTS_MAX;
 use crate::time::WallMs;
 use crate::versions::client_view::{is_tag_of, version_set_etag};
-use crate::versions::clock::digest::Etag;
-use crate::versions::clock::record::Record;
-use crate::versions::dedup_cache::PutsOf;
+use crate::versions::idempotency::cache::PutsOf;
+use crate::versions::idempotency::retry::is_applied;
 use crate::versions::messages::coordinate::Condition;
-use crate::versions::repetition::is_applied;
+use crate::versions::record::Record;
+use crate::versions::record::digest::Etag;
 
 /// The condition of a put does not hold (412 `precondition_failed`). Nothing was changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

@@ -2,13 +2,14 @@ use super::{ConditionFailed, check_condition};
 use crate::id::{ActorId, KeyHash, NodeId, PutId};
 use crate::time::{Mono, WallMs};
 use crate::versions::client_view::version_set_etag;
-use crate::versions::clock::digest::Etag;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::hlc::Hlc;
-use crate::versions::clock::record::{Content, Record, Sibling, Value};
-use crate::versions::dedup_cache::{AppliedPut, DedupCache, PutsOf, fingerprint};
+use crate::versions::crdt::stored::fingerprint;
+use crate::versions::idempotency::cache::{AppliedPut, DedupCache, PutsOf};
 use crate::versions::messages::coordinate::Condition;
+use crate::versions::record::digest::Etag;
+use crate::versions::record::{Content, Record, Sibling, Value};
 
 const NOW: WallMs = WallMs(1000);
 
@@ -118,26 +119,26 @@ fn remembered(sibling: &Sibling) -> AppliedPut {
 #[test]
 fn each_version_of_a_put_has_a_tag_that_matches() {
     let version = |node: u128, put: u128| Sibling { put_id: PutId(put), ..value(node) };
-    let (one, twin, other) = (version(1, 7), version(2, 7), version(3, 8));
+    let (one, duplicate, other) = (version(1, 7), version(2, 7), version(3, 8));
     let tag_of = |siblings: &[&Sibling]| Etag::of(siblings.iter().map(|s| s.dot)).to_string();
     let mut memory = DedupCache::default();
-    memory.insert(twin.put_id, KEY, remembered(&twin), Mono(0));
+    memory.insert(duplicate.put_id, KEY, remembered(&duplicate), Mono(0));
     let nobody = PutsOf::default();
     for (shown, told, puts, passes) in [
-        (vec![&one, &twin], vec![&one], nobody, true),
-        (vec![&one, &twin], vec![&twin], nobody, true),
-        (vec![&one], vec![&twin], nobody, false),
-        (vec![&one], vec![&twin], memory.of(KEY), true),
-        (vec![&one, &other], vec![&twin, &other], memory.of(KEY), true),
-        (vec![&one, &other], vec![&twin], memory.of(KEY), false),
-        (vec![&other], vec![&twin], memory.of(KEY), false),
+        (vec![&one, &duplicate], vec![&one], nobody, true),
+        (vec![&one, &duplicate], vec![&duplicate], nobody, true),
+        (vec![&one], vec![&duplicate], nobody, false),
+        (vec![&one], vec![&duplicate], memory.of(KEY), true),
+        (vec![&one, &other], vec![&duplicate, &other], memory.of(KEY), true),
+        (vec![&one, &other], vec![&duplicate], memory.of(KEY), false),
+        (vec![&other], vec![&duplicate], memory.of(KEY), false),
     ] {
         let shown = record(shown.into_iter().cloned());
         let condition = Condition::Matches(vec![tag_of(&told)]);
         let checked = check_condition(&condition, &shown, PutId(99), puts, NOW);
         assert_eq!(checked.is_ok(), passes, "{shown:?} {told:?}");
     }
-    let both = record([one.clone(), twin, other.clone()]);
+    let both = record([one.clone(), duplicate, other.clone()]);
     let of_puts = Etag::of_puts([other.put_id, one.put_id]).to_string();
     check(&Condition::Matches(vec![of_puts]), &both, true);
 }

@@ -5,16 +5,17 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{NodeId, PutId};
-use crate::params::{Durability, Quorum, WriteQuorum};
+use crate::params::{Durability, Quorum, Reconciliation, WriteQuorum};
 use crate::time::WallMs;
-use crate::versions::generation::SessionHints;
-use crate::versions::state::change::Kind;
+use crate::versions::apply::command::{Action, PutCommand};
+use crate::versions::apply::delete_wins::SessionHints;
+use crate::versions::crdt::change::Kind;
 use crate::wire::key_text;
 
-/// `POST` of a [`GetMessage`] frame (no body bytes); returns a [`GetAnswer`] frame.
+/// `POST` of a [`GetMessage`] frame (no body bytes); returns a [`GetResponse`] frame.
 pub const COORDINATE_GET_PATH: &str = "/v1/coordinate/get";
 
-/// `POST` of a [`PutMessage`] frame; returns a [`PutAnswer`] frame.
+/// `POST` of a [`PutMessage`] frame; returns a [`PutResponse`] frame.
 pub const COORDINATE_PUT_PATH: &str = "/v1/coordinate/put";
 
 /// A get or head.
@@ -63,7 +64,7 @@ pub enum ContentDto {
         expires_at: Option<WallMs>,
         /// Expiry of the versions that the client has read. The value keeps it if neither
         /// `expires_at` nor the bucket sets one. Senders do not rely on it
-        /// ([`crate::versions::expiry::expiry_to_ask`]).
+        /// ([`crate::versions::record::expiry::expiry_to_ask`]).
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kept_expires_at: Option<WallMs>,
     },
@@ -129,7 +130,8 @@ pub struct EditMessage {
     /// True for a touch.
     pub touch: bool,
     /// True if the client has chosen the put id, so that this may be its retry.
-    pub is_named: bool,
+    #[serde(rename = "is_named")]
+    pub has_idempotency_key: bool,
     /// True if a plain JSON value becomes a CRDT before the change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub convert: bool,
@@ -219,7 +221,7 @@ pub struct ReplicaView {
 
 /// The response to a get.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct GetAnswer {
+pub struct GetResponse {
     pub versions: VersionsView,
     /// Facts about the handling of the request.
     pub evidence: Evidence,
@@ -230,7 +232,7 @@ pub struct GetAnswer {
 
 /// The response to a put.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct PutAnswer {
+pub struct PutResponse {
     /// The context, and with `return_body` the resulting versions. The context covers what the
     /// client has seen and its own write, never a sibling it has not read (unless returned here).
     pub versions: VersionsView,
@@ -238,4 +240,48 @@ pub struct PutAnswer {
     pub evidence: Evidence,
     /// True if this put id had been applied before.
     pub replayed: bool,
+}
+
+/// The parts of a write that depend on what is stored when it is applied.
+#[derive(Debug, Clone, Copy)]
+pub struct WriteShape {
+    /// The rule of its bucket.
+    pub reconciliation: Reconciliation,
+    /// True for a delete without a context.
+    pub is_blind_delete: bool,
+    /// True if it has `If-Match` or `If-None-Match`.
+    pub has_condition: bool,
+}
+
+impl WriteShape {
+    /// The shape of `message` in a bucket with this rule.
+    pub fn of(message: &PutMessage, reconciliation: Reconciliation) -> Self {
+        let is_delete = matches!(message.content, ContentDto::Tombstone);
+        Self {
+            reconciliation,
+            is_blind_delete: is_delete && message.context.is_none(),
+            has_condition: message.condition.is_some(),
+        }
+    }
+
+    /// The shape of `command`.
+    pub fn of_command(command: &PutCommand, has_condition: bool) -> Self {
+        let is_blind_delete = command.action == Action::Delete && command.context.is_none();
+        Self { reconciliation: command.reconciliation, is_blind_delete, has_condition }
+    }
+
+    /// True if a sender marks even its first attempt of this put or delete as repeated. The message
+    /// has no field for `has_idempotency_key`, unlike the message of a change or touch.
+    pub fn is_sent_as_repeated(self, has_idempotency_key: bool) -> bool {
+        has_idempotency_key && self.is_harmful_twice()
+    }
+
+    /// True if applying the write twice would replace later writes, or be refused because of them.
+    /// If such a write has an idempotency key, any attempt may be a retry, so each first queries
+    /// the replicas.
+    ///
+    /// Any other write makes a duplicate, which the replicas drop ([`crate::versions::idempotency::duplicate`]).
+    pub fn is_harmful_twice(self) -> bool {
+        self.reconciliation == Reconciliation::Lww || self.is_blind_delete || self.has_condition
+    }
 }

@@ -14,7 +14,9 @@ use bytes::{Buf, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::coordinate::{ContentDto, EditMessage, GetAnswer, GetMessage, PutAnswer, PutMessage};
+use super::coordinate::{
+    ContentDto, EditMessage, GetMessage, GetResponse, PutMessage, PutResponse,
+};
 use crate::limits::{
     DEADLINE_HOP_MS, FRAME_HEADER_BYTES_MAX, OPERATIONS_MAX, RECORD_MESSAGE_BYTES_MAX,
     TIMEOUT_MS_MAX,
@@ -129,8 +131,8 @@ pub struct AnswerLine {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OperationResult {
-    Got(GetAnswer),
-    Written(PutAnswer),
+    Got(GetResponse),
+    Written(PutResponse),
     Refused(Refusal),
 }
 
@@ -148,7 +150,8 @@ impl OperationResult {
     /// The lengths of the values behind its line.
     fn value_lens(&self) -> impl Iterator<Item = usize> {
         let siblings = match self {
-            Self::Got(GetAnswer { versions, .. }) | Self::Written(PutAnswer { versions, .. })
+            Self::Got(GetResponse { versions, .. })
+            | Self::Written(PutResponse { versions, .. })
                 if versions.values =>
             {
                 &*versions.siblings

@@ -9,9 +9,9 @@ use crate::limits::CLOCK_ENTRIES_MAX;
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::{Dvv, Run};
+use crate::versions::clock::generation::Generation;
 use crate::versions::clock::hlc::Hlc;
-use crate::versions::clock::record::{Content, Record, Sibling, Value};
-use crate::versions::generation::Generation;
+use crate::versions::record::{Content, Record, Sibling, Value};
 use crate::wire::frame::{FrameError, Parts};
 
 /// A clock: nodes, then `[node index, epoch, counter, updated_at]` for the version vector (`v`)

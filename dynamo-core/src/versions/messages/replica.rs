@@ -9,14 +9,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{ActorId, NodeId, PutId};
 use crate::key::ObjectKey;
-use crate::limits::{REPLICA_BATCH_MAX, TOLD_PUTS_MAX};
+use crate::limits::{FORWARDED_IDS_MAX, REPLICA_BATCH_MAX};
 use crate::params::Durability;
-use crate::versions::clock::digest::RecordDigest;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::hlc::Hlc;
-use crate::versions::clock::record::Record;
-use crate::versions::dedup_cache::{AppliedPut, Fingerprint};
+use crate::versions::idempotency::cache::AppliedPut;
 use crate::versions::messages::record::{RecordDto, record_from_wire, record_to_wire};
+use crate::versions::record::Record;
+use crate::versions::record::digest::RecordDigest;
+use crate::versions::record::fingerprint::Fingerprint;
 use crate::wire::frame::{FrameError, decode_frame, encode_frame};
 
 /// `POST` of a frame of operations ([`encode_request`]); returns a frame of results.
@@ -35,7 +36,7 @@ pub enum ReplicaOp {
         /// Durability that the acknowledgement must have.
         durability: Durability,
         /// Puts that the record does not show, as the sender remembers them; at most
-        /// [`TOLD_PUTS_MAX`].
+        /// [`FORWARDED_IDS_MAX`].
         puts: Vec<(PutId, AppliedPut)>,
     },
     /// Read the replica of `object`, including hints that are held for other nodes.
@@ -68,7 +69,7 @@ pub enum ReplicaResult {
     /// Merged (or known already), as durably as asked.
     Merged {
         /// The stamp of a version that the replica keeps instead
-        /// ([`crate::versions::replica::Merged::later`]).
+        /// ([`crate::versions::apply::merge::Merged::later`]).
         later: Option<Hlc>,
     },
     Record {
@@ -200,7 +201,7 @@ impl AppliedDto {
     }
 }
 
-/// Up to [`TOLD_PUTS_MAX`] cached puts of one object. They accompany its record to a new owner or
+/// Up to [`FORWARDED_IDS_MAX`] cached puts of one object. They accompany its record to a new owner or
 /// to another region, so that a retry is recognized there.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "RecentDto", try_from = "RecentDto")]
@@ -391,15 +392,15 @@ fn op_to_wire(op: &ReplicaOp, parts: &mut Vec<Bytes>) -> OpDto {
 }
 
 fn puts_from_wire(
-    told: Vec<(PutId, AppliedDto)>,
+    forwarded_ids: Vec<(PutId, AppliedDto)>,
     aliases: &[Option<RecordDigest>],
 ) -> Result<Vec<(PutId, AppliedPut)>, FrameError> {
-    if told.len() > TOLD_PUTS_MAX {
+    if forwarded_ids.len() > FORWARDED_IDS_MAX {
         return Err(FrameError::Body);
     }
     let aliases = aliases.iter().copied().chain(std::iter::repeat(None));
-    let told = told.into_iter().zip(aliases);
-    told.map(|((put, applied), alias)| Ok((put, applied.read(alias)?))).collect()
+    let forwarded_ids = forwarded_ids.into_iter().zip(aliases);
+    forwarded_ids.map(|((put, applied), alias)| Ok((put, applied.read(alias)?))).collect()
 }
 
 fn object(bucket: &str, key: Bytes) -> Result<ObjectKey, FrameError> {

@@ -16,11 +16,11 @@ use dynamo_core::requests::quorum::{
 };
 use dynamo_core::ring::ReplicaSets;
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
+use dynamo_core::versions::record::digest::RecordDigest;
+use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 
 const N: u8 = 3;
 

@@ -8,7 +8,7 @@ use dynamo_core::limits::{
 use dynamo_core::repair::merkle::exchange::{
     ExchangeEffect, ExchangeEnd, ExchangeMode, ExchangePlan, Side,
 };
-use dynamo_core::versions::clock::record::{Content, Value};
+use dynamo_core::versions::record::{Content, Value};
 
 use crate::merkle::support::{OBJECTS, World, object, partitions};
 

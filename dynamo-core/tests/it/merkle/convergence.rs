@@ -9,7 +9,7 @@ use dynamo_core::repair::merkle::exchange::{
     ExchangeEffect, ExchangeEnd, ExchangeMode, ExchangePlan, ExchangeWitness, Side,
 };
 use dynamo_core::ring::RingVersion;
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::record::Record;
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::{Just, Strategy, any, prop_oneof, proptest};

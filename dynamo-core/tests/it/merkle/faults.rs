@@ -13,7 +13,7 @@ use dynamo_core::repair::merkle::{KeyEntry, TreeDigest, scan_order};
 use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::Mono;
-use dynamo_core::versions::clock::digest::RecordDigest;
+use dynamo_core::versions::record::digest::RecordDigest;
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_oneof, proptest};
 

@@ -12,7 +12,7 @@ use dynamo_core::id::PartitionId;
 use dynamo_core::limits::TREE_LEAF_BITS;
 use dynamo_core::repair::merkle::{Leaf, Prefix, Tree, entry_delta, entry_digest};
 use dynamo_core::ring::Partitions;
-use dynamo_core::versions::clock::digest::RecordDigest;
+use dynamo_core::versions::record::digest::RecordDigest;
 
 use crate::merkle::support::object;
 

@@ -14,7 +14,7 @@ use dynamo_core::repair::messages::tree::{
 };
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::clock::digest::RecordDigest;
+use dynamo_core::versions::record::digest::RecordDigest;
 use proptest::collection::{btree_set, vec};
 use proptest::option;
 use proptest::prelude::{Strategy, any, proptest};

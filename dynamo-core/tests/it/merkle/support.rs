@@ -18,11 +18,11 @@ use dynamo_core::repair::merkle::{KeyEntry, Leaf, Tree, scan_order};
 use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::ring::{Partitions, RingVersion};
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::clock::digest::RecordDigest;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
+use dynamo_core::versions::record::digest::RecordDigest;
+use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 use simulation::values::node;
 
 /// Partitions of the tests' ring.

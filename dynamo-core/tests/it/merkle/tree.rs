@@ -11,7 +11,7 @@ use dynamo_core::repair::merkle::{
     entry_delta, entry_digest,
 };
 use dynamo_core::ring::Partitions;
-use dynamo_core::versions::clock::digest::RecordDigest;
+use dynamo_core::versions::record::digest::RecordDigest;
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::{Strategy, any, proptest};

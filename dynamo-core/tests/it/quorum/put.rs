@@ -7,7 +7,7 @@ use dynamo_core::requests::quorum::{
     WriteGoal,
 };
 use dynamo_core::time::Mono;
-use dynamo_core::versions::replica::PutRefusal;
+use dynamo_core::versions::apply::put::PutRefusal;
 
 use crate::quorum::script::{Operation, Plan, check, failure, node, reports_text, timer_text};
 

@@ -10,7 +10,7 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
+use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 
 fn stamp_of(letter: char) -> Hlc {
     Hlc::at(WallMs(u64::from(letter)))

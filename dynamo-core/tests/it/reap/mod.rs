@@ -24,12 +24,14 @@ use dynamo_core::repair::reap::{
 };
 use dynamo_core::ring::{PartitionSet, Partitions, RingVersion};
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::actor::Actor;
-use dynamo_core::versions::clock::digest::RecordDigest;
-use dynamo_core::versions::clock::record::{Content, Record};
-use dynamo_core::versions::clock::truncate::truncate;
-use dynamo_core::versions::dedup_cache::PutsOf;
-use dynamo_core::versions::replica::{PutCommand, PutRefusal, coordinate_put, merge_in};
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::merge::merge_in;
+use dynamo_core::versions::apply::put::{PutRefusal, coordinate_put};
+use dynamo_core::versions::clock::actor::Actor;
+use dynamo_core::versions::idempotency::cache::PutsOf;
+use dynamo_core::versions::record::digest::RecordDigest;
+use dynamo_core::versions::record::truncate::truncate;
+use dynamo_core::versions::record::{Content, Record};
 use simulation::values::{context_of, node, put};
 
 const THEN: WallMs = WallMs(1_700_000_000_000);
@@ -98,7 +100,7 @@ fn tombstone() -> Record {
     let mut actor = Actor::restarted(node(1), 0);
     let value = coordinate_put(&Record::default(), &put(1, None), &mut actor, THEN).unwrap();
     let context = Some(context_of(&value.record));
-    let delete = PutCommand { content: Content::Tombstone, ..put(2, context) };
+    let delete = PutCommand { action: Content::Tombstone.into(), ..put(2, context) };
     coordinate_put(&value.record, &delete, &mut actor, THEN).unwrap().record
 }
 

@@ -3,7 +3,7 @@
 use dynamo_core::by_bucket::ByBucket;
 use dynamo_core::id::{ActorId, NodeId, PartitionId, PutId, StoreId};
 use dynamo_core::key::ObjectKey;
-use dynamo_core::limits::{PARTITIONS_MAX, REAP_KEYS_MAX, REPLICAS_MAX, TOLD_PUTS_MAX};
+use dynamo_core::limits::{FORWARDED_IDS_MAX, PARTITIONS_MAX, REAP_KEYS_MAX, REPLICAS_MAX};
 use dynamo_core::repair::messages::partition::{
     Page, PageRequest, PartitionInfo, PartitionMessageError, PartitionsDocument, PartitionsRequest,
     decode_page, encode_page, page_path,
@@ -15,11 +15,12 @@ use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::repair::messages::worker::{AcceptLossRequest, RepairRequest, TransferState};
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::clock::digest::RecordDigest;
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::dedup_cache::{AppliedPut, Fingerprint};
+use dynamo_core::versions::apply::put::coordinate_put;
+use dynamo_core::versions::idempotency::cache::AppliedPut;
 use dynamo_core::versions::messages::replica::RecentPuts;
-use dynamo_core::versions::replica::coordinate_put;
+use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::digest::RecordDigest;
+use dynamo_core::versions::record::fingerprint::Fingerprint;
 use simulation::values::{node, put};
 
 fn object(key: &str) -> ObjectKey {
@@ -27,7 +28,7 @@ fn object(key: &str) -> ObjectKey {
 }
 
 fn record() -> Record {
-    let mut actor = dynamo_core::versions::actor::Actor::restarted(node(1), 0);
+    let mut actor = dynamo_core::versions::clock::actor::Actor::restarted(node(1), 0);
     let now = WallMs(1_700_000_000_000);
     coordinate_put(&Record::default(), &put(1, None), &mut actor, now).unwrap().record
 }
@@ -43,7 +44,7 @@ fn recent_puts_have_a_fixed_format_and_a_limit() {
     let golden = include_str!("../../../testdata/golden/recent_puts_v1.json").trim();
     assert_eq!(serde_json::to_string(&recent(1)).unwrap(), golden);
     assert_eq!(serde_json::from_str::<RecentPuts>(golden).unwrap(), recent(1));
-    let too_many = serde_json::to_string(&recent(TOLD_PUTS_MAX + 1)).unwrap();
+    let too_many = serde_json::to_string(&recent(FORWARDED_IDS_MAX + 1)).unwrap();
     assert!(serde_json::from_str::<RecentPuts>(&too_many).is_err());
 }
 

@@ -13,15 +13,16 @@ use dynamo_core::id::{ActorId, PutId};
 use dynamo_core::limits::SIBLINGS_MAX;
 use dynamo_core::params::Reconciliation::Siblings;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::actor::Actor;
+use dynamo_core::versions::apply::merge::merge_in;
+use dynamo_core::versions::apply::put::{Minted, PutRefusal, coordinate_put};
+use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::record::{Record, Sibling};
-use dynamo_core::versions::dedup_cache::Fingerprint;
-use dynamo_core::versions::dedup_cache::PutsOf;
-use dynamo_core::versions::replica::{Minted, PutRefusal, coordinate_put, merge_in};
+use dynamo_core::versions::idempotency::cache::PutsOf;
+use dynamo_core::versions::record::fingerprint::Fingerprint;
+use dynamo_core::versions::record::{Record, Sibling};
 use simulation::values::{node, put, text, text_of};
 
 const NODES: usize = 5;
@@ -45,7 +46,7 @@ enum Rule {
     UncleanStart,
     /// Both of these.
     NotFoundAndUncleanStart,
-    /// The rules of [`dynamo_core::versions::actor`].
+    /// The rules of [`dynamo_core::versions::clock::actor`].
     Atoll,
 }
 

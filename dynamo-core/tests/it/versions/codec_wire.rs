@@ -10,18 +10,21 @@ use dynamo_core::limits::{
 };
 use dynamo_core::params::Durability;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::clock::digest::{Etag, RecordDigest};
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::{Dvv, Run};
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
-use dynamo_core::versions::codec::record::{decode_record, encode_record};
-use dynamo_core::versions::dedup_cache::{AppliedPut, Fingerprint};
-use dynamo_core::versions::messages::coordinate::{GetAnswer, GetMessage, PutAnswer, PutMessage};
+use dynamo_core::versions::idempotency::cache::AppliedPut;
+use dynamo_core::versions::messages::coordinate::{
+    GetMessage, GetResponse, PutMessage, PutResponse,
+};
 use dynamo_core::versions::messages::record::{ClockDto, clock_from_wire, clock_to_wire};
 use dynamo_core::versions::messages::replica::{
     ReplicaOp, ReplicaResult, decode_request, decode_response, encode_request, encode_response,
 };
+use dynamo_core::versions::record::codec::{decode_record, encode_record};
+use dynamo_core::versions::record::digest::{Etag, RecordDigest};
+use dynamo_core::versions::record::fingerprint::Fingerprint;
+use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 use dynamo_core::wire::frame::{FrameError, decode_frame, encode_frame};
 use proptest::prelude::{Just, Strategy, any, prop_assert, prop_assert_eq, prop_oneof, proptest};
 use simulation::strategy;
@@ -296,7 +299,7 @@ fn sample() -> Record {
         last: 6,
         at: WallMs(1_700_000_000_001),
     });
-    let value = put(5, None).content;
+    let value = put(5, None).action.content().unwrap();
     let sibling = |counter, content| Sibling {
         dot: dynamo_core::versions::clock::dot::Dot {
             actor: ActorId { node: node(1), epoch: 3 },
@@ -476,12 +479,12 @@ fn coordinate_messages_are_tolerant() {
         assert!(serde_json::from_str::<GetMessage>(bad).is_err(), "{bad}");
     }
     let evidence = r#"{"acks":2,"asked":2,"primaries":2,"n":3,"hinted":0,"coordinator":"00000000000000000000000000000001","durability":"fsync"}"#;
-    let get: GetAnswer = serde_json::from_str(&format!(
+    let get: GetResponse = serde_json::from_str(&format!(
         r#"{{"versions":{{"sibling_count":0}},"evidence":{evidence}}}"#
     ))
     .expect("answer");
     assert_eq!(get.evidence.coordinator, NodeId(1));
-    let put: PutAnswer = serde_json::from_str(&format!(
+    let put: PutResponse = serde_json::from_str(&format!(
         r#"{{"versions":{{"sibling_count":1,"context":"x"}},"evidence":{evidence},"replayed":true}}"#
     ))
     .expect("answer");

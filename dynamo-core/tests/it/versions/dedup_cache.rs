@@ -5,16 +5,18 @@ use std::time::Duration;
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::id::{ActorId, KeyHash, PutId};
 use dynamo_core::limits::{
-    DEDUP_BYTES_DEFAULT, DEDUP_BYTES_MIN, DEDUP_PART_FOR_OLD, PUT_ID_MEMORY_S, TOLD_PUTS_MAX,
+    DEDUP_BYTES_DEFAULT, DEDUP_BYTES_MIN, DEDUP_PART_FOR_OLD, FORWARDED_IDS_MAX, PUT_ID_MEMORY_S,
 };
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::actor::Actor;
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::put::{Minted, PutRefusal, coordinate_put_in};
+use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::record::{Content, Record, Sibling};
-use dynamo_core::versions::dedup_cache::{AppliedPut, DedupCache, Fingerprint, PutsOf};
-use dynamo_core::versions::replica::{Minted, PutCommand, PutRefusal, coordinate_put_in};
+use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache, PutsOf};
+use dynamo_core::versions::record::fingerprint::Fingerprint;
+use dynamo_core::versions::record::{Content, Record, Sibling};
 use simulation::values::{context_of, node, put};
 
 const WINDOW: Duration = Duration::from_secs(PUT_ID_MEMORY_S);
@@ -105,7 +107,7 @@ fn a_key_lasts_ten_minutes_at_5000_writes_a_second() {
 
     let retry = load.apply(&record, &put(1, None)).unwrap();
     assert_eq!((retry.replayed, retry.dot, &retry.record), (true, first.dot, &record));
-    let reused = PutCommand { content: put(3, None).content, ..put(1, None) };
+    let reused = PutCommand { action: put(3, None).action, ..put(1, None) };
     assert_eq!(load.apply(&record, &reused), Err(PutRefusal::IdempotencyMismatch));
 
     load.run(5_000, 1);
@@ -297,6 +299,6 @@ fn compare<'r>(
     clock.insert_up_to(ActorId { node: node(0), epoch: u64::MAX }, 1 << 24, WALL);
     let record = Record::new(clock, []);
     let gone = rows.iter().filter(|row| row.applied.is_within(record.clock()));
-    let gone: Vec<_> = gone.map(|row| (row.put, row.applied)).take(TOLD_PUTS_MAX).collect();
+    let gone: Vec<_> = gone.map(|row| (row.put, row.applied)).take(FORWARDED_IDS_MAX).collect();
     assert_eq!(puts.superseded(&record), gone, "seed {seed}");
 }

@@ -14,20 +14,21 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::params::{Durability, Quorum, WriteQuorum};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::context::{CausalContext, ContextKeys};
-use dynamo_core::versions::clock::digest::{Etag, RecordDigest};
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::{Dvv, Run};
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::record::{Content, Record, Sibling, Value};
-use dynamo_core::versions::codec::record::{decode_record, encode_record};
-use dynamo_core::versions::dedup_cache::{AppliedPut, Fingerprint};
+use dynamo_core::versions::idempotency::cache::AppliedPut;
 use dynamo_core::versions::messages::coordinate::{
-    Condition, ContentDto, Evidence, GetAnswer, GetMessage, PutAnswer, PutMessage, ReplicaView,
+    Condition, ContentDto, Evidence, GetMessage, GetResponse, PutMessage, PutResponse, ReplicaView,
     SiblingView, VersionsView,
 };
 use dynamo_core::versions::messages::replica::{
     ReplicaOp, ReplicaResult, decode_request, decode_response, encode_request, encode_response,
 };
+use dynamo_core::versions::record::codec::{decode_record, encode_record};
+use dynamo_core::versions::record::digest::{Etag, RecordDigest};
+use dynamo_core::versions::record::fingerprint::Fingerprint;
+use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 use dynamo_core::wire::frame::{decode_frame, encode_frame};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -315,8 +316,8 @@ fn coordinate_messages_v1() {
         digest: Some(RecordDigest(1).to_string()),
         siblings: vec!["dot".into()],
     }];
-    let answer = GetAnswer { versions: versions.clone(), evidence: evidence.clone(), replicas };
+    let answer = GetResponse { versions: versions.clone(), evidence: evidence.clone(), replicas };
     check_message("get_answer_v1", &answer, std::slice::from_ref(&body));
-    let answer = PutAnswer { versions, evidence, replayed: true };
+    let answer = PutResponse { versions, evidence, replayed: true };
     check_message("put_answer_v1", &answer, std::slice::from_ref(&body));
 }

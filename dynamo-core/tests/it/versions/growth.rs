@@ -5,17 +5,19 @@ use std::convert::Infallible;
 use dynamo_core::limits::{RECORD_BYTES_MAX, SIBLINGS_MAX};
 use dynamo_core::params::Reconciliation;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::actor::Actor;
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::merge::joined;
+use dynamo_core::versions::apply::put::{Minted, PutRefusal, coordinate_put};
 use dynamo_core::versions::client_view::{put_view, read_view, write_context};
-use dynamo_core::versions::clock::record::{Content, Record, Value};
-use dynamo_core::versions::replica::{Minted, PutCommand, PutRefusal, coordinate_put, joined};
+use dynamo_core::versions::clock::actor::Actor;
+use dynamo_core::versions::record::{Content, Record, Value};
 use simulation::values::{context_of, node, put, text};
 
 const NOW: WallMs = WallMs(1_700_000_000_000);
 
 /// A put without a context at node `by`.
 fn blind(record: &Record, by: u128, id: u128, content: Content) -> Result<Minted, PutRefusal> {
-    let command = PutCommand { content, ..put(id, None) };
+    let command = PutCommand { action: content.into(), ..put(id, None) };
     coordinate_put(record, &command, &mut Actor::resumed(node(by), 1), NOW)
 }
 

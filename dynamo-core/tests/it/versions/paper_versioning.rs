@@ -3,10 +3,11 @@
 use dynamo_core::id::NodeId;
 use dynamo_core::params::Reconciliation::Siblings;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::actor::Actor;
+use dynamo_core::versions::apply::merge::merge;
+use dynamo_core::versions::apply::put::coordinate_put;
+use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::context::CausalContext;
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::replica::{coordinate_put, merge};
+use dynamo_core::versions::record::Record;
 use simulation::values::{context_of, node, put, text_of};
 
 const NOW: WallMs = WallMs(1_700_000_000_000);

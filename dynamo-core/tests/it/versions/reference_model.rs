@@ -8,11 +8,13 @@ use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::id::NodeId;
 use dynamo_core::params::Reconciliation;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::actor::Actor;
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::merge::{merge, reconciled};
+use dynamo_core::versions::apply::put::{PutRefusal, coordinate_put};
+use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::dot::Dot;
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::replica::{PutCommand, PutRefusal, coordinate_put, merge, reconciled};
+use dynamo_core::versions::record::Record;
 use simulation::model::{Events, History, events_of};
 use simulation::values::{node, put};
 
@@ -230,12 +232,16 @@ impl Run {
 
     fn check(&mut self) {
         for replica in &self.replicas {
-            let twins = |dot: &Dot| {
+            let duplicates = |dot: &Dot| {
                 let put = self.owners.get(dot);
                 let of_put = self.owners.iter().filter(|(_, other)| Some(*other) == put);
-                of_put.map(|(twin, _)| *twin).filter(|twin| twin != dot).collect()
+                of_put
+                    .map(|(duplicate, _)| *duplicate)
+                    .filter(|duplicate| duplicate != dot)
+                    .collect()
             };
-            let compared = self.history.check(&replica.record, &replica.known, self.rule, twins);
+            let compared =
+                self.history.check(&replica.record, &replica.known, self.rule, duplicates);
             compared.expect("the record agrees with the model");
         }
         let mut any = || {

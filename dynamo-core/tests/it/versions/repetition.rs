@@ -6,13 +6,14 @@ use std::time::Duration;
 use dynamo_core::id::{KeyHash, PutId};
 use dynamo_core::limits::PUT_ID_MEMORY_S;
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::actor::Actor;
-use dynamo_core::versions::blind_delete::context_to_delete;
+use dynamo_core::versions::apply::blind_delete::context_to_delete;
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::put::{Minted, coordinate_put_in};
 use dynamo_core::versions::client_view::put_view;
-use dynamo_core::versions::clock::record::{Content, Record};
-use dynamo_core::versions::dedup_cache::{AppliedPut, DedupCache};
-use dynamo_core::versions::repetition::predates_memory;
-use dynamo_core::versions::replica::{Minted, PutCommand, coordinate_put_in};
+use dynamo_core::versions::clock::actor::Actor;
+use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache};
+use dynamo_core::versions::idempotency::retry::predates_memory;
+use dynamo_core::versions::record::{Content, Record};
 use simulation::values::{context_of, node, put};
 
 const START: WallMs = WallMs(1_700_000_000_000);
@@ -40,7 +41,7 @@ impl Replica {
 }
 
 fn delete(id: u128, seen: &Record) -> PutCommand {
-    PutCommand { content: Content::Tombstone, ..put(id, Some(context_of(seen))) }
+    PutCommand { action: Content::Tombstone.into(), ..put(id, Some(context_of(seen))) }
 }
 
 fn answer_of(minted: &Minted) -> (Option<String>, Option<String>) {
@@ -82,7 +83,7 @@ fn a_delete_that_found_nothing_spares_later_values() {
     let later = replica.apply(1, &put(2, None)).record;
     let repeated = replica.apply(2, &delete(1, &later));
     assert_eq!(replica.record, later);
-    assert_eq!(repeated.told(PutId(1)), [(PutId(1), AppliedPut::nothing_to_delete())]);
+    assert_eq!(repeated.forwarded_ids(PutId(1)), [(PutId(1), AppliedPut::nothing_to_delete())]);
     assert_eq!(answer_of(&repeated), (None, None));
 }
 

@@ -10,14 +10,16 @@ use dynamo_core::limits::{
 };
 use dynamo_core::params::Reconciliation;
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::actor::Actor;
+use dynamo_core::versions::apply::command::{Action, PutCommand};
+use dynamo_core::versions::apply::lost_writes::LostWrites;
+use dynamo_core::versions::apply::merge::merge;
+use dynamo_core::versions::apply::put::{PutRefusal, coordinate_put};
+use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::record::{Content, Record};
-use dynamo_core::versions::lost_writes::LostWrites;
-use dynamo_core::versions::replica::{PutCommand, PutRefusal, coordinate_put, merge};
+use dynamo_core::versions::record::{Content, Record};
 use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 use simulation::model::events_of;
 use simulation::strategy;
@@ -167,7 +169,8 @@ fn two_interleaved_clients_leave_two_siblings() {
         let (context, mut set) = reads[usize::from(id % 2 == 1)].clone();
         set.insert(id);
         let mut command = put(id, context);
-        command.content = text(&set.iter().map(u128::to_string).collect::<Vec<_>>().join(" "));
+        command.action =
+            text(&set.iter().map(u128::to_string).collect::<Vec<_>>().join(" ")).into();
         record = coordinate_put(&record, &command, &mut by, NOW).expect("a legal put").record;
         assert!(record.sibling_count() <= 2);
         let union = record
@@ -230,7 +233,7 @@ fn a_replayed_put_keeps_its_dot() {
     assert_eq!((again.dot, &again.record), (first.dot, &first.record));
     // The same id with another value is an error of the caller, not a second version.
     let mut other = command.clone();
-    other.content = Content::Tombstone;
+    other.action = Content::Tombstone.into();
     assert_eq!(
         coordinate_put(&first.record, &other, &mut by, NOW),
         Err(PutRefusal::IdempotencyMismatch)
@@ -442,7 +445,7 @@ fn the_causally_later_write_wins() {
 fn a_value_expires_and_a_tombstone_stays_a_version() {
     let mut by = actor(0);
     let mut command = put(1, None);
-    if let Content::Value(value) = &mut command.content {
+    if let Action::Put(value) = &mut command.action {
         value.expires_at = Some(WallMs(NOW.0 + 10));
     }
     let record = coordinate_put(&Record::default(), &command, &mut by, NOW).expect("put").record;
@@ -451,7 +454,7 @@ fn a_value_expires_and_a_tombstone_stays_a_version() {
     assert_eq!((record.visible(then).len(), record.is_deleted(then)), (0, true));
     assert!(!Record::default().is_deleted(NOW));
     let mut delete = put(2, Some(context_of(&record)));
-    (delete.content, delete.put_id) = (Content::Tombstone, PutId(2));
+    (delete.action, delete.put_id) = (Content::Tombstone.into(), PutId(2));
     let deleted = coordinate_put(&record, &delete, &mut by, NOW).expect("delete").record;
     assert!(deleted.is_deleted(NOW) && deleted.sibling_count() == 1);
     let concurrent = record.sync(&written(&record, 3, None, &mut actor(1)));

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::limits::{CLOCK_ACTORS_THRESHOLD, CLOCK_TRUNCATE_AGE_MS};
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::actor::Actor;
+use dynamo_core::versions::apply::put::coordinate_put;
+use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::clock::truncate::{truncatable, truncate};
-use dynamo_core::versions::replica::coordinate_put;
+use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::truncate::{truncatable, truncate};
 use simulation::values::{context_of, put};
 
 use super::siblings::{NOW, actor, values};
@@ -91,11 +91,12 @@ fn truncation_changes_no_sibling() {
                 .clone();
                 // Both records must mint the same dots, so each uses a copy of the same actor.
                 let by = actors.get_mut(&at).expect("one of three");
-                let mut twin = *by;
+                let mut duplicate = *by;
                 let command = put(id, context);
                 let minted = coordinate_put(&truncated[at], &command, by, NOW).expect("put");
                 truncated[at] = minted.record;
-                let minted = coordinate_put(&whole[at], &command, &mut twin, NOW).expect("put");
+                let minted =
+                    coordinate_put(&whole[at], &command, &mut duplicate, NOW).expect("put");
                 whole[at] = minted.record;
             } else {
                 truncated[to] = truncated[to].sync(&truncated[at]);

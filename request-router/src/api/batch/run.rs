@@ -43,7 +43,7 @@ struct Waiting {
     index: usize,
     item: Operation,
     /// True for a get whose value was dropped for lack of room.
-    is_repeated: bool,
+    is_retry: bool,
 }
 
 /// The result of running an item.
@@ -106,7 +106,7 @@ impl Batch {
     ) -> Self {
         let lines = items.iter().map(|_| None).collect();
         let (mut waiting, gets): (VecDeque<_>, VecDeque<_>) = (items.into_iter().enumerate())
-            .map(|(index, item)| Waiting { index, item, is_repeated: false })
+            .map(|(index, item)| Waiting { index, item, is_retry: false })
             .partition(Waiting::is_write);
         let writes_left = waiting.len();
         waiting.extend(gets);
@@ -152,11 +152,11 @@ impl Batch {
         while self.running.len() < BATCH_PARALLEL_MAX {
             let Some(next) = self.waiting.front() else { return };
             let (is_write, has_turn) = (next.is_write(), next.index == self.sent);
-            let may_read_ahead = !next.is_repeated && self.bytes < BATCH_WAITING_BYTES_MAX;
+            let may_read_ahead = !next.is_retry && self.bytes < BATCH_WAITING_BYTES_MAX;
             if !(is_write || has_turn || may_read_ahead) {
                 return;
             }
-            let is_counted = !self.has_begun || next.is_repeated;
+            let is_counted = !self.has_begun || next.is_retry;
             let admitted = match self.shared.admit(&next.item, is_counted, !self.running.is_empty())
             {
                 Ok(Entry::Later) => return,
@@ -196,7 +196,7 @@ impl Batch {
                 // All writes have begun, so only gets wait.
                 let at = self.waiting.partition_point(|other| other.index < index);
                 self.waiting
-                    .insert(at, Waiting { index, item: Operation::Get(get), is_repeated: true });
+                    .insert(at, Waiting { index, item: Operation::Get(get), is_retry: true });
             }
             Err(error) => tracing::error!(%error, "an item of a batch failed unexpectedly"),
         }

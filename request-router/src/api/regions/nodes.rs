@@ -22,11 +22,11 @@ use dynamo_core::repair::messages::tree::{
 use dynamo_core::repair::survey::spread::Spread;
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::clock::record::Record;
 use dynamo_core::versions::messages::replica::{
     PutsByKey, REPLICA_BATCH_PATH, RecentPuts, ReplicaOp, ReplicaResult, decode_response,
     encode_request,
 };
+use dynamo_core::versions::record::Record;
 use dynamo_core::wire::frame::FRAME_CONTENT_TYPE;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;

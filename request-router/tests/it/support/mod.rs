@@ -19,7 +19,7 @@ use dynamo_core::membership::messages::ring::RING_FORMAT;
 use dynamo_core::params::BucketProps;
 use dynamo_core::ring::{PartitionSet, Partitions, RingVersion};
 use dynamo_core::versions::clock::context::ContextKeys;
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::record::Record;
 use request_router::RequestRouter;
 use request_router::config::RouterConfig;
 use service_kit::launch::{Service, ServiceContext};

@@ -20,19 +20,20 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{LOAD_WINDOWS_S, PEER_SIGHT_WINDOW_S};
 use dynamo_core::operators::messages::load::{LOAD_PATH, LoadDocument, LoadWindow};
 use dynamo_core::operators::messages::peers::{PEERS_PATH, PeerSight, PeersDocument};
-use dynamo_core::params::{Durability, Reconciliation};
+use dynamo_core::params::Durability;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::actor::Actor;
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::put::{PutRefusal, coordinate_put};
 use dynamo_core::versions::client_view::{put_view, read_view};
+use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::context::ContextError;
-use dynamo_core::versions::clock::record::{Content, Record, Value};
 use dynamo_core::versions::conditions::check_condition;
-use dynamo_core::versions::dedup_cache::PutsOf;
-use dynamo_core::versions::expiry::expiry_of_put;
+use dynamo_core::versions::idempotency::cache::PutsOf;
 use dynamo_core::versions::messages::coordinate::{
-    ContentDto, Evidence, GetAnswer, GetMessage, PutAnswer, PutMessage, ReplicaView,
+    ContentDto, Evidence, GetMessage, GetResponse, PutMessage, PutResponse, ReplicaView,
 };
-use dynamo_core::versions::replica::{PutCommand, PutRefusal, coordinate_put};
+use dynamo_core::versions::record::expiry::expiry_of_put;
+use dynamo_core::versions::record::{Content, Record, Value};
 use dynamo_core::wire::frame::{decode_frame, encode_frame};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use service_kit::http::error::{ErrorCode, Outcome, Problem, ReplicaResult};
@@ -308,7 +309,7 @@ pub(super) async fn coordinate_get(
         Vec::new()
     };
     answer(
-        encode_frame(&GetAnswer { versions, evidence: node.evidence(), replicas }, &values)
+        encode_frame(&GetResponse { versions, evidence: node.evidence(), replicas }, &values)
             .unwrap(),
     )
 }
@@ -379,16 +380,8 @@ fn put(node: &Node, body: Bytes, now: WallMs) -> Result<Bytes, Problem> {
         check_condition(condition, local, message.put_id, PutsOf::default(), now)
             .map_err(|error| Problem::new(ErrorCode::PreconditionFailed, error.to_string()))?;
     }
-    let command = PutCommand {
-        put_id: message.put_id,
-        context: context.clone(),
-        content,
-        reconciliation: Reconciliation::Siblings,
-        after: None,
-        edit: None,
-        format: Default::default(),
-        deletes: Default::default(),
-    };
+    let command =
+        PutCommand { context: context.clone(), ..PutCommand::new(message.put_id, content) };
     let mut actor = node.actor.lock().unwrap();
     let token = |context: &_| node.shared.keys.encode(&object, context);
     let minted =
@@ -410,6 +403,6 @@ fn put(node: &Node, body: Bytes, now: WallMs) -> Result<Bytes, Problem> {
     let (versions, values) =
         put_view(&minted, context.as_ref(), now, message.return_body, node.id, token).unwrap();
     records.insert(object.clone(), minted.record);
-    let answer = PutAnswer { versions, evidence: node.evidence(), replayed: minted.replayed };
+    let answer = PutResponse { versions, evidence: node.evidence(), replayed: minted.replayed };
     Ok(encode_frame(&answer, &values).unwrap())
 }

@@ -18,11 +18,11 @@ use dynamo_core::repair::messages::tree::{
 };
 use dynamo_core::requests::listing::message::{NAMES_PAGE_PATH, Name, NamesPage, NamesRequest};
 use dynamo_core::ring::{PartitionSet, Partitions, RingVersion};
-use dynamo_core::versions::clock::digest::RecordDigest;
-use dynamo_core::versions::clock::record::{Content, Record};
 use dynamo_core::versions::messages::replica::{
     ReplicaOp, ReplicaResult, decode_request, encode_response,
 };
+use dynamo_core::versions::record::digest::RecordDigest;
+use dynamo_core::versions::record::{Content, Record};
 use http::{HeaderMap, StatusCode};
 
 use super::node::Node;

@@ -16,8 +16,8 @@ use dynamo_core::binary::{DecodeError, Reader, Writer};
 use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::codec::record::{decode_record, encode_record};
+use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::codec::{decode_record, encode_record};
 
 /// The version of the format that this build writes.
 pub const HINT_FORMAT: u8 = 1;

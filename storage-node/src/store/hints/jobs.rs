@@ -6,8 +6,8 @@ use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::Durability;
 use dynamo_core::time::Mono;
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::replica::reconciled;
+use dynamo_core::versions::apply::merge::reconciled;
+use dynamo_core::versions::record::Record;
 use tokio::sync::oneshot;
 
 use super::accounts::Accounts;

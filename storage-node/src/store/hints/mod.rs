@@ -20,7 +20,7 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::HINT_BATCH_MAX;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::clock::record::Record;
+use dynamo_core::versions::record::Record;
 use service_kit::time::Clock;
 use tokio::sync::oneshot;
 

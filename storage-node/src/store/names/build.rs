@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dynamo_core::key::ObjectKey;
-use dynamo_core::versions::codec::record::decode_record;
 use dynamo_core::versions::name_state::NameState;
+use dynamo_core::versions::record::codec::decode_record;
 use tokio::sync::oneshot;
 
 use super::super::Store;

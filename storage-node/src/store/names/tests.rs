@@ -13,10 +13,10 @@ use dynamo_core::limits::NAMES_EXAMINED_MAX;
 use dynamo_core::params::Durability;
 use dynamo_core::requests::listing::message::Name;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::actor::Actor;
-use dynamo_core::versions::clock::record::{Content, Value};
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::name_state::NameState;
-use dynamo_core::versions::replica::PutCommand;
+use dynamo_core::versions::record::{Content, Value};
 use simulation::strategy::count;
 
 use super::super::Store;
@@ -90,7 +90,7 @@ fn change(store: &Store, key: &str, id: u128, random: &mut SplitMix) {
         0 => Content::Tombstone,
         _ => Content::Value(Value { expires_at, ..Value::default() }),
     };
-    let change = PutCommand { content, ..command(id, "", seen) };
+    let change = PutCommand { action: content.into(), ..command(id, "", seen) };
     put(store, key, change, Durability::Buffered).unwrap();
 }
 
@@ -264,7 +264,7 @@ fn values_that_expire_are_looked_up_and_a_damaged_row_starts_a_build() {
     let (store, _) = store(engine.clone(), dir.path(), Actor::restarted(ME, 0));
     for (id, key, expires_at) in [(1, "early", 1), (2, "late", u64::MAX)] {
         let value = Value { expires_at: Some(WallMs(expires_at)), ..Value::default() };
-        let put_it = PutCommand { content: Content::Value(value), ..command(id, "", None) };
+        let put_it = PutCommand { action: Content::Value(value).into(), ..command(id, "", None) };
         put(&store, key, put_it, Durability::Fsync).unwrap();
     }
     let bucket = "b".parse().unwrap();

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynamo_core::params::{Durability, Reconciliation};
-use dynamo_core::versions::actor::{Actor, Completeness};
-use dynamo_core::versions::clock::record::{Content, Record};
-use dynamo_core::versions::replica::PutCommand;
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::clock::actor::{Actor, Completeness};
+use dynamo_core::versions::record::{Content, Record};
 use tempfile::TempDir;
 
 use super::{ME, block_on, command, context, object, put, store};
@@ -40,7 +40,7 @@ fn cold() -> Cold {
         let value = command(id, &"x".repeat(2_000), None);
         let record = put(&first, &name, value, Durability::Buffered).unwrap().record;
         let delete = command(id + KEYS as u128, "", Some(context(&record)));
-        let delete = PutCommand { content: Content::Tombstone, ..delete };
+        let delete = PutCommand { action: Content::Tombstone.into(), ..delete };
         put(&other, &name, delete, Durability::Buffered).unwrap().record
     };
     let deletes = (0..KEYS).map(delete).collect();

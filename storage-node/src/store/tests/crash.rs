@@ -5,7 +5,7 @@ use std::ops::Bound;
 
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::params::Durability;
-use dynamo_core::versions::actor::Actor;
+use dynamo_core::versions::clock::actor::Actor;
 use simulation::strategy::count;
 
 use super::super::names::tests::{build as build_names, check as check_names};

@@ -1,7 +1,7 @@
 //! Expired values give up their bytes, and the index that finds them follows the records.
 
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::clock::digest::RecordDigest;
+use dynamo_core::versions::record::digest::RecordDigest;
 
 use super::*;
 use crate::engine::memory::MemoryEngine;
@@ -16,7 +16,7 @@ fn write(store: &Store, key: &str, id: u128, at: Option<u64>) {
     let seen = store.read(&object(key)).unwrap().as_ref().map(context);
     let (bytes, expires_at) = (vec![b'x'; LARGE].into(), at.map(WallMs));
     let content = Content::Value(Value { bytes, expires_at, ..Value::default() });
-    let command = PutCommand { content, ..command(id, "", seen) };
+    let command = PutCommand { action: content.into(), ..command(id, "", seen) };
     put(store, key, command, Durability::Fsync).unwrap();
 }
 

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use dynamo_core::id::{ActorId, NodeId};
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::actor::{Actor, Completeness};
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::replica::coordinate_put;
+use dynamo_core::versions::apply::put::coordinate_put;
+use dynamo_core::versions::clock::actor::{Actor, Completeness};
+use dynamo_core::versions::record::Record;
 use service_kit::time::Clock;
 
 use super::super::Store;

@@ -22,12 +22,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynamo_core::id::{Incarnation, NodeId, PutId, StoreId};
 use dynamo_core::key::ObjectKey;
-use dynamo_core::params::{Durability, Reconciliation};
+use dynamo_core::params::Durability;
 use dynamo_core::time::Mono;
-use dynamo_core::versions::actor::Actor;
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::put::Minted;
+use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::context::CausalContext;
-use dynamo_core::versions::clock::record::{Content, Record, Value};
-use dynamo_core::versions::replica::{Minted, PutCommand};
+use dynamo_core::versions::record::{Content, Record, Value};
 use prometheus::Registry;
 use service_kit::time::Clock;
 
@@ -111,17 +112,14 @@ pub(super) fn store_at(
 /// A put of `text`.
 pub(super) fn command(id: u128, text: &str, context: Option<CausalContext>) -> PutCommand {
     PutCommand {
-        put_id: PutId(id),
         context,
-        content: Content::Value(Value {
-            bytes: Bytes::copy_from_slice(text.as_bytes()),
-            ..Value::default()
-        }),
-        reconciliation: Reconciliation::Siblings,
-        after: None,
-        edit: None,
-        format: Default::default(),
-        deletes: Default::default(),
+        ..PutCommand::new(
+            PutId(id),
+            Content::Value(Value {
+                bytes: Bytes::copy_from_slice(text.as_bytes()),
+                ..Value::default()
+            }),
+        )
     }
 }
 

@@ -8,9 +8,9 @@ use dynamo_core::id::{KeyHash, NodeId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::actor::{Actor, Completeness};
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::replica::coordinate_put;
+use dynamo_core::versions::apply::put::coordinate_put;
+use dynamo_core::versions::clock::actor::{Actor, Completeness};
+use dynamo_core::versions::record::Record;
 use proptest::prelude::*;
 
 use super::super::merge::MergeRequest;

@@ -11,7 +11,7 @@ use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::repair::transfer::Inventory;
 use dynamo_core::ring::{PartitionSet, Partitions};
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::actor::Actor;
+use dynamo_core::versions::clock::actor::Actor;
 use prometheus::Registry;
 use service_kit::disk::suspect::Mark;
 use service_kit::time::Clock;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use dynamo_core::params::Durability;
-use dynamo_core::versions::actor::Actor;
+use dynamo_core::versions::clock::actor::Actor;
 
 use super::super::tree::classes::Classes;
 use super::super::tree::jobs::TreeChange;

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use dynamo_core::entropy::SplitMix;
 use dynamo_core::params::{Durability, Reconciliation};
-use dynamo_core::versions::actor::{Actor, Completeness};
-use dynamo_core::versions::clock::record::Content;
-use dynamo_core::versions::replica::PutCommand;
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::clock::actor::{Actor, Completeness};
+use dynamo_core::versions::record::Content;
 use service_kit::time::Clock;
 
 use super::super::Store;
@@ -28,7 +28,7 @@ const MIB: u64 = 1024 * 1024;
 
 fn delete(store: &Store, key: &str, id: u128) -> Result<(), PutError> {
     let seen = store.read(&object(key))?.as_ref().map(context);
-    let command = PutCommand { content: Content::Tombstone, ..command(id, "", seen) };
+    let command = PutCommand { action: Content::Tombstone.into(), ..command(id, "", seen) };
     put(store, key, command, Durability::Fsync).map(|_| ())
 }
 

@@ -14,10 +14,11 @@ use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::repair::transfer::Inventory;
 use dynamo_core::ring::Partitions;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::actor::{Actor, Completeness};
-use dynamo_core::versions::clock::digest::RecordDigest;
-use dynamo_core::versions::clock::record::Content;
-use dynamo_core::versions::replica::{PutCommand, coordinate_put};
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::put::coordinate_put;
+use dynamo_core::versions::clock::actor::{Actor, Completeness};
+use dynamo_core::versions::record::Content;
+use dynamo_core::versions::record::digest::RecordDigest;
 use proptest::prelude::*;
 use simulation::strategy::count;
 
@@ -166,8 +167,10 @@ fn drop_quarter(store: &Store, quarter: u32, below: Option<u8>) {
 fn reap(store: &Store, name: &str, id: u128) {
     let known = store.read(&object(name)).unwrap();
     let alive = known.as_ref().map(RecordDigest::of);
-    let delete =
-        PutCommand { content: Content::Tombstone, ..command(id, "", known.as_ref().map(context)) };
+    let delete = PutCommand {
+        action: Content::Tombstone.into(),
+        ..command(id, "", known.as_ref().map(context))
+    };
     let dead = put(store, name, delete, Durability::Fsync).unwrap();
     assert_ne!(alive, Some(RecordDigest::of(&dead.record)));
     let item = |digest| ReapItem { object: object(name), digest, action: ReapAction::Remove };

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use dynamo_core::class::Class;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::repair::merkle::Leaf;
-use dynamo_core::versions::actor::{Actor, Completeness};
-use dynamo_core::versions::clock::digest::RecordDigest;
+use dynamo_core::versions::clock::actor::{Actor, Completeness};
+use dynamo_core::versions::record::digest::RecordDigest;
 
 use super::super::Store;
 use super::super::merge::MergeRequest;

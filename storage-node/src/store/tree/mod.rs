@@ -38,7 +38,7 @@ use dynamo_core::id::KeyHash;
 use dynamo_core::repair::merkle::{BlockIndex, Leaf, Prefix, Tree, TreeDigest, entry_delta};
 use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::clock::digest::RecordDigest;
+use dynamo_core::versions::record::digest::RecordDigest;
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::Notify;
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::operators::usage::tally::Footprint;
-use dynamo_core::versions::codec::record::decode_record;
+use dynamo_core::versions::record::codec::decode_record;
 
 use super::UsageKeeper;
 use crate::engine::error::{EngineError, StoreError};

@@ -8,9 +8,9 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::operators::usage::tally::{Amount, Footprint};
 use dynamo_core::params::Durability;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::actor::Actor;
-use dynamo_core::versions::clock::record::{Content, Record, Value};
-use dynamo_core::versions::replica::PutCommand;
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::clock::actor::Actor;
+use dynamo_core::versions::record::{Content, Record, Value};
 use simulation::strategy::count;
 
 use super::{BUCKETS_COUNTED_MAX, Tally, saved};
@@ -50,8 +50,13 @@ fn change(store: &Store, random: &mut SplitMix) {
         Content::Value(Value { bytes, expires_at, ..Value::default() })
     };
     let (id, seen) = (random.below(u64::MAX).into(), seen.filter(|_| random.chance(3, 4)));
-    put(store, &key, PutCommand { content, ..command(id, "", seen) }, Durability::Buffered)
-        .unwrap();
+    put(
+        store,
+        &key,
+        PutCommand { action: content.into(), ..command(id, "", seen) },
+        Durability::Buffered,
+    )
+    .unwrap();
 }
 
 /// Starts a store in a life of its node.

@@ -21,7 +21,7 @@ use crate::limits::{
     HINT_BATCH_MAX, HINT_BYTES_MAX, HINTS_MAX,
 };
 use crate::time::{Mono, WallMs};
-use crate::versions::clock::digest::RecordDigest;
+use crate::versions::record::digest::RecordDigest;
 
 /// The next step for the hints of one target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

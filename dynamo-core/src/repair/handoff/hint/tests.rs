@@ -8,7 +8,7 @@ use crate::limits::{
     HINT_BATCH_MAX, HINT_BYTES_MAX, HINTS_MAX,
 };
 use crate::time::{Mono, WallMs};
-use crate::versions::clock::digest::RecordDigest;
+use crate::versions::record::digest::RecordDigest;
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);

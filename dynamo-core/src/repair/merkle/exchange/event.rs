@@ -10,8 +10,8 @@ use crate::repair::merkle::prefix::{Leaf, Prefix};
 use crate::repair::messages::tree::TreeState;
 use crate::ring::RingVersion;
 use crate::time::Mono;
-use crate::versions::clock::digest::RecordDigest;
-use crate::versions::clock::record::Record;
+use crate::versions::record::Record;
+use crate::versions::record::digest::RecordDigest;
 
 /// One of the two replicas that are compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -13,8 +13,8 @@ use crate::repair::merkle::exchange::event::{MergeAnswer, ReadAnswer, RecordRead
 use crate::repair::merkle::exchange::outcome::{
     ClassPart, ExchangeCounts, ExchangeFailure, ExchangeMode,
 };
-use crate::versions::clock::digest::RecordDigest;
-use crate::versions::clock::record::Record;
+use crate::versions::record::Record;
+use crate::versions::record::digest::RecordDigest;
 
 /// Approximate size of a version or a clock entry beside its value, in bytes.
 const ENTRY_BYTES: usize = 64;

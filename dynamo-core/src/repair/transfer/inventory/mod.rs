@@ -47,7 +47,7 @@ pub struct Adopted {
     pub changed: bool,
     /// The node should now have keys that it did not need before. It may once have had some of
     /// them, coordinated their writes, and deleted them. So the actor epoch must end
-    /// ([`crate::versions::actor::Actor::on_loss`]) before the view is used. Then no counter is
+    /// ([`crate::versions::clock::actor::Actor::on_loss`]) before the view is used. Then no counter is
     /// minted twice.
     pub gained: bool,
 }

@@ -8,8 +8,8 @@ use crate::repair::merkle::exchange::{ExchangeMode, ExchangeWitness};
 use crate::repair::messages::partition::{Page, PartitionsDocument};
 use crate::repair::transfer::Progress;
 use crate::ring::RingVersion;
-use crate::versions::clock::record::Record;
 use crate::versions::messages::replica::PutsByKey;
+use crate::versions::record::Record;
 
 /// Names one step of one partition, so that late responses can be recognized.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -4,8 +4,8 @@ use crate::id::NodeId;
 use crate::requests::quorum::get_op::outcome::{GetFailure, GetOutcome};
 use crate::requests::quorum::report::ReplicaFailure;
 use crate::time::Mono;
-use crate::versions::clock::digest::RecordDigest;
-use crate::versions::clock::record::Record;
+use crate::versions::record::Record;
+use crate::versions::record::digest::RecordDigest;
 
 /// The response of a replica to a read.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -50,9 +50,9 @@ use crate::requests::quorum::report::{ReplicaFailure, ReplicaReport, Reported};
 use crate::requests::quorum::tally::{FilledBy, Open, Tally};
 use crate::ring::ReplicaSets;
 use crate::time::{Mono, WallMs};
-use crate::versions::clock::digest::RecordDigest;
-use crate::versions::clock::record::Record;
-use crate::versions::replica::{joined, reconciled};
+use crate::versions::apply::merge::{joined, reconciled};
+use crate::versions::record::Record;
+use crate::versions::record::digest::RecordDigest;
 
 #[derive(Debug)]
 enum Answer {

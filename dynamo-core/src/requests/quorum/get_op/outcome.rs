@@ -4,9 +4,9 @@ use crate::id::NodeId;
 use crate::params::Reconciliation;
 use crate::requests::quorum::report::ReplicaReport;
 use crate::time::WallMs;
-use crate::versions::clock::record::Record;
-use crate::versions::dedup_cache::PutsOf;
-use crate::versions::replica::settled;
+use crate::versions::apply::merge::settled;
+use crate::versions::idempotency::cache::PutsOf;
+use crate::versions::record::Record;
 
 /// The record that a get found, and the replies behind it.
 #[derive(Debug, Clone, PartialEq, Eq)]

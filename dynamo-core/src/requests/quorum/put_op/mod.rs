@@ -73,7 +73,7 @@ pub enum PutEvent {
         /// The replica's node.
         from: NodeId,
         /// The stamp of a version that it keeps instead
-        /// ([`crate::versions::replica::Merged::later`]).
+        /// ([`crate::versions::apply::merge::Merged::later`]).
         later: Option<Hlc>,
     },
     /// A replica failed.

@@ -1,8 +1,8 @@
 //! Results of a put.
 
 use crate::requests::quorum::report::ReplicaReport;
+use crate::versions::apply::put::PutRefusal;
 use crate::versions::clock::hlc::Hlc;
-use crate::versions::replica::PutRefusal;
 
 /// The replicas and hints behind an accepted put.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct PutOutcome {
     pub hinted: u8,
     /// In a last-write-wins bucket: the stamp of a version that replicas keep instead of this one,
     /// as the coordinator's clock is behind. The put must be made again, with a later stamp
-    /// ([`crate::versions::replica::PutCommand::after`]).
+    /// ([`crate::versions::apply::command::PutCommand::after`]).
     pub later: Option<Hlc>,
     /// The report of each replica.
     pub replicas: Vec<ReplicaReport>,

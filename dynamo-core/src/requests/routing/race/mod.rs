@@ -109,8 +109,8 @@ pub enum AttemptCause {
 /// Something to do.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RaceEffect<R> {
-    /// Send the request to `node`. `is_repeated` if an earlier attempt may have arrived.
-    Ask { node: NodeId, cause: AttemptCause, is_repeated: bool },
+    /// Send the request to `node`. `is_retry` if an earlier attempt may have arrived.
+    Ask { node: NodeId, cause: AttemptCause, is_retry: bool },
     /// The node takes longer than it was given.
     Overdue(NodeId),
     /// The budget has allowed no hedge.
@@ -343,7 +343,7 @@ impl<R> Race<R> {
         self.running.push(Attempt { node, cause, due: now.plus(patience), is_late: false });
         self.next += 1;
         self.sent += 1;
-        Some(RaceEffect::Ask { node, cause, is_repeated: self.sent > 1 })
+        Some(RaceEffect::Ask { node, cause, is_retry: self.sent > 1 })
     }
 
     fn give_up(&mut self, now: Mono) -> RaceEffect<R> {

@@ -95,11 +95,11 @@ fn refused(refusal: &'static str, outcome: Outcome) -> End {
 
 /// An attempt of which no earlier one has arrived.
 fn ask(node: u128, cause: AttemptCause) -> Effect {
-    RaceEffect::Ask { node: NodeId(node), cause, is_repeated: false }
+    RaceEffect::Ask { node: NodeId(node), cause, is_retry: false }
 }
 
 fn again(node: u128, cause: AttemptCause) -> Effect {
-    RaceEffect::Ask { node: NodeId(node), cause, is_repeated: true }
+    RaceEffect::Ask { node: NodeId(node), cause, is_retry: true }
 }
 
 fn overdue(node: u128) -> Effect {
@@ -398,10 +398,10 @@ fn check_seed(seed: u64) {
         for (index, effect) in effects.iter().enumerate() {
             let is_last = index + 1 == effects.len();
             match effect {
-                RaceEffect::Ask { node, is_repeated, .. } => {
+                RaceEffect::Ask { node, is_retry, .. } => {
                     assert!(asked.insert(*node), "seed {seed}: {node} is asked twice");
                     assert!(sent < ATTEMPTS_MAX && now < at(DEADLINE), "seed {seed}");
-                    assert_eq!(*is_repeated, sent > 0, "seed {seed}");
+                    assert_eq!(*is_retry, sent > 0, "seed {seed}");
                     running.push(*node);
                     sent += 1;
                 }

@@ -22,11 +22,12 @@ use dynamo_core::repair::transfer::{
     Inventory, MoveEffect, MoveEvent, Progress, TransferScheduler,
 };
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::actor::Actor;
+use dynamo_core::versions::apply::merge::merge_in;
+use dynamo_core::versions::apply::put::coordinate_put_in;
+use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::dot::Dot;
-use dynamo_core::versions::clock::record::Record;
-use dynamo_core::versions::dedup_cache::PutsOf;
-use dynamo_core::versions::replica::{coordinate_put_in, merge_in};
+use dynamo_core::versions::idempotency::cache::PutsOf;
+use dynamo_core::versions::record::Record;
 use simulation::values::{node, put};
 
 pub(crate) use self::ring::{objects, partitions};

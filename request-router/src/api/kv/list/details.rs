@@ -2,8 +2,8 @@
 
 use dynamo_core::key::ObjectKey;
 use dynamo_core::requests::listing::page::Draft;
+use dynamo_core::versions::crdt::change::Kind;
 use dynamo_core::versions::messages::coordinate::VersionsView;
-use dynamo_core::versions::state::change::Kind;
 use serde::Serialize;
 use service_kit::time::rfc3339;
 use utoipa::ToSchema;

@@ -1,0 +1,142 @@
+//! Deletes that win over every write that has not seen them: the bucket property `delete_wins`.
+//!
+//! Every version has a [`Generation`], and last-write-wins orders versions by generation before
+//! their stamps. Such a delete begins a new generation. Any other write stays in the latest generation
+//! that it has seen. So a merge needs no bucket property, and the property can change at any time.
+//!
+//! | write | has seen |
+//! |---|---|
+//! | with a context | the generation of that context |
+//! | without one | the latest generation at the replicas that respond ([`crate::requests::write`]) |
+//!
+//! A write that finds no record is in the first generation, and would lose against a deleted or
+//! expired record that some replica has not removed yet. So such a record is first [`retired`] at
+//! all replicas.
+//!
+//! Invariant: the generation of a version is not later than its stamp.
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::{ActorId, NodeId, PutId};
+use crate::limits::CLOCK_TOLERANCE_MS;
+use crate::time::WallMs;
+use crate::versions::apply::command::{Action, PutCommand};
+use crate::versions::clock::dot::Dot;
+use crate::versions::clock::generation::Generation;
+use crate::versions::clock::hlc::Hlc;
+use crate::versions::crdt::EditRefusal;
+use crate::versions::record::{Content, Record, Sibling};
+
+/// The author of retired tombstones. No host has this id.
+const REAPER: NodeId = NodeId(u128::MAX - 1);
+
+/// The time of a retirement is rounded up to this, so that replicas nearly always make the same version.
+const RETIREMENT_MS: u64 = 60_000;
+
+/// A retired tombstone is dated this much earlier, so that a login during the retirement wins.
+const BACKDATED_MS: u64 = 2 * RETIREMENT_MS;
+
+/// What the Redis listener knows about a write, beyond its context.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SessionHints {
+    /// The start of the client's last read of the key, if that returned a value. The client has
+    /// not seen a delete from before this time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alive_at: Option<WallMs>,
+    /// True for a delete that only removes the last entries of a CRDT. Concurrent changes stay.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_partial: bool,
+}
+
+impl SessionHints {
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// The facts that decide the generation of a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct DeleteRule {
+    /// The bucket's `delete_wins`.
+    pub wins: bool,
+    pub hints: SessionHints,
+    /// For a put that is made again: the generation of the version that lost.
+    pub lost_in: Generation,
+}
+
+/// True if `command` is a delete that begins a generation.
+pub(crate) fn begins(command: &PutCommand) -> bool {
+    let DeleteRule { wins, hints, .. } = command.deletes;
+    wins && !hints.is_partial && command.action == Action::Delete
+}
+
+/// The generation of the version that `command` makes with this stamp.
+pub(crate) fn of_write(local: &Record, command: &PutCommand, stamp: Hlc) -> Generation {
+    if begins(command) {
+        return Generation(stamp);
+    }
+    let shown = command.context.as_ref().map(|context| context.generation).unwrap_or_default();
+    local.generation().max(shown).min(Generation(stamp))
+}
+
+/// Refuses a write that is known not to have seen the latest delete. It could only lose.
+pub(crate) fn check(local: &Record, command: &PutCommand, now: WallMs) -> Result<(), EditRefusal> {
+    let (rule, stored) = (command.deletes, local.generation());
+    if !rule.wins || begins(command) {
+        return Ok(());
+    }
+    let deleted_at = stored.0.wall();
+    let is_stale = match &command.context {
+        // A version that is made from the stored one must not carry deleted content forward.
+        Some(context) if context.generation > stored => {
+            let is_derived = command.action.is_edit() || rule.hints.is_partial;
+            is_derived && !local.visible(now).is_empty()
+        }
+        Some(context) => context.generation < stored,
+        None => {
+            let is_still_deleted = !stored.is_first() && local.latest_stamp() == stored.0;
+            is_still_deleted && rule.hints.alive_at.is_some_and(|at| at > deleted_at)
+        }
+    };
+    // An attempt may wait at a frozen host, while another is acknowledged and then deleted.
+    let is_before = |sent: WallMs| sent.0.saturating_add(2 * CLOCK_TOLERANCE_MS) < deleted_at.0;
+    let is_delayed = deleted_at <= now && command.attempt.sent.is_some_and(is_before);
+    let is_overtaken =
+        stored > rule.lost_in && command.after.is_some_and(|winner| winner < stored.0);
+    if is_stale || is_delayed || is_overtaken { Err(EditRefusal::Deleted) } else { Ok(()) }
+}
+
+/// The tombstone of the first generation that replaces a deleted or expired record of a later one.
+/// It has a grace period of its own: a snapshot may still have the later generation. `None` if
+/// `record` can be removed at once.
+pub fn retired(record: &Record, now: WallMs) -> Option<Record> {
+    let dated = now.0.next_multiple_of(RETIREMENT_MS).saturating_sub(BACKDATED_MS);
+    let stamp = Hlc::after(record.latest_stamp(), WallMs(dated));
+    let tombstone = Sibling {
+        dot: Dot { actor: ActorId { node: REAPER, epoch: stamp.0 }, counter: 1 },
+        put_id: PutId(0),
+        stamp,
+        generation: Generation::default(),
+        content: Content::Tombstone,
+    };
+    (!record.generation().is_first()).then(|| Record::new(record.clock().clone(), [tombstone]))
+}
+
+/// The time at which a version was written. For a retired tombstone that is after its stamp.
+pub(crate) fn written_at(version: &Sibling) -> WallMs {
+    let backdated = if version.dot.actor.node == REAPER { BACKDATED_MS } else { 0 };
+    WallMs(version.stamp.wall().0.saturating_add(backdated))
+}
+
+/// True if `record` has gone back to the first generation. A replica may still have the later one,
+/// so a new version must supersede that by its clock.
+pub(crate) fn was_retired(record: &Record) -> bool {
+    record.clock().vector().last().is_some_and(|(actor, _)| actor.node == REAPER)
+}
+
+/// True if a record from a backup could beat a value that was written later, at `written`. The key
+/// has then returned to the first generation since, or the backup is from another cluster.
+pub fn would_undo(restored: &Record, written: WallMs) -> bool {
+    !restored.generation().is_first() && restored.latest_stamp().wall() < written
+}

@@ -1,0 +1,99 @@
+//! Merges records from other replicas into the local one.
+
+use crate::id::{ActorId, NodeId};
+use crate::params::Reconciliation;
+use crate::versions::clock::actor::lost_epoch;
+use crate::versions::clock::hlc::Hlc;
+use crate::versions::idempotency::cache::PutsOf;
+use crate::versions::idempotency::duplicate;
+use crate::versions::record::{Record, Sibling};
+
+/// The result of merging a record of another replica.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Merged {
+    /// The new local record.
+    pub record: Record,
+    /// True if it differs from what was stored before.
+    pub changed: bool,
+    /// The highest epoch of this node of which a dot arrived that the node did not hold. The node
+    /// has lost data, and its epoch must end (rule c of [`crate::versions::clock::actor`]).
+    pub lost_epoch: Option<u64>,
+    /// For last-write-wins buckets. The new version was not taken, as there is one with this later
+    /// stamp, which the coordinator of the new version did not know. For a version that arrives
+    /// again, see [`crate::versions::apply::lost_writes`].
+    pub later: Option<Hlc>,
+}
+
+/// Merges a record or delta from another replica into the local record of node `me`. Every dot of
+/// the node that its record lacks counts as a sign of loss; [`merge_in`] knows the current epoch.
+pub fn merge(
+    local: &Record,
+    incoming: &Record,
+    me: NodeId,
+    reconciliation: Reconciliation,
+) -> Merged {
+    let lost_epoch = incoming.clock().unheld_epoch(me, local.clock());
+    merged(local, incoming, lost_epoch, reconciliation, PutsOf::default())
+}
+
+/// Merges a record or delta from another replica into the local record of the node whose actor is
+/// `present`. `puts` are the puts of the object that this node remembers.
+pub fn merge_in(
+    local: &Record,
+    incoming: &Record,
+    present: ActorId,
+    reconciliation: Reconciliation,
+    puts: PutsOf<'_>,
+) -> Merged {
+    let lost_epoch = lost_epoch(present, incoming.clock(), local.clock());
+    merged(local, incoming, lost_epoch, reconciliation, puts)
+}
+
+fn merged(
+    local: &Record,
+    incoming: &Record,
+    lost_epoch: Option<u64>,
+    reconciliation: Reconciliation,
+    puts: PutsOf<'_>,
+) -> Merged {
+    // A known record may still show that a sibling is the duplicate of a superseded version.
+    if local.contains(incoming) && local.sibling_count() < 2 {
+        return Merged { record: local.clone(), changed: false, lost_epoch, later: None };
+    }
+    let record = reconciled(joined(local, incoming, reconciliation), reconciliation);
+    let record = settled(record, reconciliation, puts);
+    let changed = record != *local;
+    // A put whose other attempt wins has not lost. Writing it again could undo a later delete.
+    let is_lost = |new: &Sibling| {
+        !local.clock().covers(&new.dot)
+            && !record.siblings().any(|kept| kept.dot == new.dot || kept.is_same_put(new))
+    };
+    let is_outdone = reconciliation == Reconciliation::Lww && incoming.siblings().any(is_lost);
+    let later = is_outdone.then(|| record.latest_stamp());
+    Merged { record, changed, lost_epoch, later }
+}
+
+/// Joins the records of two replicas in a bucket of this kind; [`reconciled`] comes after it.
+pub fn joined(one: &Record, other: &Record, reconciliation: Reconciliation) -> Record {
+    match reconciliation {
+        Reconciliation::Siblings => duplicate::join(one, other),
+        Reconciliation::Lww => one.sync(other),
+    }
+}
+
+/// Removes the versions of a record that are superseded according to `puts`, which a replica
+/// remembers of the object. Called before the record is stored, or shown to a client.
+pub fn settled(record: Record, reconciliation: Reconciliation, puts: PutsOf<'_>) -> Record {
+    match reconciliation {
+        Reconciliation::Siblings => duplicate::settle(record, puts),
+        Reconciliation::Lww => record,
+    }
+}
+
+/// Applies the bucket's reconciliation to a synced record.
+pub fn reconciled(record: Record, reconciliation: Reconciliation) -> Record {
+    match reconciliation {
+        Reconciliation::Siblings => record,
+        Reconciliation::Lww => record.last_write(),
+    }
+}

@@ -1,0 +1,26 @@
+//! Changes of one record at one replica. The functions are pure. The caller must read the record
+//! and store the result in one transaction, with no other change to the key in between.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`command`] | a client's write |
+//! | [`put`] | its new version, at the coordinator |
+//! | [`minting`] | the same with the node's epoch and deduplication cache |
+//! | [`edit`] | changes and touches |
+//! | [`blind_delete`] | a delete without a context |
+//! | [`delete_wins`] | deletes that win over concurrent writes |
+//! | [`growth`] | equal siblings, and the limits of a record |
+//! | [`merge`] | a record from another replica |
+//! | [`lost_writes`] | last-write-wins versions that have just lost |
+//! | [`shed`] | reclaiming the space of expired values |
+
+pub mod blind_delete;
+pub mod command;
+pub mod delete_wins;
+pub mod edit;
+pub mod growth;
+pub mod lost_writes;
+pub mod merge;
+pub mod minting;
+pub mod put;
+pub mod shed;

@@ -1,0 +1,306 @@
+//! Applies a client's write to its coordinator's record, and mints the new version.
+
+use crate::id::PutId;
+use crate::limits::{RECORD_BYTES_MAX, SIBLINGS_MAX};
+use crate::params::Reconciliation;
+use crate::time::WallMs;
+use crate::versions::apply::command::{Action, PutCommand};
+use crate::versions::apply::merge::reconciled;
+use crate::versions::apply::{delete_wins, edit, growth};
+use crate::versions::clock::actor::{Actor, lost_epoch};
+use crate::versions::clock::dot::Dot;
+use crate::versions::clock::dvv::{Dvv, Run};
+use crate::versions::clock::hlc::Hlc;
+use crate::versions::crdt::EditRefusal;
+use crate::versions::crdt::draft::{CrdtWrite, Draft, Operation};
+use crate::versions::crdt::stored::{self, fingerprint, has_receipt, is_crdt, is_deleted_as_crdt};
+use crate::versions::idempotency::cache::{AppliedPut, NO_VERSION, PutsOf};
+use crate::versions::idempotency::{duplicate, retry};
+use crate::versions::record::fingerprint::Fingerprint;
+use crate::versions::record::{Record, Sibling};
+
+/// The result of a put at its coordinator.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Minted {
+    /// The new local record.
+    pub record: Record,
+    /// The new sibling with its causal past. This is sent to the other replicas.
+    pub delta: Record,
+    /// The dot of the put.
+    pub dot: Dot,
+    /// True if this put id was applied before: nothing changed, and the first dot stands.
+    pub replayed: bool,
+    /// The fingerprint of the command.
+    pub request: Fingerprint,
+    /// Fields and members of the CRDT that the put has written; 0 if it has written none.
+    pub entries: usize,
+}
+
+impl Minted {
+    /// True for a delete that found nothing, and so has no version.
+    pub fn found_nothing(&self) -> bool {
+        self.dot == NO_VERSION
+    }
+
+    /// The outcome to send to the replicas, since the delta does not show it.
+    pub fn forwarded_ids(&self, put: PutId) -> Vec<(PutId, AppliedPut)> {
+        let is_aliased = !self.replayed && self.request.alias().is_some();
+        let change = is_aliased.then_some(AppliedPut { dot: self.dot, content: self.request });
+        let outcome = change.or_else(|| self.found_nothing().then(AppliedPut::nothing_to_delete));
+        outcome.map(|applied| (put, applied)).into_iter().collect()
+    }
+
+    /// True if the version of the put is a sibling at its coordinator. Only then is it made again
+    /// ([`PutCommand::after`]): a repetition must not overtake the write that replaced it.
+    pub fn is_current(&self) -> bool {
+        self.record.sibling(&self.dot).is_some()
+    }
+}
+
+/// Why a coordinator does not apply a put. Nothing is stored in any of these cases.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PutRefusal {
+    /// The key would have more than [`SIBLINGS_MAX`] siblings, or more than [`RECORD_BYTES_MAX`].
+    #[error(
+        "a key has at most {SIBLINGS_MAX} siblings, of {RECORD_BYTES_MAX} bytes together; read it, \
+         merge them and put the result with its context"
+    )]
+    TooManySiblings {
+        /// The current record, whose context resolves the siblings.
+        record: Record,
+    },
+    /// The stored value does not take this change or touch.
+    #[error(transparent)]
+    Edit(#[from] EditRefusal),
+    /// The put id was used before with other content.
+    #[error("this idempotency key was used with another value")]
+    IdempotencyMismatch,
+    /// The context shows a dot of this node that its record does not hold, or the counter is
+    /// exhausted. The caller ends the epoch ([`Actor::on_loss`]), persists the new one and tries
+    /// the put again. Each try has a later epoch, and one beyond every dot of this node suffices.
+    #[error("this node has lost data for the key; it needs an epoch after {seen}")]
+    LostCounter {
+        /// The highest epoch of this node that was seen.
+        seen: u64,
+    },
+}
+
+/// Applies a client put to the coordinator's record, and mints its dot under `actor`, whose epoch
+/// has been persisted.
+///
+/// On error, the record is unchanged.
+pub fn coordinate_put(
+    local: &Record,
+    command: &PutCommand,
+    actor: &mut Actor,
+    now: WallMs,
+) -> Result<Minted, PutRefusal> {
+    coordinate_put_in(local, command, actor, PutsOf::default(), now)
+}
+
+/// As [`coordinate_put`]. `puts` are the remembered earlier puts of the object. A put among them is
+/// answered with the dot that it has, even if another has superseded it since.
+///
+/// On error, the record is unchanged.
+pub fn coordinate_put_in(
+    local: &Record,
+    command: &PutCommand,
+    actor: &mut Actor,
+    puts: PutsOf<'_>,
+    now: WallMs,
+) -> Result<Minted, PutRefusal> {
+    let request = command.action.fingerprint();
+    if let Some(minted) = replayed(local, (command, request), puts, now)? {
+        return Ok(minted);
+    }
+    delete_wins::check(local, command, now)?;
+    let is_crdt_delete = command.action == Action::Delete
+        && !delete_wins::begins(command)
+        && is_deleted_as_crdt(local, command.context.as_ref(), now);
+    let Some(mut content) = command.action.content().filter(|_| !is_crdt_delete) else {
+        let (delta, dot, entries) = edited(local, command, request, actor, now)?;
+        actor.mark_used();
+        let record = reconciled(local.sync(&delta), command.reconciliation);
+        return Ok(Minted { record, delta, dot, replayed: false, request, entries });
+    };
+    check_blind_put(local, command, now)?;
+    let mut past = causal_past(local, command, now);
+    for duplicate in duplicate::seen_by_duplicate(local, &past, puts) {
+        past.insert(duplicate.dot, duplicate.stamp.wall());
+    }
+    let dot = next_dot(local, &past, actor)?;
+    let stamp = Hlc::after(stamp_floor(local, command), now);
+    if command.reconciliation == Reconciliation::Siblings {
+        growth::absorb_equal(local, &mut content, &mut past, now);
+    } else if delete_wins::was_retired(local) {
+        past.merge(local.clock());
+    }
+    let generation = delete_wins::of_write(local, command, stamp);
+    let mut delta =
+        Record::new(past, [Sibling { dot, put_id: command.put_id, stamp, generation, content }]);
+    let mut record = reconciled(local.sync(&delta), command.reconciliation);
+    if record.sibling_count() > 1 && growth::is_full(&record) {
+        growth::absorb_dead(local, delta.clock_mut(), now);
+        record = local.sync(&delta);
+        if growth::outgrows_limits(local, &record, now) {
+            return Err(PutRefusal::TooManySiblings { record: local.clone() });
+        }
+    }
+    actor.mark_used();
+    Ok(Minted { record, delta, dot, replayed: false, request, entries: 0 })
+}
+
+/// Refuses a put without a context on a CRDT: it would break it as a sibling, or replace it unread.
+/// Routers of earlier releases replace CRDTs in this way for Redis clients, in `lww` buckets.
+fn check_blind_put(local: &Record, command: &PutCommand, now: WallMs) -> Result<(), EditRefusal> {
+    let is_blind = command.context.is_none()
+        && command.after.is_none()
+        && command.action != Action::Delete
+        && (command.reconciliation == Reconciliation::Siblings || stored::has_second_format(local));
+    let live = is_blind.then(|| stored::joined(local)).flatten().filter(|s| s.is_live(now));
+    live.and_then(|state| state.kind()).map_or(Ok(()), |kind| Err(EditRefusal::BlindPut(kind)))
+}
+
+/// The delta, dot and entry count of a change, a touch, or the delete of a CRDT.
+fn edited(
+    local: &Record,
+    command: &PutCommand,
+    request: Fingerprint,
+    actor: &Actor,
+    now: WallMs,
+) -> Result<(Record, Dot, usize), PutRefusal> {
+    let shown = causal_past(local, command, now);
+    let dot = next_dot(local, &shown, actor)?;
+    let mut past = Dvv::new();
+    past.insert_up_to(dot.actor, dot.counter, now);
+    if let Action::Touch { expires_at } = command.action
+        && let Some(value) = edit::to_touch(local, command.reconciliation, now)?
+    {
+        past.merge(local.clock());
+        return Ok((Record::new(past, [value.touched(expires_at, dot, now)]), dot, 0));
+    }
+    let draft = Draft::of(local, crdt_write(local, command), now)?;
+    draft.supersede(&mut past, &shown);
+    let floor = stamp_floor(local, command).max(local.latest_stamp());
+    let (content, entries) = draft.finish(dot, Hlc::after(floor, now), request)?;
+    // A touch only just outranks the CRDT that it copies, so that it loses against a later put.
+    let is_copy = matches!(command.action, Action::Touch { .. })
+        && command.reconciliation == Reconciliation::Lww;
+    let stamp = Hlc::after(floor, if is_copy { WallMs::default() } else { now });
+    let generation = delete_wins::of_write(local, command, stamp);
+    Ok((
+        Record::new(past, [Sibling { dot, put_id: command.put_id, stamp, generation, content }]),
+        dot,
+        entries,
+    ))
+}
+
+fn crdt_write<'c>(local: &Record, command: &'c PutCommand) -> CrdtWrite<'c> {
+    CrdtWrite {
+        put_id: command.put_id,
+        operation: match &command.action {
+            Action::Change(action) => Operation::Change(action),
+            Action::Touch { expires_at } => Operation::Touch(*expires_at),
+            Action::Put(_) | Action::Delete => Operation::Delete,
+        },
+        context: command.context.as_ref(),
+        format: command.format,
+        is_retry: command.attempt.is_retry,
+        has_idempotency_key: command.attempt.has_idempotency_key,
+        has_read: command.has_read,
+        is_rewrite: command.after.is_some(),
+        is_in_same_generation: local.generation() == command.deletes.lost_in,
+    }
+}
+
+/// The dot of the next version, unless the causal past of its client shows a lost write.
+fn next_dot(local: &Record, past: &Dvv, actor: &Actor) -> Result<Dot, PutRefusal> {
+    if let Some(seen) = lost_epoch(actor.id(), past, local.clock()) {
+        return Err(PutRefusal::LostCounter { seen });
+    }
+    let counter = local
+        .clock()
+        .highest(actor.id())
+        .checked_add(1)
+        .ok_or(PutRefusal::LostCounter { seen: actor.id().epoch })?;
+    Ok(Dot { actor: actor.id(), counter })
+}
+
+/// The clock that the new sibling supersedes: the client's context, with the update times that the
+/// local record knows. Others are no later than the latest version that the client was shown.
+fn causal_past(local: &Record, command: &PutCommand, now: WallMs) -> Dvv {
+    let mut past = Dvv::new();
+    let Some(context) = &command.context else { return past };
+    let shown = context.stamp.wall();
+    let latest = if shown == WallMs::default() { now } else { shown.min(now) };
+    for (actor, entry) in context.clock.vector() {
+        let at = local.clock().updated_at(actor).unwrap_or(latest);
+        past.insert_up_to(actor, entry.counter, at);
+    }
+    for run in context.clock.loose() {
+        past.insert_run(Run { at: latest, ..run });
+    }
+    past
+}
+
+/// The stamp that the new one must exceed: that of everything the put supersedes. In a
+/// last-write-wins bucket it must exceed everything this coordinator knows, as its own later write
+/// is the last one. Stamps follow causality, so the last write does not depend on the merge order.
+fn stamp_floor(local: &Record, command: &PutCommand) -> Hlc {
+    let context = command.context.as_ref();
+    let known = local
+        .siblings()
+        .filter(|sibling| {
+            command.reconciliation == Reconciliation::Lww
+                || context.is_some_and(|c| c.clock.covers(&sibling.dot))
+        })
+        .map(|sibling| sibling.stamp);
+    known.chain(context.map(|c| c.stamp)).chain(command.after).max().unwrap_or_default()
+}
+
+/// The response to a retry of a put that is known here, with the dot that it got the first time.
+fn replayed(
+    local: &Record,
+    (command, request): (&PutCommand, Fingerprint),
+    puts: PutsOf<'_>,
+    now: WallMs,
+) -> Result<Option<Minted>, PutRefusal> {
+    if command.after.is_some() {
+        return Ok(None);
+    }
+    let (dot, is_same) = if let Some(sibling) = retry::sibling_of(local, command.put_id, now) {
+        let is_its_crdt = || fingerprint(&sibling.content).matches(request);
+        let is_same =
+            command.action.content().is_some_and(|it| sibling.content.is_same_object(&it));
+        (sibling.dot, is_same || (is_crdt(sibling) && is_its_crdt()))
+    } else if let Some(applied) = retry::remembered(local, command.put_id, puts, now) {
+        (applied.dot, applied.content.matches(request))
+    } else {
+        return Ok(None);
+    };
+    if !is_same && !is_same_change(local, command, dot, puts) {
+        return Err(PutRefusal::IdempotencyMismatch);
+    }
+    // A remembered put counts only if the record covers it: the record may have been lost since.
+    if dot != NO_VERSION && !local.clock().covers(&dot) {
+        return Ok(None);
+    }
+    // The past of the first attempt is not stored by itself; the whole record is a safe delta.
+    Ok(Some(Minted {
+        record: local.clone(),
+        delta: local.clone(),
+        dot,
+        replayed: true,
+        request,
+        entries: 0,
+    }))
+}
+
+/// True if the version `dot` was made by the change of `command`, in whatever JSON. The memory
+/// knows this for ten minutes. The receipts of a CRDT know it for its last changes, also after a
+/// restart.
+fn is_same_change(local: &Record, command: &PutCommand, dot: Dot, puts: PutsOf<'_>) -> bool {
+    let request = command.action.fingerprint();
+    puts.versions(command.put_id).any(|put| put.dot == dot && put.content.matches(request))
+        || has_receipt(local, dot, command.put_id, request)
+}

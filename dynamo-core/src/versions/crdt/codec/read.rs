@@ -1,0 +1,268 @@
+//! Decodes a CRDT, see [the module](super).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::format_of;
+use crate::binary::{DecodeError, Reader};
+use crate::limits::{CRDT_DEPTH_MAX, CRDT_NAME_BYTES_MAX};
+use crate::time::WallMs;
+use crate::versions::clock::codec::NodeTable;
+use crate::versions::clock::dot::Dot;
+use crate::versions::clock::hlc::Hlc;
+use crate::versions::clock::seen::SeenDots;
+use crate::versions::crdt::counter::{Counter, Folded, Increment, Share, Sum, Write};
+use crate::versions::crdt::field::{Field, Shape};
+use crate::versions::crdt::life::Life;
+use crate::versions::crdt::receipts::{Attempt, Receipt, Receipts};
+use crate::versions::crdt::removal::{Part, Removal, Target};
+use crate::versions::crdt::{Crdt, Format, Mark};
+
+type Decoded<T> = Result<T, DecodeError>;
+
+/// Items for which a list allocates room before it has read them.
+const LIST_ITEMS_USUAL: usize = 64;
+
+pub fn decode(bytes: Bytes) -> Result<Crdt, DecodeError> {
+    let (mut form, seen) = Decoder::start(bytes)?;
+    let mut state = Crdt { format: form.format, ..Crdt::default() };
+    if form.format == Format::First {
+        state.life = form.content(WallMs::default(), seen)?;
+        return form.input.finish().map(|()| state);
+    }
+    let nodes = NodeTable::read(&mut form.input)?;
+    let any_dot = |actor| Dot { actor, counter: u64::MAX };
+    form.actors = form.list(|form| nodes.read_actor(&mut form.input).map(any_dot))?;
+    form.writes = form.list(Decoder::write)?;
+    if !form.writes.is_sorted_by(|one, next| one.0 < next.0) {
+        return Err(DecodeError::Invalid("order of writes"));
+    }
+    state.life = form.life(seen)?;
+    let mut past: Vec<Life> = form.list(|form| form.seen().and_then(|seen| form.life(seen)))?;
+    state.past = past.pop();
+    state.waiting = form.list(|form| form.removal(&state.life.seen))?;
+    form.input.finish().map(|()| state)
+}
+
+/// Decodes only the dots that the current life has seen.
+pub(in crate::versions::crdt) fn decode_seen(bytes: Bytes) -> Decoded<SeenDots> {
+    Decoder::start(bytes).map(|(_, seen)| seen)
+}
+
+struct Decoder {
+    format: Format,
+    input: Reader,
+    /// The last possible dot of each actor.
+    actors: Vec<Dot>,
+    /// Sorted by dot.
+    writes: Vec<(Dot, Write)>,
+    /// The index after the last write that an increment has used: usually the next one.
+    next_write: usize,
+}
+
+impl Decoder {
+    /// Reads the head of a CRDT, up to the dots that it has seen.
+    fn start(bytes: Bytes) -> Decoded<(Self, SeenDots)> {
+        let (format, mut input) = (format_of(&bytes), Reader::new(bytes));
+        let format = format.ok_or(DecodeError::Version(input.u8()?))?;
+        input.u128()?;
+        let mut form =
+            Self { format, input, actors: Vec::new(), writes: Vec::new(), next_write: 0 };
+        if format == Format::Second {
+            return form.seen().map(|seen| (form, seen));
+        }
+        let nodes = NodeTable::read(&mut form.input)?;
+        form.actors = form.list(|form| {
+            Ok(Dot { actor: nodes.read_actor(&mut form.input)?, counter: form.input.varint()? })
+        })?;
+        if !form.actors.is_sorted_by(|one, next| one.actor < next.actor) {
+            return Err(DecodeError::Invalid("order of actors"));
+        }
+        let mut seen = SeenDots::default();
+        for dot in &form.actors {
+            seen.insert_up_to(*dot);
+        }
+        Ok((form, seen))
+    }
+
+    fn list<T, C: FromIterator<T>>(
+        &mut self,
+        read: impl Fn(&mut Self) -> Decoded<T>,
+    ) -> Decoded<C> {
+        let count = self.input.items("length of a list")?;
+        let mut items = Vec::with_capacity(count.min(LIST_ITEMS_USUAL));
+        for _ in 0..count {
+            items.push(read(self)?);
+        }
+        Ok(items.into_iter().collect())
+    }
+
+    fn name(&mut self) -> Decoded<Bytes> {
+        self.input.bytes(CRDT_NAME_BYTES_MAX, "name")
+    }
+
+    /// The last possible dot of an actor.
+    fn actor(&mut self) -> Decoded<Dot> {
+        let index = self.input.count(self.actors.len(), "actor")?;
+        self.actors.get(index).copied().ok_or(DecodeError::Invalid("actor"))
+    }
+
+    fn dot(&mut self) -> Decoded<Dot> {
+        let (last, counter) = (self.actor()?, self.input.varint()?);
+        let is_seen = (1..=last.counter).contains(&counter);
+        is_seen.then_some(Dot { counter, ..last }).ok_or(DecodeError::Invalid("dot"))
+    }
+
+    fn seen(&mut self) -> Decoded<SeenDots> {
+        SeenDots::read(&NodeTable::read(&mut self.input)?, &mut self.input)
+    }
+
+    fn life(&mut self, seen: SeenDots) -> Decoded<Life> {
+        let since = WallMs(self.input.varint()?);
+        self.content(since, seen)
+    }
+
+    fn content(&mut self, since: WallMs, seen: SeenDots) -> Decoded<Life> {
+        let root = self.field(0)?;
+        let expiry = self.marks(|input| Ok(input.varint()?.checked_sub(1).map(WallMs)))?;
+        Ok(Life { since, seen, root, expiry, receipts: self.receipts()? })
+    }
+
+    fn marks<T: Ord>(
+        &mut self,
+        read: impl Fn(&mut Reader) -> Decoded<T>,
+    ) -> Decoded<BTreeSet<Mark<T>>> {
+        self.list(|form| {
+            let (stamp, dot) = (Hlc(form.input.varint()?), form.dot()?);
+            Ok(Mark { stamp, dot, value: read(&mut form.input)? })
+        })
+    }
+
+    /// Reads a field that is inside `depth` maps.
+    fn field(&mut self, depth: usize) -> Decoded<Field> {
+        if depth > CRDT_DEPTH_MAX {
+            return Err(DecodeError::Invalid("depth"));
+        }
+        let is_second = self.format == Format::Second;
+        let marks = self.marks(|input| match input.u8()? {
+            0 => Ok(Shape::Counter),
+            1 => Ok(Shape::Set),
+            2 => Ok(Shape::Map),
+            3 => input.bytes(usize::MAX, "register").map(Shape::Register),
+            4 if is_second => Ok(Shape::Number),
+            _ => Err(DecodeError::Invalid("type")),
+        })?;
+        let members = self.list(|form| Ok((form.name()?, form.dot()?)))?;
+        let mut counter = Counter { shares: self.list(Self::share)?, folded: BTreeMap::new() };
+        if is_second {
+            counter.folded = self.list(|form| {
+                let folded =
+                    Folded { last: form.dot()?, first: form.dot()?, amount: form.amount()? };
+                Ok((folded.last.actor.node, folded))
+            })?;
+        }
+        let mut fields = BTreeMap::new();
+        if depth == 0 || is_second {
+            fields = self.list(|form| Ok((form.name()?, form.field(depth + 1)?)))?;
+        }
+        Ok(Field { marks, members, counter, fields })
+    }
+
+    fn share(&mut self) -> Decoded<(Dot, Share)> {
+        let last = self.actor()?;
+        let (run, at) = (Dot { counter: self.first()?, ..last }, self.input.varint()?);
+        let increment = |form: &mut Self| form.increment(run);
+        let mut older = None;
+        if at > 0 {
+            let (first, amount) = (self.first()?, self.amount()?);
+            older = Some(Sum { first, at, amount, doubted: self.list(increment)? });
+        }
+        let recent: Vec<Increment> = self.list(increment)?;
+        let places = [at].into_iter().chain(recent.iter().map(|increment| increment.at));
+        let is_seen = recent.last().is_some_and(|newest| newest.at <= last.counter);
+        if !is_seen || !places.is_sorted_by(|one, next| one < next) {
+            return Err(DecodeError::Invalid("share"));
+        }
+        Ok((run, Share { older, recent }))
+    }
+
+    /// The first counter of a run or of a sum. The first format has none.
+    fn first(&mut self) -> Decoded<u64> {
+        if self.format == Format::First { Ok(1) } else { self.input.varint() }
+    }
+
+    fn amount(&mut self) -> Decoded<i128> {
+        if self.format == Format::First {
+            return self.input.u128().map(u128::cast_signed);
+        }
+        let zigzag = u128::from(self.input.varint()?) | u128::from(self.input.varint()?) << 64;
+        Ok((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed())
+    }
+
+    fn increment(&mut self, run: Dot) -> Decoded<Increment> {
+        let (at, amount) = (self.input.varint()?, self.input.varint()?);
+        let amount = (amount >> 1).cast_signed() ^ -(amount & 1).cast_signed();
+        let write = match self.format {
+            Format::First => Write {
+                name: self.input.varint()?,
+                is_retry: self.input.u8()? != 0,
+                ..Write::default()
+            },
+            Format::Second => self.write_of(Dot { counter: at, ..run })?,
+        };
+        Ok(Increment { at, amount, write })
+    }
+
+    fn write(&mut self) -> Decoded<(Dot, Write)> {
+        let (dot, name, at_s) = (self.dot()?, self.input.varint()?, self.input.varint()?);
+        let flags = self.input.u8()?;
+        Ok((
+            dot,
+            Write { name, at_s, is_retry: flags & 1 != 0, has_idempotency_key: flags & 2 != 0 },
+        ))
+    }
+
+    fn write_of(&mut self, dot: Dot) -> Decoded<Write> {
+        if self.writes.get(self.next_write).is_none_or(|(next, _)| *next != dot) {
+            self.next_write = self.writes.partition_point(|(other, _)| *other < dot);
+        }
+        let found = self.writes.get(self.next_write).filter(|(next, _)| *next == dot);
+        self.next_write += 1;
+        found.map(|(_, write)| *write).ok_or(DecodeError::Invalid("write of an increment"))
+    }
+
+    fn receipts(&mut self) -> Decoded<Receipts> {
+        let mut all = Receipts::default();
+        for _ in 0..self.input.items("length of a list")? {
+            let (dot, mut receipt) = self.receipt()?;
+            receipt.attempt.alias = all.0.get(&dot).map(|earlier| earlier.attempt.name);
+            all.0.insert(dot, receipt);
+        }
+        Ok(all)
+    }
+
+    fn receipt(&mut self) -> Decoded<(Dot, Receipt)> {
+        let (dot, turn) = (self.dot()?, self.input.varint()?);
+        let attempt =
+            Attempt { name: self.input.varint()?, at_s: self.input.varint()?, alias: None };
+        let (replaced, is_lasting) = (self.input.varint()?, self.input.u8()? != 0);
+        Ok((dot, Receipt { turn, attempt, replaced, is_lasting }))
+    }
+
+    fn removal(&mut self, base: &SeenDots) -> Decoded<(Dot, Removal)> {
+        let (dot, at, mut seen) = (self.dot()?, WallMs(self.input.varint()?), self.seen()?);
+        seen.read_shared(base, &mut self.input)?;
+        let targets = self.list(|form| {
+            let path = form.list(Self::name)?;
+            let part = match form.input.u8()? {
+                0 => Part::All,
+                1 => Part::Number,
+                2 => Part::Member(form.name()?),
+                _ => return Err(DecodeError::Invalid("part of a field")),
+            };
+            Ok(Target { path, part })
+        })?;
+        Ok((dot, Removal { at, seen, targets }))
+    }
+}

@@ -1,0 +1,412 @@
+//! Builds the new version that a change, touch or delete produces from the CRDTs in a record.
+//!
+//! Invariant: a new version supersedes every sibling of its coordinator. So all that it has seen is
+//! in it, or was removed.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::action::ChangeAction;
+use super::change::Change;
+use super::codec::{self, CRDT_CONTENT_TYPE};
+use super::field::Field;
+use super::life::Life;
+use super::receipts::{Attempt, Receipts};
+use super::removal::{Removal, Target};
+use super::stored::{crdts, is_crdt, joined};
+use super::{Crdt, EditRefusal, Event, Format, Mark};
+use crate::id::{ActorId, NodeId, PutId};
+use crate::limits::{
+    CLOCK_TRUNCATE_AGE_MS, CRDT_PAST_KEPT_S, CRDT_REMOVALS_BYTES_MAX, CRDT_REMOVALS_MAX,
+};
+use crate::time::WallMs;
+use crate::versions::clock::context::CausalContext;
+use crate::versions::clock::dot::Dot;
+use crate::versions::clock::dvv::Dvv;
+use crate::versions::clock::hlc::Hlc;
+use crate::versions::clock::seen::SeenDots;
+use crate::versions::record::fingerprint::Fingerprint;
+use crate::versions::record::{Content, Record, Sibling, Value};
+
+const PAST_KEPT: Duration = Duration::from_secs(CRDT_PAST_KEPT_S);
+
+/// The write that creates an object with all its content, and has seen everything.
+fn creation(dot: Dot, stamp: Hlc, put: PutId, format: Format) -> Event<'static> {
+    Event {
+        dot,
+        run: Dot { counter: 1, ..dot },
+        stamp,
+        at_s: stamp.wall().0 / 1_000,
+        name: xxh3_64(&put.0.to_be_bytes()),
+        format,
+        is_retry: false,
+        has_idempotency_key: false,
+        has_read: true,
+        is_initial: true,
+        converts: false,
+        has_seen: &|_| true,
+    }
+}
+
+/// Checks that `change` can make a CRDT of an absent key.
+///
+/// Fails if the CRDT would exceed its limits.
+pub fn check_first_change(change: &Change, bytes_max: usize) -> Result<(), EditRefusal> {
+    let dot = Dot { actor: ActorId { node: NodeId(0), epoch: u64::MAX }, counter: 1 };
+    let stamp = Hlc::at(WallMs(1 << 42));
+    for format in Format::ALL.into_iter().filter(|format| *format >= change.format()) {
+        let mut life = Life { since: stamp.wall(), ..Life::default() };
+        let event = Event { name: u64::MAX, ..creation(dot, stamp, PutId(0), format) };
+        let at_s = stamp.wall().0 / 1_000;
+        life.take(change, event, Attempt { name: u64::MAX, at_s, alias: Some(u64::MAX) })?;
+        life.expiry = [Mark { stamp, dot, value: Some(stamp.wall()) }].into();
+        life.seen.insert_up_to(dot);
+        if codec::encode(&Crdt { format, life, ..Crdt::default() }, u128::MAX).len() > bytes_max {
+            return Err(EditRefusal::TooLarge(bytes_max));
+        }
+    }
+    Ok(())
+}
+
+/// The effect of a write on a CRDT.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Operation<'a> {
+    Change(&'a ChangeAction),
+    /// Sets this expiry.
+    Touch(Option<WallMs>),
+    Delete,
+}
+
+/// One attempt of a write to a CRDT, at its coordinator.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct CrdtWrite<'a> {
+    pub(crate) put_id: PutId,
+    pub(crate) operation: Operation<'a>,
+    pub(crate) context: Option<&'a CausalContext>,
+    /// The latest format that all hosts read.
+    pub(crate) format: Format,
+    /// True if another coordinator may have taken an attempt of it.
+    pub(crate) is_retry: bool,
+    /// True if the client has chosen its id, and so may use that again for another change.
+    pub(crate) has_idempotency_key: bool,
+    /// True if the coordinator has merged the records of the replicas that respond.
+    pub(crate) has_read: bool,
+    /// True if it was applied already, and lost against a later version.
+    pub(crate) is_rewrite: bool,
+    pub(crate) is_in_same_generation: bool,
+}
+
+/// The next version of a key, before it has a dot.
+pub(crate) struct Draft<'a> {
+    local: &'a Record,
+    command: CrdtWrite<'a>,
+    state: Crdt,
+    /// True if the CRDT has the command's effect already, and only needs a later stamp.
+    is_applied: bool,
+    now: WallMs,
+}
+
+impl<'a> Draft<'a> {
+    /// Begins with the join of the CRDTs of `local`.
+    pub(crate) fn of(
+        local: &'a Record,
+        command: CrdtWrite<'a>,
+        now: WallMs,
+    ) -> Result<Self, EditRefusal> {
+        let joined = joined(local);
+        let is_plain = |sibling: &Sibling| joined.is_none() || !is_crdt(sibling);
+        let plain: Vec<&Sibling> =
+            local.siblings().filter(|s| is_plain(s) && s.is_live(now)).collect();
+        let is_applied = command.is_rewrite && joined.is_some() && command.is_in_same_generation;
+        let mut draft = Self { local, command, state: joined.unwrap_or_default(), is_applied, now };
+        // Only a CRDT in the second format gives such a context, and so every host reads that.
+        let is_shown = command.context.is_some_and(|context| context.seen.is_some());
+        if is_shown || command.format == Format::Second {
+            draft.state.upgrade();
+        }
+        if draft.edit().is_some_and(|edit| edit.change.format() > draft.state.format) {
+            return Err(EditRefusal::NotFinalized);
+        }
+        match draft.state.format {
+            Format::First => draft.clear_if_dead(),
+            Format::Second => draft.renew_if_dead(),
+        }
+        match (command.operation, plain.as_slice()) {
+            (Operation::Delete, _) | (_, []) => {}
+            _ if command.is_rewrite => {}
+            // Duplicates of one put, and equal values, are one version for a reader.
+            _ if local.visible(now).len() > 1 || draft.state.kind().is_some() => {
+                return Err(EditRefusal::Siblings);
+            }
+            (Operation::Change(edit), [first, ..]) if edit.converts && command.has_read => {
+                draft.convert(first)?;
+            }
+            _ => return Err(EditRefusal::Plain),
+        }
+        Ok(draft)
+    }
+
+    fn edit(&self) -> Option<&'a ChangeAction> {
+        match self.command.operation {
+            Operation::Change(edit) => Some(edit),
+            Operation::Touch(_) | Operation::Delete => None,
+        }
+    }
+
+    /// The expiry that the write sets.
+    fn asked_expiry(&self) -> Option<WallMs> {
+        match self.command.operation {
+            Operation::Change(edit) => edit.expires_at,
+            Operation::Touch(expires_at) => expires_at,
+            Operation::Delete => None,
+        }
+    }
+
+    /// The first format has one life. After its expiry a write removes all its content.
+    fn clear_if_dead(&mut self) {
+        if !self.state.is_live(self.now) {
+            let life = std::mem::take(&mut self.state.life);
+            // After a delete, the duplicates of what it took may still arrive.
+            let is_deleted = !life.has_expired(self.now);
+            let receipts = if is_deleted { life.receipts } else { Receipts::default() };
+            let adds = self.edit().is_some_and(|edit| edit.change.adds());
+            let expiry = if adds { BTreeSet::new() } else { life.expiry };
+            self.state.life = Life { seen: life.seen, receipts, expiry, ..Life::default() };
+        }
+    }
+
+    /// Begins a life if the write needs one. A removal alone needs none.
+    fn renew_if_dead(&mut self) {
+        let adds = self.edit().is_some_and(|edit| edit.change.adds());
+        let converts = self.edit().is_some_and(|edit| edit.converts);
+        let needs_life = adds || converts || self.asked_expiry().is_some();
+        let state = &mut self.state;
+        if self.is_applied || !needs_life {
+            return;
+        }
+        if state.life.seen.is_empty() || state.life.has_expired(self.now) {
+            let new = Life { since: self.now, ..Life::default() };
+            let past = std::mem::replace(&mut state.life, new);
+            state.past = Some(past).filter(|past| !past.seen.is_empty());
+        } else if state.kind().is_none() && adds {
+            state.life.expiry.clear();
+        }
+    }
+
+    /// Fills an empty life from a plain version. The entries get the dot of that version, so all
+    /// coordinators that convert it make the same.
+    fn convert(&mut self, plain: &Sibling) -> Result<(), EditRefusal> {
+        let Sibling { dot, stamp, put_id, content: Content::Value(value), .. } = plain else {
+            return Err(EditRefusal::Inconvertible);
+        };
+        let change = Change::of_plain(&value.bytes).ok_or(EditRefusal::Inconvertible)?;
+        let life = &mut self.state.life;
+        life.apply(&change, creation(*dot, *stamp, *put_id, self.state.format))?;
+        life.expiry = [Mark { stamp: *stamp, dot: *dot, value: value.expires_at }].into();
+        life.seen.insert_up_to(*dot);
+        Ok(())
+    }
+
+    /// Adds the versions that the new one supersedes to `past`. `shown` is the clock of the client.
+    pub(crate) fn supersede(&self, past: &mut Dvv, shown: &Dvv) {
+        let clock = self.local.clock();
+        // A delete also replaces the versions that its client has seen and this node has not. If
+        // they are CRDTs in the second format, it waits for them instead.
+        let waits = self.command.context.is_some_and(|context| context.seen.is_some());
+        if matches!(self.command.operation, Operation::Delete) && !waits {
+            past.merge(shown);
+        }
+        if self.state.format == Format::Second {
+            return past.merge(clock);
+        }
+        // Actors that were truncated from the record's clock stay out.
+        for dot in self.state.life.seen.dots().filter(|dot| clock.covers(dot)) {
+            let at = clock.updated_at(dot.actor).unwrap_or(self.now);
+            past.insert_up_to(dot.actor, dot.counter, at);
+        }
+        for sibling in self.local.siblings() {
+            past.insert(sibling.dot, sibling.stamp.wall());
+        }
+    }
+
+    /// The content of the version with this dot and stamp. `request` is the command's fingerprint.
+    /// Also returns the number of fields and members.
+    pub(crate) fn finish(
+        mut self,
+        dot: Dot,
+        stamp: Hlc,
+        request: Fingerprint,
+    ) -> Result<(Content, usize), EditRefusal> {
+        let shown = self.command.context.map(|context| self.shown(context));
+        if self.state.format == Format::Second {
+            self.forget_old();
+        }
+        let needs_life = self.asked_expiry().is_some()
+            || self.edit().is_some_and(|edit| edit.change.adds() && !self.is_applied);
+        let seen = &mut self.state.life.seen;
+        let run = match self.state.format {
+            Format::First => seen.insert_up_to(dot),
+            Format::Second if seen.is_empty() && !needs_life => dot,
+            Format::Second => seen.insert(dot),
+        };
+        let attempt = Attempt::new(self.command.put_id, request, self.now);
+        let mut bytes_max = usize::MAX;
+        if !self.is_applied && !self.state.life.receipts.has(attempt) {
+            self.apply((dot, run), stamp, attempt, shown.as_ref())?;
+            if let Some(shown) = shown {
+                self.remove_later(dot, shown)?;
+            }
+            let growing = self.edit().filter(|edit| edit.change.adds());
+            bytes_max = growing.map_or(bytes_max, |edit| edit.bytes_max);
+        }
+        self.state.life.receipts.trim();
+        let mut bytes = codec::encode(&self.state, request.exact);
+        if bytes.len() > bytes_max && self.state.past.take().is_some() {
+            bytes = codec::encode(&self.state, request.exact);
+        }
+        if bytes.len() > bytes_max {
+            return Err(EditRefusal::TooLarge(bytes_max));
+        }
+        let value = Value {
+            bytes,
+            content_type: Some(CRDT_CONTENT_TYPE.to_owned()),
+            meta: Vec::new(),
+            expires_at: self.state.version_expiry(),
+        };
+        Ok((Content::Value(value), self.state.life.root.entries()))
+    }
+
+    /// Applies the command to the current life.
+    fn apply(
+        &mut self,
+        (dot, run): (Dot, Dot),
+        stamp: Hlc,
+        attempt: Attempt,
+        shown: Option<&SeenDots>,
+    ) -> Result<(), EditRefusal> {
+        let (command, format, asked) = (self.command, self.state.format, self.asked_expiry());
+        // A context of the first format does not tell if its reader has seen a retired epoch.
+        let first = command.context.filter(|context| context.seen.is_none());
+        let known = first.map(|context| (&context.clock, self.state.life.seen.clone()));
+        let is_unsure = Cell::new(false);
+        let has_seen = |dot: Dot| {
+            shown.is_none_or(|shown| shown.covers(dot))
+                || known.as_ref().is_some_and(|(clock, all)| {
+                    let is_unknown = all.is_retired(dot.actor) && clock.highest(dot.actor) == 0;
+                    is_unsure.set(is_unsure.get() || is_unknown);
+                    clock.covers(&dot)
+                })
+        };
+        let life = &mut self.state.life;
+        match command.operation {
+            Operation::Change(edit) => {
+                let event = Event {
+                    run,
+                    is_retry: command.is_retry,
+                    has_idempotency_key: command.has_idempotency_key,
+                    at_s: attempt.at_s,
+                    has_read: command.has_read || command.is_rewrite,
+                    is_initial: edit.is_initial,
+                    converts: edit.converts,
+                    has_seen: &has_seen,
+                    ..creation(dot, stamp, command.put_id, format)
+                };
+                life.take(&edit.change, event, attempt)?;
+            }
+            Operation::Touch(_) if life.root.kind().is_none() => return Err(EditRefusal::Absent),
+            Operation::Touch(_) => {}
+            Operation::Delete => {
+                format.check_removal(life.root.forget(&has_seen))?;
+                life.after_removal(&has_seen);
+                // A delete without a context also erases the content that has expired.
+                if let Some(past) = self.state.past.as_mut().filter(|_| shown.is_none()) {
+                    past.root = Field::default();
+                }
+            }
+        }
+        format.check_removal(!is_unsure.get())?;
+        // An empty CRDT in the first format has no creation time. Its expiry would revive content that
+        // has expired on other replicas.
+        let may_renew = format == Format::Second || life.root.kind().is_some();
+        if (asked.is_some() && may_renew) || matches!(command.operation, Operation::Touch(_)) {
+            life.expiry = [Mark { stamp, dot, value: asked }].into();
+        }
+        Ok(())
+    }
+
+    /// Makes a removal also take what its client has seen and the current life lacks.
+    fn remove_later(&mut self, dot: Dot, seen: SeenDots) -> Result<(), EditRefusal> {
+        let targets = match (self.command.operation, self.state.format) {
+            (Operation::Delete, Format::First) => {
+                self.state.life.seen.merge(&seen);
+                return Ok(());
+            }
+            (_, Format::First) | (Operation::Touch(_), _) => return Ok(()),
+            (_, Format::Second) => Target::all_of(self.edit().map(|edit| &edit.change)),
+        };
+        if targets.is_empty() {
+            return Ok(());
+        }
+        let (state, removal) = (&mut self.state, Removal { at: self.now, seen, targets });
+        state.past.iter_mut().for_each(|past| removal.apply(past));
+        if state.has_arrived(&removal) {
+            return Ok(());
+        }
+        let is_full = |waiting: &BTreeMap<Dot, Removal>| {
+            let bytes: usize = waiting.values().chain([&removal]).map(Removal::bytes).sum();
+            waiting.len() >= CRDT_REMOVALS_MAX || bytes > CRDT_REMOVALS_BYTES_MAX
+        };
+        if is_full(&state.waiting) {
+            state.waiting.retain(|_, removal| self.now.since(removal.at) < PAST_KEPT);
+        }
+        if is_full(&state.waiting) {
+            return Err(EditRefusal::TooManyRemovals);
+        }
+        state.waiting.insert(dot, removal);
+        Ok(())
+    }
+
+    /// Drops what only grows with age: retired epochs, the past life, and finished removals.
+    fn forget_old(&mut self) {
+        let (state, clock) = (&mut self.state, self.local.clock());
+        // An actor is truncated only when all replicas are equal. Nothing is left to arrive then.
+        let is_open = |(dot, removal): &(Dot, Removal)| {
+            clock.highest(dot.actor) > 0 && !state.has_arrived(removal)
+        };
+        let waiting = state.waiting.clone().into_iter().filter(is_open).collect();
+        state.waiting = waiting;
+        if self.now.since(state.life.since) > PAST_KEPT {
+            state.past = None;
+        }
+        let Life { seen, root, receipts, .. } = &mut state.life;
+        seen.retire(clock);
+        root.compact(seen, clock, self.now);
+        receipts.0.retain(|dot, _| !seen.is_retired(dot.actor));
+    }
+
+    /// The dots that the reader with this context has seen.
+    ///
+    /// A context of the first format has only a clock, which lacks truncated actors. Its reader has
+    /// seen these if it was shown a version that has. The first format cannot refuse, so it also assumes
+    /// that of a version from after their last writes.
+    fn shown(&self, context: &CausalContext) -> SeenDots {
+        if let Some(seen) = &context.seen {
+            return SeenDots::clone(seen);
+        }
+        let (mut shown, clock) = (SeenDots::default(), self.local.clock());
+        for (actor, entry) in context.clock.vector() {
+            shown.insert_up_to(Dot { actor, counter: entry.counter });
+        }
+        let is_recent = context.stamp.wall().0.saturating_add(CLOCK_TRUNCATE_AGE_MS) >= self.now.0;
+        if is_recent && self.state.format == Format::First {
+            shown.merge(&self.state.life.seen.outside(clock));
+        }
+        for (_, state) in crdts(self.local).iter().filter(|(dot, _)| context.clock.covers(dot)) {
+            shown.merge(&state.life.seen);
+        }
+        shown
+    }
+}

@@ -1,0 +1,385 @@
+//! One value of a type: a whole object, or a field of a map.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::change::{Change, Kind, short, whole_number};
+use super::counter::Counter;
+use super::receipts::Duplicates;
+use super::removal::Part;
+use super::{EditRefusal, Event, Format, Mark, SeenDots, Side, join_entries};
+use crate::time::WallMs;
+use crate::versions::clock::dot::Dot;
+use crate::versions::clock::dvv::Dvv;
+
+/// The type that a change gave to a field. A register has its JSON here.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Shape {
+    Counter,
+    /// A counter of the second format, which has a register with a whole number as its base.
+    Number,
+    Set,
+    Register(Bytes),
+    Map,
+}
+
+/// A field exists while it has a mark. Coordinators may have given it several types at the same
+/// time: the latest is shown, and the next change removes the others.
+///
+/// A counter and a register with a whole number are one type. The register is the counter's *base*,
+/// to which its increments are added.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct Field {
+    pub(super) marks: BTreeSet<Mark<Shape>>,
+    /// A member has several dots if it was added several times at once.
+    pub(super) members: BTreeSet<(Bytes, Dot)>,
+    pub(super) counter: Counter,
+    pub(super) fields: BTreeMap<Bytes, Field>,
+}
+
+/// Names a field in a refusal.
+type Subject<'a> = &'a dyn Fn() -> String;
+
+impl Field {
+    pub(super) fn join((ours, we_saw): Side<'_, Self>, (theirs, they_saw): Side<'_, Self>) -> Self {
+        let none = Self::default();
+        let names: BTreeSet<&Bytes> = ours.fields.keys().chain(theirs.fields.keys()).collect();
+        let fields = names.into_iter().map(|name| {
+            let [ours, theirs] = [ours, theirs].map(|map| map.fields.get(name).unwrap_or(&none));
+            (name.clone(), Self::join((ours, we_saw), (theirs, they_saw)))
+        });
+        let mut marks = join_entries((&ours.marks, we_saw), (&theirs.marks, they_saw), |m| m.dot);
+        // A conversion makes an increment in the first format, and a base in the second. If one
+        // version was converted in both, each side lacks the entry of the other. The base stays.
+        for (this, that) in [(ours, theirs), (theirs, ours)] {
+            let is_base = |mark: &&Mark<Shape>| {
+                matches!(mark.value, Shape::Register(_)) && that.counter.lists(mark.dot)
+            };
+            for base in this.marks.iter().filter(is_base) {
+                marks.extend([base.clone(), Mark { value: Shape::Number, ..*base }]);
+            }
+        }
+        Self {
+            marks,
+            members: join_entries((&ours.members, we_saw), (&theirs.members, they_saw), |m| m.1),
+            counter: Counter::join((&ours.counter, we_saw), (&theirs.counter, they_saw)),
+            fields: fields.filter(|(_, field)| *field != none).collect(),
+        }
+    }
+
+    pub(super) fn kind(&self) -> Option<Kind> {
+        self.shown_mark().map(|mark| match mark.value {
+            Shape::Counter | Shape::Number => Kind::Counter,
+            Shape::Set => Kind::Set,
+            Shape::Register(_) if self.is_number() && self.base().is_some() => Kind::Counter,
+            Shape::Register(_) => Kind::Register,
+            Shape::Map => Kind::Map,
+        })
+    }
+
+    /// The latest mark. But a register that is no number wins over increments at the same time: it
+    /// has replaced their base.
+    fn shown_mark(&self) -> Option<&Mark<Shape>> {
+        let last = self.marks.last()?;
+        let has_no_base = last.value == Shape::Number && self.base().is_none();
+        Some(self.register().filter(|_| has_no_base).map_or(last, |(mark, _)| mark))
+    }
+
+    /// The latest register, with its JSON.
+    fn register(&self) -> Option<(&Mark<Shape>, &Bytes)> {
+        self.marks.iter().rev().find_map(|mark| match &mark.value {
+            Shape::Register(json) => Some((mark, json)),
+            _ => None,
+        })
+    }
+
+    /// The latest register, if it has a whole number. Redis clients store one as a string.
+    fn base(&self) -> Option<(&Mark<Shape>, i64)> {
+        let (mark, json) = self.register()?;
+        let quoted = json.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\""));
+        Some((mark, whole_number(quoted.unwrap_or(json))?))
+    }
+
+    fn is_number(&self) -> bool {
+        self.marks.iter().any(|mark| mark.value == Shape::Number)
+    }
+
+    /// True if an increment may use the register as its base.
+    fn takes_increment(&self, event: Event<'_>) -> bool {
+        let is_bare = |mark: &Mark<Shape>| matches!(&mark.value, Shape::Register(json) if !json.starts_with(b"\""));
+        self.base().is_some_and(|(mark, _)| event.converts || is_bare(mark))
+    }
+
+    /// The value of a counter.
+    pub(super) fn count(&self) -> i64 {
+        self.counter.value(self.base().filter(|_| self.is_number()).map_or(0, |(_, base)| base))
+    }
+
+    /// Applies a change. `replaced` gets the dots of the members, registers and fields that it
+    /// replaces.
+    pub(super) fn apply(
+        &mut self,
+        change: &Change,
+        event: Event<'_>,
+        replaced: &mut BTreeSet<Dot>,
+        subject: Subject<'_>,
+    ) -> Result<(), EditRefusal> {
+        let (present, asked) = (self.kind(), change.kind());
+        let has_numbers = event.format == Format::Second;
+        let assigns = has_numbers && change.assigned().is_some();
+        let is_other_number = match (present, asked) {
+            (Some(Kind::Counter), _) => assigns,
+            (Some(Kind::Register), Kind::Counter) => has_numbers && self.takes_increment(event),
+            _ => false,
+        };
+        if let Some(present) = present.filter(|present| *present != asked && !is_other_number) {
+            let hint = self.hint(change, event.format);
+            return Err(EditRefusal::OtherType { subject: subject(), present, asked, hint });
+        }
+        // An assignment must replace the increments that were acknowledged before it.
+        if (assigns || (present.is_none() && change.adds())) && !event.has_read {
+            return Err(EditRefusal::Unasked);
+        }
+        // A removal makes no mark: it must not bring back a field that was dropped meanwhile.
+        if change.adds() {
+            let keeps_counter =
+                present.map_or(asked == Kind::Counter, |kind| kind == Kind::Counter);
+            self.clear_other_types(asked, keeps_counter);
+        }
+        let mark = |value| Mark { stamp: event.stamp, dot: event.dot, value };
+        let marks = match change {
+            Change::Counter(amount) if has_numbers && event.is_initial => {
+                vec![mark(Shape::Number), mark(Shape::Register(amount.to_string().into()))]
+            }
+            Change::Counter(amount) => {
+                let base = self.base().filter(|_| is_other_number || self.is_number());
+                let (base, start) = base.map(|(mark, start)| (mark.clone(), start)).unzip();
+                self.counter.increment((start.unwrap_or(0), *amount), event)?;
+                let shape = if has_numbers { Shape::Number } else { Shape::Counter };
+                base.into_iter().chain([mark(shape)]).collect()
+            }
+            Change::Register(json) => {
+                replaced.extend(self.marks.iter().map(|mark| mark.dot));
+                event.format.check_removal(self.counter.forget(event.has_seen))?;
+                let counter = is_other_number.then(|| mark(Shape::Number));
+                counter.into_iter().chain([mark(Shape::Register(json.clone()))]).collect()
+            }
+            Change::Set { add, remove } => {
+                let is_added = |member| add.as_ref().is_some_and(|add| add.contains(member));
+                let is_removed = |member, dot| remove.contains(member) && (event.has_seen)(dot);
+                let old = std::mem::take(&mut self.members);
+                replaced.extend(old.iter().filter(|(m, _)| is_added(m)).map(|(_, dot)| *dot));
+                let kept = old.iter().filter(|(m, dot)| !is_added(m) && !is_removed(m, *dot));
+                let added = add.iter().flatten().map(|member| (member.clone(), event.dot));
+                self.members = kept.cloned().chain(added).collect();
+                vec![mark(Shape::Set)]
+            }
+            Change::Map { update, drop } => {
+                self.apply_to_fields((update.as_ref(), drop), event, replaced)?;
+                vec![mark(Shape::Map)]
+            }
+        };
+        if change.adds() {
+            self.marks = marks.into_iter().collect();
+        }
+        Ok(())
+    }
+
+    /// True if a counter that `change` increments has an old write with this id.
+    pub(super) fn has_lapsed(&self, change: &Change, name: u64, at_s: u64) -> bool {
+        match change {
+            Change::Counter(_) => self.counter.has_lapsed(name, at_s),
+            Change::Map { update, .. } => update.iter().flatten().any(|(field, change)| {
+                self.fields.get(field).is_some_and(|field| field.has_lapsed(change, name, at_s))
+            }),
+            Change::Set { .. } | Change::Register(_) => false,
+        }
+    }
+
+    /// Advice for a change that does not fit the type of the field.
+    fn hint(&self, change: &Change, format: Format) -> &'static str {
+        let mixes_numbers = match (self.kind(), change.kind()) {
+            (Some(Kind::Map), Kind::Set) => return ". A map takes 'update' and 'drop'",
+            (Some(Kind::Counter), Kind::Register) if change.assigned().is_none() => {
+                return ". To assign it, send an integer without quotes";
+            }
+            (Some(Kind::Counter), Kind::Register) => true,
+            (Some(Kind::Register), Kind::Counter) => self.base().is_some(),
+            _ => false,
+        };
+        match (mixes_numbers, format) {
+            (false, _) => "",
+            (true, Format::First) => ". A number supports both only after `atoll upgrade finalize`",
+            (true, Format::Second) => {
+                ". To increment a number in quotes, add the parameter convert"
+            }
+        }
+    }
+
+    /// Removes the content of types that other coordinators gave to the field at the same time.
+    fn clear_other_types(&mut self, kind: Kind, keeps_counter: bool) {
+        if kind != Kind::Set {
+            self.members.clear();
+        }
+        if !keeps_counter {
+            self.counter = Counter::default();
+        }
+        if kind != Kind::Map {
+            self.fields.clear();
+        }
+    }
+
+    fn apply_to_fields(
+        &mut self,
+        (update, drop): (Option<&BTreeMap<Bytes, Change>>, &BTreeSet<Bytes>),
+        event: Event<'_>,
+        replaced: &mut BTreeSet<Dot>,
+    ) -> Result<(), EditRefusal> {
+        for name in drop {
+            let field = self.fields.entry(name.clone()).or_default();
+            if update.is_some_and(|update| update.contains_key(name)) {
+                replaced.extend(field.marks.iter().map(|mark| mark.dot));
+            }
+            event.format.check_removal(field.forget(event.has_seen))?;
+        }
+        for (name, change) in update.into_iter().flatten() {
+            let subject = || format!("the field '{}'", short(&String::from_utf8_lossy(name)));
+            self.fields
+                .entry(name.clone())
+                .or_default()
+                .apply(change, event, replaced, &subject)?;
+        }
+        self.fields.retain(|_, field| *field != Self::default());
+        Ok(())
+    }
+
+    /// Removes the entries that `has_seen` matches. Returns false if some of them stay in a sum.
+    pub(super) fn forget(&mut self, has_seen: &dyn Fn(Dot) -> bool) -> bool {
+        self.marks.retain(|mark| !has_seen(mark.dot));
+        self.members.retain(|(_, dot)| !has_seen(*dot));
+        let mut is_exact = self.counter.forget(has_seen);
+        self.fields.retain(|_, field| {
+            is_exact &= field.forget(has_seen);
+            *field != Self::default()
+        });
+        is_exact
+    }
+
+    /// Removes the entries that `has_seen` matches from a part of the field at `path`.
+    pub(super) fn remove(&mut self, path: &[Bytes], part: &Part, has_seen: &dyn Fn(Dot) -> bool) {
+        match (path.split_first(), part) {
+            (Some((name, rest)), _) => {
+                let Some(field) = self.fields.get_mut(name) else { return };
+                field.remove(rest, part, has_seen);
+                if *field == Self::default() {
+                    self.fields.remove(name);
+                }
+                // An assignment also replaces the marks on its path, unless other fields need them.
+                if *part == Part::Number && self.fields.is_empty() {
+                    self.marks.retain(|mark| !has_seen(mark.dot));
+                }
+            }
+            (None, Part::All | Part::Number) => drop(self.forget(has_seen)),
+            (None, Part::Member(name)) => {
+                self.members.retain(|(member, dot)| member != name || !has_seen(*dot));
+            }
+        }
+    }
+
+    /// Removes the entries whose duplicates are gone. The mark of a counter, set or map stands for all
+    /// that is in it, so it goes only if nothing is left.
+    pub(super) fn settle(&mut self, duplicates: &Duplicates) {
+        self.fields.retain(|_, field| {
+            field.settle(duplicates);
+            *field != Self::default()
+        });
+        let is_outdone = |(member, dot): &&(Bytes, Dot)| {
+            duplicates
+                .is_outdone(*dot, |duplicate| self.members.contains(&(member.clone(), duplicate)))
+        };
+        for entry in self.members.iter().filter(is_outdone).cloned().collect::<Vec<_>>() {
+            self.members.remove(&entry);
+        }
+        self.counter.settle(duplicates);
+        let is_empty =
+            self.fields.is_empty() && self.members.is_empty() && self.counter == Counter::default();
+        let dots: Vec<Dot> = self.marks.iter().map(|mark| mark.dot).collect();
+        self.marks.retain(|mark| {
+            let may_go = is_empty || matches!(mark.value, Shape::Register(_));
+            !(may_go && duplicates.is_outdone(mark.dot, |duplicate| dots.contains(&duplicate)))
+        });
+    }
+
+    /// Makes all counters as small as their history allows.
+    pub(super) fn compact(&mut self, seen: &SeenDots, clock: &Dvv, now: WallMs) {
+        self.counter.compact(seen, clock, now);
+        self.fields.values_mut().for_each(|field| field.compact(seen, clock, now));
+    }
+
+    /// The number of members and fields in it.
+    pub(super) fn entries(&self) -> usize {
+        let fields = self.fields.values().map(|field| field.entries().max(1));
+        self.distinct_members().count() + fields.sum::<usize>()
+    }
+
+    fn distinct_members(&self) -> impl Iterator<Item = &Bytes> {
+        let mut last = None;
+        let members = self.members.iter().map(|(member, _)| member);
+        members.filter(move |member| last.replace(*member) != Some(*member))
+    }
+
+    pub(super) fn write_json(&self, out: &mut Vec<u8>) {
+        match (self.kind(), self.shown_mark().map(|mark| &mark.value)) {
+            (Some(Kind::Counter), _) => out.extend(self.count().to_string().bytes()),
+            (_, Some(Shape::Register(json))) => out.extend_from_slice(json),
+            (_, Some(Shape::Set)) => {
+                out.push(b'[');
+                for (index, member) in self.distinct_members().enumerate() {
+                    if index > 0 {
+                        out.push(b',');
+                    }
+                    write_text(member, out);
+                }
+                out.push(b']');
+            }
+            (_, Some(Shape::Map)) => self.write_fields(Self::write_json, out),
+            _ => out.extend_from_slice(b"null"),
+        }
+    }
+
+    /// Writes the change that makes this value of an absent field.
+    pub(super) fn write_change(&self, out: &mut Vec<u8>) {
+        let word = match self.kind() {
+            Some(Kind::Counter) => "increment",
+            Some(Kind::Set) => "add",
+            Some(Kind::Map) => "update",
+            Some(Kind::Register) | None => "set",
+        };
+        out.extend(format!("{{\"{word}\":").bytes());
+        match self.kind() {
+            Some(Kind::Map) => self.write_fields(Self::write_change, out),
+            _ => self.write_json(out),
+        }
+        out.push(b'}');
+    }
+
+    fn write_fields(&self, write: fn(&Self, &mut Vec<u8>), out: &mut Vec<u8>) {
+        out.push(b'{');
+        let shown = self.fields.iter().filter(|(_, field)| !field.marks.is_empty());
+        for (index, (name, field)) in shown.enumerate() {
+            if index > 0 {
+                out.push(b',');
+            }
+            write_text(name, out);
+            out.push(b':');
+            write(field, out);
+        }
+        out.push(b'}');
+    }
+}
+
+/// Writes a name or a member as a JSON string.
+pub(super) fn write_text(text: &[u8], out: &mut Vec<u8>) {
+    serde_json::to_writer(out, &String::from_utf8_lossy(text)).expect("a vector takes any string");
+}

@@ -1,0 +1,294 @@
+//! CRDTs: counters, sets, registers and maps.
+//!
+//! A CRDT's *state* is stored as the value of an ordinary version, so replication, hints, Merkle
+//! trees and backups need not decode it. Each entry has the dot of the change that created it, and the
+//! CRDT tracks all dots it has observed. A join keeps an entry unless the other side has observed
+//! it and no longer has it. A removal therefore needs no tombstone, and cancels only entries it
+//! observed.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`change`] | a change as a client writes it |
+//! | [`action`] | a change with its parameters |
+//! | `canonical` | one text for all ways to write a change |
+//! | `life` | the content of a CRDT until its expiry |
+//! | `field` | one value of a type |
+//! | `counter` | the shares of a counter |
+//! | `receipts` | writes that several coordinators took |
+//! | `removal` | removals that wait for what they have seen |
+//! | `codec` | the stored bytes |
+//! | [`stored`] | CRDTs among the siblings of a record |
+//! | [`visible`] | the values of a record as a reader sees them |
+//! | `draft` | the next version of a CRDT |
+//! | [`downgrade`] | states for clients that read only the first format |
+
+pub mod action;
+mod canonical;
+pub mod change;
+mod codec;
+mod counter;
+pub mod downgrade;
+pub(crate) mod draft;
+mod field;
+mod life;
+mod receipts;
+mod removal;
+pub mod stored;
+#[cfg(test)]
+mod tests;
+pub mod visible;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use self::change::Kind;
+pub use self::codec::CRDT_CONTENT_TYPE;
+pub use self::draft::check_first_change;
+// For tests/fuzz.
+#[doc(hidden)]
+pub use self::codec::{decode, encode};
+use self::life::Life;
+use self::removal::Removal;
+use crate::limits::{CRDT_ENTRIES_MAX, SHARE_INCREMENTS_MAX};
+use crate::time::WallMs;
+use crate::versions::clock::dot::Dot;
+use crate::versions::clock::hlc::Hlc;
+use crate::versions::clock::seen::SeenDots;
+
+/// Why a change or a touch is not applied.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum EditRefusal {
+    /// The object or a field has another type.
+    #[error("{subject} is a {present}; this change is for a {asked}{hint}")]
+    OtherType {
+        /// The object, or the field by its name.
+        subject: String,
+        /// The type that it has.
+        present: Kind,
+        /// The type of the change.
+        asked: Kind,
+        /// What the client may have meant, if that is known.
+        hint: &'static str,
+    },
+    /// The object was stored by a put.
+    #[error(
+        "the key has a plain value from a PUT; delete it first, or turn it into a CRDT with the \
+         parameter convert"
+    )]
+    Plain,
+    /// The plain value cannot become a CRDT.
+    #[error("convert needs JSON: an integer, an array of strings or an object")]
+    Inconvertible,
+    /// A plain value is one of several versions.
+    #[error(
+        "the key has siblings from a put; read it, put the value to keep with the context of that \
+         read, and send the change with the parameter convert"
+    )]
+    Siblings,
+    /// A touch of a plain value in a bucket of siblings.
+    #[error(
+        "a plain value can be touched only in a bucket with reconciliation=lww; with siblings a \
+         touch could bring a deleted value back. For sessions, run: atoll bucket set BUCKET --delete-wins"
+    )]
+    PlainSibling,
+    /// The change would create the object or a field. The other replicas may have it with another
+    /// type, or with a later expiry. The caller asks them, and tries again.
+    #[error("the other replicas must be queried first")]
+    Unasked,
+    /// The write has not seen a delete that wins over it.
+    #[error(
+        "the key was deleted, and this write did not observe the delete; if it is a session, it \
+         has ended"
+    )]
+    Deleted,
+    /// A touch found no value.
+    #[error("the key has no value")]
+    Absent,
+    /// A counter would leave its range.
+    #[error("a counter must stay between {} and {}", i64::MIN, i64::MAX)]
+    Overflow,
+    /// The CRDT would have too many entries.
+    #[error("an object has at most {CRDT_ENTRIES_MAX} fields and members")]
+    TooManyEntries,
+    /// The CRDT would have more bytes than this.
+    #[error("an object has at most {0} bytes as it is stored")]
+    TooLarge(usize),
+    /// A put without a context would become a sibling of the CRDT.
+    #[error(
+        "the key has a {0}; change it with POST, or replace it by a PUT with the context of a read"
+    )]
+    BlindPut(Kind),
+    /// A sum has increments that the removal has seen, and others. Or its context cannot tell.
+    #[error(
+        "this context is too old to remove exactly what it has seen; read again. If a counter gets \
+         more than {SHARE_INCREMENTS_MAX} increments after each read, subtract the amount instead"
+    )]
+    PartlySeen,
+    /// The removal would have to wait, and too many others do.
+    #[error(
+        "this host has not received all writes that the context covers, and too many removals are \
+         already pending; read again, and use the new context"
+    )]
+    TooManyRemovals,
+    /// The change needs [`Format::Second`].
+    #[error("nested maps need `atoll upgrade finalize`, also in every linked region")]
+    NotFinalized,
+}
+
+/// The format of a CRDT. It decides the stored bytes, and the rules of a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub enum Format {
+    /// The format of release 0ca4924. It is written until all hosts read the second.
+    #[default]
+    First,
+    /// Adds lives, waiting removals, retired epochs, assigned numbers and nested maps. A CRDT that
+    /// has it keeps it.
+    Second,
+}
+
+impl Format {
+    const ALL: [Self; 2] = [Self::First, Self::Second];
+
+    /// The latest format that a coordinator may write.
+    pub fn allowed(allows_second: bool) -> Self {
+        if allows_second { Self::Second } else { Self::First }
+    }
+
+    /// Refuses a removal that was not exact. The first format cannot tell, and keeps too much.
+    fn check_removal(self, is_exact: bool) -> Result<(), EditRefusal> {
+        if is_exact || self == Self::First { Ok(()) } else { Err(EditRefusal::PartlySeen) }
+    }
+}
+
+/// One of several settings that were made at the same time. The greatest counts.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Mark<T> {
+    stamp: Hlc,
+    dot: Dot,
+    value: T,
+}
+
+/// The part of a CRDT in a join, with all that the CRDT has seen.
+type Side<'a, T> = (&'a T, &'a SeenDots);
+
+/// Joins entries: each stays unless the other side has seen it and lacks it.
+fn join_entries<T: Ord + Clone>(
+    (ours, we_saw): Side<'_, BTreeSet<T>>,
+    (theirs, they_saw): Side<'_, BTreeSet<T>>,
+    dot: impl Fn(&T) -> Dot,
+) -> BTreeSet<T> {
+    let kept = ours.iter().filter(|entry| !they_saw.covers(dot(entry)) || theirs.contains(entry));
+    kept.chain(theirs.iter().filter(|entry| !we_saw.covers(dot(entry)))).cloned().collect()
+}
+
+/// The write that applies a change.
+#[derive(Clone, Copy)]
+struct Event<'a> {
+    dot: Dot,
+    /// The first dot of its run, see [`SeenDots`].
+    run: Dot,
+    stamp: Hlc,
+    /// Seconds on the clock of its coordinator. The stamp may be far ahead of that.
+    at_s: u64,
+    format: Format,
+    /// Equal for all attempts of the write.
+    name: u64,
+    /// True if another coordinator may have taken the write too.
+    is_retry: bool,
+    /// True if the client supplied an idempotency key.
+    has_idempotency_key: bool,
+    /// True if its coordinator has merged the records of the replicas that respond.
+    has_read: bool,
+    /// True if it states the initial value of the object, so that its increments are assignments.
+    is_initial: bool,
+    /// True if it may increment a whole number that is stored as a string.
+    converts: bool,
+    /// True for the entries that its client has seen.
+    has_seen: &'a dyn Fn(Dot) -> bool,
+}
+
+/// A counter, set, register or map, with all that is needed to join it with another.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Crdt {
+    format: Format,
+    life: Life,
+    /// The life before. It may turn out to have been extended, and then its removals still count.
+    past: Option<Life>,
+    /// By the dots of their writes.
+    waiting: BTreeMap<Dot, Removal>,
+}
+
+impl Crdt {
+    /// Joins two CRDTs. Commutative and idempotent.
+    pub fn join(&self, other: &Self) -> Self {
+        Self::join_all(vec![self.clone(), other.clone()])
+    }
+
+    fn join_all(mut states: Vec<Self>) -> Self {
+        if states.iter().all(|state| state.format == Format::First) {
+            let lives = states.into_iter().map(|state| state.life);
+            let life = lives.reduce(|all, life| all.join(&life)).unwrap_or_default();
+            return Self { life, ..Self::default() };
+        }
+        let mut waiting = BTreeMap::new();
+        for state in &mut states {
+            state.upgrade();
+            waiting.append(&mut state.waiting);
+        }
+        let lives = states.into_iter().flat_map(|state| state.past.into_iter().chain([state.life]));
+        let mut lives = Life::join_overlapping(lives.collect());
+        for life in &mut lives {
+            waiting.values().for_each(|removal| removal.apply(life));
+        }
+        let life = lives.pop().unwrap_or_default();
+        Self { format: Format::Second, life, past: lives.pop(), waiting }
+    }
+
+    fn upgrade(&mut self) {
+        if std::mem::replace(&mut self.format, Format::Second) == Format::First {
+            self.life.since = self.life.began().unwrap_or_default();
+        }
+    }
+
+    /// True if the CRDT has received all that a removal has seen.
+    fn has_arrived(&self, removal: &Removal) -> bool {
+        let past = self.past.as_ref().unwrap_or(&self.life);
+        removal.seen.is_within(&[&self.life.seen, &past.seen])
+    }
+
+    /// Its type; `None` if it is deleted.
+    pub fn kind(&self) -> Option<Kind> {
+        self.life.root.kind()
+    }
+
+    /// The time at which it expires.
+    pub fn expires_at(&self) -> Option<WallMs> {
+        self.life.expires_at()
+    }
+
+    /// The expiry of the version that stores it.
+    fn version_expiry(&self) -> Option<WallMs> {
+        self.kind().map_or(Some(stored::DELETED), |_| self.expires_at())
+    }
+
+    /// True if it is neither deleted nor expired.
+    pub fn is_live(&self, now: WallMs) -> bool {
+        self.kind().is_some() && !self.life.has_expired(now)
+    }
+
+    /// The value that a client is shown. Members and fields are in the order of their bytes.
+    pub fn to_json(&self) -> Bytes {
+        let mut out = Vec::new();
+        self.life.root.write_json(&mut out);
+        out.into()
+    }
+
+    /// The JSON of the change that makes this value of an absent key. Unlike the value, it tells the
+    /// types of fields.
+    pub fn to_change(&self) -> Bytes {
+        let mut out = Vec::new();
+        self.life.root.write_change(&mut out);
+        out.into()
+    }
+}

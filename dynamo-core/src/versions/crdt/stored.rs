@@ -1,0 +1,138 @@
+//! Finds the CRDTs among a record's siblings, and merges them for a reader.
+//!
+//! Invariant: a join is never stored under an old dot.
+
+use super::codec::{self, CRDT_CONTENT_TYPE};
+use super::receipts::Attempt;
+use super::{Crdt, Format};
+use crate::id::PutId;
+use crate::time::WallMs;
+use crate::versions::clock::context::CausalContext;
+use crate::versions::clock::dot::Dot;
+use crate::versions::clock::seen::SeenDots;
+use crate::versions::record::fingerprint::Fingerprint;
+use crate::versions::record::{Content, Record, Sibling};
+
+/// The expiry of a deleted state. It reads as absent, and is reaped like a tombstone. Unlike one, it
+/// still knows what the delete has seen.
+pub(super) const DELETED: WallMs = WallMs(1);
+
+/// The exact fingerprint of the write that made a CRDT; `None` for other content.
+pub(crate) fn request_of(content: &Content) -> Option<u128> {
+    match content {
+        Content::Value(value) if value.content_type.as_deref() == Some(CRDT_CONTENT_TYPE) => {
+            codec::request_of(&value.bytes)
+        }
+        _ => None,
+    }
+}
+
+/// The fingerprint of stored content. A CRDT has the exact fingerprint of the write that made it.
+pub fn fingerprint(content: &Content) -> Fingerprint {
+    request_of(content).map_or_else(|| Fingerprint::of_plain(content), Fingerprint::exact)
+}
+
+/// True if the sibling is a CRDT.
+pub fn is_crdt(sibling: &Sibling) -> bool {
+    request_of(&sibling.content).is_some()
+}
+
+/// True for a tombstone or a deleted state.
+pub fn is_delete(sibling: &Sibling) -> bool {
+    match &sibling.content {
+        Content::Value(value) => value.expires_at == Some(DELETED) && is_crdt(sibling),
+        Content::Tombstone => true,
+    }
+}
+
+/// True if a delete has made this version. If it had not seen all entries of a CRDT, the version is
+/// a CRDT with the rest. A full disk still takes these.
+pub fn is_made_by_delete(sibling: &Sibling) -> bool {
+    let is_of_delete = |request| request == fingerprint(&Content::Tombstone).exact;
+    is_delete(sibling) || request_of(&sibling.content).is_some_and(is_of_delete)
+}
+
+/// True if several siblings are states. Then only their join tells if there is a value.
+pub(crate) fn has_several(record: &Record) -> bool {
+    record.sibling_count() > 1 && record.siblings().filter(|s| is_crdt(s)).count() > 1
+}
+
+/// The CRDTs of a record with their dots; none if one cannot be read.
+pub(super) fn crdts(record: &Record) -> Vec<(Dot, Crdt)> {
+    let read = |sibling: &Sibling| match &sibling.content {
+        Content::Value(value) => Some((sibling.dot, codec::decode(value.bytes.clone()).ok()?)),
+        Content::Tombstone => None,
+    };
+    let all: Option<_> = record.siblings().filter(|sibling| is_crdt(sibling)).map(read).collect();
+    all.unwrap_or_default()
+}
+
+/// The format of a sibling; `None` if it is no state.
+fn format_of(sibling: &Sibling) -> Option<Format> {
+    match &sibling.content {
+        Content::Value(value) if is_crdt(sibling) => codec::format_of(&value.bytes),
+        _ => None,
+    }
+}
+
+/// True if the record has a CRDT that releases before 0.4.0 cannot read.
+pub fn has_second_format(record: &Record) -> bool {
+    record.siblings().any(|sibling| format_of(sibling) == Some(Format::Second))
+}
+
+/// The join of the CRDTs of a record; `None` if it has none.
+pub fn joined(record: &Record) -> Option<Crdt> {
+    let mut states: Vec<Crdt> = crdts(record).into_iter().map(|(_, state)| state).collect();
+    if states.len() < 2 {
+        return states.pop();
+    }
+    // The first format has one life. It leaves out a CRDT that had expired before another began:
+    // the coordinator of the other may not have known it.
+    let latest = states.iter().filter_map(|state| state.life.began()).max();
+    let is_first = states.iter().all(|state| state.format == Format::First);
+    let (over, alive): (Vec<Crdt>, Vec<Crdt>) = states.into_iter().partition(|state| {
+        let has_expired = latest.is_some_and(|latest| state.life.has_expired(latest));
+        is_first && has_expired && state.life.began() != latest
+    });
+    let mut joined = Crdt::join_all(alive);
+    joined.life.settle();
+    over.iter().for_each(|state| joined.life.seen.merge(&state.life.seen));
+    Some(joined)
+}
+
+/// The dots that a reader of `record` is shown. `None` unless its value is a CRDT in the second
+/// format: the clock of the record must do for all others.
+pub(crate) fn shown_dots(record: &Record) -> Option<SeenDots> {
+    let is_plain = |sibling: &Sibling| sibling.content != Content::Tombstone && !is_crdt(sibling);
+    if !has_second_format(record) || record.siblings().any(is_plain) {
+        return None;
+    }
+    let mut seen = match record.siblings().next().map(|sibling| &sibling.content) {
+        Some(Content::Value(only)) if record.sibling_count() == 1 => {
+            codec::decode_seen(only.bytes.clone()).ok()?
+        }
+        _ => joined(record)?.life.seen,
+    };
+    seen.retire(record.clock());
+    Some(seen)
+}
+
+/// True if a CRDT of `record` has a receipt that this write made the version `dot`.
+pub(crate) fn has_receipt(record: &Record, dot: Dot, put: PutId, request: Fingerprint) -> bool {
+    let attempt = Attempt::new(put, request, WallMs::default());
+    let states = crdts(record);
+    let mut receipts = states.iter().filter_map(|(_, state)| state.life.receipts.0.get(&dot));
+    receipts.any(|receipt| receipt.attempt.is_same_change(attempt))
+}
+
+/// True if a delete makes a CRDT, not a tombstone. It must have seen the plain values, if any.
+/// Without a context it deletes all that `local` has.
+pub(crate) fn is_deleted_as_crdt(
+    local: &Record,
+    context: Option<&CausalContext>,
+    now: WallMs,
+) -> bool {
+    let Some(context) = context else { return has_second_format(local) };
+    let is_unseen = |s: &Sibling| !is_crdt(s) && s.is_live(now) && !context.clock.covers(&s.dot);
+    !local.siblings().any(is_unseen) && (context.seen.is_some() || joined(local).is_some())
+}

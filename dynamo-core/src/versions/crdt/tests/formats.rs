@@ -1,0 +1,246 @@
+//! Both formats side by side: their bytes, their contexts, and the way from the first to the second.
+
+use super::second::book;
+use super::*;
+use crate::id::ActorId;
+use crate::key::ObjectKey;
+use crate::limits::SHARE_IDLE_S;
+use crate::versions::clock::context::ContextKeys;
+use crate::versions::clock::dot::Dot;
+use crate::versions::crdt::downgrade::in_first_format;
+use crate::versions::crdt::removal::{Removal, Target};
+use crate::versions::crdt::stored::has_second_format;
+
+#[test]
+fn a_register_and_a_counter_of_the_first_format_are_not_added() {
+    for (earlier, later) in [("set", "increment"), ("increment", "set")] {
+        let mut all = Replicas { format: Format::First, ..Replicas::new(Siblings) };
+        all.apply(0, json!({ earlier: 7 }));
+        all.apply(1, json!({ later: 5 }));
+        all.heal();
+        assert_eq!(all.read(2), Some(json!(5)));
+        all.format = Format::Second;
+        all.count(2, 1);
+        assert_eq!(all.read(2), Some(json!(6)));
+    }
+}
+
+#[test]
+fn the_first_format_is_written_until_the_second_is_allowed() {
+    let mut all = Replicas { format: Format::First, ..Replicas::new(Siblings) };
+    all.extend(0, 10_000, book(json!({"increment": 1})));
+    all.heal();
+    let nested = json!({"update": {"pen": {"update": {}}}});
+    assert_eq!(all.change(0, &nested), Err(EditRefusal::NotFinalized.into()));
+    assert!(all.change(0, &book(json!({"set": 3}))).is_err());
+    all.apply(1, book(json!({"increment": 2})));
+    all.touch(1, 20_000).unwrap();
+    assert_eq!((all.state(1).format, all.page(1).unwrap().seen), (Format::First, None));
+
+    all.format = Format::Second;
+    all.apply(0, nested);
+    all.heal();
+    all.format = Format::First;
+    all.apply(2, book(json!({"increment": 4})));
+    assert_eq!(all.read(2), Some(json!({"book": 7, "pen": {}})));
+    assert_eq!(
+        (all.state(2).format, all.state(2).expires_at()),
+        (Format::Second, all.state(1).expires_at())
+    );
+}
+
+/// A counter in the first format that lists more increments than an idle one may keep.
+fn busy_counter() -> Replicas {
+    let now = WallMs(1_800_000_000_000);
+    let mut all = Replicas { format: Format::First, now, ..Replicas::new(Siblings) };
+    all.count(2, SHARE_INCREMENTS_MAX);
+    all.count(0, 1);
+    all.heal();
+    all
+}
+
+#[test]
+fn a_retry_across_finalization_counts_once() {
+    let mut all = busy_counter();
+    let put = all.change(0, &json!({"increment": 100})).unwrap();
+    all.count(0, 1);
+    all.format = Format::Second;
+    all.count(0, 1);
+    all.repeats = Some(put);
+    all.apply(1, json!({"increment": 100}));
+    all.heal();
+    assert_eq!(all.read(2), Some(json!(SHARE_INCREMENTS_MAX + 103)));
+}
+
+#[test]
+fn a_counter_of_the_first_format_is_compacted_only_when_idle() {
+    let mut all = busy_counter();
+    all.format = Format::Second;
+    for (idle_s, listed) in [(1, SHARE_INCREMENTS_MAX), (SHARE_IDLE_S + 1, 1)] {
+        all.now.0 += idle_s * 1_000;
+        all.count(0, 1);
+        let shares = all.state(0).life.root.counter.shares;
+        assert_eq!(shares[&Dot { actor: all.actors[2].id(), counter: 1 }].recent.len(), listed);
+    }
+}
+
+#[test]
+fn a_context_of_the_first_format_removes_old_members_or_is_refused() {
+    let mut all = Replicas { format: Format::First, ..Replicas::new(Siblings) };
+    all.apply(1, json!({"add": ["a", "b"]}));
+    all.heal();
+    all.apply(0, json!({"add": ["c", "d"]}));
+    truncate(&mut all.records[0], &[all.actors[1].id()]);
+    let page = all.page(0);
+    all.format = Format::Second;
+    let before = all.records[0].clone();
+    all.touch(0, 10_000).unwrap();
+    all.context = page.clone();
+    assert_eq!(all.write(0, Action::Delete), Err(EditRefusal::PartlySeen.into()));
+
+    all.records[0] = before;
+    for (member, is_refused) in [("a", false), ("b", true), ("c", false)] {
+        all.context = page.clone();
+        assert_eq!(all.change(0, &json!({"remove": [member]})).is_err(), is_refused, "{member}");
+    }
+    assert_eq!(all.read(0), Some(json!(["b", "d"])));
+}
+
+#[test]
+fn the_token_of_a_crdt_is_hardly_longer_than_its_clock() {
+    let mut all = Replicas::new(Siblings);
+    all.count(1, 1);
+    all.retire(1);
+    for epoch in 1..100 {
+        all.actors[0] = Actor::started(NodeId(1), 0, WallMs(1_800_000_000_000 + epoch));
+        all.count(0, 1);
+    }
+    let keys = ContextKeys::derive([&b"secret"[..]]).unwrap();
+    let (object, context) = (ObjectKey::parse("carts", "alice").unwrap(), all.page(0).unwrap());
+    let token = keys.encode(&object, &context).unwrap();
+    assert_eq!(keys.decode(&object, &token).as_ref(), Ok(&context));
+    let plain = keys.encode(&object, &CausalContext { seen: None, ..context }).unwrap();
+    assert!(5 * token.len() < 6 * plain.len(), "{} beside {}", token.len(), plain.len());
+}
+
+#[test]
+fn the_token_of_a_crdt_is_the_golden_one() {
+    let mut all = Replicas::new(Siblings);
+    all.extend(0, 1, json!({"increment": 1}));
+    all.count(0, 1);
+    all.heal();
+    all.count(1, 1);
+    all.retire(1);
+    let keys = ContextKeys::derive([&b"secret"[..]]).unwrap();
+    let object = ObjectKey::parse("carts", "alice").unwrap();
+    let golden = include_str!("../golden/context_with_seen.txt").trim();
+    assert_eq!(keys.encode(&object, &all.page(0).unwrap()).unwrap(), golden);
+    assert_eq!(keys.decode(&object, golden).ok(), all.page(0));
+}
+
+#[test]
+fn an_earlier_client_reads_the_latest_replica_and_removes_only_that() {
+    let mut all = Replicas::new(Siblings);
+    let fields = json!({"n": {"increment": 2}, "m": book(json!({"set": 1})), "s": {"add": ["a"]}});
+    all.apply(0, json!({"update": fields}));
+    all.heal();
+    for (at, amount) in [(0, 10), (1, 100)] {
+        all.apply(at, json!({"update": {"n": {"increment": amount}}}));
+    }
+    let [one, other] = [0, 1].map(|at| in_first_format(&all.records[at]));
+    assert!(!has_second_format(&one));
+    let shown = joined(&one.sync(&other)).unwrap().to_json();
+    assert_eq!(shown, r#"{"m":{"book":1},"n":102,"s":["a"]}"#);
+
+    let keys = ContextKeys::derive([&b"secret"[..]]).unwrap();
+    let object = ObjectKey::parse("carts", "alice").unwrap();
+    let token = |at| keys.encode_downgraded(&object, &all.page(at).unwrap()).unwrap();
+    for tokens in [[0, 1], [1, 0]] {
+        assert_eq!(keys.decode(&object, &tokens.map(token).join(".")).ok(), all.page(1));
+    }
+}
+
+#[test]
+fn a_value_that_is_converted_in_both_formats_counts_once() {
+    for (first, second) in [(0, 1), (1, 0), (1, 2)] {
+        let mut all = Replicas { converts: true, ..Replicas::new(Siblings) };
+        all.put(0, Some("100"));
+        all.heal();
+        for (at, format) in [(first, Format::First), (second, Format::Second)] {
+            all.format = format;
+            all.count(at, 1);
+        }
+        all.heal();
+        assert_eq!(all.read(2), Some(json!(102)));
+        all.count(2, 1);
+        assert_eq!(all.read(2), Some(json!(103)));
+    }
+}
+
+#[test]
+fn the_form_is_that_of_version_2() {
+    let mut all = Replicas { has_idempotency_key: false, ..Replicas::new(Siblings) };
+    all.extend(0, 10, json!({"add": ["past"]}));
+    all.now.0 += 20;
+    all.count(0, SHARE_INCREMENTS_MAX + 2);
+    all.retire(0);
+    all.count(1, SHARE_INCREMENTS_MAX + 1);
+    let counter = all.state(1);
+
+    let mut all = Replicas::new(Siblings);
+    let fields = json!({"n": {"set": -2}, "r": {"set": [null]}, "s": {"add": ["a", "b"]}});
+    all.apply(0, book(json!({"update": fields})));
+    all.context = all.page(0);
+    all.extend(1, 60_000, book(json!({"drop": ["r"], "update": {"s": {"remove": ["a"]}}})));
+    all.heal();
+
+    let golden = include_str!("../golden/state_v2.txt").lines();
+    let values = ["36", r#"{"book":{"n":-2,"s":["b"]}}"#];
+    for ((state, golden), value) in [counter, all.state(0)].iter().zip(golden).zip(values) {
+        check_golden(golden, state, value);
+    }
+}
+
+#[test]
+fn a_waiting_removal_does_not_repeat_the_hosts_that_its_state_has_seen() {
+    let dot = |node| Dot { actor: ActorId { node: NodeId(node), epoch: 1 }, counter: 1 };
+    let mut state = Crdt { format: Format::Second, ..Crdt::default() };
+    for node in 200..300 {
+        state.life.seen.insert(dot(node));
+    }
+    state.life.seen.retire(&crate::versions::clock::dvv::Dvv::default());
+    for node in 0..100 {
+        state.life.seen.insert(dot(node));
+    }
+    let mut seen = state.life.seen.clone();
+    seen.insert(dot(100));
+    state.life.seen.insert(Dot { counter: 2, ..dot(9) });
+    let before = codec::encode(&state, 7).len();
+    state.waiting.insert(dot(0), Removal { at: WallMs(1), seen, targets: Target::all_of(None) });
+    let bytes = codec::encode(&state, 7);
+    assert!(bytes.len() < before + 100, "{} after {before}", bytes.len());
+    assert!((0..bytes.len()).all(|length| codec::decode(bytes.slice(..length)).is_err()));
+    assert_eq!(codec::decode(bytes), Ok(state));
+}
+
+#[test]
+fn a_removal_at_a_stale_replica_revives_nothing_that_has_expired() {
+    for format in Format::ALL {
+        for (has_book, renews) in [(false, false), (false, true), (true, false), (true, true)] {
+            let mut replicas = Replicas { format, ttl_ms: Some(100), ..Replicas::new(Siblings) };
+            replicas.change(0, &json!({"add": ["book"]})).unwrap();
+            if has_book {
+                replicas.heal();
+            }
+            replicas.ttl_ms = renews.then_some(100);
+            replicas.change(0, &json!({"add": ["pen"]})).unwrap();
+            replicas.now.0 += 200;
+            replicas.ttl_ms = Some(100);
+            replicas.change(1, &json!({"remove": ["book"]})).unwrap();
+            replicas.heal();
+            assert_eq!(replicas.read(2), None, "{format:?}, {has_book}, {renews}");
+            replicas.change(1, &json!({"add": ["ink"]})).unwrap();
+            assert_eq!(replicas.read(1), Some(json!(["ink"])));
+        }
+    }
+}

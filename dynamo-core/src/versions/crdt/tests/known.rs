@@ -1,0 +1,147 @@
+//! Expected failures. Each test asserts the right result, and fails with the name of its section in
+//! `docs/known-issues.md`. When the issue is fixed, remove `should_panic`.
+
+use serde_json::json;
+
+use super::{Action, Format, Replicas};
+use crate::limits::{CRDT_RECEIPTS_LASTING_MAX, SHARE_INCREMENTS_MAX};
+use crate::params::Reconciliation::{Lww, Siblings};
+use crate::versions::crdt::visible::read_context;
+
+#[test]
+#[should_panic(expected = "increment-counts-twice")]
+fn an_increment_that_two_hosts_took_counts_once() {
+    let mut replicas = Replicas::new(Siblings);
+    replicas.repeats = Some(replicas.change(0, &json!({"increment": 100})).unwrap());
+    replicas.change(1, &json!({"increment": 100})).unwrap();
+    replicas.count(0, SHARE_INCREMENTS_MAX);
+    replicas.heal();
+    assert_eq!(replicas.read(2), Some(json!(100 + SHARE_INCREMENTS_MAX)), "increment-counts-twice");
+}
+
+#[test]
+#[should_panic(expected = "removed-change-returns")]
+fn a_remove_cancels_both_attempts_of_an_add() {
+    let mut replicas = Replicas::new(Siblings);
+    replicas.repeats = Some(replicas.change(0, &json!({"add": ["book"]})).unwrap());
+    replicas.change(1, &json!({"add": ["book"]})).unwrap();
+    replicas.change(0, &json!({"remove": ["book"]})).unwrap();
+    for _ in 0..CRDT_RECEIPTS_LASTING_MAX {
+        replicas.change(0, &json!({"add": ["pen"]})).unwrap();
+    }
+    replicas.heal();
+    assert_eq!(replicas.read(2), Some(json!(["pen"])), "removed-change-returns");
+}
+
+#[test]
+#[should_panic(expected = "retry-applied-twice")]
+fn a_retried_remove_spares_a_later_add() {
+    let mut replicas = Replicas::new(Siblings);
+    replicas.apply(0, json!({"add": ["book"]}));
+    let put = replicas.change(0, &json!({"remove": ["book"]})).unwrap();
+    replicas.apply(0, json!({"add": ["book"]}));
+    replicas.repeats = Some(put);
+    replicas.apply(0, json!({"remove": ["book"]}));
+    assert_eq!(replicas.read(0), Some(json!(["book"])), "retry-applied-twice");
+}
+
+#[test]
+#[should_panic(expected = "retry-applied-twice")]
+fn a_retried_change_does_not_recreate_an_expired_object() {
+    let mut replicas = Replicas::new(Siblings);
+    let put = replicas.change(0, &json!({"add": ["book"]})).unwrap();
+    replicas.touch(0, 100).unwrap();
+    replicas.now.0 += 200;
+    replicas.repeats = Some(put);
+    replicas.apply(0, json!({"add": ["book"]}));
+    assert_eq!(replicas.read(0), None, "retry-applied-twice");
+}
+
+#[test]
+#[should_panic(expected = "retry-applied-twice")]
+fn a_retried_increment_of_a_busy_counter_counts_once_after_a_restart() {
+    let mut replicas = Replicas::new(Siblings);
+    let put = replicas.change(0, &json!({"increment": 1000})).unwrap();
+    replicas.count(0, 70);
+    replicas.repeats = Some(put);
+    replicas.apply(0, json!({"increment": 1000}));
+    assert_eq!(replicas.read(0), Some(json!(1070)), "retry-applied-twice");
+}
+
+#[test]
+#[should_panic(expected = "reset-of-busy-counter")]
+fn a_delete_removes_every_increment_that_it_has_seen() {
+    let mut replicas = Replicas::new(Siblings);
+    replicas.count(0, 100);
+    replicas.heal();
+    replicas.put(1, None);
+    replicas.count(0, 40);
+    replicas.heal();
+    assert_eq!(replicas.read(0), Some(json!(40)), "reset-of-busy-counter");
+}
+
+/// A cart of which replica 1 has never heard gets a pen, and is then checked out at replica 1.
+fn check_out_elsewhere(replicas: &mut Replicas) {
+    replicas.format = Format::First;
+    replicas.change(0, &json!({"add": ["book"]})).unwrap();
+    let read = read_context(&replicas.records[0], None);
+    replicas.change(0, &json!({"add": ["pen"]})).unwrap();
+    replicas.context = read;
+    replicas.write(1, Action::Delete).unwrap();
+    replicas.heal();
+}
+
+#[test]
+#[should_panic(expected = "checkout-leaves-cart")]
+fn a_checkout_at_a_host_without_the_cart_removes_what_it_has_seen() {
+    let mut replicas = Replicas::new(Siblings);
+    check_out_elsewhere(&mut replicas);
+    assert_eq!(replicas.read(2), Some(json!(["pen"])), "checkout-leaves-cart");
+}
+
+#[test]
+#[should_panic(expected = "lww-checkout-takes-unseen")]
+fn a_checkout_at_a_host_without_the_cart_keeps_what_it_has_not_seen() {
+    let mut replicas = Replicas::new(Lww);
+    check_out_elsewhere(&mut replicas);
+    assert_eq!(replicas.read(2), Some(json!(["pen"])), "lww-checkout-takes-unseen");
+}
+
+#[test]
+#[should_panic(expected = "conversion-undoes-delete")]
+fn a_delete_removes_the_value_that_is_being_converted() {
+    let mut replicas = Replicas { converts: true, ..Replicas::new(Siblings) };
+    replicas.put(0, Some(r#"["book"]"#));
+    replicas.heal();
+    replicas.put(0, None);
+    replicas.change(1, &json!({"add": ["pen"]})).unwrap();
+    replicas.heal();
+    assert_eq!(replicas.read(2), Some(json!(["pen"])), "conversion-undoes-delete");
+}
+
+#[test]
+#[should_panic(expected = "initial-value-counts-twice")]
+fn concurrent_imports_count_once_in_the_first_format() {
+    let mut replicas =
+        Replicas { is_initial: true, format: Format::First, ..Replicas::new(Siblings) };
+    for at in [0, 1] {
+        replicas.change(at, &json!({"increment": 5})).unwrap();
+    }
+    replicas.heal();
+    assert_eq!(replicas.read(2), Some(json!(5)), "initial-value-counts-twice");
+}
+
+#[test]
+#[should_panic(expected = "change-misses-expiry")]
+fn a_change_survives_an_expiry_that_its_host_has_missed() {
+    let mut replicas = Replicas::new(Siblings);
+    replicas.change(0, &json!({"add": ["book"]})).unwrap();
+    replicas.heal();
+    replicas.ttl_ms = Some(100);
+    replicas.change(0, &json!({"add": ["pen"]})).unwrap();
+    replicas.now.0 += 200;
+    replicas.ttl_ms = None;
+    replicas.change(1, &json!({"add": ["ink"]})).unwrap();
+    replicas.heal();
+    assert_eq!(replicas.read(2), Some(json!(["ink"])), "change-misses-expiry");
+}

@@ -1,0 +1,90 @@
+//! The values of a record as a reader sees them. They depend on its CRDTs, which merge.
+
+use super::stored::{has_second_format, has_several, is_crdt, joined, shown_dots};
+use crate::id::NodeId;
+use crate::time::WallMs;
+use crate::versions::clock::context::CausalContext;
+use crate::versions::record::{Content, Record, Sibling, Value};
+
+impl Record {
+    /// The versions that a reader at `now` is shown: live values in dot order, each put once. (Two
+    /// coordinators may both have accepted one retried put; the smaller dot stands for it.)
+    pub fn visible(&self, now: WallMs) -> Vec<&Sibling> {
+        let mut visible: Vec<&Sibling> = Vec::new();
+        for sibling in self.live(now) {
+            if !visible.iter().any(|shown| shown.is_same_put(sibling)) {
+                visible.push(sibling);
+            }
+        }
+        visible
+    }
+
+    /// True if the key was deleted (or expired): something was written and nothing is live.
+    pub fn is_deleted(&self, now: WallMs) -> bool {
+        !self.is_empty() && self.live(now).next().is_none()
+    }
+
+    /// The siblings that have a value at `now`. Several CRDTs live and end together.
+    fn live(&self, now: WallMs) -> impl Iterator<Item = &Sibling> {
+        let joined = has_several(self).then(|| joined(self)).flatten();
+        let together = joined.map(|state| state.is_live(now));
+        self.siblings().filter(move |sibling| {
+            together.filter(|_| is_crdt(sibling)).unwrap_or_else(|| sibling.is_live(now))
+        })
+    }
+
+    /// Keeps only the sibling with the greatest (generation, stamp, dot) among concurrent
+    /// versions. The clock still covers the dropped ones. Stamps follow causality (see [`Hlc`](crate::versions::clock::hlc::Hlc)), so
+    /// the outcome does not depend on the order of merges.
+    ///
+    /// A touch comes after the value whose stamp it has. If the winner is a CRDT, the other CRDTs
+    /// of its generation stay: they merge.
+    pub fn last_write(self) -> Self {
+        let winner = self.siblings().max_by_key(|s| (s.generation, s.stamp, s.touched_at(), s.dot));
+        let Some(winner) = winner else { return self };
+        let (dot, generation, merges) = (winner.dot, winner.generation, is_crdt(winner));
+        self.without(|s| s.dot != dot && !(merges && s.generation == generation && is_crdt(s)))
+    }
+
+    /// True if releases before 0.4.0 would misread it.
+    pub fn needs_finalized_upgrade(&self) -> bool {
+        !self.generation().is_first() || has_second_format(self)
+    }
+}
+
+/// The context of a reader who is shown all of `record`; `None` if nothing was ever written.
+pub fn read_context(record: &Record, fastest: Option<NodeId>) -> Option<CausalContext> {
+    (!record.is_empty()).then(|| CausalContext {
+        clock: record.clock().clone(),
+        stamp: record.latest_stamp(),
+        generation: record.generation(),
+        fastest,
+        seen: shown_dots(record).map(Box::new),
+    })
+}
+
+/// The number of values that a reader at `now` is shown.
+pub fn distinct_count(record: &Record, now: WallMs) -> usize {
+    distinct(record.visible(now)).len()
+}
+
+/// One representative of each group of equal siblings: the last to expire, and among those the
+/// newest. One CRDT sibling represents all CRDT siblings.
+pub(crate) fn distinct(visible: Vec<&Sibling>) -> Vec<&Sibling> {
+    let life = |sibling: &Sibling| match &sibling.content {
+        Content::Value(Value { expires_at: Some(at), .. }) => (*at, sibling.stamp),
+        _ => (WallMs(u64::MAX), sibling.stamp),
+    };
+    let mut distinct: Vec<&Sibling> = Vec::with_capacity(visible.len());
+    for sibling in visible {
+        let is_same = |shown: &Sibling| {
+            shown.content.is_same_object(&sibling.content) || (is_crdt(shown) && is_crdt(sibling))
+        };
+        match distinct.iter_mut().find(|shown| is_same(shown)) {
+            Some(shown) if life(sibling) > life(shown) => *shown = sibling,
+            Some(_) => {}
+            None => distinct.push(sibling),
+        }
+    }
+    distinct
+}

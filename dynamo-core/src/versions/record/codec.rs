@@ -1,0 +1,146 @@
+//! Disk form of a record.
+//!
+//! ```text
+//! version u8 │ CRC32C u32 big-endian │ payload
+//! payload: node table │ clock with times │ sibling count │ siblings
+//! sibling: actor │ counter │ put id u128 │ stamp │ generation? │ kind u8 (0 tombstone, 1 value) │ value?
+//! value:   content type │ metadata count │ (name, text)* │ expires_at + 1, or 0 │ bytes
+//! ```
+//! Version 2 has the generations. It is used only if one of them is not the first.
+//!
+//! The checksum covers the key under which the record is stored as well as the payload: a record
+//! that turns up under another key is corrupt too. The storage engine does not verify its pages on
+//! read, so this checksum is verified on every read, merge and transfer.
+//!
+//! Every encoded record can be decoded again. Limits are checked before a record is accepted, never
+//! when it is read back: otherwise a lower limit in a later build would turn good data into
+//! corrupt.
+
+use bytes::Bytes;
+
+use crate::binary::{DecodeError, Reader, Writer};
+use crate::id::PutId;
+use crate::time::WallMs;
+use crate::versions::clock::codec::{NodeTable, actors, read_clock, write_clock};
+use crate::versions::clock::dot::Dot;
+use crate::versions::clock::generation::Generation;
+use crate::versions::clock::hlc::Hlc;
+use crate::versions::record::{Content, Record, Sibling, Value};
+
+/// The versions of the form: without generations, and with them.
+pub const RECORD_FORMAT: u8 = 1;
+const WITH_GENERATIONS: u8 = 2;
+
+/// Room for an entry of a clock, or for a sibling without its value, before the buffer has to grow.
+const ITEM_BYTES_USUAL: usize = 48;
+
+/// Encodes `record` as stored under `key` (the whole key of the storage table).
+pub fn encode_record(key: &[u8], record: &Record) -> Bytes {
+    let items = record.clock().len() + record.sibling_count();
+    let mut out = Writer::with_capacity(ITEM_BYTES_USUAL * items + record.payload_bytes());
+    let format = if record.generation().is_first() { RECORD_FORMAT } else { WITH_GENERATIONS };
+    out.u8(format);
+    out.raw(&[0; size_of::<u32>()]);
+    let start = out.as_slice().len();
+    let dots = record.siblings().map(|sibling| sibling.dot.actor);
+    let table = NodeTable::of(actors(record.clock()).chain(dots));
+    table.write(&mut out);
+    write_clock(record.clock(), &table, true, &mut out);
+    out.len(record.sibling_count());
+    for sibling in record.siblings() {
+        write_sibling(sibling, format, &table, &mut out);
+    }
+    let (_, payload) = out.as_slice().split_at(start);
+    out.fill_in(size_of_val(&RECORD_FORMAT), &checksum(format, key, payload).to_be_bytes());
+    out.finish()
+}
+
+/// Decodes the record stored under `key` after verifying its checksum.
+///
+/// After any error, the stored bytes must not be used.
+pub fn decode_record(key: &[u8], stored: Bytes) -> Result<Record, DecodeError> {
+    let mut head = Reader::new(stored);
+    let format = head.u8()?;
+    if !matches!(format, RECORD_FORMAT | WITH_GENERATIONS) {
+        return Err(DecodeError::Version(format));
+    }
+    let crc = head.u32()?;
+    let payload = head.rest();
+    if checksum(format, key, &payload) != crc {
+        return Err(DecodeError::Checksum);
+    }
+    let mut input = Reader::new(payload);
+    let table = NodeTable::read(&mut input)?;
+    let clock = read_clock(&table, true, &mut input)?;
+    let count = input.items("sibling count")?;
+    // There is nearly always one.
+    let mut siblings = Vec::with_capacity(1);
+    for _ in 0..count {
+        let sibling = read_sibling(format, &table, &mut input)?;
+        if !clock.covers(&sibling.dot) {
+            return Err(DecodeError::Invalid("sibling outside its clock"));
+        }
+        siblings.push(sibling);
+    }
+    input.finish()?;
+    let record = Record::new(clock, siblings);
+    if record.sibling_count() == count { Ok(record) } else { Err(DecodeError::Invalid("dot")) }
+}
+
+/// A damaged version must not pass as the other one.
+fn checksum(format: u8, key: &[u8], payload: &[u8]) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c(key), payload) ^ u32::from(format - RECORD_FORMAT)
+}
+
+fn write_sibling(sibling: &Sibling, format: u8, table: &NodeTable, out: &mut Writer) {
+    table.write_actor(sibling.dot.actor, out);
+    out.varint(sibling.dot.counter);
+    out.u128(sibling.put_id.0);
+    out.varint(sibling.stamp.0);
+    if format == WITH_GENERATIONS {
+        out.varint(sibling.generation.0.0);
+    }
+    match &sibling.content {
+        Content::Tombstone => out.u8(0),
+        Content::Value(value) => {
+            out.u8(1);
+            out.bytes(value.content_type.as_deref().unwrap_or_default().as_bytes());
+            out.len(value.meta.len());
+            for (name, text) in &value.meta {
+                out.bytes(name.as_bytes());
+                out.bytes(text.as_bytes());
+            }
+            out.varint(value.expires_at.map_or(0, |at| at.0.saturating_add(1)));
+            out.bytes(&value.bytes);
+        }
+    }
+}
+
+fn read_sibling(format: u8, table: &NodeTable, input: &mut Reader) -> Result<Sibling, DecodeError> {
+    let actor = table.read_actor(input)?;
+    let counter = input.varint()?;
+    let put_id = PutId(input.u128()?);
+    let stamp = Hlc(input.varint()?);
+    let generation = Generation(Hlc(if format == WITH_GENERATIONS { input.varint()? } else { 0 }));
+    let content = match input.u8()? {
+        0 => Content::Tombstone,
+        1 => Content::Value(read_value(input)?),
+        _ => return Err(DecodeError::Invalid("sibling kind")),
+    };
+    Ok(Sibling { dot: Dot { actor, counter }, put_id, stamp, generation, content })
+}
+
+fn read_value(input: &mut Reader) -> Result<Value, DecodeError> {
+    let content_type = input.text(usize::MAX, "content type")?;
+    let count = input.items("metadata count")?;
+    let mut meta = Vec::new();
+    for _ in 0..count {
+        let name = input.text(usize::MAX, "metadata name")?;
+        let text = input.text(usize::MAX, "metadata text")?;
+        meta.push((name, text));
+    }
+    let expires_at = input.varint()?.checked_sub(1).map(WallMs);
+    let bytes = input.bytes(usize::MAX, "value length")?;
+    let content_type = (!content_type.is_empty()).then_some(content_type);
+    Ok(Value { bytes, content_type, meta, expires_at })
+}

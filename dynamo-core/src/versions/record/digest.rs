@@ -1,0 +1,132 @@
+//! Digests over canonical forms: equal knowledge has an equal digest, whatever bytes happen to
+//! store it. (If stored bytes were hashed, equal replicas would look different forever once two
+//! encodings of one value exist.) A dot names its value, so values themselves need no hashing.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
+
+use crate::binary::Writer;
+use crate::id::PutId;
+use crate::text::{self, Hex};
+use crate::versions::clock::dot::Dot;
+use crate::versions::record::Record;
+
+/// Text that is not a digest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("a digest has 32 hexadecimal digits")]
+pub struct ParseDigestError;
+
+/// Digest of one record: sibling dots and clock, times left out.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct RecordDigest(pub u128);
+
+impl RecordDigest {
+    /// The digest of `record`.
+    pub fn of(record: &Record) -> Self {
+        let mut form = Writer::with_capacity(64 * (1 + record.sibling_count()));
+        form.len(record.sibling_count());
+        for sibling in record.siblings() {
+            write_dot(&sibling.dot, &mut form);
+        }
+        form.len(record.clock().vector().count());
+        for (actor, entry) in record.clock().vector() {
+            write_dot(&Dot { actor, counter: entry.counter }, &mut form);
+        }
+        for run in record.clock().loose() {
+            write_dot(&Dot { actor: run.actor, counter: run.first }, &mut form);
+            form.varint(run.last);
+        }
+        Self(xxh3_128(form.as_slice()))
+    }
+}
+
+impl fmt::Display for RecordDigest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(Hex::of(self.0).as_str())
+    }
+}
+
+impl fmt::Debug for RecordDigest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl FromStr for RecordDigest {
+    type Err = ParseDigestError;
+
+    fn from_str(text: &str) -> Result<Self, ParseDigestError> {
+        Hex::parse(text).map(Self).ok_or(ParseDigestError)
+    }
+}
+
+impl Serialize for RecordDigest {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(Hex::of(self.0).as_str())
+    }
+}
+
+impl<'de> Deserialize<'de> for RecordDigest {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        text::deserialize(deserializer)
+    }
+}
+
+/// Entity tag of a set of versions or of one version: 16 hexadecimal digits.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct Etag(pub u64);
+
+impl Etag {
+    /// The tag of the versions that `dots` name, in any order.
+    pub fn of(dots: impl IntoIterator<Item = Dot>) -> Self {
+        let mut dots: Vec<Dot> = dots.into_iter().collect();
+        dots.sort_unstable();
+        let mut form = Writer::with_capacity(40 * dots.len());
+        for dot in &dots {
+            write_dot(dot, &mut form);
+        }
+        Self(xxh3_64(form.as_slice()))
+    }
+
+    /// The tag of the versions that these puts made, in any order.
+    pub fn of_puts(puts: impl IntoIterator<Item = PutId>) -> Self {
+        let mut puts: Vec<PutId> = puts.into_iter().collect();
+        puts.sort_unstable();
+        let mut form = Writer::with_capacity(16 * puts.len());
+        for put in &puts {
+            form.u128(put.0);
+        }
+        Self(xxh3_64(form.as_slice()))
+    }
+}
+
+impl fmt::Display for Etag {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(Hex::of(self.0.into()).low_half())
+    }
+}
+
+/// Text that is not an entity tag of Atoll.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("an entity tag has 16 hexadecimal digits")]
+pub struct ParseEtagError;
+
+impl FromStr for Etag {
+    type Err = ParseEtagError;
+
+    fn from_str(text: &str) -> Result<Self, ParseEtagError> {
+        if text.len() != 16 || !text.bytes().all(|b| b.is_ascii_hexdigit()) {
+            return Err(ParseEtagError);
+        }
+        u64::from_str_radix(text, 16).map(Self).map_err(|_| ParseEtagError)
+    }
+}
+
+fn write_dot(dot: &Dot, form: &mut Writer) {
+    form.u128(dot.actor.node.0);
+    form.varint(dot.actor.epoch);
+    form.varint(dot.counter);
+}
