@@ -3,7 +3,7 @@
 gitops:
   enabled: true
 # replicaCount: 3
-# clusterSecret: {existingSecret: atoll-cluster-secret}
-# auth: {existingSecret: atoll-auth}
-# peerAuth: {existingSecret: atoll-peer-auth}
-# tls: {enabled: true, existingSecret: atoll-tls}
+# clusterSecret: {existingSecret: atoll-secret}
+# auth: {existingSecret: atoll-api-keys}
+# peerAuth: {existingSecret: atoll-peer-keys}
+# tls: {enabled: true, existingSecret: atoll-certificate}

@@ -314,7 +314,7 @@ persistence:
   storageClass: ""
   ## @param persistence.accessModes Access modes
   accessModes: [ReadWriteOnce]
-  ## @param persistence.size Size of each host's volume
+  ## @param persistence.size Size of each host's volume, for data and tombstones (docs/sizing.md)
   size: 10Gi
   ## @param persistence.annotations Annotations of the claims
   annotations: {}

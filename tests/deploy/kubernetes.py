@@ -26,6 +26,7 @@ class Release:
 
     def __init__(self, root: pathlib.Path, options: argparse.Namespace, folder: pathlib.Path):
         self.chart, self.options, self.folder = root / "helm/atoll", options, folder
+        self.auth_secret = "atoll-auth"
         self.namespace = f"atoll-test-{os.getpid()}"
         nodes = json.loads(run("kubectl", "get", "nodes", "-o", "json"))["items"]
         self.nodes = {
@@ -52,7 +53,7 @@ class Release:
         command = ["kubectl", "-n", self.namespace, "exec", "-i", f"{RELEASE}-{pod}", "-c", "request-router", "--", "atoll", "--api-key-file", "-"]
         if self.encrypted():
             command += ["--ca", "/etc/atoll/tls/ca.crt", "--endpoint", f"https://{RELEASE}.{self.namespace}.svc.cluster.local:80"]
-        done = subprocess.run([*command, *words], input=self.secret("atoll-auth", "admin-key"), capture_output=True, text=True, timeout=900,
+        done = subprocess.run([*command, *words], input=self.secret(self.auth_secret, "admin-key"), capture_output=True, text=True, timeout=900,
                               check=False)
         if done.returncode:
             raise RuntimeError(f"atoll {' '.join(words)}: {done.stderr.strip()[-500:]}")
@@ -77,10 +78,10 @@ class Release:
         port = json.loads(self.kubectl("get", "service", RELEASE, "-o", "json"))["spec"]["ports"][0]["nodePort"]
         hosts = {name: (address, port) for name, address in self.nodes.items()}
         if not self.encrypted():
-            return Door(key=self.secret("atoll-auth", "admin-key").strip(), hosts=hosts)
+            return Door(key=self.secret(self.auth_secret, "admin-key").strip(), hosts=hosts)
         ca = self.folder / "ca.crt"
         ca.write_text(self.secret("atoll-tls", "ca.crt"))
-        door = Door(ca, self.secret("atoll-auth", "admin-key"), hosts)
+        door = Door(ca, self.secret(self.auth_secret, "admin-key"), hosts)
         # The certificate names the Service, not the addresses of nodes.
         door.tls.check_hostname = False
         return door

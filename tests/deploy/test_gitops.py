@@ -36,6 +36,7 @@ def sync(release: Release, *values: str) -> None:
 def test_gitops(binary, tmp_path):
     """The first sync, a canary, a scale-down, and the sync that repairs an outage."""
     release = Release(ROOT, argparse.Namespace(), tmp_path)
+    release.auth_secret = "atoll-api-keys"
     secrets, values = (block.text for block in blocks(ROOT, "helm/atoll/README.md") if block.section == "GitOps")
     (tmp_path / "values.yaml").write_text(values)
     (tmp_path / "atoll").symlink_to(binary)

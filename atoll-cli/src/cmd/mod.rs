@@ -100,9 +100,9 @@ async fn run_with_client(command: Command, global: &Global, output: Output) -> D
     let global = &with_endpoints(global);
     // Before the client is made: at a first installation, its CA may not exist yet.
     if let Command::Decommission(args) = &command
-        && let Some(reason) = args.is_needless(&global.endpoints).await
+        && args.has_no_cluster(&global.endpoints).await
     {
-        output.note(format!("nothing to do: {reason}"));
+        output.note("nothing to do: there is no cluster yet");
         return Ok(exit::OK);
     }
     let client: Client = client(global)?;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use atoll_client::{Client, Cluster, PlanDocument, Stage};
 use dynamo_core::id::{NodeId, PartitionId};
+use dynamo_core::membership::capacity::FORCE_HINT;
 use dynamo_core::membership::history::Change;
 use dynamo_core::ring::RingVersion;
 use service_kit::rng::{OsEntropy, jittered};
@@ -205,14 +206,18 @@ async fn attempt(
         cluster.unstage().await?;
         return Err(NotCommitted::Failed(failure));
     }
-    let committed = plan::commit(cluster, &plan.plan, apply.force).await.map_err(moved_on)?;
+    let committed = plan::commit(cluster, &plan.plan, apply.force).await.map_err(classify_error)?;
     output.note(format!("committed: ring {}", committed.version));
     Ok(Committed { version: committed.version, lost: plan.lost_partitions.into_iter().collect() })
 }
 
 /// A refusal because the membership has changed meanwhile is worth another attempt.
-fn moved_on(error: atoll_client::Error) -> NotCommitted {
+fn classify_error(error: atoll_client::Error) -> NotCommitted {
     match error.code() {
+        // A router before 0.5.0 does not pass `--force` on.
+        Some("conflict") if error.to_string().contains(FORCE_HINT) => {
+            NotCommitted::Failed(error.into())
+        }
         Some("stale_plan" | "conflict") => NotCommitted::Stale(error.into()),
         _ => NotCommitted::Failed(error.into()),
     }
@@ -221,7 +226,7 @@ fn moved_on(error: atoll_client::Error) -> NotCommitted {
 /// The steps before the commit may be repeated. They take time on a busy host, most of all the plan
 /// of a large ring.
 fn not_now(error: atoll_client::Error) -> NotCommitted {
-    if error.retryable() { NotCommitted::Stale(error.into()) } else { moved_on(error) }
+    if error.retryable() { NotCommitted::Stale(error.into()) } else { classify_error(error) }
 }
 
 /// Checks that the plan may be committed.

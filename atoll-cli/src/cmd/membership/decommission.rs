@@ -19,6 +19,9 @@ use crate::output::{Done, Output};
 /// Number of ordinals whose pods are looked for. A larger scale-down has one among these.
 const ORDINALS_MAX: u64 = 16;
 
+/// Time after which a cluster that has not reported its health counts as unavailable.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Number of lookups before hosts count as absent, and the pause between them. The names of pods that
 /// restart are gone for a moment.
 const ABSENT_TRIES: usize = 5;
@@ -40,8 +43,8 @@ pub struct Decommission {
     /// Succeed if no endpoint's hostname resolves, because there is no cluster yet.
     #[arg(long)]
     pub absent_ok: bool,
-    /// Succeed without contacting the cluster if no host to remove resolves as NAME.DOMAIN, so that
-    /// a hook does not block a change that deletes no pod.
+    /// Succeed if the cluster is unavailable and no host to remove resolves as NAME.DOMAIN, so that
+    /// a hook does not block a repair that deletes no pod.
     #[arg(long, value_name = "DOMAIN", env = "ATOLL_POD_DOMAIN", requires = "prefix")]
     pub pod_domain: Option<String>,
     #[command(flatten)]
@@ -49,23 +52,36 @@ pub struct Decommission {
 }
 
 impl Decommission {
-    /// The reason why the cluster need not be asked, if DNS shows one.
-    pub(crate) async fn is_needless(&self, endpoints: &[String]) -> Option<&'static str> {
-        if let (Some(prefix), Some(from), Some(domain)) =
-            (&self.prefix, self.ordinals_from, &self.pod_domain)
-        {
-            let ordinals = from..from.saturating_add(ORDINALS_MAX);
-            let pods: Vec<_> = ordinals.map(|n| format!("{prefix}{n}.{domain}")).collect();
-            if are_absent(&pods).await {
-                return Some("none of these pods is running");
-            }
-        }
+    /// True if --absent-ok applies.
+    pub(crate) async fn has_no_cluster(&self, endpoints: &[String]) -> bool {
         let host = |url: &String| Some(reqwest::Url::parse(url).ok()?.host_str()?.to_owned());
-        let hosts: Vec<_> = endpoints.iter().map(host).collect::<Option<_>>()?;
-        (self.absent_ok && are_absent(&hosts).await).then_some("there is no cluster yet")
+        let Some(hosts) = endpoints.iter().map(host).collect::<Option<Vec<_>>>() else {
+            return false;
+        };
+        self.absent_ok && are_absent(&hosts).await
+    }
+
+    /// True if --pod-domain applies.
+    async fn would_block_repair(&self, client: &Client) -> bool {
+        let (Some(prefix), Some(from), Some(domain)) =
+            (&self.prefix, self.ordinals_from, &self.pod_domain)
+        else {
+            return false;
+        };
+        let health = tokio::time::timeout(HEALTH_TIMEOUT, client.cluster().health()).await;
+        if matches!(health, Ok(Ok(health)) if health.status != "unavailable") {
+            return false;
+        }
+        let ordinals = from..from.saturating_add(ORDINALS_MAX);
+        let pods: Vec<_> = ordinals.map(|n| format!("{prefix}{n}.{domain}")).collect();
+        are_absent(&pods).await
     }
 
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
+        if self.would_block_repair(client).await {
+            output.note("nothing to do: the cluster is unavailable, and none of these pods runs");
+            return Ok(exit::OK);
+        }
         let cluster = client.cluster().status().await?;
         let named = self.named(&cluster);
         let in_state = |state| {

@@ -8,6 +8,7 @@ use clap::Args;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::member::MemberStatus;
 use dynamo_core::membership::stage::{StageError, meant};
+use dynamo_core::operators::hosts::Problem;
 use serde::Serialize;
 use serde_json::json;
 
@@ -61,6 +62,9 @@ impl Replace {
             return Err(Failure::new(exit::USAGE, "--with must name one node for each member"));
         }
         let pairs = self.find_pairs(client).await?;
+        if self.lost {
+            note_others(client, &pairs, output).await?;
+        }
         let mut wishes = BTreeSet::new();
         for &Pair { node, with } in &pairs {
             let removal = Wish::ForceRemove { node, accept_data_loss: self.accept_data_loss };
@@ -142,6 +146,19 @@ impl Replace {
         }
         Ok(pairs)
     }
+}
+
+/// Names the empty hosts that the command leaves out. Until they are replaced too, the rebuild may
+/// wait for their old volumes.
+async fn note_others(client: &Client, pairs: &[Pair], output: Output) -> Result<(), Failure> {
+    for other in client.cluster().hosts().await?.problems {
+        let is_named = pairs.iter().any(|pair| pair.with == other.node);
+        if other.problem == Problem::NotReplaced.as_str() && !is_named {
+            let name = other.name;
+            output.note(format!("{name} is empty too, and needs `atoll replace {name} --lost`"));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses a pair that no agent would stage. `new` is the name that was given for its replacement.
