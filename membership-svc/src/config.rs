@@ -87,7 +87,7 @@ pub struct JoinConfig {
     /// Empty: only join an existing cluster.
     pub founders: Vec<String>,
     /// If a member with this node's name and storage address no longer responds, take its place and
-    /// force-remove it, once the other replicas have confirmed their copies. Only with `join.auto`.
+    /// force-remove it, once all other hosts have confirmed their copies. Only with `join.auto`.
     pub replace: bool,
 }
 

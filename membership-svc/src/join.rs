@@ -1,6 +1,7 @@
 //! Joins the ring automatically, or replaces this host's former self, if configured. Gathers what
 //! the core needs to decide, and commits its event.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,16 +45,22 @@ pub(crate) struct Joiner {
 }
 
 impl Joiner {
-    /// Runs until the node is settled or may never join, or until the stop.
+    /// Runs until the node may never join, or until the stop. A member becomes a candidate again if
+    /// its event loses against a concurrent one.
     pub(crate) async fn run(self, stop: Shutdown) {
         stop.unless_requested(self.join()).await;
     }
 
     async fn join(&self) {
-        let mut interval = INTERVAL;
+        let (mut interval, mut handed_off) = (INTERVAL, BTreeSet::new());
         loop {
             tokio::time::sleep(jittered(interval, JITTER_PERCENT, &mut OsEntropy)).await;
-            match self.attempt().await {
+            let attempt = self.attempt(&mut handed_off).await;
+            // New hints keep coming, so each node need only be without them once in a row of attempts.
+            if !matches!(attempt, Err(ChangeError::Refused(Idle::Waiting(Waiting::Hints(_))))) {
+                handed_off.clear();
+            }
+            match attempt {
                 Ok(()) => {
                     let node = self.agent.node();
                     tracing::info!(
@@ -64,15 +71,21 @@ impl Joiner {
                         "joined the ring automatically"
                     );
                 }
-                Err(ChangeError::Refused(Idle::Settled) | ChangeError::Fenced) => return,
+                Err(ChangeError::Fenced) => return,
+                Err(ChangeError::Refused(Idle::Settled)) => {
+                    self.agent.set_join_obstacle(None);
+                    interval = BLOCKED_INTERVAL;
+                }
                 Err(ChangeError::Refused(Idle::Waiting(reason))) => {
                     // One line per reason, not one per attempt.
-                    if self.agent.set_join_obstacle(reason.to_string()) {
+                    if self.agent.set_join_obstacle(Some(reason.to_string())) {
                         tracing::info!(%reason, "not joining the ring yet");
                     }
                     interval = match reason {
                         Waiting::WasLeaving(_) => return,
-                        Waiting::OnlyCopy { .. } | Waiting::Refused(_) => BLOCKED_INTERVAL,
+                        Waiting::OnlyCopy { .. }
+                        | Waiting::OtherSilent(_)
+                        | Waiting::Refused(_) => BLOCKED_INTERVAL,
                         _ => INTERVAL,
                     };
                 }
@@ -83,7 +96,7 @@ impl Joiner {
         }
     }
 
-    async fn attempt(&self) -> Attempt {
+    async fn attempt(&self, handed_off: &mut BTreeSet<NodeId>) -> Attempt {
         let (me, cluster) = {
             let view = self.agent.view();
             if view.status(view.me()) != Some(MemberStatus::Candidate) {
@@ -95,7 +108,7 @@ impl Joiner {
         let disks = match cluster.namesake(me) {
             Some(old) if self.config.join.replace => {
                 return match old.status {
-                    MemberStatus::Member => self.replace(&cluster, old.id, me).await,
+                    MemberStatus::Member => self.replace(&cluster, old.id, me, handed_off).await,
                     _ => Err(waiting(Waiting::WasLeaving(old.id))),
                 };
             }
@@ -118,13 +131,22 @@ impl Joiner {
         commit(&self.agent, &self.client, decide).await
     }
 
-    async fn replace(&self, cluster: &ClusterView, old: NodeId, me: NodeId) -> Attempt {
+    async fn replace(
+        &self,
+        cluster: &ClusterView,
+        old: NodeId,
+        me: NodeId,
+        handed_off: &mut BTreeSet<NodeId>,
+    ) -> Attempt {
         let agent = &self.agent;
+        let keepers =
+            replacement::witnesses(cluster, old).filter(|node| !handed_off.contains(&node.id));
+        handed_off.extend(peers::handed_off(&self.client, keepers.collect(), old).await);
         let inventories = peers::inventories(cluster, &self.client, old, me).await;
         let (founding, wall, now) = (agent.founding(), agent.clock.wall(), agent.clock.mono());
         let replacing = agent.change(|view| {
             let current = view.cluster_view().ok_or(Waiting::History(me))?;
-            replacement::check(&current, old, me, &inventories)?;
+            replacement::check(&current, old, me, &inventories, handed_off)?;
             auto_join::replace(view, old, founding, wall, now).map(Some)
         });
         replacing.await.map_err(|error| error.map(Idle::Waiting))?;

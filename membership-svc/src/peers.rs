@@ -9,8 +9,8 @@ use dynamo_core::membership::auto_join::SeedResponse;
 use dynamo_core::membership::capacity::Disks;
 use dynamo_core::membership::cluster_view::{ClusterView, MemberStatus, NodeInfo};
 use dynamo_core::membership::messages::membership::{NODE_PATH, NodeView};
-use dynamo_core::operators::messages::hosts::{HOST_PATH, HostDocument};
-use dynamo_core::operators::replacement::{Inventories, witnesses};
+use dynamo_core::operators::messages::hosts::{HINTS_PATH, HOST_PATH, HintsDocument, HostDocument};
+use dynamo_core::operators::replacement::{Inventories, has_handed_off, witnesses};
 use dynamo_core::repair::messages::partition::PARTITIONS_PATH;
 use serde::de::DeserializeOwned;
 use service_kit::peer::{PeerClient, PeerRequest};
@@ -42,10 +42,22 @@ pub(crate) async fn inventories(
 ) -> Inventories {
     // The old node goes first: its address is the new one's, whose refusal closes the connection.
     let mut all = ask_stores(client, view.node(old), PARTITIONS_PATH, JOIN_TIMEOUT).await;
-    let others = witnesses(view, old, new).into_iter().filter(|node| *node != old);
-    let others = others.filter_map(|node| view.node(node));
+    let others = witnesses(view, old).chain(view.node(new));
     all.extend(ask_stores(client, others, PARTITIONS_PATH, JOIN_TIMEOUT).await);
     all
+}
+
+/// Those of `nodes` that keep no hints for others than `old`.
+pub(crate) async fn handed_off(
+    client: &PeerClient,
+    nodes: Vec<&NodeInfo>,
+    old: NodeId,
+) -> Vec<NodeId> {
+    let all = ask_stores::<HintsDocument>(client, nodes, HINTS_PATH, JOIN_TIMEOUT).await;
+    let is_done = |hints: &HintsDocument| {
+        has_handed_off(old, hints.targets.iter().filter(|it| it.hints > 0).map(|it| it.node))
+    };
+    all.into_iter().filter(|(_, hints)| is_done(hints)).map(|(node, _)| node).collect()
 }
 
 /// Asks the `listed` seeds, and the current addresses of `name` unless it is empty, for their cluster.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use dynamo_core::id::ClusterId;
 use dynamo_core::operators::survey::Survey;
 use dynamo_core::params::Regions;
-use dynamo_core::regions::messages::{REGIONS_PATH, RegionStatus};
+use dynamo_core::regions::messages::{REGIONS_PATH, RegionStatus, is_forgotten};
 use dynamo_core::regions::recovery::RecoveryUpdate;
 use dynamo_core::regions::sync::{
     CATCH_UP_PATH, COMPARE_PATH, RECOVERY_PATH, SyncRequest, SyncState,
@@ -88,12 +88,12 @@ impl App {
         self.ask_any_worker(ring, with_json(question, &request, CATCH_UP_TIMEOUT)).await
     }
 
-    /// Whether some region has forgotten this one; `None` if no worker responds.
+    /// Whether the other regions have forgotten this one; `None` if no worker responds.
     pub(crate) async fn is_forgotten(&self, ring: &RingView) -> Option<bool> {
         let question = Question::workers(Method::GET, REGIONS_PATH);
         let statuses: Vec<RegionStatus> =
             self.ask_any_worker(ring, Question { timeout: WORKER_TIMEOUT, ..question }).await?;
-        Some(statuses.iter().any(|status| status.forgotten_there))
+        Some(is_forgotten(&statuses))
     }
 
     async fn ask_any_worker<T: DeserializeOwned>(

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use dynamo_core::entropy::Entropy;
-use dynamo_core::membership::auto_join;
+use dynamo_core::membership::auto_join::{self, Waiting};
 use dynamo_core::membership::cluster_view::MemberStatus;
 use dynamo_core::operators::replacement::{self, Inventories, is_rebuilt, unready_reason};
 
@@ -76,19 +76,22 @@ impl World {
         let Some(old) = view.namesake(id_of(at)).filter(|_| is_successor).map(|old| old.id) else {
             return;
         };
-        let asked = replacement::witnesses(&view, old, id_of(at)).into_iter();
+        let asked = replacement::witnesses(&view, old).map(|node| node.id).chain([old, id_of(at)]);
         let inventories: Inventories = asked
             .filter(|node| self.responds(at, index_of(*node)))
             .filter_map(|node| Some((node, self.nodes[index_of(node)].document()?)))
             .collect();
-        match replacement::check(&view, old, id_of(at), &inventories) {
+        let targets = |node| self.nodes[index_of(node)].store.hints().map(|(target, _)| target);
+        let responded = inventories.keys().copied();
+        let handed_off = responded.filter(|node| replacement::has_handed_off(old, targets(*node)));
+        match replacement::check(&view, old, id_of(at), &inventories, &handed_off.collect()) {
             Ok(()) => {}
-            Err(auto_join::Waiting::OnlyCopy { .. })
+            Err(Waiting::OnlyCopy { .. } | Waiting::OtherSilent(_) | Waiting::Hints(_))
                 if self.config.is(Mutant::ReplacesUnconfirmed) => {}
-            Err(auto_join::Waiting::OnlyCopy { .. }) => {
+            Err(Waiting::OnlyCopy { .. } | Waiting::OtherSilent(_) | Waiting::Hints(_)) => {
                 return self.covered("replacement waits for the only copy");
             }
-            Err(auto_join::Waiting::StillRunning(_)) => {
+            Err(Waiting::StillRunning(_)) => {
                 return self.covered("replacement waits for a running node");
             }
             Err(other) => return self.violate(format!("node {at} cannot replace itself: {other}")),

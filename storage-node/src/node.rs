@@ -9,6 +9,7 @@ use arc_swap::ArcSwapOption;
 use dynamo_core::id::NodeId;
 use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::operators::replacement::has_wrong_identity;
 use dynamo_core::params::Reconciliation;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::merge::{joined, reconciled};
@@ -109,11 +110,12 @@ impl Node {
             .ok_or_else(|| Problem::new(ErrorCode::NotReady, "the ring is not known yet"))
     }
 
-    /// Refuses to act for the ring after a forced removal. Routers send requests to an address, and
-    /// this one may belong to the node that replaced this one.
-    pub fn check_not_replaced(&self) -> Result<(), Problem> {
-        if self.view.load().as_ref().is_some_and(|view| view.is_force_removed(self.me)) {
-            return Err(Problem::new(ErrorCode::WrongNode, "this node was force-removed"));
+    /// Refuses to coordinate in the place of another node. Direct clients and routers before 0.5.0
+    /// send requests to an address, without a node ID.
+    pub fn check_identity(&self) -> Result<(), Problem> {
+        if self.view.load().as_ref().is_some_and(|view| has_wrong_identity(view, self.me)) {
+            let detail = "this node was replaced, or has not replaced the member with its name";
+            return Err(Problem::new(ErrorCode::WrongNode, detail));
         }
         Ok(())
     }

@@ -65,6 +65,7 @@ def test_waits_for_the_other_replicas(binary):
         hosts.start(3)
         detail = eventually("the reason is known", lambda: "only copy" in (text := problems(hosts, 1).get(("host-3", "not_replaced"), "")) and text)
         assert "atoll replace host-3 --lost" in detail and not is_ready(hosts, 3)
+        assert {request("PUT", f"{hosts.url(at)}/v1/kv/new/{key}", b"v").status for at in (1, 3) for key in KEYS[:20]} == {503}, "it counts as a copy"
         hosts.start(2)
         hosts.ready(3)
         hosts.atoll("delete", "kept", KEYS[0])

@@ -69,6 +69,14 @@ pub enum Waiting {
     /// The address of that member does not lead to this node yet.
     #[error("this host does not respond at its advertised storage address yet")]
     OwnAddress,
+    /// Another node that may have data does not respond.
+    #[error("{0} does not respond either, and the two may have the only copy of some writes")]
+    OtherSilent(String),
+    /// A node has writes that have not reached their replicas.
+    #[error(
+        "{0} has undelivered hints, so the old volume may have the only other copy of some writes"
+    )]
+    Hints(String),
     /// Too few other replicas of that member's partitions have confirmed their copies.
     #[error(
         "the old volume may have the only copy of writes in {partitions} partitions{}",

@@ -104,7 +104,9 @@ pub fn diagnose(
         _ => Some(Problem::StoreFailed),
     });
     let is_silent = report.is_some_and(|report| report.agent_silent_ms >= AGENT_SILENCE_MS);
-    let agent = is_silent.then_some(Problem::AgentUnresponsive);
+    // The agent shares the disk, and waits for it.
+    let agent =
+        (is_silent && store != Some(Problem::DiskStalled)).then_some(Problem::AgentUnresponsive);
     [store, agent, membership].into_iter().flatten().collect()
 }
 
@@ -146,12 +148,12 @@ impl<'a> Diagnosis<'a> {
         own.map(|finding| finding.problem.availability()).min().unwrap_or(Availability::Up)
     }
 
-    /// True if a member has a problem, or a host fails to join. A spare host, and one that has left,
+    /// True if a host with data has a problem, or one fails to join. A spare host, and one that has left,
     /// have no job to do.
     pub fn is_degraded(&self) -> bool {
-        self.found.iter().any(|finding| {
-            finding.node.status == MemberStatus::Member || finding.join_obstacle().is_some()
-        })
+        self.found
+            .iter()
+            .any(|finding| finding.node.status.may_hold() || finding.join_obstacle().is_some())
     }
 
     /// The removed nodes that may still run: those that were heard of recently, and those at the
@@ -187,9 +189,13 @@ impl<'a> Diagnosis<'a> {
                  tombstone is removed: start it, or if it is lost, run `{}`",
                 force_remove(*id)
             ),
+            Problem::Down if self.has_successor(*id) => {
+                format!("the former node of {name} does not respond")
+            }
             Problem::Down => format!(
-                "{name} does not respond: start it; if its volume is lost, start it with an empty \
-                 one and run `atoll replace {name} --lost`, or remove it with `{}`",
+                "{name} does not respond: start it; if its volume is lost, delete its claim and \
+                 pod, or start it empty and run `atoll replace {name} --lost`; or remove it with \
+                 `{}`",
                 force_remove(*id)
             ),
             Problem::DiskStalled => {
@@ -205,7 +211,7 @@ impl<'a> Diagnosis<'a> {
             ),
             Problem::AgentUnresponsive => format!(
                 "the membership agent of {name} does not respond, so the host misses changes of \
-                 the ring and of buckets: restart the agent"
+                 the ring and of buckets: see its log, and restart it"
             ),
             Problem::NotMember => {
                 format!("{name} is not a member{obstacle}: add it with `atoll join {name}`")
@@ -238,14 +244,22 @@ impl<'a> Diagnosis<'a> {
         )
     }
 
+    /// The nodes whose name a new host has started with.
+    fn former_nodes(&self) -> impl Iterator<Item = &NodeInfo> {
+        let waiting = self.found.iter().filter(|finding| finding.problem == Problem::NotReplaced);
+        waiting.filter_map(|finding| self.view.namesake(finding.node.id))
+    }
+
+    fn has_successor(&self, node: NodeId) -> bool {
+        self.former_nodes().any(|old| old.id == node)
+    }
+
     /// The names of the members that are down, and for which a new host is waiting.
     fn lost_members(&self) -> Vec<&str> {
-        let waiting = self.found.iter().filter(|finding| finding.problem == Problem::NotReplaced);
-        let old = waiting.filter_map(|finding| self.view.namesake(finding.node.id));
         let is_lost = |old: &&NodeInfo| {
             old.status == MemberStatus::Member && self.availability(old.id) == Availability::Down
         };
-        old.filter(is_lost).map(|old| old.name.as_str()).collect()
+        self.former_nodes().filter(is_lost).map(|old| old.name.as_str()).collect()
     }
 }
 

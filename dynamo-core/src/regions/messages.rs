@@ -275,6 +275,12 @@ pub struct RegionStatus {
     pub silent: Vec<String>,
 }
 
+/// True if a region with these links has been forgotten, and replicates to no other. One that still
+/// has a live link may be the survivor, which a lost site has forgotten in turn.
+pub fn is_forgotten(links: &[RegionStatus]) -> bool {
+    links.iter().any(|link| link.forgotten_there) && !links.iter().any(|link| link.reachable)
+}
+
 impl RegionStatus {
     /// What needs the attention of an operator, in sentences.
     pub fn warnings(&self) -> Vec<String> {

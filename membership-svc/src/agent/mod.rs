@@ -178,8 +178,8 @@ impl Agent {
     }
 
     /// Notes why this node has not joined. Returns true if the reason is new.
-    pub fn set_join_obstacle(&self, reason: String) -> bool {
-        self.join_obstacle.lock().replace(reason.clone()) != Some(reason)
+    pub fn set_join_obstacle(&self, reason: Option<String>) -> bool {
+        std::mem::replace(&mut *self.join_obstacle.lock(), reason.clone()) != reason
     }
 
     /// Notes that the storage node of this host has reported.

@@ -160,7 +160,8 @@ impl Messages {
         let address = ring.view.node(node).and_then(|info| info.addresses.storage.as_deref());
         let (address, timeout) = (address.unwrap_or_default(), self.clock.remaining(deadline));
         let body = (const { HeaderValue::from_static(OPERATIONS_CONTENT_TYPE) }, body.into());
-        let mut request = request(address, COORDINATE_OPERATIONS_PATH, &ring, body, timeout);
+        let mut request =
+            request((node, address), COORDINATE_OPERATIONS_PATH, &ring, body, timeout);
         // Each operation has its own place in a trace.
         request.headers.insert(TRACEPARENT, NOT_RECORDED);
         let replies = replies.into_iter().map(Some).collect();

@@ -128,7 +128,7 @@ impl Reply {
 
 /// A request to a coordinator.
 fn request<'a>(
-    address: &'a str,
+    (node, address): (NodeId, &'a str),
     path: &'a str,
     ring: &RingView,
     (content_type, body): (HeaderValue, Bytes),
@@ -138,8 +138,8 @@ fn request<'a>(
     let mut headers = HeaderMap::with_capacity(12);
     headers.insert(CONTENT_TYPE, content_type);
     headers.insert(const { http::HeaderName::from_static(RING_VERSION) }, ring.version.clone());
-    // Any node with a replica may coordinate. Reads have no effect, and writes carry a put id.
-    PeerRequest::idempotent(Method::POST, address, path, timeout).with(headers, body)
+    // Reads have no effect, and writes carry a put id.
+    PeerRequest::idempotent(Method::POST, address, path, timeout).with(headers, body).to(node)
 }
 
 /// Reports to the balance that `node` has not responded after `waited`, as far as `error` is evidence

@@ -95,8 +95,7 @@ async fn ping(app: &App, node: NodeId) -> Result<bool, FailureKind> {
         return Err(FailureKind::Refused);
     };
     let started = app.clock.mono();
-    // Any node at this address may respond, as for client requests.
-    let request = PeerRequest::get(address, PING, PROBE_TIMEOUT);
+    let request = PeerRequest::get(address, PING, PROBE_TIMEOUT).to(node);
     let error = match app.peers.call(request).await {
         Ok(response) if response.status.is_success() => {
             let document: Value = serde_json::from_slice(&response.body).unwrap_or_default();

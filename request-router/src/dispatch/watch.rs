@@ -117,7 +117,8 @@ impl Router {
         let Forward { ring, origin, deadline, .. } = forward;
         let timeout = self.clock.remaining(*deadline) + Duration::from_millis(WATCH_ANSWER_MS);
         let body = (HeaderValue::from_static(FRAME_CONTENT_TYPE), message.clone());
-        let mut request = request(&choice.address, COORDINATE_WATCH_PATH, ring, body, timeout);
+        let mut request =
+            request((choice.node, &choice.address), COORDINATE_WATCH_PATH, ring, body, timeout);
         request.headers.extend(origin.id.map(|id| (X_REQUEST_ID, id.to_header())));
         request.headers.extend(origin.trace.map(|trace| (TRACEPARENT, trace.clone())));
         let mut call = self.watches.peers().call(request);

@@ -37,7 +37,7 @@ pub async fn get(
     let (message, parts) = decode_frame::<GetMessage>(held.bytes().clone()).map_err(bad_frame)?;
     parts.finish().map_err(bad_frame)?;
     may_get(&caller, &message)?;
-    api.node.check_not_replaced()?;
+    api.node.check_identity()?;
     let attempt = attempt(&caller, &headers);
     let mut runner = api.node.runner(Arc::clone(&attempt.group));
     answer(&caller, runner.run(operation::get(&api.node, attempt, &message)).await)
@@ -54,7 +54,7 @@ pub async fn put(
     let (message, parts) = decode_frame::<PutMessage>(held.bytes().clone()).map_err(bad_frame)?;
     let value = value(&message, parts).map_err(bad_frame)?;
     may_put(&caller, &message)?;
-    api.node.check_not_replaced()?;
+    api.node.check_identity()?;
     let attempt = attempt(&caller, &headers);
     let mut runner = api.node.runner(Arc::clone(&attempt.group));
     answer(&caller, runner.run(operation::put(&api.node, attempt, message, value)).await)

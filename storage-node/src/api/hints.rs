@@ -6,7 +6,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use dynamo_core::entropy::Entropy;
-use dynamo_core::id::NodeId;
+use dynamo_core::operators::messages::hosts::{HintsDocument, TargetHints};
 use http::HeaderMap;
 use serde::{Deserialize, Serialize};
 use service_kit::http::error::{ErrorCode, Problem};
@@ -16,29 +16,6 @@ use uuid::Uuid;
 
 use super::Api;
 use crate::node::{Node, store_problem};
-
-#[derive(Debug, Serialize, Deserialize)]
-pub struct TargetHints {
-    /// The node that the hints are for.
-    pub node: NodeId,
-    /// Number of hints.
-    pub hints: u64,
-    pub bytes: u64,
-}
-
-/// All hints of this node.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct HintsDocument {
-    /// Number of hints.
-    pub hints: u64,
-    pub bytes: u64,
-    /// Per target.
-    pub targets: Vec<TargetHints>,
-    /// This host's clock, in milliseconds. An operator who asks all nodes sees the differences
-    /// between clocks.
-    #[serde(default)]
-    pub clock_ms: u64,
-}
 
 /// A sync point to set.
 #[derive(Debug, Default, Serialize, Deserialize)]

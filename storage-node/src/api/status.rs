@@ -84,7 +84,7 @@ pub async fn ping(
     Extension(peer): Extension<PeerContext>,
 ) -> Result<Json<PingDocument>, Problem> {
     let node = &api.node;
-    node.check_not_replaced()?;
+    node.check_identity()?;
     if let Some(peer) = peer.sender.filter(|peer| peer.role == ProcessRole::Storage) {
         node.health.on_heard(peer.node, node.clock.mono());
     }

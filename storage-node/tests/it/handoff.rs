@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynamo_core::operators::messages::hosts::HintsDocument;
 use http::{HeaderMap, Method};
 use service_kit::http::error::ErrorCode;
-use storage_node::api::hints::{HintsDocument, SyncPointDocument};
+use storage_node::api::hints::SyncPointDocument;
 
 use crate::client::{Client, w};
 use crate::cluster::{Cluster, PATIENCE, node, number};

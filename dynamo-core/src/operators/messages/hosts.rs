@@ -84,3 +84,30 @@ pub struct ClusterHosts {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<HostProblem>,
 }
+
+/// `GET` at a storage node; returns a [`HintsDocument`].
+pub const HINTS_PATH: &str = "/v1/hints";
+
+/// The hints that a node keeps for one other node.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct TargetHints {
+    /// The node that the hints are for.
+    pub node: NodeId,
+    /// Number of hints.
+    pub hints: u64,
+    pub bytes: u64,
+}
+
+/// All hints of a node.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct HintsDocument {
+    /// Number of hints.
+    pub hints: u64,
+    pub bytes: u64,
+    /// Per target.
+    pub targets: Vec<TargetHints>,
+    /// This host's clock, in milliseconds. An operator who asks all nodes sees the differences
+    /// between clocks.
+    #[serde(default)]
+    pub clock_ms: u64,
+}

@@ -88,9 +88,11 @@ pub struct Holders {
 
 impl Holders {
     /// True if the nodes that have agreed are enough. They must include all holders that can be
-    /// asked, and these must be the majority of all.
-    pub fn suffice(&self, has_agreed: impl Fn(NodeId) -> bool) -> bool {
-        let is_majority = self.known.len() > self.silent.len();
+    /// asked, and these must be the majority of all. Holders that are lost for good may have been in a
+    /// write's quorum, so the rest must also overlap every majority of the `n` replicas.
+    pub fn suffice(&self, n: u8, has_agreed: impl Fn(NodeId) -> bool) -> bool {
+        let (known, silent) = (self.known.len(), self.silent.len());
+        let is_majority = known > silent && (silent == 0 || known >= usize::from(n.div_ceil(2)));
         is_majority && self.unasked.is_empty() && self.known.iter().copied().all(has_agreed)
     }
 

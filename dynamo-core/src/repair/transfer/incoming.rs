@@ -148,7 +148,8 @@ impl IncomingTransfer {
             let parts = parts(missing, |_, holders| holders.known.contains(&peer));
             return Some(Next::Compare { peer, parts });
         }
-        let complete = parts(missing, |part, holders| holders.suffice(|n| has_agreed(n, part)));
+        let complete =
+            parts(missing, |part, holders| holders.suffice(part.n, |n| has_agreed(n, part)));
         (!complete.is_empty()).then_some(Next::Hold(complete))
     }
 

@@ -85,6 +85,7 @@ fn a_dead_host_that_is_leaving_names_its_forced_removal() {
     let (view, hosts) = (view.cluster_view().unwrap(), healthy(&[0, 1, 2]));
     let problems = Diagnosis::new(&view, &hosts).problems();
     assert!(problems[0].detail.contains(&format!("force-remove {}", node(3))), "{problems:?}");
+    assert!(Diagnosis::new(&view, &hosts).is_degraded(), "it stops tombstone removal");
 }
 
 #[test]

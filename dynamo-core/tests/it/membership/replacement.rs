@@ -5,7 +5,7 @@ use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::registers::StagedChange;
 use dynamo_core::membership::view::Membership;
 use dynamo_core::operators::replacement::{
-    Inventories, check, is_rebuilt, unready_reason, witnesses,
+    Inventories, check, has_wrong_identity, is_rebuilt, unready_reason,
 };
 use dynamo_core::params::{BucketProps, Quorum, WriteQuorum};
 use dynamo_core::repair::transfer::Inventory;
@@ -26,7 +26,7 @@ fn responses(view: &ClusterView, nodes: impl IntoIterator<Item = usize>) -> Inve
 }
 
 fn judge(view: &ClusterView, inventories: &Inventories) -> Result<(), Waiting> {
-    check(view, node(0), node(NEW), inventories)
+    check(view, node(0), node(NEW), inventories, &inventories.keys().copied().collect())
 }
 
 #[test]
@@ -41,13 +41,12 @@ fn every_quorum_write_must_be_on_a_store_that_confirms_it() {
         (3, with_n(1), &[1, 2], false),
         (5, with_n(5), &[1, 2, 3, 4], true),
         (5, w(5, 2), &[1, 2, 3, 4], true),
-        (5, with_n(5), &[1, 2], false),
+        (5, with_n(5), &[1, 2, 3], false),
     ];
     for (members, props, confirming, is_safe) in rows {
         let view = emptied(members, &[("b", props)]).cluster_view().unwrap();
         let verdict = judge(&view, &responses(&view, confirming.iter().copied()));
         assert_eq!(verdict.is_ok(), is_safe, "{props:?} {confirming:?}: {verdict:?}");
-        assert!(is_safe || matches!(verdict, Err(Waiting::OnlyCopy { .. })), "{verdict:?}");
     }
 }
 
@@ -72,13 +71,32 @@ fn a_bucket_counts_before_its_properties_arrive() {
 }
 
 #[test]
-fn only_the_replicas_of_its_partitions_matter() {
-    let view = at_rest(on_host(99, 0), 40, &[]).cluster_view().unwrap();
-    let asked = witnesses(&view, node(0), node(99));
-    assert!(asked.len() < 20, "{}", asked.len());
-    let responding = (1..100).filter(|index| asked.contains(&node(*index)));
-    let inventories = responding.map(|index| (node(index), inventory(&view, index))).collect();
-    assert_eq!(check(&view, node(0), node(99), &inventories), Ok(()));
+fn a_node_that_shares_no_partition_may_have_been_a_fallback() {
+    // Nodes 0 and 3 are in one zone.
+    let view = emptied(6, &[]).cluster_view().unwrap();
+    assert_eq!(judge(&view, &responses(&view, 1..6)), Ok(()));
+    let verdict = judge(&view, &responses(&view, [1, 2, 4, 5]));
+    assert_eq!(verdict, Err(Waiting::OtherSilent("n3".into())));
+}
+
+#[test]
+fn hints_are_delivered_first_if_the_cluster_has_fallbacks() {
+    for (members, expected) in [(3, Ok(())), (4, Err(Waiting::Hints("n1".into())))] {
+        let view = emptied(members, &[]).cluster_view().unwrap();
+        let (all, handed_off) = (responses(&view, 1..members), (2..members).map(node).collect());
+        assert_eq!(check(&view, node(0), node(NEW), &all, &handed_off), expected);
+    }
+}
+
+#[test]
+fn partitions_that_it_was_handing_over_reach_their_owners_first() {
+    let mut view = emptied(4, &[]);
+    commit(&mut view, &[StagedChange::SetWeight { node: node(0), weight: 0 }]);
+    let (before, view) = (emptied(4, &[]).cluster_view().unwrap(), view.cluster_view().unwrap());
+    let mut moving = responses(&before, 1..4);
+    moving.values_mut().for_each(|document| document.ring = view.version());
+    assert!(matches!(judge(&view, &moving), Err(Waiting::OnlyCopy { .. })));
+    assert_eq!(judge(&view, &responses(&view, 1..4)), Ok(()));
 }
 
 #[test]
@@ -101,11 +119,13 @@ fn one_event_replaces_and_removes_and_the_host_is_ready_only_when_rebuilt() {
     let (before, mut store) = (view.cluster_view().unwrap(), Inventory::empty(partitions()));
     assert!(unready_reason(&before, node(NEW), true).is_some());
     assert!(!is_rebuilt(&before, node(NEW), &store), "a candidate needs nothing yet");
+    assert!(has_wrong_identity(&before, node(NEW)) && !has_wrong_identity(&before, node(0)));
     let delta = auto_join::replace(&view, node(0), founding(), WALL, NOW).unwrap();
     assert_eq!(delta.events.len(), 1);
     view.apply(delta, NOW).unwrap();
     let after = view.cluster_view().unwrap();
     assert!(after.is_force_removed(node(0)) && unready_reason(&after, node(0), false).is_some());
+    assert!(has_wrong_identity(&after, node(0)) && !has_wrong_identity(&after, node(NEW)));
     assert_eq!(after.node(node(NEW)).unwrap().weight, 70);
     assert!(store.adopt(&after, node(NEW)).gained && !is_rebuilt(&after, node(NEW), &store));
     assert!(unready_reason(&after, node(NEW), true).is_some());

@@ -299,7 +299,7 @@ fn sample() -> Record {
         last: 6,
         at: WallMs(1_700_000_000_001),
     });
-    let value = put(5, None).action.content().unwrap();
+    let value = put(5, None).action.content().expect("a put has content");
     let sibling = |counter, content| Sibling {
         dot: dynamo_core::versions::clock::dot::Dot {
             actor: ActorId { node: node(1), epoch: 3 },

@@ -17,6 +17,7 @@ use axum::routing::{get, post};
 use axum::serve::ListenerExt;
 use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
+use dynamo_core::limits::PROBE_TIMEOUT_MS;
 use dynamo_core::limits::{LOAD_WINDOWS_S, PEER_SIGHT_WINDOW_S};
 use dynamo_core::operators::messages::load::{LOAD_PATH, LoadDocument, LoadWindow};
 use dynamo_core::operators::messages::peers::{PEERS_PATH, PeerSight, PeersDocument};
@@ -229,9 +230,9 @@ fn answer(frame: Bytes) -> Response {
 }
 
 async fn ping(State(node): State<Arc<Node>>, headers: HeaderMap) -> Response {
-    // Heartbeats name their receiver. The probes of the failure detector do not.
-    let count =
-        if headers.contains_key("x-atoll-receiver") { &node.heartbeats } else { &node.pings };
+    // Heartbeats have a longer timeout than the probes of the failure detector.
+    let timeout_ms: u64 = headers["x-atoll-deadline-ms"].to_str().unwrap().parse().unwrap();
+    let count = if timeout_ms > PROBE_TIMEOUT_MS { &node.heartbeats } else { &node.pings };
     count.fetch_add(1, Ordering::Relaxed);
     if matches!(*node.mode.lock().unwrap(), Mode::Frozen) {
         std::future::pending::<()>().await;
