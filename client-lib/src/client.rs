@@ -150,7 +150,7 @@ impl ClientBuilder {
         let http = Http::new(self.api_key.as_deref(), self.ca.as_deref(), secured)?;
         let mut tasks = Vec::new();
         let mut routers = |bases, role| {
-            let endpoints = Endpoints::new(bases).with_role(role);
+            let endpoints = Endpoints::new(bases).of_routers(role);
             let caller = Arc::new(Caller::new(http.clone(), Arc::new(endpoints)));
             tasks.push(runtime.spawn(probe_suspects(Arc::clone(&caller))).abort_handle());
             caller

@@ -79,7 +79,9 @@ impl Round<'_> {
         }
         let (routers, began) = (self.regions.routers(self.role), Instant::now());
         let may_fail_over = self.target != Target::All;
-        let route = Route { may_hedge_alone: true, may_fail_over, ..routers.any() };
+        let prefers_serving = self.regions.fallback.is_none() && routers.endpoints.checks_serving;
+        let route =
+            Route { may_hedge_alone: true, may_fail_over, prefers_serving, ..routers.any() };
         let result = routers.call_until(&request, route, self.timeout, self.abandoned()).await;
         if self.role == Role::Fallback
             && (result.is_ok() || routers.endpoints.have_served_within(began.elapsed()))

@@ -31,6 +31,8 @@ pub(crate) struct Route<'a> {
     pub(crate) may_hedge_alone: bool,
     /// True if the endpoints are one of two regions. Silence or a refusal then has them all pinged.
     pub(crate) may_fail_over: bool,
+    /// True if attempts require serving, until no endpoint meets that.
+    pub(crate) prefers_serving: bool,
     /// Notified at each retry, which is a sign that the caller's ring is stale.
     pub(crate) on_retry: Option<&'a Notify>,
 }
@@ -90,6 +92,7 @@ impl Caller {
             timeout,
             deadline: Instant::now() + timeout,
             attempts: 0,
+            refusals: 0,
             flights: Flights(Vec::new()),
             hedge_at: None,
             retry_at: None,
@@ -144,6 +147,8 @@ struct Call<'a> {
     timeout: Duration,
     deadline: Instant,
     attempts: usize,
+    /// The attempts that only showed that their router does not serve. They do not count.
+    refusals: usize,
     flights: Flights<'a>,
     /// The end of the hedge delay of the latest attempt.
     hedge_at: Option<Instant>,
@@ -199,13 +204,17 @@ impl Call<'_> {
     }
 
     fn has_attempts(&self) -> bool {
-        self.attempts < ATTEMPTS_MAX.max(self.route.order.len())
+        self.attempts - self.refusals < ATTEMPTS_MAX.max(self.route.order.len())
     }
 
     /// Chooses the endpoint of the next attempt, if there may be one.
     fn queue(&mut self) {
         if !self.may_attempt() || self.queued.is_some() {
             return;
+        }
+        if self.route.prefers_serving && self.caller.endpoints.is_last_resort() {
+            self.route.prefers_serving = false;
+            self.route.order = self.caller.endpoints.next_order().into();
         }
         let order = &mut self.route.order;
         let open_max = if self.route.may_hedge_alone && order.len() == 1 { 2 } else { 1 };
@@ -238,7 +247,13 @@ impl Call<'_> {
         self.launched_at = Some(now);
         self.hedge_at = policy::hedge_delay(request, self.timeout).map(|delay| now + delay);
         let (to, remaining) = (Arc::clone(&base), self.deadline - now);
+        let required = self.route.prefers_serving.then(|| {
+            let mut required = request.clone();
+            required.require_serving("region");
+            required
+        });
         let exchange = async move {
+            let request = required.as_ref().unwrap_or(request);
             let (_slot, in_flight) = (slot, caller.endpoints.send(&to));
             let repeated = is_retry && request.kind == Kind::NamedWrite;
             let result = caller.http.exchange(Arc::clone(&to), request, repeated, remaining).await;
@@ -300,11 +315,16 @@ impl Call<'_> {
             if self.request.requires_serving() && (error.may_be_outage() || may_hide_outage) {
                 self.noticed_by.get_or_insert(now + OUTAGE_NOTICE_TIME);
             }
-            let has_tried_all = self.attempts >= self.route.order.len();
             let is_refusal = answer.as_ref().is_some_and(Answer::is_not_serving);
+            if is_refusal && self.route.prefers_serving && self.refusals < self.route.order.len() {
+                self.refusals += 1;
+            }
+            let has_tried_all = self.attempts - self.refusals >= self.route.order.len();
             let asked = policy::asked_pause(&error, has_tried_all && !is_refusal);
             let pause = if self.has_attempts() {
-                asked.saturating_add(self.caller.dice.pause(self.attempts - 1))
+                asked.saturating_add(
+                    self.caller.dice.pause((self.attempts - self.refusals).max(1) - 1),
+                )
             } else {
                 asked.max(OUTAGE_PAUSE).saturating_add(self.caller.dice.pause(0))
             };

@@ -82,6 +82,9 @@ pub(crate) struct Endpoints {
     turn: AtomicUsize,
     /// Set for the routers of a client with a fallback.
     pub(crate) role: Option<Role>,
+    /// True for routers of which some may serve while others cannot. A single endpoint without a
+    /// fallback may be a proxy, which chooses for the client.
+    pub(crate) checks_serving: bool,
     /// A refusal to serve counts as a failure here, and as a success for `not_responding`.
     not_serving: Mutex<Outage>,
     not_responding: Mutex<Outage>,
@@ -105,8 +108,10 @@ impl Endpoints {
         endpoints
     }
 
-    pub(crate) fn with_role(self, role: Option<Role>) -> Self {
-        Self { role, ..self }
+    /// The same as the routers of a region. Only a client with a fallback has a `role` for them.
+    pub(crate) fn of_routers(self, role: Option<Role>) -> Self {
+        let checks_serving = role.is_some() || self.list.lock().len() > 1;
+        Self { role, checks_serving, ..self }
     }
 
     /// The base URLs of all endpoints.
@@ -168,12 +173,12 @@ impl Endpoints {
         InFlight { endpoints: Arc::clone(self), base: Arc::clone(base), sent_at: Instant::now() }
     }
 
-    /// Notes a response. With a fallback, only a request that required serving restores trust.
+    /// Notes a response. Where serving is checked, only a request that required it restores trust.
     pub(crate) fn answered(&self, base: &str, sent_at: Instant, required_serving: bool) {
         // A router still finishes the requests that it accepted before it noticed an outage.
         let is_recent = self.not_serving.lock().first_refusal_at.is_none_or(|at| sent_at >= at);
         let mut has_changed = self.not_responding.lock().end();
-        if self.role.is_none() || (required_serving && is_recent) {
+        if !self.checks_serving || (required_serving && is_recent) {
             self.with(base, Endpoint::trust);
             has_changed |= self.not_serving.lock().end();
         } else {
@@ -217,6 +222,13 @@ impl Endpoints {
     /// True if each has last failed or refused to serve.
     pub(crate) fn are_failing(&self) -> bool {
         self.list.lock().iter().all(|endpoint| endpoint.health >= Health::NotServing)
+    }
+
+    /// True if no router is trusted, and some respond without being known to serve.
+    pub(crate) fn is_last_resort(&self) -> bool {
+        let list = self.list.lock();
+        let any = |health| list.iter().any(|endpoint| endpoint.health == health);
+        !any(Health::Trusted) && any(Health::NotServing)
     }
 
     fn notify_if(&self, has_changed: bool) {

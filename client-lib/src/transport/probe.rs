@@ -36,8 +36,8 @@ pub(crate) async fn probe_suspects(caller: Arc<Caller>) {
 /// Pings `base`, and records the result.
 pub(crate) async fn probe(caller: Arc<Caller>, base: Arc<str>) {
     let (mut request, sent) = (Request::new(Method::GET, PROBE_PATH, Kind::Read), Instant::now());
-    let role = caller.endpoints.role;
-    if role.is_some() {
+    let (role, checks_serving) = (caller.endpoints.role, caller.endpoints.checks_serving);
+    if checks_serving {
         request.require_serving("region");
     }
     // The fallback may be far away.
@@ -57,7 +57,7 @@ pub(crate) async fn probe(caller: Arc<Caller>, base: Arc<str>) {
             caller.endpoints.refused(&base, Instant::now())
         }
         Ok(Ok(answer)) if !answer.is_from_proxy() => {
-            caller.endpoints.answered(&base, sent, role.is_some())
+            caller.endpoints.answered(&base, sent, checks_serving)
         }
         _ => caller.endpoints.failed(&base, Instant::now()),
     }

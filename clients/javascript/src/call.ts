@@ -64,6 +64,9 @@ export class Call {
   #order: string[] = [];
   /** Attempts at `#target`. */
   #attempts = 0;
+  /** Without a fallback: whether attempts require serving, and how many refusals have not counted as attempts. */
+  #prefersServing = false;
+  #refusals = 0;
   #failures = 0;
   #isRepeated = false;
   /** True while the target can be left, and fails this call. */
@@ -135,6 +138,10 @@ export class Call {
       this.#noticedBy = 0;
       this.#attempts = 0;
     }
+    if (this.#prefersServing !== this.#regions.prefersServing) {
+      this.#prefersServing = !this.#prefersServing;
+      if (this.#isRepeated) this.#order = this.#regions.nextOrder();
+    }
     const [endpoint] = this.#candidates();
     if (endpoint === undefined) this.#nextAttemptAt = performance.now() + this.#plan.hedgeMs;
     else this.#waitAt(hasFreeSlot(endpoint, this.#kind) ? endpoint : (this.#otherEndpoint(endpoint) ?? endpoint));
@@ -188,7 +195,7 @@ export class Call {
   #send({ endpoint, ticket }: Place): void {
     const sentAt = performance.now();
     const silentAt = sentAt + this.#plan.hedgeMs;
-    const requiresServing = this.#target?.requiresServing === true;
+    const requiresServing = this.#prefersServing || this.#target?.requiresServing === true;
     const flight: Flight = { endpoint, ticket, requiresServing, sentAt, silentAt, controller: new AbortController() };
     const remainingMs = Math.max(1, Math.floor(Math.min(this.#deadline - sentAt, ticket.turnMs)));
     const options = { remainingMs, isRepeated: this.#isRepeated, requiresServing };
@@ -228,7 +235,7 @@ export class Call {
         this.#nextAttemptAt = 0;
       } else if (performance.now() >= flight.silentAt) {
         // A router may notice an outage only after the first pings.
-        flight.silentAt = performance.now() + (flight.requiresServing ? OUTAGE_PAUSE_MS : this.#plan.hedgeMs);
+        flight.silentAt = performance.now() + (this.#target?.requiresServing ? OUTAGE_PAUSE_MS : this.#plan.hedgeMs);
         this.#regions.noteSilence(endpoint);
       }
     }
@@ -257,6 +264,11 @@ export class Call {
     if (!this.#retried || rank(attempt) >= rank(this.#retried)) this.#retried = attempt;
     // A late failure in a region that was left is no reason for another attempt in the new one.
     if (!this.#order.includes(endpoint)) return;
+    if (isNotServing(attempt) && !this.#regions.hasFallback && this.#refusals++ < this.#order.length) {
+      this.#attempts--;
+      this.#nextAttemptAt = 0;
+      return;
+    }
     // The call goes back to waiting for a connection of this process. The refused slot observes Retry-After.
     const isQueuedAgain = attempt.isConnectionLimit && ticket.isShared;
     if (isQueuedAgain) this.#attempts--;

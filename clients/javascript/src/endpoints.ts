@@ -24,9 +24,16 @@ export class Endpoints {
     const now = performance.now();
     const until = (url: string) => this.#avoidedUntil.get(url) ?? 0;
     const good = this.urls.filter((url) => until(url) <= now);
-    const avoided = this.urls.filter((url) => until(url) > now).sort((a, b) => until(a) - until(b));
+    const responds = (url: string) => Number(this.notServing.refusing.has(url));
+    const avoided = this.urls.filter((url) => until(url) > now);
+    avoided.sort((a, b) => responds(b) - responds(a) || until(a) - until(b));
     const first = this.#turn++ % Math.max(good.length, 1);
     return [...good.slice(first), ...good.slice(0, first), ...avoided];
+  }
+
+  /** True if no router serves, but some respond. */
+  get isLastResort(): boolean {
+    return this.notServing.haveAllFailed && this.notServing.firstRefusalAt > 0;
   }
 
   /** Avoided endpoints have their turn too, since any router may be the first to serve again. */
@@ -55,6 +62,7 @@ export class Endpoints {
   noteRefusal(url: string): void {
     this.notResponding.noteSuccess();
     this.notServing.firstRefusalAt ||= performance.now();
+    this.notServing.refusing.add(url);
     this.notServing.noteFailure(url);
     // If no router serves, one that responds is the best there is.
     if (this.notServing.isConfirmed) this.markAnswered(url);
@@ -63,6 +71,7 @@ export class Endpoints {
 
   noteFailure(url: string, since?: number): void {
     this.markFailed(url);
+    this.notServing.refusing.delete(url);
     this.notResponding.noteFailure(url, since);
     this.notServing.noteFailure(url, since);
   }

@@ -5,6 +5,7 @@ export class Outage {
   isConfirmed = false;
   firstRefusalAt = 0;
   lastSuccessAt = 0;
+  readonly refusing = new Set<string>();
   readonly #failedAt = new Map<string, number>();
   readonly #endpoints: number;
 
@@ -12,15 +13,20 @@ export class Outage {
     this.#endpoints = endpoints;
   }
 
+  get haveAllFailed(): boolean {
+    return this.#failedAt.size === this.#endpoints;
+  }
+
   /** `since` is the beginning of a silence. */
   noteFailure(url: string, since = performance.now()): void {
     if (!this.#failedAt.has(url)) this.#failedAt.set(url, Math.max(since, this.lastSuccessAt));
     const spanMs = performance.now() - Math.min(...this.#failedAt.values());
-    this.isConfirmed ||= this.#failedAt.size === this.#endpoints && spanMs >= GONE_AFTER_MS;
+    this.isConfirmed ||= this.haveAllFailed && spanMs >= GONE_AFTER_MS;
   }
 
   noteSuccess(): void {
     this.#failedAt.clear();
+    this.refusing.clear();
     this.isConfirmed = false;
     this.firstRefusalAt = 0;
     this.lastSuccessAt = performance.now();

@@ -68,6 +68,11 @@ export class Regions {
     return this.#fallback !== undefined;
   }
 
+  /** True if a client without a fallback requires serving. A single endpoint may be a proxy, which chooses for it. */
+  get prefersServing(): boolean {
+    return !this.hasFallback && this.#first.urls.length > 1 && !this.#first.isLastResort;
+  }
+
   get isOnFallback(): boolean {
     return this.hasFallback && this.#target.region === this.#fallback;
   }
@@ -93,21 +98,28 @@ export class Regions {
 
   /** Avoids the endpoint, and finds out in the background whether its region serves. */
   noteSilence(url: string): void {
-    this.#regionOf(url).markFailed(url);
+    if (this.hasFallback) this.#regionOf(url).markFailed(url);
+    else this.#first.noteFailure(url);
     const { notServing } = this.#regionOf(url);
     if (performance.now() >= notServing.lastSuccessAt + OUTAGE_PAUSE_MS / 2) this.#pingTarget(url);
   }
 
   /** Probes the regions that do not serve or are behind, in the background, if that is due. */
   lookForRecovery(): void {
-    if (this.#timer === undefined || this.#isLooking || performance.now() < this.#nextPingAt) return;
+    const isNeeded = this.#timer !== undefined || this.#isGone(this.#first);
+    if (!isNeeded || this.#isLooking || performance.now() < this.#nextPingAt) return;
     this.#nextPingAt = performance.now() + PING_INTERVAL_MS;
     void this.#look();
   }
 
+  /** True if only a probe can show that the region serves again. */
+  #isGone(region: Endpoints): boolean {
+    return this.hasFallback ? region.notServing.isConfirmed : region.isLastResort;
+  }
+
   async #look(): Promise<void> {
     this.#isLooking = true;
-    const down = this.#all.filter((region) => region.notServing.isConfirmed);
+    const down = this.#all.filter((region) => this.#isGone(region));
     await Promise.all(down.map((region) => this.#ping(region.nextToProbe())));
     if (this.#isFirstBehind && !this.#first.notServing.isConfirmed && (await this.#hasCaughtUp())) {
       this.#isFirstBehind = false;
@@ -156,7 +168,7 @@ export class Regions {
     this.#pinged.delete(url);
     if (timeout.aborted) this.#quietUntil = sentAt + SILENT_PING_INTERVAL_MS;
     // In a region that serves, an endpoint that answers pings and is slow with calls stays avoided.
-    const wasDown = region.notServing.isConfirmed;
+    const wasDown = this.#isGone(region);
     if (this.#note(url, attempt, sentAt, true) && wasDown) region.markAnswered(url);
     this.#choose();
   }

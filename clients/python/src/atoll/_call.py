@@ -68,6 +68,9 @@ class _Attempts(Generic[T]):
         # True if the last failure counts toward a failover. A response to another call may have reset the region's count.
         self._is_failing = False
         self._count = 0
+        # Without a fallback: whether the last attempt required serving, and how many such refusals do not count as attempts.
+        self._prefers_serving = self._regions.prefers_serving
+        self._free_refusals = len(self._route) if self._prefers_serving else 0
         # When the next attempt is due.
         self._next_at = 0.0
 
@@ -118,12 +121,14 @@ class _Attempts(Generic[T]):
         return sum(send.endpoint == endpoint for send in self._open) < (2 if len(self._route) == 1 else 1)
 
     def _start(self) -> None:
+        if self._prefers_serving != self._regions.prefers_serving:
+            self._prefers_serving, self._route = not self._prefers_serving, deque(self._regions.first.route())
         while not self._is_free(self._route[0]):
             self._route.rotate(-1)
         call = self._call
         # With this header the coordinator first asks the replicas whether they have the write.
         headers = {**self._headers, REPEATED: "true"} if call.is_write and self._is_repeated else self._headers
-        if self._target.requires_serving:
+        if self._target.requires_serving or self._prefers_serving:
             headers = {**headers, REQUIRE_SERVING: "region"}
         self._last = Send(self._route[0], call.lane, call.method, call.path + encode_query(call.query), headers, call.body, self._deadline)
         self._open.append(self._last)
@@ -143,7 +148,7 @@ class _Attempts(Generic[T]):
         for send in self._open:
             if send not in self._silent and send.started_at is not None and now >= self._silent_at(send, now):
                 self._silent.add(send)
-                self._regions.of(send.endpoint).avoid(send.endpoint)
+                self._regions.note_silence(send.endpoint)
                 # A slow request does not show whether the region is there. A ping does.
                 self._pings.begin()
                 if send is self._last and not self._is_paused:
@@ -188,6 +193,8 @@ class _Attempts(Generic[T]):
         # A late failure in a region that was left is no reason for another attempt in the new one.
         if send.endpoint not in self._route:
             return
+        if failure.is_not_serving and self._free_refusals:
+            self._count, self._free_refusals = self._count - 1, self._free_refusals - 1
         if send.is_crowded_out:
             self._count = max(self._count - 1, 0)
             self._was_crowded_out = True

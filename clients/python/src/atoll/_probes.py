@@ -1,4 +1,4 @@
-"""Requests that show whether a region serves. Only a client with a fallback sends them."""
+"""Requests that show whether a region serves."""
 
 import math
 import time
@@ -73,7 +73,7 @@ class Pings:
 def look_for_recovery(regions: Regions, headers: Mapping[str, str]) -> Plan[None]:
     """Pings the next endpoint of each region that does not serve, and checks whether the first region has caught up."""
     for region in regions.all:
-        if region.not_serving.is_confirmed:
+        if regions.is_gone(region):
             # No call waits for this ping, so it has time for a slow handshake.
             send = _probe(_PING.path, region.next_to_probe(), headers, 2 * limits.PING_TIMEOUT)
             yield Wait(send.deadline, [send])

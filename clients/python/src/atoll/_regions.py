@@ -17,6 +17,7 @@ class Outage:
         self._failed_at: dict[Endpoint, float] = {}
         self.last_success_at = time.monotonic()
         self.first_refusal_at = 0.0
+        self.refusing: set[Endpoint] = set()
         self.is_confirmed = False
 
     @property
@@ -46,9 +47,15 @@ class Region:
         """All endpoints, in the order in which the next call asks them."""
         now = time.monotonic()
         healthy = [endpoint for endpoint, until in self._avoid_until.items() if until <= now]
-        avoided = sorted((endpoint for endpoint in self._avoid_until if endpoint not in healthy), key=self._avoid_until.__getitem__)
+        others = (endpoint for endpoint in self._avoid_until if endpoint not in healthy)
+        avoided = sorted(others, key=lambda endpoint: (endpoint not in self.not_serving.refusing, self._avoid_until[endpoint]))
         first = next(self._turns) % max(len(healthy), 1)
         return healthy[first:] + healthy[:first] + avoided
+
+    @property
+    def is_last_resort(self) -> bool:
+        """True if no router serves, but some respond."""
+        return self.not_serving.have_all_failed and self.not_serving.first_refusal_at > 0
 
     def next_to_probe(self) -> Endpoint:
         """Avoided endpoints have their turn too, since any router may be the first to serve again."""
@@ -68,6 +75,7 @@ class Region:
         self.not_responding = Outage(len(self.endpoints))
         outage = self.not_serving
         outage.first_refusal_at = outage.first_refusal_at or time.monotonic()
+        outage.refusing.add(endpoint)
         outage.note_failure(endpoint)
         # If no router serves, one that responds is the best there is.
         self._avoid_until[endpoint] = 0.0 if outage.is_confirmed else time.monotonic() + limits.AVOID_TIME
@@ -75,6 +83,7 @@ class Region:
     def note_failure(self, endpoint: Endpoint, since: float | None = None) -> None:
         """`since` is when an endpoint that stays silent was asked."""
         self.avoid(endpoint)
+        self.not_serving.refusing.discard(endpoint)
         self.not_responding.note_failure(endpoint, since)
         self.not_serving.note_failure(endpoint, since)
 
@@ -124,14 +133,30 @@ class Regions:
         return Target(None)
 
     @property
+    def prefers_serving(self) -> bool:
+        """True if a client without a fallback requires serving. A single endpoint may be a proxy, which chooses for it."""
+        return self.fallback is None and len(self.first.endpoints) > 1 and not self.first.is_last_resort
+
+    def is_gone(self, region: Region) -> bool:
+        """True if only a probe can show that the region serves again."""
+        return region.is_last_resort if self.fallback is None else region.not_serving.is_confirmed
+
+    @property
     def needs_probes(self) -> bool:
-        return self.fallback is not None and (self.is_first_behind or any(region.not_serving.is_confirmed for region in self.all))
+        return self.is_first_behind or any(map(self.is_gone, self.all))
 
     def of(self, endpoint: Endpoint) -> Region:
         return self.first if endpoint in self.first.endpoints else self.all[-1]
 
     def of_target(self, target: Target) -> list[Region]:
         return [target.region] if target.region else self.all
+
+    def note_silence(self, endpoint: Endpoint) -> None:
+        """Notes an attempt that is overdue. With a fallback, pings decide whether its endpoint has failed."""
+        if self.fallback is None:
+            self.first.note_failure(endpoint)
+        else:
+            self.of(endpoint).avoid(endpoint)
 
     def note_call(self, endpoint: Endpoint, sent_at: float) -> None:
         if self.of(endpoint) is self.fallback and sent_at > self._caught_up_at:
