@@ -14,15 +14,18 @@ async fn main() -> Result<(), Error> {
     let endpoint = std::env::args().nth(1).unwrap_or_else(|| "http://127.0.0.1:7700".to_owned());
     let client = Client::builder().endpoints([endpoint]).build()?;
     let carts = client.bucket("carts");
-    let add = |item, quantity| Change::update([(item, Change::increment(quantity))]);
+    let add = |line, quantity| {
+        Change::update([("lines", Change::update([(line, Change::increment(quantity))]))])
+    };
 
     // The phone shows a book, and the laptop then adds pens.
     carts.change("erin", add("book", 1)).await?;
     let on_phone = carts.get("erin").await?;
     carts.change("erin", add("pen", 3)).await?;
 
-    // Checkout on the phone removes only what the phone has shown.
-    carts.delete("erin").context(on_phone.context).await?;
+    // Checkout on the phone turns only what the phone has shown into order 1.
+    let checkout = [("lines", Change::drop(["book"])), ("orders", Change::add(["1 1 book"]))];
+    carts.change("erin", Change::update(checkout)).context(on_phone.context).await?;
     for cart in &carts.get("erin").await?.versions {
         println!("after checkout: {}", String::from_utf8_lossy(&cart.value));
     }

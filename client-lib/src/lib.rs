@@ -7,10 +7,12 @@
 //! let client = Client::builder().endpoints(["http://127.0.0.1:7700"]).build()?;
 //! let carts = client.bucket("carts");
 //!
-//! carts.change("alice", Change::update([("book", Change::increment(1))])).await?;
+//! let add = Change::update([("book", Change::increment(2))]);
+//! carts.change("alice", Change::update([("lines", add)])).await?;
 //! let read = carts.get("alice").await?;
-//! // Checkout removes only what was read.
-//! carts.delete("alice").context(read.context).await?;
+//! // Checkout turns only what was read into order 1, in one change.
+//! let checkout = [("lines", Change::drop(["book"])), ("orders", Change::add(["1 2 book"]))];
+//! carts.change("alice", Change::update(checkout)).context(read.context).await?;
 //! # Ok(()) }
 //! ```
 //!

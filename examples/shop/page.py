@@ -6,7 +6,7 @@ from html import escape
 from pathlib import Path
 from string import Template
 
-from store import Cart, Line, quantities
+from store import Cart
 
 # Prices in whole dollars. page.html has a picture for each name.
 PRODUCTS = {"book": 24, "coffee": 9, "pen": 15, "plant": 12}
@@ -47,24 +47,25 @@ def add_button(product: str) -> str:
 def contents(user: str | None, cart: Cart) -> str:
     if not cart.lines:
         return "<p>It is empty.</p>"
-    rows = "".join(row(name, line, cart.context or "") for name, line in cart.lines.items())
-    total = sum(map(cost, cart.lines.values()))
-    checkout = button(f"Check out for ${total}", "checkout", shown=json.dumps(quantities(cart.lines)), number=str(cart.next_order))
+    rows = "".join(row(name, count, cart.context or "") for name, count in cart.lines.items())
+    total = sum(cost(name, count) for name, count in cart.lines.items())
+    checkout = button(f"Check out for ${total}", "checkout", shown=json.dumps(cart.lines), number=str(cart.next_order))
     return f"<ul>{rows}</ul>{checkout if user else '<p>Log in to check out.</p>'}"
 
 
-def row(name: str, line: Line, context: str) -> str:
-    count = line["quantity"]
+def row(name: str, count: int, context: str) -> str:
+    product, *values = name.split(":")
+    options = dict(zip(OPTIONS.get(product, {}), values, strict=False))
     box = f'<input type="number" name="quantity" value="{count}" min="0" max="{QUANTITY_MAX}" required aria-label="Quantity">'
     controls = (
         button("−", "minus", line=name, context=context, quantity=str(count - 1)),
         button("Set", "quantity", box, line=name, context=context),
-        button("+", "add", product=line["product"], request=secrets.token_hex(16), **line["options"]),
+        button("+", "add", product=product, request=secrets.token_hex(16), **options),
         button("Remove", "remove", line=name, context=context),
     )
-    title = escape(", ".join([line["product"], *line["options"].values()]))
-    return f"<li><span>{count} × {title}</span>${cost(line)}{''.join(controls)}</li>"
+    title = escape(", ".join([product, *values]))
+    return f"<li><span>{count} × {title}</span>${cost(name, count)}{''.join(controls)}</li>"
 
 
-def cost(line: Line) -> int:
-    return line["quantity"] * PRODUCTS[line["product"]]
+def cost(name: str, count: int) -> int:
+    return count * PRODUCTS[name.partition(":")[0]]

@@ -94,7 +94,7 @@ def act(path: str, form: dict[str, str], session: str) -> Response:
     owner = user or GUEST + session
     match path:
         case "/add" if form["product"] in page.PRODUCTS:
-            store.add(owner, form["product"], form["request"], options_of(form))
+            store.add(owner, line_of(form), form["request"])
         case "/quantity" | "/minus" if 0 <= int(form["quantity"]) <= page.QUANTITY_MAX:
             store.set_quantity(owner, form["line"], int(form["quantity"]), form["context"])
         case "/remove":
@@ -112,12 +112,12 @@ def act(path: str, form: dict[str, str], session: str) -> Response:
     return Response(303)
 
 
-def options_of(form: dict[str, str]) -> dict[str, str]:
+def line_of(form: dict[str, str]) -> str:
     offered = page.OPTIONS.get(form["product"], {})
     chosen = {option: form[option] for option in offered if option in form}
     if any(value not in offered[option] for option, value in chosen.items()):
         raise ValueError("no such option")
-    return chosen
+    return ":".join([form["product"], *chosen.values()])
 
 
 class DevelopmentServer(ThreadingMixIn, WSGIServer):

@@ -15,7 +15,7 @@ import httpx
 import pytest
 from atoll import Client
 from cluster import PATIENCE, Cluster, until
-from store import GUEST, Store, quantities
+from store import GUEST, Store
 
 RUN = Path(__file__).with_name("run")
 
@@ -87,11 +87,11 @@ def at_once(*calls):
 
 
 def cart(store, owner):
-    return quantities(store.cart(owner).lines)
+    return store.cart(owner).lines
 
 
 def orders(store, user):
-    return [quantities(store.order(user, int(key.split("/")[1]))) for key in store.orders.list(f"{user}/")]
+    return [order for _, order in sorted(store.cart(user).orders.items())]
 
 
 @contextlib.contextmanager
@@ -128,7 +128,7 @@ def test_each_option_has_a_line_with_plus_minus_and_a_quantity_box(tab, store):
     at_once(*[lambda: tab.post("/quantity", data=box).raise_for_status()] * 2)
     assert "4 × pen, blue" in press(tab, "minus", "pen:blue")
     press(tab, "minus", "pen:black")
-    assert store.cart("grace").lines == {"pen:blue": {"product": "pen", "options": {"ink": "blue"}, "quantity": 4}}
+    assert store.cart("grace").lines == {"pen:blue": 4}
 
 
 def test_a_stale_minus_does_not_hide_a_later_add(tab):
@@ -172,27 +172,32 @@ def test_only_what_was_shown_is_ordered_and_only_once(tab, store):
 
 
 @pytest.mark.parametrize("is_applied", [False, True])
-@pytest.mark.parametrize(("bucket", "method"), [("orders", "put"), ("carts", "change")])
-def test_a_checkout_that_is_retried_after_a_failure_orders_once(store, bucket, method, is_applied):
-    user = f"{method}{is_applied}"
+def test_a_checkout_that_is_retried_after_a_failure_orders_once(store, is_applied):
+    user = f"retry{is_applied}"
     store.add(user, "book", "click")
-    with failing(getattr(store, bucket), method, is_applied):
+    with failing(store.carts, "change", is_applied):
         store.check_out(user, {"book": 1}, 1)
     assert store.check_out(user, {"book": 1}, 1)
     assert (cart(store, user), orders(store, user)) == ({}, [{"book": 1}])
 
 
-# With 20 adds, Atoll refuses the context of the first attempt.
-@pytest.mark.parametrize("adds", [1, 20])
-def test_what_is_added_during_a_checkout_stays(store, adds):
-    user = f"carol{adds}"
-    store.add(user, "book", "first")
+def test_a_failed_checkout_leaves_nothing_that_blocks_the_next(store):
+    store.add("judy", "book", "first")
     with failing(store.carts, "change", is_applied=False):
-        store.check_out(user, {"book": 1})
-    for number in range(adds):
-        store.add(user, "book", f"later{number}")
-    assert not store.check_out(user, {"book": 1 + adds})
-    assert (cart(store, user), orders(store, user)) == ({"book": adds}, [{"book": 1}])
+        store.check_out("judy", {"book": 1})
+    store.add("judy", "pen", "second")
+    assert store.check_out("judy", {"book": 1, "pen": 1})
+    assert (cart(store, "judy"), orders(store, "judy")) == ({}, [{"book": 1, "pen": 1}])
+
+
+def test_what_is_added_during_a_checkout_stays(store, monkeypatch):
+    store.add("carol", "book", "first")
+    read = store.cart("carol")
+    store.add("carol", "book", "later")
+    with monkeypatch.context() as patch:
+        patch.setattr(store, "cart", lambda _: read)
+        assert store.check_out("carol", {"book": 1})
+    assert (cart(store, "carol"), orders(store, "carol")) == ({"book": 1}, [{"book": 1}])
 
 
 def test_a_session_slides_and_ends_with_the_logout(tab, store):

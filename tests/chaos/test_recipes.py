@@ -24,7 +24,7 @@ TIMEOUT_S = 60
 AT_ONCE = 4
 HEALTHY, PARTITION, KILLED = "healthy", "partition", "host killed"
 VICTIM = 4
-BOOK, OPTIONS = "book:hardcover", {"cover": "hardcover"}
+BOOK = "book:hardcover"
 
 
 class Tab(NamedTuple):
@@ -36,7 +36,7 @@ class Tab(NamedTuple):
     context: str
 
     def add(self) -> None:
-        self.store.add(self.user, "book", f"tab-{self.number}", OPTIONS)
+        self.store.add(self.user, BOOK, f"tab-{self.number}")
 
     def add_twice(self) -> None:
         self.add()
@@ -50,8 +50,8 @@ class Tab(NamedTuple):
 
     def minus_to_zero(self) -> None:
         """Takes the line down to nothing, reloading the page in between."""
-        while line := (cart := self.store.cart(self.user)).lines.get(BOOK):
-            self.store.set_quantity(self.user, BOOK, line["quantity"] - 1, cart.context)
+        while quantity := (cart := self.store.cart(self.user)).lines.get(BOOK):
+            self.store.set_quantity(self.user, BOOK, quantity - 1, cart.context)
 
     def remove(self) -> None:
         self.store.remove(self.user, BOOK, self.context)
@@ -66,7 +66,7 @@ class Tab(NamedTuple):
         """A customer who is told that the cart has changed looks at it, and checks out again."""
         self.store.add(self.user, "pen", "pen")
         while (cart := self.store.cart(self.user)).lines:
-            self.store.check_out(self.user, {name: line["quantity"] for name, line in cart.lines.items()}, cart.next_order)
+            self.store.check_out(self.user, cart.lines, cart.next_order)
 
     def try_check_out(self) -> None:
         self.store.check_out(self.user, {BOOK: 3}, 1)
@@ -86,7 +86,7 @@ class Recipe(NamedTuple):
 
 
 RECIPES = {
-    "add with options, each sent twice": Recipe((Tab.add_twice, Tab.add_twice), 5),
+    "add, each sent twice": Recipe((Tab.add_twice, Tab.add_twice), 5),
     "quantity box in both tabs, then add": Recipe((Tab.enter_five, Tab.enter_five), 6, Tab.add),
     "quantity box and add": Recipe((Tab.enter_five, Tab.add), 6),
     "minus in both tabs": Recipe((Tab.minus, Tab.minus), 2),
@@ -112,10 +112,10 @@ def each(action: Callable, items: Iterable, at_once: int = AT_ONCE) -> list:
 def prepare(title: str, user: str, stores: list) -> Trial:
     """Fills the carts, and loads the page in two tabs."""
     for click in range(3):
-        stores[click % 2].add(user, "book", f"before-{click}", OPTIONS)
+        stores[click % 2].add(user, BOOK, f"before-{click}")
     if Tab.log_in in RECIPES[title].tabs:
         for click in range(2):
-            stores[click].add(f"guest-{user}", "book", f"before-{click}", OPTIONS)
+            stores[click].add(f"guest-{user}", BOOK, f"before-{click}")
     return Trial(title, tuple(Tab(store, user, number, store.cart(user).context) for number, store in enumerate(stores)))
 
 
@@ -128,12 +128,11 @@ def conclude(trial: Trial) -> str | None:
     recipe = RECIPES[trial.title]
     if recipe.later:
         recipe.later(trial.tabs[1])
-    expected = {BOOK: {"product": "book", "options": OPTIONS, "quantity": recipe.books}} if recipe.books else {}
+    expected = {BOOK: recipe.books} if recipe.books else {}
     for store, user, *_ in trial.tabs:
         cart = store.cart(user)
-        # An order that the cart does not record would have the next number.
-        orders = [order for number in range(1, cart.next_order + 1) if (order := store.order(user, number))] if recipe.ordered else []
-        ordered = sorted((name, line["quantity"]) for order in orders for name, line in order.items())
+        orders = list(cart.orders.values())
+        ordered = sorted(item for order in orders for item in order.items())
         if cart.lines != expected or ordered != sorted((recipe.ordered or {}).items()) or len(orders) > recipe.orders_max:
             return f"{user}, {trial.title}: the cart has {cart.lines}, and the orders are {orders}"
     return None

@@ -54,7 +54,10 @@ fn the_documented_examples_work_as_printed() {
 
     // The last lines of each example show the final state of its data.
     let examples = [
-        (env!("CARGO_BIN_EXE_example-cart"), "after checkout: {\"pen\":3}\n"),
+        (
+            env!("CARGO_BIN_EXE_example-cart"),
+            "after checkout: {\"lines\":{\"pen\":3},\"orders\":[\"1 1 book\"]}\n",
+        ),
         (env!("CARGO_BIN_EXE_example-session"), "the session has expired\n"),
     ];
     let running = examples.map(|(example, last)| {
