@@ -30,9 +30,12 @@ test +ARGS:
 quick *COMMIT:
     .ci/quick "$@"
 
-# Runs the protocol simulation with COUNT random seeds.
+# The first seed of the simulations: a new one for each run. The commands print it.
+sim_base := env("ATOLL_SIM_BASE", choose("9", "123456789"))
+
+# Runs the protocol simulation with COUNT new seeds.
 sim COUNT="2000":
-    ATOLL_SIM_SEEDS={{COUNT}} cargo test --release --locked -p simulation -- --nocapture
+    ATOLL_SIM_BASE={{sim_base}} ATOLL_SIM_SEEDS={{COUNT}} cargo test --release --locked -p simulation -- --nocapture
 
 # Fuzzes the given parsers, or all of them, for SECONDS of CPU time each.
 fuzz SECONDS="600" *TARGETS: (_suite "fuzz" "--set" "seconds=" + SECONDS "-k" replace(TARGETS, " ", " or "))
@@ -93,7 +96,7 @@ nightly-properties:
     CASES_FACTOR=20 PROPTEST_CASES=5000 cargo test --release --locked --workspace
 
 nightly-aged-sim:
-    ATOLL_SIM_DAYS=1095 ATOLL_SIM_COUNTERS=250 cargo test --release --locked -p simulation aged_runs
+    ATOLL_SIM_BASE={{sim_base}} ATOLL_SIM_DAYS=1095 ATOLL_SIM_COUNTERS=250 cargo test --release --locked -p simulation aged_runs
 
 nightly-generated-clients:
     cargo build --locked -p atoll-cli

@@ -61,22 +61,6 @@ pub const TOP_WAYS: usize = 8;
 /// bursts, and short enough to follow an incident.
 pub const TOP_PERIOD: Duration = Duration::from_secs(15);
 
-/// Time over which the deletes of a client are summed into one audit entry. It bounds the growth
-/// of the log, whatever the rate of deletes.
-pub const BULK_DELETE_INTERVAL: Duration = Duration::from_secs(60);
-
-/// Single deletes of one client in one bucket and interval that count as a bulk delete. Fewer are
-/// everyday traffic, such as logouts.
-pub const BULK_DELETE_MIN: u64 = 100;
-
-/// Combinations of API key, address and bucket whose deletes are counted, in under 2 MiB. Further
-/// ones are counted by their API key alone.
-pub const BULK_DELETE_CLIENTS_MAX: usize = 4096;
-
-/// Time for which a bulk delete waits for its audit entry. A slow disk must leave it most of its
-/// deadline.
-pub const BULK_DELETE_ENTRY_WAIT: Duration = Duration::from_millis(250);
-
 /// Pause between two pings of a storage node that stores no writes.
 pub const UNWRITABLE_CHECK: Duration = Duration::from_secs(1);
 

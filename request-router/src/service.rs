@@ -8,6 +8,7 @@ use axum::middleware::from_fn_with_state;
 use dynamo_core::id::{Incarnation, NodeId};
 use dynamo_core::membership::messages::ring::RING_PATH;
 use service_kit::audit::AuditLog;
+use service_kit::audit::deletes::BulkDeletes;
 use service_kit::auth::address_rate::AddressRate;
 use service_kit::auth::api_keys::ApiKeys;
 use service_kit::config::Invalid;
@@ -25,7 +26,6 @@ use tokio::sync::watch::Sender;
 use tokio::task::JoinHandle;
 use tower::util::MapResponseLayer;
 
-use crate::audit::deletes::BulkDeletes;
 use crate::audit::{Changes, enter_changes};
 use crate::config::RouterConfig;
 use crate::dispatch::Messages;

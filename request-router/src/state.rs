@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use prometheus::Registry;
 use service_kit::audit::AuditLog;
+use service_kit::audit::deletes::BulkDeletes;
 use service_kit::auth::api_keys::ApiKeys;
 use service_kit::http::admission::{AdmissionPool, Slot};
 use service_kit::http::body::ByteBudget;
@@ -17,7 +18,6 @@ use service_kit::shutdown::Shutdown;
 use service_kit::time::Clock;
 use tokio::sync::watch;
 
-use crate::audit::deletes::BulkDeletes;
 use crate::config::{LimitsConfig, RouterConfig};
 use crate::dispatch::Messages;
 use crate::dispatch::balance::Balance;

@@ -21,7 +21,6 @@ use dynamo_core::versions::apply::shed::KEPT_BYTES_MAX;
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::messages::coordinate::Condition;
-use dynamo_core::versions::messages::coordinate::WriteShape;
 use dynamo_core::versions::record::Content;
 use dynamo_core::versions::record::digest::Etag;
 
@@ -81,7 +80,7 @@ impl Client {
     pub(super) fn repeats_harmfully(&self, put: PutId) -> bool {
         let resent = self.current.as_ref().filter(|current| current.is_resent);
         matches!(resent.map(|current| &current.task), Some(Task::Put(command, condition))
-            if command.put_id == put && WriteShape::of_command(command, condition.is_some()).is_harmful_twice())
+            if command.put_id == put && is_harmful_twice(command, condition.is_some()))
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -274,4 +273,10 @@ impl World {
 /// True if a put was made without context. The context in its response then covers only the put.
 fn command_is_blind(puts: &BTreeMap<PutId, PutEntry>, id: PutId) -> bool {
     puts.get(&id).is_some_and(|entry| entry.seen.is_empty())
+}
+
+/// [`dynamo_core::versions::messages::coordinate::PutMessage::is_harmful_twice`] of a command.
+pub(super) fn is_harmful_twice(command: &PutCommand, has_condition: bool) -> bool {
+    let is_blind_delete = command.action == Action::Delete && command.context.is_none();
+    command.reconciliation == Reconciliation::Lww || is_blind_delete || has_condition
 }

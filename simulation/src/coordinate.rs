@@ -27,6 +27,7 @@ use dynamo_core::versions::apply::put::{Minted, PutRefusal};
 use dynamo_core::versions::client_view::version_set_etag;
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::crdt::visible::read_context;
+use dynamo_core::versions::idempotency::cache::AppliedPut;
 use dynamo_core::versions::record::Record;
 
 /// Gets.
@@ -53,8 +54,8 @@ impl World {
         let node = &self.nodes[at];
         let (pr, notfound_ok) =
             (if self.config.strict { r } else { 0 }, self.trusts_own_tombstone(at, key));
-        let needs =
-            write.map_or(ReadNeeds { r, pr, notfound_ok, explain: false }, |(_, needs)| needs);
+        let of_client = ReadNeeds { r, pr, notfound_ok, explain: false, lookup: None };
+        let needs = write.map_or(of_client, |(_, needs)| needs);
         let plan = GetPlan {
             me: node.id,
             n,
@@ -63,7 +64,8 @@ impl World {
             notfound_ok: needs.notfound_ok,
             reconciliation: self.config.reconciliation,
             // All gets of a quarter of the runs ask all replicas.
-            all: self.config.seed.is_multiple_of(4),
+            all: needs.lookup.is_none() && self.config.seed.is_multiple_of(4),
+            lookup: needs.lookup,
             explain: needs.explain,
             replicas: &replicas,
             deadline,
@@ -118,7 +120,8 @@ impl World {
                     effects.extend(run.op.on_event(event, now));
                 }
                 GetEffect::Read { node, unless } => {
-                    self.call(at, node, Request::Read { key, unless }, Purpose::Get(id));
+                    let put = run.write.and_then(|(_, needs)| Some(needs.lookup?.put));
+                    self.call(at, node, Request::Read { key, unless, put }, Purpose::Get(id));
                 }
                 GetEffect::Answer(outcome) => {
                     let puts = self.nodes[at].memory.of(object(key).position());
@@ -131,7 +134,9 @@ impl World {
                             continue;
                         }
                     };
-                    self.demand_present(at, &run, &outcome.record);
+                    if !outcome.applied.contains(&AppliedPut::nothing_to_delete()) {
+                        self.demand_present(at, &run, &outcome.record);
+                    }
                     self.demand(self.audit.record(key, &outcome.record));
                     if self.waits_on(at, run.asker, &outcome.record) {
                         continue;

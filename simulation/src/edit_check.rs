@@ -74,7 +74,7 @@ pub struct Edit {
     pub half_seen: BTreeSet<PutId>,
     /// The shown writes that the only attempt of this removal has found at its coordinator.
     pub found: BTreeSet<PutId>,
-    /// True for a delete whose coordinator found no state.
+    /// True for a delete whose coordinator found no CRDT, before finalization or with a context from then.
     pub is_tombstone: bool,
     /// The place of its last version in the order of last-write-wins; `None` if it has made none.
     pub rank: Option<(Generation, Hlc)>,

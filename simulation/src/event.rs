@@ -16,7 +16,6 @@ pub(super) enum Event {
     CallBroken { node: usize, generation: u64, call: u64, request: Box<Request> },
     GetTimer { node: usize, generation: u64, op: u64, at: Mono },
     PutTimer { node: usize, generation: u64, op: u64, at: Mono },
-    CatchUpTimer { node: usize, generation: u64, op: u64 },
     ExchangeTimer { node: usize, generation: u64, exchange: u64 },
     Tick { node: usize, generation: u64 },
     GossipTick { node: usize, generation: u64 },
@@ -40,7 +39,6 @@ impl Event {
             | Self::CallBroken { node, generation, .. }
             | Self::GetTimer { node, generation, .. }
             | Self::PutTimer { node, generation, .. }
-            | Self::CatchUpTimer { node, generation, .. }
             | Self::ExchangeTimer { node, generation, .. }
             | Self::Tick { node, generation }
             | Self::GossipTick { node, generation }
@@ -77,7 +75,6 @@ impl Event {
             Self::CallBroken { node, call, .. } => (25, *node as u64, *call),
             Self::GetTimer { node, op, .. } => (8, *node as u64, *op),
             Self::PutTimer { node, op, .. } => (9, *node as u64, *op),
-            Self::CatchUpTimer { node, op, .. } => (19, *node as u64, *op),
             Self::ExchangeTimer { node, exchange, .. } => (18, *node as u64, *exchange),
             Self::Tick { node, generation } => (10, *node as u64, *generation),
             Self::ClientStep { client } => (11, *client as u64, 0),

@@ -82,9 +82,14 @@ impl World {
         }
     }
 
-    fn power_loss(&mut self) {
+    /// The journals of the deduplication caches are not synced, and are lost.
+    pub(super) fn power_loss(&mut self) {
         self.covered("power loss");
-        (0..self.nodes.len()).for_each(|node| self.crash(node));
+        for node in 0..self.nodes.len() {
+            self.nodes[node].journal.clear();
+            self.forget_puts(node);
+            self.crash(node);
+        }
     }
 
     pub(super) fn crash(&mut self, at: usize) {
@@ -108,6 +113,7 @@ impl World {
         if node.life != ProcessState::Running {
             return;
         }
+        self.write_journal(at);
         self.forget_puts(at);
         let node = &mut self.nodes[at];
         let stored = node.store.flush_all();

@@ -1,5 +1,6 @@
 //! The known issues: faults of Atoll that are not fixed yet. Each has a section under its name in
-//! `docs/known-issues.md`.
+//! `docs/known-issues.md`. The limits that cannot be fixed are treated alike, and have an anchor in
+//! `docs/reliability.md`.
 //!
 //! A check that finds a violation with the cause of a known issue records it in [`Findings`], and
 //! the run continues. Any other violation fails the run. Each issue has a test that reproduces it,
@@ -19,7 +20,7 @@ macro_rules! known_issues {
             /// All of them.
             pub const ALL: &[Self] = &[$(Self::$variant,)*];
 
-            /// The heading of its section in `docs/known-issues.md`.
+            /// Its heading or anchor in the manual.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
@@ -61,8 +62,6 @@ known_issues! {
     HotKeyKeepsGrowing = "hot-key-keeps-growing",
     /// A conversion to a CRDT keeps a plain value that was deleted concurrently.
     ConversionUndoesDelete = "conversion-undoes-delete",
-    /// An import from Redis recreates a key that was deleted after its check.
-    ImportUndoesDelete = "import-undoes-delete",
     /// A Redis change replaces a shorter expiry, or none, with the bucket's TTL.
     BucketTtlReplacesExpire = "bucket-ttl-replaces-expire",
     /// A host uses its wrong clock until it has compared enough clocks.
@@ -73,16 +72,10 @@ known_issues! {
     RemovedHostAcknowledgesWrites = "removed-host-acknowledges-writes",
     /// A force-removed node that does not know it yet sends deleted values to another region.
     RemovedHostUndoesDelete = "removed-host-undoes-delete",
-    /// A restarted process trusts cached pages that a failed fsync never wrote.
-    CrashAfterFailedFsync = "crash-after-failed-fsync",
     /// A partitioned host changes a CRDT that has expired by a TTL which it has not received.
     ChangeMissesExpiry = "change-misses-expiry",
     /// A proxy's retry is rejected as `not_applied`, although its first attempt was applied.
     ProxyHidesEarlierAttempt = "proxy-hides-earlier-attempt",
-    /// Bulk deletes that bypass the routers leave no audit entry.
-    DirectDeletesNotAudited = "direct-deletes-not-audited",
-    /// The Python client's code `bad_answer` has the hash of its former name.
-    PythonBadAnswerLookup = "python-bad-answer-lookup",
     /// Concurrent writes each count the initial value of a counter.
     InitialValueCountsTwice = "initial-value-counts-twice",
 }

@@ -47,6 +47,8 @@ pub enum Mutant {
     /// A node keeps its epoch after it has removed a record that it wrote, or is to get keys again
     /// that it once had.
     KeepsEpochOnRemoval,
+    /// A node mints the counters of a reaped record again.
+    ReapForgetsCounters,
     /// The tree is not updated when records are removed.
     TreeForgetsRemoval,
     /// Nodes do not remember the puts that were applied.
@@ -101,7 +103,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 44] = [
+    pub const ALL: [Self; 45] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
@@ -122,6 +124,7 @@ impl Mutant {
         Self::ReadersAloneConfirm,
         Self::DropBeforeConfirmed,
         Self::KeepsEpochOnRemoval,
+        Self::ReapForgetsCounters,
         Self::TreeForgetsRemoval,
         Self::PutsForgotten,
         Self::FirstVersionRemembered,
@@ -165,7 +168,9 @@ impl Mutant {
             | Self::LoweredCopiesStay
             | Self::ReleasesOnAdvertisement
             | Self::ReadersAloneConfirm => SimConfig::copies(seed),
-            Self::ReapWithoutEvidence | Self::ShedsByOwnClock => SimConfig::reaping(seed),
+            Self::ReapWithoutEvidence | Self::ReapForgetsCounters | Self::ShedsByOwnClock => {
+                SimConfig::reaping(seed)
+            }
             Self::LostLastWriteAcknowledged => SimConfig::last_write(seed),
             Self::LossReportedOnce => {
                 SimConfig { breaks: 900, keys: 24, ..SimConfig::last_write(seed) }

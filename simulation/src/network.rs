@@ -77,12 +77,8 @@ pub(super) enum Request {
     Read {
         key: Key,
         unless: Option<RecordDigest>,
-    },
-    /// Asks for the record of the key, and if the node remembers the put.
-    FindPut {
-        key: Key,
-        put: PutId,
-        unless: Option<RecordDigest>,
+        /// Also asks if the node remembers this put.
+        put: Option<PutId>,
     },
     Merge(Merge),
     Ping,
@@ -110,10 +106,6 @@ pub(super) struct Merge {
 #[derive(Debug, Clone)]
 pub(super) enum Reply {
     Read(ReplicaReply),
-    Found {
-        record: Record,
-        applied: Option<AppliedPut>,
-    },
     /// The node did not carry out the request.
     Failed,
     Merged {

@@ -16,8 +16,7 @@ use dynamo_core::id::{Incarnation, NodeId, PartitionId, StoreId};
 use dynamo_core::repair::handoff::HintSchedule;
 use dynamo_core::repair::transfer::{Inventory, Progress};
 use dynamo_core::requests::failure_detector::FailureDetector;
-use dynamo_core::requests::quorum::catch_up::CatchUpWait;
-use dynamo_core::requests::quorum::{CatchUp, GetOp, PutOp};
+use dynamo_core::requests::quorum::{GetOp, PutOp};
 use dynamo_core::requests::write::ReadNeeds;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::command::PutCommand;
@@ -26,7 +25,7 @@ use dynamo_core::versions::apply::put::Minted;
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::idempotency::cache::DedupCache;
+use dynamo_core::versions::idempotency::cache::{DedupCache, JournalEntry};
 use dynamo_core::versions::record::digest::RecordDigest;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,7 +40,6 @@ pub(super) enum ProcessState {
 pub(super) enum Purpose {
     Get(u64),
     Put(u64),
-    CatchUp(u64),
     Repair,
     /// A hint for `owed`, on its way to that node or to an owner in its place.
     Hint {
@@ -93,15 +91,6 @@ pub(super) struct PutRun {
     pub(super) write: u64,
     pub(super) timer: Option<Mono>,
     pub(super) minted: Option<Arc<Minted>>,
-}
-
-/// A question of a write to the other replicas.
-#[derive(Debug)]
-pub(super) struct CatchUpRun {
-    pub(super) op: CatchUp,
-    /// The number of the write.
-    pub(super) write: u64,
-    pub(super) wait: CatchUpWait,
 }
 
 /// Action that follows when a write is durable.
@@ -177,10 +166,11 @@ pub(super) struct Node {
     pub(super) gets: BTreeMap<u64, GetRun>,
     pub(super) puts: BTreeMap<u64, PutRun>,
     pub(super) writes: BTreeMap<u64, WriteRun>,
-    pub(super) catch_ups: BTreeMap<u64, CatchUpRun>,
     /// Clients that wait for a change.
     pub(super) watches: BTreeMap<Requester, Watch>,
     pub(super) memory: DedupCache,
+    /// Its journal on the disk, with the time of each entry.
+    pub(super) journal: Vec<(Mono, JournalEntry)>,
     pub(super) lost_writes: LostWrites,
     /// Acknowledged hints: target, key and digest.
     pub(super) taken: BTreeSet<(NodeId, Key, RecordDigest)>,
@@ -189,6 +179,8 @@ pub(super) struct Node {
 
 impl Node {
     pub(super) fn new(id: NodeId, store_id: StoreId, agent: Agent, clock: HostClock) -> Self {
+        let mut memory = DedupCache::default();
+        memory.take_journal();
         Self {
             id,
             agent,
@@ -214,9 +206,9 @@ impl Node {
             gets: BTreeMap::new(),
             puts: BTreeMap::new(),
             writes: BTreeMap::new(),
-            catch_ups: BTreeMap::new(),
             watches: BTreeMap::new(),
-            memory: DedupCache::default(),
+            memory,
+            journal: Vec::new(),
             lost_writes: LostWrites::default(),
             taken: BTreeSet::new(),
             clock,
@@ -237,7 +229,6 @@ impl Node {
         self.gets.clear();
         self.puts.clear();
         self.writes.clear();
-        self.catch_ups.clear();
         self.watches.clear();
         self.lost_writes = LostWrites::default();
         self.agent.stop();
@@ -274,6 +265,8 @@ impl Node {
     /// its own, which stays, and with it the id of the node. The epoch is lost with the disk. So
     /// the store begins beyond any epoch that an earlier store can have used.
     pub(super) fn wipe(&mut self, store_id: StoreId, epoch: u64) {
+        self.journal.clear();
+        self.memory.clear();
         self.store.wipe();
         self.store_id = store_id;
         self.incarnation = Incarnation(0);

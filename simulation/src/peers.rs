@@ -22,6 +22,7 @@ impl World {
         for peer in self.nodes[at].view.due_probes(now, rng) {
             self.call(at, peer, Request::Ping, Purpose::Probe);
         }
+        self.write_journal(at);
         self.deliver_due(at);
         self.report(at);
         self.work_on(at);
@@ -34,8 +35,7 @@ impl World {
         let sent = self.now;
         self.nodes[at].calls.insert(call, Call { to, sent, purpose });
         let generation = self.nodes[at].generation;
-        let is_for_replica =
-            matches!(request, Request::Read { .. } | Request::FindPut { .. } | Request::Merge(_));
+        let is_for_replica = matches!(request, Request::Read { .. } | Request::Merge(_));
         if is_for_replica && let Some(pause) = self.connection_breaks() {
             let request = Box::new(request.clone());
             self.after(pause, Event::CallBroken { node: at, generation, call, request });
@@ -79,9 +79,6 @@ impl World {
         match (purpose, reply) {
             (Purpose::Get(op), Reply::Read(reply)) => {
                 self.get_event(at, op, GetEvent::Reply { from, reply });
-            }
-            (Purpose::CatchUp(op), Reply::Found { record, applied }) => {
-                self.catch_up_answered(at, op, from, Some((record, applied)));
             }
             (Purpose::Put(op), Reply::Merged { later }) => {
                 self.put_event(at, op, PutEvent::Acked { from, later });
@@ -150,7 +147,6 @@ impl World {
         match purpose {
             Purpose::Get(op) => self.get_event(at, op, GetEvent::Failed { from, failure }),
             Purpose::Put(op) => self.put_event(at, op, PutEvent::Failed { from, failure }),
-            Purpose::CatchUp(op) => self.catch_up_answered(at, op, from, None),
             Purpose::Repair | Purpose::Greeting => {}
             Purpose::Work(job) => self.worked(at, job, WorkAnswer::Refused),
             Purpose::Hint { owed, key } => self.hint_answered(at, owed, key, false),

@@ -200,7 +200,7 @@ impl World {
             self.covered("dead record changed before it was reaped");
             return ReapResult::Changed;
         }
-        self.remove_record(at, key);
+        self.reap_record(at, key);
         self.reaped.insert(key);
         ReapResult::Done
     }

@@ -1,6 +1,6 @@
 //! Clients that send an acknowledged write again, as if its response was lost, and delete without a
-//! context. One node restarts in between, so that some replica remembers each write. In every fifth
-//! run all nodes restart, and forget it. Nothing else fails.
+//! context. One node or all restart in between, and remember the write from their journals. In every
+//! fifth run the power fails instead, and all forget it. Nothing else fails.
 //!
 //! Two rules must hold: a write that is unsafe to repeat is applied once, and a delete without a
 //! context finds every value that was acknowledged before it began.
@@ -55,7 +55,7 @@ impl SimConfig {
         }
     }
 
-    fn restarts_all(&self) -> bool {
+    fn loses_power(&self) -> bool {
         self.seed % 5 == 4
     }
 
@@ -126,7 +126,7 @@ impl World {
                     .versions(id)
                     .any(|put| !self.duplicates.contains(&(key, put.dot)))
             };
-            if self.config.restarts_all() && !self.nodes.iter().any(remembers) {
+            if self.config.loses_power() && !self.nodes.iter().any(remembers) {
                 self.findings.entry(KnownIssue::RetryAppliedTwice).or_insert(what);
             } else {
                 self.violate(what);
@@ -136,7 +136,10 @@ impl World {
 
     /// Restarts nodes between a write and its repetition.
     pub(super) fn restart_before_repetition(&mut self) {
-        let count = if self.config.restarts_all() { self.nodes.len() } else { 1 };
+        if self.config.loses_power() {
+            return self.power_loss();
+        }
+        let count = if self.config.seed % 5 == 3 { self.nodes.len() } else { 1 };
         (0..count).for_each(|node| self.stop_cleanly(node));
     }
 }

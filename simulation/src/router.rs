@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::client::Task;
+use crate::client::is_harmful_twice;
 use crate::founding::object;
 use crate::mutant::Mutant;
 use crate::network::{Answer, Body, ClientOp, Message};
@@ -28,7 +29,6 @@ use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::apply::command::Attempt;
 use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::messages::coordinate::Condition;
-use dynamo_core::versions::messages::coordinate::WriteShape;
 use dynamo_core::versions::messages::operations::Deadlines;
 
 /// Time after which the connection of an attempt without a response breaks.
@@ -265,7 +265,7 @@ impl World {
         self.send_attempt(client, forward, Running { node, ask, is_resent: false });
     }
 
-    /// What the message of a write says about other attempts. Only a change or touch has `has_idempotency_key`.
+    /// What the message of a write says about other attempts.
     fn attempt_of(
         &self,
         command: &PutCommand,
@@ -274,14 +274,9 @@ impl World {
     ) -> Attempt {
         let has_idempotency_key = self.config.has_idempotency_key(command.put_id)
             && !self.config.is(Mutant::RetryAsksNobody);
-        if command.action.is_edit() {
-            return Attempt { is_retry, has_idempotency_key, sent: None };
-        }
-        let shape = WriteShape::of_command(command, condition.is_some());
-        Attempt {
-            is_retry: is_retry || shape.is_sent_as_repeated(has_idempotency_key),
-            ..Attempt::default()
-        }
+        let is_stated = command.action.is_edit() || is_harmful_twice(command, condition.is_some());
+        let has_idempotency_key = has_idempotency_key && is_stated;
+        Attempt { is_retry, has_idempotency_key, sent: None, is_from_router: true }
     }
 
     fn send_attempt(&mut self, client: usize, forward: &mut Forward, running: Running) {

@@ -78,7 +78,6 @@ impl World {
         let is_removed = view.is_some_and(|view| view.is_force_removed(id_of(from)));
         let merge = match request {
             Request::Read { .. }
-            | Request::FindPut { .. }
             | Request::Merge(_)
             | Request::Work(Work::Records(_) | Work::Merge { .. })
                 if is_removed =>
@@ -90,8 +89,9 @@ impl World {
                 self.nodes[at].view.on_heard(id_of(from), self.now);
                 return self.reply(at, from, call, Reply::Pong);
             }
-            Request::Read { key, unless } => {
-                let reply = match self.read(at, key) {
+            Request::Read { key, unless, put } => {
+                let read = self.read(at, key);
+                let reply = match read.map(|reply| self.look_up(at, key, put, reply)) {
                     Err(()) => Reply::Failed,
                     Ok(ReplicaReply::Record(record))
                         if unless == Some(RecordDigest::of(&record)) =>
@@ -100,10 +100,6 @@ impl World {
                     }
                     Ok(reply) => Reply::Read(reply),
                 };
-                return self.reply(at, from, call, reply);
-            }
-            Request::FindPut { key, put, unless } => {
-                let reply = self.find_put(at, key, put, unless);
                 return self.reply(at, from, call, reply);
             }
             Request::Names(request) => {

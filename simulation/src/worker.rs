@@ -344,8 +344,21 @@ impl World {
         if !keeps && must_end_epoch(&record, self.nodes[at].actor.id()) {
             self.end_epoch(at, 0, "epoch ended: a record that it wrote is removed");
         }
+        self.erase_record(at, key, &record);
+    }
+
+    /// Removes a dead record, as all replicas do.
+    pub(super) fn reap_record(&mut self, at: usize, key: Key) {
+        let record = self.nodes[at].store.peek(key);
+        if !self.config.is(Mutant::ReapForgetsCounters) {
+            self.nodes[at].actor.on_reaped(record.clock());
+        }
+        self.erase_record(at, key, &record);
+    }
+
+    fn erase_record(&mut self, at: usize, key: Key, record: &Record) {
         self.note(|| format!("node {at} key {key}: removed"));
-        self.note_passed_on(at, key, &record);
+        self.note_passed_on(at, key, record);
         let is_heard = !self.config.is(Mutant::TreeForgetsRemoval);
         let ticket = self.nodes[at].store.remove(key, is_heard);
         self.flush_soon(at, ticket, Durability::Fsync);

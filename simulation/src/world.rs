@@ -226,7 +226,6 @@ impl World {
             Event::CallBroken { node, call, request, .. } => self.resend_call(node, call, *request),
             Event::GetTimer { node, op, at, .. } => self.get_timer(node, op, at),
             Event::PutTimer { node, op, at, .. } => self.put_timer(node, op, at),
-            Event::CatchUpTimer { node, op, .. } => self.continue_catch_up(node, op),
             Event::ExchangeTimer { node, exchange, .. } => {
                 self.exchange_event(node, exchange, ExchangeEvent::Timer);
             }

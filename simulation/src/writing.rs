@@ -10,8 +10,8 @@ use crate::world::World;
 use dynamo_core::id::PutId;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::requests::write::{
-    CatchUpCause, Now, OwnReplica, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp,
-    WritePlan, Written, quorums_overlap,
+    Now, OwnReplica, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan, Written,
+    quorums_overlap,
 };
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::command::PutCommand;
@@ -39,6 +39,7 @@ pub(super) struct WriteRun {
     put: PutId,
     has_condition: bool,
     is_blind_delete: bool,
+    was_refused: bool,
     /// The result of the last read, until the put begins.
     seen: Option<Record>,
     /// The last hint kept by reference. The response depends on it.
@@ -86,7 +87,7 @@ impl OwnReplica for Own<'_> {
 
 impl World {
     pub(super) fn start_write(&mut self, at: usize, terms: Terms, write: Write) {
-        let Terms { key, deadline, .. } = terms;
+        let key = terms.key;
         let (_, r, w) = self.quorums(self.nodes[at].agent.view.as_deref(), key);
         let node = &self.nodes[at];
         let plan = WritePlan {
@@ -95,6 +96,7 @@ impl World {
             r,
             pr: if self.config.strict { r } else { 0 },
             w: w.max(1),
+            pw: if self.config.strict { w } else { 0 },
             bucket_w: w.max(1),
             format: self.format(),
             delete_wins: self.config.delete_wins(key) && self.format() == Format::Second,
@@ -103,7 +105,6 @@ impl World {
                 (w.max(1), w.max(1)),
                 |peer| node.view.state(peer),
             ),
-            deadline,
         };
         let (put, has_condition) = (write.id, write.condition.is_some());
         if let Some(entry) = self.history.puts.get_mut(&put) {
@@ -112,8 +113,16 @@ impl World {
         let is_blind_delete = write.action == Action::Delete && write.context.is_none();
         let (id, now) = (self.number(), self.now_at(at));
         let (op, effect) = WriteOp::start(write, plan, &mut Own { world: self, at, key }, now);
-        let run =
-            WriteRun { op, terms, put, has_condition, is_blind_delete, seen: None, hint_ticket: 0 };
+        let run = WriteRun {
+            op,
+            terms,
+            put,
+            has_condition,
+            is_blind_delete,
+            was_refused: false,
+            seen: None,
+            hint_ticket: 0,
+        };
         self.perform_write(at, id, run, effect);
     }
 
@@ -121,6 +130,7 @@ impl World {
         let Some(mut run) = self.nodes[at].writes.remove(&id) else { return };
         match &mut event {
             WriteEvent::Read(Ok(read)) => run.seen = Some(read.record.clone()),
+            WriteEvent::Put(Err(_)) => run.was_refused = true,
             WriteEvent::Put(Ok((outcome, _)))
                 if self.config.is(Mutant::LostLastWriteAcknowledged) =>
             {
@@ -158,7 +168,6 @@ impl World {
                 }
                 self.start_get(at, asker, key, deadline, Some((id, needs)));
             }
-            WriteEffect::CatchUp(question) => self.catch_up(at, id, key, question),
             WriteEffect::Merge { record, .. } => {
                 self.merge(at, key, &record, Durability::Buffered);
                 self.write_event(at, id, WriteEvent::Merge(Ok(())));
@@ -181,8 +190,8 @@ impl World {
     /// Records the behaviours that a write has reached, and checks the read of a delete.
     fn watch_write(&mut self, at: usize, run: &mut WriteRun, effect: &WriteEffect) {
         match effect {
-            WriteEffect::CatchUp(question) if question.cause == CatchUpCause::LocalRejection => {
-                self.covered("change asked the other replicas");
+            WriteEffect::Read(_) if run.was_refused => {
+                self.covered("change asked the other replicas")
             }
             WriteEffect::Put(command) if command.after.is_some() => {
                 self.covered("last write made again")

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::{ActorId, ClusterId, StoreId};
 use dynamo_core::versions::clock::actor::Actor;
+use dynamo_core::versions::record::Record;
 use parking_lot::Mutex;
 
 use crate::engine::error::EngineError;
@@ -111,6 +112,11 @@ impl EpochKeeper {
         if let Some((before, epoch)) = self.next(0) {
             tracing::info!(before, epoch, why, "the actor epoch ended without data loss");
         }
+    }
+
+    /// Notes that a dead record is removed from all replicas.
+    pub fn on_reaped(&self, record: &Record) {
+        self.inner.lock().actor.on_reaped(record.clock());
     }
 
     /// Begins the next epoch. Returns the last one and the new one, or `None` if nothing was minted

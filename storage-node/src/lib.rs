@@ -30,6 +30,7 @@ pub mod cluster;
 pub mod config;
 pub mod coordinator;
 pub mod data_dir;
+mod dedup_journal;
 pub mod engine;
 pub mod epoch;
 pub mod freshness;

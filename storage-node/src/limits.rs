@@ -432,10 +432,6 @@ pub const FRESHNESS_INTERVAL: Duration = Duration::from_secs(10);
 /// use.
 pub const AGE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A restored store does not report itself complete for this long, so that no peer of a restored
-/// cluster discards a newer snapshot.
-pub const RESTORED_TIME: Duration = Duration::from_secs(3_600);
-
 /// Time that a request for an empty outbox waits for a write. An orderly stop waits as long.
 pub const OUTBOX_WAIT: Duration = Duration::from_secs(1);
 
@@ -452,3 +448,6 @@ pub const VAULT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Least time between two log lines about objects near a size limit. One busy object would
 /// otherwise flood the log.
 pub const SIZE_WARNING_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Pause between two writes of the journal of the deduplication cache. A crash loses this much of it.
+pub const DEDUP_JOURNAL_INTERVAL: Duration = Duration::from_millis(100);

@@ -3,7 +3,6 @@
 
 use std::iter::repeat;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use arc_swap::ArcSwapOption;
 use dynamo_core::id::NodeId;
@@ -11,12 +10,14 @@ use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::operators::replacement::has_wrong_identity;
 use dynamo_core::params::Reconciliation;
+use dynamo_core::regions::restore::DataStatus;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::merge::{joined, reconciled};
 use dynamo_core::versions::clock::actor::Completeness;
 use dynamo_core::versions::clock::context::{CausalContext, ContextError};
 use dynamo_core::versions::record::Record;
 use parking_lot::Mutex;
+use service_kit::audit::deletes::BulkDeletes;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::time::Clock;
 use tokio_util::task::TaskTracker;
@@ -52,12 +53,10 @@ pub struct Node {
     pub view: Arc<ArcSwapOption<ClusterView>>,
     /// The state of each partition in the store.
     pub possession: Possession,
-    /// True once every node has confirmed that the store is not too old.
-    pub is_age_checked: AtomicBool,
-    /// True for a while after that check has found a snapshot, and kept it.
-    pub is_restored: AtomicBool,
-    /// True while the store may be an old snapshot, and no peer has responded to tell.
-    pub is_unverified: AtomicBool,
+    /// What is known about the age of the store.
+    pub data_status: parking_lot::RwLock<DataStatus>,
+    /// The deletes of clients that bypass the routers.
+    pub deletes: BulkDeletes,
     /// Whether the node is ready to stand for its partitions.
     pub standing: Standing,
     /// The last reports to the agent.

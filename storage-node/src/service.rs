@@ -8,7 +8,9 @@ use arc_swap::ArcSwapOption;
 use dynamo_core::id::{Incarnation, NodeId};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::messages::ring::RING_PATH;
+use dynamo_core::regions::restore::DataStatus;
 use service_kit::audit::AuditLog;
+use service_kit::audit::deletes::BulkDeletes;
 use service_kit::auth::api_keys::ApiKeys;
 use service_kit::config::{Invalid, Secret};
 use service_kit::disk::datadir::create_private_dir;
@@ -26,6 +28,7 @@ use crate::background::{measure, stall};
 use crate::cluster::{ClusterError, RING_READY, advertise, follow, learn_node, parse_view};
 use crate::config::{BackgroundSettings, StorageConfig};
 use crate::data_dir::{OpenError, OpenedDir, open_data_dir};
+use crate::dedup_journal::DedupJournal;
 use crate::engine::Engine;
 use crate::engine::aside::FilePlace;
 use crate::engine::compaction::Compactor;
@@ -195,9 +198,8 @@ impl Parts {
             clock,
             view,
             possession: Possession::new(inventory, store.lives()),
-            is_age_checked: false.into(),
-            is_restored: false.into(),
-            is_unverified: false.into(),
+            data_status: DataStatus::Checking.into(),
+            deletes: BulkDeletes::new(AuditLog::off()),
             standing: Standing::open(&config.data_dir, context.readiness.clone()),
             agent: parking_lot::Mutex::default(),
             space: Arc::clone(space),
@@ -274,9 +276,14 @@ impl Parts {
     }
 }
 
+fn restore_dedup_cache(store: &Store, context: &Context) -> DedupJournal {
+    let (config, clock, mut cache) = (&context.config, &context.clock, store.dedup_cache());
+    let bytes = config.store.idempotency_bytes;
+    cache.set_bytes_max(bytes);
+    DedupJournal::restore(&config.data_dir, &mut cache, bytes, clock.mono(), clock.own_wall())
+}
+
 fn configure_store(store: &Store, context: &Context) {
-    store.dedup_cache().set_bytes_max(context.config.store.idempotency_bytes);
-    store.show_dedup_cache();
     if !context.config.store.tree {
         tracing::warn!("the Merkle tree is off: replicas are neither compared nor scrubbed");
         store.disable_tree();
@@ -343,6 +350,8 @@ fn spawn_tasks(
         health: Arc::clone(&node.health),
     };
     let mut tasks = JoinSet::new();
+    let journal = restore_dedup_cache(&node.store, context);
+    tasks.spawn(infallible(journal.run(Arc::clone(node), stop.clone())));
     let following = follow(
         Arc::clone(node),
         identity,
@@ -391,9 +400,15 @@ fn spawn_background(
             stop.clone(),
         )));
     }
+    tasks.spawn(infallible(log_deletes(Arc::clone(node), stop.clone())));
     tasks.spawn(infallible(measure::count_load(Arc::clone(node), stop.clone())));
     let interval = Duration::from_secs(settings.scrub_interval_s);
     tasks.spawn(infallible(background::scrub::run(Arc::clone(node), interval, stop.clone())));
+}
+
+async fn log_deletes(node: Arc<Node>, stop: Shutdown) {
+    node.deletes.run(&stop).await;
+    node.deletes.flush().await;
 }
 
 async fn follow_links(

@@ -109,6 +109,7 @@ impl ReadDriver {
             reconciliation,
             all: direct.nodes.dice.with(|dice| asks_all(false, dice)),
             explain: false,
+            lookup: None,
             replicas: &sets,
             deadline: self.mono().plus(remaining),
             wall: wall_now(),

@@ -8,8 +8,8 @@ use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::requests::routing::{NodeLoad, Purpose, coordinator_order};
 use dynamo_core::time::WallMs;
+use dynamo_core::versions::apply::delete_wins::SessionHints;
 use dynamo_core::versions::clock::context::peek_fastest;
-use dynamo_core::versions::messages::coordinate::WriteShape;
 use dynamo_core::versions::messages::coordinate::{
     COORDINATE_GET_PATH, COORDINATE_PUT_PATH, ContentDto, GetMessage, GetResponse, PutMessage,
     PutResponse, SiblingView, VersionsView,
@@ -102,13 +102,11 @@ pub(super) async fn put(direct: &Direct, operation: &PutOperation) -> Result<Put
         durability: operation.durability,
         return_body: false,
         condition: operation.condition.clone(),
-        session: Default::default(),
+        session: SessionHints { unless_deleted: operation.unless_deleted, ..Default::default() },
     };
     let mut request = direct.sender.request(COORDINATE_PUT_PATH, &view, Kind::NamedWrite)?;
     request.body = encode_frame(&message, &body).map_err(|error| unencodable(&error))?;
-    if operation.has_idempotency_key
-        && WriteShape::of(&message, props.reconciliation).is_harmful_twice()
-    {
+    if operation.has_idempotency_key && message.is_harmful_twice(props.reconciliation) {
         request.headers.insert(headers::REPEATED, HeaderValue::from_static("true"));
     }
     let context = operation.context.as_ref();

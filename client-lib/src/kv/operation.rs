@@ -66,5 +66,6 @@ pub(crate) struct PutOperation {
     pub(crate) pw: Option<Quorum>,
     pub(crate) durability: Option<Durability>,
     pub(crate) condition: Option<Condition>,
+    pub(crate) unless_deleted: bool,
     pub(crate) timeout: Duration,
 }

@@ -51,6 +51,7 @@ pub struct Put {
     pw: Option<Quorum>,
     durability: Option<Durability>,
     condition: Option<Condition>,
+    unless_deleted: bool,
     timeout: Option<Duration>,
 }
 
@@ -90,6 +91,7 @@ impl Put {
             pw: None,
             durability: None,
             condition: None,
+            unless_deleted: false,
             timeout: None,
         }
     }
@@ -193,6 +195,13 @@ impl Put {
         self
     }
 
+    /// Like [`Put::if_absent`], for imports. In a session bucket the put also loses against every
+    /// delete that is still stored, with the error `key_deleted` if the coordinator knows of it.
+    pub fn if_never_written(mut self) -> Self {
+        self.unless_deleted = true;
+        self.if_absent()
+    }
+
     /// Names the put. It is applied once, even if it is sent several times or by another process.
     /// The cluster remembers a name for ten minutes, and while its value is there. The default is a
     /// random name.
@@ -220,6 +229,7 @@ impl Put {
             pw: self.pw,
             durability: self.durability,
             condition: self.condition,
+            unless_deleted: self.unless_deleted,
             timeout: self.client.timeout_or(self.timeout)?,
         })
     }

@@ -88,6 +88,9 @@ pub(crate) fn put_request(operation: &PutOperation) -> Result<Request, Error> {
     if let PutContent::Change { json, .. } = &operation.content {
         request.body = json.clone();
     }
+    if operation.unless_deleted {
+        request.header(headers::UNLESS_DELETED, "true")?;
+    }
     if let Some(condition) = &operation.condition {
         let (name, value) = match condition {
             Condition::Exists => ("if-match", "*".to_owned()),

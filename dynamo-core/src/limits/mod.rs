@@ -220,10 +220,17 @@ pub const DEDUP_PART_FOR_OLD: usize = 16;
 /// receiver takes the retry of an omitted put for a new write.
 pub const FORWARDED_IDS_MAX: usize = 32;
 
-/// Time in milliseconds that the coordinator of a put waits for the other replicas to say what they
-/// remember of it, if another attempt may have been applied. Later responses are ignored: the put
-/// may then make a second version of the same value.
-pub const CATCH_UP_MS: u64 = 250;
+/// Milliseconds for which the read of a retry waits for the replicas beyond its quorum. If one of
+/// them has the only other attempt and responds later, the write gets a second version.
+pub const LOOKUP_WAIT_MS: u64 = 250;
+
+/// Milliseconds by which a write is backdated to its first attempt at most. Tombstone removal and
+/// region recovery take timestamps for write times, with margins of a minute or more.
+pub const BACKDATE_MS_MAX: u64 = 10_000;
+
+/// Changes of a deduplication cache that wait for its journal: 7 MB, or eight seconds at the rate
+/// that the default cache holds. Further ones are not persisted.
+pub const DEDUP_JOURNAL_PENDING_MAX: usize = 60_000;
 
 /// Milliseconds on the way after which an attempt of a put may have been repeated elsewhere. More
 /// than the difference of clocks and the waiting time at a loaded node, as each such put asks all

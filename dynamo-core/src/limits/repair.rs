@@ -71,6 +71,10 @@ pub const REAP_ROUND_MS_MAX: u64 = 10 * 60_000;
 /// has new writes, and the first responses are outdated.
 pub const AGE_CHECK_REBUILD_MS: u64 = 60_000;
 
+/// Milliseconds for which a restored store does not report itself complete, so that no peer of a
+/// restored cluster discards a newer snapshot.
+pub const RESTORED_MS: u64 = 3_600_000;
+
 /// Largest number of permits for background work that a node gives out.
 pub const SLICES_MAX: u32 = 16;
 

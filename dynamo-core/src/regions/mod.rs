@@ -16,6 +16,7 @@
 //! | [`outages`] | the comparisons that follow the loss of a third region |
 //! | [`far`] | a whole cluster that answers as one node |
 //! | [`recovery`] | the return of a region from snapshots |
+//! | [`restore`] | the check of any restored store, at its start |
 //! | [`messages`], [`sync`] | between regions, and for operators |
 //! | [`linking`] | making a link, and keeping it configured |
 //! | [`mismatch`] | buckets whose properties differ |
@@ -32,5 +33,6 @@ pub mod mismatched_links;
 pub mod outages;
 pub mod outbox;
 pub mod recovery;
+pub mod restore;
 pub mod sending;
 pub mod sync;

@@ -75,6 +75,13 @@ impl Gap {
             && destinations(view, bucket).next().is_some()
     }
 
+    /// The gap under a later ring. Without links it loses its fence, so that a region that is linked
+    /// afterwards does not bring it back.
+    #[must_use]
+    pub fn under(self, view: &ClusterView) -> Self {
+        Self { is_fenced: self.is_fenced && view.links().next().is_some(), ..self }
+    }
+
     /// True if the fence covers more than some named buckets.
     pub fn fences_most(&self) -> bool {
         self.is_fenced && *self.buckets.get(None)

@@ -31,8 +31,10 @@ pub const REQUEST_ID: &str = "x-request-id";
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// Set on every further attempt of a put, by a client library and by a router: an earlier one may
 /// have reached another coordinator. Also set on a first attempt that may be a client's own retry
-/// ([`crate::versions::messages::coordinate::WriteShape::is_harmful_twice`]).
+/// ([`crate::versions::messages::coordinate::PutMessage::is_harmful_twice`]).
 pub const REPEATED: &str = "x-atoll-repeated";
+/// Makes a write without a context lose against every delete in a bucket with `delete_wins`.
+pub const UNLESS_DELETED: &str = "x-atoll-unless-deleted";
 /// Set on all requests by a proxy that retries writes, and returns only the last response.
 pub const PROXY_RETRIES: &str = "x-atoll-proxy-retries";
 /// Between processes: the time at which the sender got the request, as milliseconds of its wall

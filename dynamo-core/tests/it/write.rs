@@ -1,14 +1,14 @@
 //! The steps of one write, as scripts: each line is an effect, and the event that it gets.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_core::id::{KeyHash, PutId};
-use dynamo_core::limits::{LAST_WRITE_TRIES, PUT_ID_MEMORY_S};
+use dynamo_core::limits::{BACKDATE_MS_MAX, LAST_WRITE_TRIES};
 use dynamo_core::params::Reconciliation::{self, Lww, Siblings};
 use dynamo_core::requests::quorum::{
-    GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind, PutOutcome,
+    GetFailure, GetFailureKind, GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind,
+    PutOutcome,
 };
 use dynamo_core::requests::write::{
     Now, OwnReplica, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan,
@@ -17,6 +17,7 @@ use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::apply::command::{Action, Attempt};
 use dynamo_core::versions::apply::merge::merge;
 use dynamo_core::versions::apply::put::{Minted, PutRefusal, coordinate_put, coordinate_put_in};
+use dynamo_core::versions::client_view::version_set_etag;
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::crdt::EditRefusal;
 use dynamo_core::versions::crdt::action::ChangeAction;
@@ -57,9 +58,8 @@ struct Run {
     own: Own,
 }
 
-/// A time at which a cache that began at 0 is no longer young.
 fn now() -> Now {
-    Now { mono: Mono(0).plus(Duration::from_secs(2 * PUT_ID_MEMORY_S)), wall: WALL }
+    Now { mono: Mono(0), wall: WALL }
 }
 
 fn write(action: Action) -> Write {
@@ -98,11 +98,12 @@ fn read(record: Record) -> WriteEvent {
         n: 3,
         fastest,
         replicas,
+        applied: Vec::new(),
     }))
 }
 
 fn nothing_found() -> WriteEvent {
-    WriteEvent::CatchUp(Record::default(), Vec::new())
+    read(Record::default())
 }
 
 fn stored(has_lost: bool) -> WriteEvent {
@@ -126,24 +127,21 @@ fn refused(kind: PutFailureKind) -> WriteEvent {
 
 impl Run {
     fn start(write: Write, reconciliation: Reconciliation) -> Self {
-        let mut own = Own::default();
-        own.cache.expire(Mono(0));
-        Self::start_at(write, reconciliation, 2, own)
+        Self::start_at(write, reconciliation, 2, Own::default())
     }
 
     fn start_at(write: Write, reconciliation: Reconciliation, w: u8, mut own: Own) -> Self {
-        let deadline = now().mono.plus(Duration::from_secs(2));
         let plan = WritePlan {
             key: KeyHash(1),
             reconciliation,
             r: 2,
             pr: 0,
             w,
+            pw: 0,
             bucket_w: 2,
             delete_wins: own.delete_wins,
             quorums_overlap: w == 2,
             format: dynamo_core::versions::crdt::Format::Second,
-            deadline,
         };
         let (op, effect) = WriteOp::start(write, plan, &mut own, now());
         Self { op, effect, own }
@@ -151,9 +149,11 @@ impl Run {
 
     fn shown(&self) -> String {
         match &self.effect {
-            WriteEffect::Read(needs) if needs.notfound_ok => format!("check {}", needs.r),
-            WriteEffect::Read(needs) => format!("read {}", needs.r),
-            WriteEffect::CatchUp(question) => format!("ask {:?}", question.cause),
+            WriteEffect::Read(needs) => {
+                let verb = if needs.notfound_ok { "check" } else { "read" };
+                let all = needs.lookup.is_some_and(|lookup| lookup.waits_for_all);
+                format!("{verb} {}{}", needs.r, if all { " and all" } else { "" })
+            }
             WriteEffect::Merge { .. } => "merge".to_owned(),
             WriteEffect::Put(command) if command.after.is_some() => "put again".to_owned(),
             WriteEffect::Put(_) => "put".to_owned(),
@@ -178,27 +178,80 @@ impl Run {
 }
 
 #[test]
-fn a_write_asks_for_another_attempt_only_if_one_may_have_been_applied() {
-    let (first, ask) = (Attempt::default(), "ask Repetition");
-    let named = Attempt { has_idempotency_key: true, ..first };
+fn write_reads_only_what_it_needs() {
+    let first = Attempt::default();
+    let keyed = Attempt { has_idempotency_key: true, ..first };
+    let retry = Attempt { is_retry: true, ..first };
+    let increment = || change(r#"{"increment":1}"#);
     let rows = [
         (value(), first, Siblings, "put"),
-        (value(), Attempt { is_retry: true, ..first }, Siblings, ask),
+        (value(), keyed, Siblings, "put"),
+        (value(), retry, Siblings, "check 1 and all"),
         (value(), Attempt { sent: Some(WALL), ..first }, Siblings, "put"),
-        (value(), Attempt { sent: Some(WallMs(WALL.0 - 60_000)), ..first }, Siblings, ask),
-        (value(), named, Siblings, "put"),
-        (value(), named, Lww, ask),
-        (change(r#"{"increment":1}"#), first, Siblings, "ask Expiry"),
-        (change(r#"{"increment":1}"#), named, Siblings, ask),
+        (value(), Attempt { sent: Some(WallMs(WALL.0 + 60_000)), ..first }, Siblings, "put"),
+        (value(), Attempt { sent: Some(WallMs(WALL.0 - 501)), ..first }, Lww, "check 2 and all"),
+        (value(), first, Lww, "put"),
+        (value(), keyed, Lww, "check 2"),
+        (increment(), first, Siblings, "check 2"),
+        (increment(), keyed, Siblings, "check 2"),
+        (increment(), retry, Siblings, "check 2 and all"),
     ];
     for (action, attempt, rule, effect) in rows {
         Run::start(Write { attempt, ..write(action) }, rule).is(effect);
     }
-    let restarted = Own { record: minted(1).record, ..Own::default() };
-    Run::start_at(write(value()), Siblings, 2, restarted)
-        .then(ask, WriteEvent::CatchUp(minted(2).record, Vec::new()))
-        .then("merge", WriteEvent::Merge(Err("store_full".to_owned())))
-        .is("put");
+}
+
+#[test]
+fn last_write_that_has_read_is_dated_from_its_first_attempt_and_made_once() {
+    for (ago, is_from_router, dated) in
+        [(300, true, Some(300)), (60_000, true, Some(BACKDATE_MS_MAX)), (300, false, None)]
+    {
+        let sent = Some(WallMs(WALL.0 - ago));
+        let attempt = Attempt { is_retry: true, sent, is_from_router, ..Attempt::default() };
+        let run = Run::start(Write { attempt, ..write(value()) }, Lww)
+            .then("check 2 and all", nothing_found());
+        let WriteEffect::Put(command) = &run.effect else { panic!("{}", run.shown()) };
+        let mut actor = Actor::restarted(node(9), 0);
+        let made = coordinate_put(&Record::default(), command, &mut actor, WALL).unwrap();
+        assert_eq!(made.record.latest_stamp().wall().0, WALL.0 - dated.unwrap_or(0));
+        run.then("put", stored(true)).is("ok");
+    }
+}
+
+#[test]
+fn write_is_not_applied_if_its_read_fails() {
+    let (kind, replicas) = (GetFailureKind::Deadline, Vec::new());
+    let failed = WriteEvent::Read(Err(GetFailure { kind, required: 2, got: 1, replicas }));
+    let run = Run::start(write(change(r#"{"increment":1}"#)), Siblings).then("check 2", failed);
+    let WriteEffect::Respond(Err(failure)) = run.effect else { panic!("{}", run.shown()) };
+    assert_eq!(failure.outcome(), Outcome::NotApplied);
+}
+
+#[test]
+fn last_write_delete_outranks_what_its_read_has_found() {
+    let ahead = WallMs(WALL.0 + 60_000);
+    let later =
+        coordinate_put(&Record::default(), &put(2, None), &mut Actor::restarted(node(2), 0), ahead);
+    let (later, context) = (later.unwrap().record, Some(context_of(&minted(1).record)));
+    let run = Run::start(Write { context, ..write(Action::Delete) }, Lww)
+        .then("check 2", read(later.clone()));
+    let WriteEffect::Put(command) = &run.effect else { panic!("{}", run.shown()) };
+    let deleted =
+        coordinate_put(&Record::default(), command, &mut Actor::restarted(node(9), 0), WALL);
+    assert!(merge(&later, &deleted.unwrap().delta, node(2), Lww).record.is_deleted(WALL));
+}
+
+#[test]
+fn if_match_without_context_replaces_the_named_versions() {
+    let seen = minted(1).record;
+    let tag = version_set_etag(&seen, WALL).unwrap().to_string();
+    let write = Write { condition: Some(Condition::Matches(vec![tag])), ..write(value()) };
+    let run = Run::start(write, Siblings)
+        .then("check 2", read(seen.clone()))
+        .then("merge", WriteEvent::Merge(Ok(())));
+    let WriteEffect::Put(command) = &run.effect else { panic!("{}", run.shown()) };
+    let made = coordinate_put(&seen, command, &mut Actor::restarted(node(9), 0), WALL).unwrap();
+    assert_eq!(made.record.siblings().map(|it| it.put_id).collect::<Vec<_>>(), [PutId(9)]);
 }
 
 #[test]
@@ -247,7 +300,7 @@ fn a_context_beyond_the_local_record_makes_a_removal_read_and_a_delete_ask() {
     let context = Some(context_of(&minted(1).record));
     let start = |action| Run::start(Write { context: context.clone(), ..write(action) }, Siblings);
     start(change(r#"{"remove":["a"]}"#)).then("read 2", read(Record::default())).is("OutOfReach");
-    start(Action::Delete).then("ask UnseenCrdt", nothing_found()).is("put");
+    start(Action::Delete).then("check 2", nothing_found()).is("put");
 }
 
 #[test]
@@ -256,9 +309,9 @@ fn a_change_that_the_local_record_refuses_is_tried_once_more() {
         refused(PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Edit(EditRefusal::Plain))))
     };
     Run::start(write(change(r#"{"increment":1}"#)), Siblings)
-        .then("ask Expiry", nothing_found())
+        .then("check 2", nothing_found())
         .then("put", misfit())
-        .then("ask LocalRejection", nothing_found())
+        .then("check 1 and all", nothing_found())
         .then("put", misfit())
         .is("NotApplied");
 }
@@ -272,8 +325,8 @@ fn a_condition_that_fails_for_siblings_is_checked_twice() {
     let siblings = minted(1).record.sync(&minted(2).record);
     start()
         .then("check 2", read(siblings.clone()))
-        .then("ask Condition", nothing_found())
-        .then("ask Condition", nothing_found())
+        .then("check 1 and all", nothing_found())
+        .then("check 1 and all", nothing_found())
         .then("check 2", read(siblings))
         .is("Condition");
 }
@@ -333,14 +386,13 @@ fn a_change_learns_the_expiry_from_its_quorum() {
     let context = Some(context_of(&minted(1).record));
     for (json, context) in [(r#"{"add":["a"]}"#, None), (r#"{"remove":["a"]}"#, context)] {
         let start = |w| {
-            let mut own = Own { record: minted(1).record, ..Own::default() };
-            own.cache.expire(Mono(0));
+            let own = Own { record: minted(1).record, ..Own::default() };
             let write = Write { context: context.clone(), ..write(change(json)) };
             Run::start_at(write, Siblings, w, own)
         };
         start(1).is("put");
         start(2)
-            .then("ask Expiry", WriteEvent::CatchUp(minted(2).record, Vec::new()))
+            .then("check 2", read(minted(2).record))
             .then("merge", WriteEvent::Merge(Ok(())))
             .is("put");
     }

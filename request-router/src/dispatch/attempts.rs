@@ -130,14 +130,16 @@ impl<'a> Attempts<'a> {
     /// Sends the operation to `node`.
     fn ask(&mut self, node: NodeId, is_retry: bool, now: Mono) {
         let Self { router, message, value, began, .. } = *self;
-        let Forward { origin, deadline, .. } = self.forward;
+        let Forward { origin, deadline, may_be_retry, .. } = self.forward;
+        let is_retry = is_retry || origin.is_retry;
         let ring = Arc::clone(&self.forward.ring);
         let line = OperationLine {
             op: Cow::Borrowed(message),
             timeout_ms: Some(Deadlines::stated_ms(deadline, now)),
             id: origin.id.map(RequestId::as_str).map(Cow::Borrowed),
             traceparent: origin.trace.and_then(|trace| trace.to_str().ok()).map(Cow::Borrowed),
-            repeated: is_retry || origin.is_retry,
+            repeated: is_retry || may_be_retry,
+            first: !is_retry && may_be_retry,
             sent: began,
         };
         let counted = router.balance.sending(node);

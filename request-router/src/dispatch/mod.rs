@@ -60,6 +60,8 @@ pub(crate) struct Forward<'a> {
     /// Replies or acknowledgements that it needs. A refusal for a missed quorum shows them.
     required: u8,
     origin: Origin<'a>,
+    /// True for a put whose first attempt may be the client's retry, and would do harm if it were.
+    may_be_retry: bool,
 }
 
 impl<'a> Forward<'a> {
@@ -68,10 +70,15 @@ impl<'a> Forward<'a> {
         let props = ring.view.bucket(object.bucket());
         let required = get.r.unwrap_or(props.r).resolve(props.n).unwrap_or(props.n);
         let (purpose, preferred, deadline) = (Purpose::Read, *preferred, *deadline);
-        Self { object, purpose, ring, preferred, deadline, required, origin }
+        Self { object, purpose, ring, preferred, deadline, required, origin, may_be_retry: false }
     }
 
-    pub(crate) fn write(write: &'a Write, ring: Arc<RingView>, origin: Origin<'a>) -> Self {
+    pub(crate) fn write(
+        write: &'a Write,
+        ring: Arc<RingView>,
+        origin: Origin<'a>,
+        may_be_retry: bool,
+    ) -> Self {
         let Write { object, context, deadline, .. } = write;
         let props = ring.view.bucket(object.bucket());
         let required = match write.w.unwrap_or(props.w) {
@@ -80,7 +87,7 @@ impl<'a> Forward<'a> {
         };
         let preferred = context.as_deref().and_then(peek_fastest);
         let (purpose, deadline) = (Purpose::Write, *deadline);
-        Self { object, purpose, ring, preferred, deadline, required, origin }
+        Self { object, purpose, ring, preferred, deadline, required, origin, may_be_retry }
     }
 
     /// The coordinators in the order in which they are tried.

@@ -17,6 +17,7 @@ use dynamo_core::versions::crdt::CRDT_CONTENT_TYPE;
 use dynamo_core::versions::messages::coordinate::GetMessage;
 use dynamo_core::versions::messages::operations::OperationMessage;
 use http::HeaderValue;
+use service_kit::audit::deletes::Requester;
 use service_kit::auth::api_key::KeyId;
 use service_kit::auth::scope::Scope;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
@@ -45,7 +46,11 @@ pub struct Origin<'a> {
     pub source: Option<IpAddr>,
 }
 
-impl Origin<'_> {
+impl<'a> Origin<'a> {
+    pub(crate) fn requester(self) -> Requester<'a> {
+        Requester { api_key: self.api_key, source: self.source, id: self.id }
+    }
+
     /// The origin of an operation that the router makes for itself.
     pub fn internal(started: Mono) -> Self {
         Self { started, id: None, trace: None, is_retry: false, api_key: None, source: None }

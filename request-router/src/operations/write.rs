@@ -6,7 +6,6 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::params::{Durability, Quorum, WriteQuorum};
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::apply::delete_wins::SessionHints;
-use dynamo_core::versions::messages::coordinate::WriteShape;
 use dynamo_core::versions::messages::coordinate::{Condition, ContentDto, EditMessage, PutMessage};
 use dynamo_core::versions::messages::operations::OperationMessage;
 use dynamo_core::versions::record::expiry::expiry_to_ask;
@@ -146,7 +145,7 @@ impl Router {
                 (OperationMessage::Put(write.message(value)), bytes)
             }
             Action::Delete => {
-                self.deletes.count(origin, write.object.bucket());
+                self.deletes.count(origin.requester(), write.object.bucket());
                 (OperationMessage::Put(write.message(ContentDto::Tombstone)), Bytes::new())
             }
             Action::Change { json, expires_at, convert } => {
@@ -158,17 +157,14 @@ impl Router {
             }
         };
         self.busiest.count(&write.object, self.hit(origin, kind, bytes.len()));
-        let mut is_retry = origin.is_retry;
+        let mut may_be_retry = false;
         if let OperationMessage::Put(put) = &message {
-            // With an idempotency key, the first attempt of a write is indistinguishable from a
-            // retry.
-            is_retry |=
-                WriteShape::of(put, props.reconciliation).is_sent_as_repeated(write.name.is_some());
+            may_be_retry = write.name.is_some() && put.is_harmful_twice(props.reconciliation);
         } else if let Some(node) = ring.view.outdated_nodes().next() {
             // As a replica it could drop concurrent changes.
             return Err(too_old(ErrorCode::NotImplemented, &node.name).into());
         }
-        let forward = Forward::write(write, ring, Origin { is_retry, ..origin });
+        let forward = Forward::write(write, ring, origin, may_be_retry);
         self.forward(forward, &message, &bytes).await
     }
 }

@@ -232,7 +232,7 @@ impl<'a> Run<'a> {
         let overlap = if has_regions { 0 } else { self.app().config.redis.timeout_ms };
         let alive_at =
             reads.alive_at(key, connection, now).map(|at| WallMs(at.0.saturating_sub(overlap)));
-        let session = SessionHints { alive_at, is_partial };
+        let session = SessionHints { alive_at, is_partial, unless_deleted: false };
         let write = Write { context, return_body, session, ..Write::new(object, deadline) };
         let written = self.app().write(&write, action, origin).await.map_err(|e| self.problem(e));
         match &written {

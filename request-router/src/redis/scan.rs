@@ -109,7 +109,10 @@ impl Run<'_> {
 
     /// Deletes key by key.
     pub(super) async fn flush(&self) -> Result<(), Failure> {
-        self.app().deletes.begin(self.origin(), &[&self.job.database.bucket], "FLUSHDB").await;
+        self.app()
+            .deletes
+            .begin(self.origin().requester(), &[&self.job.database.bucket], "FLUSHDB")
+            .await;
         let mut page = self.page(b"", None).await?;
         loop {
             let keys = &page.candidates;

@@ -8,7 +8,7 @@ use dynamo_core::limits::{
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::crdt::CRDT_CONTENT_TYPE;
 use dynamo_core::wire::headers::{
-    CONTEXT, EXPIRES_AT, IDEMPOTENCY_KEY, META_PREFIX, REPEATED, TIMEOUT_MS,
+    CONTEXT, EXPIRES_AT, IDEMPOTENCY_KEY, META_PREFIX, REPEATED, TIMEOUT_MS, UNLESS_DELETED,
 };
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue};
@@ -86,6 +86,12 @@ pub fn put_id_of(bytes: &[u8]) -> Result<PutId, String> {
 /// True if the client says that this is a retry. Generated clients send `false` with a first attempt.
 pub fn is_retry(headers: &HeaderMap) -> bool {
     let value = headers.get(const { http::HeaderName::from_static(REPEATED) });
+    value.is_some_and(|value| value != "false")
+}
+
+/// True if the write must lose against every delete.
+pub fn is_unless_deleted(headers: &HeaderMap) -> bool {
+    let value = headers.get(const { http::HeaderName::from_static(UNLESS_DELETED) });
     value.is_some_and(|value| value != "false")
 }
 

@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::Invalid;
 use crate::disk::datadir::create_private_dir;
 use crate::disk::suspect;
-use crate::disk::synced_file::Unsynced;
+use crate::disk::synced_file::{Unsynced, drop_cached_pages};
 use crate::run_error::RunError;
 
 /// The table that every state file has. Its values are JSON with a checksum.
@@ -141,6 +141,7 @@ struct Opened {
 impl StateFile {
     fn open(directory: &Path, name: &str, cache_bytes: usize) -> Result<Self, StateFileError> {
         let (path, unsynced) = (directory.join(name), Unsynced::default());
+        drop_cached_pages(&path);
         let file = Self { path, cache_bytes, unsynced, opened: Mutex::default() };
         let checked = |mut opened: Opened| {
             opened.database.check_integrity()?;

@@ -3,7 +3,8 @@
 //! If `fdatasync` fails, Linux still marks the pages as written. They can be read as if they were
 //! on disk, but no later sync writes them, and the next power cut loses them. So everything written
 //! since the last good sync is kept in memory, and written again after a failed one: by the next
-//! sync, or before the file is opened again.
+//! sync, or before the file is opened again. If the process ends first, the next one drops the
+//! cached pages ([`drop_cached_pages`]).
 //!
 //! Not here: the reaction of a process to a disk that keeps failing.
 
@@ -111,6 +112,16 @@ impl Unsynced {
         // A write that panicked was not recorded, and needs no repetition.
         self.0.lock()
     }
+}
+
+/// Makes reads of the file at `path` return what the disk has, not pages that a failed sync of an
+/// earlier process has left in the cache. Errors are left to the open that follows.
+pub fn drop_cached_pages(path: &Path) {
+    let Ok(file) = File::open(path) else { return };
+    // Only clean pages are dropped. They are clean after a failed sync too.
+    file.sync_data().ok();
+    #[cfg(target_os = "linux")]
+    rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).ok();
 }
 
 /// Opens or creates a file with access for its owner only. Earlier releases left the mode to the
@@ -297,18 +308,17 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "crash-after-failed-fsync")]
-    fn a_new_process_reads_only_what_the_disk_has() {
-        let linux = Linux::default();
-        linux.set_len(2).unwrap();
-        let crashing = Unsynced::default().guard(linux.clone()).unwrap();
-        crashing.write(0, b"ab").unwrap();
-        linux.fail(2);
-        crashing.sync_data().unwrap_err();
-
-        let (file, mut read) = (Unsynced::default().guard(linux.clone()).unwrap(), [0; 2]);
-        file.sync_data().unwrap();
-        file.read(0, &mut read).unwrap();
-        assert_eq!(linux.disk(), read, "crash-after-failed-fsync");
+    #[cfg(target_os = "linux")]
+    fn dropped_pages_must_be_read_from_the_disk() {
+        use rustix::io::{ReadWriteFlags, preadv2};
+        // The directory for temporary files may be in memory.
+        let file = tempfile::NamedTempFile::new_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        std::fs::write(file.path(), [7; 4096]).unwrap();
+        drop_cached_pages(file.path());
+        let mut page = [0; 4096];
+        let cached =
+            preadv2(&file, &mut [io::IoSliceMut::new(&mut page)], 0, ReadWriteFlags::NOWAIT);
+        assert!(cached.is_err(), "the page was read without waiting for the disk");
+        assert_eq!(std::fs::read(file.path()).unwrap(), [7; 4096]);
     }
 }

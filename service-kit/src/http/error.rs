@@ -31,8 +31,8 @@ impl Outcome {
     }
 }
 
-/// True if a proxy may have made an earlier attempt of this request. A write that fails with a 5xx
-/// then has the outcome [`Outcome::Unknown`], because the client sees only the last response.
+/// True if a proxy may have made an earlier attempt of this request. The client sees only the last
+/// response, see [`Problem::behind_retrying_proxy`].
 pub fn is_behind_retrying_proxy(headers: &HeaderMap) -> bool {
     let value = headers.get(const { HeaderName::from_static(PROXY_RETRIES) });
     value.is_some_and(|value| value != "false")

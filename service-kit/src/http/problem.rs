@@ -1,7 +1,8 @@
 //! One refusal: a code of the table, and the details of this occurrence. On the wire it is
 //! `application/problem+json` (RFC 9457), and it can be read back from a peer's response.
 //!
-//! Invariants: a response has at most `ERROR_BYTES_MAX` bytes. A 4xx is always `not_applied`. Input
+//! Invariants: a response has at most `ERROR_BYTES_MAX` bytes. A 4xx is `not_applied`, unless a
+//! proxy retries. Input
 //! of the caller is repeated only through [`escape_echo`].
 
 use std::fmt;
@@ -125,6 +126,17 @@ impl Problem {
     pub fn outcome(mut self, outcome: Outcome) -> Self {
         if !self.0.status.is_client_error() {
             self.0.outcome = outcome;
+        }
+        self
+    }
+
+    /// The refusal of a write of which a proxy may have made an earlier attempt. That attempt was
+    /// refused too only if the request itself is at fault, not the state of the object or the load.
+    pub fn behind_retrying_proxy(mut self) -> Self {
+        if !self.0.status.is_client_error()
+            || matches!(self.0.status.as_u16(), 404 | 409 | 412 | 429)
+        {
+            self.0.outcome = Outcome::Unknown;
         }
         self
     }

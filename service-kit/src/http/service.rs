@@ -28,7 +28,7 @@ use tracing::Span;
 use super::activity::Activity;
 use super::body::discard;
 use super::connection::AnswerBody;
-use super::error::{ErrorCode, Outcome, Problem, is_behind_retrying_proxy};
+use super::error::{ErrorCode, Problem, is_behind_retrying_proxy};
 use super::framing::Fault;
 use super::origins::Origins;
 use super::problem::ResponseProblem;
@@ -204,7 +204,7 @@ fn finish(response: &mut Response, id: &RequestId, is_in_doubt: bool) {
             problem = problem.request_id(id.as_str());
         }
         if is_in_doubt {
-            problem = problem.outcome(Outcome::Unknown);
+            problem = problem.behind_retrying_proxy();
         }
         let json = problem.to_json();
         response.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(json.len()));

@@ -1,5 +1,5 @@
 //! Aging runs: years of a shop workload on one or two [regions](crate::regions), with default
-//! settings.
+//! settings. The clocks of the hosts differ, responses are lost, and customers retry.
 //!
 //! Time passes in periods of six hours. In each, faults begin and end, customers send some requests,
 //! and the background work runs: hints, repair, replication between regions, the removal of
@@ -67,6 +67,7 @@ pub const MUST_COVER: &[&str] = &[
     "old snapshot set aside",
     "region back from old snapshots",
     "region restored",
+    "retry replayed",
     "rolling upgrade",
     "session saved after its logout",
     "snapshot restored",

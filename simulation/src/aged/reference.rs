@@ -5,6 +5,7 @@
 //! a set, one piece of a line in a cart, or a value.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use dynamo_core::time::WallMs;
 
@@ -126,6 +127,12 @@ impl Reference {
         if self.expires_at.take_if(|at| *at <= now).is_some() {
             self.items.clear();
         }
+    }
+
+    /// True if a write has set an expiry that lies between `now` and `span` later.
+    pub fn may_expire_within(&self, now: WallMs, span: Duration) -> bool {
+        let expiries = self.operations.iter().rev().filter_map(|operation| operation.expires_at);
+        expiries.take_while(|at| *at >= now).any(|at| at <= now.plus(span))
     }
 
     /// The items that a read at `now` must show.

@@ -7,7 +7,7 @@ use dynamo_core::entropy::Entropy;
 use dynamo_core::id::PutId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::requests::quorum::Outcome;
-use dynamo_core::requests::write::{Write, WriteFailure};
+use dynamo_core::requests::write::Write;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::command::{Action, Attempt};
 use dynamo_core::versions::apply::delete_wins::SessionHints;
@@ -21,6 +21,7 @@ use super::DAY;
 use super::causes::{Causes, Circumstances};
 use super::reference::{Items, Operation, Reference, Removal, Response, Shown};
 use crate::regions::cluster::{LOGIN_BUCKET, LWW_BUCKET};
+use crate::regions::node::SKEW;
 use crate::regions::world::World;
 use crate::values::{change_action, text_of};
 
@@ -29,6 +30,9 @@ const PAGES: usize = 3;
 
 /// The requests of one visit with a [`Kind::Login`].
 const REQUESTS: u128 = 3;
+
+/// The attempts of one write.
+const ATTEMPTS: usize = 3;
 
 /// The pieces of one line in a cart. Piece `i` adds `2^i`, so a quantity tells its pieces.
 const PIECES: u32 = 40;
@@ -178,6 +182,7 @@ impl Object {
     /// The customer may load a page, and then sends one write from any open page. A map of views has
     /// so many `counters`.
     pub(super) fn visit(&mut self, world: &mut World, id: PutId, counters: usize) {
+        self.wait_out_skew(world);
         if self.kind == Kind::Login {
             return self.use_login(world, id);
         }
@@ -234,7 +239,8 @@ impl Object {
     /// The key is used again only when every logout has reached all replicas.
     fn use_login(&mut self, world: &mut World, id: PutId) {
         for request in 0..REQUESTS {
-            world.now = world.now.plus(Duration::from_millis(10));
+            world.now = world.now.plus(2 * SKEW);
+            self.wait_out_skew(world);
             let (id, host) = (PutId(id.0 | request << 64), world.any_host());
             self.pages.clear();
             self.load_page(world, host);
@@ -269,6 +275,17 @@ impl Object {
         }
     }
 
+    /// Waits while the outcome of a write would depend on the clock of its coordinator: near an
+    /// expiry, and just after a write that its quorum may miss.
+    fn wait_out_skew(&self, world: &mut World) {
+        if world.regions.len() > 1 || !world.is_whole() {
+            world.now = world.now.plus(SKEW);
+        }
+        while self.reference.may_expire_within(world.now, SKEW) {
+            world.now = world.now.plus(SKEW);
+        }
+    }
+
     /// Deletes the object, whatever it holds.
     pub(super) fn delete(&mut self, world: &mut World, id: PutId) {
         self.send(world, id, Intent::new(Action::Delete, None).replacing_all(), None);
@@ -293,29 +310,44 @@ impl Object {
         }
     }
 
+    /// Sends a write. After a failure or a lost response, the customer may retry it at the same host.
     fn send(&mut self, world: &mut World, id: PutId, intent: Intent, expires_at: Option<WallMs>) {
         let ((region, router), now) = (intent.host.unwrap_or_else(|| world.any_host()), world.now);
         self.is_settled = false;
         let is_finalized = world.regions[region].view.allows_second_crdt();
-        let request = world.regions[region].request((router, &self.key), &mut world.random, now);
-        let Some(mut request) = request else { return };
         let Intent { action, context, operation, session, .. } = intent;
-        let attempt = Attempt::default();
         let is_first = !is_finalized || context.as_ref().is_some_and(|c| c.seen.is_none());
-        let (response, returned) =
-            match request.write(Write { id, action, context, condition: None, attempt, session }) {
-                Ok(written) => {
-                    (Response::Acknowledged, self.kind.shown(&written.minted.record, now).items)
+        let is_truncated = world.truncated.contains(&self.key);
+        let attempt = Attempt { has_idempotency_key: id.0.is_multiple_of(2), ..Attempt::default() };
+        let mut write = Write { id, action, context, condition: None, attempt, session };
+        let mut operation =
+            Operation { at: now, response: Response::NotApplied, expires_at, ..operation };
+        for _ in 0..ATTEMPTS {
+            let is_lost = world.random.chance(1, 8);
+            let request =
+                world.regions[region].request((router, &self.key), &mut world.random, now);
+            let Some(mut request) = request else { return };
+            let result = request.write(write.clone());
+            match &result {
+                Ok(written) if !is_lost => {
+                    operation.response = Response::Acknowledged;
+                    operation.returned = self.kind.shown(&written.minted.record, now).items;
                 }
-                Err(WriteFailure::Put(put)) if put.outcome == Outcome::Unknown => {
-                    (Response::Unknown, Items::new())
-                }
-                Err(_) => (Response::NotApplied, Items::new()),
-            };
-        let operation = Operation { at: now, response, expires_at, returned, ..operation };
-        let (before, is_truncated) = (request.applied_to, world.truncated.contains(&self.key));
-        let circumstances = Circumstances { before: &before, is_truncated, is_first };
-        self.causes.observe(self.kind, &operation, circumstances);
+                Err(failure) if failure.outcome() == Outcome::NotApplied => {}
+                Ok(_) | Err(_) => operation.response = Response::Unknown,
+            }
+            let circumstances =
+                Circumstances { before: &request.applied_to, is_truncated, is_first };
+            self.causes.observe(self.kind, &operation, circumstances);
+            if result.is_ok_and(|written| written.minted.replayed) {
+                world.covered.insert("retry replayed");
+            }
+            if operation.response == Response::Acknowledged {
+                break;
+            }
+            write.attempt.is_retry = true;
+        }
+        let response = operation.response;
         self.reference.record(operation);
         world.covered.insert(match response {
             Response::Acknowledged => "write acknowledged",

@@ -23,6 +23,7 @@ use dynamo_core::versions::apply::edit::to_touch;
 use dynamo_core::versions::apply::put::{Minted, coordinate_put};
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::context::CausalContext;
+use dynamo_core::versions::crdt::Format;
 use dynamo_core::versions::crdt::action::ChangeAction;
 use dynamo_core::versions::crdt::change::Change;
 use dynamo_core::versions::crdt::stored::{is_crdt, joined};
@@ -246,7 +247,9 @@ impl World {
             context: command.context.clone(),
             is_rewritten: command.after.is_some(),
             is_crdt: is_crdt(sibling),
-            is_tombstone: sibling.content == Content::Tombstone,
+            is_tombstone: sibling.content == Content::Tombstone
+                && (command.format == Format::First
+                    || command.context.as_ref().is_some_and(|context| context.seen.is_none())),
         });
     }
 

@@ -1,19 +1,23 @@
 //! The clients of all regions, and what their responses promise.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use bytes::Bytes;
 use dynamo_core::id::PutId;
 use dynamo_core::key::ObjectKey;
+use dynamo_core::limits::SHARE_INCREMENTS_MAX;
 use dynamo_core::requests::write::Write;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::command::{Action, Attempt};
+use dynamo_core::versions::apply::put::Minted;
+use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::crdt::stored::joined;
 use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::record::Value;
 
 use super::NODES;
 use super::cluster::{LWW_BUCKET, Region};
+use super::node::SKEW;
 use super::world::World;
 use crate::values::change_action;
 
@@ -40,8 +44,27 @@ pub(super) struct Ledger {
     standing: BTreeMap<ObjectKey, BTreeSet<PutId>>,
     replaced: BTreeSet<PutId>,
     counts: BTreeMap<ObjectKey, u64>,
-    /// The last write of each key by the clock, which all regions share; `None` for a delete.
-    last: BTreeMap<ObjectKey, Option<PutId>>,
+    /// The last-write-wins writes of each key that may be its last.
+    last: BTreeMap<ObjectKey, Vec<LastWrite>>,
+    /// The increments that two regions have taken.
+    duplicates: Vec<Duplicate>,
+}
+
+#[derive(Debug)]
+struct LastWrite {
+    /// `None` for a delete.
+    put: Option<PutId>,
+    region: usize,
+    at: WallMs,
+}
+
+#[derive(Debug)]
+struct Duplicate {
+    object: ObjectKey,
+    dots: [Dot; 2],
+    /// Increments by coordinators that knew only one of the two. With so many as a counter
+    /// remembers, it may count twice.
+    apart: usize,
 }
 
 impl Ledger {
@@ -57,11 +80,18 @@ impl Ledger {
                 SIBLINGS_BUCKET => {
                     visible == self.standing.get(&object).cloned().unwrap_or_default()
                 }
-                LWW_BUCKET => visible.first() == self.last.get(&object).and_then(Option::as_ref),
+                LWW_BUCKET => self.last.get(&object).map_or(visible.is_empty(), |last| {
+                    last.iter().any(|write| write.put.as_ref() == visible.first())
+                }),
                 _ => {
-                    let count =
-                        self.counts.get(&object).map(|count| Bytes::from(count.to_string()));
-                    joined(&record).map(|state| state.to_json()) == count
+                    let json = joined(&record).map(|state| state.to_json());
+                    let count = json.map_or(Some(0), |json| serde_json::from_slice(&json).ok());
+                    let least = self.counts.get(&object).copied().unwrap_or(0);
+                    let is_forgotten = |duplicate: &&Duplicate| {
+                        duplicate.object == object && duplicate.apart >= SHARE_INCREMENTS_MAX
+                    };
+                    let most = least + self.duplicates.iter().filter(is_forgotten).count() as u64;
+                    count.is_some_and(|count| (least..=most).contains(&count))
                 }
             };
             if !is_right {
@@ -71,18 +101,17 @@ impl Ledger {
         Ok(())
     }
 
-    /// A client reads a key in `region`, and then puts, deletes or increments it.
-    pub(super) fn client_writes(&mut self, world: &mut World, region: usize) {
-        // No two writes have the same time, so that the last one is known.
-        world.now = WallMs(world.now.0 + 1);
+    /// A client reads a key in `region`, and then puts, deletes or increments it. With
+    /// `may_fail_over`, its retry may go to another region.
+    pub(super) fn client_writes(&mut self, world: &mut World, region: usize, may_fail_over: bool) {
         let bucket = [LWW_BUCKET, SIBLINGS_BUCKET, COUNTER_BUCKET][world.below(3)];
         let among = 1 + world.below(KEYS);
         let (object, router) = (object(bucket, world.below(among)), world.below(NODES));
         let wants_delete = world.below(2) == 0;
-        let (now, region) = (world.now, &mut world.regions[region]);
-        let request = region.request((router, &object), &mut world.random, now);
-        let mut request = request.expect("all hosts are up");
-        let seen = request.get().expect("one silent node leaves a quorum").record;
+        let now = world.now;
+        let request = world.regions[region].request((router, &object), &mut world.random, now);
+        let read = request.expect("all hosts are up").get();
+        let seen = read.expect("one silent node leaves a quorum").record;
         let is_delete = wants_delete && !seen.visible(now).is_empty();
         self.writes += 1;
         let id = PutId(self.writes);
@@ -92,27 +121,69 @@ impl Ledger {
             _ if is_delete => (Action::Delete, read_context(&seen, None)),
             _ => (Action::Put(value), read_context(&seen, None)),
         };
-        let write = Write {
-            id,
-            action,
-            context,
-            condition: None,
-            attempt: Attempt::default(),
-            session: Default::default(),
-        };
-        request.write(write).expect("one silent node leaves a quorum");
+        let attempt = Attempt { has_idempotency_key: id.0.is_multiple_of(2), ..Attempt::default() };
+        let session = Default::default();
+        let mut write = Write { id, action, context, condition: None, attempt, session };
+        let first = self.send(world, region, &object, write.clone());
+        if world.below(4) == 0 {
+            // The response is lost. A duplicate of a put with siblings would need its own ledger.
+            let may_fail_over = may_fail_over && bucket != SIBLINGS_BUCKET;
+            let other = if may_fail_over { world.below(world.regions.len()) } else { region };
+            (0..world.below(8)).for_each(|_| world.work_anywhere());
+            write.attempt.is_retry = true;
+            let retry = self.send(world, other, &object, write);
+            assert!(
+                retry.replayed || other != region,
+                "a retry at an overlapping quorum is replayed"
+            );
+            world.covered.insert(if retry.replayed {
+                "retry replayed"
+            } else {
+                "retry made a duplicate in another region"
+            });
+            if bucket == COUNTER_BUCKET && !retry.replayed {
+                let (object, dots) = (object.clone(), [first.dot, retry.dot]);
+                self.duplicates.push(Duplicate { object, dots, apart: 0 });
+            }
+        }
 
         if bucket == COUNTER_BUCKET {
             *self.counts.entry(object).or_default() += 1;
             return;
         }
-        let standing = self.standing.entry(object.clone()).or_default();
+        let standing = self.standing.entry(object).or_default();
         for sibling in seen.visible(now) {
             standing.remove(&sibling.put_id);
             self.replaced.insert(sibling.put_id);
         }
-        let put = (!is_delete).then_some(id);
-        standing.extend(put);
-        self.last.insert(object, put);
+        standing.extend((!is_delete).then_some(id));
+    }
+
+    /// Sends one attempt to any router of `region`.
+    fn send(
+        &mut self,
+        world: &mut World,
+        region: usize,
+        object: &ObjectKey,
+        write: Write,
+    ) -> Arc<Minted> {
+        let (put, router) =
+            ((write.action != Action::Delete).then_some(write.id), world.below(NODES));
+        let now = world.now;
+        let request = world.regions[region].request((router, object), &mut world.random, now);
+        let written = request.expect("all hosts are up").write(write);
+        let minted = written.expect("one silent node leaves a quorum").minted;
+        if minted.replayed {
+            return minted;
+        }
+        for duplicate in self.duplicates.iter_mut().filter(|it| it.object == *object) {
+            let [one, other] = duplicate.dots.map(|dot| minted.record.clock().covers(&dot));
+            duplicate.apart += usize::from(one != other);
+        }
+        // Within a region the later write wins whatever the clocks show.
+        let last = self.last.entry(object.clone()).or_default();
+        last.retain(|earlier| earlier.region != region && now.since(earlier.at) <= SKEW);
+        last.push(LastWrite { put, region, at: now });
+        minted
     }
 }

@@ -14,13 +14,12 @@ use dynamo_core::membership::links::Link;
 use dynamo_core::membership::messages::ring::RING_FORMAT;
 use dynamo_core::params::{BucketProps, Reconciliation};
 use dynamo_core::regions::far;
-use dynamo_core::repair::messages::reap::HorizonAnswer;
-use dynamo_core::repair::reap::age::AgeCheck;
+use dynamo_core::regions::restore::{DataStatus, RestoreCheck, UseTimes};
 use dynamo_core::ring::{PartitionSet, Partitions, RingVersion};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::record::Record;
 
-use super::node::{Disk, Node};
+use super::node::{Disk, Node, mono};
 
 /// The bucket in which the last write wins. All others keep siblings.
 pub(crate) const LWW_BUCKET: &str = "sessions";
@@ -194,6 +193,7 @@ impl Region {
     /// Delivers hints, and makes the replicas that reach each other equal. The simulation of one
     /// cluster covers the messages of both.
     pub(crate) fn repair(&mut self, now: WallMs) {
+        self.continue_checks(now);
         for node in 0..self.nodes.len() {
             self.deliver_hints(node, now);
         }
@@ -202,7 +202,12 @@ impl Region {
             let (owners, rule) = (self.owners(&object), self.rule(&object));
             for (from, to) in owners.iter().flat_map(|from| owners.iter().map(|to| (*from, *to))) {
                 let digest = |at: usize| self.nodes[at].disk.records.get(&object).map(|s| s.digest);
-                if self.reaches(from, to) && digest(from).is_some() && digest(from) != digest(to) {
+                let may_send = self.nodes[from].status != DataStatus::Unverified;
+                if may_send
+                    && self.reaches(from, to)
+                    && digest(from).is_some()
+                    && digest(from) != digest(to)
+                {
                     let record = self.nodes[from].record(&object);
                     if !self.nodes[to].refuses((&object, &record)) {
                         self.nodes[to].merge((&object, &record), rule, now);
@@ -232,39 +237,42 @@ impl Region {
     /// aside. Returns true if one did.
     pub(crate) fn start(&mut self, started: &[usize], now: WallMs) -> bool {
         for index in started {
-            let Disk { recovery, in_use, .. } = &mut self.nodes[*index].disk;
-            recovery.gap = recovery.gap_at_start(&self.view, Some(*in_use), now);
-            self.nodes[*index].start(now);
+            let node = &mut self.nodes[*index];
+            let times = UseTimes { in_use: Some(node.disk.in_use), served: node.disk.served };
+            let (check, gap) =
+                RestoreCheck::start(node.id(), times, &node.disk.recovery, &self.view, now);
+            (node.check, node.status, node.disk.recovery.gap) =
+                (Some(check), DataStatus::Checking, gap);
+            node.start(now);
             self.publish(*index, None);
         }
-        let outdated: Vec<usize> = started
-            .iter()
-            .copied()
-            .filter(|index| self.is_outdated(*index, started, now))
-            .collect();
-        for index in &outdated {
-            let node = &mut self.nodes[*index];
-            node.disk = Disk::default();
-            node.end_epoch(0);
-            self.refill(*index, now);
-        }
-        !outdated.is_empty()
+        self.continue_checks(now)
     }
 
-    fn is_outdated(&self, index: usize, started: &[usize], now: WallMs) -> bool {
-        let node = &self.nodes[index];
-        let Some(mut check) = AgeCheck::start(node.id(), node.disk.in_use, now) else {
-            return false;
-        };
-        let mut responses = Vec::new();
-        let peers = check.open(&self.view).into_iter().map(|peer| (peer, Self::index(peer)));
-        peers.filter(|(_, at)| self.reaches(index, *at)).any(|(peer, at)| {
-            let Disk { horizon, reaped_at, .. } = self.nodes[at].disk;
-            let is_complete = !started.contains(&at);
-            responses.push(HorizonAnswer { horizon, clock: None, reaped_at, is_complete });
-            check.on_horizon(peer, horizon, now)
-                || check.should_rebuild(&self.view, &responses, now)
-        })
+    /// Lets every node ask the peers that have yet to say whether its disk is too old. Returns true
+    /// if one has set its disk aside.
+    fn continue_checks(&mut self, now: WallMs) -> bool {
+        let mut outdated = Vec::new();
+        for index in 0..self.nodes.len() {
+            let Some(mut check) = self.nodes[index].check.take() else { continue };
+            for peer in check.open(&self.view) {
+                if self.reaches(index, Self::index(peer)) {
+                    let response = self.nodes[Self::index(peer)].horizon();
+                    outdated.extend(
+                        check.on_response(peer, response, &self.view, now).then_some(index),
+                    );
+                }
+            }
+            let node = &mut self.nodes[index];
+            node.status = check.conclude(&self.view, mono(now), now);
+            node.check = (node.status != DataStatus::Verified).then_some(check);
+            if outdated.contains(&index) {
+                node.disk = Disk::default();
+                node.end_epoch(0);
+            }
+        }
+        outdated.iter().for_each(|index| self.refill(*index, now));
+        !outdated.is_empty()
     }
 
     /// Gives a node an empty disk. It gets its partitions back from the other nodes.

@@ -2,7 +2,8 @@
 //!
 //! Each region has four nodes and another number of partitions. Inside a region, requests take no
 //! time: the simulation of one cluster covers them. Between regions, every step of a worker is an
-//! event of its own, and others come in between. Links are cut for longer than the grace.
+//! event of its own, and others come in between. Links are cut for longer than the grace. Clocks
+//! differ, and clients retry after lost responses, also in another region.
 //!
 //! After the last fault the run must end like this: all replicas in all regions are equal, counters
 //! are exact, no write is lost, nothing deleted is back, the dead are gone, and nothing moves.
@@ -62,6 +63,8 @@ pub const MUST_COVER: &[&str] = &[
     "dead record removed in all regions",
     "disk lost with rows in its outbox",
     "removal put off",
+    "retry made a duplicate in another region",
+    "retry replayed",
     "three regions",
     "write came after its row was read",
 ];
@@ -100,7 +103,7 @@ impl Run {
         match world.below(1_000) {
             0 if is_busy => self.cut(region),
             1..=2 if is_busy && self.loses_disks => self.lose_disk(region, node),
-            3..=80 if is_busy => self.ledger.client_writes(world, region),
+            3..=80 if is_busy => self.ledger.client_writes(world, region, true),
             81..=100 => world.regions[region].repair(world.now),
             _ => world.work_anywhere(),
         }
@@ -121,7 +124,7 @@ impl Run {
         let length = 2 * (GRACE + RECENT);
         let until = self.world.now.plus(length);
         (1..self.world.regions.len()).for_each(|other| self.world.cut(0, other, length));
-        (0..20).for_each(|_| self.ledger.client_writes(&mut self.world, 0));
+        (0..20).for_each(|_| self.ledger.client_writes(&mut self.world, 0, false));
         while self.world.now < until {
             self.step(false);
         }
@@ -165,7 +168,7 @@ impl Run {
         self.world.cut(0, 1, FOREVER);
         // The comparisons that this cut starts at once must not carry the writes.
         self.rest();
-        (0..20).for_each(|_| self.ledger.client_writes(&mut self.world, 0));
+        (0..20).for_each(|_| self.ledger.client_writes(&mut self.world, 0, false));
         self.world.compares = false;
         self.until(|run| run.ledger.check(&run.world.regions[2], run.world.now))?;
         self.world.cut(0, 2, FOREVER);

@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::id::{NodeId, PutId, StoreId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::Reconciliation;
 use dynamo_core::regions::outbox::{Row, destinations};
 use dynamo_core::regions::recovery::{Horizon, Recovery, must_wait};
+use dynamo_core::regions::restore::{DataStatus, RestoreCheck};
 use dynamo_core::repair::merkle::{KeyEntry, Leaf, Prefix, TreeDigest, entry_digest, scan_order};
 use dynamo_core::repair::messages::reap::{
-    ReapAction, ReapCheckAnswer, ReapItem, ReapPresence, ReapResult,
+    HorizonAnswer, ReapAction, ReapCheckAnswer, ReapItem, ReapPresence, ReapResult,
 };
 use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::repair::reap::must_end_epoch;
@@ -34,7 +36,9 @@ use crate::store::Hint;
 /// delivered sooner, or never.
 pub(super) const RECENT: Duration = Duration::from_secs(60);
 
-/// All hosts of these runs have the same clock.
+/// The clock by which a host stamps writes and judges expiry is ahead by up to this much.
+pub(crate) const SKEW: Duration = Duration::from_millis(400);
+
 pub(super) fn mono(now: WallMs) -> Mono {
     Mono(now.0 * 1_000)
 }
@@ -56,6 +60,7 @@ pub(crate) struct Disk {
     pub(crate) outbox: BTreeMap<(dynamo_core::id::ClusterId, ObjectKey), Row>,
     /// The times of [`dynamo_core::repair::reap::age`].
     pub(crate) in_use: WallMs,
+    pub(crate) served: Option<WallMs>,
     pub(crate) horizon: Option<WallMs>,
     pub(crate) reaped_at: Option<WallMs>,
     pub(crate) recovery: Recovery,
@@ -69,6 +74,9 @@ pub(crate) struct Node {
     pub(crate) disk: Disk,
     pub(super) cache: DedupCache,
     pub(crate) is_up: bool,
+    /// The check of its disk, until that is verified.
+    pub(super) check: Option<RestoreCheck>,
+    pub(super) status: DataStatus,
     /// During a network partition, nodes reach only the nodes on their side.
     pub(crate) side: bool,
 }
@@ -79,16 +87,35 @@ impl Node {
     pub(super) fn new(id: NodeId, now: WallMs) -> Self {
         let actor = Actor::started(id, 0, now);
         let disk = Disk { in_use: now, ..Disk::default() };
-        Self { actor, disk, cache: DedupCache::default(), is_up: true, side: false }
+        let (cache, status) = (DedupCache::default(), DataStatus::Verified);
+        Self { actor, disk, cache, is_up: true, check: None, status, side: false }
     }
 
     pub(crate) fn id(&self) -> NodeId {
         self.actor.id().node
     }
 
+    /// The time on its own clock.
+    pub(super) fn wall(&self, now: WallMs) -> WallMs {
+        let ahead = SplitMix::new(self.id().0 as u64).below(SKEW.as_millis() as u64);
+        now.plus(Duration::from_millis(ahead))
+    }
+
     /// True while it serves no client. All buckets of these runs are replicated.
     pub(crate) fn is_fenced(&self) -> bool {
-        self.disk.recovery.gap.as_ref().is_some_and(|gap| gap.is_fenced)
+        self.status == DataStatus::Unverified
+            || self.disk.recovery.gap.as_ref().is_some_and(|gap| gap.is_fenced)
+    }
+
+    pub(super) fn horizon(&self) -> HorizonAnswer {
+        let (Disk { horizon, reaped_at, .. }, status) = (&self.disk, self.status);
+        let is_complete = status == DataStatus::Verified;
+        HorizonAnswer {
+            horizon: *horizon,
+            reaped_at: *reaped_at,
+            is_complete,
+            ..Default::default()
+        }
     }
 
     pub(super) fn refuses(&self, (object, record): (&ObjectKey, &Record)) -> bool {
@@ -100,13 +127,18 @@ impl Node {
         if !self.is_up {
             return self.disk.clone();
         }
-        Disk { in_use: now, epoch: self.actor.id().epoch, ..self.disk.clone() }
+        let (in_use, served) = match self.status {
+            DataStatus::Unverified => (self.disk.in_use, self.disk.served),
+            DataStatus::Checking => (self.disk.in_use, Some(now)),
+            DataStatus::Restored | DataStatus::Verified => (now, None),
+        };
+        Disk { in_use, served, epoch: self.actor.id().epoch, ..self.disk.clone() }
     }
 
     pub(crate) fn stop(&mut self, now: WallMs) {
         if self.is_up {
             self.disk = self.snapshot(now);
-            self.is_up = false;
+            (self.is_up, self.check) = (false, None);
         }
     }
 
@@ -170,7 +202,8 @@ impl Node {
     ) -> Result<Minted, PutRefusal> {
         let (local, key) = (self.record(object), object.position());
         let mut cache = std::mem::take(self.cache(now));
-        let outcome = apply_put((key, &local), command, self, &mut cache, (mono(now), now));
+        let times = (mono(now), self.wall(now));
+        let outcome = apply_put((key, &local), command, self, &mut cache, times);
         self.cache = cache;
         let minted = outcome?;
         if !minted.replayed {
@@ -321,7 +354,11 @@ impl Node {
                 );
                 match retired(&stored.record, now) {
                     Some(tombstone) => self.store(&item.object, tombstone, now),
-                    None => self.remove(&item.object),
+                    None => {
+                        self.actor.on_reaped(stored.record.clock());
+                        self.disk.records.remove(&item.object);
+                        self.cache.forget(item.object.position());
+                    }
                 }
             }
             ReapAction::Truncate(actors) => {

@@ -12,12 +12,12 @@ use dynamo_core::limits::{PATIENCE_MS_MIN, TIMEOUT_MS_DEFAULT};
 use dynamo_core::params::BucketProps;
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::requests::quorum::{
-    CatchUp, GetEffect, GetEvent, GetFailure, GetOp, GetOutcome, GetPlan, LocalFailure, PutEffect,
-    PutEvent, PutFailure, PutOp, PutOutcome, PutPlan, ReplicaFailure, ReplicaReply, WriteGoal,
+    GetEffect, GetEvent, GetFailure, GetOp, GetOutcome, GetPlan, LocalFailure, PutEffect, PutEvent,
+    PutFailure, PutLookup, PutOp, PutOutcome, PutPlan, ReplicaFailure, ReplicaReply, WriteGoal,
 };
 use dynamo_core::requests::write::{
-    Now, OwnReplica, ReadNeeds, ReplicaQuery, Write, WriteEffect, WriteEvent, WriteFailure,
-    WriteOp, WritePlan, Written, quorums_overlap,
+    Now, OwnReplica, ReadNeeds, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan,
+    Written, quorums_overlap,
 };
 use dynamo_core::ring::ReplicaSets;
 use dynamo_core::time::{Mono, WallMs};
@@ -94,13 +94,13 @@ impl OwnReplica for Request<'_> {
 impl Request<'_> {
     pub(crate) fn get(&mut self) -> Result<GetOutcome, GetFailure> {
         let (r, pr) = (self.r(), self.props.pr);
-        self.read(ReadNeeds { r, pr, notfound_ok: false, explain: false })
+        self.read(ReadNeeds { r, pr, notfound_ok: false, explain: false, lookup: None })
     }
 
     pub(crate) fn write(&mut self, write: Write) -> Result<Written, WriteFailure> {
-        let BucketProps { reconciliation, pr, .. } = self.props;
+        let BucketProps { reconciliation, pr, pw, .. } = self.props;
         let (r, w) = (self.r(), self.w().count());
-        let (key, deadline) = (self.object.position(), self.deadline());
+        let key = self.object.position();
         let format = Format::allowed(self.region.view.allows_second_crdt());
         let plan = WritePlan {
             key,
@@ -108,20 +108,19 @@ impl Request<'_> {
             r,
             pr,
             w,
+            pw,
             bucket_w: w,
             format,
             delete_wins: self.region.view.delete_wins(self.object.bucket()),
             quorums_overlap: quorums_overlap((self.me(), &self.sets), (w, w), |node| {
                 self.state(node)
             }),
-            deadline,
         };
-        let now = Now { mono: mono(self.now), wall: self.now };
+        let now = Now { mono: mono(self.now), wall: self.region.nodes[self.at].wall(self.now) };
         let (mut op, mut effect) = WriteOp::start(write, plan, self, now);
         loop {
             let event = match effect {
                 WriteEffect::Read(needs) => WriteEvent::Read(self.read(needs)),
-                WriteEffect::CatchUp(question) => self.catch_up(question),
                 WriteEffect::Merge { record, .. } => {
                     self.merge(self.me(), &record);
                     WriteEvent::Merge(Ok(()))
@@ -171,7 +170,7 @@ impl Request<'_> {
     }
 
     fn read(&mut self, needs: ReadNeeds) -> Result<GetOutcome, GetFailure> {
-        let (ReadNeeds { r, pr, notfound_ok, explain }, now) = (needs, mono(self.now));
+        let (ReadNeeds { r, pr, notfound_ok, explain, lookup }, now) = (needs, mono(self.now));
         let plan = GetPlan {
             me: self.me(),
             n: self.props.n,
@@ -181,6 +180,7 @@ impl Request<'_> {
             reconciliation: self.props.reconciliation,
             all: false,
             explain,
+            lookup,
             replicas: &self.sets,
             deadline: self.deadline(),
             wall: self.now,
@@ -189,7 +189,9 @@ impl Request<'_> {
         let (mut effects, mut result) = (VecDeque::from(effects), None);
         while let Some(effect) = effects.pop_front() {
             match effect {
-                GetEffect::Read { node, .. } => effects.extend(op.on_event(self.reply(node), now)),
+                GetEffect::Read { node, .. } => {
+                    effects.extend(op.on_event(self.reply(node, lookup), now))
+                }
                 GetEffect::Answer(outcome) => {
                     let puts = self.region.nodes[self.at].cache.of(self.object.position());
                     let rules = (self.props.reconciliation, notfound_ok);
@@ -203,32 +205,21 @@ impl Request<'_> {
         result.expect("a get whose calls have all returned has a result")
     }
 
-    fn reply(&self, from: NodeId) -> GetEvent {
+    fn reply(&mut self, from: NodeId, lookup: Option<PutLookup>) -> GetEvent {
         if !self.responds(from) {
             return GetEvent::Failed { from, failure: ReplicaFailure::Unreachable };
         }
-        let reply = match self.record_at(from) {
-            record if !record.is_empty() => ReplicaReply::Record(record),
-            _ => ReplicaReply::Absent { holds: self.sets.owners.contains(&from) },
+        let record = self.record_at(from);
+        let puts =
+            self.region.nodes[Region::index(from)].cache(self.now).of(self.object.position());
+        let reply = match lookup.and_then(|lookup| puts.get(lookup.put, record.clock())) {
+            Some(applied) => ReplicaReply::Applied(record, applied),
+            None if record.is_empty() => {
+                ReplicaReply::Absent { holds: self.sets.owners.contains(&from) }
+            }
+            None => ReplicaReply::Record(record),
         };
         GetEvent::Reply { from, reply }
-    }
-
-    fn catch_up(&mut self, question: ReplicaQuery) -> WriteEvent {
-        let may_answer = |node| self.state(node) == PeerState::Up;
-        let mut op = CatchUp::start(self.me(), &self.sets, may_answer);
-        for node in op.open().collect::<Vec<_>>() {
-            if self.responds(node) {
-                let record = self.record_at(node);
-                let cache = self.region.nodes[Region::index(node)].cache(self.now);
-                let applied = cache.of(self.object.position()).get(question.put, record.clock());
-                op.on_answer(node, &record, applied);
-            } else {
-                op.on_silence(node);
-            }
-        }
-        let (found, applied) = op.finish();
-        WriteEvent::CatchUp(found, applied)
     }
 
     fn put(&mut self, command: &PutCommand) -> Result<(PutOutcome, Arc<Minted>), PutFailure> {

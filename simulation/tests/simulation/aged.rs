@@ -1,4 +1,4 @@
-//! Aged runs, and bad histories for their reference. `ATOLL_SIM_SEEDS` and `ATOLL_SIM_SEED` count
+//! Aged runs, and bad histories for their reference. The settings of the other runs count
 //! here too, and `ATOLL_SIM_DAYS` and `ATOLL_SIM_COUNTERS` set the size of a run.
 
 use std::collections::BTreeSet;
@@ -36,7 +36,8 @@ fn batch(test: &str, finalized_on: impl Fn(u64) -> u64) -> Option<Vec<KnownIssue
     let counters = setting("ATOLL_SIM_COUNTERS").unwrap_or(COUNTERS) as usize;
     let count = (setting("ATOLL_SIM_SEEDS").unwrap_or(0) / ONE_OF).max(SEEDS_MIN);
     let (mut covered, mut findings) = (BTreeSet::new(), Findings::new());
-    for seed in only.map_or(0..count, |seed| seed..seed + 1) {
+    let base = setting("ATOLL_SIM_BASE").unwrap_or(0);
+    for seed in only.map_or(base..base + count, |seed| seed..seed + 1) {
         let replay = format!("ATOLL_SIM_SEED={seed} cargo test -p simulation {test}");
         let finalized_on = finalized_on(seed) as usize;
         let report = run(AgedConfig { seed, days, finalized_on, counters });

@@ -4,6 +4,7 @@ use simulation::known::KnownIssue;
 use simulation::{SimConfig, run};
 
 const PAGE: &str = include_str!("../../../docs/known-issues.md");
+const LIMITS: &str = include_str!("../../../docs/reliability.md");
 
 #[test]
 fn the_page_has_one_section_with_a_test_for_each_known_issue() {
@@ -18,6 +19,7 @@ fn the_page_has_one_section_with_a_test_for_each_known_issue() {
         assert!(source.is_ok_and(|it| it.contains(&format!(" {test}("))), "{file} lacks {test}");
         headings.push(heading);
     }
+    headings.extend(LIMITS.split("<a id=\"").skip(1).filter_map(|rest| rest.split('"').next()));
     let mut names: Vec<&str> = KnownIssue::ALL.iter().map(|issue| issue.name()).collect();
     headings.sort_unstable();
     names.sort_unstable();

@@ -1,4 +1,4 @@
-//! Runs of several regions. `ATOLL_SIM_SEEDS` and `ATOLL_SIM_SEED` count here too.
+//! Runs of several regions. The settings of the other runs count here too.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,8 @@ fn regions_end_equal_and_right() {
     let only = setting("ATOLL_SIM_SEED");
     let count = setting("ATOLL_SIM_SEEDS").unwrap_or(0).max(SEEDS) / ONE_OF;
     let mut covered = BTreeSet::new();
-    for seed in only.map_or(0..count, |seed| seed..seed + 1) {
+    let base = setting("ATOLL_SIM_BASE").unwrap_or(0);
+    for seed in only.map_or(base..base + count, |seed| seed..seed + 1) {
         let replay = format!("ATOLL_SIM_SEED={seed} cargo test -p simulation regions");
         covered.extend(run(seed, None).unwrap_or_else(|broken| panic!("{broken}\n{replay}")));
     }

@@ -12,6 +12,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use axum::extract::{MatchedPath, Request};
+use service_kit::auth::api_key::KeyId;
 use service_kit::auth::api_keys::{Admitted, ApiKeys, Principal, source_of};
 use service_kit::auth::scope::Scope;
 use service_kit::http::entrance::Check;
@@ -36,6 +37,11 @@ impl Caller {
     /// True for a client. It may do what its key permits.
     pub fn is_client(&self) -> bool {
         self.client.is_some()
+    }
+
+    /// The id of a client's API key.
+    pub fn api_key(&self) -> Option<&KeyId> {
+        self.client.as_ref().map(|(_, who)| who.id())
     }
 
     /// Checks that the caller has `scope` for `bucket`.

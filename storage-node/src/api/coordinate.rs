@@ -9,6 +9,7 @@ use axum::extract::State;
 use axum::response::Response;
 use bytes::Bytes;
 use dynamo_core::time::WallMs;
+use dynamo_core::versions::apply::command::Attempt as WriteAttempt;
 use dynamo_core::versions::messages::coordinate::{ContentDto, GetMessage, PutMessage};
 use dynamo_core::wire::frame::{
     FRAME_CONTENT_TYPE, FrameError, Parts as FrameParts, decode_frame, encode_frame,
@@ -18,6 +19,8 @@ use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue};
 use serde::Serialize;
+use service_kit::audit::deletes::Requester;
+use service_kit::auth::api_keys::source_of;
 use service_kit::auth::scope::Scope;
 use service_kit::header_name;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
@@ -49,12 +52,17 @@ pub async fn put(
     caller: Caller,
     request: http::Request<Body>,
 ) -> Result<Response, Problem> {
+    let source = Some(source_of(&request));
     let (Parts { headers, .. }, body) = request.into_parts();
     let held = api.bodies.read(&headers, body).await?;
     let (message, parts) = decode_frame::<PutMessage>(held.bytes().clone()).map_err(bad_frame)?;
     let value = value(&message, parts).map_err(bad_frame)?;
     may_put(&caller, &message)?;
     api.node.check_identity()?;
+    // Routers use the route for operations, and count the deletes of their own clients.
+    if let (ContentDto::Tombstone, Ok(bucket)) = (&message.content, message.bucket.parse()) {
+        api.node.deletes.count(Requester { api_key: caller.api_key(), source, id: None }, &bucket);
+    }
     let attempt = attempt(&caller, &headers);
     let mut runner = api.node.runner(Arc::clone(&attempt.group));
     answer(&caller, runner.run(operation::put(&api.node, attempt, message, value)).await)
@@ -62,15 +70,16 @@ pub async fn put(
 
 /// What the head of a request says about its operations.
 pub(super) fn attempt(caller: &Caller, headers: &HeaderMap) -> Attempt {
+    let sent = headers.get(header_name!(SENT)).and_then(|sent| number(sent.to_str().ok()?));
     Attempt {
         group: Arc::default(),
         deadline: caller.peer().deadline,
         ring: senders_ring(headers),
-        is_retry: headers.contains_key(header_name!(REPEATED)),
-        sent: headers
-            .get(header_name!(SENT))
-            .and_then(|sent| number(sent.to_str().ok()?))
-            .map(WallMs),
+        write: WriteAttempt {
+            is_retry: headers.contains_key(header_name!(REPEATED)),
+            sent: sent.map(WallMs),
+            ..WriteAttempt::default()
+        },
     }
 }
 

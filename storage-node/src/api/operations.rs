@@ -16,6 +16,7 @@ use axum::body::{Body, HttpBody};
 use axum::extract::State;
 use axum::response::Response;
 use bytes::Bytes;
+use dynamo_core::versions::apply::command::Attempt as WriteAttempt;
 use dynamo_core::versions::messages::operations::{
     AnswerLine, Deadlines, OPERATIONS_CONTENT_TYPE, OperationLine, OperationMessage,
     OperationResult, Refusal, decode_operations, encode_line,
@@ -62,7 +63,8 @@ pub async fn operations(
     let operations = decode_operations(held.bytes().clone()).map_err(malformed)?;
     // There is at most one part for each operation.
     let (sender, mut parts) = mpsc::unbounded_channel();
-    let shared = attempt(&caller, &head.headers);
+    let mut shared = attempt(&caller, &head.headers);
+    shared.write.is_from_router = !caller.is_client();
     let mut work = Box::pin(run_all(api, shared, operations, held, sender));
     // Most messages of gets end with their first part. Only the others need a task of their own.
     let (first, has_ended) = poll_fn(|cx| {
@@ -108,8 +110,13 @@ async fn run_all(
     let timeouts = operations.iter().filter_map(|(line, _)| line.timeout_ms);
     let deadlines = Deadlines::new(timeouts, api.node.clock.mono(), shared.deadline);
     let running = operations.into_iter().map(|(line, value)| {
-        let (deadline, is_retry) = (deadlines.of(line.timeout_ms), line.repeated);
-        let attempt = Attempt { deadline, is_retry, sent: line.sent, ..shared.clone() };
+        let write = WriteAttempt {
+            is_retry: line.repeated && !line.first,
+            has_idempotency_key: line.first,
+            sent: line.sent,
+            ..shared.write
+        };
+        let attempt = Attempt { deadline: deadlines.of(line.timeout_ms), write, ..shared.clone() };
         // Boxed, because it is moved several times until it runs.
         Box::pin(run_one(&api, attempt, line, value))
     });

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dynamo_core::id::NodeId;
+use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::params::Durability;
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::requests::quorum::{
@@ -64,6 +64,7 @@ pub(super) fn needs_of(request: &Request, message: &GetMessage) -> Result<ReadNe
         pr: request.strict("pr", message.pr, request.props.pr)?,
         notfound_ok: message.notfound_ok.unwrap_or(request.props.notfound_ok),
         explain: message.explain,
+        lookup: None,
     })
 }
 
@@ -110,7 +111,8 @@ pub async fn gather(
     request: &Arc<Request>,
     needs: ReadNeeds,
 ) -> Result<GetOutcome, GetFailure> {
-    let all = asks_all(node.noted.wants_gets(request.props.n), &mut OsEntropy);
+    let all =
+        needs.lookup.is_none() && asks_all(node.noted.wants_gets(request.props.n), &mut OsEntropy);
     let plan = GetPlan {
         me: node.me,
         n: request.props.n,
@@ -120,6 +122,7 @@ pub async fn gather(
         reconciliation: request.props.reconciliation,
         all,
         explain: needs.explain,
+        lookup: needs.lookup,
         replicas: &request.replicas,
         deadline: request.deadline,
         wall: node.clock.wall(),
@@ -129,7 +132,8 @@ pub async fn gather(
         .health
         .with(|h| GetOp::start(&plan, |peer| h.state(peer), |peer| h.patience(peer), now))?;
     let replied = all.then(|| Answers::of(request.props.n));
-    let get = Get { request: Arc::clone(request), op, begun: now, replied };
+    let put = needs.lookup.map(|lookup| lookup.put);
+    let get = Get { request: Arc::clone(request), op, put, begun: now, replied };
     let outcome = drive(node, &request.group, get, effects).await?;
     // There is nothing to settle, so do not wait for the lock.
     if outcome.record.sibling_count() < 2 {
@@ -143,6 +147,8 @@ pub async fn gather(
 struct Get {
     request: Arc<Request>,
     op: GetOp,
+    /// The put that the other replicas are asked about.
+    put: Option<PutId>,
     begun: Mono,
     /// The replicas that have replied, for the freshness of reads. `None` if not all were asked
     /// from the start: then the times of the others are not known.
@@ -191,7 +197,7 @@ impl Get {
             return self.read_local(run);
         }
         let object = self.request.object.clone();
-        let op = ReplicaOp::Read { object, unless, token: false, put: None };
+        let op = ReplicaOp::Read { object, unless, token: false, put: self.put };
         let reply = Box::new(run.listener(move |result| event_of(from, result)));
         run.node().peers.send(from, op, self.request.deadline, reply);
     }
@@ -254,6 +260,9 @@ fn own_reply(node: &Node, request: &Request) -> GetEvent {
 fn event_of(from: NodeId, result: Result<ReplicaResult, ReplicaFailure>) -> GetEvent {
     let failed = |failure| GetEvent::Failed { from, failure };
     match result {
+        Ok(ReplicaResult::Record { record, applied: Some(put), .. }) => {
+            GetEvent::Reply { from, reply: ReplicaReply::Applied(record, put) }
+        }
         Ok(ReplicaResult::Record { record, .. }) => {
             GetEvent::Reply { from, reply: ReplicaReply::Record(record) }
         }

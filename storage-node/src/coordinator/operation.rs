@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dynamo_core::ring::RingVersion;
-use dynamo_core::time::{Mono, WallMs};
+use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::command::Attempt as WriteAttempt;
 use dynamo_core::versions::messages::coordinate::{
     EditMessage, GetMessage, GetResponse, PutMessage, PutResponse,
@@ -25,10 +25,7 @@ pub struct Attempt {
     pub deadline: Option<Mono>,
     /// The ring with which the sender chose this node.
     pub ring: Option<RingVersion>,
-    /// True if another attempt of a write may have been applied.
-    pub is_retry: bool,
-    /// Time at which the first attempt of a write began.
-    pub sent: Option<WallMs>,
+    pub write: WriteAttempt,
 }
 
 /// Coordinates a get.
@@ -49,29 +46,28 @@ pub async fn put(
     message: PutMessage,
     value: Bytes,
 ) -> Result<(PutResponse, Vec<Bytes>), Problem> {
-    coordinate(node, attempt, (Kind::PutOrDelete, message, value), false).await
+    coordinate(node, attempt, (Kind::PutOrDelete, message, value)).await
 }
 
 /// Coordinates a change or a touch. The sender has checked that all hosts read states.
 pub async fn edit(
     node: &Arc<Node>,
-    attempt: Attempt,
+    mut attempt: Attempt,
     message: EditMessage,
     json: Bytes,
 ) -> Result<(PutResponse, Vec<Bytes>), Problem> {
     let EditMessage { write, touch, has_idempotency_key, convert: converts } = message;
     let kind = if touch { Kind::Touch } else { Kind::Change { converts } };
-    coordinate(node, attempt, (kind, write, json), has_idempotency_key).await
+    attempt.write.has_idempotency_key = has_idempotency_key;
+    coordinate(node, attempt, (kind, write, json)).await
 }
 
 async fn coordinate(
     node: &Arc<Node>,
     attempt: Attempt,
     (kind, message, body): (Kind, PutMessage, Bytes),
-    has_idempotency_key: bool,
 ) -> Result<(PutResponse, Vec<Bytes>), Problem> {
-    let Attempt { group, deadline, ring, is_retry, sent } = attempt;
+    let Attempt { group, deadline, ring, write: attempt } = attempt;
     let request = Request::new(node, group, &message.bucket, message.key.clone(), deadline, ring)?;
-    let attempt = WriteAttempt { is_retry, has_idempotency_key, sent };
     write(node, &Arc::new(request), (kind, message, body), attempt).await
 }

@@ -2,17 +2,16 @@
 
 use std::sync::Arc;
 
+use dynamo_core::limits::LOOKUP_WAIT_MS;
 use dynamo_core::params::Durability;
-use dynamo_core::requests::quorum::{CatchUp, PutPlan, WriteGoal};
+use dynamo_core::requests::quorum::{GetFailureKind, PutPlan, WriteGoal};
 use dynamo_core::requests::write::{
-    CatchUpCause, Now, OwnReplica, ReplicaQuery, Write, WriteEffect, WriteEvent, WriteFailure,
-    WriteOp, WritePlan, Written, quorums_overlap,
+    Now, OwnReplica, ReadNeeds, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan,
+    Written, quorums_overlap,
 };
 use dynamo_core::versions::crdt::Format;
 use dynamo_core::versions::idempotency::cache::DedupCache;
-use dynamo_core::versions::messages::replica::{ReplicaOp, ReplicaResult};
 use dynamo_core::versions::record::Record;
-use tokio::sync::mpsc;
 
 use super::get::gather;
 use super::put;
@@ -28,12 +27,9 @@ pub(super) async fn run(
 ) -> Result<Written, WriteFailure> {
     let (props, w) = (&request.props, put_plan.w.count());
     let bucket_w = WriteGoal::resolve(props.w, props.n).map_or(w, WriteGoal::count);
-    let delete_wins = request.view.delete_wins(request.object.bucket());
-    let overlap = || {
-        node.health.with(|h| {
-            quorums_overlap((node.me, &request.replicas), (w, bucket_w), |peer| h.state(peer))
-        })
-    };
+    let quorums_overlap = node.health.with(|h| {
+        quorums_overlap((node.me, &request.replicas), (w, bucket_w), |peer| h.state(peer))
+    });
     let plan = WritePlan {
         key: request.object.position(),
         reconciliation: props.reconciliation,
@@ -41,21 +37,18 @@ pub(super) async fn run(
         pr: props.pr,
         w,
         bucket_w,
-        delete_wins,
-        quorums_overlap: delete_wins && overlap(),
+        pw: put_plan.pw,
+        delete_wins: request.view.delete_wins(request.object.bucket()),
+        quorums_overlap,
         format: Format::allowed(request.view.allows_second_crdt()),
-        deadline: request.deadline,
     };
     let now = || Now { mono: node.clock.mono(), wall: node.clock.wall() };
     let mut own = Own { node, request };
     let (mut op, mut effect) = WriteOp::start(write, plan, &mut own, now());
     loop {
-        // The rare steps are boxed: inline they would enlarge the future of every put.
+        // The other steps are boxed: inline they would enlarge the future of every put.
         let event = match effect {
-            WriteEffect::Read(needs) => {
-                WriteEvent::Read(Box::pin(gather(node, request, needs)).await)
-            }
-            WriteEffect::CatchUp(question) => Box::pin(catch_up(node, request, question)).await,
+            WriteEffect::Read(needs) => Box::pin(read(node, request, needs)).await,
             WriteEffect::Merge { record, precedes_delete } => {
                 Box::pin(merge(node, request, record, precedes_delete)).await
             }
@@ -90,41 +83,17 @@ impl OwnReplica for Own<'_> {
     }
 }
 
-async fn catch_up(node: &Node, request: &Request, question: ReplicaQuery) -> WriteEvent {
-    let ReplicaQuery { put, unless, wait, cause } = question;
-    if cause == CatchUpCause::Repetition {
-        node.metrics.coordinator.repeated.inc();
+async fn read(node: &Arc<Node>, request: &Arc<Request>, needs: ReadNeeds) -> WriteEvent {
+    let (metrics, began) = (&node.metrics.coordinator, node.clock.mono());
+    if needs.lookup.is_some_and(|lookup| lookup.waits_for_all) {
+        metrics.repeated.inc();
     }
-    let mut op = node
-        .health
-        .with(|health| CatchUp::start(node.me, &request.replicas, |peer| health.may_answer(peer)));
-    let others: Vec<_> = op.open().collect();
-    let (answered, mut answers) = mpsc::channel(others.len().max(1));
-    for other in others {
-        let object = request.object.clone();
-        let read = ReplicaOp::Read { object, unless, token: false, put: Some(put) };
-        let answered = answered.clone();
-        let reply = Box::new(move |result| {
-            // The channel is full or closed: no caller waits for the response any more.
-            answered.try_send((other, result)).ok();
-        });
-        node.peers.send(other, read, wait.latest, reply);
+    let read = gather(node, request, needs).await;
+    let is_slow = node.clock.mono().since(began).as_millis() >= u128::from(LOOKUP_WAIT_MS);
+    if is_slow || read.as_ref().is_err_and(|failure| failure.kind == GetFailureKind::Deadline) {
+        metrics.query_timeouts.inc();
     }
-    drop(answered);
-    while !op.is_over() {
-        match tokio::time::timeout(node.clock.remaining(wait.end(&op)), answers.recv()).await {
-            Ok(Some((from, Ok(ReplicaResult::Record { record, applied, .. })))) => {
-                op.on_answer(from, &record, applied);
-            }
-            Ok(Some((from, _))) => op.on_silence(from),
-            Ok(None) | Err(_) => break,
-        }
-    }
-    if !op.is_over() || node.clock.remaining(wait.latest).is_zero() {
-        node.metrics.coordinator.query_timeouts.inc();
-    }
-    let (found, applied) = op.finish();
-    WriteEvent::CatchUp(found, applied)
+    WriteEvent::Read(read)
 }
 
 async fn merge(

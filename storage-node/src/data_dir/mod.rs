@@ -27,6 +27,7 @@ use dynamo_core::repair::transfer::Inventory;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::actor::{Actor, forgotten_epoch};
 use prometheus::Gauge;
+use service_kit::disk::synced_file::drop_cached_pages;
 
 use crate::config::StoreSettings;
 use crate::engine::Engine;
@@ -124,6 +125,11 @@ pub fn open_data_dir(
     let kind = settings.engine;
     let path = data_dir.join(RECORDS_FILE);
     let known = known_node(data_dir, me, now)?;
+    if known.is_none_or(|file| !file.clean) {
+        // The last process may have ended while its syncs were failing.
+        let files = std::fs::read_dir(data_dir).into_iter().flatten().flatten();
+        files.for_each(|file| drop_cached_pages(&file.path()));
+    }
     let open = || open_main_file(kind, data_dir, settings.cache_bytes, checked);
     let found = open_or_set_aside(&path, now, open)?;
     let (found, before) = match known {

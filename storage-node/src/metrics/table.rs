@@ -209,11 +209,9 @@ metrics! {
         pub replayed: IntCounter = "atoll_puts_replayed_total",
             "Retries of puts that had been applied before.";
         pub repeated: IntCounter = "atoll_puts_repeated_total",
-            "Puts that queried the other replicas first, because another attempt may have been \
-             applied.";
+            "Reads before a write that waited for all replicas, as those of retries do.";
         pub query_timeouts: IntCounter = "atoll_put_query_timeouts_total",
-            "Replica queries before a write that timed out. The write continued without the slow \
-             replicas.";
+            "Reads before a write that took more than 250 ms, or reached their deadline.";
         pub outdone: IntCounter = "atoll_puts_outdone_total",
             "Last-write-wins puts reissued because replicas had a later version unknown to the \
              coordinator.";

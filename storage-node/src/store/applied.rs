@@ -1,5 +1,5 @@
 //! The deduplication cache: the puts of the last minutes, of this node and of others that sent
-//! theirs. It is in memory only, and is cleared when the file is replaced.
+//! theirs. It is cleared when the file is replaced, and `dedup_journal.rs` persists it.
 //!
 //! Not here: the cache itself and its rules ([`dynamo_core::versions::idempotency::cache`]).
 

@@ -117,11 +117,22 @@ impl StoreShared {
         if record.as_ref().is_some_and(|record| must_end_epoch(record, self.epochs.actor())) {
             self.epochs.end_in_order("a record that this node has written to is removed");
         }
-        let before = record.as_ref().map(Derived::of);
+        self.remove_row(object, record.as_ref().map(Derived::of), tables)?;
+        Ok(true)
+    }
+
+    /// Removes a record whose counters the caller has accounted for.
+    pub(super) fn remove_row(
+        &self,
+        object: &ObjectKey,
+        before: Option<Derived>,
+        tables: &mut dyn Tables,
+    ) -> Result<(), EngineError> {
+        let key = object.storage_key();
         tables.remove(RECORDS, &key)?;
         self.record_changed(object, &key, before, None, tables)?;
         self.forget(&key);
-        Ok(true)
+        Ok(())
     }
 
     /// Forgets all that is remembered of a removed record.

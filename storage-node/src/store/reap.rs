@@ -42,7 +42,8 @@ fn reap_one(
             };
             shared.note_removal(tables, item.object.bucket(), since)?;
             let Some(tombstone) = retired(&record, shared.clock.wall()) else {
-                shared.remove(&item.object, tables)?;
+                shared.epochs.on_reaped(&record);
+                shared.remove_row(&item.object, before, tables)?;
                 shared.metrics.partitions.reaped.inc();
                 return Ok(ReapResult::Done);
             };

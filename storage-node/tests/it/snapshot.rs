@@ -241,7 +241,6 @@ async fn a_store_that_was_only_away_serves_when_one_peer_responds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[should_panic(expected = "snapshot-serves-deleted-values")]
 async fn a_peer_with_an_empty_disk_does_not_verify_a_snapshot() {
     let client = Client::new(35);
     let mut cluster = cluster_with_an_old_store(&client).await;
@@ -254,5 +253,7 @@ async fn a_peer_with_an_empty_disk_does_not_verify_a_snapshot() {
         cluster.start_node(id).await.unwrap();
         cluster.ready(id).await;
     }
-    assert_eq!(first_read(&client, &cluster).await, 0, "snapshot-serves-deleted-values");
+    check_refuses_reads(&client, &cluster).await;
+    cluster.start_node(1).await.unwrap();
+    assert_eq!(first_read(&client, &cluster).await, 0);
 }

@@ -30,3 +30,18 @@ fn only_failed_writes_are_in_doubt_behind_a_retrying_proxy() {
         assert!(reports("true", expected), "{method} {path} {body}");
     }
 }
+
+#[test]
+fn refusal_that_depends_on_the_object_is_in_doubt_behind_a_retrying_proxy() {
+    let cluster = scene(1);
+    for (method, query, condition, status) in
+        [("PUT", "", "if-match", 412), ("PATCH", "?ttl_s=60", "if-none-match", 404)]
+    {
+        for (retries, outcome) in [("false", "not_applied"), ("true", "unknown")] {
+            let headers = [("x-atoll-proxy-retries", retries), (condition, "*")];
+            let url = cluster.object(1, &format!("b/absent{query}"));
+            let response = cluster.http.call(method, &url, &headers, b"");
+            assert_eq!((response.status, &response.json()["outcome"]), (status, &outcome.into()));
+        }
+    }
+}

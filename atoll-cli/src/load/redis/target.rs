@@ -129,7 +129,7 @@ impl<'a> Target<'a> {
     }
 
     fn create(&self, object: &Object) -> Put {
-        let put = self.with_options(object.put(&self.bucket)).if_absent();
+        let put = self.with_options(object.put(&self.bucket)).if_never_written();
         object.time_left(SystemTime::now()).into_iter().fold(put, Put::ttl)
     }
 
@@ -268,6 +268,7 @@ fn fate_of(result: Result<PutResult, Error>) -> Result<Fate, Error> {
     let Err(error) = result else { return Ok(Fate::Stored) };
     match error.problem().map(|problem| problem.status) {
         Some(412) => Ok(Fate::Kept),
+        Some(409) if error.code() == Some("key_deleted") => Ok(Fate::Kept),
         Some(413 | 422) => Ok(Fate::Skipped(error.to_string())),
         _ => Err(error),
     }

@@ -141,6 +141,7 @@ mod tests {
             pw: None,
             durability: None,
             condition: None,
+            unless_deleted: false,
             timeout: Duration::from_secs(1),
         })
     }

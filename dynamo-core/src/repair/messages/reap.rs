@@ -37,6 +37,9 @@ pub struct HorizonAnswer {
     /// True if the node has all its partitions, and has verified that it was not just restored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_complete: bool,
+    /// True if the store has no partition yet, and so cannot know of any removal.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_empty: bool,
 }
 
 /// A message that breaks a limit or does not fit its request.

@@ -35,6 +35,8 @@ pub struct AgeCheck {
     unused_ms: u64,
     /// Includes the node itself.
     answered: BTreeSet<NodeId>,
+    /// True if a peer has responded that would know of a removal.
+    has_witness: bool,
 }
 
 impl AgeCheck {
@@ -48,6 +50,7 @@ impl AgeCheck {
             started: now,
             unused_ms,
             answered: BTreeSet::from([me]),
+            has_witness: false,
         })
     }
 
@@ -66,19 +69,20 @@ impl AgeCheck {
     }
 
     /// True if the store must not serve its data yet: it was unused for a whole grace period, and
-    /// no peer has responded. Waiting for all peers would let one dead host stop a cold start.
+    /// no peer with data has responded. Waiting for all peers would let one dead host stop a cold start.
     pub fn must_wait(&self, view: &ClusterView, grace_ms: Option<u64>) -> bool {
         self.unused_ms >= grace_ms.unwrap_or(TOMBSTONE_GRACE_MS_DEFAULT)
-            && self.answered.len() == 1
+            && !self.has_witness
             && !self.open(view).is_empty()
     }
 
     /// Takes the horizon of `node`. Returns true if it proves the store too old. A horizon in the
     /// future comes from a wrong clock, and proves nothing.
     #[must_use]
-    pub fn on_horizon(&mut self, node: NodeId, horizon: Option<WallMs>, now: WallMs) -> bool {
+    pub fn on_horizon(&mut self, node: NodeId, response: HorizonAnswer, now: WallMs) -> bool {
         self.answered.insert(node);
-        horizon.is_some_and(|horizon| self.in_use < horizon && horizon <= now)
+        self.has_witness |= !response.is_empty;
+        response.horizon.is_some_and(|horizon| self.in_use < horizon && horizon <= now)
     }
 
     /// True if a peer has reaped without this store, which is therefore a snapshot.
@@ -119,7 +123,8 @@ mod tests {
         let (in_use, now) = (WallMs(10 * DAY), WallMs(40 * DAY));
         let is_too_old = |horizon: Option<u64>| {
             let mut check = AgeCheck::start(NodeId(1), in_use, now).unwrap();
-            check.on_horizon(NodeId(2), horizon.map(WallMs), now)
+            let response = HorizonAnswer { horizon: horizon.map(WallMs), ..Default::default() };
+            check.on_horizon(NodeId(2), response, now)
         };
         assert!(is_too_old(Some(10 * DAY + 1)));
         assert!(!is_too_old(Some(9 * DAY)), "the node was away, and nothing was removed meanwhile");

@@ -114,8 +114,8 @@ pub fn dead_since(record: &Record, now: WallMs) -> Option<WallMs> {
     ends.max().or_else(|| record.clock().vector().map(|(_, entry)| entry.at).max())
 }
 
-/// True if the node of the actor `present` must end its epoch before it deletes `record`. The node
-/// has minted counters for the key under this epoch. Without the record it would mint the same
+/// True if the node of the actor `present` must end its epoch before it deletes its copy of a
+/// `record` that lives on elsewhere. The node has minted counters for the key under this epoch. Without the record it would mint the same
 /// counter again. An old context, or a replica that is one step behind, would then already cover
 /// the new version.
 pub fn must_end_epoch(record: &Record, present: ActorId) -> bool {

@@ -17,9 +17,8 @@
 //!
 //! The same evidence allows truncating a clock: no node can show the dropped entries again.
 //!
-//! A node that removes a record forgets the counters that it minted for the key. So it must not
-//! mint under the same epoch again ([`must_end_epoch`]). As only old records are removed, that
-//! happens about once per grace period.
+//! A node that removes a record forgets the counters that it minted for the key. So its new records
+//! begin above them ([`crate::versions::clock::actor::Actor::on_reaped`]).
 //!
 //! | module | subject |
 //! |---|---|

@@ -5,7 +5,6 @@
 //! | [`tally`] | the replies and acknowledgements that make a quorum, in every active set |
 //! | [`get_op`] | one get: nodes to ask, time to respond, proof of absence, replicas to repair |
 //! | [`put_op`] | one put: nodes to send to, fallbacks, hints, time to respond |
-//! | [`catch_up`] | requests before a put of which another attempt may have been applied |
 //! | [`report`] | the result of each replica, for responses and refusals |
 //!
 //! Replies are counted by *place*. A place is a node that should have the replica, or a fallback
@@ -21,7 +20,6 @@
 //! Not here: reachability ([`crate::requests::failure_detector`]), merging at a replica
 //! ([`crate::versions::apply::put`]), the transport.
 
-pub mod catch_up;
 pub mod get_op;
 mod invariants;
 mod participants;
@@ -29,10 +27,9 @@ pub mod put_op;
 pub mod report;
 pub mod tally;
 
-pub use catch_up::CatchUp;
 pub use get_op::{
-    GetEffect, GetEvent, GetFailure, GetFailureKind, GetOp, GetOutcome, GetPlan, ReplicaReply,
-    asks_all,
+    GetEffect, GetEvent, GetFailure, GetFailureKind, GetOp, GetOutcome, GetPlan, PutLookup,
+    ReplicaReply, asks_all,
 };
 pub use put_op::{
     LocalFailure, Outcome, PutEffect, PutEvent, PutFailure, PutFailureKind, PutOp, PutOutcome,

@@ -2,18 +2,18 @@
 //! sequence, and both the storage node and the simulation drive it.
 //!
 //! ```text
-//! ask for an earlier attempt ─► check the condition ─► read first ─► put ─► put again
+//! read ─► check the condition ─► merge into the local replica ─► put
 //! ```
 //!
-//! | step | when |
-//! |---|---|
-//! | ask for an earlier attempt | another attempt may have been applied ([`super::quorum::catch_up`]) |
-//! | check the condition | the write has one ([`crate::versions::conditions`]) |
-//! | read first | the effect depends on the stored value ([`crate::versions::apply::blind_delete`], [`crate::versions::apply::edit`]) |
-//! | ask for the expiry | a change with `w` above 1 has not yet asked or read |
-//! | look for a delete | with `delete_wins`: the put might miss it, or has lost ([`crate::versions::apply::delete_wins`]) |
-//! | put | always ([`super::quorum::PutOp`]) |
-//! | put again | replicas have a later last write, or an outdated local record has refused a change |
+//! A write reads once and puts once. The read ([`super::quorum::GetOp`]) also asks the replicas
+//! whether they remember another attempt; `needs.rs` says which writes read, and how much. If the
+//! read fails, the write is not applied.
+//!
+//! Invariant: a write that has read its quorum outranks every write that an overlapping quorum has
+//! acknowledged, whatever the clocks show. So it is never made again.
+//!
+//! A last-write-wins put without an idempotency key, such as a Redis `SET`, saves the round trip of
+//! the read. If a replica then reports a later version, this put alone is made again.
 //!
 //! A `WriteOp` returns one effect at a time. The driver performs it, and passes the result back as
 //! the event of the same name. [`WriteEffect::Respond`] is the last effect.
@@ -21,16 +21,16 @@
 //! Not here: the messages to the replicas ([`super::quorum`]), and the new version
 //! ([`crate::versions::apply::put`]).
 
+mod needs;
 mod op;
 
 use std::sync::Arc;
 
 pub use self::op::WriteOp;
 use super::failure_detector::PeerState;
-use super::quorum::catch_up::CatchUpWait;
 use super::quorum::{
     GetFailure, GetFailureKind, GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind,
-    PutOutcome,
+    PutLookup, PutOutcome,
 };
 use crate::id::{KeyHash, NodeId, PutId};
 use crate::params::Reconciliation;
@@ -42,10 +42,9 @@ use crate::versions::apply::put::{Minted, PutRefusal};
 use crate::versions::clock::context::CausalContext;
 use crate::versions::conditions::ConditionFailed;
 use crate::versions::crdt::{EditRefusal, Format};
-use crate::versions::idempotency::cache::{AppliedPut, DedupCache};
+use crate::versions::idempotency::cache::DedupCache;
 use crate::versions::messages::coordinate::Condition;
 use crate::versions::record::Record;
-use crate::versions::record::digest::RecordDigest;
 
 /// One attempt of a client's write.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,20 +66,20 @@ pub struct WritePlan {
     /// The bucket's R and PR, for reads before the put.
     pub r: u8,
     pub pr: u8,
-    /// The W of this write, and the bucket's W.
+    /// The W and PW of this write, and the bucket's W.
     pub w: u8,
+    pub pw: u8,
     pub bucket_w: u8,
     /// The latest format of CRDTs that all hosts read.
     pub format: Format,
     /// The bucket's `delete_wins`.
     pub delete_wins: bool,
-    /// See [`quorums_overlap`]. It counts only with `delete_wins`.
+    /// See [`quorums_overlap`].
     pub quorums_overlap: bool,
-    pub deadline: Mono,
 }
 
-/// True if the `w` replicas that acknowledge a put of the node `me` can be expected to include one
-/// of the `bucket_w` that have acknowledged an earlier delete.
+/// True if the `w` replicas that respond to the node `me` can be expected to include one of the
+/// `bucket_w` that have acknowledged an earlier write.
 pub fn quorums_overlap(
     (me, replicas): (NodeId, &ReplicaSets),
     (w, bucket_w): (u8, u8),
@@ -124,33 +123,7 @@ pub struct ReadNeeds {
     pub notfound_ok: bool,
     /// Wait for every asked replica.
     pub explain: bool,
-}
-
-/// The reason why a coordinator asks the other replicas.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CatchUpCause {
-    /// Another attempt of the write may have been applied.
-    Repetition,
-    /// The condition fails for a sibling that may be the duplicate of a superseded version.
-    Condition,
-    /// The context of a removal belongs, or may belong, to a CRDT.
-    UnseenCrdt,
-    /// The local record has refused a change, and may be outdated.
-    LocalRejection,
-    /// A change depends on whether its CRDT has expired, and the local record may lack a new TTL.
-    /// A quorum of responses is not enough: after a sloppy write, only one primary may have the TTL.
-    Expiry,
-}
-
-/// A request to the other replicas, see [`super::quorum::CatchUp`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ReplicaQuery {
-    /// The write that the replicas may remember.
-    pub put: PutId,
-    /// A replica with this record, which does not remember the write, need not send the record.
-    pub unless: Option<RecordDigest>,
-    pub wait: CatchUpWait,
-    pub cause: CatchUpCause,
+    pub lookup: Option<PutLookup>,
 }
 
 /// The next step of a write.
@@ -158,8 +131,6 @@ pub struct ReplicaQuery {
 pub enum WriteEffect {
     /// Run a [`super::quorum::GetOp`].
     Read(ReadNeeds),
-    /// Run a [`super::quorum::CatchUp`].
-    CatchUp(ReplicaQuery),
     /// Merge `record` into the local replica, without a sync. If a delete of its versions follows,
     /// a full disk must take it too.
     Merge { record: Record, precedes_delete: bool },
@@ -173,8 +144,6 @@ pub enum WriteEffect {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WriteEvent {
     Read(Result<GetOutcome, GetFailure>),
-    /// The result of [`super::quorum::CatchUp::finish`].
-    CatchUp(Record, Vec<AppliedPut>),
     /// The error is the code of the store's refusal.
     Merge(Result<(), String>),
     Put(Result<(PutOutcome, Arc<Minted>), PutFailure>),
@@ -185,7 +154,7 @@ pub enum WriteEvent {
 pub struct Written {
     pub outcome: PutOutcome,
     pub minted: Arc<Minted>,
-    /// The context that the client sent.
+    /// The context that the client sent, or that its `If-Match` stands for.
     pub context: Option<CausalContext>,
     /// The versions for which the condition held.
     pub checked: Option<Box<Record>>,

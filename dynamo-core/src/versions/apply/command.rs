@@ -84,6 +84,8 @@ pub struct Attempt {
     pub has_idempotency_key: bool,
     /// The time at which the first attempt began.
     pub sent: Option<WallMs>,
+    /// True if `sent` is by the clock of a host, not of a client.
+    pub is_from_router: bool,
 }
 
 /// One attempt of a write, with all that its coordinator has found out.
@@ -102,6 +104,9 @@ pub struct PutCommand {
     /// For last-write-wins buckets. The put was made already and lost against a version with this
     /// stamp, which its coordinator did not know. It now gets a later version.
     pub after: Option<Hlc>,
+    /// The time for its stamp, if that is not the present: that of its first attempt. A delayed
+    /// attempt then loses against later writes that it has not seen.
+    pub written_at: Option<WallMs>,
     /// The latest format of CRDTs that all hosts read.
     pub format: Format,
     pub deletes: DeleteRule,
@@ -118,6 +123,7 @@ impl PutCommand {
             has_read: false,
             reconciliation: Reconciliation::Siblings,
             after: None,
+            written_at: None,
             format: Format::default(),
             deletes: DeleteRule::default(),
         }

@@ -36,7 +36,7 @@ const RETIREMENT_MS: u64 = 60_000;
 /// A retired tombstone is dated this much earlier, so that a login during the retirement wins.
 const BACKDATED_MS: u64 = 2 * RETIREMENT_MS;
 
-/// What the Redis listener knows about a write, beyond its context.
+/// What a router knows about a write, beyond its context.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SessionHints {
@@ -47,6 +47,9 @@ pub struct SessionHints {
     /// True for a delete that only removes the last entries of a CRDT. Concurrent changes stay.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_partial: bool,
+    /// True for a write that has seen no delete, whenever that was made: an import.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unless_deleted: bool,
 }
 
 impl SessionHints {
@@ -71,6 +74,11 @@ pub(crate) fn begins(command: &PutCommand) -> bool {
     wins && !hints.is_partial && command.action == Action::Delete
 }
 
+/// True if `command` must know the latest winning delete, or else would lose against it.
+pub(crate) fn follows_deletes(command: &PutCommand) -> bool {
+    command.deletes.wins && !begins(command)
+}
+
 /// The generation of the version that `command` makes with this stamp.
 pub(crate) fn of_write(local: &Record, command: &PutCommand, stamp: Hlc) -> Generation {
     if begins(command) {
@@ -83,7 +91,7 @@ pub(crate) fn of_write(local: &Record, command: &PutCommand, stamp: Hlc) -> Gene
 /// Refuses a write that is known not to have seen the latest delete. It could only lose.
 pub(crate) fn check(local: &Record, command: &PutCommand, now: WallMs) -> Result<(), EditRefusal> {
     let (rule, stored) = (command.deletes, local.generation());
-    if !rule.wins || begins(command) {
+    if !follows_deletes(command) {
         return Ok(());
     }
     let deleted_at = stored.0.wall();
@@ -94,6 +102,7 @@ pub(crate) fn check(local: &Record, command: &PutCommand, now: WallMs) -> Result
             is_derived && !local.visible(now).is_empty()
         }
         Some(context) => context.generation < stored,
+        None if rule.hints.unless_deleted => !stored.is_first(),
         None => {
             let is_still_deleted = !stored.is_first() && local.latest_stamp() == stored.0;
             is_still_deleted && rule.hints.alive_at.is_some_and(|at| at > deleted_at)

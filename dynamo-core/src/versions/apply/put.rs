@@ -129,7 +129,11 @@ pub fn coordinate_put_in(
         past.insert(duplicate.dot, duplicate.stamp.wall());
     }
     let dot = next_dot(local, &past, actor)?;
-    let stamp = Hlc::after(stamp_floor(local, command), now);
+    if dot.counter > 1 && local.clock().highest(dot.actor) == 0 {
+        // The skipped counters name only reaped versions. As a gap they would stay in the clock.
+        past.insert_up_to(dot.actor, dot.counter - 1, now);
+    }
+    let stamp = Hlc::after(stamp_floor(local, command), command.written_at.unwrap_or(now));
     if command.reconciliation == Reconciliation::Siblings {
         growth::absorb_equal(local, &mut content, &mut past, now);
     } else if delete_wins::was_retired(local) {
@@ -179,7 +183,7 @@ fn edited(
         past.merge(local.clock());
         return Ok((Record::new(past, [value.touched(expires_at, dot, now)]), dot, 0));
     }
-    let draft = Draft::of(local, crdt_write(local, command), now)?;
+    let draft = Draft::of(local, crdt_write(command), now)?;
     draft.supersede(&mut past, &shown);
     let floor = stamp_floor(local, command).max(local.latest_stamp());
     let (content, entries) = draft.finish(dot, Hlc::after(floor, now), request)?;
@@ -195,7 +199,7 @@ fn edited(
     ))
 }
 
-fn crdt_write<'c>(local: &Record, command: &'c PutCommand) -> CrdtWrite<'c> {
+fn crdt_write(command: &PutCommand) -> CrdtWrite<'_> {
     CrdtWrite {
         put_id: command.put_id,
         operation: match &command.action {
@@ -208,8 +212,6 @@ fn crdt_write<'c>(local: &Record, command: &'c PutCommand) -> CrdtWrite<'c> {
         is_retry: command.attempt.is_retry,
         has_idempotency_key: command.attempt.has_idempotency_key,
         has_read: command.has_read,
-        is_rewrite: command.after.is_some(),
-        is_in_same_generation: local.generation() == command.deletes.lost_in,
     }
 }
 
@@ -218,9 +220,8 @@ fn next_dot(local: &Record, past: &Dvv, actor: &Actor) -> Result<Dot, PutRefusal
     if let Some(seen) = lost_epoch(actor.id(), past, local.clock()) {
         return Err(PutRefusal::LostCounter { seen });
     }
-    let counter = local
-        .clock()
-        .highest(actor.id())
+    let counter = actor
+        .last_counter(local.clock())
         .checked_add(1)
         .ok_or(PutRefusal::LostCounter { seen: actor.id().epoch })?;
     Ok(Dot { actor: actor.id(), counter })

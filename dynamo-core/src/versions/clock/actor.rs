@@ -8,8 +8,10 @@
 //! - (c) if a record or a context has a dot of the current epoch, or of a later one, that the local
 //!   record lacks ([`lost_epoch`]).
 //!
-//! Rule (c) has no false alarms. The current epoch is never truncated, and it ends before a record
-//! that it minted for is removed.
+//! Rule (c) has few false alarms. The current epoch is never truncated, and it ends before a live
+//! record that it minted for is removed. A dead record is reaped every few seconds, so that would
+//! lengthen the clocks of all busy keys. Instead, a key's first dot of the epoch is above all reaped
+//! counters ([`Actor::on_reaped`]).
 //!
 //! A missing dot of an *earlier* epoch proves nothing. Epochs end because records may lack their
 //! dots from then on: after a crash, a reaped record or a partition move. Clock truncation drops
@@ -30,6 +32,8 @@ pub struct Actor {
     node: NodeId,
     epoch: u64,
     used: bool,
+    /// The highest counter of this epoch in a reaped record.
+    reaped: u64,
 }
 
 impl Actor {
@@ -39,17 +43,17 @@ impl Actor {
     /// after it were used for writes that it lacks. The clock is ahead of all of these
     /// ([`forgotten_epoch`]).
     pub fn started(node: NodeId, last: u64, now: WallMs) -> Self {
-        Self { node, epoch: last.saturating_add(1).max(now.0), used: false }
+        Self { node, epoch: last.saturating_add(1).max(now.0), used: false, reaped: 0 }
     }
 
     /// An actor that may have minted dots under `epoch`.
     pub fn resumed(node: NodeId, epoch: u64) -> Self {
-        Self { node, epoch, used: true }
+        Self { node, epoch, used: true, reaped: 0 }
     }
 
     /// An actor that begins the epoch after `epoch`.
     pub fn restarted(node: NodeId, epoch: u64) -> Self {
-        Self { node, epoch: epoch.saturating_add(1), used: false }
+        Self { node, epoch: epoch.saturating_add(1), used: false, reaped: 0 }
     }
 
     /// The current actor id.
@@ -61,6 +65,16 @@ impl Actor {
     /// can have been lost.
     pub fn is_fresh_after(&self, seen: u64) -> bool {
         !self.used && self.epoch > seen
+    }
+
+    /// Notes the removal of a dead record with this clock from all replicas.
+    pub fn on_reaped(&mut self, clock: &Dvv) {
+        self.reaped = self.reaped.max(clock.highest(self.id()));
+    }
+
+    /// The counter below the next dot of a key with this clock.
+    pub(crate) fn last_counter(&self, clock: &Dvv) -> u64 {
+        Some(clock.highest(self.id())).filter(|last| *last > 0).unwrap_or(self.reaped)
     }
 
     /// Notes that a dot was minted under the epoch.
@@ -80,7 +94,7 @@ impl Actor {
         // clock was behind. More epochs may have followed that no peer has shown yet.
         let skipped = if seen > self.epoch { epochs_to_skip(self.epoch) } else { 0 };
         self.epoch = self.epoch.max(seen).saturating_add(1 + skipped);
-        self.used = false;
+        (self.used, self.reaped) = (false, 0);
         true
     }
 }

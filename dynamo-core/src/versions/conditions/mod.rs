@@ -53,8 +53,8 @@ pub fn check_condition(
     if holds { Ok(()) } else { Err(ConditionFailed { present }) }
 }
 
-/// The puts to ask the other replicas about ([`crate::requests::quorum::catch_up`]) before a put is
-/// refused because `record` does not meet its condition.
+/// The puts to ask the other replicas about before a put is refused because
+/// `record` does not meet its condition.
 ///
 /// A late coordinator may have made one more version of a put that was superseded long ago. A
 /// replica that has not received the first version takes the other for a sibling, of which the only

@@ -94,9 +94,6 @@ pub(crate) struct CrdtWrite<'a> {
     pub(crate) has_idempotency_key: bool,
     /// True if the coordinator has merged the records of the replicas that respond.
     pub(crate) has_read: bool,
-    /// True if it was applied already, and lost against a later version.
-    pub(crate) is_rewrite: bool,
-    pub(crate) is_in_same_generation: bool,
 }
 
 /// The next version of a key, before it has a dot.
@@ -104,8 +101,6 @@ pub(crate) struct Draft<'a> {
     local: &'a Record,
     command: CrdtWrite<'a>,
     state: Crdt,
-    /// True if the CRDT has the command's effect already, and only needs a later stamp.
-    is_applied: bool,
     now: WallMs,
 }
 
@@ -120,8 +115,7 @@ impl<'a> Draft<'a> {
         let is_plain = |sibling: &Sibling| joined.is_none() || !is_crdt(sibling);
         let plain: Vec<&Sibling> =
             local.siblings().filter(|s| is_plain(s) && s.is_live(now)).collect();
-        let is_applied = command.is_rewrite && joined.is_some() && command.is_in_same_generation;
-        let mut draft = Self { local, command, state: joined.unwrap_or_default(), is_applied, now };
+        let mut draft = Self { local, command, state: joined.unwrap_or_default(), now };
         // Only a CRDT in the second format gives such a context, and so every host reads that.
         let is_shown = command.context.is_some_and(|context| context.seen.is_some());
         if is_shown || command.format == Format::Second {
@@ -136,7 +130,6 @@ impl<'a> Draft<'a> {
         }
         match (command.operation, plain.as_slice()) {
             (Operation::Delete, _) | (_, []) => {}
-            _ if command.is_rewrite => {}
             // Duplicates of one put, and equal values, are one version for a reader.
             _ if local.visible(now).len() > 1 || draft.state.kind().is_some() => {
                 return Err(EditRefusal::Siblings);
@@ -184,7 +177,7 @@ impl<'a> Draft<'a> {
         let converts = self.edit().is_some_and(|edit| edit.converts);
         let needs_life = adds || converts || self.asked_expiry().is_some();
         let state = &mut self.state;
-        if self.is_applied || !needs_life {
+        if !needs_life {
             return;
         }
         if state.life.seen.is_empty() || state.life.has_expired(self.now) {
@@ -244,8 +237,8 @@ impl<'a> Draft<'a> {
         if self.state.format == Format::Second {
             self.forget_old();
         }
-        let needs_life = self.asked_expiry().is_some()
-            || self.edit().is_some_and(|edit| edit.change.adds() && !self.is_applied);
+        let needs_life =
+            self.asked_expiry().is_some() || self.edit().is_some_and(|edit| edit.change.adds());
         let seen = &mut self.state.life.seen;
         let run = match self.state.format {
             Format::First => seen.insert_up_to(dot),
@@ -254,7 +247,7 @@ impl<'a> Draft<'a> {
         };
         let attempt = Attempt::new(self.command.put_id, request, self.now);
         let mut bytes_max = usize::MAX;
-        if !self.is_applied && !self.state.life.receipts.has(attempt) {
+        if !self.state.life.receipts.has(attempt) {
             self.apply((dot, run), stamp, attempt, shown.as_ref())?;
             if let Some(shown) = shown {
                 self.remove_later(dot, shown)?;
@@ -308,7 +301,7 @@ impl<'a> Draft<'a> {
                     is_retry: command.is_retry,
                     has_idempotency_key: command.has_idempotency_key,
                     at_s: attempt.at_s,
-                    has_read: command.has_read || command.is_rewrite,
+                    has_read: command.has_read,
                     is_initial: edit.is_initial,
                     converts: edit.converts,
                     has_seen: &has_seen,

@@ -1,5 +1,4 @@
-//! Distinguishes a retry from a new write, and decides which writes must query the other replicas
-//! to be sure ([`crate::requests::quorum::catch_up`]).
+//! Distinguishes a retry from a new write.
 //!
 //! A write is known by its put id. The id counts while a replica remembers it
 //! ([`crate::versions::idempotency::cache`]), and while the plain value of the write is alive.
@@ -15,12 +14,6 @@ use crate::versions::record::expired::written_expiry;
 use crate::versions::record::{Record, Sibling};
 
 const MEMORY: Duration = Duration::from_secs(PUT_ID_MEMORY_S);
-
-/// True if `record` has a recent version from before the memory of its replica began, `memory_age`
-/// ago. The version may have superseded a put that only the other replicas remember.
-pub fn predates_memory(record: &Record, memory_age: Duration, now: WallMs) -> bool {
-    record.siblings().any(|sibling| (memory_age..MEMORY).contains(&now.since(sibling.stamp.wall())))
-}
 
 /// True if the put id of `sibling` can be reused at `now`: it is old, and deleted or expired.
 pub(crate) fn has_lapsed(sibling: &Sibling, now: WallMs) -> bool {

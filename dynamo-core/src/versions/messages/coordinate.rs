@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use crate::id::{NodeId, PutId};
 use crate::params::{Durability, Quorum, Reconciliation, WriteQuorum};
 use crate::time::WallMs;
-use crate::versions::apply::command::{Action, PutCommand};
 use crate::versions::apply::delete_wins::SessionHints;
 use crate::versions::crdt::change::Kind;
 use crate::wire::key_text;
@@ -242,46 +241,13 @@ pub struct PutResponse {
     pub replayed: bool,
 }
 
-/// The parts of a write that depend on what is stored when it is applied.
-#[derive(Debug, Clone, Copy)]
-pub struct WriteShape {
-    /// The rule of its bucket.
-    pub reconciliation: Reconciliation,
-    /// True for a delete without a context.
-    pub is_blind_delete: bool,
-    /// True if it has `If-Match` or `If-None-Match`.
-    pub has_condition: bool,
-}
-
-impl WriteShape {
-    /// The shape of `message` in a bucket with this rule.
-    pub fn of(message: &PutMessage, reconciliation: Reconciliation) -> Self {
-        let is_delete = matches!(message.content, ContentDto::Tombstone);
-        Self {
-            reconciliation,
-            is_blind_delete: is_delete && message.context.is_none(),
-            has_condition: message.condition.is_some(),
-        }
-    }
-
-    /// The shape of `command`.
-    pub fn of_command(command: &PutCommand, has_condition: bool) -> Self {
-        let is_blind_delete = command.action == Action::Delete && command.context.is_none();
-        Self { reconciliation: command.reconciliation, is_blind_delete, has_condition }
-    }
-
-    /// True if a sender marks even its first attempt of this put or delete as repeated. The message
-    /// has no field for `has_idempotency_key`, unlike the message of a change or touch.
-    pub fn is_sent_as_repeated(self, has_idempotency_key: bool) -> bool {
-        has_idempotency_key && self.is_harmful_twice()
-    }
-
+impl PutMessage {
     /// True if applying the write twice would replace later writes, or be refused because of them.
-    /// If such a write has an idempotency key, any attempt may be a retry, so each first queries
-    /// the replicas.
+    /// If it has an idempotency key, its sender marks even the first attempt as repeated.
     ///
     /// Any other write makes a duplicate, which the replicas drop ([`crate::versions::idempotency::duplicate`]).
-    pub fn is_harmful_twice(self) -> bool {
-        self.reconciliation == Reconciliation::Lww || self.is_blind_delete || self.has_condition
+    pub fn is_harmful_twice(&self, reconciliation: Reconciliation) -> bool {
+        let is_blind_delete = self.content == ContentDto::Tombstone && self.context.is_none();
+        reconciliation == Reconciliation::Lww || is_blind_delete || self.condition.is_some()
     }
 }

@@ -73,6 +73,9 @@ pub struct OperationLine<'a> {
     /// True if another attempt of a write may have been applied.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub repeated: bool,
+    /// True if `repeated` only stands for an idempotency key: no other attempt is known.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub first: bool,
     /// Time at which the first attempt of a write began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sent: Option<WallMs>,

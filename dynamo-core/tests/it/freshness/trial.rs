@@ -150,6 +150,7 @@ impl Trial<'_> {
                         notfound_ok: false,
                         all: true,
                         explain: false,
+                        lookup: None,
                         reconciliation: Reconciliation::Siblings,
                         replicas,
                         deadline,

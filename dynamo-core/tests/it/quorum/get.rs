@@ -1,12 +1,15 @@
 //! Scripts of gets. Replies: `2=ab` is a record, `2=same` the same record. `2=none` is absence at a
 //! node that holds the partition, `2=empty` absence at one that does not.
+//! `2=deleted_nothing` remembers the put of a lookup.
 
+use dynamo_core::id::PutId;
 use dynamo_core::params::Reconciliation;
 use dynamo_core::requests::quorum::{
-    GetEffect, GetEvent, GetFailure, GetFailureKind, GetOp, GetPlan, ReplicaReply,
+    GetEffect, GetEvent, GetFailure, GetFailureKind, GetOp, GetPlan, PutLookup, ReplicaReply,
 };
 use dynamo_core::time::Mono;
 use dynamo_core::time::WallMs;
+use dynamo_core::versions::idempotency::cache::AppliedPut;
 
 use crate::quorum::record_text;
 use crate::quorum::script::{Operation, Plan, check, failure, node, reports_text, timer_text};
@@ -31,6 +34,11 @@ fn gets_follow_moving_partitions_as_scripted() {
     check::<GetOp>(include_str!("../../../testdata/quorum/get_moving.txt"));
 }
 
+#[test]
+fn reads_of_writes_wait_as_scripted() {
+    check::<GetOp>(include_str!("../../../testdata/quorum/get_for_write.txt"));
+}
+
 impl Operation for GetOp {
     fn start(plan: &Plan, now: Mono) -> (Option<Self>, Vec<String>) {
         let replicas = plan.replicas();
@@ -49,6 +57,8 @@ impl Operation for GetOp {
             },
             all: !plan.flag("few"),
             explain: plan.flag("explain"),
+            lookup: (plan.flag("write") || plan.flag("retry"))
+                .then(|| PutLookup { put: PutId(1), waits_for_all: plan.flag("retry") }),
             replicas: &replicas,
             deadline: plan.deadline(),
         };
@@ -75,6 +85,9 @@ fn event_of(text: &str) -> GetEvent {
         "same" => ReplicaReply::Same,
         "none" => ReplicaReply::Absent { holds: true },
         "empty" => ReplicaReply::Absent { holds: false },
+        "deleted_nothing" => {
+            ReplicaReply::Applied(Default::default(), AppliedPut::nothing_to_delete())
+        }
         record => ReplicaReply::Record(record_text::parse(record)),
     };
     GetEvent::Reply { from: node(from), reply }

@@ -197,14 +197,12 @@ fn every_version_of_a_put_is_remembered() {
 }
 
 #[test]
-fn a_cleared_cache_is_young_and_keeps_its_limit() {
+fn a_cleared_cache_keeps_its_limit() {
     let mut load = Load::new(DEDUP_BYTES_MIN);
     load.cache.expire(load.now);
     load.run(10, PUT_ID_MEMORY_S);
-    assert_eq!(load.cache.age_if_young(load.now), None);
     load.cache.clear();
     assert_eq!(load.cache.puts().count(), 0);
-    assert_eq!(load.cache.age_if_young(load.now), Some(Duration::ZERO));
     load.run(100_000, 2);
 }
 

@@ -7,13 +7,10 @@
 
 use std::collections::BTreeSet;
 
-use dynamo_core::id::{NodeId, PutId};
+use dynamo_core::id::PutId;
 use dynamo_core::key::ObjectKey;
-use dynamo_core::limits::{FORWARDED_IDS_MAX, LATE_PUT_MS};
+use dynamo_core::limits::FORWARDED_IDS_MAX;
 use dynamo_core::params::Reconciliation;
-use dynamo_core::requests::quorum::CatchUp;
-use dynamo_core::requests::quorum::catch_up::is_late;
-use dynamo_core::ring::ReplicaSets;
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::apply::merge::{Merged, merge_in};
@@ -23,7 +20,6 @@ use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::crdt::stored::fingerprint;
 use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache, PutsOf};
 use dynamo_core::versions::idempotency::duplicate::{join, settle};
-use dynamo_core::versions::record::fingerprint::Fingerprint;
 use dynamo_core::versions::record::{Content, Record};
 use simulation::values::{context_of, node, put, text, text_of};
 
@@ -237,65 +233,6 @@ fn duplicates_are_superseded_in_any_order_of_arrival() {
         let again = coordinate_put_in(&q.record, &put(P, None), &mut by, puts, NOW);
         assert_eq!(again.expect("a retry").dot, a.dot, "the version that the record knows");
     }
-}
-
-#[test]
-fn fallbacks_are_asked_for_owners_that_are_away() {
-    let nodes: Vec<NodeId> = (0..6).map(node).collect();
-    let replicas = ReplicaSets {
-        owners: nodes[..3].to_vec(),
-        holders: nodes[..3].to_vec(),
-        fallbacks: nodes[3..].to_vec(),
-        ..ReplicaSets::default()
-    };
-    let asked = |me: usize, down: &[usize]| -> Vec<usize> {
-        let may_answer = |peer| !down.iter().any(|at| nodes[*at] == peer);
-        let op = CatchUp::start(nodes[me], &replicas, may_answer);
-        (0..nodes.len()).filter(|at| op.open().any(|other| other == nodes[*at])).collect()
-    };
-    let cases: [(usize, &[usize], &[usize]); 5] = [
-        (0, &[], &[1, 2]),
-        (0, &[1], &[2, 3]),
-        (3, &[0], &[1, 2, 4]),
-        (4, &[0, 1, 2], &[3, 5]),
-        (4, &[0, 1, 2, 3, 5], &[]),
-    ];
-    for (me, down, expected) in cases {
-        assert_eq!(asked(me, down), expected, "node {me} without {down:?}");
-    }
-}
-
-#[test]
-fn a_coordinator_asks_until_a_replica_remembers_the_put() {
-    let (me, near, far): (NodeId, NodeId, NodeId) = (node(0), node(1), node(2));
-    let replicas = ReplicaSets {
-        owners: vec![me, near, far],
-        holders: vec![me, near, far],
-        ..ReplicaSets::default()
-    };
-    let Scene { a, .. } = Scene::new();
-    let applied = AppliedPut { dot: a.dot, content: Fingerprint::exact(1) };
-    let start = |down: Option<NodeId>| CatchUp::start(me, &replicas, |peer| down != Some(peer));
-    assert_eq!(start(None).open().collect::<Vec<_>>(), [near, far]);
-    assert_eq!(start(Some(near)).open().collect::<Vec<_>>(), [far]);
-
-    let mut op = start(None);
-    op.on_answer(far, &a.record, Some(applied));
-    assert!(op.is_over(), "nobody knows more");
-    assert_eq!(op.finish(), (a.record.clone(), vec![applied]));
-
-    let mut op = start(None);
-    op.on_answer(far, &Record::default(), Some(applied));
-    assert!(!op.is_over(), "one that remembers the put, and has lost the record");
-    op.on_answer(me, &a.record, None);
-    assert!(!op.is_over(), "was not asked");
-    op.on_silence(near);
-    assert!(op.is_over());
-
-    let sent = |ago: u64| WallMs(NOW.0 - ago);
-    assert!(!is_late(sent(LATE_PUT_MS), NOW));
-    assert!(is_late(sent(LATE_PUT_MS + 1), NOW));
-    assert!(!is_late(WallMs(NOW.0 + 60_000), NOW), "the sender's clock leads");
 }
 
 #[test]

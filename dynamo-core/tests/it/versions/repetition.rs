@@ -12,7 +12,6 @@ use dynamo_core::versions::apply::put::{Minted, coordinate_put_in};
 use dynamo_core::versions::client_view::put_view;
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache};
-use dynamo_core::versions::idempotency::retry::predates_memory;
 use dynamo_core::versions::record::{Content, Record};
 use simulation::values::{context_of, node, put};
 
@@ -100,14 +99,5 @@ fn a_tombstone_is_written_unless_the_coordinator_has_the_key_as_dead() {
     ];
     for (seen, local, is_written) in cases {
         assert_eq!(context_to_delete(seen, local, START).is_some(), is_written);
-    }
-}
-
-#[test]
-fn only_recent_versions_from_before_a_restart_are_doubted() {
-    let record = Replica::default().apply(0, &put(1, None)).record;
-    let seconds = Duration::from_secs;
-    for (uptime, age, expected) in [(5, 9, true), (9, 5, false), (5, PUT_ID_MEMORY_S + 1, false)] {
-        assert_eq!(predates_memory(&record, seconds(uptime), START.plus(seconds(age))), expected);
     }
 }

@@ -389,7 +389,7 @@ fn a_resent_last_write_is_still_told_that_it_lost() {
     assert_eq!(receive(0, &record, 1).0, None, "the memory is bounded");
 }
 
-/// An expected failure, see docs/known-issues.md. The replica first learns of the write from the
+/// An expected failure, see docs/reliability.md. The replica first learns of the write from the
 /// record of another replica, in which it has already lost.
 #[test]
 #[should_panic(expected = "retried-write-loses")]

@@ -140,7 +140,7 @@ async fn audit_deletes(call: &Call<'_>, items: &[Operation]) {
     if let Some(who) = call.principal() {
         buckets.retain(|bucket| who.permits(Scope::Delete, bucket.as_str()));
     }
-    call.app.deletes.begin(call.origin(), &buckets, "POST /v1/batch").await;
+    call.app.deletes.begin(call.origin().requester(), &buckets, "POST /v1/batch").await;
 }
 
 /// Reads a batch, and checks all of it.

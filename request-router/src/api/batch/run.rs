@@ -316,7 +316,7 @@ impl BatchContext {
         self.app.metrics.refused(&refused.problem);
         let mut problem = self.call().problem(refused);
         if may_write && is_behind_retrying_proxy(self.call().headers()) {
-            problem = problem.outcome(Outcome::Unknown);
+            problem = problem.behind_retrying_proxy();
         }
         Line { text: answer::refused(&problem), memory: None }
     }

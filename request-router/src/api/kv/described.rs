@@ -116,6 +116,10 @@ pub(super) struct TouchQuery {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
 pub(super) struct WriteHeaders {
+    /// For imports: in a bucket with `delete_wins`, a write without a context then loses against
+    /// every stored delete.
+    #[param(rename = "X-Atoll-Unless-Deleted")]
+    unless_deleted: Option<bool>,
     /// Up to 255 characters that name this write: repetitions with the same key are applied once.
     #[param(rename = "Idempotency-Key")]
     idempotency_key: Option<String>,

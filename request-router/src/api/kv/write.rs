@@ -9,6 +9,7 @@ use bytes::Bytes;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::PutId;
 use dynamo_core::key::ObjectKey;
+use dynamo_core::versions::apply::delete_wins::SessionHints;
 use http::{HeaderMap, HeaderValue};
 use service_kit::auth::scope::Scope;
 use service_kit::http::body::{BodyLimits, BodyReader, ByteReservation};
@@ -21,6 +22,7 @@ use crate::api::call::Call;
 use crate::operations::{Action, Value, Write};
 use crate::refused::Refused;
 use crate::request::accept::{Accept, OCTET_STREAM, not_acceptable};
+use crate::request::headers::is_unless_deleted;
 use crate::request::params::{DELETE_PARAMETERS, POST_PARAMETERS, PUT_PARAMETERS, PutParams};
 use crate::request::{conditions, digest, headers, path};
 use crate::state::App;
@@ -92,7 +94,9 @@ pub(super) fn with_params(
         call.permit(Scope::Read, object.bucket())?;
     }
     let context = headers::context(call.headers())?;
-    Ok(Write { name, context, condition, ..params.write(object, call.started()) })
+    let session =
+        SessionHints { unless_deleted: is_unless_deleted(call.headers()), ..Default::default() };
+    Ok(Write { name, context, condition, session, ..params.write(object, call.started()) })
 }
 
 async fn read_and_put(

@@ -1,13 +1,6 @@
 //! Expected failures. Each fails with the name of its section in `docs/known-issues.md`.
 
-use std::sync::mpsc;
-
-use axum::body::Bytes;
-use http::{HeaderMap, Method, Response, Uri, header};
-
-use super::client::Client;
 use super::with_bucket_ttl;
-use crate::scene::scene;
 
 #[test]
 #[should_panic(expected = "bucket-ttl-replaces-expire")]
@@ -17,33 +10,4 @@ fn a_change_keeps_a_short_expiry() {
     let expiry = redis.sure("EXPIRETIME h");
     redis.check(&[("HSET h b 2", ":1")]);
     assert_eq!(redis.sure("EXPIRETIME h"), expiry, "bucket-ttl-replaces-expire");
-}
-
-#[test]
-#[should_panic(expected = "import-undoes-delete")]
-fn an_import_loses_to_a_concurrent_delete() {
-    let cluster = scene(1);
-    let mut redis = Client::new(&cluster, 1);
-    redis.check(&[("SELECT 1", "+OK"), ("SET k v", "+OK"), ("SELECT 0", "+OK"), ("DEL x", ":0")]);
-
-    // A proxy that deletes the key just before it forwards the import's write.
-    let (runtime, http) = cluster.http.parts();
-    let (router, (deleted, deletes)) = (cluster.router(1), mpsc::channel());
-    let forward = move |method: Method, uri: Uri, headers: HeaderMap, body: Bytes| async move {
-        if headers.contains_key(header::IF_NONE_MATCH) {
-            let delete = http.delete(format!("{router}/v1/kv/redis-0/k?timeout_ms=30000"));
-            delete.send().await.unwrap().error_for_status().unwrap();
-            deleted.send(()).unwrap();
-        }
-        let request = http.request(method, format!("{router}{uri}")).headers(headers).body(body);
-        Response::from(request.send().await.unwrap())
-    };
-    let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
-    let proxy = format!("http://{}", listener.local_addr().unwrap());
-    runtime.spawn(axum::serve(listener, axum::Router::new().fallback(forward)).into_future());
-
-    let source = cluster.url(1, 2).replace("http", "redis") + "/1";
-    cluster.atoll_ok(&["import", "redis-0", &source, "--endpoint", &proxy]);
-    assert!(deletes.try_recv().is_ok(), "the proxy saw no conditional write");
-    assert_eq!(redis.sure("GET k"), "nil", "import-undoes-delete");
 }

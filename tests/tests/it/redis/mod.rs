@@ -6,6 +6,7 @@
 mod client;
 mod failover;
 mod guards;
+mod import_race;
 mod known;
 mod traffic;
 

@@ -4,6 +4,7 @@ use crate::id::NodeId;
 use crate::requests::quorum::get_op::outcome::{GetFailure, GetOutcome};
 use crate::requests::quorum::report::ReplicaFailure;
 use crate::time::Mono;
+use crate::versions::idempotency::cache::AppliedPut;
 use crate::versions::record::Record;
 use crate::versions::record::digest::RecordDigest;
 
@@ -11,6 +12,8 @@ use crate::versions::record::digest::RecordDigest;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReplicaReply {
     Record(Record),
+    /// Its record, which may be empty, and the version that it remembers of the put of the lookup.
+    Applied(Record, AppliedPut),
     /// Its record equals the one named by `unless`.
     Same,
     /// It has nothing under the key.

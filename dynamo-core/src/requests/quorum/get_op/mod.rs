@@ -25,32 +25,36 @@
 //! ([`ReplicaSets::is_heard`]). A get that found a record waits for them until their adaptive
 //! timeouts (*patience*) expire. An absent key or a strict read waits until the deadline.
 //!
+//! The read of a write ([`PutLookup`]) ends with its response. The put that follows is its repair.
+//!
 //! Invariants: the repair is the join of the replies and creates no version; fallbacks and pending
 //! owners are never repaired.
 
 mod event;
 mod outcome;
 mod plan;
+mod repair;
 mod verdict;
 
 use std::time::Duration;
 
 pub use event::{GetEffect, GetEvent, ReplicaReply};
 pub use outcome::{GetFailure, GetFailureKind, GetOutcome};
-pub use plan::{GetPlan, asks_all};
+pub use plan::{GetPlan, PutLookup, asks_all};
 use verdict::GetDecision;
 
 use crate::id::NodeId;
-use crate::limits::READ_REPAIR_WAIT_MS;
+use crate::limits::{LOOKUP_WAIT_MS, READ_REPAIR_WAIT_MS};
 use crate::params::Reconciliation;
 use crate::requests::failure_detector::PeerState;
-use crate::requests::quorum::invariants::{adds_no_dots, are_distinct, ends_in_order};
+use crate::requests::quorum::invariants::{are_distinct, ends_in_order};
 use crate::requests::quorum::participants::{Participants, ParticipantsPlan};
 use crate::requests::quorum::report::{ReplicaFailure, ReplicaReport, Reported};
 use crate::requests::quorum::tally::{FilledBy, Open, Tally};
 use crate::ring::ReplicaSets;
 use crate::time::{Mono, WallMs};
 use crate::versions::apply::merge::{joined, reconciled};
+use crate::versions::idempotency::cache::AppliedPut;
 use crate::versions::record::Record;
 use crate::versions::record::digest::RecordDigest;
 
@@ -86,6 +90,10 @@ pub struct GetOp {
     pr: u8,
     notfound_ok: bool,
     explain: bool,
+    is_for_write: bool,
+    /// The time until which a lookup waits for all replicas.
+    lookup_until: Option<Mono>,
+    applied: Vec<AppliedPut>,
     reconciliation: Reconciliation,
     deadline: Mono,
     replicas: ReplicaSets,
@@ -135,7 +143,10 @@ impl GetOp {
         let mut participants = Participants::new(participants_plan, state, patience);
         participants.replace_unreachable();
         let at_rest = plan.replicas.is_at_rest() && !participants.lacks_any();
-        let enough = at_rest && !plan.all && !plan.explain;
+        let lookup_until = plan.lookup.filter(|lookup| lookup.waits_for_all).map(|_| {
+            now.plus(Duration::from_millis(LOOKUP_WAIT_MS).min(plan.deadline.since(now) / 2))
+        });
+        let enough = at_rest && !plan.all && !plan.explain && lookup_until.is_none();
         let needed = plan.replicas.readers_needed(plan.r);
         let tally = Tally::of_read(participants.backed_places(), needed, plan.pr);
         let op = Self {
@@ -145,6 +156,9 @@ impl GetOp {
             pr: plan.pr,
             notfound_ok: plan.notfound_ok,
             explain: plan.explain,
+            is_for_write: plan.lookup.is_some(),
+            lookup_until,
+            applied: Vec::new(),
             reconciliation: plan.reconciliation,
             deadline: plan.deadline,
             replicas: plan.replicas.clone(),
@@ -201,17 +215,28 @@ impl GetOp {
     }
 
     fn on_reply(&mut self, from: NodeId, reply: ReplicaReply) {
-        let answer = match reply {
-            ReplicaReply::Record(record) if record.is_empty() => Answer::Absent { holds: false },
-            ReplicaReply::Record(record) => Answer::Record(record),
-            ReplicaReply::Absent { holds } => Answer::Absent { holds },
-            ReplicaReply::Same if self.asked_unless.contains(&from) => Answer::Same,
+        let (record, holds) = match reply {
+            ReplicaReply::Record(record) => (record, false),
+            ReplicaReply::Applied(record, put) => {
+                self.applied.push(put);
+                // A delete that found nothing has had the absence confirmed.
+                (record, put == AppliedPut::nothing_to_delete())
+            }
+            ReplicaReply::Absent { holds } => (Record::default(), holds),
+            ReplicaReply::Same if self.asked_unless.contains(&from) => {
+                return self.on_answer(from, Answer::Same);
+            }
             ReplicaReply::Same => {
                 // "Same" from a node that was given no record to compare with: a broken peer.
                 let failure = ReplicaFailure::Refused("bad_reply".to_owned());
                 return self.on_failure(from, failure);
             }
         };
+        let absent = Answer::Absent { holds };
+        self.on_answer(from, if record.is_empty() { absent } else { Answer::Record(record) });
+    }
+
+    fn on_answer(&mut self, from: NodeId, answer: Answer) {
         let Some(place) = self.participants.expects(from) else { return };
         if !self.agrees(&answer) {
             self.enough = None;
@@ -293,6 +318,7 @@ impl GetOp {
 
     /// Moves on as far as possible. Only this function decides how the get ends.
     fn proceed(&mut self, now: Mono, effects: &mut Vec<GetEffect>) {
+        self.lookup_until.take_if(|until| *until <= now);
         self.note_overdue(now, effects);
         self.conclude(now, effects);
         self.ask_planned(now, effects);
@@ -360,9 +386,10 @@ impl GetOp {
         }
         match self.verdict(now) {
             Some(GetDecision::Answer) => {
-                let wait = Duration::from_millis(READ_REPAIR_WAIT_MS);
-                self.phase = Phase::Answered { until: now.plus(wait).min(self.deadline) };
-                if self.enough.is_some() {
+                let wait = if self.is_for_write { 0 } else { READ_REPAIR_WAIT_MS };
+                let until = now.plus(Duration::from_millis(wait)).min(self.deadline);
+                self.phase = Phase::Answered { until };
+                if self.enough.is_some() || self.is_for_write {
                     self.participants.drop_planned();
                 }
                 effects.push(GetEffect::Answer(self.outcome()));
@@ -390,42 +417,11 @@ impl GetOp {
         self.phase = Phase::Done;
     }
 
-    /// The last step: `merged` is taken, as it is not needed any more.
-    fn repair(&mut self, effects: &mut Vec<GetEffect>) {
-        if self.merged.is_empty() {
-            return;
-        }
-        let newest = reconciled(std::mem::take(&mut self.merged), self.reconciliation);
-        debug_assert!(
-            adds_no_dots(&newest, || self
-                .participants
-                .answers()
-                .filter_map(|(_, _, answer)| self.record_of(answer))),
-            "repair only adds causality"
-        );
-        for (node, place, answer) in self.participants.answers() {
-            let is_current = self.record_of(answer).is_some_and(|held| held.contains(&newest));
-            if node == place && self.participants.is_backed(place) && !is_current {
-                effects.push(GetEffect::Repair { node, record: newest.clone() });
-            }
-        }
-    }
-
-    fn record_of<'a>(&'a self, answer: &'a Answer) -> Option<&'a Record> {
-        match answer {
-            Answer::Record(record) => Some(record),
-            Answer::Same => self.participants.answers().find_map(|(node, _, local)| match local {
-                Answer::Record(record) if node == self.me => Some(record),
-                _ => None,
-            }),
-            Answer::Absent { .. } => None,
-        }
-    }
-
     fn set_timer(&mut self, effects: &mut Vec<GetEffect>) {
         let next = match self.phase {
             Phase::Open => {
-                self.participants.next_overdue().map_or(self.deadline, |at| at.min(self.deadline))
+                let due = self.participants.next_overdue().into_iter().chain(self.lookup_until);
+                due.fold(self.deadline, Mono::min)
             }
             Phase::Answered { until } => until,
             Phase::Failed | Phase::Done => return,
@@ -448,6 +444,7 @@ impl GetOp {
             n: self.n,
             fastest: self.fastest,
             replicas: if self.explain { self.reports() } else { Vec::new() },
+            applied: self.applied.clone(),
         }
     }
 

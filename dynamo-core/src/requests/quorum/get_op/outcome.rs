@@ -5,7 +5,7 @@ use crate::params::Reconciliation;
 use crate::requests::quorum::report::ReplicaReport;
 use crate::time::WallMs;
 use crate::versions::apply::merge::settled;
-use crate::versions::idempotency::cache::PutsOf;
+use crate::versions::idempotency::cache::{AppliedPut, PutsOf};
 use crate::versions::record::Record;
 
 /// The record that a get found, and the replies behind it.
@@ -27,6 +27,8 @@ pub struct GetOutcome {
     pub fastest: Option<NodeId>,
     /// The report of each replica, if the plan asked to explain; else empty.
     pub replicas: Vec<ReplicaReport>,
+    /// The versions that the replicas remember of the put of the lookup.
+    pub applied: Vec<AppliedPut>,
 }
 
 impl GetOutcome {

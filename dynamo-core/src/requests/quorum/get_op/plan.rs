@@ -1,7 +1,7 @@
 //! The plan of a get.
 
 use crate::entropy::Entropy;
-use crate::id::NodeId;
+use crate::id::{NodeId, PutId};
 use crate::limits::GETS_TO_ALL_ONE_IN;
 use crate::params::Reconciliation;
 use crate::ring::ReplicaSets;
@@ -27,12 +27,23 @@ pub struct GetPlan<'a> {
     /// True if the response waits for every replica within its patience, to report the record of
     /// each.
     pub explain: bool,
+    /// Set if the get is the read of a write.
+    pub lookup: Option<PutLookup>,
     /// The nodes that take part.
     pub replicas: &'a ReplicaSets,
     /// Deadline of the response.
     pub deadline: Mono,
     /// The time of day, which tells if a value has expired.
     pub wall: WallMs,
+}
+
+/// Makes a get also ask the replicas whether they remember a put.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PutLookup {
+    pub put: PutId,
+    /// True if one replica outside the quorum may be the only one that knows. The get then waits
+    /// for all, up to [`crate::limits::LOOKUP_WAIT_MS`], unless one remembers the put.
+    pub waits_for_all: bool,
 }
 
 /// Decides if a get asks all replicas though its response does not need them. `is_wanted` is true

@@ -13,7 +13,10 @@ pub(super) enum GetDecision {
 impl GetOp {
     pub(super) fn verdict(&self, now: Mono) -> Option<GetDecision> {
         let late = now >= self.deadline;
-        if self.explain && !late && self.participants.is_waiting_patiently() {
+        let waits_for_all = (self.explain && self.participants.is_waiting_patiently())
+            || (self.lookup_until.is_some() && self.participants.is_waiting());
+        let has_found_put = || self.applied.iter().any(|put| put.is_within(self.merged.clock()));
+        if waits_for_all && !late && !has_found_put() {
             return None;
         }
         let counted = self.counted();
@@ -21,7 +24,8 @@ impl GetOp {
             return self.verdict_of_quorum(late);
         }
         let possible = counted.is_possible(|place| self.open(place));
-        if self.has_value {
+        // A write must not need more than its put: any replies make up its sloppy quorum.
+        if self.has_value && !(self.is_for_write && self.notfound_ok) {
             return match (possible, late) {
                 (false, _) => Some(GetDecision::Fail(GetFailureKind::QuorumUnavailable)),
                 (true, true) => Some(GetDecision::Fail(GetFailureKind::Deadline)),

@@ -141,7 +141,7 @@ fn generations_have_fixed_forms_on_disk_on_the_wire_and_in_contexts() {
     assert_eq!(keys.decode(&object, &token), Ok(context));
 }
 
-/// An expected failure, see docs/known-issues.md.
+/// An expected failure, see the limits in docs/reliability.md.
 #[test]
 #[should_panic(expected = "save-in-flight-undoes-logout")]
 fn a_repeated_logout_still_refuses_a_stale_save() {

@@ -1,5 +1,6 @@
 //! Expected failures. Each test asserts the right result, and fails with the name of its section in
-//! `docs/known-issues.md`. When the issue is fixed, remove `should_panic`.
+//! `docs/known-issues.md`, or of a limit in `docs/reliability.md`.
+//! When the issue is fixed, remove `should_panic`.
 
 use serde_json::json;
 

@@ -5,14 +5,12 @@
 //! and a late attempt of its put has no dot yet. Without a memory its coordinator would mint a
 //! second dot, and the superseded value would be back. So a replica remembers the put of every
 //! version that it has minted or been sent. If an earlier attempt may have been applied, the
-//! coordinator asks the other replicas for the puts that they remember
-//! ([`crate::requests::quorum::catch_up`]).
+//! coordinator's read asks the other replicas whether they remember it ([`crate::requests::write`]).
 //!
 //! Every dot of a put is cached, in whatever order they arrive. A client supersedes the version
 //! that it received, which may be any of them.
 //!
-//! The cache is not persisted: after a restart the other replicas still have their entries. If none
-//! does, a retry of a superseded put is a new write.
+//! The cache survives a restart through its journal ([`DedupCache::take_journal`]).
 //!
 //! The cache has a limit in bytes. At the limit it forgets the oldest versions early, and
 //! [`DedupCache::window`] says how early. Repairs and partition transfers bring versions that were
@@ -31,7 +29,10 @@ use self::index::Search;
 use self::queue::{Found, Queue};
 use crate::entropy::Entropy;
 use crate::id::{ActorId, KeyHash, NodeId, PutId};
-use crate::limits::{DEDUP_BYTES_DEFAULT, DEDUP_PART_FOR_OLD, FORWARDED_IDS_MAX, PUT_ID_MEMORY_S};
+use crate::limits::{
+    DEDUP_BYTES_DEFAULT, DEDUP_JOURNAL_PENDING_MAX, DEDUP_PART_FOR_OLD, FORWARDED_IDS_MAX,
+    PUT_ID_MEMORY_S,
+};
 use crate::time::{Mono, WallMs};
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
@@ -75,6 +76,20 @@ impl AppliedPut {
     }
 }
 
+/// A version of a recent write that the cache has gained or lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct JournalEntry {
+    pub key: KeyHash,
+    pub put: PutId,
+    pub applied: AppliedPut,
+    pub is_removed: bool,
+}
+
+/// The time in the queues. It is ahead, so that it can express arrivals before this process began.
+fn queue_time(now: Mono) -> Mono {
+    now.plus(MEMORY)
+}
+
 /// The versions of the puts of the last [`PUT_ID_MEMORY_S`] seconds, within a limit of bytes. The
 /// oldest are forgotten first.
 #[derive(Debug)]
@@ -84,15 +99,14 @@ pub struct DedupCache {
     /// Versions that were older than [`PUT_ID_MEMORY_S`] when they arrived.
     old: Queue,
     seed: u64,
-    /// Time of the first [`Self::expire`]. Nothing earlier is remembered.
-    began: Option<Mono>,
+    journal: Option<Vec<JournalEntry>>,
 }
 
 impl Default for DedupCache {
     /// An empty cache with a fixed seed, for tests and simulations.
     fn default() -> Self {
         let mut cache =
-            Self { recent: Queue::default(), old: Queue::default(), seed: 0, began: None };
+            Self { recent: Queue::default(), old: Queue::default(), seed: 0, journal: None };
         cache.set_bytes_max(DEDUP_BYTES_DEFAULT);
         cache
     }
@@ -112,11 +126,10 @@ impl DedupCache {
         self.recent.set_bytes_max(bytes_max - for_old);
     }
 
-    /// Forgets everything, as a restart does. The limit stays.
+    /// Forgets everything. The limit stays.
     pub fn clear(&mut self) {
         self.recent.clear();
         self.old.clear();
-        self.began = None;
     }
 
     /// The bytes that the cache has allocated.
@@ -127,20 +140,36 @@ impl DedupCache {
     /// The age up to which no write was forgotten: [`PUT_ID_MEMORY_S`], or less if the cache has
     /// reached its limit within that time.
     pub fn window(&self, now: Mono) -> Duration {
-        self.recent.evicted().map_or(MEMORY, |at| now.since(at).min(MEMORY))
+        self.recent.evicted().map_or(MEMORY, |at| queue_time(now).since(at).min(MEMORY))
     }
 
     /// Forgets the versions that are too old, and frees their memory. Call it before each use: on a
     /// quiet node no new version pushes them out.
     pub fn expire(&mut self, now: Mono) {
-        self.began.get_or_insert(now);
-        self.recent.expire(now, MEMORY);
-        self.old.expire(now, MEMORY);
+        self.recent.expire(queue_time(now), MEMORY);
+        self.old.expire(queue_time(now), MEMORY);
     }
 
-    /// The age of this cache, while other replicas may remember puts from before it.
-    pub fn age_if_young(&self, now: Mono) -> Option<Duration> {
-        Some(now.since(self.began.unwrap_or(now))).filter(|age| *age < MEMORY)
+    /// The changes since the last call. None are recorded before the first.
+    pub fn take_journal(&mut self) -> Vec<JournalEntry> {
+        self.journal.replace(Vec::new()).unwrap_or_default()
+    }
+
+    /// Repeats a change that an earlier process made `age` ago.
+    pub fn restore(&mut self, entry: JournalEntry, age: Duration, now: Mono) {
+        let JournalEntry { key, put, applied, is_removed } = entry;
+        match MEMORY.checked_sub(age) {
+            Some(_) if is_removed => self.remove(put, key, applied.dot),
+            Some(left) => self.insert_at(put, key, applied, now.plus(left)),
+            None => {}
+        }
+    }
+
+    fn note(&mut self, key: KeyHash, put: PutId, applied: AppliedPut, is_removed: bool) {
+        if let Some(all) = self.journal.as_mut().filter(|all| all.len() < DEDUP_JOURNAL_PENDING_MAX)
+        {
+            all.push(JournalEntry { key, put, applied, is_removed });
+        }
     }
 
     /// The remembered puts of one object.
@@ -150,6 +179,10 @@ impl DedupCache {
 
     /// Remembers a version of a put, and forgets versions that are too old or exceed the limit.
     pub fn insert(&mut self, put: PutId, key: KeyHash, applied: AppliedPut, now: Mono) {
+        self.insert_at(put, key, applied, queue_time(now));
+    }
+
+    fn insert_at(&mut self, put: PutId, key: KeyHash, applied: AppliedPut, at: Mono) {
         let search = self.search(key, Some(put));
         if let Some(alias) = applied.content.alias() {
             // The version may be known from a stored CRDT, which has only the exact fingerprint.
@@ -159,8 +192,9 @@ impl DedupCache {
             self.old.add_alias(search, known, alias);
         }
         if !self.has(search, applied.dot) {
-            self.recent.expire(now, MEMORY);
-            self.recent.push(search, put, applied, now);
+            self.recent.expire(at, MEMORY);
+            self.recent.push(search, put, applied, at);
+            self.note(key, put, applied, false);
         }
     }
 
@@ -186,8 +220,11 @@ impl DedupCache {
             }
             let queue = if is_old { &mut self.old } else { &mut self.recent };
             let applied = AppliedPut { dot: sibling.dot, content: fingerprint(&sibling.content) };
-            queue.expire(now, MEMORY);
-            queue.push(search, put, applied, now);
+            queue.expire(queue_time(now), MEMORY);
+            queue.push(search, put, applied, queue_time(now));
+            if !is_old {
+                self.note(key, put, applied, false);
+            }
         }
     }
 
@@ -209,6 +246,7 @@ impl DedupCache {
 
     /// Forgets a version whose commit failed.
     pub fn remove(&mut self, put: PutId, key: KeyHash, dot: Dot) {
+        self.note(key, put, AppliedPut { dot, content: Fingerprint::exact(0) }, true);
         let search = self.search(key, Some(put));
         self.recent.remove(search, |applied| applied.dot == dot);
         self.old.remove(search, |applied| applied.dot == dot);
@@ -278,13 +316,14 @@ impl PutsOf<'_> {
                 .into_iter()
                 .find_map(|put| memory.arrival(self.key, put, version.dot))
         });
-        arrivals.any(|at| now.since(at) < age)
+        arrivals.any(|at| queue_time(now).since(at) < age)
     }
 
     /// Of the last [`FORWARDED_IDS_MAX`] puts, those that arrived at most `age` ago. Also the deletes
     /// that found nothing, which had no record to be sent with.
     pub fn unsent(&self, age: Duration, now: Mono) -> Vec<(PutId, AppliedPut)> {
         let Some(memory) = self.memory else { return Vec::new() };
+        let now = queue_time(now);
         let is_new = |number| memory.recent.arrival(number).is_some_and(|at| now.since(at) <= age);
         let newest = memory.recent.find(memory.search(self.key, None)).take(FORWARDED_IDS_MAX);
         newest

@@ -29,6 +29,7 @@ pub(super) fn walk(seed: u64) {
         reconciliation: Reconciliation::Siblings,
         all: world.rng.chance(1, 2),
         explain,
+        lookup: None,
         replicas: &replicas,
         deadline: at_ms(DEADLINE_MS),
     };

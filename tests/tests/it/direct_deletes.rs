@@ -1,4 +1,4 @@
-//! Expected failures. Each fails with the name of its section in `docs/known-issues.md`.
+//! Deletes of clients that bypass the routers.
 
 use std::time::Duration;
 
@@ -8,7 +8,6 @@ use tests::harness::Service;
 use crate::scene::scene;
 
 #[test]
-#[should_panic(expected = "direct-deletes-not-audited")]
 fn bulk_deletes_are_audited_in_every_client_mode() {
     let mut cluster = scene(1);
     cluster.http.parts().0.block_on(async {
@@ -26,18 +25,5 @@ fn bulk_deletes_are_audited_in_every_client_mode() {
         + &cluster.log_of(1, Service::Router)
         + &cluster.log_of(1, Service::Storage);
     assert!(logs.contains("bulk delete in routed"), "{logs}");
-    assert!(logs.contains("bulk delete in direct"), "direct-deletes-not-audited");
-}
-
-#[test]
-#[should_panic(expected = "proxy-hides-earlier-attempt")]
-fn a_rejected_retry_of_a_proxy_is_in_doubt() {
-    let cluster = scene(1);
-    let session = cluster.object(1, "b/session");
-    let headers = [("idempotency-key", "renewal"), ("x-atoll-proxy-retries", "true")];
-    let attempt = || cluster.http.call("PATCH", &format!("{session}?ttl_s=3600"), &headers, b"");
-    assert_eq!(cluster.http.call("POST", &session, &[], br#"{"increment":1}"#).status, 204);
-    assert_eq!(attempt().status, 204, "the response that the proxy loses");
-    assert_eq!(cluster.http.call("DELETE", &session, &[], b"").status, 204);
-    assert!(!attempt().text().contains("not_applied"), "proxy-hides-earlier-attempt");
+    assert!(logs.contains("bulk delete in direct"), "{logs}");
 }

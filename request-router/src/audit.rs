@@ -2,9 +2,7 @@
 //! its outcome.
 //!
 //! Invariant: a change is refused if it cannot be written to the log. Of the changes of objects,
-//! only bulk [`deletes`] are logged.
-
-pub mod deletes;
+//! only bulk [`service_kit::audit::deletes`] are logged.
 
 use axum::extract::{Request, State};
 use axum::middleware::Next;

@@ -6,18 +6,26 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 
+use crate::audit::{AuditLog, Event};
+use crate::auth::api_key::KeyId;
+use crate::shutdown::Shutdown;
 use dynamo_core::key::Bucket;
 use parking_lot::Mutex;
-use service_kit::audit::{AuditLog, Event};
-use service_kit::auth::api_key::KeyId;
-use service_kit::shutdown::Shutdown;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
+use crate::http::request_id::RequestId;
 use crate::limits::{
     BULK_DELETE_CLIENTS_MAX, BULK_DELETE_ENTRY_WAIT, BULK_DELETE_INTERVAL, BULK_DELETE_MIN,
 };
-use crate::operations::Origin;
+
+/// The client that deletes, and its request.
+#[derive(Debug, Clone, Copy)]
+pub struct Requester<'a> {
+    pub api_key: Option<&'a KeyId>,
+    pub source: Option<IpAddr>,
+    pub id: Option<&'a RequestId>,
+}
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Deleter {
@@ -59,7 +67,7 @@ impl BulkDeletes {
     }
 
     /// Records a `request` that is a bulk delete whatever its size, before it runs.
-    pub(crate) async fn begin(&self, origin: Origin<'_>, buckets: &[&Bucket], request: &str) {
+    pub async fn begin(&self, origin: Requester<'_>, buckets: &[&Bucket], request: &str) {
         let begin = |bucket: &&Bucket| self.tally(origin, bucket, |_| Some(request));
         let events: Vec<Event> = buckets.iter().filter_map(begin).collect();
         if !events.is_empty() {
@@ -68,8 +76,8 @@ impl BulkDeletes {
         }
     }
 
-    /// Counts one delete, before it is sent to a coordinator.
-    pub(crate) fn count(&self, origin: Origin<'_>, bucket: &Bucket) {
+    /// Counts one delete, before it runs.
+    pub fn count(&self, origin: Requester<'_>, bucket: &Bucket) {
         let began = self.tally(origin, bucket, |tally| {
             tally.deletes += 1;
             (tally.deletes >= BULK_DELETE_MIN).then_some("many single deletes")
@@ -82,7 +90,7 @@ impl BulkDeletes {
     /// Returns the first entry of a bulk delete, if `update` gives a cause and there was none.
     fn tally<'c>(
         &self,
-        origin: Origin<'_>,
+        origin: Requester<'_>,
         bucket: &Bucket,
         update: impl FnOnce(&mut Tally) -> Option<&'c str>,
     ) -> Option<Event> {
@@ -103,14 +111,14 @@ impl BulkDeletes {
     }
 
     /// Ends each interval, until the process stops.
-    pub(crate) async fn run(&self, shutdown: &Shutdown) {
+    pub async fn run(&self, shutdown: &Shutdown) {
         while shutdown.unless_requested(sleep(BULK_DELETE_INTERVAL)).await.is_some() {
             self.flush().await;
         }
     }
 
     /// Writes the counts of the bulk deletes, and begins a new interval.
-    pub(crate) async fn flush(&self) {
+    pub async fn flush(&self) {
         let mut events = Vec::new();
         self.tallies.lock().retain(|who, tally| {
             let deletes = std::mem::take(&mut tally.deletes);
@@ -141,7 +149,7 @@ impl BulkDeletes {
 
 #[cfg(test)]
 mod tests {
-    use service_kit::time::Clock;
+    use crate::time::Clock;
 
     use super::*;
 
@@ -150,7 +158,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let deletes = BulkDeletes::new(AuditLog::open(file.path(), Clock::system()).unwrap());
         let key = "app".parse().unwrap();
-        let origin = Origin { api_key: Some(&key), ..Origin::internal(Clock::system().mono()) };
+        let origin = Requester { api_key: Some(&key), source: None, id: None };
         for (bucket, count) in [("few", 99), ("many", 250)] {
             (0..count).for_each(|_| deletes.count(origin, &bucket.parse().unwrap()));
         }

@@ -10,6 +10,8 @@
 //!
 //! Not here: the choice of requests that are recorded.
 
+pub mod deletes;
+
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
