@@ -16,9 +16,9 @@ History = list[tuple]
 Stored = dict[str, list[str]]
 
 
-def attempts(door: Door, method: str, path: str, change: dict | None = None) -> list[str]:
+def attempts(door: Door, method: str, path: str, change: dict | None = None, context: str | None = None) -> list[str]:
     """The outcomes of all attempts at one named write, each through a random router."""
-    name, outcomes = {"Idempotency-Key": str(uuid.uuid4())}, list[str]()
+    name, outcomes = {"Idempotency-Key": str(uuid.uuid4())} | ({"X-Atoll-Context": context} if context else {}), list[str]()
     while len(outcomes) < ATTEMPTS and (OK not in outcomes or random.random() < LOST_RESPONSES):
         outcomes.append(door.write(method, path, change and json.dumps(change), name)[0])
     return outcomes
@@ -46,17 +46,21 @@ class Counters(Workload):
     def step(self, client: int, door: Door, turn: int) -> None:
         key = "large" if turn % 2 else f"k{turn // self.TURNS_PER_KEY}"
         outcomes = attempts(door, "POST", self.path(key), {"increment": 1})
-        self.history.append((key, copies(outcomes), overall(outcomes)))
+        # The retry of an acknowledged attempt reads a quorum, and finds it.
+        unmet = outcomes.count(UNKNOWN) + (OK in outcomes)
+        self.history.append((key, unmet, self.is_in_fault, overall(outcomes)))
 
     @staticmethod
     def check(history: History, stored: Stored) -> Verdict:
         verdict = Verdict()
         for key, values in stored.items():
             (count,) = map(int, values or ["0"])
-            sent = [(applied, outcome) for of, applied, outcome in history if of == key and outcome != REFUSED]
-            verdict["lost"] += max(0, sum(outcome == OK for _, outcome in sent) - count)
+            sent = [write[1:] for write in history if write[0] == key and write[-1] != REFUSED]
+            verdict["lost"] += max(0, sum(outcome == OK for *_, outcome in sent) - count)
             excess = max(0, count - len(sent))
-            retries = sum(applied - 1 for applied, _ in sent) if len(sent) > Counters.REMEMBERED else 0
+            # Two hosts must have taken an increment, and a fault must keep them apart for that many more.
+            apart = [unmet for unmet, is_in_fault, _ in sent if is_in_fault]
+            retries = sum(unmet - 1 for unmet in apart[: -Counters.REMEMBERED])
             verdict["increment-counts-twice"] += min(excess, retries)
             verdict["counted too often"] += max(0, excess - retries)
         return verdict
@@ -138,4 +142,41 @@ class Sessions(Workload):
         return verdict
 
 
-ALL = (Counters, Members, Sessions)
+class Checkouts(Workload):
+    """The recipe of docs/carts.md. Both clients add to the same carts, and check out. The adds of a cart are different powers of two, so a quantity names them.
+
+    Every acknowledged add ends up in the cart or in one order."""
+
+    bucket = "checkouts"
+    # Of each of the two clients.
+    TURNS_PER_KEY = 6
+
+    def step(self, client: int, door: Door, turn: int) -> None:
+        key = f"k{turn // self.TURNS_PER_KEY}"
+        if turn % 3:
+            piece = 2 * (turn % self.TURNS_PER_KEY) + client
+            add = {"update": {"lines": {"update": {"book": {"increment": 1 << piece}}}}}
+            self.history.append((key, piece, overall(attempts(door, "POST", self.path(key), add))))
+        elif (read := door.read(self.path(key))) and read[0] and (cart := json.loads(read[0][0])).get("lines"):
+            number = max((int(member.split()[0]) for member in cart.get("orders", [])), default=0) + 1
+            order = [f"{number} {quantity} {line}" for line, quantity in cart["lines"].items()]
+            checkout = {"update": {"lines": {"drop": list(cart["lines"])}, "orders": {"add": order}}}
+            self.history.append((key, None, overall(attempts(door, "POST", self.path(key), checkout, read[1]["x-atoll-context"]))))
+
+    @staticmethod
+    def check(history: History, stored: Stored) -> Verdict:
+        verdict = Verdict()
+        for key, values in stored.items():
+            cart = json.loads(values[0]) if values else {}
+            places = collections.Counter({"cart": cart.get("lines", {}).get("book", 0)})
+            for number, quantity, _ in map(str.split, cart.get("orders", [])):
+                places[number] |= int(quantity)
+            found = collections.Counter(piece for quantity in places.values() for piece in range(quantity.bit_length()) if quantity >> piece & 1)
+            adds = {piece: outcome for of, piece, outcome in history if of == key and piece is not None}
+            verdict["lost"] += sum(outcome == OK and piece not in found for piece, outcome in adds.items())
+            verdict["ordered, and still there or ordered again"] += sum(count > 1 for count in found.values())
+            verdict["never added"] += sum(adds.get(piece, REFUSED) == REFUSED for piece in found)
+        return verdict
+
+
+ALL = (Counters, Members, Sessions, Checkouts)

@@ -170,7 +170,7 @@ class Counters(Shared):
 
     @staticmethod
     def check(writes: list[Write], stored: list[str], cuts: Cuts) -> Verdict:
-        return merging.Counters.check([("key", 1, write.outcome) for write in writes], {"key": stored})
+        return merging.Counters.check([("key", 1, False, write.outcome) for write in writes], {"key": stored})
 
 
 class Carts(Shared):

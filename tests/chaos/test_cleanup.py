@@ -82,7 +82,15 @@ def delete_without_host_5(regions):
 
 
 def resurrected(cluster):
-    return [key for key in KEYS if request("GET", f"{cluster.url(1)}/v1/kv/{key}?r=3").status != 404]
+    """The keys that have their deleted value again."""
+
+    def read(key):
+        response = request("GET", f"{cluster.url(1)}/v1/kv/{key}?r=3")
+        return response.status < 500 and response
+
+    responses = {key: eventually(f"{key} can be read", lambda key=key: read(key)) for key in KEYS}
+    assert all(response.status == 404 or response.body == b"value" for response in responses.values()), responses
+    return [key for key, response in responses.items() if response.status == 200]
 
 
 def test_a_force_removed_host_undoes_no_delete(binary, tmp_path):
@@ -103,5 +111,6 @@ def test_another_region_refuses_a_force_removed_host(binary, tmp_path):
         delete_without_host_5(regions)
         regions.clusters["eu"].cut([5], [1, 2, 3, 4])
         let_minutes_pass(regions)
+        back = resurrected(regions.clusters["us"])
         with pytest.raises(AssertionError, match="removed-host-undoes-delete"):
-            assert not resurrected(regions.clusters["us"]), "removed-host-undoes-delete"
+            assert not back, "removed-host-undoes-delete"

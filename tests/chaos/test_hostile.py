@@ -37,6 +37,8 @@ def run(hosts, faults, names, seconds, tag):
     """The row of some faults at once, and the violations of each workload that has any."""
     running = [workload(hosts, tag) for workload in (*workloads.ALL, *merging.ALL)]
     time.sleep(seconds / 8)
+    for workload in running:
+        workload.is_in_fault = bool(names)
     for name in names:
         getattr(faults, name)(True)
     time.sleep(seconds)

@@ -90,6 +90,8 @@ class Workload:
     """Some clients that do the same on keys of one round, until they are to stop."""
 
     bucket = ""
+    # Set by the test while hosts may be cut off from each other.
+    is_in_fault = False
 
     def __init__(self, hosts, tag):
         self.tag, self.history, self.over = tag, [], threading.Event()
