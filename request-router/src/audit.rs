@@ -2,7 +2,7 @@
 //! its outcome.
 //!
 //! Invariant: a change is refused if it cannot be written to the log. Of the changes of objects,
-//! only bulk [`service_kit::audit::deletes`] are logged.
+//! only bulk [`service_kit::bulk_deletes`] are logged.
 
 use axum::extract::{Request, State};
 use axum::middleware::Next;

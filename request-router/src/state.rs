@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use prometheus::Registry;
 use service_kit::audit::AuditLog;
-use service_kit::audit::deletes::BulkDeletes;
 use service_kit::auth::api_keys::ApiKeys;
+use service_kit::bulk_deletes::BulkDeletes;
 use service_kit::http::admission::{AdmissionPool, Slot};
 use service_kit::http::body::ByteBudget;
 use service_kit::http::error::{ErrorCode, Problem};

@@ -24,6 +24,7 @@
 //! | `pipe` | one connection that carries many calls at a time |
 //! | [`http`] | accept loop with limits, strict requests, bodies, the one error table |
 //! | [`auth`] | API keys of clients |
+//! | [`bulk_deletes`] | audit entries for clients that delete many objects |
 //! | [`peer`] | calls between processes: identity, pool, deadlines, known outcomes |
 //! | [`ring_watch`] | the newest snapshot of something that is long-polled, cached on disk |
 //! | [`launch`] | the `main` that all services share |
@@ -32,6 +33,7 @@
 mod allocator;
 pub mod audit;
 pub mod auth;
+pub mod bulk_deletes;
 pub mod config;
 pub mod disk;
 pub mod http;

@@ -1,9 +1,9 @@
 //! Keeps the deduplication cache across restarts ([`DedupCache::take_journal`]).
 //!
-//! The journal is a directory with one file for each minute, named after its first millisecond. It
+//! The journal has one file for each minute, named after its first millisecond. It
 //! is written behind the commits and never synced, so no request waits for it. A crash loses the last
 //! [`DEDUP_JOURNAL_INTERVAL`], and a power failure what the kernel has not written back. That is safe:
-//! an entry counts only if the record covers it. Earlier releases ignore the directory.
+//! an entry counts only if the record covers it. Earlier releases ignore the files.
 //!
 //! ```text
 //! block: version (1) │ time (8) │ count (4) │ entry* │ XXH3 of the rest (8)
@@ -13,6 +13,7 @@
 use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +32,7 @@ use crate::engine::writer::StoreState;
 use crate::limits::DEDUP_JOURNAL_INTERVAL;
 use crate::node::Node;
 
-const DIRECTORY: &str = "idempotency";
+const PREFIX: &str = "idempotency-";
 const VERSION: u8 = 1;
 const HEAD_BYTES: usize = 13;
 const ENTRY_BYTES: usize = 97;
@@ -61,14 +62,15 @@ impl DedupJournal {
         mono: Mono,
         wall: WallMs,
     ) -> Self {
-        let dir = data_dir.join(DIRECTORY);
+        let dir = data_dir.to_owned();
         let names = fs::read_dir(&dir).into_iter().flatten().flatten();
-        let mut starts: Vec<u64> =
-            names.filter_map(|file| file.file_name().to_str()?.parse().ok()).collect();
+        let mut starts: Vec<u64> = names
+            .filter_map(|file| file.file_name().to_str()?.strip_prefix(PREFIX)?.parse().ok())
+            .collect();
         starts.sort_unstable();
         let mut files = VecDeque::new();
         for start in starts {
-            let bytes = fs::read(dir.join(start.to_string())).unwrap_or_default();
+            let bytes = fs::read(path_of(&dir, WallMs(start))).unwrap_or_default();
             files.push_back((WallMs(start), bytes.len()));
             let mut rest = &bytes[..];
             // The age of a block from the future is unknown.
@@ -121,7 +123,7 @@ impl DedupJournal {
         while self.has_excess(now)
             && let Some((start, _)) = self.files.pop_front()
         {
-            fs::remove_file(self.dir.join(start.0.to_string())).ok();
+            fs::remove_file(path_of(&self.dir, start)).ok();
         }
         if entries.is_empty() {
             return Ok(());
@@ -132,8 +134,9 @@ impl DedupJournal {
         if !self.files.back().is_some_and(is_current) || !self.has_begun {
             (self.open, self.has_begun) = (None, true);
             self.files.push_back((now, 0));
-            fs::create_dir_all(&self.dir)?;
-            self.open = Some(File::create(self.dir.join(now.0.to_string()))?);
+            let mut options = File::options();
+            options.create(true).append(true).mode(0o600);
+            self.open = Some(options.open(path_of(&self.dir, now))?);
         }
         if let (Some(mut file), Some((_, bytes))) = (self.open.take(), self.files.back_mut()) {
             let block = encode(now, entries);
@@ -143,6 +146,10 @@ impl DedupJournal {
         }
         Ok(())
     }
+}
+
+fn path_of(dir: &Path, start: WallMs) -> PathBuf {
+    dir.join(format!("{PREFIX}{}", start.0))
 }
 
 fn encode(at: WallMs, entries: &[JournalEntry]) -> Vec<u8> {
@@ -236,7 +243,7 @@ mod tests {
         assert_eq!(puts(&cache), [3]);
         assert_eq!(puts(&restart(dir.path(), after(601)).1), [3]);
         journal.append(&[], after(1_000)).unwrap();
-        assert_eq!(fs::read_dir(dir.path().join(DIRECTORY)).unwrap().count(), 0);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 
     #[test]

@@ -17,7 +17,7 @@ use dynamo_core::versions::clock::actor::Completeness;
 use dynamo_core::versions::clock::context::{CausalContext, ContextError};
 use dynamo_core::versions::record::Record;
 use parking_lot::Mutex;
-use service_kit::audit::deletes::BulkDeletes;
+use service_kit::bulk_deletes::BulkDeletes;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::time::Clock;
 use tokio_util::task::TaskTracker;

@@ -17,9 +17,9 @@ use dynamo_core::versions::crdt::CRDT_CONTENT_TYPE;
 use dynamo_core::versions::messages::coordinate::GetMessage;
 use dynamo_core::versions::messages::operations::OperationMessage;
 use http::HeaderValue;
-use service_kit::audit::deletes::Requester;
 use service_kit::auth::api_key::KeyId;
 use service_kit::auth::scope::Scope;
+use service_kit::bulk_deletes::Requester;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::request_id::RequestId;
 

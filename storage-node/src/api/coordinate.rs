@@ -19,9 +19,9 @@ use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue};
 use serde::Serialize;
-use service_kit::audit::deletes::Requester;
 use service_kit::auth::api_keys::source_of;
 use service_kit::auth::scope::Scope;
+use service_kit::bulk_deletes::Requester;
 use service_kit::header_name;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 

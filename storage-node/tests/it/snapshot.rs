@@ -202,7 +202,7 @@ async fn hosts_that_are_restored_together_keep_their_data() {
 async fn check_refuses_reads(client: &Client, cluster: &Cluster) {
     let read = client.get(cluster.address(3), "k", r(1)).await;
     let problem = read.map(|read| read.texts().len()).unwrap_err();
-    assert!(problem.detail().contains("until another host responds"), "{problem}");
+    assert!(problem.detail().contains("until another host with data responds"), "{problem}");
 }
 
 /// The number of values that node 3 returns as soon as it serves reads.

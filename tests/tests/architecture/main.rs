@@ -75,7 +75,7 @@ const KIT_FLOORS: &[&[&str]] = &[
     &["audit", "kubernetes", "pipe", "telemetry"],
     &["http"],
     &["auth"],
-    &["peer"],
+    &["bulk_deletes", "peer"],
     &["ring_watch"],
     &["launch"],
     &["lib"],

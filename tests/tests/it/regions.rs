@@ -454,7 +454,6 @@ fn a_retry_that_overtakes_replication_undoes_no_delete() {
 
 #[test]
 #[ignore = "slow: `just nightly cluster`"]
-#[should_panic(expected = "retry-applied-twice")]
 fn a_restarted_coordinator_still_replicates_its_idempotency_keys() {
     let (cluster, sites) = regions_with_superseded_writes();
     for host in 1..=3 {
@@ -463,5 +462,5 @@ fn a_restarted_coordinator_still_replicates_its_idempotency_keys() {
     }
     heal(&cluster, &sites);
     attempt_writes(&sites[1]);
-    assert_eq!(sites[1].get("sessions/k").status, 404, "retry-applied-twice");
+    assert_eq!(sites[1].get("sessions/k").status, 404);
 }

@@ -32,7 +32,7 @@ fn send(cluster: &Cluster, method: &str, name: &str, headers: &[(&str, &str)], b
 }
 
 #[test]
-fn a_retry_after_a_restart_spares_later_writes() {
+fn a_retry_after_a_rolling_restart_spares_later_writes() {
     let cluster = &scene(3);
     set_property(cluster, "last", "reconciliation", &"lww".into());
     let cases = [
@@ -62,9 +62,11 @@ fn a_retry_after_a_restart_spares_later_writes() {
         let headers = [("x-atoll-context", context.as_str())];
         send(cluster, "PUT", &name, if context.is_empty() { &[] } else { &headers }, "later");
     }
-    cluster.dev("stop", 1, &[]);
-    cluster.dev("start", 1, &[]);
-    eventually("host 1 is back", Duration::from_secs(60), || {
+    for host in 1..=3 {
+        cluster.dev("stop", host, &[]);
+        cluster.dev("start", host, &[]);
+    }
+    eventually("the hosts are back", Duration::from_secs(60), || {
         let url = format!("{}?r=all", cluster.object(1, "last/put-0"));
         cluster.http.send("GET", &url, &[], b"").is_ok_and(|answer| answer.status == 200)
     });

@@ -368,7 +368,7 @@ fn a_plain_value_is_converted_on_request() {
 }
 
 #[test]
-fn a_change_continues_without_a_frozen_replica_and_counts_the_timeout() {
+fn a_change_continues_without_a_frozen_replica_and_its_retry_counts_the_timeout() {
     let cluster = scene(3);
     let has_counted = |host| {
         let metrics = cluster.http.get(&format!("{}/metrics", cluster.url(host, 11))).text();
@@ -378,6 +378,10 @@ fn a_change_continues_without_a_frozen_replica_and_counts_the_timeout() {
     // A replica that is already known to be down is not queried, so one round may not be enough.
     eventually("a timeout is counted", PATIENCE, || {
         cluster.dev("pause", 3, &[]);
+        let url = cluster.object(1, "carts/slow?timeout_ms=30000");
+        let retry = [("x-atoll-repeated", "true")];
+        let response = cluster.http.call("POST", &url, &retry, add("book").to_string().as_bytes());
+        assert_eq!(response.status, 204, "{}", response.text());
         change(&cluster, 1, "carts/slow", "", &add("book"));
         cluster.dev("resume", 3, &[]);
         [1, 2].into_iter().any(has_counted)

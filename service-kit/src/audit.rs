@@ -10,8 +10,6 @@
 //!
 //! Not here: the choice of requests that are recorded.
 
-pub mod deletes;
-
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
