@@ -78,7 +78,8 @@ export async function runBatch(
   const lines = operations.map((operation, index) => encodeLine(operation, `${name}-${index}`));
   const timeoutMs = options.timeoutMs ?? Math.min(transport.timeoutMs * BATCH_TIMEOUT_FACTOR, TIMEOUT_MS_MAX);
   const deadline = performance.now() + checkedTimeout(timeoutMs);
-  const isNamed = [options, ...operations].some((one) => 'idempotencyKey' in one && one.idempotencyKey !== undefined);
+  const hasKey = (one: object) => 'idempotencyKey' in one && one.idempotencyKey !== undefined;
+  const isNamed = operations.some((one) => one.op !== 'change' && (hasKey(one) || hasKey(options)));
   let open = lines;
   for (let round = 1; open.length > 0; round++) {
     const remaining = { ...options, timeoutMs: Math.max(1, Math.floor(deadline - performance.now())) };

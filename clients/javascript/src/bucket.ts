@@ -202,7 +202,9 @@ export class Bucket {
       query: { ...write.query, w, pw, durability },
       headers: { ...write.headers, ...conditions, 'x-atoll-context': context },
       idempotencyKey,
-      isRepeated: options.idempotencyKey !== undefined,
+      // An earlier call may have sent it. A change (POST) looks for that anyway, and a counter remembers only a few
+      // retries, which first attempts must not displace.
+      isRepeated: options.idempotencyKey !== undefined && write.method !== 'POST',
     };
     return parse(await this.#transport.send(request, options), idempotencyKey);
   }

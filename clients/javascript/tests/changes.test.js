@@ -74,7 +74,7 @@ test('an increment whose answer is lost counts once', async (t) => {
   const via = (...endpoints) => cluster.client({ endpoints });
   const error = await via(proxy.url)
     .bucket('changes')
-    .change('lost', { increment: 1 })
+    .change('lost', { increment: 1 }, { idempotencyKey: 'click' })
     .catch((thrown) => thrown);
   const marks = proxy.sent
     .split('POST ')

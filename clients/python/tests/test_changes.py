@@ -94,7 +94,8 @@ def test_an_increment_with_a_lost_response_counts_once(connect, cluster, bucket,
         with pytest.raises(AtollError) as raised:
             behind.change("k", {"increment": 100})
         behind.change("k", {"increment": 100}, idempotency_key=raised.value.idempotency_key)
-        assert (raised.value.outcome, proxy.sent.count(b"x-atoll-repeated: true")) == ("unknown", 3)
+        # The first attempt of a change is never marked, even with the caller's idempotency key.
+        assert (raised.value.outcome, proxy.sent.count(b"x-atoll-repeated: true")) == ("unknown", 2)
     assert bucket.get("k", r="all").json() == 111
 
 

@@ -148,7 +148,7 @@ class _Line:
     def __init__(self, operation: Operation[object]) -> None:
         self.operation = operation
         self.name = name_write(operation.idempotency_key) if isinstance(operation, _Named) else None
-        self.is_named_by_caller = isinstance(operation, _Named) and operation.idempotency_key is not None
+        self.is_repeated = isinstance(operation, _Named) and operation.idempotency_key is not None and not isinstance(operation, Change)
         self.object = operation.bucket, encode_key(operation.key)
         fields = {"bucket": self.object[0], "key": self.object[1], "idempotency_key": self.name, **operation._fields()}
         self.encoded = encode_json({name: value for name, value in fields.items() if value is not None}) + b"\n"
@@ -216,7 +216,7 @@ def _send(caller: Caller, lines: list[_Line], query: Mapping[str, object], timeo
     for attempt in range(limits.ROUNDS):
         body = b"".join(line.encoded for line in lines)
         is_write = any(line.name is not None for line in lines)
-        is_repeated = attempt > 0 or any(line.is_named_by_caller for line in lines)
+        is_repeated = attempt > 0 or any(line.is_repeated for line in lines)
         headers = {"content-type": "application/x-ndjson", REPEATED: "true" if is_repeated else None}
         call = Call("POST", "/v1/batch", partial(_parse_lines, lines), query, headers, body, is_write=is_write, is_batch=True)
         try:

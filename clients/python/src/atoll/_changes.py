@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import Any, TypedDict, TypeVar, Unpack
 
-from ._attempt import Call
+from ._attempt import REPEATED, Call
 from ._encoding import Durability, Duration, Key, Quorum, WriteQuorum, encode_json, encode_ttl
 from ._objects import BaseBucket, write_headers
 from ._results import GetResult, WriteResult, parse_state, parse_touch, parse_write
@@ -127,6 +127,9 @@ def _send(
         "content-type": None if is_touch else "application/json",
         "if-none-match": "*" if if_absent else None,
     }
+    if not is_touch:
+        # A change looks for an earlier call anyway. A counter remembers only a few retries, which first attempts must not displace.
+        del headers[REPEATED]
     query = {**query, "w": w, "pw": pw, "durability": durability}
     call = Call("PATCH" if is_touch else "POST", bucket._object_path(key), parse, query, headers, body, is_write=True, may_be_absent=is_touch)
     return bucket._caller.call(call, timeout)
