@@ -23,8 +23,9 @@ async fn main() -> Result<(), Error> {
     let on_phone = carts.get("erin").await?;
     carts.change("erin", add("pen", 3)).await?;
 
-    // Checkout on the phone turns only what the phone has shown into order 1.
-    let checkout = [("lines", Change::drop(["book"])), ("orders", Change::add(["1 1 book"]))];
+    // Checkout on the phone turns only what the phone has shown into an order, named by the ETag.
+    let order = Change::add([format!("{} 1 book", on_phone.etag.unwrap_or_default())]);
+    let checkout = [("lines", Change::drop(["book"])), ("orders", order)];
     carts.change("erin", Change::update(checkout)).context(on_phone.context).await?;
     for cart in &carts.get("erin").await?.versions {
         println!("after checkout: {}", String::from_utf8_lossy(&cart.value));

@@ -10,8 +10,9 @@
 //! let add = Change::update([("book", Change::increment(2))]);
 //! carts.change("alice", Change::update([("lines", add)])).await?;
 //! let read = carts.get("alice").await?;
-//! // Checkout turns only what was read into order 1, in one change.
-//! let checkout = [("lines", Change::drop(["book"])), ("orders", Change::add(["1 2 book"]))];
+//! // Checkout turns only what was read into an order, named by the ETag.
+//! let order = Change::add([format!("{} 2 book", read.etag.unwrap_or_default())]);
+//! let checkout = [("lines", Change::drop(["book"])), ("orders", order)];
 //! carts.change("alice", Change::update(checkout)).context(read.context).await?;
 //! # Ok(()) }
 //! ```

@@ -100,7 +100,7 @@ def act(path: str, form: dict[str, str], session: str) -> Response:
         case "/remove":
             store.remove(owner, form["line"], form.get("context"))
         case "/checkout" if user:
-            if store.check_out(user, json.loads(form["shown"]), int(form["number"]) if "number" in form else None):
+            if store.check_out(user, json.loads(form["shown"]), form.get("order")):
                 return Response(200, page.message("Thank you. Your order is placed."))
             return Response(409, page.message("Your cart has changed, or some of it is already ordered. Please look at it again."))
         case "/checkout":

@@ -2,9 +2,9 @@
 
 A cart is one map:
 
-    {"lines": {"book:hardcover": 2}, "merged": ["guest-7f3a"], "orders": ["1 3 pen:blue", "1 1 plant"]}
+    {"lines": {"book:hardcover": 2}, "merged": ["guest-7f3a"], "orders": ["57b40a68f92c7e6f 3 pen:blue"]}
 
-A line is named after its product and options. A member of `orders` has an order number, a quantity and a line.
+A line is named after its product and options. A member of `orders` has an order ID, a quantity and a line.
 """
 
 import secrets
@@ -24,12 +24,9 @@ GUEST = "guest-"
 class Cart:
     lines: dict[str, int]
     merged: list[str]
-    orders: dict[int, dict[str, int]]
+    orders: dict[str, dict[str, int]]
     context: str | None
-
-    @property
-    def next_order(self) -> int:
-        return max(self.orders, default=0) + 1
+    etag: str | None
 
 
 class Store:
@@ -58,7 +55,7 @@ class Store:
         # `notfound_ok` lets a new customer shop during a network partition. A guest cart is merged only once, so it must not be missed.
         read = self.carts.get(owner, notfound_ok=not owner.startswith(GUEST))
         cart = read.json(default={})
-        return Cart(cart.get("lines", {}), cart.get("merged", []), parse_orders(cart.get("orders", [])), read.context)
+        return Cart(cart.get("lines", {}), cart.get("merged", []), parse_orders(cart.get("orders", [])), read.context, read.etag)
 
     def add(self, owner: str, line: str, request: str) -> None:
         """Concurrent adds all count. A repetition of one `request` counts once."""
@@ -88,27 +85,24 @@ class Store:
             added: MapChange = {"update": {line: {"increment": quantity} for line, quantity in lines.items()}}
             self.carts.change(user, {"update": {"lines": added, "merged": {"add": [guest]}}}, idempotency_key=guest)
 
-    def check_out(self, user: str, shown: dict[str, int], number: int | None = None) -> bool:
+    def check_out(self, user: str, shown: dict[str, int], order: str | None = None) -> bool:
         """Orders the cart, unless it differs from the quantities that were `shown`. Returns whether these are ordered.
 
-        Every tab and every retry computes the same order number. With the `number` of the page, a retry also recognizes a finished checkout."""
+        The ID of the order is the cart's ETag. With that of the page as `order`, a retry recognizes a finished checkout."""
         cart = self.cart(user)
-        number = number or cart.next_order
-        if number < cart.next_order:
-            return bool(shown) and all(cart.orders.get(number, {}).get(line, 0) >= quantity for line, quantity in shown.items())
-        if not shown or shown != cart.lines or number != cart.next_order:
+        if order in cart.orders:
+            return shown == cart.orders[order]
+        if not shown or shown != cart.lines or order not in (None, cart.etag):
             return False
         # One change, so an item is never both in the cart and in an order, or in neither. Items added since the read stay.
-        order = [f"{number} {quantity} {line}" for line, quantity in shown.items()]
-        self.carts.change(user, {"update": {"lines": {"drop": list(shown)}, "orders": {"add": order}}}, context=cart.context)
+        members = [f"{cart.etag} {quantity} {line}" for line, quantity in shown.items()]
+        self.carts.change(user, {"update": {"lines": {"drop": list(shown)}, "orders": {"add": members}}}, context=cart.context)
         return True
 
 
-def parse_orders(members: list[str]) -> dict[int, dict[str, int]]:
-    """If concurrent checkouts saw different carts, their order has the larger quantity of each line."""
-    orders: dict[int, dict[str, int]] = {}
+def parse_orders(members: list[str]) -> dict[str, dict[str, int]]:
+    orders: dict[str, dict[str, int]] = {}
     for member in members:
-        number, quantity, line = member.split(" ", 2)
-        order = orders.setdefault(int(number), {})
-        order[line] = max(order.get(line, 0), int(quantity))
+        order, quantity, line = member.split(" ", 2)
+        orders.setdefault(order, {})[line] = int(quantity)
     return orders

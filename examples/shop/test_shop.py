@@ -91,7 +91,7 @@ def cart(store, owner):
 
 
 def orders(store, user):
-    return [order for _, order in sorted(store.cart(user).orders.items())]
+    return list(store.cart(user).orders.values())
 
 
 @contextlib.contextmanager
@@ -175,9 +175,10 @@ def test_only_what_was_shown_is_ordered_and_only_once(tab, store):
 def test_a_checkout_that_is_retried_after_a_failure_orders_once(store, is_applied):
     user = f"retry{is_applied}"
     store.add(user, "book", "click")
+    order = store.cart(user).etag
     with failing(store.carts, "change", is_applied):
-        store.check_out(user, {"book": 1}, 1)
-    assert store.check_out(user, {"book": 1}, 1)
+        store.check_out(user, {"book": 1}, order)
+    assert store.check_out(user, {"book": 1}, order)
     assert (cart(store, user), orders(store, user)) == ({}, [{"book": 1}])
 
 
@@ -188,6 +189,16 @@ def test_a_failed_checkout_leaves_nothing_that_blocks_the_next(store):
     store.add("judy", "pen", "second")
     assert store.check_out("judy", {"book": 1, "pen": 1})
     assert (cart(store, "judy"), orders(store, "judy")) == ({}, [{"book": 1, "pen": 1}])
+
+
+def test_a_cart_that_starts_again_does_not_repeat_an_order_id(store):
+    ids = set()
+    for click in range(3):
+        store.add("kim", "book", str(click))
+        assert store.check_out("kim", {"book": 1})
+        ids |= store.cart("kim").orders.keys()
+        store.carts.delete("kim")
+    assert len(ids) == 3
 
 
 def test_what_is_added_during_a_checkout_stays(store, monkeypatch):

@@ -145,7 +145,7 @@ class Sessions(Workload):
 class Checkouts(Workload):
     """The recipe of docs/carts.md. Both clients add to the same carts, and check out. The adds of a cart are different powers of two, so a quantity names them.
 
-    Every acknowledged add ends up in the cart or in one order."""
+    Every acknowledged add ends up in the cart or in an order, and no read shows it in both. The history has each add's number, and each cart that was checked out."""
 
     bucket = "checkouts"
     # Of each of the two clients.
@@ -158,24 +158,32 @@ class Checkouts(Workload):
             add = {"update": {"lines": {"update": {"book": {"increment": 1 << piece}}}}}
             self.history.append((key, piece, overall(attempts(door, "POST", self.path(key), add))))
         elif (read := door.read(self.path(key))) and read[0] and (cart := json.loads(read[0][0])).get("lines"):
-            number = max((int(member.split()[0]) for member in cart.get("orders", [])), default=0) + 1
-            order = [f"{number} {quantity} {line}" for line, quantity in cart["lines"].items()]
+            etag = read[1]["etag"].strip('"')
+            order = [f"{etag} {quantity} {line}" for line, quantity in cart["lines"].items()]
             checkout = {"update": {"lines": {"drop": list(cart["lines"])}, "orders": {"add": order}}}
-            self.history.append((key, None, overall(attempts(door, "POST", self.path(key), checkout, read[1]["x-atoll-context"]))))
+            self.history.append((key, cart, overall(attempts(door, "POST", self.path(key), checkout, read[1]["x-atoll-context"]))))
+
+    @staticmethod
+    def places(cart: dict) -> tuple[int, int]:
+        """The adds in the cart and in its orders, as bits."""
+        ordered = 0
+        for member in cart.get("orders", []):
+            ordered |= int(member.split()[1])
+        return cart.get("lines", {}).get("book", 0), ordered
 
     @staticmethod
     def check(history: History, stored: Stored) -> Verdict:
         verdict = Verdict()
         for key, values in stored.items():
             cart = json.loads(values[0]) if values else {}
-            places = collections.Counter({"cart": cart.get("lines", {}).get("book", 0)})
-            for number, quantity, _ in map(str.split, cart.get("orders", [])):
-                places[number] |= int(quantity)
-            found = collections.Counter(piece for quantity in places.values() for piece in range(quantity.bit_length()) if quantity >> piece & 1)
-            adds = {piece: outcome for of, piece, outcome in history if of == key and piece is not None}
+            in_cart, ordered = Checkouts.places(cart)
+            found = {piece for piece in range((in_cart | ordered).bit_length()) if (in_cart | ordered) >> piece & 1}
+            adds = {piece: outcome for of, piece, outcome in history if of == key and isinstance(piece, int)}
+            reads = [read for of, read, _ in history if of == key and isinstance(read, dict)]
             verdict["lost"] += sum(outcome == OK and piece not in found for piece, outcome in adds.items())
-            verdict["ordered, and still there or ordered again"] += sum(count > 1 for count in found.values())
+            verdict["ordered, and still in the cart"] += sum(bool(left & bought) for left, bought in map(Checkouts.places, [*reads, cart]))
             verdict["never added"] += sum(adds.get(piece, REFUSED) == REFUSED for piece in found)
+            verdict["order changed"] += len(orders := cart.get("orders", [])) - len({member.split()[0] for member in orders})
         return verdict
 
 

@@ -34,6 +34,7 @@ class Tab(NamedTuple):
     user: str
     number: int
     context: str
+    etag: str
 
     def add(self) -> None:
         self.store.add(self.user, BOOK, f"tab-{self.number}")
@@ -60,29 +61,28 @@ class Tab(NamedTuple):
         self.store.merge(f"guest-{self.user}", self.user)
 
     def check_out(self) -> None:
-        assert self.store.check_out(self.user, {BOOK: 3}, 1), f"the checkout of {self.user} was refused"
+        assert self.store.check_out(self.user, {BOOK: 3}, self.etag), f"the checkout of {self.user} was refused"
 
     def add_pen_and_check_out(self) -> None:
         """A customer who is told that the cart has changed looks at it, and checks out again."""
         self.store.add(self.user, "pen", "pen")
         while (cart := self.store.cart(self.user)).lines:
-            self.store.check_out(self.user, cart.lines, cart.next_order)
+            self.store.check_out(self.user, cart.lines, cart.etag)
 
     def try_check_out(self) -> None:
-        self.store.check_out(self.user, {BOOK: 3}, 1)
+        self.store.check_out(self.user, {BOOK: 3}, self.etag)
 
 
 Action = Callable[[Tab], None]
 
 
 class Recipe(NamedTuple):
-    """What the two tabs do, and what the second does once the hosts agree. Then the cart has `books`, and all orders together `ordered`."""
+    """What the two tabs do, and what the second does once the hosts agree. Then the cart has `books`, and its orders are one of `outcomes`."""
 
     tabs: tuple[Action, Action]
     books: int
     later: Action | None = None
-    ordered: dict[str, int] | None = None
-    orders_max: int = 1
+    outcomes: tuple[list[dict[str, int]], ...] = ([],)
 
 
 RECIPES = {
@@ -93,9 +93,11 @@ RECIPES = {
     "remove and minus to zero, then add": Recipe((Tab.remove, Tab.minus_to_zero), 1, Tab.add),
     "remove and add": Recipe((Tab.remove, Tab.add), 1),
     "merge a guest cart, then retry": Recipe((Tab.log_in, Tab.log_in), 5, Tab.log_in),
-    "check out in both tabs, then retry": Recipe((Tab.check_out, Tab.check_out), 0, Tab.check_out, {BOOK: 3}),
-    # The pen gets an order of its own if the first checkout has finished.
-    "check out different contents": Recipe((Tab.try_check_out, Tab.add_pen_and_check_out), 0, None, {BOOK: 3, "pen": 1}, 2),
+    "check out in both tabs, then retry": Recipe((Tab.check_out, Tab.check_out), 0, Tab.check_out, ([{BOOK: 3}],)),
+    # The first checkout is refused, or has finished before the second, or is concurrent with it.
+    "check out different contents": Recipe(
+        (Tab.try_check_out, Tab.add_pen_and_check_out), 0, None, ([{BOOK: 3, "pen": 1}], [{"pen": 1}, {BOOK: 3}], [{BOOK: 3}, {BOOK: 3, "pen": 1}])
+    ),
 }
 
 
@@ -116,7 +118,8 @@ def prepare(title: str, user: str, stores: list) -> Trial:
     if Tab.log_in in RECIPES[title].tabs:
         for click in range(2):
             stores[click].add(f"guest-{user}", BOOK, f"before-{click}")
-    return Trial(title, tuple(Tab(store, user, number, store.cart(user).context) for number, store in enumerate(stores)))
+    pages = [store.cart(user) for store in stores]
+    return Trial(title, tuple(Tab(stores[number], user, number, page.context, page.etag) for number, page in enumerate(pages)))
 
 
 def act(trial: Trial) -> None:
@@ -131,9 +134,8 @@ def conclude(trial: Trial) -> str | None:
     expected = {BOOK: recipe.books} if recipe.books else {}
     for store, user, *_ in trial.tabs:
         cart = store.cart(user)
-        orders = list(cart.orders.values())
-        ordered = sorted(item for order in orders for item in order.items())
-        if cart.lines != expected or ordered != sorted((recipe.ordered or {}).items()) or len(orders) > recipe.orders_max:
+        orders = sorted(cart.orders.values(), key=lambda order: sum(order.values()))
+        if cart.lines != expected or orders not in recipe.outcomes:
             return f"{user}, {trial.title}: the cart has {cart.lines}, and the orders are {orders}"
     return None
 

@@ -13,7 +13,8 @@ def test_histories() -> None:
     """Each case has a history, the values of its key, and what is wrong, if anything."""
     assert [overall(outcomes) for outcomes in ([UNKNOWN, OK], [UNKNOWN, REFUSED], [REFUSED])] == [OK, UNKNOWN, REFUSED]
     counted, busy = [(2, True, OK), (1, True, OK), (1, True, UNKNOWN), (0, True, REFUSED)], [(1, True, OK)] * Counters.REMEMBERED
-    pieces = [(0, OK), (1, OK), (2, UNKNOWN), (3, REFUSED), (None, OK)]
+    pieces = [(0, OK), (1, OK), (2, UNKNOWN), (3, REFUSED), ({"lines": {"book": 1}}, OK)]
+    returned = ({"lines": {"book": 2}, "orders": ["1 3 book"]}, OK)
     added, touched = ("add", "a", 1, OK), [("login", OK), ("touch", OK)]
     retried, removed = ("add", "a", 2, OK), ("remove", "a", 1, OK)
     others = [("add", number, 1, UNKNOWN) for number in range(Members.REMEMBERED)]
@@ -28,10 +29,11 @@ def test_histories() -> None:
         (Counters, [*busy, (2, True, OK)], ["18"], "counted too often"),
         (Counters, [(2, False, OK)] * 1000, ["1001"], "counted too often"),
         (Checkouts, pieces, ['{"lines":{"book":2},"orders":["1 1 book"]}'], None),
-        (Checkouts, pieces, ['{"orders":["1 1 book","1 3 book","2 4 book"]}'], None),
+        (Checkouts, pieces, ['{"orders":["1 1 book","2 3 book","3 4 book"]}'], None),
         (Checkouts, pieces, ['{"orders":["1 1 book"]}'], "lost"),
-        (Checkouts, pieces, ['{"lines":{"book":3},"orders":["1 1 book"]}'], "ordered, and still there or ordered again"),
-        (Checkouts, pieces, ['{"orders":["1 3 book","2 2 book"]}'], "ordered, and still there or ordered again"),
+        (Checkouts, pieces, ['{"lines":{"book":3},"orders":["1 1 book"]}'], "ordered, and still in the cart"),
+        (Checkouts, [*pieces, returned], ['{"orders":["1 3 book","2 2 book"]}'], "ordered, and still in the cart"),
+        (Checkouts, pieces, ['{"orders":["1 1 book","1 3 book"]}'], "order changed"),
         (Checkouts, pieces, ['{"lines":{"book":11}}'], "never added"),
         (Members, [added], ['["a"]'], None),
         (Members, [added], ["[]"], "lost"),
