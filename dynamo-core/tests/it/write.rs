@@ -255,6 +255,29 @@ fn if_match_without_context_replaces_the_named_versions() {
 }
 
 #[test]
+fn a_retry_with_if_match_gets_no_context_of_later_writes() {
+    let seen = merge(&minted(9).record, &minted(2).record, node(1), Siblings).record;
+    let tag = version_set_etag(&minted(1).record, WALL).unwrap().to_string();
+    let write = Write { condition: Some(Condition::Matches(vec![tag])), ..write(value()) };
+    let run = Run::start(write, Siblings)
+        .then("check 2", read(seen))
+        .then("merge", WriteEvent::Merge(Ok(())));
+    let WriteEffect::Put(command) = &run.effect else { panic!("{}", run.shown()) };
+    assert_eq!(command.context, None);
+}
+
+#[test]
+fn a_login_looks_for_a_logout_beyond_its_quorum() {
+    for delete_wins in [false, true] {
+        let attempt = Attempt { has_idempotency_key: true, ..Attempt::default() };
+        let own = Own { delete_wins, ..Own::default() };
+        let run = Run::start_at(Write { attempt, ..write(value()) }, Lww, 2, own);
+        let WriteEffect::Read(needs) = run.effect else { panic!("{}", run.shown()) };
+        assert_eq!(needs.explain, delete_wins);
+    }
+}
+
+#[test]
 fn a_last_write_is_made_again_and_is_then_never_called_not_applied() {
     let lost_once = || Run::start(write(value()), Lww).then("put", stored(true));
     let mut run = lost_once();

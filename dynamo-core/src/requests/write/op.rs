@@ -160,7 +160,10 @@ impl WriteOp {
     fn needs(&self) -> ReadNeeds {
         let PutCommand { put_id: put, attempt, .. } = self.command;
         let lookup = PutLookup { put, waits_for_all: attempt.is_retry };
-        self.need.read(lookup, self.condition.is_some(), &self.plan)
+        let needs = self.need.read(lookup, self.condition.is_some(), &self.plan);
+        // After a sloppy write, a winning delete may be at one replica outside the quorum.
+        let seeks_delete = follows_deletes(&self.command) && self.command.context.is_none();
+        ReadNeeds { explain: needs.explain || seeks_delete, ..needs }
     }
 
     /// A read that waits for all replicas, and needs none of them.
@@ -241,7 +244,9 @@ impl WriteOp {
             return Some(self.doubt(doubted));
         }
         // An entity tag names versions, as a context does. A CRDT is replaced only on purpose.
+        // A retry passes whatever has been written since, which its sender has not read.
         let names_versions = matches!(self.condition.take(), Some(Condition::Matches(_)))
+            && !own.with_cache(|cache| is_applied(seen, id, cache.of(key), now.wall))
             && !seen.visible(now.wall).into_iter().any(is_crdt);
         if names_versions && matches!(self.command.action, Action::Put(_)) {
             self.command.context = self.command.context.take().or_else(|| read_context(seen, None));
