@@ -50,7 +50,7 @@ fn retry_applied_twice() {
 
 #[test]
 fn replaced_value_returns() {
-    check_still_occurs(KnownIssue::ReplacedValueReturns, SimConfig::retrying, 4);
+    check_still_occurs(KnownIssue::ReplacedValueReturns, SimConfig::retrying, 29);
 }
 
 #[test]

@@ -39,21 +39,22 @@ const SEEDS_MAX: u64 = 1_000;
 /// Seeds that notice a mutant which the first seeds miss. They are tried first. If a change of the
 /// core makes other runs of them, the test only takes longer.
 const NOTICED_AT: &[(Mutant, u64)] = &[
-    (Mutant::AnswerBeforeHint, 212),
+    (Mutant::AnswerBeforeHint, 61),
     (Mutant::DeleteReadsTooFew, 13),
-    (Mutant::FallbackConfirmsDelete, 17),
-    (Mutant::FirstVersionRemembered, 47),
-    (Mutant::KeepsEpochOnRemoval, 155),
-    (Mutant::LeaverDropsAll, 22),
-    (Mutant::LossReportedOnce, 26),
+    (Mutant::EmptyDeleteForgotten, 46),
+    (Mutant::FallbackConfirmsDelete, 11),
+    (Mutant::FirstVersionRemembered, 53),
+    (Mutant::KeepsEpochOnRemoval, 473),
+    (Mutant::LeaverDropsAll, 61),
+    (Mutant::LossReportedOnce, 216),
     (Mutant::LostLastWriteAcknowledged, 125),
-    (Mutant::NewDiskOldEpoch, 12),
-    (Mutant::OwnClockOnly, 31),
-    (Mutant::RaisedCountsAsHeld, 106),
-    (Mutant::ReadersAloneConfirm, 814),
-    (Mutant::RefusalForgetsFirstCopy, 16),
-    (Mutant::ReplacesUnconfirmed, 160),
-    (Mutant::TouchWithNewStamp, 15),
+    (Mutant::NewDiskOldEpoch, 20),
+    (Mutant::NoNewEpoch, 20),
+    (Mutant::OwnClockOnly, 28),
+    (Mutant::ReadersAloneConfirm, 253),
+    (Mutant::ReapForgetsCounters, 279),
+    (Mutant::ReplacesUnconfirmed, 394),
+    (Mutant::TouchWithNewStamp, 24),
 ];
 
 /// Seeds of a kind that reach a rare behaviour, or once showed a bug.
