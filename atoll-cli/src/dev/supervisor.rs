@@ -131,6 +131,8 @@ impl Supervisor {
         tokio::pin!(stop);
         loop {
             tokio::select! {
+                // Ends come first, or a start right after a stop would skip a process as running.
+                biased;
                 () = &mut stop => return,
                 Some(ended) = self.ended.recv() => self.note_end(&ended),
                 Some((request, back)) = requests.recv() => {
