@@ -143,10 +143,16 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts node `id` with an agent that does not answer.
-    pub(crate) async fn start_node_without_agent(&mut self, id: usize) {
-        // This port was free a moment ago and refuses connections.
-        let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    /// Restarts node `id` with its cached ring, and an agent that does not answer.
+    pub(crate) async fn restart_without_agent(&mut self, id: usize) {
+        // A node uses a ring before it has written it to the cache.
+        until("the ring is cached", || self.data_dir(id).join("ring.json").exists()).await;
+        self.stop(id).await.unwrap();
+        // The socket refuses connections, and keeps other tests from taking its port.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let free = socket.local_addr().unwrap();
+        std::mem::forget(socket);
         let agent = std::mem::replace(&mut self.agent_addresses[id - 1], free);
         self.start_node(id).await.unwrap();
         self.agent_addresses[id - 1] = agent;

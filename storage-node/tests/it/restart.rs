@@ -131,9 +131,7 @@ async fn a_node_serves_with_the_ring_it_remembers() {
     client.put(cluster.address(1), "k", "v", w(3)).await.unwrap();
     // All nodes keep their addresses in the cached ring. Only node 1 restarts, and its agent is
     // gone.
-    cluster.stop(1).await.unwrap();
-    assert!(cluster.data_dir(1).join("ring.json").exists());
-    cluster.start_node_without_agent(1).await;
+    cluster.restart_without_agent(1).await;
     let read = client.get(cluster.address(1), "k", Ask::default()).await.unwrap();
     assert_eq!(read.texts(), ["v"]);
 }

@@ -254,8 +254,7 @@ async fn a_reap_check_hands_a_stray_copy_to_the_owners() {
 async fn with_force_removed_node(client: &Client) -> Cluster {
     let mut cluster = Cluster::start(3).await;
     client.put(cluster.address(3), "k", "v", w(3)).await.unwrap();
-    cluster.stop(3).await.unwrap();
-    cluster.start_node_without_agent(3).await;
+    cluster.restart_without_agent(3).await;
     let mut ring = cluster.agents.snapshot();
     ring.force_removed.insert(node(3));
     cluster.agents.publish(&ring);
