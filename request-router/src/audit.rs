@@ -13,6 +13,7 @@ use dynamo_core::operators::messages::backup::{
 use http::Method;
 use service_kit::audit::{AuditLog, Event};
 use service_kit::auth::api_keys::{Principal, source_of};
+use service_kit::http::entrance::shed;
 use service_kit::http::error::{ErrorCode, Problem, escape_echo};
 use service_kit::http::request_id::RequestId;
 use std::sync::Arc;
@@ -67,7 +68,9 @@ pub async fn enter_changes(
         let detail = "the change could not be entered in the audit log";
         return Problem::new(ErrorCode::StoreUnavailable, detail).into_response();
     }
-    let response = next.run(request).await;
+    let mut response = next.run(request).await;
+    // The log has the status that the client gets.
+    shed(&mut response);
     let outcome = response.status().as_u16().to_string();
     if let Err(error) = changes.log.record(Event { outcome, ..event }).await {
         tracing::error!(%error, "the outcome of a change could not be entered in the audit log");

@@ -72,14 +72,15 @@ pub struct RouterConfig {
 pub struct LimitsConfig {
     /// Maximum size of a value in bytes.
     pub value_bytes: usize,
-    /// Object requests in flight.
+    /// Upper bound for object requests and batch items in flight. A router admits fewer when the
+    /// cluster is busy, so this needs no tuning.
     pub requests: usize,
     /// Administrative requests in flight.
     pub admin_requests: usize,
     /// Watches and long polls of the ring in flight.
     pub long_polls: usize,
     /// Bytes of request bodies in memory. Forwarding copies each body, so bodies use up to twice
-    /// this amount. Batch prefetching uses another 25%.
+    /// this amount. Responses use another 50%, and batch prefetching 25%.
     pub body_bytes: usize,
     /// Connections per client address. Raise it if clients share an address behind a proxy or
     /// NAT.

@@ -3,16 +3,33 @@
 
 use std::time::Duration;
 
+use dynamo_core::requests::budget::Allowance;
+
 /// Nodes that are tried for one client request, unreachable ones included.
 pub const CANDIDATES_MAX: usize = dynamo_core::limits::LIST_PREFIX_MAX;
 
-/// Client requests in flight by default; beyond it 503 `overloaded`. Each one holds a connection,
-/// its body and one call to a coordinator.
+/// Client requests in flight by default; beyond it 429 `overloaded`. Each one holds a connection
+/// and its body. Admission usually refuses requests long before.
 pub const REQUESTS_IN_FLIGHT_MAX: usize = 4096;
 
 /// Administrative requests in flight by default: a pool of their own, so that a flood of client
 /// requests cannot lock operators out.
 pub const ADMIN_REQUESTS_IN_FLIGHT_MAX: usize = 256;
+
+/// Requests of other regions in flight; a pool of their own, so that a logout arrives during a spike.
+/// Each worker of a linked region has a few.
+pub const REGION_REQUESTS_MAX: usize = 512;
+
+/// `limits.body_bytes` divided by this is the memory for the values of responses.
+pub const RESPONSE_BYTES_DIVISOR: usize = 2;
+
+/// Bytes of values that a response may have without a share of that memory. With
+/// [`REQUESTS_IN_FLIGHT_MAX`] requests that is 32 MiB.
+pub const SMALL_RESPONSE_BYTES: usize = 8 * 1024;
+
+/// Connections that are closed after a refusal, so that their clients reach other routers behind a
+/// TCP load balancer. Each costs a TLS handshake, so a busy router closes only a few.
+pub const RELEASED_CONNECTIONS: Allowance = Allowance { burst: 10, requests_per_unit: 1, per_s: 5 };
 
 /// Long polls in flight by default; each one is a parked task and a connection.
 pub const LONG_POLLS_MAX: usize = 2048;
@@ -175,15 +192,9 @@ pub const SENTINEL_CHANNEL_BYTES_MAX: usize = 64;
 /// Probes that run at once.
 pub const PROBES_MAX: usize = 32;
 
-/// Hedges that may be sent at once after a long time without any. They are enough for all requests
-/// of a busy router at the moment in which two of five hosts freeze.
-pub const HEDGE_BURST: u32 = 1024;
-
-/// Requests that earn one hedge. In the long run at most a fifth of all requests is sent twice.
-pub const REQUESTS_PER_HEDGE: u32 = 5;
-
-/// Hedges earned per second without any traffic, so that a quiet router can hedge too.
-pub const HEDGES_PER_S_MIN: u32 = 10;
+/// Hedges, and retries after the refusal of a live node. In the long run at most one request in
+/// twenty is sent twice. Leaving a node that turns out to be slow or down needs no budget.
+pub const HEDGES: Allowance = Allowance { burst: 100, requests_per_unit: 20, per_s: 10 };
 
 /// Bytes of a request for records by name: 128 of the longest keys, escaped. More: 413.
 pub const FETCH_BODY_BYTES_MAX: usize = 1024 * 1024;
@@ -288,6 +299,10 @@ pub const REDIS_BACKLOG_DIVISOR: usize = 2 * BATCH_READ_AHEAD_DIVISOR;
 /// Time for which a client with a full backlog may read no reply; longer: it counts as blocked in
 /// its write, and the rest of its pipeline is refused.
 pub const REDIS_BACKLOG_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Time for which a command waits for its share of `limits.body_bytes`; longer: `TRYAGAIN`. Commands
+/// that have arrived in part may be waiting for each other's.
+pub const REDIS_MEMORY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Commands of one connection that run at once, and keys of one command that are worked on at once.
 pub const REDIS_PARALLEL_MAX: usize = 32;

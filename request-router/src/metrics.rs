@@ -28,6 +28,12 @@ metrics! {
             "Operations in each message to a coordinator.", buckets(&COUNT_BUCKETS);
         pub coordination_seconds: Histogram = "atoll_router_coordination_seconds",
             "Time from the choice of a coordinator to its response.";
+        pub queued: IntGauge = "atoll_router_queued_operations",
+            "Operations that wait for admission because the cluster is busy.";
+        pub queue_seconds: Histogram = "atoll_router_queue_seconds",
+            "Time that operations waited for admission. Those that started at once are not counted.";
+        pub memory_waits: IntCounter = "atoll_router_response_memory_waits_total",
+            "Operations that waited for memory for a large response.";
         pub siblings: Histogram = "atoll_router_siblings",
             "Versions that reads returned.", buckets(&COUNT_BUCKETS);
         pub value_bytes_in: Histogram = "atoll_router_value_bytes_in",
@@ -67,7 +73,7 @@ metrics! {
         let seconds: HistogramVec = "atoll_router_batch_item_seconds",
             "Latency of each batch item.", by(&["operation"]);
         let errors: IntCounterVec = "atoll_router_batch_item_errors_total",
-            "Items of batches that ended with a status of 500 or more.", by(&["operation"]);
+            "Items of batches that ended with a 5xx, or with `overloaded`.", by(&["operation"]);
         pub operations: OperationMetrics => OperationMetrics::new(&seconds, &errors);
     }
 

@@ -37,6 +37,8 @@ use crate::{console, openapi};
 pub enum Pool {
     /// Requests for objects.
     Objects,
+    /// Requests of other regions.
+    Regions,
     /// Requests of operators.
     Admin,
     /// Long polls.
@@ -91,7 +93,7 @@ fn of_operators() -> Vec<Route> {
 
 fn of_regions() -> Vec<Route> {
     use Need::{Admin as Operator, Known, Replicate};
-    use Pool::{Admin, Objects};
+    use Pool::{Admin, Regions};
     let route = Route::new;
     vec![
         route(REGIONS_PATH, Admin).get(Known, regions::list),
@@ -100,18 +102,18 @@ fn of_regions() -> Vec<Route> {
             .delete(Operator, regions::forget),
         route(PROFILE_PATH, Admin).get(Operator, setup::profile),
         route(DEFAULT_REGIONS_PATH, Admin).put(Operator, setup::bucket_defaults),
-        route(LINK_PROFILE_PATH, Admin).post(Replicate, setup::link_profile),
-        route(LINK_CONFIG_PATH, Admin).post(Replicate, setup::config),
-        route(LINK_BUCKETS_PATH, Admin).post(Replicate, setup::buckets),
+        route(LINK_PROFILE_PATH, Regions).post(Replicate, setup::link_profile),
+        route(LINK_CONFIG_PATH, Regions).post(Replicate, setup::config),
+        route(LINK_BUCKETS_PATH, Regions).post(Replicate, setup::buckets),
         route("/v1/buckets/{bucket}/regions", Admin).put(Operator, regions::of_bucket),
-        route(LINK_HELLO_PATH, Admin).post(Replicate, link::hello),
-        route(LINK_DIGESTS_PATH, Objects).post(Replicate, link::digests),
-        route(LINK_KEYS_PATH, Objects).post(Replicate, link::keys),
-        route(LINK_RECORDS_PATH, Objects).post(Replicate, link::records),
-        route(LINK_CHECK_PATH, Objects).post(Replicate, link::check),
-        route(LINK_REAP_PATH, Objects).post(Replicate, link::reap),
-        route(LINK_RESTORED_PATH, Objects).post(Replicate, link::restored),
-        route(LINK_SYNC_PATH, Objects).post(Replicate, link::sync),
+        route(LINK_HELLO_PATH, Regions).post(Replicate, link::hello),
+        route(LINK_DIGESTS_PATH, Regions).post(Replicate, link::digests),
+        route(LINK_KEYS_PATH, Regions).post(Replicate, link::keys),
+        route(LINK_RECORDS_PATH, Regions).post(Replicate, link::records),
+        route(LINK_CHECK_PATH, Regions).post(Replicate, link::check),
+        route(LINK_REAP_PATH, Regions).post(Replicate, link::reap),
+        route(LINK_RESTORED_PATH, Regions).post(Replicate, link::restored),
+        route(LINK_SYNC_PATH, Regions).post(Replicate, link::sync),
         route("/v1/regions/{name}/sync", Admin)
             .get(Known, regions::sync::progress)
             .post(Operator, regions::sync::start),

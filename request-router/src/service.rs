@@ -7,6 +7,7 @@ use axum::Router as HttpRouter;
 use axum::middleware::from_fn_with_state;
 use dynamo_core::id::{Incarnation, NodeId};
 use dynamo_core::membership::messages::ring::RING_PATH;
+use dynamo_core::requests::budget::Budget;
 use service_kit::audit::AuditLog;
 use service_kit::auth::address_rate::AddressRate;
 use service_kit::auth::api_keys::ApiKeys;
@@ -32,10 +33,14 @@ use crate::dispatch::Messages;
 use crate::dispatch::balance::Balance;
 use crate::dispatch::probe;
 use crate::guard::Guard;
-use crate::limits::BATCH_READ_AHEAD_DIVISOR;
+use crate::limits::{
+    BATCH_READ_AHEAD_DIVISOR, REGION_REQUESTS_MAX, RELEASED_CONNECTIONS, RESPONSE_BYTES_DIVISOR,
+};
 use crate::metrics::RouterMetrics;
 use crate::node_answer::SharedRound;
+use crate::operations::{Admission, ResponseMemory};
 use crate::redis::Redis;
+use crate::request::params::is_watch;
 use crate::ring_view::RingView;
 use crate::routes::{self, Pool};
 use crate::serving::http::{RequireServing, release_client};
@@ -153,7 +158,18 @@ fn assemble(context: &ServiceContext<RouterConfig>, http: HttpMetrics) -> Result
     Ok(App(Arc::new(Router {
         budget: ByteBudget::new(config.limits.body_bytes),
         read_ahead: ByteBudget::new(config.limits.body_bytes / BATCH_READ_AHEAD_DIVISOR),
-        balance: Balance::new(clock.mono()),
+        admission: Admission::register(
+            config.limits.requests,
+            clock.clone(),
+            &metrics,
+            &context.registry,
+        )?,
+        responses: ResponseMemory::new(
+            config.limits.body_bytes / RESPONSE_BYTES_DIVISOR,
+            metrics.memory_waits.clone(),
+        ),
+        releases: Budget::new(RELEASED_CONNECTIONS).into(),
+        balance: Balance::default(),
         serving: Sender::default(),
         region: Default::default(),
         deletes: BulkDeletes::new(audit.clone()),
@@ -183,9 +199,9 @@ fn entrances(
 ) -> Result<(HttpRouter, Option<(SocketAddr, Redis)>), RunError> {
     let limits = &app.config.limits;
     let pool = |name, limit| AdmissionPool::register(name, limit, &context.registry);
-    let objects = pool("objects", limits.requests)?;
     let pools = [
-        (Pool::Objects, objects.clone()),
+        (Pool::Objects, app.admission.requests.except(is_watch)),
+        (Pool::Regions, pool("regions", REGION_REQUESTS_MAX)?),
         (Pool::Admin, pool("admin", limits.admin_requests)?),
         (Pool::Polls, pool("polls", limits.long_polls)?),
     ];
@@ -200,19 +216,22 @@ fn entrances(
     let mut router = fallback_routes(entrance.clone());
     for (pool, admission) in pools {
         let routes = of_pool(routes::table(), pool);
+        // The workers of earlier releases try another router only after a 5xx.
+        let entrance =
+            if pool == Pool::Regions { entrance.clone() } else { entrance.for_clients() };
         router = router.merge(if app.audit.is_on() {
             // Write the audit entry first, so that requests refused for overload are logged too.
             let changes = Changes::new(app.audit.clone());
             routes
                 .route_layer(from_fn_with_state(admission, hold_slot))
                 .route_layer(from_fn_with_state(changes, enter_changes))
-                .route_layer((release.clone(), entrance.clone()))
+                .route_layer((release.clone(), entrance))
         } else {
             routes.route_layer((release.clone(), entrance.counted_in(admission)))
         });
     }
     let redis = match app.config.redis_address()? {
-        Some(address) => Some((address, Redis::new(app.clone(), objects, rate)?)),
+        Some(address) => Some((address, Redis::new(app.clone(), rate)?)),
         None => None,
     };
     Ok((router.with_state(app.clone()), redis))

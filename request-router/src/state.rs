@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use dynamo_core::requests::budget::Budget;
+use parking_lot::Mutex;
 use prometheus::Registry;
 use service_kit::audit::AuditLog;
 use service_kit::auth::api_keys::ApiKeys;
@@ -23,6 +25,7 @@ use crate::dispatch::Messages;
 use crate::dispatch::balance::Balance;
 use crate::metrics::RouterMetrics;
 use crate::node_answer::SharedRound;
+use crate::operations::{Admission, ResponseMemory};
 use crate::ring_view::RingView;
 use crate::serving::Status;
 use crate::serving::region::RegionState;
@@ -57,8 +60,7 @@ impl Watches {
         peers: &PeerClient,
         registry: &Registry,
     ) -> Result<Self, MetricsError> {
-        // A watch also has a place of an object request. Half of these are left for the others.
-        let places = limits.long_polls.min(limits.requests.div_ceil(2));
+        let places = limits.long_polls;
         Ok(Self {
             places: AdmissionPool::register("watches", places, registry)?,
             peers: peers.for_long_polls(places),
@@ -67,7 +69,7 @@ impl Watches {
 
     /// Takes a place.
     ///
-    /// Fails with 503 `overloaded` if none is free.
+    /// Fails with `overloaded` if none is free.
     pub fn enter(&self) -> Result<Slot, Problem> {
         self.places.enter()
     }
@@ -103,6 +105,10 @@ pub struct Router {
     pub(crate) region: RegionState,
     /// Places and connections of gets that wait for a change.
     pub watches: Watches,
+    pub(crate) admission: Admission,
+    pub(crate) responses: ResponseMemory,
+    /// Connections that may be closed because their request was refused.
+    pub(crate) releases: Mutex<Budget>,
     /// Bytes of request bodies that may be in memory.
     pub budget: ByteBudget,
     /// Bytes of large values that batches have read before their turn.

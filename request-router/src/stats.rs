@@ -50,7 +50,7 @@ pub struct OperationStats {
     operation: &'static str,
     /// Requests that ended within the window.
     requests: u64,
-    /// Of those: answered with 5xx.
+    /// Of those: answered with 5xx, or refused as `overloaded`.
     errors: u64,
     /// Requests per second.
     per_s: f64,

@@ -88,7 +88,8 @@ impl World {
 
     pub(super) fn get_event(&mut self, at: usize, id: u64, event: GetEvent) {
         let Some(mut run) = self.nodes[at].gets.remove(&id) else { return };
-        let effects = run.op.on_event(event, self.now);
+        let now = self.now;
+        let effects = run.op.on_event(event, self.nodes[at].may_bypass(now), now);
         self.drive_get(at, id, run, effects);
     }
 
@@ -117,7 +118,7 @@ impl World {
                             GetEvent::Failed { from: me, failure }
                         }
                     };
-                    effects.extend(run.op.on_event(event, now));
+                    effects.extend(run.op.on_event(event, self.nodes[at].may_bypass(now), now));
                 }
                 GetEffect::Read { node, unless } => {
                     let put = run.write.and_then(|(_, needs)| Some(needs.lookup?.put));
@@ -291,7 +292,8 @@ impl World {
 
     pub(super) fn put_event(&mut self, at: usize, id: u64, event: PutEvent) {
         let Some(mut run) = self.nodes[at].puts.remove(&id) else { return };
-        let effects = run.op.on_event(event, self.now);
+        let now = self.now;
+        let effects = run.op.on_event(event, self.nodes[at].may_bypass(now), now);
         self.drive_put(at, id, run, effects);
     }
 
@@ -315,17 +317,29 @@ impl World {
                 PutEffect::WriteLocal => match self.coordinate(at, key, &run.command) {
                     Ok((minted, ticket)) => {
                         run.minted = Some(Arc::new(minted));
-                        effects.extend(run.op.on_event(PutEvent::Minted, now));
+                        effects.extend(run.op.on_event(
+                            PutEvent::Minted,
+                            self.nodes[at].may_bypass(now),
+                            now,
+                        ));
                         let early = self.config.is(Mutant::AckBeforeStore)
                             || self.config.durability == Durability::Buffered;
                         if early || ticket <= self.nodes[at].durable {
-                            effects.extend(run.op.on_event(PutEvent::LocalDone, now));
+                            effects.extend(run.op.on_event(
+                                PutEvent::LocalDone,
+                                self.nodes[at].may_bypass(now),
+                                now,
+                            ));
                         } else {
                             self.nodes[at].waiting.push((ticket, AfterCommit::LocalDone(id)));
                         }
                     }
                     Err(failure) => {
-                        effects.extend(run.op.on_event(PutEvent::LocalFailed(failure), now));
+                        effects.extend(run.op.on_event(
+                            PutEvent::LocalFailed(failure),
+                            self.nodes[at].may_bypass(now),
+                            now,
+                        ));
                     }
                 },
                 PutEffect::Send { node, hint_for, durability } => {

@@ -178,6 +178,11 @@ pub(super) struct Node {
 }
 
 impl Node {
+    /// The budget for early fallbacks, as requests ask for it.
+    pub(super) fn may_bypass(&mut self, now: Mono) -> impl FnMut(NodeId) -> bool {
+        move |late| self.view.may_bypass(late, now)
+    }
+
     pub(super) fn new(id: NodeId, store_id: StoreId, agent: Agent, clock: HostClock) -> Self {
         let mut memory = DedupCache::default();
         memory.take_journal();

@@ -202,7 +202,9 @@ impl Drive {
                 }
                 () = sleep_until(self.until) => return,
             };
-            let effects = self.op.on_event(event, mono(self.origin));
+            let now = mono(self.origin);
+            let effects =
+                self.op.on_event(event, |late| self.peers.lock().may_bypass(late, now), now);
             if self.perform(effects) {
                 return;
             }

@@ -68,6 +68,7 @@ pub(super) async fn get(direct: &Direct, operation: &GetOperation) -> Result<Get
         values: true,
         explain: false,
         as_change: false,
+        bytes_max: None,
     };
     let mut request = direct.sender.request(COORDINATE_GET_PATH, &view, Kind::Read)?;
     request.body = encode_frame(&message, []).map_err(|error| unencodable(&error))?;

@@ -78,6 +78,7 @@ impl Replicas {
                 values: false,
                 explain: false,
                 as_change: false,
+                bytes_max: None,
             };
             let frame = encode_frame(&message, []).map_err(frame_failed)?;
             end = self.exchange(node, COORDINATE_GET_PATH, frame, remaining).await.map(drop);

@@ -360,12 +360,17 @@ pub const GETS_TO_ALL_ONE_IN: u64 = 16;
 /// well: below it, ordinary jitter would double the traffic.
 pub const PATIENCE_MS_MIN: u64 = 30;
 
-/// Longest time in milliseconds that a replica is given before the next fallback is asked as well.
+/// Longest time in milliseconds that a replica is given before the next fallback is asked as well,
+/// unless the other peers are slow too.
 pub const PATIENCE_MS_MAX: u64 = 100;
 
-/// Longest time in milliseconds that a coordinator is given while all of them usually take longer
-/// than [`PATIENCE_MS_MAX`]. Three attempts still fit into the default deadline.
-pub const PATIENCE_LOADED_MS_MAX: u64 = 400;
+/// Longest time in milliseconds that a peer is given, however slow the others are. A second attempt
+/// still fits into the default deadline.
+pub const PATIENCE_LOADED_MS_MAX: u64 = 1_000;
+
+/// Shortest time in milliseconds for which a put is replicated, even if its client has a shorter
+/// deadline. Otherwise impatient clients would turn a short queue into hints.
+pub const REPLICATION_MS_MIN: u64 = TIMEOUT_MS_DEFAULT;
 
 /// Bytes of a value for which a write gets one more millisecond. With less, many clients with large
 /// values would make each write look late, and asking others as well would multiply the load.

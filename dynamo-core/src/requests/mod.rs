@@ -2,6 +2,8 @@
 //!
 //! | module | subject |
 //! |---|---|
+//! | [`admission`] | whether a router starts an operation, queues it or refuses it |
+//! | [`budget`] | the limit for hedges and early fallbacks |
 //! | [`routing`] | the node that coordinates a request |
 //! | [`mod@write`] | the steps of a put, delete, change or touch at its coordinator |
 //! | [`quorum`] | the request itself: nodes to ask, time to respond, replicas to repair |
@@ -10,6 +12,8 @@
 //! | [`freshness`] | the probability that a read sees a recent write |
 //! | [`coverage`] | how much of a bucket the reachable nodes can serve |
 
+pub mod admission;
+pub mod budget;
 pub mod coverage;
 pub mod failure_detector;
 pub mod freshness;

@@ -25,6 +25,8 @@ use dynamo_core::requests::routing::ChoiceReason;
 use dynamo_core::versions::messages::coordinate::{
     Evidence, ReplicaView, SiblingView, VersionsView,
 };
+use service_kit::http::body::ByteReservation;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The result of a coordinator, with the values beside the descriptions of the versions.
@@ -38,6 +40,8 @@ pub struct Coordinated {
     /// The response of each replica, if an explanation was asked for.
     pub replicas: Vec<ReplicaView>,
     pub trip: Trip,
+    /// The share of large values in the memory for responses.
+    pub memory: Option<Arc<ByteReservation>>,
 }
 
 /// The way of one operation to its coordinator and back.

@@ -94,6 +94,7 @@ mod tests {
             kind: None,
         };
         Coordinated {
+            memory: None,
             versions: VersionsView {
                 values: true,
                 siblings: values.iter().map(sibling).collect(),

@@ -88,10 +88,11 @@ impl<'a> Call<'a> {
 
     /// The response to a request for objects; refusals are counted on the way out.
     pub(super) fn conclude_object(self, result: Result<Response, impl Into<Refused>>) -> Response {
-        let result = result.map_err(Into::into);
-        if let Err(refused) = &result {
+        let result = result.map_err(Into::into).map_err(|refused: Refused| {
             self.app.metrics.refused(&refused.problem);
-        }
+            // The entrance would do so too, but it would have to encode the problem again.
+            Refused { problem: refused.problem.for_client(), ..refused }
+        });
         self.conclude(result)
     }
 
@@ -102,6 +103,7 @@ impl<'a> Call<'a> {
             id: self.id(),
             trace: traceparent(self.headers()),
             is_retry: is_retry(self.headers()),
+            is_patient: false,
             api_key: self.principal().map(Principal::id),
             source: self.extension::<ConnectInfo<SocketAddr>>().map(|from| from.0.ip()),
         }

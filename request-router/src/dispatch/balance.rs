@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use dynamo_core::id::NodeId;
 use dynamo_core::limits::BURST_US_MAX;
+use dynamo_core::requests::budget::Budget;
 use dynamo_core::requests::failure_detector::{FailureDetector, FailureKind, PeerState};
 use dynamo_core::requests::routing::{
     Bursts, CoordinatorOrder, Coordinators, NodeLoad, Purpose, aged_latency, coordinator_order,
@@ -18,8 +19,7 @@ use dynamo_core::time::Mono;
 use parking_lot::Mutex;
 use service_kit::rng::OsEntropy;
 
-use crate::dispatch::hedge_budget::HedgeBudget;
-use crate::limits::{UNWRITABLE_CHECK, WATCH_CHECK};
+use crate::limits::{HEDGES, UNWRITABLE_CHECK, WATCH_CHECK};
 
 /// The state and traffic of all storage nodes, as this process sees them.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub struct Balance {
 struct Inner {
     failures: FailureDetector,
     traffic: BTreeMap<NodeId, Traffic>,
-    hedges: HedgeBudget,
+    hedges: Budget,
     bursts: Bursts,
     /// Nodes that were late. They will be pinged to find out if they are still up.
     doubted: BTreeSet<NodeId>,
@@ -50,14 +50,16 @@ struct Traffic {
     /// True from a refusal by its store until a ping finds that healthy. Other nodes are preferred
     /// meanwhile, also for reads: it misses writes.
     is_unwritable: bool,
-    /// The last response, and the last late request, that the failure detector was told of.
+    /// True from a late request until the next response or ping. Other nodes are preferred meanwhile,
+    /// because a change that a frozen node has taken waits until that counts as down.
+    is_doubted: bool,
+    /// The last response that the failure detector was told of.
     told_answer: Once,
-    told_late: Once,
 }
 
-/// Lets one observation of a moment pass. The operations of a message are answered together, and
-/// are late together. Counted singly, they would make the node's latency look steadier than it is,
-/// and one late message would make the node slow. Either causes needless hedges.
+/// Lets one observation of a moment pass. The operations of a message are answered together.
+/// Counted singly, they would make the node's latency look steadier than it is, which causes needless
+/// hedges.
 #[derive(Debug, Default, Clone, Copy)]
 struct Once(Option<Mono>);
 
@@ -85,19 +87,21 @@ pub struct Watching<'a> {
     node: NodeId,
 }
 
-impl Balance {
-    /// A balance without measurements: every node counts as up.
-    pub fn new(now: Mono) -> Self {
+/// A balance without measurements: every node counts as up.
+impl Default for Balance {
+    fn default() -> Self {
         let inner = Inner {
             failures: FailureDetector::new(),
             traffic: BTreeMap::new(),
-            hedges: HedgeBudget::new(now),
+            hedges: Budget::new(HEDGES),
             bursts: Bursts::default(),
             doubted: BTreeSet::new(),
         };
         Self { inner: Mutex::new(inner) }
     }
+}
 
+impl Balance {
     /// The coordinators of one request in the order in which they are tried.
     pub fn order(
         &self,
@@ -150,7 +154,7 @@ impl Balance {
     pub fn answered(&self, node: NodeId, now: Mono, latency: Duration) {
         let mut inner = self.inner.lock();
         let traffic = inner.traffic.entry(node).or_default();
-        traffic.answered = now;
+        (traffic.answered, traffic.is_doubted) = (now, false);
         if !traffic.told_answer.passes(now) {
             return;
         }
@@ -173,9 +177,8 @@ impl Balance {
     /// So its silence does not count as a failure. A ping finds out if the node is up.
     pub fn overdue(&self, node: NodeId, now: Mono) {
         let mut inner = self.inner.lock();
-        if inner.traffic.entry(node).or_default().told_late.passes(now) {
-            inner.failures.on_overdue(node, now);
-        }
+        inner.failures.on_overdue(node, now);
+        inner.traffic.entry(node).or_default().is_doubted = true;
         inner.doubted.insert(node);
     }
 
@@ -203,7 +206,9 @@ impl Balance {
     pub fn pinged(&self, node: NodeId, now: Mono, is_writable: Result<bool, FailureKind>) {
         match is_writable {
             Ok(is_writable) => {
-                self.inner.lock().traffic.entry(node).or_default().is_unwritable = !is_writable;
+                let mut inner = self.inner.lock();
+                let traffic = inner.traffic.entry(node).or_default();
+                (traffic.is_unwritable, traffic.is_doubted) = (!is_writable, false);
             }
             Err(kind) => {
                 self.failed(node, now, kind);
@@ -219,7 +224,10 @@ impl Balance {
 
     /// Reports the result of a probe.
     pub fn probed(&self, node: NodeId, now: Mono, ok: bool) {
-        let change = self.inner.lock().failures.on_probe(node, now, ok, &mut OsEntropy);
+        let mut inner = self.inner.lock();
+        inner.traffic.entry(node).or_default().is_doubted &= !ok;
+        let change = inner.failures.on_probe(node, now, ok, &mut OsEntropy);
+        drop(inner);
         report(change);
     }
 
@@ -238,7 +246,7 @@ impl Coordinators for Balance {
     }
 
     fn patience(&self, node: NodeId) -> Duration {
-        self.inner.lock().failures.coordinator_patience(node)
+        self.inner.lock().failures.patience(node)
     }
 
     fn may_repeat(&self, now: Mono) -> bool {
@@ -257,7 +265,7 @@ impl Inner {
         };
         NodeLoad {
             state: self.failures.state(node),
-            slow: traffic.is_unwritable || !self.failures.routable(node),
+            slow: traffic.is_unwritable || traffic.is_doubted || !self.failures.routable(node),
             in_flight,
             latency_us,
         }
@@ -302,7 +310,7 @@ mod tests {
         let owners = vec![NodeId(1), NodeId(2), NodeId(3)];
         let sets =
             ReplicaSets { holders: owners.clone(), owners, pending: vec![], fallbacks: vec![] };
-        let balance = Balance::new(Mono(0));
+        let balance = Balance::default();
         let send = || balance.sending(balance.order(&sets, Purpose::Read, None, Mono(0)).nodes[0]);
         let burst: Vec<_> = (0..BURST_REQUESTS_MAX).map(|_| send()).collect();
         assert!(burst.iter().all(|request| request.node == burst[0].node));
@@ -311,9 +319,9 @@ mod tests {
 
     /// The patience with a node after messages of `operations` each. `None` is one that was late.
     fn patience_after(messages: &[Option<u64>], operations: u64) -> Duration {
-        let (balance, node) = (Balance::new(Mono(0)), NodeId(1));
-        balance.answered(NodeId(2), Mono(0), Duration::from_millis(1));
+        let (balance, node) = (Balance::default(), NodeId(1));
         for (second, latency_ms) in (1..).zip(messages) {
+            balance.answered(NodeId(2), Mono(second * 1_000_000), Duration::from_millis(1));
             for now in (0..operations).map(|index| Mono(second * 1_000_000 + index * 10)) {
                 match latency_ms {
                     Some(ms) => balance.answered(node, now, Duration::from_millis(*ms)),
@@ -335,7 +343,7 @@ mod tests {
 
     #[test]
     fn a_cluster_that_is_busy_as_a_whole_is_given_its_usual_time() {
-        let (balance, latency) = (Balance::new(Mono(0)), Duration::from_millis(300));
+        let (balance, latency) = (Balance::default(), Duration::from_millis(300));
         for node in [1, 2, 3] {
             balance.answered(NodeId(node), Mono(0), latency);
         }
@@ -347,8 +355,7 @@ mod tests {
         let owners = vec![NodeId(1), NodeId(2)];
         let sets =
             ReplicaSets { holders: owners.clone(), owners, pending: vec![], fallbacks: vec![] };
-        let (balance, node, now) =
-            (Balance::new(Mono(0)), NodeId(1), Mono(0).plus(UNWRITABLE_CHECK));
+        let (balance, node, now) = (Balance::default(), NodeId(1), Mono(0).plus(UNWRITABLE_CHECK));
         let is_chosen = || {
             (0..64).any(|_| balance.order(&sets, Purpose::Write, Some(node), now).nodes[0] == node)
         };
@@ -361,8 +368,18 @@ mod tests {
     }
 
     #[test]
+    fn a_late_node_is_avoided_until_it_responds() {
+        let (balance, node, now) = (Balance::default(), NodeId(1), Mono(0));
+        let is_avoided = || balance.inner.lock().load(node, Purpose::Write, now).slow;
+        balance.overdue(node, now);
+        assert!(is_avoided());
+        balance.pinged(node, now, Ok(true));
+        assert!(!is_avoided());
+    }
+
+    #[test]
     fn an_answer_right_after_a_failure_counts() {
-        let (balance, node, now) = (Balance::new(Mono(0)), NodeId(1), Mono(0));
+        let (balance, node, now) = (Balance::default(), NodeId(1), Mono(0));
         balance.answered(node, now, Duration::ZERO);
         balance.failed(node, now, FailureKind::Refused);
         balance.answered(node, now, Duration::ZERO);

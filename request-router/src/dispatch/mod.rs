@@ -8,7 +8,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `attempts` | performs the effects of the race of one operation |
-//! | [`balance`], [`hedge_budget`], [`probe`] | the load and health of coordinators |
+//! | [`balance`], [`probe`] | the load and health of coordinators |
 //! | `messages` | operations for one coordinator, many in one message |
 //! | `watch` | a get that waits for a change, at one node at a time |
 //!
@@ -17,7 +17,6 @@
 
 mod attempts;
 pub mod balance;
-pub mod hedge_budget;
 mod messages;
 pub mod probe;
 mod watch;
@@ -90,6 +89,11 @@ impl<'a> Forward<'a> {
         Self { object, purpose, ring, preferred, deadline, required, origin, may_be_retry }
     }
 
+    /// The same operation with another deadline.
+    pub(crate) fn until(self, deadline: Mono) -> Self {
+        Self { deadline, ..self }
+    }
+
     /// The coordinators in the order in which they are tried.
     fn order(&self, balance: &Balance, now: Mono) -> CoordinatorOrder {
         let sets = self.ring.view.replica_sets(self.object);
@@ -111,7 +115,7 @@ struct Answer {
 impl Answer {
     fn after(self, trip: Trip) -> Coordinated {
         let Self { versions, values, evidence, replicas } = self;
-        Coordinated { versions, values, evidence, replicas, trip }
+        Coordinated { versions, values, evidence, replicas, trip, memory: None }
     }
 }
 

@@ -22,7 +22,11 @@ const PROBLEM_JSON: &str = "application/problem+json";
 const REFUSALS: [(&str, &str, &str); 4] = [
     ("401", "Unauthorized", "There is no API key, or it is not valid."),
     ("403", "Forbidden", "The API key lacks the scope or the bucket that this needs."),
-    ("429", "TooManyRequests", "The API key has reached a limit of its own: see Retry-After."),
+    (
+        "429",
+        "TooManyRequests",
+        "overloaded: the cluster is too busy; or too_many_requests: the caller has reached a limit of its own. See Retry-After.",
+    ),
     ("default", "Refused", "Any other refusal; see its code."),
 ];
 

@@ -3,6 +3,8 @@
 //!
 //! Not here: parsing, permissions and limits of rate. The caller has checked them.
 
+mod admission;
+mod memory;
 mod write;
 
 use std::net::IpAddr;
@@ -23,6 +25,8 @@ use service_kit::bulk_deletes::Requester;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::request_id::RequestId;
 
+pub(crate) use self::admission::Admission;
+pub(crate) use self::memory::{ResponseMemory, Room, holding};
 pub use self::write::{Action, Value, Write};
 use crate::answer::Coordinated;
 use crate::dispatch::Forward;
@@ -41,6 +45,8 @@ pub struct Origin<'a> {
     pub trace: Option<&'a HeaderValue>,
     /// True if the client says that it has sent it before.
     pub is_retry: bool,
+    /// True if its client would rather wait than be refused. Its timeout then begins after the wait.
+    pub is_patient: bool,
     /// The id of the client's API key, and its address.
     pub api_key: Option<&'a KeyId>,
     pub source: Option<IpAddr>,
@@ -53,7 +59,15 @@ impl<'a> Origin<'a> {
 
     /// The origin of an operation that the router makes for itself.
     pub fn internal(started: Mono) -> Self {
-        Self { started, id: None, trace: None, is_retry: false, api_key: None, source: None }
+        Self {
+            started,
+            id: None,
+            trace: None,
+            is_retry: false,
+            is_patient: false,
+            api_key: None,
+            source: None,
+        }
     }
 }
 
@@ -125,7 +139,8 @@ impl Get {
         }
     }
 
-    pub(crate) fn message(&self) -> GetMessage {
+    /// Its message, if there is `room` for the values.
+    pub(crate) fn message(&self, room: &Room) -> GetMessage {
         GetMessage {
             bucket: self.object.bucket().as_str().to_owned(),
             key: self.object.key().clone(),
@@ -135,6 +150,7 @@ impl Get {
             values: self.values,
             explain: self.explain,
             as_change: self.as_change,
+            bytes_max: self.values.then_some(room.bytes),
         }
     }
 }
@@ -158,9 +174,7 @@ impl Router {
 
     /// Reads an object. An absent one is a result without siblings.
     pub async fn get(&self, get: &Get, origin: Origin<'_>) -> Result<Coordinated, Refused> {
-        let forward = Forward::read(get, self.ring()?, origin);
-        let message = OperationMessage::Get(get.message());
-        let found = self.forward(forward, &message, &Bytes::new()).await;
+        let found = self.read(get, origin).await;
         let bytes = found.as_ref().map_or(0, |found| found.values.iter().map(Bytes::len).sum());
         self.busiest.count(&get.object, self.hit(origin, OperationKind::Get, bytes));
         let found = found?;
@@ -168,6 +182,40 @@ impl Router {
         self.metrics.siblings.observe(found.versions.sibling_count as f64);
         self.metrics.value_bytes_out.observe(bytes as f64);
         Ok(found)
+    }
+
+    async fn read(&self, get: &Get, origin: Origin<'_>) -> Result<Coordinated, Refused> {
+        let turn = self.admission.turn(OperationKind::Get, &get.object, get.deadline, origin);
+        let mut turn = Some(turn.await?);
+        let mut deadline = turn.as_ref().map_or(get.deadline, |turn| turn.deadline);
+        let mut room = if get.values { self.responses.for_read() } else { Room::SMALL };
+        loop {
+            let forward = Forward::read(get, self.ring()?, origin).until(deadline);
+            let message = OperationMessage::Get(get.message(&room));
+            let mut found = self.forward(forward, &message, &Bytes::new()).await?;
+            // Memory bounds the further attempts.
+            drop(turn.take());
+            let Some(bytes) = room.lacks(get, &found) else {
+                self.responses.settle(room, &mut found, false);
+                return Ok(found);
+            };
+            drop(room);
+            // Boxed because it is rare: inline it would enlarge every request's future.
+            (room, deadline) = Box::pin(self.wait_for_room(bytes, deadline, origin)).await?;
+        }
+    }
+
+    /// Waits for memory for values of `bytes`. Returns it with the operation's deadline from then on.
+    pub(crate) async fn wait_for_room(
+        &self,
+        bytes: usize,
+        deadline: Mono,
+        origin: Origin<'_>,
+    ) -> Result<(Room, Mono), Problem> {
+        // Half of the time is left for the operation itself.
+        let left = self.clock.remaining(deadline);
+        let room = self.responses.wait(bytes, (!origin.is_patient).then_some(left / 2)).await?;
+        Ok((room, if origin.is_patient { self.clock.deadline(left) } else { deadline }))
     }
 
     /// An operation as `atoll top` counts it.

@@ -12,7 +12,7 @@ use dynamo_core::versions::record::expiry::expiry_to_ask;
 use service_kit::http::error::ErrorCode;
 use service_kit::rng::OsEntropy;
 
-use super::{Origin, too_old};
+use super::{Origin, Room, too_old};
 use crate::answer::Coordinated;
 use crate::dispatch::Forward;
 use crate::metrics::OperationKind;
@@ -132,9 +132,16 @@ impl Router {
         action: Action,
         origin: Origin<'_>,
     ) -> Result<Coordinated, Refused> {
+        let kind = action.kind();
+        let (room, deadline) = if write.return_body {
+            let bytes = self.responses.written_bytes();
+            Box::pin(self.wait_for_room(bytes, write.deadline, origin)).await?
+        } else {
+            (Room::SMALL, write.deadline)
+        };
+        let turn = self.admission.turn(kind, &write.object, deadline, origin).await?;
         let ring = self.ring()?;
         let props = ring.view.bucket(write.object.bucket());
-        let kind = action.kind();
         let (message, bytes) = match action {
             Action::Put(Value { bytes, content_type, meta, expires_at, kept_expires_at }) => {
                 self.metrics.value_bytes_in.observe(bytes.len() as f64);
@@ -164,7 +171,11 @@ impl Router {
             // As a replica it could drop concurrent changes.
             return Err(too_old(ErrorCode::NotImplemented, &node.name).into());
         }
-        let forward = Forward::write(write, ring, origin, may_be_retry);
-        self.forward(forward, &message, &bytes).await
+        let forward = Forward::write(write, ring, origin, may_be_retry).until(turn.deadline);
+        let mut found = self.forward(forward, &message, &bytes).await?;
+        if write.return_body {
+            self.responses.settle(room, &mut found, true);
+        }
+        Ok(found)
     }
 }

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Redis;
 use super::backlog::Backlog;
 use super::failure::Failure;
+use super::memory::CommandMemory;
 use super::pipeline::{Arrival, Pipeline};
 use super::session::Session;
 use super::table::Name;
@@ -44,13 +45,23 @@ pub(super) async fn serve(
     let mut check = pin!(sleep(REDIS_CHECK_INTERVAL));
     loop {
         connection.advance();
-        let Connection { session, pipeline, input, backlog, dropped, output, is_reading, .. } =
-            &mut connection;
+        let is_blocked = connection.memory.is_waiting();
+        let Connection {
+            session,
+            pipeline,
+            input,
+            backlog,
+            dropped,
+            output,
+            is_reading,
+            memory,
+            ..
+        } = &mut connection;
         if session.is_over && pipeline.is_empty() && !output.is_pending {
             break;
         }
         let is_open = *is_reading && !session.is_over;
-        let wants_input = is_open && (pipeline.has_room() || dropped.is_some());
+        let wants_input = is_open && ((pipeline.has_room() && !is_blocked) || dropped.is_some());
         let reads_ahead = is_open && output.is_pending && !session.is_stranger();
         if wants_input && input.capacity() - input.len() < READ_BYTES / 2 {
             input.reserve(READ_BYTES);
@@ -71,6 +82,7 @@ pub(super) async fn serve(
             Some((arrival, task)) = session.event(), if pipeline.has_room() => {
                 pipeline.push(arrival, Ok(task));
             }
+            () = memory.wait(), if is_blocked => {}
             // Before the writer, so that replies which are ready together share a write.
             Some(ended) = pipeline.next(), if pipeline.is_running() => pipeline.end(ended),
             written = output.write(&mut writer), if output.is_pending => {
@@ -110,9 +122,9 @@ struct Connection<'r> {
     dropped: Option<usize>,
     /// False once no further bytes are read. The commands in `input` still run.
     is_reading: bool,
-    /// The shares of the budget for the command that is arriving, and their bytes.
-    memory: Vec<ByteReservation>,
-    reserved: usize,
+    memory: CommandMemory<'r>,
+    /// A command that has arrived, and waits for its memory.
+    unpaid: Option<Input>,
     output: Output,
     opened: Mono,
     /// The first check that found the present command incomplete, and the present replies untaken.
@@ -131,8 +143,8 @@ impl<'r> Connection<'r> {
             backlog: Backlog::new(&redis.app),
             dropped: None,
             is_reading: true,
-            memory: Vec::new(),
-            reserved: 0,
+            memory: CommandMemory::new(&redis.app.budget),
+            unpaid: None,
             output: Output::default(),
             opened: redis.app.clock.mono(),
             input_since: None,
@@ -158,6 +170,9 @@ impl<'r> Connection<'r> {
     }
 
     fn parse(&mut self) -> Result<Option<Input>, wire::Malformed> {
+        if let Some(command) = self.unpaid.take() {
+            return Ok(Some(command));
+        }
         loop {
             let parsed = self.parser.next(&mut self.input, &self.session.limits())?;
             if parsed.is_some() || !self.backlog.refill(&mut self.input) {
@@ -187,17 +202,25 @@ impl<'r> Connection<'r> {
         self.session.is_over |= !self.is_reading && self.pipeline.is_empty();
     }
 
-    /// Moves one command from the input to the pipeline; false if none is complete.
+    /// Moves one command from the input to the pipeline; false if none is complete, or has its memory.
     fn take_command(&mut self) -> bool {
+        if self.memory.is_waiting() {
+            return false;
+        }
         let (mut name, mut bytes) = (Name::Unknown, 0);
         let words = match self.parse() {
             Ok(Some(Input::Command(words))) => {
                 (name, bytes) = (Name::of(&words[0]), wire::size(&words));
-                self.reserve(bytes).map(|()| words)
+                let reserved = self.memory.grow(bytes);
+                if self.memory.is_waiting() {
+                    self.unpaid = Some(Input::Command(words));
+                    return false;
+                }
+                reserved.map(|()| words)
             }
             Ok(Some(Input::TooLarge)) => Err(self.session.too_large()),
             Ok(None) => {
-                let Err(failure) = self.reserve(self.parser.announced()) else {
+                let Err(failure) = self.memory.grow(self.parser.announced()) else {
                     self.session.is_over = !self.is_reading;
                     return false;
                 };
@@ -213,8 +236,8 @@ impl<'r> Connection<'r> {
             // Otherwise the large buffer would serve all further commands.
             self.input = BytesMut::from(&self.input[..]);
         }
-        let mut memory = std::mem::take(&mut self.memory);
-        (self.reserved, self.input_since) = (0, None);
+        let mut memory = self.memory.take();
+        self.input_since = None;
         let task = words.and_then(|words| self.session.take(name, words, &mut memory));
         if let Err(failure) = &task {
             self.session.refused(failure);
@@ -222,15 +245,6 @@ impl<'r> Connection<'r> {
         }
         self.pipeline.push(Arrival { name, version: self.session.version, bytes, memory }, task);
         true
-    }
-
-    /// Grows the share of the arriving command to `bytes`.
-    fn reserve(&mut self, bytes: usize) -> Result<(), Failure> {
-        if bytes > self.reserved.max(REDIS_SMALL_COMMAND_BYTES) {
-            self.memory.push(self.redis.app.budget.reserve(bytes - self.reserved)?);
-            self.reserved = bytes;
-        }
-        Ok(())
     }
 
     /// Ends a connection that has stalled, or that has no valid API key.

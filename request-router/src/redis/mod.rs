@@ -5,7 +5,7 @@
 //! |---|---|
 //! | [`wire`], `reply`, `failure` | bytes to commands; replies and errors to bytes |
 //! | `table`, `command`, `unsupported` | the commands and their arguments; the reasons for refusals |
-//! | `connection`, `backlog` | reads, writes, and the limits of time |
+//! | `connection`, `backlog`, `memory` | reads, writes, and the limits of time and memory |
 //! | `session`, `transaction` | the key, database and `MULTI` of a connection |
 //! | `pipeline` | the order of commands and of their replies |
 //! | `run`, `strings`, `collections`, `scan`, `cursors`, `glob` | a command as operations |
@@ -14,7 +14,7 @@
 //! | `database` | the bucket behind a number |
 //!
 //! Invariants: `TRYAGAIN` is said only if nothing was applied. Nil is said only for a confirmed
-//! absence.
+//! absence. Under load a command waits, because frameworks take an error for a logout.
 
 mod backlog;
 mod collections;
@@ -25,6 +25,7 @@ mod database;
 mod failover;
 mod failure;
 mod glob;
+mod memory;
 mod pipeline;
 mod reads;
 mod reply;
@@ -47,7 +48,6 @@ use prometheus::IntCounter;
 use service_kit::auth::address_rate::AddressRate;
 use service_kit::config::Invalid;
 use service_kit::http::accept::{Endpoint, Protocol, Stream};
-use service_kit::http::admission::AdmissionPool;
 
 pub use self::collections::{hash_change, set_change};
 use self::cursors::Cursors;
@@ -69,8 +69,7 @@ pub struct Redis {
     advertised: Option<Endpoint>,
     failover: Failover,
     databases: Vec<Database>,
-    /// The pool of requests for objects, and the rate of addresses: those of HTTP.
-    requests: AdmissionPool,
+    /// The rate of addresses, shared with HTTP.
     rate: AddressRate,
     cursors: Cursors,
     reads: RecentReads,
@@ -84,7 +83,7 @@ impl Redis {
     /// A listener with the settings of `app`.
     ///
     /// Fails if a database is no bucket.
-    pub fn new(app: App, requests: AdmissionPool, rate: AddressRate) -> Result<Self, Invalid> {
+    pub fn new(app: App, rate: AddressRate) -> Result<Self, Invalid> {
         let commands = &app.metrics.redis.commands;
         // Create each result at the start, so that alerts see the first failure as an increase.
         for cause in Cause::ALL {
@@ -101,7 +100,6 @@ impl Redis {
             cursors: Cursors::default(),
             reads: RecentReads::default(),
             connections: AtomicI64::new(0),
-            requests,
             rate,
             app,
         })

@@ -14,7 +14,6 @@ use dynamo_core::versions::messages::coordinate::SiblingView;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use service_kit::auth::api_keys::{Admitted, ApiKeys, Principal};
 use service_kit::auth::scope::Scope;
-use service_kit::http::admission::Slot;
 use service_kit::http::body::ByteReservation;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 
@@ -31,10 +30,10 @@ use crate::operations::{Action, Get, Origin, Value, Write};
 use crate::refused::Refused;
 use crate::state::App;
 
-/// The right to run a command: its slots in the router and in its API key.
+/// The right to run a command: its slot in its API key.
 #[derive(Debug)]
 pub(super) struct Permit {
-    _slots: (Slot, Option<Admitted>),
+    _slot: Option<Admitted>,
     caller: Option<Arc<Principal>>,
 }
 
@@ -69,7 +68,7 @@ impl Permit {
                 keys.count_request(who)?;
             }
         }
-        Ok(Some(Self { _slots: (redis.requests.enter()?, of_key), caller: caller.map(|c| c.1) }))
+        Ok(Some(Self { _slot: of_key, caller: caller.map(|c| c.1) }))
     }
 }
 
@@ -79,6 +78,7 @@ pub(super) async fn run(redis: &Redis, job: &Job<'_>, permit: &Permit) -> Result
     let (run, app, kind) = (Run { redis, job, caller }, &redis.app, job.command.kind());
     let began = app.clock.mono();
     let result = async {
+        let _slot = app.admission.slot().await;
         if kind != OperationKind::Get && !job.database.is_lww(&*app.ring()?) {
             Box::pin(run.set_up()).await?;
         }
@@ -143,7 +143,7 @@ impl<'a> Run<'a> {
     /// The origin of an operation that begins now.
     pub(super) fn origin(&self) -> Origin<'a> {
         let (api_key, source) = (self.caller.map(Principal::id), Some(self.job.source));
-        Origin { api_key, source, ..Origin::internal(self.app().clock.mono()) }
+        Origin { api_key, source, is_patient: true, ..Origin::internal(self.app().clock.mono()) }
     }
 
     /// Checks that the API key is valid now, and has `scopes`. `None` if this router asks for none.

@@ -4,12 +4,14 @@
 
 use std::time::Duration;
 
+use axum::extract::Request;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX};
 use dynamo_core::params::{BucketProps, Durability, Quorum, WriteQuorum};
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::clock::context::peek_fastest;
 use http::HeaderMap;
+use http::Method;
 use service_kit::http::error::Problem;
 
 use super::query::Query;
@@ -270,6 +272,14 @@ fn sibling(query: &Query<'_>) -> Result<Option<String>, Problem> {
 fn ttl_s(query: &Query<'_>, least: u64) -> Result<Option<u64>, Problem> {
     let seconds = query.text("ttl_s")?.map(|text| super::ttl::seconds(text, least));
     seconds.transpose().map_err(|expected| bad_parameter("ttl_s", expected))
+}
+
+/// True if [`GetParams::read`] takes `request` for a watch.
+pub fn is_watch(request: &Request) -> bool {
+    let query = request.uri().query().filter(|query| query.contains("watch"));
+    let asks = |query| Query::parse(Some(query), &GET_PARAMETERS)?.switch("watch");
+    matches!(*request.method(), Method::GET | Method::HEAD)
+        && query.is_some_and(|query| asks(query) == Ok(Some(true)))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use axum::response::Response;
 use axum::routing::get;
 use http::header::CONNECTION;
 use http::{HeaderMap, HeaderName, HeaderValue};
-use service_kit::http::entrance::Check;
+use service_kit::http::entrance::{Check, Shed};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::readiness::Readiness;
 
@@ -113,9 +113,11 @@ impl Check for RequireServing {
 /// as a Kubernetes Service, only moves new connections.
 pub(crate) fn release_client(app: &App, mut response: Response) -> Response {
     let status = app.serving.borrow();
-    if status.outage.as_ref().is_some_and(|outage| outage.reason != Reason::Starting)
-        && (status.is_replaced || response.status().is_server_error())
-    {
+    let is_unable = status.outage.as_ref().is_some_and(|outage| outage.reason != Reason::Starting)
+        && (status.is_replaced || response.status().is_server_error());
+    let is_shed =
+        response.status().is_client_error() && response.extensions().get::<Shed>().is_some();
+    if is_unable || (is_shed && app.releases.lock().spend(app.clock.mono())) {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     response

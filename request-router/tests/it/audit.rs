@@ -37,13 +37,13 @@ fn a_change_that_is_refused_for_overload_is_logged() {
     while cluster.metric("atoll_admission_in_flight{pool=\"admin\"}") < 1.0 {
         std::thread::yield_now();
     }
-    assert_eq!(cluster.ask("DELETE", "/v1/cluster/stage", &[]).status, 503);
+    assert_eq!(cluster.ask("DELETE", "/v1/cluster/stage", &[]).status, 429);
     let shed: Vec<String> = entries(&audit)
         .into_iter()
         .filter(|(_, action, _)| action == "DELETE /v1/cluster/stage")
         .map(|(_, _, outcome)| outcome)
         .collect();
-    assert_eq!(shed, ["asked", "503"]);
+    assert_eq!(shed, ["asked", "429"]);
 }
 
 #[test]

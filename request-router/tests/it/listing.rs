@@ -137,7 +137,7 @@ fn too_few_replicas_are_never_a_shorter_list() {
     put(&cluster, &["b/a"]);
     let rows = [
         (ErrorCode::Internal, 503, "absence_unconfirmed"),
-        (ErrorCode::Overloaded, 503, "overloaded"),
+        (ErrorCode::Overloaded, 429, "overloaded"),
         (ErrorCode::NotReady, 503, "not_ready"),
         (ErrorCode::UnknownRoute, 501, "not_implemented"),
     ];

@@ -120,8 +120,47 @@ fn overload_is_refused_with_retry_after() {
         std::thread::yield_now();
     }
     let refused = cluster.get("/v1/kv/b/k");
-    assert_eq!((refused.status, refused.json()["code"].as_str()), (503, Some("overloaded")));
+    assert_eq!((refused.status, refused.json()["code"].as_str()), (429, Some("overloaded")));
     assert!(refused.header("retry-after").is_some());
+    assert_eq!(
+        (&refused.json()["status"], &refused.json()["outcome"]),
+        (&429.into(), &"not_applied".into())
+    );
+    assert_eq!(refused.header("connection"), Some("close"), "its client may reach another router");
+    let overloaded = r#"atoll_http_overloaded_total{listener="api",method="GET",route="/v1/kv/{bucket}/{*key}"}"#;
+    assert_eq!(cluster.metric(overloaded) as u64, 1);
     assert_eq!(cluster.get("/v1/cluster").status, 200, "operators are not locked out");
     assert_eq!(slow.join().unwrap(), 504);
+}
+
+#[test]
+fn a_slow_cluster_gets_few_reads_and_the_others_are_refused_unsent() {
+    let cluster = Cluster::start(1);
+    cluster.set_all(&Mode::Waits);
+    assert_eq!(cluster.get("/v1/kv/b/k?timeout_ms=200").status, 504);
+    let (router, before) = (cluster.router, cluster.coordinated());
+    let get = move |key| {
+        let path = format!("/v1/kv/b/{key}?timeout_ms=3000");
+        std::thread::spawn(move || crate::support::request(router, "GET", &path, &[], b"").status)
+    };
+    let gets: Vec<_> = (0..40).map(get).collect();
+    let statuses: Vec<_> = gets.into_iter().map(|get| get.join().unwrap()).collect();
+    let refused = statuses.iter().filter(|status| **status == 429).count();
+    assert!(refused > 0 && cluster.coordinated() - before <= 40 - refused, "{statuses:?}");
+    assert_eq!(cluster.metric("atoll_router_queued_operations") as u64, 0);
+    cluster.set_all(&Mode::Work);
+    assert_eq!(cluster.get("/v1/kv/b/k").status, 404);
+}
+
+#[test]
+fn overload_of_a_write_that_may_have_been_applied_stays_503() {
+    let cluster = Cluster::start(1);
+    for (outcome, status) in [(Outcome::NotApplied, 429), (Outcome::Unknown, 503)] {
+        cluster.set_all(&Mode::Refuse(ErrorCode::Overloaded, outcome));
+        let refused = cluster.put("/v1/kv/b/k", &[], b"v");
+        assert_eq!(
+            (refused.status, &refused.json()["outcome"]),
+            (status, &outcome.as_str().into())
+        );
+    }
 }

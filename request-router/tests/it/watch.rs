@@ -295,11 +295,12 @@ fn nodes_of_an_earlier_release_cannot_watch() {
 }
 
 #[test]
-fn watches_leave_places_for_other_requests() {
-    let scene = Scene::start_with(|config| config.limits.requests = 4);
+fn watches_have_a_limit_of_their_own() {
+    let scene =
+        Scene::start_with(|config| (config.limits.requests, config.limits.long_polls) = (1, 2));
     let asking = [scene.begin("watch", &[]), scene.begin("watch", &[])];
     let refused = scene.cluster.get("/v1/kv/b/k?watch");
-    assert_eq!((refused.status, &refused.json()["code"]), (503, &"overloaded".into()));
+    assert_eq!((refused.status, &refused.json()["code"]), (429, &"overloaded".into()));
     assert!(refused.header("retry-after").is_some());
     // The nodes here know no plain gets. But the request gets that far.
     assert_ne!(scene.cluster.get("/v1/kv/b/k").json()["code"], "overloaded");

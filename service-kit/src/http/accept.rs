@@ -245,7 +245,7 @@ impl Acceptor {
         self.metrics.over_cap.inc();
         let Some(slot) = self.slots.take_for_refusal() else {
             if self.handshakes.is_none()
-                && let Err(error) = SockRef::from(&stream).send(&refusal.bytes(exceeded))
+                && let Err(error) = SockRef::from(&stream).send(&refusal.bytes(exceeded, b""))
             {
                 tracing::debug!(%error, "a refused client did not read its response");
             }

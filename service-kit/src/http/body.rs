@@ -48,7 +48,7 @@ impl ByteBudget {
     /// Reserves `bytes` immediately or fails. A request waiting for memory would hold a connection
     /// and a deadline for nothing.
     ///
-    /// Fails with 503 `overloaded` if the budget has too few bytes left.
+    /// Fails with `overloaded` if the budget has too few bytes left.
     pub fn reserve(&self, bytes: usize) -> Result<ByteReservation, Problem> {
         let overloaded =
             || Problem::new(ErrorCode::Overloaded, "too many request bytes are in flight").close();
@@ -61,9 +61,30 @@ impl ByteBudget {
         Ok(ByteReservation(Some(permit)))
     }
 
+    /// Waits for `bytes`, or for the whole budget if that is smaller. Callers are served in order.
+    pub async fn wait(&self, bytes: usize) -> ByteReservation {
+        let permits = u32::try_from(bytes.min(self.total)).unwrap_or(u32::MAX);
+        ByteReservation(Arc::clone(&self.bytes).acquire_many_owned(permits).await.ok())
+    }
+
+    /// Number of bytes that are not reserved.
+    pub fn free(&self) -> usize {
+        self.bytes.available_permits()
+    }
+
     /// Number of reserved bytes.
     pub fn in_use(&self) -> usize {
         self.total - self.bytes.available_permits()
+    }
+}
+
+impl ByteReservation {
+    /// Releases all but `bytes`.
+    pub fn shrunk_to(mut self, bytes: usize) -> Self {
+        if let Some(permit) = &mut self.0 {
+            drop(permit.split(permit.num_permits().saturating_sub(bytes)));
+        }
+        self
     }
 }
 
@@ -142,16 +163,12 @@ impl BodyReader {
         let expected = announced.map_or(self.limits.bytes_max, |bytes| {
             usize::try_from(bytes).unwrap_or(self.limits.bytes_max)
         });
-        let mut reservation = self.budget.reserve(expected)?;
+        let reservation = self.budget.reserve(expected)?;
         if expected == 0 {
             return Ok(HeldBody { bytes: Bytes::new(), reservation });
         }
         let bytes = self.collect(body, announced.map(|_| expected)).await?;
-        if let Some(permit) = reservation.0.as_mut() {
-            // Release the bytes that an unannounced body did not use.
-            drop(permit.split(expected.saturating_sub(bytes.len())));
-        }
-        Ok(HeldBody { bytes, reservation })
+        Ok(HeldBody { reservation: reservation.shrunk_to(bytes.len()), bytes })
     }
 
     async fn collect(&self, mut body: Body, announced: Option<usize>) -> Result<Bytes, Problem> {

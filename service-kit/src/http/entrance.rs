@@ -16,12 +16,13 @@ use std::task::{Context, Poll};
 use axum::extract::{MatchedPath, Request};
 use axum::response::{IntoResponse, Response};
 use dynamo_core::time::Mono;
-use http::Method;
+use http::{Method, StatusCode};
 use hyper::body::Body as _;
 use tower::{Layer, Service};
 
 use super::admission::{AdmissionPool, Slot};
-use super::error::Problem;
+use super::error::{ErrorCode, Problem};
+use super::problem::ResponseProblem;
 use crate::metrics::{HttpMetrics, RouteMetrics};
 use crate::telemetry::trace::name_request;
 
@@ -29,6 +30,10 @@ use crate::telemetry::trace::name_request;
 /// the service, so it is not measured.
 #[derive(Debug, Clone, Copy)]
 pub struct LongPoll;
+
+/// Marks a response that refuses a client with 429 `overloaded`.
+#[derive(Debug, Clone, Copy)]
+pub struct Shed;
 
 /// Decides which requests are let in.
 pub trait Check: Clone + Send + Sync + 'static {
@@ -67,12 +72,18 @@ pub struct Entrance<C> {
     metrics: HttpMetrics,
     check: C,
     pool: Option<AdmissionPool>,
+    is_for_clients: bool,
 }
 
 impl<C: Check> Entrance<C> {
     /// An entrance whose requests are in no pool: they are never shed.
     pub fn new(metrics: HttpMetrics, check: C) -> Self {
-        Self { metrics, check, pool: None }
+        Self { metrics, check, pool: None, is_for_clients: false }
+    }
+
+    /// The same entrance, for routes whose refusals follow [`Problem::for_client`].
+    pub fn for_clients(&self) -> Self {
+        Self { is_for_clients: true, ..self.clone() }
     }
 
     /// The same entrance, for requests that count in `pool`.
@@ -144,8 +155,8 @@ type Held<C> = (<C as Check>::Pass, Option<Slot>);
 impl<C: Check> Way<C> {
     fn admit(&self, request: Request) -> Result<(Request, Held<C>), Problem> {
         let (request, pass) = self.entrance.check.check(request)?;
-        let slot = self.entrance.pool.as_ref().map(AdmissionPool::enter).transpose()?;
-        Ok((request, (pass, slot)))
+        let slot = self.entrance.pool.as_ref().map(|pool| pool.admit(&request)).transpose()?;
+        Ok((request, (pass, slot.flatten())))
     }
 }
 
@@ -178,15 +189,34 @@ impl<C: Check> Visit<C> {
         visit
     }
 
-    fn end(self, response: Response) -> Response {
+    fn end(self, mut response: Response) -> Response {
+        let is_shed = self.way.entrance.is_for_clients && shed(&mut response);
         let has_waited = response.extensions().get::<LongPoll>().is_some();
         let took = self.way.entrance.metrics.clock().mono().since(self.started);
         let took = (!has_waited).then_some(took);
         if let Some(of_route) = self.way.metrics.get(self.method).and_then(OnceLock::get) {
             of_route.answered(response.status(), took, response.body().size_hint().exact());
+            if is_shed {
+                of_route.overloaded.inc();
+            }
         }
         response
     }
+}
+
+/// Gives a refusal for overload its status for clients. True if that is 429.
+pub fn shed(response: &mut Response) -> bool {
+    if ResponseProblem::of(response).is_none_or(|problem| problem.code() != ErrorCode::Overloaded) {
+        return false;
+    }
+    if response.status() != StatusCode::TOO_MANY_REQUESTS {
+        ResponseProblem::change(response, Problem::for_client);
+    }
+    let is_shed = response.status() == StatusCode::TOO_MANY_REQUESTS;
+    if is_shed {
+        response.extensions_mut().insert(Shed);
+    }
+    is_shed
 }
 
 impl<C> Drop for Visit<C> {
@@ -204,13 +234,11 @@ mod tests {
     use axum::Router;
     use axum::body::Body;
     use axum::routing::get;
-    use http::StatusCode;
     use prometheus::Registry;
     use tokio::sync::Notify;
     use tower::ServiceExt;
 
     use super::*;
-    use crate::http::error::ErrorCode;
     use crate::metrics::encode;
     use crate::time::Clock;
 

@@ -242,8 +242,8 @@ error_table! {
         "The key was not found, but too few natural replicas responded to confirm that it does not exist.",
         "Try again, or accept an unconfirmed result with notfound_ok.";
     Overloaded "overloaded" 503 true "Overloaded",
-        "The node sheds load; Retry-After says when to try again.",
-        "Honor Retry-After, with jitter; add nodes if it persists.";
+        "The cluster is too busy to finish the request in time. The status is 503 instead if a write may have been applied, at the connection limit, and between Atoll's own processes.",
+        "Honor Retry-After, with jitter; add hosts if it persists.";
     NotReady "not_ready" 503 true "Not ready",
         "The node has not finished starting, or is stopping.",
         "Try again, or use another node.";

@@ -4,6 +4,7 @@
 
 use std::io;
 
+use dynamo_core::wire::headers::PROXY_RETRIES;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
@@ -26,7 +27,9 @@ pub(super) enum Refusal {
 }
 
 impl Refusal {
-    pub(super) fn bytes(self, exceeded: Exceeded) -> Vec<u8> {
+    /// `request` is what has arrived so far. Clients shrink their pools after a 503. A proxy that
+    /// retries would eject the router for it, so it gets a 429.
+    pub(super) fn bytes(self, exceeded: Exceeded, request: &[u8]) -> Vec<u8> {
         let detail = match (self, exceeded) {
             (Self::Fixed(bytes), _) => return bytes.to_vec(),
             (Self::Http, Exceeded::PerAddress(max)) => format!(
@@ -38,7 +41,10 @@ impl Refusal {
                  limit of open files, ulimit -n, lowers the maximum)"
             ),
         };
-        closing_response(Problem::new(ErrorCode::Overloaded, detail))
+        let (problem, header) = (Problem::new(ErrorCode::Overloaded, detail), PROXY_RETRIES);
+        let mut names = request.windows(header.len());
+        let is_proxy = names.any(|name| name.eq_ignore_ascii_case(header.as_bytes()));
+        closing_response(if is_proxy { problem.for_client() } else { problem })
     }
 
     /// Sends the refusal, and drops what the client sends until it closes the connection.
@@ -49,7 +55,7 @@ impl Refusal {
                 // A silent client gets the response too.
                 timeout(REFUSAL_SILENCE, stream.read(&mut scratch)).await.ok().transpose()?;
             }
-            stream.write_all(&self.bytes(exceeded)).await?;
+            stream.write_all(&self.bytes(exceeded, &scratch)).await?;
             stream.shutdown().await?;
             while timeout(REFUSAL_SILENCE, stream.read(&mut scratch)).await?? > 0 {}
             io::Result::Ok(())
@@ -67,12 +73,19 @@ mod tests {
 
     #[test]
     fn the_limit_per_address_is_named_by_its_setting() {
-        let response = String::from_utf8(Refusal::Http.bytes(Exceeded::PerAddress(7))).unwrap();
+        let response =
+            String::from_utf8(Refusal::Http.bytes(Exceeded::PerAddress(7), b"")).unwrap();
         let (head, body) = response.split_once("\r\n\r\n").unwrap();
         assert!(head.starts_with("HTTP/1.1 503 ") && head.contains("retry-after: 1"), "{head}");
         let problem: serde_json::Value = serde_json::from_str(body).unwrap();
         assert_eq!(problem["outcome"], "not_applied");
         let detail = problem["detail"].as_str().unwrap();
         assert!(detail.contains(" 7 ") && detail.ends_with("limits.connections_per_address"));
+    }
+
+    #[test]
+    fn a_retrying_proxy_gets_429() {
+        let request = b"GET / HTTP/1.1\r\nX-Atoll-Proxy-Retries: true\r\n\r\n";
+        assert!(Refusal::Http.bytes(Exceeded::Total(7), request).starts_with(b"HTTP/1.1 429 "));
     }
 }

@@ -130,6 +130,15 @@ impl Problem {
         self
     }
 
+    /// The refusal as a client gets it. Load that was shed without any effect has the status 429:
+    /// clients wait after it and proxies pass it on, while both retry a 503 at once.
+    pub fn for_client(mut self) -> Self {
+        if self.0.code == ErrorCode::Overloaded && self.0.outcome == Outcome::NotApplied {
+            self.0.status = StatusCode::TOO_MANY_REQUESTS;
+        }
+        self
+    }
+
     /// The refusal of a write of which a proxy may have made an earlier attempt. That attempt was
     /// refused too only if the request itself is at fault, not the state of the object or the load.
     pub fn behind_retrying_proxy(mut self) -> Self {
@@ -310,7 +319,8 @@ impl Problem {
         loop {
             // There are only strings and numbers, so encoding cannot fail. An empty body would
             // still be correct.
-            let json = serde_json::to_vec(&wire).unwrap_or_default();
+            let mut json = Vec::with_capacity(ERROR_BYTES_MAX / 2);
+            serde_json::to_writer(&mut json, &wire).ok();
             if json.len() <= ERROR_BYTES_MAX {
                 return json;
             }
@@ -341,7 +351,24 @@ impl std::error::Error for Problem {}
 
 /// The problem behind a response, kept in its extensions so that the server can add the request id.
 #[derive(Clone)]
-pub(crate) struct ResponseProblem(pub(crate) Arc<Problem>);
+pub(crate) struct ResponseProblem(Arc<Problem>);
+
+impl ResponseProblem {
+    /// Changes the problem of `response`, if it has one, and encodes it again.
+    pub(crate) fn change(response: &mut Response, change: impl FnOnce(Problem) -> Problem) {
+        let Some(Self(problem)) = response.extensions_mut().remove() else { return };
+        let problem = change(Arc::unwrap_or_clone(problem));
+        let json = problem.to_json();
+        *response.status_mut() = problem.status();
+        response.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(json.len()));
+        *response.body_mut() = Body::from(json);
+        response.extensions_mut().insert(Self(Arc::new(problem)));
+    }
+
+    pub(crate) fn of(response: &Response) -> Option<&Problem> {
+        response.extensions().get::<Self>().map(|problem| &*problem.0)
+    }
+}
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {

@@ -198,17 +198,11 @@ fn takes_body(method: &Method) -> bool {
 /// Adds the request id to the response, also inside a problem. `is_in_doubt` if an earlier attempt
 /// may have applied the write.
 fn finish(response: &mut Response, id: &RequestId, is_in_doubt: bool) {
-    if let Some(ResponseProblem(problem)) = response.extensions_mut().remove::<ResponseProblem>() {
-        let mut problem = Arc::unwrap_or_clone(problem);
-        if problem.known_request_id().is_none() {
-            problem = problem.request_id(id.as_str());
-        }
-        if is_in_doubt {
-            problem = problem.behind_retrying_proxy();
-        }
-        let json = problem.to_json();
-        response.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(json.len()));
-        *response.body_mut() = Body::from(json);
+    if ResponseProblem::of(response).is_some_and(|problem| problem.known_request_id().is_none()) {
+        ResponseProblem::change(response, |problem| problem.request_id(id.as_str()));
+    }
+    if is_in_doubt {
+        ResponseProblem::change(response, Problem::behind_retrying_proxy);
     }
     if response.status() == StatusCode::NO_CONTENT {
         response.headers_mut().remove(CONTENT_LENGTH);

@@ -106,9 +106,10 @@ impl HttpMetrics {
         self.families.seconds.with_label_values(&[route, method])
     }
 
-    /// Number of requests of one route and method that were answered with 5xx.
+    /// Number of requests of one route and method that got a 5xx, or 429 `overloaded`.
     pub fn server_errors(&self, route: &str, method: &str) -> u64 {
         self.families.requests.with_label_values(&[route, method, "5xx"]).get()
+            + self.families.overloaded.with_label_values(&[route, method]).get()
     }
 
     /// Number of requests that are being answered.
@@ -122,6 +123,7 @@ impl HttpMetrics {
         RouteMetrics {
             by_class: CLASSES
                 .map(|class| self.families.requests.with_label_values(&[route, method, class])),
+            overloaded: self.families.overloaded.with_label_values(&labels),
             seconds: self.families.seconds.with_label_values(&labels),
             request_bytes: self.families.request_bytes.with_label_values(&labels),
             response_bytes: self.families.response_bytes.with_label_values(&labels),
@@ -148,6 +150,7 @@ impl HttpMetrics {
 #[derive(Debug)]
 pub(crate) struct RouteMetrics {
     by_class: [IntCounter; CLASSES.len()],
+    pub(crate) overloaded: IntCounter,
     seconds: Histogram,
     request_bytes: IntCounter,
     response_bytes: IntCounter,

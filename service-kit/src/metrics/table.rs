@@ -24,6 +24,9 @@ metrics! {
     pub(crate) struct RouteFamilies(listener) {
         pub(super) requests: IntCounterVec = "atoll_http_requests_total",
             "Requests by route, method and class of status.", by(&["route", "method", "status"]);
+        pub(super) overloaded: IntCounterVec = "atoll_http_overloaded_total",
+            "Requests that a router refused with 429 `overloaded`. They also count as 4xx.",
+            by(&["route", "method"]);
         pub(super) seconds: HistogramVec = "atoll_http_request_seconds",
             "Time from request headers to response headers.", by(&["route", "method"]);
         pub(super) request_bytes: IntCounterVec = "atoll_http_request_bytes_total",
@@ -36,7 +39,7 @@ metrics! {
 
     pub(crate) struct AdmissionMetrics(pool) {
         pub(crate) shed: IntCounter = "atoll_admission_shed_total",
-            "Requests refused because their pool was full.";
+            "Requests refused because their pool was full, or because they could not finish in time.";
         pub(crate) in_flight: IntGauge = "atoll_admission_in_flight",
             "In-flight requests, by concurrency limiter.";
         pub(crate) limit: IntGauge = "atoll_admission_limit",

@@ -33,7 +33,7 @@ something else.
   and its fragment is the anchor of the code on this page.
 - `outcome` says whether a failed write may have happened: `not_applied` guarantees that nothing was
   changed and nothing will be. `unknown` means that it may have reached replicas, or still may. A status
-  below 500 is always `not_applied`.
+  below 500 is `not_applied`, unless [a proxy retries](reliability.md#proxy-hides-earlier-attempt).
 - `retryable` says whether the same request may succeed later without change. Outcome and retryability below
   are defaults; a response may override them.
 - `request_id` is also in the header `X-Request-Id` and in the logs of every process that took part.
@@ -47,7 +47,10 @@ This page is generated from the table in `service-kit/src/http/error.rs`, and a 
 fn document() -> String {
     let mut classes: BTreeMap<u16, Vec<ErrorCode>> = BTreeMap::new();
     for &code in ErrorCode::ALL {
-        classes.entry(code.status_number()).or_default().push(code);
+        classes
+            .entry(Problem::new(code, "").for_client().status().as_u16())
+            .or_default()
+            .push(code);
     }
     let mut text = INTRODUCTION.to_owned();
     let header = "\n| code | meaning | outcome | retryable | what to do |\n|---|---|---|---|---|\n";

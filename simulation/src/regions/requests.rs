@@ -190,7 +190,7 @@ impl Request<'_> {
         while let Some(effect) = effects.pop_front() {
             match effect {
                 GetEffect::Read { node, .. } => {
-                    effects.extend(op.on_event(self.reply(node, lookup), now))
+                    effects.extend(op.on_event(self.reply(node, lookup), |_| true, now))
                 }
                 GetEffect::Answer(outcome) => {
                     let puts = self.region.nodes[self.at].cache.of(self.object.position());
@@ -263,7 +263,7 @@ impl Request<'_> {
                 }
                 _ => continue,
             };
-            effects.extend(events.into_iter().flat_map(|event| op.on_event(event, now)));
+            effects.extend(events.into_iter().flat_map(|event| op.on_event(event, |_| true, now)));
         }
         result.expect("a put whose calls have all returned has a result")
     }

@@ -13,6 +13,7 @@ mod bounds;
 mod checks;
 mod edit_checks;
 mod known;
+mod overload;
 mod regions;
 
 use std::collections::{BTreeMap, BTreeSet};

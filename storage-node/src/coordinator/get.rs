@@ -54,6 +54,7 @@ async fn answer(
     if message.as_change {
         show_as_change(&outcome.record, &mut answer.versions, &mut values);
     }
+    message.fit(&mut answer.versions, &mut values);
     Ok((answer, values))
 }
 
@@ -168,7 +169,7 @@ impl Operation for Get {
         if let (GetEvent::Reply { from, .. }, Some(replied)) = (&event, &mut self.replied) {
             replied.note(*from, now);
         }
-        self.op.on_event(event, now)
+        self.op.on_event(event, |late| node.health.may_bypass(late, now), now)
     }
 
     fn perform(&mut self, effect: GetEffect, run: &mut Run<Self>) -> impl Future<Output = ()> {

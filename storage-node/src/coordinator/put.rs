@@ -96,7 +96,8 @@ impl Operation for Put {
             }
         };
         self.note_stored(&event, node);
-        self.op.on_event(event, node.clock.mono())
+        let now = node.clock.mono();
+        self.op.on_event(event, |late| node.health.may_bypass(late, now), now)
     }
 
     async fn perform(&mut self, effect: PutEffect, run: &mut Run<Self>) {
@@ -182,7 +183,7 @@ impl Put {
         let puts = minted.forwarded_ids(self.id);
         let op = ReplicaOp::Merge { object, record, hint_for, durability, puts };
         let reply = Box::new(run.listener(move |result| Event::Op(event_of(to, result))));
-        run.node().peers.send(to, op, self.request.deadline, reply);
+        run.node().peers.send(to, op, self.op.replication_deadline(), reply);
     }
 
     /// Notes which owners have the put, for a metric only. The state machine decides on the quorum.

@@ -148,8 +148,9 @@ async fn read(
         let expiry = next_expiry(&found.record, now);
         return Ok(Read::Nothing { evidence: evidence(node, &request, &found), expiry });
     }
-    let (answer, values) = shown(node, &request, &found, get.values)?;
-    let (versions, evidence) = (answer.versions, answer.evidence);
+    let (answer, mut values) = shown(node, &request, &found, get.values)?;
+    let (mut versions, evidence) = (answer.versions, answer.evidence);
+    get.fit(&mut versions, &mut values);
     Ok(Read::News(Box::new((WatchAnswer { news: true, versions, evidence }, values))))
 }
 

@@ -64,6 +64,11 @@ impl PeerHealth {
         self.view.lock().on_overdue(node, now);
     }
 
+    /// True if a fallback may be asked because `late` has exceeded its patience.
+    pub fn may_bypass(&self, late: NodeId, now: Mono) -> bool {
+        self.view.lock().may_bypass(late, now)
+    }
+
     /// Notes that a peer sent a message to this node.
     pub fn on_heard(&self, node: NodeId, now: Mono) {
         self.view.lock().on_heard(node, now);

@@ -205,6 +205,7 @@ impl Client {
             values: true,
             explain: ask.explain,
             as_change: false,
+            bytes_max: None,
         };
         let body = encode_frame(&message, &[]).unwrap();
         let answer = self.frame(to, COORDINATE_GET_PATH, body, &ask).await?;

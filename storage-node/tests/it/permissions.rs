@@ -229,6 +229,7 @@ fn get(explain: bool) -> Message {
         values: true,
         explain,
         as_change: false,
+        bytes_max: None,
     };
     (COORDINATE_GET_PATH, encode_frame(&message, &[]).unwrap(), false)
 }

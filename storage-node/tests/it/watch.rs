@@ -60,6 +60,7 @@ impl Watcher {
             values: true,
             explain: false,
             as_change: false,
+            bytes_max: None,
         };
         let message = WatchMessage { get, context, etags: Vec::new() };
         let mut headers = HeaderMap::new();

@@ -14,10 +14,13 @@
 //!   peer refused or broke connections instead, its process had ended. When it answers again it was
 //!   restarted, and is up at once.
 //! - *Slow* is not down. A peer that responds much later than the others stays reachable, and its
-//!   responses count. But it gets no patience, so a fallback is asked along with it at once, and it
-//!   is not chosen to coordinate. Slowness is relative to the other peers: in an overloaded cluster
-//!   no peer is avoided for it. It ends with prompt responses, or [`PEER_SLOW_FORGET_MS`] after the
+//!   responses count. But it gets no patience, so no request waits for it, and it is not chosen
+//!   to coordinate. Slowness ends with prompt responses, or [`PEER_SLOW_FORGET_MS`] after the
 //!   last slow one, as a peer that is avoided cannot show that it is better.
+//!
+//! Invariant: load creates no extra work. Patience and slowness are relative to the other peers, so
+//! a queue that all of them share makes none of them late. Bypassing a late peer that is not known to
+//! be slow takes a unit of a small budget.
 //!
 //! Not here: sending probes, and acting on the state of a peer.
 
@@ -29,13 +32,21 @@ use std::time::Duration;
 use crate::entropy::Entropy;
 use crate::id::NodeId;
 use crate::limits::{
-    PATIENCE_BYTES_PER_MS, PATIENCE_LOADED_MS_MAX, PATIENCE_MS_MAX, PATIENCE_MS_MIN,
+    BURST_US_MAX, PATIENCE_BYTES_PER_MS, PATIENCE_LOADED_MS_MAX, PATIENCE_MS_MAX, PATIENCE_MS_MIN,
     PEER_FAILURES_MAX, PEER_RECOVERY_GAP_MS, PEER_SLOW_FACTOR, PEER_SLOW_FORGET_MS,
     PEER_SLOW_STRIKES, PEER_TIMEOUT_EVIDENCE_MS, PROBE_BACKOFF_MS_MAX, PROBE_BACKOFF_MS_MIN,
     PROBE_TIMEOUT_MS, PROBES_TO_RECOVER,
 };
+use crate::requests::budget::{Allowance, Budget};
 use crate::requests::failure_detector::latency::Latency;
 use crate::time::Mono;
+
+/// Early fallbacks for peers that are not known to be slow. Under traffic a frozen peer is known
+/// within milliseconds, so the budget is only for the first requests, and for a quiet cluster.
+const EARLY_FALLBACKS: Allowance = Allowance { burst: 32, requests_per_unit: 1_000, per_s: 2 };
+
+/// Time between two computations of the typical latency, which take a pass over all peers.
+const TYPICAL_LATENCY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The patience with a write of a value of `bytes`, if it is `usual` with a small one. A large
 /// value takes longer in flight and on the disk. A slow peer gets none for it either.
@@ -88,6 +99,9 @@ struct Peer {
     /// Time of the last slow response; `None` if the peer is not slow.
     slow: Option<Mono>,
     slow_strikes: u32,
+    /// Time of the last late request that counted as a strike.
+    overdue_at: Option<Mono>,
+    answered_at: Mono,
     prompt_answers: u32,
     /// End of the last outage that began with silence.
     recovered_at: Option<Mono>,
@@ -107,9 +121,22 @@ struct Outage {
 }
 
 /// The failure detector of one process. Unknown peers count as reachable.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct FailureDetector {
     peers: BTreeMap<NodeId, Peer>,
+    early_fallbacks: Budget,
+    /// The typical latency of a prompt peer, and the time at which it was computed.
+    typical: Option<(Duration, Mono)>,
+}
+
+impl Default for FailureDetector {
+    fn default() -> Self {
+        Self {
+            peers: BTreeMap::new(),
+            early_fallbacks: Budget::new(EARLY_FALLBACKS),
+            typical: None,
+        }
+    }
 }
 
 impl FailureDetector {
@@ -143,30 +170,24 @@ impl FailureDetector {
         }
     }
 
-    /// Time to wait for `node` before a fallback is asked as well. It is rarely exceeded while the
-    /// node behaves as usual. It lies within [`PATIENCE_MS_MIN`] and [`PATIENCE_MS_MAX`], and is
-    /// zero while the node is slow.
+    /// Time to wait for `node` before another one is asked as well. It is rarely exceeded while the
+    /// node behaves as usual, and is zero while the node is slow. It lies within
+    /// [`PATIENCE_MS_MIN`] and [`PATIENCE_MS_MAX`], unless a typical peer is nearly as slow.
     pub fn patience(&self, node: NodeId) -> Duration {
         let most = Duration::from_millis(PATIENCE_MS_MAX);
-        let Some(peer) = self.peers.get(&node) else { return most };
-        if peer.slow.is_some() {
+        let peer = self.peers.get(&node);
+        if peer.is_some_and(|peer| peer.slow.is_some()) {
             return Duration::ZERO;
         }
-        let usual = peer.latency.usual().unwrap_or(most);
-        usual.clamp(Duration::from_millis(PATIENCE_MS_MIN), most)
+        let usual = peer.and_then(|peer| peer.latency.usual()).unwrap_or(most);
+        let loaded = self.slow_from().unwrap_or_default();
+        let loaded = loaded.min(Duration::from_millis(PATIENCE_LOADED_MS_MAX));
+        usual.clamp(Duration::from_millis(PATIENCE_MS_MIN), most).max(loaded)
     }
 
-    /// Time to wait for the coordinator `node` before another one is asked as well. If every node
-    /// usually takes longer than [`Self::patience`], it is the time of the fastest, up to
-    /// [`PATIENCE_LOADED_MS_MAX`]. An earlier hedge could not win, and would add to the load.
-    pub fn coordinator_patience(&self, node: NodeId) -> Duration {
-        let patience = self.patience(node);
-        if patience < Duration::from_millis(PATIENCE_MS_MAX) {
-            return patience;
-        }
-        let prompt = self.peers.values().filter(|peer| peer.is_routable());
-        let fastest = prompt.filter_map(|peer| peer.latency.usual()).min().unwrap_or(patience);
-        fastest.clamp(patience, Duration::from_millis(PATIENCE_LOADED_MS_MAX))
+    /// True if a fallback may be asked because `late` has exceeded its patience.
+    pub fn may_bypass(&mut self, late: NodeId, now: Mono) -> bool {
+        !self.routable(late) || self.early_fallbacks.spend(now)
     }
 
     /// Smoothed latency of `node`; `None` before its first response.
@@ -177,15 +198,18 @@ impl FailureDetector {
     /// A request to `node` was answered after `latency`.
     pub fn on_success(&mut self, node: NodeId, now: Mono, latency: Duration) -> Option<PeerChange> {
         let is_slow = self.is_slow(node, latency);
+        self.early_fallbacks.earn();
         let peer = self.peers.entry(node).or_default();
-        peer.failures = 0;
+        (peer.failures, peer.answered_at) = (0, now);
         peer.latency.observe(latency);
         if is_slow {
             peer.strike(now);
         } else {
             peer.answered_promptly();
         }
-        peer.recover(now).then_some(PeerChange { node, up: true })
+        let change = peer.recover(now).then_some(PeerChange { node, up: true });
+        self.update_typical(now);
+        change
     }
 
     /// A request to `node` failed.
@@ -230,10 +254,16 @@ impl FailureDetector {
 
     /// A request to `node` exceeded its patience. Its response, if it comes, is reported as well.
     pub fn on_overdue(&mut self, node: NodeId, now: Mono) {
-        // The known latencies show if the other peers are slow, too. Without them there is no
-        // comparison.
-        if self.is_slow(node, Duration::from_millis(PATIENCE_MS_MAX).saturating_mul(2)) {
-            self.peers.entry(node).or_default().strike(now);
+        // If no other peer has responded meanwhile, this process may have stalled itself.
+        let since = |at: Mono| now.since(at) <= Duration::from_millis(2 * PATIENCE_MS_MAX);
+        let has_witness =
+            self.peers.iter().any(|(id, peer)| *id != node && since(peer.answered_at));
+        let peer = self.peers.entry(node).or_default();
+        // The operations of a message are late together.
+        let is_new = |at: Mono| now.since(at) >= Duration::from_micros(BURST_US_MAX);
+        if has_witness && peer.overdue_at.is_none_or(is_new) {
+            peer.overdue_at = Some(now);
+            peer.strike(now);
         }
     }
 
@@ -307,6 +337,24 @@ impl FailureDetector {
     /// Forgets the peers for which `keep` is false: those that left the ring.
     pub fn retain(&mut self, keep: impl Fn(NodeId) -> bool) {
         self.peers.retain(|node, _| keep(*node));
+    }
+
+    /// The latency from which on a peer is slower than a typical one.
+    fn slow_from(&self) -> Option<Duration> {
+        self.typical.map(|(latency, _)| latency.saturating_mul(PEER_SLOW_FACTOR))
+    }
+
+    /// Takes the lower median, so that one slow peer of two does not count.
+    fn update_typical(&mut self, now: Mono) {
+        if self.typical.is_some_and(|(_, at)| now.since(at) < TYPICAL_LATENCY_INTERVAL) {
+            return;
+        }
+        let prompt = self.peers.values().filter(|peer| peer.is_routable());
+        let mut latencies: Vec<_> = prompt.filter_map(|peer| peer.latency.smoothed()).collect();
+        latencies.sort_unstable();
+        // A single peer is not compared with itself.
+        let median = latencies.get(latencies.len().saturating_sub(1) / 2);
+        self.typical = median.filter(|_| latencies.len() > 1).map(|latency| (*latency, now));
     }
 
     /// True if `latency` exceeds the longest patience and is far above the median of the other

@@ -263,7 +263,7 @@ fn overload_and_silence_are_strikes_too() {
     let mut view = with_prompt_peers();
     for strike in 0..PEER_SLOW_STRIKES {
         if strike % 2 == 0 {
-            view.on_overdue(C, at(1));
+            view.on_overdue(C, at(strike.into()));
         } else {
             view.on_failure(C, at(1), FailureKind::Overloaded, &mut SplitMix::new(1));
         }
@@ -311,23 +311,39 @@ fn patience_follows_the_latency_within_its_bounds() {
 }
 
 #[test]
-fn a_coordinator_is_not_late_before_the_fastest_would_answer() {
-    for (latencies, is_b_down, expected) in [
-        ([1, 250, 250], false, PATIENCE_MS_MIN),
-        ([250, 250, 80], false, PATIENCE_MS_MAX),
-        ([250, 200, 300], false, 200),
-        ([250, 80, 300], true, 250),
-        ([900, 900, 900], false, PATIENCE_LOADED_MS_MAX),
-        ([900, 1, 1], false, 0),
+fn a_peer_is_late_only_in_comparison_with_the_others() {
+    for (latencies, expected) in [
+        ([1, 1, 250], PATIENCE_MS_MIN),
+        ([90, 1, 1], 90),
+        ([60, 50, 40], 200),
+        ([900, 900, 900], PATIENCE_LOADED_MS_MAX),
+        ([900, 1, 1], 0),
     ] {
         let mut view = FailureDetector::new();
-        assert_eq!(view.coordinator_patience(A), ms(PATIENCE_MS_MAX));
-        for (node, latency) in [A, B, C].into_iter().zip(latencies).cycle().take(300) {
-            view.on_success(node, at(0), ms(latency));
+        for (now, (node, latency)) in (0..300).zip([A, B, C].into_iter().zip(latencies).cycle()) {
+            view.on_success(node, at(now), ms(latency));
         }
-        play(&mut view, B, 0, if is_b_down { "r" } else { "" });
-        assert_eq!(view.coordinator_patience(A).as_millis(), u128::from(expected), "{latencies:?}");
+        assert_eq!(view.patience(A).as_millis(), u128::from(expected), "{latencies:?}");
     }
+}
+
+#[test]
+fn neither_one_late_message_nor_a_stall_of_this_process_makes_a_peer_slow() {
+    let mut view = with_prompt_peers();
+    for strike in 0..u64::from(PEER_SLOW_STRIKES) {
+        view.on_overdue(B, at(50));
+        view.on_overdue(C, at(1_000 + strike));
+    }
+    assert!(view.routable(B) && view.routable(C));
+}
+
+#[test]
+fn early_fallbacks_have_a_budget_unless_the_peer_is_known_to_be_slow() {
+    let mut view = with_prompt_peers();
+    let allowed = (0..1_000).filter(|_| view.may_bypass(C, at(1))).count();
+    assert_eq!(allowed, super::EARLY_FALLBACKS.burst as usize);
+    (0..PEER_SLOW_STRIKES).for_each(|strike| view.on_overdue(C, at(strike.into())));
+    assert!(view.may_bypass(C, at(5)) && !view.may_bypass(B, at(5)));
 }
 
 #[test]

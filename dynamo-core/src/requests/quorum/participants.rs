@@ -8,10 +8,15 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::id::NodeId;
+use crate::limits::PATIENCE_MS_MIN;
 use crate::requests::failure_detector::PeerState;
 use crate::requests::quorum::report::{ReplicaFailure, ReplicaReport, Reported};
+use crate::requests::quorum::tally::Open;
 use crate::ring::Role;
 use crate::time::Mono;
+
+/// Says whether a fallback may be asked because the given node is late.
+pub(super) type MayBypass<'a> = &'a mut dyn FnMut(NodeId) -> bool;
 
 /// The nodes of a request as its plan lists them.
 pub(super) struct ParticipantsPlan<'a> {
@@ -42,15 +47,19 @@ struct Ask<T> {
     node: NodeId,
     place: NodeId,
     patience: Duration,
-    /// The time at which it counts as slow. `None` before it is asked, and once it is known to be
-    /// slow.
+    /// The time at which it counts as late, or at which a late one is looked at again.
     overdue_at: Option<Mono>,
+    is_late: bool,
     progress: Progress<T>,
 }
 
 impl<T> Ask<T> {
     fn is_open(&self) -> bool {
         matches!(self.progress, Progress::Planned | Progress::Waiting)
+    }
+
+    fn is_prompt(&self) -> bool {
+        self.is_open() && !self.is_late
     }
 }
 
@@ -68,13 +77,15 @@ pub(super) struct Participants<T> {
     unreachable: Vec<NodeId>,
 }
 
-/// A participant that has just exceeded its patience.
+/// A participant that has exceeded its patience.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Overdue {
     pub(super) node: NodeId,
     pub(super) place: NodeId,
     /// True if it was given any time at all. A node known to be slow is given none.
     pub(super) was_given_time: bool,
+    /// False if it was reported before, and then deferred.
+    pub(super) is_new: bool,
 }
 
 impl<T> Participants<T> {
@@ -156,7 +167,7 @@ impl<T> Participants<T> {
         };
         let free = self.asks.iter().position(is_free);
         let Some(ask) = free.and_then(|index| self.asks.get_mut(index)) else { return false };
-        (ask.place, ask.progress) = (place, Progress::Planned);
+        (ask.place, ask.progress, ask.is_late) = (place, Progress::Planned, false);
         true
     }
 
@@ -226,7 +237,7 @@ impl<T> Participants<T> {
     /// Notes that `node` is being asked.
     pub(super) fn begin(&mut self, node: NodeId, now: Mono) {
         if let Some(ask) = self.ask_mut(node) {
-            ask.progress = Progress::Waiting;
+            (ask.progress, ask.is_late) = (Progress::Waiting, false);
             ask.overdue_at = Some(now.plus(ask.patience));
         }
     }
@@ -274,10 +285,42 @@ impl<T> Participants<T> {
                     node: ask.node,
                     place: ask.place,
                     was_given_time: !ask.patience.is_zero(),
+                    is_new: !std::mem::replace(&mut ask.is_late, true),
                 });
             }
         }
         overdue
+    }
+
+    /// Asks the next fallback for the place of a late participant, if it `is_needed` and
+    /// `may_bypass` allows it. Otherwise the participant is reported again later. Returns false if no
+    /// fallback is left.
+    pub(super) fn bypass(
+        &mut self,
+        late: Overdue,
+        is_needed: bool,
+        may_bypass: MayBypass<'_>,
+        now: Mono,
+    ) -> bool {
+        if self.spare.is_empty() && self.suspects.is_empty() {
+            return false;
+        }
+        if is_needed && (!late.was_given_time || may_bypass(late.node)) {
+            return self.stand_in(late.place).is_some();
+        }
+        if let Some(ask) = self.ask_mut(late.node) {
+            ask.overdue_at = Some(now.plus(Duration::from_millis(PATIENCE_MS_MIN)));
+        }
+        true
+    }
+
+    /// The nodes of `place` that have not responded yet, and are not late.
+    pub(super) fn prompt(&self, place: NodeId) -> Open {
+        let has = |is_itself| {
+            let mut asks = self.asks.iter().filter(|ask| ask.place == place && ask.is_prompt());
+            asks.any(|ask| (ask.node == place) == is_itself)
+        };
+        Open { itself: has(true), stand_in: has(false) }
     }
 
     /// The time at which the next participant exceeds its patience.
@@ -292,9 +335,7 @@ impl<T> Participants<T> {
 
     /// True if any participant has not responded yet and is still within its patience.
     pub(super) fn is_waiting_patiently(&self) -> bool {
-        self.asks.iter().any(|ask| {
-            matches!(ask.progress, Progress::Planned) || (ask.is_open() && ask.overdue_at.is_some())
-        })
+        self.asks.iter().any(Ask::is_prompt)
     }
 
     /// True if any node asked for `place` has not responded yet.
@@ -354,7 +395,7 @@ impl<T> Participants<T> {
     fn plan(&mut self, node: NodeId, place: NodeId, patience: Duration) {
         debug_assert!(self.place_of(node).is_none(), "a node is asked for one place");
         let progress = Progress::Planned;
-        self.asks.push(Ask { node, place, patience, overdue_at: None, progress });
+        self.asks.push(Ask { node, place, patience, overdue_at: None, is_late: false, progress });
     }
 
     fn ask_mut(&mut self, node: NodeId) -> Option<&mut Ask<T>> {

@@ -42,6 +42,20 @@ pub struct GetMessage {
     /// True if a CRDT is shown as the change that would make it. Earlier releases have no CRDTs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub as_change: bool,
+    /// The sender's memory for the values. If they are larger, they are only described. Earlier
+    /// releases send them anyway.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes_max: Option<usize>,
+}
+
+impl GetMessage {
+    /// Drops the `values` of `versions` if they exceed [`Self::bytes_max`].
+    pub fn fit(&self, versions: &mut VersionsView, values: &mut Vec<Bytes>) {
+        if self.bytes_max.is_some_and(|max| values.iter().map(Bytes::len).sum::<usize>() > max) {
+            versions.values = false;
+            values.clear();
+        }
+    }
 }
 
 /// The content that a put writes.

@@ -65,6 +65,7 @@ mod tests {
             values: true,
             explain: false,
             as_change: false,
+            bytes_max: None,
         };
         let plain = WatchMessage { get, context: None, etags: Vec::new() };
         check(

@@ -136,7 +136,7 @@ impl Trial<'_> {
                         PutEvent::Acked { from, .. } => drop(self.acked.insert(*from, now)),
                         _ => {}
                     }
-                    let effects = put.on_event(event, now);
+                    let effects = put.on_event(event, |_| true, now);
                     self.perform_put(effects);
                 }
                 Event::BeginGet => {
@@ -165,7 +165,8 @@ impl Trial<'_> {
                     if let GetEvent::Reply { from, .. } = &event {
                         self.replied.insert(*from, now);
                     }
-                    let effects = get.as_mut().expect("a get that has begun").on_event(event, now);
+                    let effects =
+                        get.as_mut().expect("a get that has begun").on_event(event, |_| true, now);
                     self.perform_get(effects);
                 }
             }

@@ -69,7 +69,7 @@ impl Operation for GetOp {
     }
 
     fn step(&mut self, event: &str, now: Mono) -> Vec<String> {
-        self.on_event(event_of(event), now).iter().map(effect_text).collect()
+        self.on_event(event_of(event), |_| true, now).iter().map(effect_text).collect()
     }
 }
 

@@ -1,6 +1,7 @@
 //! Scripts of puts. Events: `minted`, `durable` (the local write), `local! code`, `refused` (the
-//! local replica refuses the put), `2 ack`, `2! timeout`, `timer`.
+//! local replica refuses the put), `2 ack`, `2! timeout`, `timer`, `timer without budget`.
 
+use dynamo_core::limits::REPLICATION_MS_MIN;
 use dynamo_core::params::Durability;
 use dynamo_core::requests::quorum::{
     LocalFailure, Outcome, PutEffect, PutEvent, PutFailure, PutFailureKind, PutOp, PutPlan,
@@ -9,7 +10,9 @@ use dynamo_core::requests::quorum::{
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::put::PutRefusal;
 
-use crate::quorum::script::{Operation, Plan, check, failure, node, reports_text, timer_text};
+use crate::quorum::script::{
+    Operation, Plan, at_ms, check, failure, node, reports_text, timer_text,
+};
 
 #[test]
 fn puts_answer_and_refuse_as_scripted() {
@@ -43,7 +46,7 @@ impl Operation for PutOp {
             durability: if buffered { Durability::Buffered } else { Durability::Fsync },
             stand_in: plan.flag("stand_in"),
             replicas: &replicas,
-            deadline: plan.deadline(),
+            deadline: at_ms(plan.number("deadline", REPLICATION_MS_MIN)),
         };
         match Self::start(&put, plan.state(), plan.patience(), now) {
             Ok((op, effects)) => {
@@ -55,7 +58,9 @@ impl Operation for PutOp {
     }
 
     fn step(&mut self, event: &str, now: Mono) -> Vec<String> {
-        let effects = self.on_event(event_of(event), now);
+        let (event, has_budget) =
+            event.strip_suffix(" without budget").map_or((event, true), |event| (event, false));
+        let effects = self.on_event(event_of(event), |_| has_budget, now);
         let buffered = effects.iter().any(|effect| {
             matches!(effect, PutEffect::Send { durability: Durability::Buffered, .. })
         });

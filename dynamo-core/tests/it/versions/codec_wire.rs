@@ -426,6 +426,7 @@ fn damaged_frames_give_precise_errors() {
             values: true,
             explain: false,
             as_change: false,
+            bytes_max: None,
         },
         &[],
     )

@@ -104,7 +104,7 @@ struct BatchHeaders {
         (status = 406, description = "Accept does not allow application/x-ndjson"),
         (status = 413, description = "The body or a value is too large; nothing happened"),
         (status = 415, description = "The body is of another media type"),
-        (status = 503, description = "not_ready or overloaded; nothing happened"),
+        (status = 503, description = "not_ready; nothing happened"),
     ))]
 pub async fn batch(State(app): State<App>, request: Request) -> Response {
     let (call, body) = Call::begin(&app, request);

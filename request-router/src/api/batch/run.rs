@@ -14,6 +14,7 @@ use std::time::Duration;
 use http::StatusCode;
 use service_kit::auth::address_rate::CountedAddress;
 use service_kit::auth::api_keys::Admitted;
+use service_kit::http::admission::Slot;
 use service_kit::http::body::ByteReservation;
 use service_kit::http::error::{ErrorCode, Outcome, Problem, is_behind_retrying_proxy};
 use tokio::task::{JoinError, JoinSet};
@@ -84,8 +85,9 @@ struct BatchContext {
 
 /// The result of asking for admission.
 enum Entry {
-    Now(Option<Admitted>),
-    /// The key permits no more at once. One of the running items will free a slot.
+    /// With its slots in the router and in its API key.
+    Now((Option<Slot>, Option<Admitted>)),
+    /// The router or the key permits no more at once. One of the running items will free a slot.
     Later,
 }
 
@@ -258,6 +260,11 @@ impl BatchContext {
             );
         }
         call.permit_again(item.scope(), item.object().bucket())?;
+        // A lone item has the slot of the batch.
+        let of_router = match may_wait.then(|| self.app.admission.requests.take_free()) {
+            Some(None) => return Ok(Entry::Later),
+            slot => slot.flatten(),
+        };
         let keyed = self.app.keys.as_ref().zip(call.principal());
         let slot = match keyed {
             Some((keys, who)) => match keys.slot(who) {
@@ -275,7 +282,7 @@ impl BatchContext {
                 keys.count_request(who)?;
             }
         }
-        Ok(Entry::Now(slot))
+        Ok(Entry::Now((of_router, slot)))
     }
 
     /// Does one item. `has_turn` if its line is the next to be sent.
@@ -314,7 +321,7 @@ impl BatchContext {
     /// The line of an item that was refused.
     fn refused(&self, refused: Refused, may_write: bool) -> Line {
         self.app.metrics.refused(&refused.problem);
-        let mut problem = self.call().problem(refused);
+        let mut problem = self.call().problem(refused).for_client();
         if may_write && is_behind_retrying_proxy(self.call().headers()) {
             problem = problem.behind_retrying_proxy();
         }

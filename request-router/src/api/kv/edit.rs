@@ -10,6 +10,7 @@ use service_kit::text::without_bom;
 use super::write::{head, read_body, with_params};
 use crate::answer::{self, Coordinated};
 use crate::api::call::Call;
+use crate::operations::holding;
 use crate::operations::{Action, Write};
 use crate::refused::Refused;
 use crate::request::accept::Accept;
@@ -54,7 +55,7 @@ fn checked_head(call: &Call<'_>) -> Result<Accept, Problem> {
 
 fn respond(write: &Write, found: &Coordinated, accept: &Accept) -> Result<Response, Refused> {
     if write.return_body {
-        return Ok(answer::write::with_versions(found, accept)?);
+        return Ok(holding(answer::write::with_versions(found, accept)?, found));
     }
     Ok(answer::write::done(found))
 }

@@ -41,7 +41,7 @@ use crate::state::App;
         (status = 406, description = "Accept allows none of the available media types"),
         (status = 412, description = "If-Match does not hold"),
         (status = 501, description = "watch: some hosts are not upgraded yet"),
-        (status = 503, description = "quorum_unavailable, absence_unconfirmed or overloaded"),
+        (status = 503, description = "quorum_unavailable or absence_unconfirmed"),
         (status = 504, description = "deadline_exceeded"),
     ))]
 pub async fn get(State(app): State<App>, request: Request) -> Response {
@@ -63,7 +63,7 @@ pub async fn get(State(app): State<App>, request: Request) -> Response {
         (status = 404, description = "Absent, or deleted: then with X-Atoll-Deleted and the context"),
         (status = 406, description = "Accept allows none of the available media types"),
         (status = 412, description = "If-Match does not hold"),
-        (status = 503, description = "No quorum, or overloaded"),
+        (status = 503, description = "No quorum"),
         (status = 504, description = "The deadline has passed"),
     ))]
 pub async fn head(state: State<App>, request: Request) -> Response {

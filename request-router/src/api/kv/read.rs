@@ -7,6 +7,7 @@ use service_kit::header_name;
 
 use crate::answer;
 use crate::api::call::Call;
+use crate::operations::holding;
 use crate::refused::Refused;
 use crate::request::accept::{Accept, JSON, not_acceptable};
 use crate::request::conditions;
@@ -46,5 +47,5 @@ pub(super) async fn read(call: &Call<'_>) -> Result<Response, Refused> {
     }
     let wish =
         answer::read::Wish { params: &params, accept: &accept, condition: condition.as_ref() };
-    answer::read::respond(&found, wish)
+    Ok(holding(answer::read::respond(&found, wish)?, &found))
 }

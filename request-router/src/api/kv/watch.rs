@@ -18,15 +18,17 @@ use service_kit::auth::scope::Scope;
 use service_kit::http::entrance::LongPoll;
 use service_kit::http::error::Problem;
 
-use crate::answer;
 use crate::answer::siblings::with_status;
+use crate::answer::{self, Coordinated};
 use crate::api::call::Call;
 use crate::limits::WATCH_MS_DEFAULT;
+use crate::operations::{Get, Room, holding};
 use crate::refused::Refused;
 use crate::request::accept::Accept;
 use crate::request::params::{GET_PARAMETERS, GetParams};
 use crate::request::query::Query;
 use crate::request::{bad_header, bad_parameter, conditions, headers};
+use dynamo_core::limits::TIMEOUT_MS_DEFAULT;
 
 /// The parts of a watch that a plain GET does not have.
 #[derive(Debug, PartialEq, Eq)]
@@ -78,8 +80,8 @@ pub(super) async fn watch(
     // With the values also for HEAD, which needs them for the length of several siblings.
     let mut get = params.get(object, None, call.started());
     get.deadline = call.started().plus(timeout);
-    let message = WatchMessage { get: get.message(), context, etags };
-    let answered = call.app.watch(&get, &message, call.origin());
+    let message = WatchMessage { get: get.message(&Room::SMALL), context, etags };
+    let answered = news(call, &get, message.clone());
     let answered = call.app.shutdown.unless_requested(answered);
     let permitted = || call.permit_again(Scope::Read, get.object.bucket());
     let answered = match while_permitted(permitted, answered).await {
@@ -91,7 +93,9 @@ pub(super) async fn watch(
             let condition = condition.as_ref();
             let wish = answer::read::Wish { params, accept: &accept, condition };
             let decoded = call.app.check_decoded(&found).map_err(Refused::from);
-            decoded.and_then(|()| answer::read::respond(&found, wish))
+            decoded
+                .and_then(|()| answer::read::respond(&found, wish))
+                .map(|response| holding(response, &found))
         }
         Some(Err(refused)) => Err(refused),
         Some(Ok(None)) => Ok(unchanged(message.context.as_deref())),
@@ -103,6 +107,29 @@ pub(super) async fn watch(
         }
     };
     Ok(waited(call, result))
+}
+
+/// Waits for news. A watch holds no memory meanwhile, so a large value is fetched once there is room.
+async fn news(
+    call: &Call<'_>,
+    get: &Get,
+    mut message: WatchMessage,
+) -> Result<Option<Coordinated>, Refused> {
+    let (app, origin, mut room, mut deadline) =
+        (call.app, call.origin(), Room::SMALL, get.deadline);
+    loop {
+        let attempt = Get { deadline, ..get.clone() };
+        let Some(mut found) = app.watch(&attempt, &message, origin).await? else { return Ok(None) };
+        let Some(bytes) = room.lacks(get, &found) else {
+            app.responses.settle(room, &mut found, false);
+            return Ok(Some(found));
+        };
+        drop(room);
+        // The news may have come at the end of the poll. Its value has the time of a usual read.
+        let usual = || app.clock.deadline(Duration::from_millis(TIMEOUT_MS_DEFAULT));
+        (room, _) = app.wait_for_room(bytes, get.deadline.max(usual()), origin).await?;
+        (message.get, deadline) = (get.message(&room), usual());
+    }
 }
 
 /// The version sets that the client has, from `If-None-Match`.

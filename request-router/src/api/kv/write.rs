@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use crate::answer::{self, Coordinated};
 use crate::api::call::Call;
-use crate::operations::{Action, Value, Write};
+use crate::operations::{Action, Value, Write, holding};
 use crate::refused::Refused;
 use crate::request::accept::{Accept, OCTET_STREAM, not_acceptable};
 use crate::request::headers::is_unless_deleted;
@@ -38,7 +38,7 @@ pub(super) async fn put(call: &Call<'_>, body: Body) -> Result<Response, Refused
     }
     let found = read_and_put(call, (&write, &params), value, body).await?;
     if write.return_body {
-        return Ok(answer::write::with_versions(&found, &accept)?);
+        return Ok(holding(answer::write::with_versions(&found, &accept)?, &found));
     }
     Ok(answer::write::done(&found))
 }

@@ -269,7 +269,7 @@ fn a_batch_ends_with_its_connection() {
     while cluster.coordinated() < 32 {
         std::thread::yield_now();
     }
-    assert_eq!(cluster.metric(running) as u64, 1);
+    assert_eq!(cluster.metric(running) as u64, 32, "each running item counts");
     drop(stream);
     let started = Instant::now();
     while cluster.metric(running) > 0.0 {

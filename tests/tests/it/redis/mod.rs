@@ -8,6 +8,7 @@ mod failover;
 mod guards;
 mod import_race;
 mod known;
+mod overload;
 mod traffic;
 
 use tests::harness::{Cluster, Service, eventually};

@@ -48,7 +48,7 @@ use crate::limits::{LOOKUP_WAIT_MS, READ_REPAIR_WAIT_MS};
 use crate::params::Reconciliation;
 use crate::requests::failure_detector::PeerState;
 use crate::requests::quorum::invariants::{are_distinct, ends_in_order};
-use crate::requests::quorum::participants::{Participants, ParticipantsPlan};
+use crate::requests::quorum::participants::{MayBypass, Participants, ParticipantsPlan};
 use crate::requests::quorum::report::{ReplicaFailure, ReplicaReport, Reported};
 use crate::requests::quorum::tally::{FilledBy, Open, Tally};
 use crate::ring::ReplicaSets;
@@ -182,7 +182,13 @@ impl GetOp {
     }
 
     /// Takes one event. Returns the effects in order; nothing once the operation is done.
-    pub fn on_event(&mut self, event: GetEvent, now: Mono) -> Vec<GetEffect> {
+    /// `may_bypass` says whether a fallback may be asked because the given node is late.
+    pub fn on_event(
+        &mut self,
+        event: GetEvent,
+        mut may_bypass: impl FnMut(NodeId) -> bool,
+        now: Mono,
+    ) -> Vec<GetEffect> {
         if self.phase == Phase::Done {
             return Vec::new();
         }
@@ -192,7 +198,7 @@ impl GetOp {
             GetEvent::Timer => {}
         }
         let mut effects = Vec::new();
-        self.proceed(now, &mut effects);
+        self.proceed(&mut may_bypass, now, &mut effects);
         effects
     }
 
@@ -210,7 +216,7 @@ impl GetOp {
             self.participants.begin(self.me, now);
             effects.push(GetEffect::Read { node: self.me, unless: None });
         }
-        self.proceed(now, &mut effects);
+        self.proceed(&mut |_| false, now, &mut effects);
         Ok((self, effects))
     }
 
@@ -317,22 +323,22 @@ impl GetOp {
     }
 
     /// Moves on as far as possible. Only this function decides how the get ends.
-    fn proceed(&mut self, now: Mono, effects: &mut Vec<GetEffect>) {
+    fn proceed(&mut self, may_bypass: MayBypass<'_>, now: Mono, effects: &mut Vec<GetEffect>) {
         self.lookup_until.take_if(|until| *until <= now);
-        self.note_overdue(now, effects);
+        self.note_overdue(may_bypass, now, effects);
         self.conclude(now, effects);
         self.ask_planned(now, effects);
         if self.phase == Phase::Open {
             // Nodes that were just asked may be known to be slow: then their fallbacks are asked
             // along.
-            self.note_overdue(now, effects);
+            self.note_overdue(may_bypass, now, effects);
             self.ask_planned(now, effects);
         }
         self.finish(now, effects);
         self.set_timer(effects);
     }
 
-    fn note_overdue(&mut self, now: Mono, effects: &mut Vec<GetEffect>) {
+    fn note_overdue(&mut self, may_bypass: MayBypass<'_>, now: Mono, effects: &mut Vec<GetEffect>) {
         let late = self.participants.take_overdue(now);
         // Replicas that were not asked so far come before fallbacks.
         let mut spared = 0;
@@ -342,14 +348,14 @@ impl GetOp {
         for overdue in late {
             if overdue.node == self.me {
                 self.asks_others = true;
-            } else if overdue.was_given_time {
+            } else if overdue.is_new && overdue.was_given_time {
                 effects.push(GetEffect::Overdue { node: overdue.node });
             }
             let wanted = self.phase == Phase::Open && !self.tally.is_filled(overdue.place);
             if wanted && spared > 0 {
                 spared -= 1;
             } else if wanted && !self.participants.is_stand_in_open(overdue.place) {
-                self.participants.stand_in(overdue.place);
+                self.participants.bypass(overdue, true, may_bypass, now);
             }
         }
         if !self.participants.is_node_open(self.me) {

@@ -6,12 +6,13 @@
 //! fsync never happens and the node restarts, its epoch ends, so the dot is not reused.)
 //!
 //! If a node fails, the next fallback takes its place within the request and keeps the replica with
-//! a hint. Before the response, a node that exceeds its patience is replaced too, and counts again
+//! a hint. A node that exceeds its patience is replaced only if the quorum needs it, and counts again
 //! if it responds late. If no fallback is left, one is asked again whose place was filled by its
 //! own node after all. If there is none either, the coordinator owes a hint *by reference*: key and
-//! dot, delivered from its own copy. At the deadline it owes such a hint to every place that is
-//! still empty. The result of the local write may be unknown at that time. The store reports it in
-//! the end, and the operation lasts until then.
+//! dot, delivered from its own copy. Replication may outlast the client's deadline. When its time is
+//! over, the coordinator owes such a hint to every place that is still empty. The result of the local
+//! write may be unknown at that time. The store reports it in the end, and the operation lasts until
+//! then.
 //!
 //! A coordinator may itself be a fallback, because its primaries are down. It then keeps the
 //! replica in its main store, which has its counters, and a hint by reference for the primary that
@@ -20,107 +21,24 @@
 //! Invariants: nothing is sent and no hint is kept before the dot is minted; a refusal is "not
 //! applied" only if nothing can have been written.
 
+mod event;
 mod outcome;
 
 use std::time::Duration;
 
+pub use event::{PutEffect, PutEvent, PutPlan};
 pub use outcome::{LocalFailure, Outcome, PutFailure, PutFailureKind, PutOutcome};
 
 use crate::id::NodeId;
+use crate::limits::REPLICATION_MS_MIN;
 use crate::params::Durability;
 use crate::requests::failure_detector::PeerState;
 use crate::requests::quorum::invariants::{are_distinct, ends_in_order};
-use crate::requests::quorum::participants::{Participants, ParticipantsPlan};
+use crate::requests::quorum::participants::{MayBypass, Participants, ParticipantsPlan};
 use crate::requests::quorum::report::{ReplicaFailure, ReplicaReport, Reported};
 use crate::requests::quorum::tally::{FilledBy, Open, Tally, WriteGoal};
-use crate::ring::ReplicaSets;
 use crate::time::Mono;
 use crate::versions::clock::hlc::Hlc;
-
-#[derive(Debug, Clone)]
-pub struct PutPlan<'a> {
-    /// The node that coordinates and writes first.
-    pub me: NodeId,
-    /// Replicas of the object, for the report.
-    pub n: u8,
-    /// The acknowledgements to wait for.
-    pub w: WriteGoal,
-    /// Acknowledgements of primaries that are required; 0 for none.
-    pub pw: u8,
-    /// Durability that an acknowledgement stands for.
-    pub durability: Durability,
-    /// True if the sender chose this node under the same ring, although it is a fallback whose
-    /// primaries look reachable from here. Each node has its own failure detector, and they may
-    /// differ. This node may not have talked to the dead primary yet: then it would refuse such
-    /// puts forever.
-    pub stand_in: bool,
-    /// The nodes that take part.
-    pub replicas: &'a ReplicaSets,
-    /// Deadline of the response.
-    pub deadline: Mono,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PutEvent {
-    /// The local store has applied the put and minted its dot; it is not durable yet.
-    Minted,
-    /// The local write is as durable as asked.
-    LocalDone,
-    /// The local write failed.
-    LocalFailed(LocalFailure),
-    /// A replica has stored it as durably as asked.
-    Acked {
-        /// The replica's node.
-        from: NodeId,
-        /// The stamp of a version that it keeps instead
-        /// ([`crate::versions::apply::merge::Merged::later`]).
-        later: Option<Hlc>,
-    },
-    /// A replica failed.
-    Failed {
-        /// The replica's node.
-        from: NodeId,
-        /// The kind of failure.
-        failure: ReplicaFailure,
-    },
-    /// The time that was set has come.
-    Timer,
-}
-
-/// An action of the driver for a put.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PutEffect {
-    /// Apply the put to the local store.
-    WriteLocal,
-    /// Send the delta.
-    Send {
-        /// The receiver.
-        node: NodeId,
-        /// The node for which the receiver keeps it as a hint, if the receiver is a fallback.
-        hint_for: Option<NodeId>,
-        /// Durability that the receiver must reach before it acknowledges.
-        durability: Durability,
-    },
-    /// Keep a hint by reference (key and dot, into the local store) for this node. It must be
-    /// durable before the next effects are performed, as a response may rely on it.
-    KeepHint {
-        /// The node that is owed the replica.
-        for_node: NodeId,
-    },
-    /// Respond to the client.
-    Answer(PutOutcome),
-    /// Refuse the put.
-    Fail(PutFailure),
-    /// Tell the failure detector that `node` exceeded its patience.
-    Overdue {
-        /// The slow node.
-        node: NodeId,
-    },
-    /// Send [`PutEvent::Timer`] at this time, not earlier.
-    SetTimer(Mono),
-    /// Drop the operation. Messages that are still on their way may arrive.
-    Done,
-}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Local {
@@ -138,6 +56,7 @@ pub struct PutOp {
     pw: u8,
     durability: Durability,
     deadline: Mono,
+    replication_deadline: Mono,
     holders: Vec<NodeId>,
     participants: Participants<()>,
     tally: Tally,
@@ -186,6 +105,9 @@ impl PutOp {
             pw: plan.pw,
             durability: plan.durability,
             deadline: plan.deadline,
+            replication_deadline: now
+                .plus(Duration::from_millis(REPLICATION_MS_MIN))
+                .max(plan.deadline),
             holders: plan.replicas.holders.clone(),
             tally: Tally::of_write(plan.replicas, plan.w, plan.pw),
             participants,
@@ -201,8 +123,19 @@ impl PutOp {
         if is_active { op.begin(now) } else { Err(op.refusal(PutFailureKind::NotOwner)) }
     }
 
+    /// The deadline of every [`PutEffect::Send`].
+    pub fn replication_deadline(&self) -> Mono {
+        self.replication_deadline
+    }
+
     /// Takes one event. Returns the effects in order; nothing once the operation is done.
-    pub fn on_event(&mut self, event: PutEvent, now: Mono) -> Vec<PutEffect> {
+    /// `may_bypass` says whether a fallback may be asked because the given node is late.
+    pub fn on_event(
+        &mut self,
+        event: PutEvent,
+        mut may_bypass: impl FnMut(NodeId) -> bool,
+        now: Mono,
+    ) -> Vec<PutEffect> {
         let mut effects = Vec::new();
         if self.done {
             return effects;
@@ -219,7 +152,7 @@ impl PutOp {
             PutEvent::Timer => {}
         }
         if !self.done {
-            self.proceed(now, &mut effects);
+            self.proceed(&mut may_bypass, now, &mut effects);
         }
         effects
     }
@@ -299,16 +232,17 @@ impl PutOp {
     }
 
     /// Moves on as far as possible. Only this function decides how the put ends.
-    fn proceed(&mut self, now: Mono, effects: &mut Vec<PutEffect>) {
+    fn proceed(&mut self, may_bypass: MayBypass<'_>, now: Mono, effects: &mut Vec<PutEffect>) {
         if self.minted {
             self.send_planned(now, effects);
-            self.note_overdue(now, effects);
+            self.note_overdue(may_bypass, now, effects);
             self.send_planned(now, effects);
             self.keep_hints(now, effects);
         }
         self.conclude(now, effects);
         // If the dot is minted late, the others still get hints.
-        let late = now >= self.deadline && (self.minted || self.local != Local::Writing);
+        let late =
+            now >= self.replication_deadline && (self.minted || self.local != Local::Writing);
         let placed = self.participants.places().iter().all(|place| self.is_settled(*place));
         if self.concluded && (late || (placed && self.local != Local::Writing)) {
             self.end(effects);
@@ -324,8 +258,7 @@ impl PutOp {
     }
 
     fn send_planned(&mut self, now: Mono, effects: &mut Vec<PutEffect>) {
-        if now >= self.deadline {
-            // No replica accepts a write after the deadline.
+        if now >= self.replication_deadline {
             return;
         }
         let planned = self.participants.planned();
@@ -353,26 +286,30 @@ impl PutOp {
         remote.find(|node| buffered && self.participants.place_of(**node) == Some(**node)).copied()
     }
 
-    fn note_overdue(&mut self, now: Mono, effects: &mut Vec<PutEffect>) {
-        for overdue in self.participants.take_overdue(now) {
-            if overdue.was_given_time && overdue.node != self.me {
-                effects.push(PutEffect::Overdue { node: overdue.node });
+    fn note_overdue(&mut self, may_bypass: MayBypass<'_>, now: Mono, effects: &mut Vec<PutEffect>) {
+        for late in self.participants.take_overdue(now) {
+            if late.is_new && late.was_given_time && late.node != self.me {
+                effects.push(PutEffect::Overdue { node: late.node });
             }
             // After the response, a slow replica is waited for: more copies would only add load.
-            let wanted = !self.concluded && !self.tally.is_filled(overdue.place);
-            if wanted && !self.participants.is_stand_in_open(overdue.place) {
-                self.stand_in(overdue.place);
+            let is_open =
+                !self.concluded && now < self.deadline && !self.tally.is_filled(late.place);
+            if is_open && !self.participants.is_stand_in_open(late.place) {
+                let is_needed = !self.tally.is_possible(|place| self.participants.prompt(place));
+                if !self.participants.bypass(late, is_needed, may_bypass, now) {
+                    self.stand_in(late.place);
+                }
             }
         }
     }
 
     /// Keeps a hint by reference for every place that no other node will fill, as soon as the local
-    /// copy is durable. At the deadline it does so for every place that is still empty.
+    /// copy is durable. When replication ends, it does so for every place that is still empty.
     ///
     /// With `w=any`, a response may rely on a copy that fills no place. Then one place gets its
     /// hint from the start. Otherwise a crash would leave the copy on a node that no request reads.
     fn keep_hints(&mut self, now: Mono, effects: &mut Vec<PutEffect>) {
-        let late = now >= self.deadline;
+        let late = now >= self.replication_deadline;
         if self.local == Local::Failed || (self.local == Local::Writing && !late) {
             return;
         }
@@ -436,7 +373,8 @@ impl PutOp {
 
     fn set_timer(&mut self, effects: &mut Vec<PutEffect>) {
         let overdue = self.participants.next_overdue().filter(|_| self.minted);
-        let next = overdue.map_or(self.deadline, |at| at.min(self.deadline));
+        let end = if self.concluded { self.replication_deadline } else { self.deadline };
+        let next = overdue.map_or(end, |at| at.min(end));
         if self.timer != Some(next) {
             self.timer = Some(next);
             effects.push(PutEffect::SetTimer(next));

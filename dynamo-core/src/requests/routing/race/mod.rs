@@ -25,6 +25,11 @@ pub trait Coordinators {
     /// slow.
     fn patience(&self, node: NodeId) -> Duration;
 
+    /// True if `node` is known to be much slower than the others.
+    fn is_slow(&self, node: NodeId) -> bool {
+        self.patience(node).is_zero()
+    }
+
     /// Takes one extra attempt out of the budget: a hedge, or a retry after the refusal of a live
     /// node. False if the budget is empty.
     fn may_repeat(&self, now: Mono) -> bool;
@@ -144,6 +149,8 @@ struct Attempt {
     /// Time at which it counts as late, or at which a late one is looked at again.
     due: Mono,
     is_late: bool,
+    /// False if the node was known to be slow from the start.
+    was_given_time: bool,
 }
 
 /// The attempts of one request.
@@ -160,7 +167,8 @@ pub struct Race<R> {
     /// True if an attempt ended without telling whether it was applied.
     is_unknown: bool,
     has_refreshed: bool,
-    may_hedge: bool,
+    /// True once the budget has refused a hedge. It is not asked again.
+    is_denied: bool,
     /// The refusal to pass on if no attempt succeeds. It is a final one, or else the first that
     /// another coordinator might not have given.
     refusal: Option<R>,
@@ -186,7 +194,7 @@ impl<R> Race<R> {
             sent: 0,
             is_unknown: false,
             has_refreshed: false,
-            may_hedge: !matches!(kind, RaceKind::Edit(_)),
+            is_denied: false,
             refusal: None,
             is_final: false,
         };
@@ -235,7 +243,7 @@ impl<R> Race<R> {
         let Some(last) = self.running.last_mut().filter(|last| last.due <= now) else {
             return effects;
         };
-        let late = last.node;
+        let (late, was_given_time) = (last.node, last.was_given_time);
         last.due = now.plus(PATIENCE_MAX);
         if !std::mem::replace(&mut last.is_late, true) {
             effects.push(RaceEffect::Overdue(late));
@@ -244,11 +252,12 @@ impl<R> Race<R> {
         if nodes.state(late) == PeerState::Down {
             // This adds no load, so it needs no budget.
             effects.extend(self.ask(AttemptCause::Retry, nodes, now));
-        } else if self.may_hedge && nodes.state(next) != PeerState::Down {
-            self.may_hedge = nodes.may_repeat(now);
-            if self.may_hedge {
+        } else if !matches!(self.kind, RaceKind::Edit(_)) && nodes.state(next) != PeerState::Down {
+            // New requests avoid a slow node, so only those that it has caught can leave it this way.
+            let is_caught = was_given_time && nodes.is_slow(late) && !nodes.is_slow(next);
+            if is_caught || (!self.is_denied && nodes.may_repeat(now)) {
                 effects.extend(self.ask(AttemptCause::Hedge, nodes, now));
-            } else {
+            } else if !std::mem::replace(&mut self.is_denied, true) {
                 effects.push(RaceEffect::HedgeDenied);
             }
         }
@@ -340,7 +349,8 @@ impl<R> Race<R> {
             }
             _ => usual,
         };
-        self.running.push(Attempt { node, cause, due: now.plus(patience), is_late: false });
+        let (due, was_given_time) = (now.plus(patience), !patience.is_zero());
+        self.running.push(Attempt { node, cause, due, is_late: false, was_given_time });
         self.next += 1;
         self.sent += 1;
         Some(RaceEffect::Ask { node, cause, is_retry: self.sent > 1 })

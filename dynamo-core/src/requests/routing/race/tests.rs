@@ -445,3 +445,15 @@ fn check_seed(seed: u64) {
 fn any_events_end_a_request_once_and_with_its_true_outcome() {
     (0..20_000).for_each(check_seed);
 }
+
+#[test]
+fn a_request_leaves_a_node_that_turns_out_slow_without_budget() {
+    let (mut known, mut race, _) = start(Setting { budget: 0, ..READ });
+    let denied = race.on_event(RaceEvent::Timer, &known, at(USUAL));
+    assert_eq!(denied, [overdue(1), RaceEffect::HedgeDenied]);
+    known.setting.slow = &[1, 2];
+    assert_eq!(race.on_event(RaceEvent::Timer, &known, at(USUAL + MOST)), []);
+    known.setting.slow = &[1];
+    let hedged = race.on_event(RaceEvent::Timer, &known, at(USUAL + 2 * MOST));
+    assert_eq!(hedged, [again(2, AttemptCause::Hedge)]);
+}

@@ -48,12 +48,12 @@ pub(super) fn walk(seed: u64) {
     for _ in 0..STEPS {
         world.wait();
         let event = get_event(&mut world);
-        log.note(&world, &op.on_event(event, world.now));
+        log.note(&world, &op.on_event(event, |_| true, world.now));
     }
     world.now = world.now.max(at_ms(DEADLINE_MS));
-    log.note(&world, &op.on_event(GetEvent::Timer, world.now));
+    log.note(&world, &op.on_event(GetEvent::Timer, |_| true, world.now));
     assert!(log.concluded && log.done, "the deadline ends every get");
-    assert!(op.on_event(GetEvent::Timer, world.now).is_empty());
+    assert!(op.on_event(GetEvent::Timer, |_| true, world.now).is_empty());
 }
 
 fn get_event(world: &mut World) -> GetEvent {

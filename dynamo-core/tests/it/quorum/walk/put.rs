@@ -8,6 +8,7 @@ use dynamo_core::params::Durability;
 use dynamo_core::requests::quorum::{
     LocalFailure, Outcome, PutEffect, PutEvent, PutOp, PutPlan, ReplicaReport, Reported, WriteGoal,
 };
+use dynamo_core::time::Mono;
 
 use super::{DEADLINE_MS, STEPS, World, is_open, recount};
 use crate::quorum::script::at_ms;
@@ -34,6 +35,7 @@ pub(super) fn walk(seed: u64) {
     let mut log = PutLog::new(plan);
     let mut op = match started {
         Ok((op, effects)) => {
+            log.end = op.replication_deadline();
             log.note(&world, &effects);
             op
         }
@@ -45,24 +47,29 @@ pub(super) fn walk(seed: u64) {
     for _ in 0..STEPS {
         world.wait();
         let event = log.event(&mut world);
-        let effects = op.on_event(event, world.now);
+        let has_budget = world.rng.chance(3, 4);
+        let effects = op.on_event(event, |_| has_budget, world.now);
         log.note(&world, &effects);
     }
     world.now = world.now.max(at_ms(DEADLINE_MS));
-    log.note(&world, &op.on_event(PutEvent::Timer, world.now));
+    log.note(&world, &op.on_event(PutEvent::Timer, |_| true, world.now));
     assert_eq!(log.conclusions, 1, "the deadline concludes every put");
+    world.now = world.now.max(log.end);
+    log.note(&world, &op.on_event(PutEvent::Timer, |_| true, world.now));
     if !log.done {
         assert!(!log.minted && !log.local_failed, "only the own store is waited for so long");
         log.minted = true;
-        log.note(&world, &op.on_event(PutEvent::Minted, world.now));
+        log.note(&world, &op.on_event(PutEvent::Minted, |_| true, world.now));
     }
     assert!(log.done, "a put ends when nothing more can come of it");
     log.check_placed();
-    assert!(op.on_event(PutEvent::LocalDone, world.now).is_empty());
+    assert!(op.on_event(PutEvent::LocalDone, |_| true, world.now).is_empty());
 }
 
 struct PutLog<'a> {
     plan: PutPlan<'a>,
+    /// The deadline of its replication.
+    end: Mono,
     minted: bool,
     durable: bool,
     local_failed: bool,
@@ -77,6 +84,7 @@ struct PutLog<'a> {
 impl<'a> PutLog<'a> {
     fn new(plan: PutPlan<'a>) -> Self {
         Self {
+            end: plan.deadline,
             plan,
             minted: false,
             durable: false,
@@ -123,7 +131,7 @@ impl<'a> PutLog<'a> {
             assert!(!self.done, "nothing after the end");
             match effect {
                 PutEffect::WriteLocal | PutEffect::Overdue { .. } => {}
-                PutEffect::SetTimer(at) => assert!(*at <= self.plan.deadline),
+                PutEffect::SetTimer(at) => assert!(*at <= self.end),
                 PutEffect::Send { node, hint_for, .. } => {
                     assert!(self.minted, "nothing is sent before the dot is minted");
                     assert!(*node != self.plan.me && !world.down.contains(node));
@@ -132,7 +140,11 @@ impl<'a> PutLog<'a> {
                     self.sent.push((*node, hint_for.unwrap_or(*node)));
                 }
                 PutEffect::KeepHint { for_node } => {
-                    assert!(self.minted && !self.local_failed && (self.durable || late));
+                    assert!(
+                        self.minted
+                            && !self.local_failed
+                            && (self.durable || world.now >= self.end)
+                    );
                     assert!(*for_node != self.plan.me && self.hinted.insert(*for_node));
                 }
                 PutEffect::Answer(outcome) => {

@@ -110,7 +110,7 @@ impl KeysPage {
         (status = 406, description = "Accept allows none of the available media types"),
         (status = 501, description = "Some hosts run a release without listings"),
         (status = 503, description = "absence_unconfirmed: too few replicas of some partition respond; not_ready: \
-            their key indexes are not built yet; or overloaded"),
+            their key indexes are not built yet"),
     ))]
 pub async fn list(State(app): State<App>, request: Request) -> Response {
     let (parts, body) = request.into_parts();

@@ -1,0 +1,95 @@
+//! The plan, the events and the effects of a put.
+
+use super::{LocalFailure, PutFailure, PutOutcome};
+use crate::id::NodeId;
+use crate::params::Durability;
+use crate::requests::quorum::report::ReplicaFailure;
+use crate::requests::quorum::tally::WriteGoal;
+use crate::ring::ReplicaSets;
+use crate::time::Mono;
+use crate::versions::clock::hlc::Hlc;
+
+#[derive(Debug, Clone)]
+pub struct PutPlan<'a> {
+    /// The node that coordinates and writes first.
+    pub me: NodeId,
+    /// Replicas of the object, for the report.
+    pub n: u8,
+    /// The acknowledgements to wait for.
+    pub w: WriteGoal,
+    /// Acknowledgements of primaries that are required; 0 for none.
+    pub pw: u8,
+    /// Durability that an acknowledgement stands for.
+    pub durability: Durability,
+    /// True if the sender chose this node under the same ring, although it is a fallback whose
+    /// primaries look reachable from here. Each node has its own failure detector, and they may
+    /// differ. This node may not have talked to the dead primary yet: then it would refuse such
+    /// puts forever.
+    pub stand_in: bool,
+    /// The nodes that take part.
+    pub replicas: &'a ReplicaSets,
+    /// Deadline of the response.
+    pub deadline: Mono,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PutEvent {
+    /// The local store has applied the put and minted its dot; it is not durable yet.
+    Minted,
+    /// The local write is as durable as asked.
+    LocalDone,
+    /// The local write failed.
+    LocalFailed(LocalFailure),
+    /// A replica has stored it as durably as asked.
+    Acked {
+        /// The replica's node.
+        from: NodeId,
+        /// The stamp of a version that it keeps instead
+        /// ([`crate::versions::apply::merge::Merged::later`]).
+        later: Option<Hlc>,
+    },
+    /// A replica failed.
+    Failed {
+        /// The replica's node.
+        from: NodeId,
+        /// The kind of failure.
+        failure: ReplicaFailure,
+    },
+    /// The time that was set has come.
+    Timer,
+}
+
+/// An action of the driver for a put.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PutEffect {
+    /// Apply the put to the local store.
+    WriteLocal,
+    /// Send the delta.
+    Send {
+        /// The receiver.
+        node: NodeId,
+        /// The node for which the receiver keeps it as a hint, if the receiver is a fallback.
+        hint_for: Option<NodeId>,
+        /// Durability that the receiver must reach before it acknowledges.
+        durability: Durability,
+    },
+    /// Keep a hint by reference (key and dot, into the local store) for this node. It must be
+    /// durable before the next effects are performed, as a response may rely on it.
+    KeepHint {
+        /// The node that is owed the replica.
+        for_node: NodeId,
+    },
+    /// Respond to the client.
+    Answer(PutOutcome),
+    /// Refuse the put.
+    Fail(PutFailure),
+    /// Tell the failure detector that `node` exceeded its patience.
+    Overdue {
+        /// The slow node.
+        node: NodeId,
+    },
+    /// Send [`PutEvent::Timer`] at this time, not earlier.
+    SetTimer(Mono),
+    /// Drop the operation. Messages that are still on their way may arrive.
+    Done,
+}

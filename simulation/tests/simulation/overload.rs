@@ -1,0 +1,220 @@
+//! The admission of routers in front of a cluster that shares its capacity among all running
+//! operations. Work on an operation that misses its deadline is wasted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use dynamo_core::entropy::{Entropy, SplitMix};
+use dynamo_core::requests::admission::{Arrival, Decision, Lane, Running, Ticket};
+use dynamo_core::time::Mono;
+
+const ROUTERS: usize = 4;
+const CEILING: usize = 4096;
+/// Operations per millisecond.
+const CAPACITY: u64 = 4;
+const DURATION_MS: u64 = 20_000;
+
+/// Clients that behave alike.
+#[derive(Clone, Copy)]
+struct Group {
+    /// Arrivals per second, whatever becomes of them.
+    per_s: u64,
+    /// Clients that each send their next operation when the last has ended.
+    looping: usize,
+    timeout_ms: u64,
+    keys: u64,
+    /// Time that an operation waits without using capacity, as for a disk.
+    delay_ms: u64,
+    is_patient: bool,
+}
+
+const USUAL: Group =
+    Group { per_s: 0, looping: 0, timeout_ms: 300, keys: 1 << 20, delay_ms: 1, is_patient: false };
+
+#[derive(Debug, Default, Clone, Copy)]
+struct Counts {
+    in_time: u64,
+    late: u64,
+    refused_at_once: u64,
+    refused_later: u64,
+}
+
+impl Counts {
+    fn unserved(&self) -> u64 {
+        self.late + self.refused_at_once + self.refused_later
+    }
+
+    fn share_of_capacity(&self) -> f64 {
+        self.in_time as f64 / (CAPACITY * DURATION_MS) as f64
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Operation {
+    group: usize,
+    router: usize,
+    arrived_ms: u64,
+}
+
+struct World {
+    rng: SplitMix,
+    groups: Vec<Group>,
+    counts: Vec<Counts>,
+    idle: Vec<usize>,
+    lanes: Vec<Lane<Operation>>,
+    give_ups: BTreeSet<(Mono, usize, Ticket)>,
+    /// Operations in their delay, by its end.
+    delayed: BTreeMap<u64, Vec<(Operation, Running)>>,
+    /// Operations that compete for the capacity, with the steps of work that they still need.
+    working: Vec<(Operation, Running, u32)>,
+    now_ms: u64,
+}
+
+/// Steps of work of one operation. Each is done at a random time, so latencies vary.
+const STEPS: u32 = 4;
+
+impl World {
+    fn now(&self) -> Mono {
+        Mono(self.now_ms * 1000)
+    }
+
+    fn arrive(&mut self, group: usize) {
+        let Group { timeout_ms, keys, is_patient, .. } = self.groups[group];
+        let router = self.rng.below(ROUTERS as u64) as usize;
+        let (operation, now) = (Operation { group, router, arrived_ms: self.now_ms }, self.now());
+        let timeout = Duration::from_millis(timeout_ms);
+        let arrival = Arrival { key: self.rng.below(keys), timeout, is_patient };
+        match self.lanes[router].arrive(arrival, || operation, now) {
+            Decision::Start(running) => self.start(operation, running),
+            Decision::Wait { ticket, until } => {
+                self.give_ups.extend(until.map(|at| (at, router, ticket)));
+            }
+            Decision::Refuse => self.end(group).refused_at_once += 1,
+        }
+    }
+
+    fn start(&mut self, operation: Operation, running: Running) {
+        let until = self.now_ms + self.groups[operation.group].delay_ms;
+        self.delayed.entry(until).or_default().push((operation, running));
+    }
+
+    fn end(&mut self, group: usize) -> &mut Counts {
+        self.idle[group] += usize::from(self.groups[group].looping > 0);
+        &mut self.counts[group]
+    }
+
+    fn work(&mut self) {
+        let ready = self.delayed.remove(&self.now_ms).unwrap_or_default();
+        self.working
+            .extend(ready.into_iter().map(|(operation, running)| (operation, running, STEPS)));
+        for _ in 0..CAPACITY * u64::from(STEPS) {
+            let at = self.rng.below(self.working.len().max(1) as u64) as usize;
+            let Some((_, _, steps)) = self.working.get_mut(at) else { return };
+            *steps -= 1;
+            if *steps == 0 {
+                let ((operation, running, _), now) = (self.working.swap_remove(at), self.now());
+                self.lanes[operation.router].finish(running, now);
+                let Group { timeout_ms, is_patient, .. } = self.groups[operation.group];
+                let is_in_time = is_patient || self.now_ms - operation.arrived_ms <= timeout_ms;
+                let counts = self.end(operation.group);
+                *(if is_in_time { &mut counts.in_time } else { &mut counts.late }) += 1;
+            }
+        }
+    }
+
+    fn tick(&mut self) {
+        self.work();
+        let now = self.now();
+        while let Some(&(_, router, ticket)) = self.give_ups.first().filter(|due| due.0 <= now) {
+            self.give_ups.pop_first();
+            if let Some(operation) = self.lanes[router].withdraw(ticket) {
+                self.end(operation.group).refused_later += 1;
+            }
+        }
+        for router in 0..ROUTERS {
+            while let Some((operation, running)) = self.lanes[router].start_next(now) {
+                self.start(operation, running);
+            }
+        }
+        let mut arrivals = Vec::new();
+        for (index, group) in self.groups.iter().enumerate() {
+            let open = (group.per_s + self.rng.below(1000)) / 1000;
+            let returning = self.idle[index].min(50);
+            self.idle[index] -= returning;
+            arrivals.extend(std::iter::repeat_n(index, open as usize + returning));
+        }
+        while !arrivals.is_empty() {
+            let at = self.rng.below(arrivals.len() as u64) as usize;
+            self.arrive(arrivals.swap_remove(at));
+        }
+        self.now_ms += 1;
+    }
+}
+
+/// Runs the groups with a few seeds, and checks the counts of each run.
+fn simulate<const N: usize>(groups: [Group; N], holds: impl Fn([Counts; N]) -> bool) {
+    for seed in 0..3 {
+        let mut world = World {
+            rng: SplitMix::new(seed),
+            groups: groups.into(),
+            counts: vec![Counts::default(); N],
+            idle: groups.map(|group| group.looping).into(),
+            lanes: (0..ROUTERS).map(|_| Lane::new(CEILING)).collect(),
+            give_ups: BTreeSet::new(),
+            delayed: BTreeMap::new(),
+            working: Vec::new(),
+            now_ms: 0,
+        };
+        (0..DURATION_MS).for_each(|_| world.tick());
+        let counts = std::array::from_fn(|group| world.counts[group]);
+        assert!(holds(counts), "seed {seed}: {counts:?}");
+    }
+}
+
+#[test]
+fn overload_keeps_the_goodput_and_refuses_the_rest_at_once() {
+    for (per_s, timeout_ms) in [(8_000, 300), (40_000, 300), (8_000, 2_000)] {
+        simulate([Group { per_s, timeout_ms, ..USUAL }], |[all]| {
+            all.share_of_capacity() > 0.9 && 10 * all.refused_at_once > 9 * all.unserved()
+        });
+    }
+}
+
+#[test]
+fn clients_that_can_be_served_in_time_get_no_error() {
+    let queued = Group { looping: 3_000, timeout_ms: 2_000, ..USUAL };
+    let slow_disks = Group { looping: 400, timeout_ms: 2_000, delay_ms: 200, ..USUAL };
+    for group in [Group { per_s: 3_600, ..USUAL }, queued, Group { keys: 20, ..queued }, slow_disks]
+    {
+        // The slowest of a long queue are late with or without admission.
+        simulate([group], |[all]| {
+            all.unserved() == all.late
+                && 10_000 * all.late < all.in_time
+                && all.share_of_capacity() > 0.4
+        });
+    }
+}
+
+#[test]
+fn a_hot_key_gets_no_other_key_refused() {
+    let hot = Group { per_s: 12_000, keys: 1, ..USUAL };
+    simulate([hot, Group { per_s: 1_000, ..USUAL }], |[hot, others]| {
+        hot.refused_at_once > 0
+            && others.unserved() == others.late
+            && 1_000 * others.late < others.in_time
+    });
+}
+
+#[test]
+fn operations_that_wait_for_a_slow_host_get_no_others_refused() {
+    let stuck = Group { per_s: 1_000, timeout_ms: 2_000, delay_ms: 2_000, ..USUAL };
+    simulate([stuck, Group { per_s: 2_000, ..USUAL }], |[_, others]| others.unserved() == 0);
+}
+
+#[test]
+fn patient_operations_are_never_refused_and_starve_nobody() {
+    let patient = Group { looping: 6_000, is_patient: true, ..USUAL };
+    simulate([patient, Group { per_s: 8_000, ..USUAL }], |[patient, timed]| {
+        patient.unserved() == 0 && [patient, timed].iter().all(|all| all.share_of_capacity() > 0.4)
+    });
+}

@@ -1,0 +1,84 @@
+//! A router that is short of slots or memory makes Redis commands and large responses wait.
+
+use std::io::Write;
+use std::net::TcpStream;
+use std::process::{Child, Command, Stdio};
+use std::thread;
+use std::time::Duration;
+
+use tests::harness::{Cluster, Http, Service, eventually};
+
+use super::client::{Client, PATIENCE};
+use crate::scene::{ATOLL, scene};
+
+const VALUE_BYTES: usize = 300_000;
+
+/// A host whose router has `setting`. The router stops when it is dropped, which closes its input.
+fn with_setting(setting: &str) -> (Cluster, Child) {
+    let cluster = scene(1);
+    cluster.kill(1, Service::Router);
+    let router = Command::new(ATOLL)
+        .args(["router", "--exit-on-stdin-eof", "--set", setting, "--config"])
+        .arg(cluster.data().join("host-1/router.toml"))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+    let is_serving = || cluster.http.send("GET", &(cluster.url(1, 1) + "/servingz"), &[], b"");
+    eventually("the router serves", PATIENCE, || is_serving().is_ok_and(|got| got.status == 200));
+    Client::new(&cluster, 1).check(&[("SET session bob", "+OK")]);
+    (cluster, router)
+}
+
+fn metric(cluster: &Cluster, name: &str) -> u64 {
+    let metrics = cluster.http.get(&(cluster.url(1, 1) + "/metrics")).text();
+    metrics.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap()
+}
+
+/// An upload that holds a slot and memory until it is dropped.
+fn stalled_upload(cluster: &Cluster, bytes: usize) -> TcpStream {
+    let mut upload = TcpStream::connect(cluster.router(1).replace("http://", "")).unwrap();
+    let head = "PUT /v1/kv/b/k?timeout_ms=60000 HTTP/1.1\r\nHost: a\r\nContent-Length:";
+    write!(upload, "{head} {bytes}\r\n\r\n{}", "v".repeat(bytes - 1)).unwrap();
+    let slots = || metric(cluster, r#"atoll_admission_in_flight{pool="objects"}"#);
+    eventually("the upload has begun", PATIENCE, || slots() == 1);
+    upload
+}
+
+/// The reply to `command`, which arrives while `upload` stalls.
+fn reply_after(upload: TcpStream, redis: &mut Client, command: &str) -> String {
+    let release = thread::spawn(move || {
+        thread::sleep(Duration::from_millis(300));
+        drop(upload);
+    });
+    let reply = redis.call(command);
+    release.join().unwrap();
+    reply
+}
+
+#[test]
+fn commands_wait_for_a_slot() {
+    let (cluster, _router) = with_setting("limits.requests=1");
+    let (mut redis, upload) = (Client::new(&cluster, 1), stalled_upload(&cluster, 100_000));
+    assert_eq!(cluster.http.get(&cluster.object(1, "b/k")).status, 429);
+    assert_eq!(reply_after(upload, &mut redis, "GET session"), "bob");
+    let commands: Vec<_> = (0..200).map(|key| format!("GET {key}")).collect();
+    assert!(redis.pipeline(&commands).iter().all(|reply| !reply.starts_with('-')));
+}
+
+#[test]
+fn commands_and_large_responses_wait_for_memory() {
+    let (cluster, _router) = with_setting("limits.body_bytes=1100000");
+    let (mut redis, upload) = (Client::new(&cluster, 1), stalled_upload(&cluster, 1_000_000));
+    let value = "v".repeat(VALUE_BYTES);
+    assert_eq!(reply_after(upload, &mut redis, &format!("SET large {value}")), "+OK");
+    let read = |query| {
+        let url = cluster.object(1, &format!("redis-0/large?timeout_ms=30000{query}"));
+        thread::spawn(move || Http::new().get(&url).text().len())
+    };
+    let readers: Vec<_> = ["", "&watch"].repeat(10).into_iter().map(read).collect();
+    assert!(readers.into_iter().all(|reader| reader.join().unwrap() == VALUE_BYTES));
+    assert_eq!(redis.call("GET large"), value);
+    assert!(metric(&cluster, "atoll_router_response_memory_waits_total") > 0);
+}
