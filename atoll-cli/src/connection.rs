@@ -67,6 +67,7 @@ fn read_key(file: &Path) -> io::Result<String> {
 pub(crate) fn client(global: &Global) -> Result<Client, Failure> {
     let mut builder = Client::builder()
         .endpoints(&global.endpoints)
+        .start_at_first_endpoint()
         .mode(global.mode.into())
         .timeout(Duration::from_millis(global.timeout_ms));
     if let Some(key) = &global.api_key {

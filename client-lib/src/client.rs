@@ -46,6 +46,7 @@ pub enum Mode {
 pub struct ClientBuilder {
     endpoints: Vec<String>,
     fallback: Vec<String>,
+    starts_at_first: bool,
     mode: Mode,
     timeout: Duration,
     api_key: Option<String>,
@@ -69,6 +70,7 @@ impl Default for ClientBuilder {
         Self {
             endpoints: Vec::new(),
             fallback: Vec::new(),
+            starts_at_first: false,
             mode: Mode::default(),
             timeout: TIMEOUT_DEFAULT,
             api_key: None,
@@ -96,6 +98,13 @@ impl ClientBuilder {
         urls: impl IntoIterator<Item = S>,
     ) -> Self {
         self.fallback = urls.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Makes the first call at the first endpoint. By default a client starts at a random one, so that
+    /// many clients spread their load.
+    pub fn start_at_first_endpoint(mut self) -> Self {
+        self.starts_at_first = true;
         self
     }
 
@@ -152,6 +161,9 @@ impl ClientBuilder {
         let mut routers = |bases, role| {
             let endpoints = Endpoints::new(bases).of_routers(role);
             let caller = Arc::new(Caller::new(http.clone(), Arc::new(endpoints)));
+            if !self.starts_at_first {
+                caller.endpoints.skip_turns(caller.dice.below(u16::MAX.into()) as usize);
+            }
             tasks.push(runtime.spawn(probe_suspects(Arc::clone(&caller))).abort_handle());
             caller
         };
@@ -275,6 +287,10 @@ impl Client {
             None => Ok(self.0.timeout),
             Some(timeout) => check_timeout(timeout).map(|()| timeout),
         }
+    }
+
+    pub(crate) fn jittered(&self, time: Duration) -> Duration {
+        self.0.regions.first.dice.jittered(time)
     }
 
     /// Waits the jittered pause before retry number `retry`.

@@ -100,9 +100,12 @@ impl Problem {
     /// unknown unless the status is below 500.
     pub(crate) fn of(answer: &Answer) -> Self {
         let status = answer.status.as_u16();
-        let mut problem = Self::document(answer).unwrap_or_else(|| Self::without_document(status));
+        let document = Self::document(answer);
+        // A 429 is `unknown` if a proxy may have made an earlier attempt.
+        let has_outcome = status >= 500 || (status == 429 && document.is_some());
+        let mut problem = document.unwrap_or_else(|| Self::without_document(status));
         problem.status = status;
-        if status < 500 {
+        if !has_outcome {
             problem.outcome = Outcome::NotApplied;
         }
         problem.retry_after = answer

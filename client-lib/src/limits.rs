@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use dynamo_core::requests::budget::Allowance;
+
 /// Default time for a call, retries included. After a host freezes, a call may wait a second for
 /// its router, and the next router another second for its coordinator.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
@@ -20,6 +22,19 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum attempts of one call, the first included, unless there are more endpoints. More only add
 /// load to a cluster in trouble.
 pub const ATTEMPTS_MAX: usize = 3;
+
+/// The budget for retries and hedges. In the long run they add a fifth to the load of an overloaded
+/// cluster.
+pub const RETRY_BUDGET: Allowance = Allowance { burst: 50, requests_per_unit: 5, per_s: 1 };
+
+/// A success within this time shows that the cluster is not overloaded.
+pub const PROMPT_TIME: Duration = Duration::from_millis(500);
+
+/// It counts for calls that begin up to this much later.
+pub const PROMPT_MEMORY: Duration = Duration::from_secs(1);
+
+/// A hedge that the budget has denied is considered again after this time.
+pub const HEDGE_RECHECK: Duration = Duration::from_millis(250);
 
 /// The hedge delay is the timeout divided by this. After it, a silent attempt is joined by one at the
 /// next endpoint. A caller that allows much time expects slow calls, and should not double them.

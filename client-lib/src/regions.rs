@@ -70,7 +70,7 @@ pub(crate) struct Round<'a> {
 impl Round<'_> {
     /// Sends `request` to any router of the region.
     pub(crate) async fn routed(&self, mut request: Request) -> Result<Answer, Error> {
-        if self.is_retry && request.kind == Kind::NamedWrite {
+        if self.in_doubt && request.kind == Kind::NamedWrite {
             let repeated = dynamo_core::wire::headers::REPEATED;
             request.headers.insert(repeated, HeaderValue::from_static("true"));
         }

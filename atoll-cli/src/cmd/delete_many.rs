@@ -11,6 +11,7 @@ use super::put::WriteArgs;
 use crate::exit;
 use crate::human::counted;
 use crate::output::{Done, Failure, Flow, Output};
+use crate::patience::{admitted_batch, next_key};
 use crate::text::Key;
 
 /// Objects of one batch. They are deleted while the next keys are listed.
@@ -201,7 +202,7 @@ fn and_props(has_props: bool) -> &'static str {
 async fn gather(keys: &mut Keys) -> Result<Vec<Bytes>, Error> {
     let mut gathered = Vec::new();
     while gathered.len() < BATCH_MAX {
-        let Some(key) = keys.next().await? else { break };
+        let Some(key) = next_key(keys).await? else { break };
         gathered.push(key);
     }
     Ok(gathered)
@@ -213,11 +214,12 @@ async fn delete(
     keys: &[Bytes],
     write: &WriteArgs,
 ) -> Vec<Result<(), Error>> {
-    let mut batch = client.batch();
-    for key in keys {
-        batch = batch.add(write.apply(bucket.delete(key)));
-    }
-    batch.await.into_iter().map(|answer| answer.map(drop)).collect()
+    let batch = |indexes: Vec<usize>| async move {
+        let deletes = indexes.into_iter().map(|at| write.apply(bucket.delete(&keys[at])));
+        let batch = deletes.fold(client.batch(), |batch, delete| batch.add(delete));
+        batch.await.into_iter().map(|answer| answer.map(drop)).collect()
+    };
+    admitted_batch((0..keys.len()).collect(), batch).await
 }
 
 #[derive(Debug, Default)]

@@ -11,6 +11,7 @@ use dynamo_core::limits::NAMES_LIVING_MAX;
 
 use crate::exit;
 use crate::output::{Done, Failure, Flow, Output};
+use crate::patience::next_key;
 use crate::text::{Key, printable};
 
 /// Options of `atoll list`.
@@ -61,7 +62,7 @@ impl List {
             keys = keys.page_size(few);
         }
         // A refusal comes before anything is printed.
-        let mut next = keys.next().await?;
+        let mut next = next_key(&mut keys).await?;
         let mut printer = Printer::begin(&bucket, self.null, output)?;
         while let Some(key) = next {
             if !printer.key(Key(key))? {
@@ -70,7 +71,7 @@ impl List {
             if printer.count >= limit {
                 break;
             }
-            next = match keys.next().await {
+            next = match next_key(&mut keys).await {
                 Ok(next) => next,
                 Err(error) => {
                     printer.flow.flush()?;

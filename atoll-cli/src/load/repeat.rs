@@ -1,4 +1,4 @@
-//! Retries puts whose outcome is unknown.
+//! Retries puts whose outcome is unknown, or that were shed.
 //!
 //! The client's immediate retries do not outlast a host restart, so these attempts span several
 //! seconds. Each put keeps its idempotency key, so it is applied once.
@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use atoll_client::{Client, Error, Outcome, Put, PutId, PutResult};
 use uuid::Uuid;
+
+use crate::patience::admitted_batch;
 
 /// Pauses before the further attempts of a put.
 const PAUSES_MS: [u64; 5] = [250, 500, 1000, 2000, 4000];
@@ -19,7 +21,7 @@ pub(super) async fn put_all<T>(
     put: impl Fn(&T) -> Put,
 ) -> Vec<Result<PutResult, Error>> {
     let names: Vec<_> = items.iter().map(|_| PutId(Uuid::new_v4().as_u128())).collect();
-    let attempt = |indexes: &[usize]| {
+    let batch = |indexes: Vec<usize>| {
         let puts = indexes.iter().map(|&at| put(&items[at]).idempotency_key(names[at]));
         let batch = puts.fold(client.batch(), |batch, put| batch.add(put));
         async {
@@ -28,7 +30,7 @@ pub(super) async fn put_all<T>(
         }
     };
     let mut open: Vec<usize> = (0..items.len()).collect();
-    let mut results = attempt(&open).await;
+    let mut results = admitted_batch(open.clone(), &batch).await;
     let is_in_doubt = |error: &Error| error.retryable() && error.outcome() == Outcome::Unknown;
     for pause_ms in PAUSES_MS {
         open.retain(|&at| results[at].as_ref().is_err_and(is_in_doubt));
@@ -36,7 +38,7 @@ pub(super) async fn put_all<T>(
             break;
         }
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
-        for (&at, result) in open.iter().zip(attempt(&open).await) {
+        for (&at, result) in open.iter().zip(admitted_batch(open.clone(), &batch).await) {
             if result.is_ok() {
                 results[at] = result;
             }

@@ -126,7 +126,9 @@ async fn present(client: &Client, request: &Request) -> Result<GetResult, Error>
 async fn change(client: &Client, mut request: Request) -> Result<GetResult, Error> {
     let mut failures = 0;
     loop {
-        let polled = match client.call(&request, WATCH_POLL, |answer| Ok(answer.clone())).await {
+        // Otherwise watches that have moved to a router together would stay in step.
+        let poll = client.jittered(WATCH_POLL);
+        let polled = match client.call(&request, poll, |answer| Ok(answer.clone())).await {
             Ok(answer) if answer.status == StatusCode::NOT_MODIFIED => {
                 failures = 0;
                 if let Some(context) = answer.text(headers::CONTEXT) {

@@ -29,6 +29,12 @@ impl Dice {
         act(&mut self.0.lock())
     }
 
+    /// From half of `time` up to all of it.
+    pub(crate) fn jittered(&self, time: Duration) -> Duration {
+        let half_ms = u64::try_from(time.as_millis() / 2).unwrap_or(0);
+        time - Duration::from_millis(self.below(half_ms))
+    }
+
     /// The pause before retry number `retry`, from 0.
     pub(crate) fn pause(&self, retry: usize) -> Duration {
         let span = BACKOFF_BASE.saturating_mul(1u32 << retry.min(16)).min(BACKOFF_MAX);

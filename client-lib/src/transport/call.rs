@@ -16,8 +16,9 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
 use crate::error::{Error, Outcome};
-use crate::limits::{ATTEMPTS_MAX, OUTAGE_NOTICE_TIME, OUTAGE_PAUSE};
+use crate::limits::{ATTEMPTS_MAX, HEDGE_RECHECK, OUTAGE_NOTICE_TIME, OUTAGE_PAUSE};
 use crate::transport::backoff::Dice;
+use crate::transport::budget::RetryBudget;
 use crate::transport::endpoints::Endpoints;
 use crate::transport::exchange::{Answer, ExchangeError, Http, Kind, Pace, Request};
 use crate::transport::policy;
@@ -50,12 +51,13 @@ pub(crate) struct Caller {
     pub(crate) http: Http,
     pub(crate) dice: Dice,
     pub(crate) endpoints: Arc<Endpoints>,
+    budget: RetryBudget,
 }
 
 impl Caller {
     /// A caller over `endpoints`.
     pub(crate) fn new(http: Http, endpoints: Arc<Endpoints>) -> Self {
-        Self { http, dice: Dice::seeded(), endpoints }
+        Self { http, dice: Dice::seeded(), endpoints, budget: RetryBudget::new() }
     }
 
     /// The route of the next call that any endpoint can serve.
@@ -85,6 +87,7 @@ impl Caller {
         timeout: Duration,
         abandon: impl Future<Output = ()>,
     ) -> Result<Answer, Error> {
+        self.budget.note_call();
         let call = Call {
             caller: self,
             request,
@@ -93,6 +96,7 @@ impl Caller {
             deadline: Instant::now() + timeout,
             attempts: 0,
             refusals: 0,
+            was_shed: false,
             flights: Flights(Vec::new()),
             hedge_at: None,
             retry_at: None,
@@ -147,8 +151,10 @@ struct Call<'a> {
     timeout: Duration,
     deadline: Instant,
     attempts: usize,
-    /// The attempts that only showed that their router does not serve. They do not count.
+    /// The attempts that only showed that their router does not serve, or is busy. They do not count.
     refusals: usize,
+    /// True once a router has shed an attempt.
+    was_shed: bool,
     flights: Flights<'a>,
     /// The end of the hedge delay of the latest attempt.
     hedge_at: Option<Instant>,
@@ -216,9 +222,7 @@ impl Call<'_> {
             self.route.prefers_serving = false;
             self.route.order = self.caller.endpoints.next_order().into();
         }
-        let order = &mut self.route.order;
-        let open_max = if self.route.may_hedge_alone && order.len() == 1 { 2 } else { 1 };
-        let free = order.iter().position(|base| self.flights.count_at(base) < open_max);
+        let (free, order) = (self.free_endpoint(), &mut self.route.order);
         let Some(base) = free.and_then(|index| order.remove(index)) else { return };
         order.push_back(Arc::clone(&base));
         let endpoints = &self.caller.endpoints;
@@ -239,8 +243,10 @@ impl Call<'_> {
         if !was_suspect && is_suspect(&base) && !self.route.order.iter().all(is_suspect) {
             return self.queue();
         }
-        let is_retry = self.attempts > 0;
-        if is_retry && let Some(on_retry) = self.route.on_retry {
+        let repeated = request.kind == Kind::NamedWrite && self.is_in_doubt();
+        if self.attempts > 0
+            && let Some(on_retry) = self.route.on_retry
+        {
             on_retry.notify_one();
         }
         self.attempts += 1;
@@ -255,7 +261,6 @@ impl Call<'_> {
         let exchange = async move {
             let request = required.as_ref().unwrap_or(request);
             let (_slot, in_flight) = (slot, caller.endpoints.send(&to));
-            let repeated = is_retry && request.kind == Kind::NamedWrite;
             let result = caller.http.exchange(Arc::clone(&to), request, repeated, remaining).await;
             match &result {
                 Ok(answer) if answer.is_not_serving() => {
@@ -263,7 +268,10 @@ impl Call<'_> {
                     caller.endpoints.refused(&to, Instant::now());
                 }
                 Ok(answer) if !answer.is_from_proxy() => {
-                    in_flight.answered(request.requires_serving())
+                    in_flight.answered(request.requires_serving());
+                    if !policy::may_be_retried(answer.status) {
+                        caller.budget.note_success(request.kind, now);
+                    }
                 }
                 Err(ExchangeError::TooLarge(_) | ExchangeError::Url(_)) => {}
                 _ => caller.endpoints.failed(&to, Instant::now()),
@@ -277,7 +285,25 @@ impl Call<'_> {
         // A router may notice an outage only after the first pings.
         self.hedge_at = self.route.may_fail_over.then(|| Instant::now() + OUTAGE_PAUSE);
         self.note_silence();
-        self.queue();
+        if !self.may_attempt() || self.queued.is_some() || self.free_endpoint().is_none() {
+            return;
+        }
+        if self.spend_unless_served() {
+            self.queue();
+        } else {
+            self.hedge_at.get_or_insert(Instant::now() + HEDGE_RECHECK);
+        }
+    }
+
+    fn spend_unless_served(&self) -> bool {
+        self.caller.budget.spend_unless_served(self.request.kind, self.deadline - self.timeout)
+    }
+
+    /// The place in the route of the first endpoint that may get another attempt.
+    fn free_endpoint(&self) -> Option<usize> {
+        let order = &self.route.order;
+        let open_max = if self.route.may_hedge_alone && order.len() == 1 { 2 } else { 1 };
+        order.iter().position(|base| self.flights.count_at(base) < open_max)
     }
 
     fn note_silence(&self) {
@@ -315,22 +341,7 @@ impl Call<'_> {
             if self.request.requires_serving() && (error.may_be_outage() || may_hide_outage) {
                 self.noticed_by.get_or_insert(now + OUTAGE_NOTICE_TIME);
             }
-            let is_refusal = answer.as_ref().is_some_and(Answer::is_not_serving);
-            if is_refusal && self.route.prefers_serving && self.refusals < self.route.order.len() {
-                self.refusals += 1;
-            }
-            let has_tried_all = self.attempts - self.refusals >= self.route.order.len();
-            let asked = policy::asked_pause(&error, has_tried_all && !is_refusal);
-            let pause = if self.has_attempts() {
-                asked.saturating_add(
-                    self.caller.dice.pause((self.attempts - self.refusals).max(1) - 1),
-                )
-            } else {
-                asked.max(OUTAGE_PAUSE).saturating_add(self.caller.dice.pause(0))
-            };
-            if self.may_attempt() && pause < self.deadline.saturating_duration_since(now) {
-                self.retry_at = Some(now + pause);
-            }
+            self.plan_retry(&error, answer.as_ref(), now);
             if is_hidden {
                 return None;
             }
@@ -343,6 +354,41 @@ impl Call<'_> {
         }
         self.failure = Some(error);
         None
+    }
+
+    /// Sets the time of the attempt that follows `error`, if there may be one.
+    fn plan_retry(&mut self, error: &Error, answer: Option<&Answer>, now: Instant) {
+        let endpoints = self.route.order.len();
+        let (is_shed, is_not_serving) =
+            (policy::is_shed(error), answer.is_some_and(Answer::is_not_serving));
+        // The first router that sheds load may be the only busy one.
+        let tries_other = is_shed && !std::mem::replace(&mut self.was_shed, true) && endpoints > 1;
+        if tries_other
+            || (is_not_serving && self.route.prefers_serving && self.refusals < endpoints)
+        {
+            self.refusals += 1;
+        }
+        let counted = self.attempts - self.refusals;
+        let asked = policy::asked_pause(error, counted >= endpoints && !is_not_serving);
+        let asked = if tries_other { Duration::ZERO } else { asked };
+        let pause = if self.has_attempts() {
+            asked.saturating_add(self.caller.dice.pause(counted.max(1) - 1))
+        } else {
+            asked.max(OUTAGE_PAUSE).saturating_add(self.caller.dice.pause(0))
+        };
+        if !self.may_attempt() || pause >= self.deadline.saturating_duration_since(now) {
+            return;
+        }
+        // These add no load to the cluster, or lead to a failover.
+        let is_free = answer.is_none_or(|answer| answer.is_from_proxy() || answer.status == 429)
+            || is_not_serving
+            || self.noticed_by.is_some();
+        let is_paid = if is_shed {
+            self.caller.budget.spend()
+        } else {
+            is_free || self.spend_unless_served()
+        };
+        self.retry_at = is_paid.then_some(now + pause);
     }
 
     /// True if an attempt that has failed or is still open may have applied the write.

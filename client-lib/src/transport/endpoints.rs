@@ -125,6 +125,10 @@ impl Endpoints {
         self.order(self.turn.fetch_add(1, Ordering::Relaxed))
     }
 
+    pub(crate) fn skip_turns(&self, turns: usize) {
+        self.turn.fetch_add(turns, Ordering::Relaxed);
+    }
+
     /// All endpoints in their configured order, the suspect ones last.
     pub(crate) fn fixed_order(&self) -> Vec<Arc<str>> {
         self.order(0)

@@ -13,6 +13,7 @@
 //! Not here: the meaning of the requests.
 
 pub(crate) mod backoff;
+mod budget;
 pub(crate) mod call;
 pub(crate) mod endpoints;
 pub(crate) mod exchange;

@@ -37,9 +37,16 @@ pub(super) fn is_retried(error: &Error, answer: Option<&Answer>, kind: Kind) -> 
     let is_not_applied = error.outcome() == Outcome::NotApplied;
     error.retryable()
         && match answer.filter(|answer| !answer.is_from_proxy()) {
-            Some(answer) => matches!(answer.status.as_u16(), 421 | 429 | 503) && is_not_applied,
-            None => kind != Kind::Write || is_not_applied,
+            Some(answer) if answer.status != 429 => {
+                matches!(answer.status.as_u16(), 421 | 503) && is_not_applied
+            }
+            _ => kind != Kind::Write || is_not_applied,
         }
+}
+
+/// True if a router has refused the attempt because the cluster is busy.
+pub(super) fn is_shed(error: &Error) -> bool {
+    error.problem().is_some_and(|problem| problem.status == 429 && problem.code == "overloaded")
 }
 
 /// The part of the pause after `error` that the server has asked for. A 429 is about the caller.

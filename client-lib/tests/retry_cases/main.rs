@@ -66,7 +66,11 @@ async fn run(case: &Case, steps: &BTreeMap<String, Step>, timeout_ms: u64) -> Re
     let (first, fallback) = servers.urls.split_at(case.endpoints.len());
     let ca = rcgen::generate_simple_self_signed(["ca".to_owned()]).unwrap().cert.pem();
     let builder = Client::builder().endpoints(first).fallback_endpoints(fallback).ca_pem(ca);
-    let client = builder.timeout(Duration::from_millis(timeout_ms)).build().unwrap();
+    let client = builder
+        .start_at_first_endpoint()
+        .timeout(Duration::from_millis(timeout_ms))
+        .build()
+        .unwrap();
     for _ in 0..case.calls.unwrap_or(1) {
         let (field, found) = match operate(&client, case).await {
             Ok(lines) if case.operation == "batch" => ("lines", lines),
@@ -91,6 +95,7 @@ async fn run(case: &Case, steps: &BTreeMap<String, Step>, timeout_ms: u64) -> Re
                     .collect(),
                 "repeated" if expected == "all_but_one" && repeated + 1 == seen.len() => continue,
                 "repeated" => json!(repeated),
+                "requests_max" => json!(expected.as_u64().max(Some(seen.len() as u64))),
                 "batch_sizes" => seen.iter().map(|one| lines(one).len()).collect(),
                 "min_gap_ms" => {
                     let gap = seen.get(1).map(|second| (second.at - seen[0].at).as_millis());

@@ -84,7 +84,7 @@ export async function runBatch(
   for (let round = 1; open.length > 0; round++) {
     const remaining = { ...options, timeoutMs: Math.max(1, Math.floor(deadline - performance.now())) };
     try {
-      await sendLines(transport, open, name, isNamed || round > 1, remaining);
+      await sendLines(transport, open, name, isNamed || open.some((line) => line.inDoubt), remaining);
     } catch (error) {
       if (round === 1 || !(error instanceof AtollError)) throw error;
       // The other lines have their results, which must not be lost.

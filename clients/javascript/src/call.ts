@@ -2,11 +2,13 @@
 //
 // An attempt begins when it has a connection slot. Until then nothing is sent, and the endpoint cannot fail.
 
+import type { Access, RetryBudget } from './budget.js';
 import { hasFreeSlot, type RequestKind, type Ticket, takeTicket } from './connections.js';
 import { AtollError, type Failure } from './error.js';
 import { type Answer, type Attempt, type FailedAttempt, isNotServing, isUnanswered, mayBeOutage } from './exchange.js';
 import {
   ATTEMPTS,
+  HEDGE_RECHECK_MS,
   OUTAGE_NOTICE_MS,
   OUTAGE_PAUSE_MS,
   SEND_MARGIN_MS_MAX,
@@ -54,6 +56,8 @@ interface Flight extends Place {
 export class Call {
   readonly #plan: CallPlan;
   readonly #regions: Regions;
+  readonly #budget: RetryBudget;
+  readonly #beganAt = performance.now();
   readonly #deadline: number;
   /** The call waits for a slot until this time. */
   readonly #sendBy: number;
@@ -68,7 +72,9 @@ export class Call {
   #prefersServing = false;
   #refusals = 0;
   #failures = 0;
-  #isRepeated = false;
+  #wasShed = false;
+  /** True if the next attempt follows silence, not a failure. */
+  #isHedgeNext = false;
   /** True while the target can be left, and fails this call. */
   #keepsTrying = false;
   /** Until then the routers may still notice an outage. Attempts continue until one starts later. */
@@ -82,10 +88,11 @@ export class Call {
   #retried: FailedAttempt | undefined;
   #resume = () => {};
 
-  constructor(plan: CallPlan, regions: Regions) {
+  constructor(plan: CallPlan, regions: Regions, budget: RetryBudget) {
     this.#plan = plan;
+    this.#budget = budget;
     this.#regions = regions;
-    this.#deadline = performance.now() + plan.timeoutMs;
+    this.#deadline = this.#beganAt + plan.timeoutMs;
     this.#sendBy = this.#deadline - Math.min(plan.timeoutMs / 10, SEND_MARGIN_MS_MAX);
   }
 
@@ -97,6 +104,7 @@ export class Call {
       this.#resume();
     };
     this.#regions.onFailover.add(onFailover);
+    this.#budget.noteCall();
     try {
       this.#prepare();
       for (;;) {
@@ -110,7 +118,7 @@ export class Call {
         const answer = this.#checkFlights();
         if (answer) return { ...answer, inDoubt: this.#inDoubt() };
         if (this.#waiting) this.#checkWait(this.#waiting);
-        if (!this.#waiting && this.#mayRepeat() && performance.now() >= this.#nextAttemptAt) this.#prepare();
+        if (!this.#waiting && this.#mayRepeat() && performance.now() >= this.#nextAttemptAt) this.#repeat();
       }
     } finally {
       this.#regions.onFailover.delete(onFailover);
@@ -129,6 +137,16 @@ export class Call {
     return times.length > 0 ? Math.min(...times) : undefined;
   }
 
+  #repeat(): void {
+    const isHedge = this.#isHedgeNext && this.#target === this.#regions.target && this.#candidates().length > 0;
+    if (!isHedge || this.#budget.spendUnlessServed(this.#access, this.#beganAt)) this.#prepare();
+    else this.#nextAttemptAt = performance.now() + HEDGE_RECHECK_MS;
+  }
+
+  get #access(): Access {
+    return this.#plan.idempotencyKey === undefined ? 'read' : 'write';
+  }
+
   /** Chooses the endpoint of the next attempt, and asks for a slot there. */
   #prepare(): void {
     this.#regions.lookForRecovery();
@@ -140,7 +158,7 @@ export class Call {
     }
     if (this.#prefersServing !== this.#regions.prefersServing) {
       this.#prefersServing = !this.#prefersServing;
-      if (this.#isRepeated) this.#order = this.#regions.nextOrder();
+      if (this.#lastAttemptAt > 0) this.#order = this.#regions.nextOrder();
     }
     const [endpoint] = this.#candidates();
     if (endpoint === undefined) this.#nextAttemptAt = performance.now() + this.#plan.hedgeMs;
@@ -198,7 +216,7 @@ export class Call {
     const requiresServing = this.#prefersServing || this.#target?.requiresServing === true;
     const flight: Flight = { endpoint, ticket, requiresServing, sentAt, silentAt, controller: new AbortController() };
     const remainingMs = Math.max(1, Math.floor(Math.min(this.#deadline - sentAt, ticket.turnMs)));
-    const options = { remainingMs, isRepeated: this.#isRepeated, requiresServing };
+    const options = { remainingMs, isRepeated: this.#inDoubt(), requiresServing };
     void this.#plan.attempt(endpoint, options, flight.controller.signal).then((result) => {
       flight.result = result;
       ticket.release('failure' in result && result.isConnectionLimit ? 'refused' : 'used');
@@ -209,7 +227,7 @@ export class Call {
     this.#order.push(...this.#order.splice(this.#order.indexOf(endpoint), 1));
     this.#attempts++;
     this.#lastAttemptAt = flight.sentAt;
-    this.#isRepeated = true;
+    this.#isHedgeNext = true;
     this.#keepsTrying = this.#target?.region !== undefined;
     this.#nextAttemptAt = silentAt;
   }
@@ -227,12 +245,16 @@ export class Call {
       if (result) {
         this.#flights.delete(flight);
         this.#noteEnd(flight, result);
-        if ('answer' in result) return result.answer;
+        if ('answer' in result) {
+          this.#budget.noteSuccess(this.#access, flight.sentAt);
+          return result.answer;
+        }
         this.#noteFailure(result, flight);
       } else if (ticket.state === 'revoked') {
         this.#cancel(flight);
         this.#attempts--;
         this.#nextAttemptAt = 0;
+        this.#isHedgeNext = false;
       } else if (performance.now() >= flight.silentAt) {
         // A router may notice an outage only after the first pings.
         flight.silentAt = performance.now() + (this.#target?.requiresServing ? OUTAGE_PAUSE_MS : this.#plan.hedgeMs);
@@ -264,6 +286,7 @@ export class Call {
     if (!this.#retried || rank(attempt) >= rank(this.#retried)) this.#retried = attempt;
     // A late failure in a region that was left is no reason for another attempt in the new one.
     if (!this.#order.includes(endpoint)) return;
+    this.#isHedgeNext = false;
     if (isNotServing(attempt) && !this.#regions.hasFallback && this.#refusals++ < this.#order.length) {
       this.#attempts--;
       this.#nextAttemptAt = 0;
@@ -271,9 +294,12 @@ export class Call {
     }
     // The call goes back to waiting for a connection of this process. The refused slot observes Retry-After.
     const isQueuedAgain = attempt.isConnectionLimit && ticket.isShared;
-    if (isQueuedAgain) this.#attempts--;
+    // The first router that sheds load may be the only busy one.
+    const triesOther = isShed(failure) && !this.#wasShed && this.#order.length > 1;
+    this.#wasShed ||= isShed(failure);
+    if (isQueuedAgain || triesOther) this.#attempts--;
     const hasUntried = this.#attempts < this.#order.length;
-    const askedMs = !isQueuedAgain && (failure.status === 429 || !hasUntried) ? failure.retryAfterMs : 0;
+    const askedMs = !isQueuedAgain && !triesOther && (failure.status === 429 || !hasUntried) ? failure.retryAfterMs : 0;
     const shortMs = hasUntried ? 0 : UNANSWERED_PAUSE_MS;
     const now = performance.now();
     if (this.#target?.requiresServing && mayBeOutage(failure.code)) this.#noticedBy ||= now + OUTAGE_NOTICE_MS;
@@ -281,6 +307,15 @@ export class Call {
     else if (this.#noticedBy && this.#hasUsedAttempts) {
       this.#nextAttemptAt = now + backoffMs(1, Math.max(askedMs || 0, OUTAGE_PAUSE_MS));
     } else this.#nextAttemptAt = now + backoffMs(++this.#failures, askedMs);
+    if (this.#mayRepeat() && !this.#payForRetry(attempt)) this.#nextAttemptAt = Infinity;
+  }
+
+  #payForRetry(attempt: FailedAttempt): boolean {
+    const { failure, source, isConnectionLimit } = attempt;
+    if (isShed(failure)) return this.#budget.spend();
+    // These add no load to the cluster, or lead to a failover.
+    const isFree = source !== 'router' || isConnectionLimit || isNotServing(attempt) || failure.status === 429;
+    return isFree || this.#noticedBy > 0 || this.#budget.spendUnlessServed(this.#access, this.#beganAt);
   }
 
   get #hasUsedAttempts(): boolean {
@@ -316,7 +351,12 @@ export class Call {
 
 function isRetried({ failure, source }: FailedAttempt, isRead: boolean): boolean {
   if (source !== 'router' || !failure.retryable) return failure.retryable;
-  return [421, 429, 503].includes(failure.status ?? 0) && (isRead || failure.outcome === 'not_applied');
+  if (failure.status === 429) return true;
+  return [421, 503].includes(failure.status ?? 0) && (isRead || failure.outcome === 'not_applied');
+}
+
+function isShed({ status, code }: Failure): boolean {
+  return status === 429 && code === 'overloaded';
 }
 
 function rank({ source }: FailedAttempt): number {

@@ -9,7 +9,8 @@ export class Endpoints {
   readonly notServing: Outage;
   readonly notResponding: Outage;
   readonly #avoidedUntil = new Map<string, number>();
-  #turn = 0;
+  /** Clients start at different endpoints. */
+  #turn = Math.floor(Math.random() * 2 ** 16);
   #probes = 0;
 
   constructor(urls: readonly string[], option: string) {

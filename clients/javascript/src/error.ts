@@ -67,10 +67,12 @@ export interface Problem {
 
 /** Reads a refusal. One without a code comes from something else than Atoll, such as a proxy. */
 export function refusal(status: number, problem: Problem): Failure {
+  // A 429 is `unknown` if a proxy may have made an earlier attempt.
+  const isUnknown = status === 429 ? problem.outcome === 'unknown' : status >= 500 && problem.outcome !== 'not_applied';
   return {
     code: problem.code ?? `http_${status}`,
     detail: problem.detail ?? 'the response has no problem document; is the endpoint an Atoll router?',
-    outcome: status < 500 || problem.outcome === 'not_applied' ? 'not_applied' : 'unknown',
+    outcome: isUnknown ? 'unknown' : 'not_applied',
     retryable: problem.retryable ?? [429, 502, 503, 504].includes(status),
     status,
     requestId: problem.request_id,

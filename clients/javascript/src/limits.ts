@@ -15,6 +15,18 @@ export const SLOW_GRACE_MS = 2_000;
 /** Attempts of one call, unless there are more endpoints. More only add load to a cluster in trouble. */
 export const ATTEMPTS = 3;
 
+/** The budget for retries and hedges. In the long run they add a fifth to the load of an overloaded cluster. */
+export const BUDGET = { burst: 50, callsPerAttempt: 5, perSecond: 1 };
+
+/** A success within this time shows that the cluster is not overloaded. */
+export const PROMPT_MS = 500;
+
+/** It counts for calls that begin up to this much later. */
+export const PROMPT_MEMORY_MS = 1_000;
+
+/** A hedge that the budget has denied is considered again after this time. */
+export const HEDGE_RECHECK_MS = 250;
+
 /** The shortest hedge delay, unless the timeout is under twice as much. Earlier hedges would load a busy cluster. */
 export const HEDGE_MS_MIN = 1_000;
 

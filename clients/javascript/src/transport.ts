@@ -1,5 +1,6 @@
 // What all calls of a client share: endpoints, credentials and times.
 
+import { RetryBudget } from './budget.js';
 import { Call, type CallAnswer, type CallPlan } from './call.js';
 import { type Bytes, encodeHeaders, type Query, withQuery } from './encoding.js';
 import { invalid } from './error.js';
@@ -39,6 +40,7 @@ export interface ApiRequest {
 export class Transport {
   readonly timeoutMs: number;
   readonly regions: Regions;
+  readonly #budget = new RetryBudget();
   readonly #authorization: Record<string, string>;
   readonly #ca: string | undefined;
   #fetchWithCa: Promise<typeof fetch> | undefined;
@@ -79,7 +81,8 @@ export class Transport {
     }[kind];
     const graceMs = kind === 'call' ? GRACE_MS : SLOW_GRACE_MS;
     const { signal } = options;
-    return new Call({ kind, idempotencyKey, timeoutMs, hedgeMs, graceMs, signal, attempt }, this.regions).run();
+    const plan: CallPlan = { kind, idempotencyKey, timeoutMs, hedgeMs, graceMs, signal, attempt };
+    return new Call(plan, this.regions, this.#budget).run();
   }
 
   async #fetch(): Promise<typeof fetch> {

@@ -58,12 +58,14 @@ async function nextState(
   signal: AbortSignal,
 ): Promise<ReadResult> {
   const poll: ApiRequest = { ...get, query: { ...get.query, watch: true }, kind: 'watch' };
-  const timeoutMs = transport.regions.hasFallback ? WATCH_POLL_WITH_FALLBACK_MS : WATCH_POLL_MS;
+  const pollMs = transport.regions.hasFallback ? WATCH_POLL_WITH_FALLBACK_MS : WATCH_POLL_MS;
   let context = seen;
   let failures = 0;
   for (;;) {
     try {
       const headers = { 'x-atoll-context': context };
+      // Otherwise watches that have moved to a router together would stay in step.
+      const timeoutMs = Math.ceil(pollMs * (1 - Math.random() / 2));
       const answer = await transport.send({ ...poll, headers }, { timeoutMs, signal });
       if (answer.status !== 304) return readResult(answer);
       context = contextOf(answer) ?? context;

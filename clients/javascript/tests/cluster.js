@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { Client } from 'atoll-client';
+import { Client } from './ordered.js';
 
 export const run = promisify(execFile);
 /** For calls that shall succeed: long enough for a machine that stalls. */

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import { Client } from 'atoll-client';
 import { eventually, PATIENT_MS, times } from './cluster.js';
+import { Client } from './ordered.js';
 import { Servers } from './scripted.js';
 
 const CALL_SLOTS = 88;

@@ -4,8 +4,9 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { rootCertificates } from 'node:tls';
-import { AtollError, Client } from 'atoll-client';
+import { AtollError, Client as RandomClient } from 'atoll-client';
 import { collect, eventually, PATIENT_MS } from './cluster.js';
+import { Client } from './ordered.js';
 import { cases, Servers } from './scripted.js';
 
 const BATCH = ['k0', 'k1'].map((key) => ({ op: 'put', bucket: 'b', key, value: 'v' }));
@@ -59,6 +60,7 @@ async function check(t, one, timeoutMs) {
   });
   const {
     requests: counts,
+    requests_max,
     repeated,
     batch_sizes,
     min_gap_ms,
@@ -76,6 +78,7 @@ async function check(t, one, timeoutMs) {
 
   const seen = [...first, ...fallback].map((server, n) => (counts?.[n] === null ? null : server.requests.length));
   if (counts) assert.deepEqual(seen, counts);
+  if (requests_max) assert.ok(requests.length <= requests_max, `${requests.length} requests`);
   if (repeated !== undefined) {
     const marked = requests.filter(({ headers }) => headers['x-atoll-repeated'] === 'true');
     assert.equal(marked.length, repeated === 'all_but_one' ? requests.length - 1 : repeated);
@@ -109,4 +112,12 @@ describe('retry-cases.json', { concurrency: 16 }, () => {
       }),
     );
   }
+});
+
+test('clients start at different endpoints', async (t) => {
+  const servers = new Servers(t);
+  const started = [await servers.start(['value']), await servers.start(['value'])];
+  for (let n = 0; n < 30; n++)
+    await new RandomClient({ endpoints: started.map(({ url }) => url) }).bucket('b').get('k');
+  assert.ok(started.every(({ requests }) => requests.length > 0));
 });

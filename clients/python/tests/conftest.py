@@ -7,8 +7,11 @@ import threading
 import uuid
 
 import pytest
-from atoll import AsyncBucket, AsyncClient, Client
+from atoll import AsyncBucket, AsyncClient, Client, _regions
 from cluster import PATIENCE, Cluster
+
+# Tests give each endpoint a part by its position.
+RANDOM_TURN, _regions.first_turn = _regions.first_turn, lambda: 0
 
 
 class Awaited:

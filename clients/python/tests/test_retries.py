@@ -8,14 +8,14 @@ from pathlib import Path
 
 import certifi
 import pytest
-from atoll import AsyncClient, AtollError, BatchError, Client, Put
+from atoll import AsyncClient, AtollError, BatchError, Client, Put, _limits, _regions
 from cluster import until
-from conftest import Awaited
+from conftest import RANDOM_TURN, Awaited
 from scripted import Scene
 
 CONTRACT = json.loads((Path(__file__).parents[2] / "retry-cases.json").read_text())
 CASES = {case["name"]: case for case in CONTRACT["cases"]}
-EXPECTATIONS = {"result", "error", "lines", "requests", "repeated", "batch_sizes", "min_gap_ms", "on_fallback", "later_on_fallback"}
+EXPECTATIONS = {"result", "error", "lines", "requests", "requests_max", "repeated", "batch_sizes", "min_gap_ms", "on_fallback", "later_on_fallback"}
 
 
 def facts(error):
@@ -49,6 +49,7 @@ def check_requests(scene, case):
     expected, requests = case["expect"], scene.requests
     if "requests" in expected:
         assert [None if count is None else len(got) for count, got in zip(expected["requests"], scene.requests_by_server, strict=True)] == expected["requests"]
+    assert len(requests) <= expected.get("requests_max", len(requests))
     if "repeated" in expected:
         repeated = sum(request.headers.get("x-atoll-repeated") == "true" for request in requests)
         assert repeated == (len(requests) - 1 if expected["repeated"] == "all_but_one" else expected["repeated"])
@@ -105,6 +106,27 @@ def runs(loop):
 @pytest.mark.parametrize("kind", ["sync", "async"])
 def test_case(runs, kind, name):
     runs[kind, name].result()
+
+
+def test_clients_start_at_different_endpoints(connect, monkeypatch):
+    monkeypatch.setattr(_regions, "first_turn", RANDOM_TURN)
+    with Scene(CONTRACT["steps"]) as scene:
+        endpoints = [scene.add(["value"]) for _ in range(2)]
+        for _ in range(30):
+            connect(endpoints).bucket("b").get("k")
+    assert all(scene.requests_by_server)
+
+
+@pytest.mark.parametrize("is_served", [False, True])
+def test_hedges_need_no_budget_while_other_calls_succeed(connect, monkeypatch, is_served):
+    monkeypatch.setattr(_limits, "BUDGET_BURST", 0)
+    monkeypatch.setattr(_limits, "PROMPT_TIME", 60)
+    monkeypatch.setattr(_limits, "PROMPT_MEMORY", 60)
+    with Scene(CONTRACT["steps"]) as scene:
+        bucket = connect(scene.add(["value"] * is_served + [{**CONTRACT["steps"]["value"], "delay_ms": 1500}]), timeout=10).bucket("b")
+        for _ in range(1 + is_served):
+            bucket.get("k")
+    assert len(scene.requests) == (3 if is_served else 1)
 
 
 def test_bad_answer_also_equals_its_former_name(connect):

@@ -28,6 +28,7 @@ use super::{CONCURRENCY_DEFAULT, CONCURRENCY_MAX, failed};
 use crate::cmd::confirm;
 use crate::exit;
 use crate::output::{Done, Failure, Output};
+use crate::patience::next_key;
 use crate::text::Key;
 
 /// Restores a backup into the running cluster. May be interrupted and run again.
@@ -192,7 +193,7 @@ impl Job<'_> {
     /// Asks before a bucket that has objects is overwritten.
     async fn confirm(&self, bucket: &Bucket) -> Result<(), Failure> {
         let (options, mut keys) = (self.options, self.client.bucket(bucket.as_str()).keys());
-        if options.yes || options.dry_run || keys.next().await?.is_none() {
+        if options.yes || options.dry_run || next_key(&mut keys).await?.is_none() {
             return Ok(());
         }
         let (what, id) = (options.describe(bucket), &self.source.summary.id);
@@ -245,7 +246,7 @@ impl Job<'_> {
     async fn keeps_properties(&self) -> Result<bool, Failure> {
         let Some(from) = self.options.bucket.as_ref().map(Bucket::as_str) else { return Ok(false) };
         let (saved, bucket) = (&self.source.buckets, self.options.target_of(from).unwrap_or(from));
-        if self.client.bucket(bucket).keys().next().await?.is_none() {
+        if next_key(&mut self.client.bucket(bucket).keys()).await?.is_none() {
             return Ok(false);
         }
         if saved.is_local(from) && !self.target.is_local(bucket) {

@@ -20,7 +20,7 @@ use crate::exit;
 use crate::human::counted;
 use crate::load::exported;
 use crate::output::{Done, Failure, Flow, Output};
-use crate::patience::patiently;
+use crate::patience::{next_key, patiently};
 use crate::reading::{BatchReader, GETS_MAX};
 
 /// Runs of keys that are read at the same time. They are written in order. Each holds the responses
@@ -49,10 +49,13 @@ impl Export {
             keys = keys.prefix(prefix);
         }
         // A refusal comes before a file is made.
-        let first = keys.next().await?;
+        let first = next_key(&mut keys).await?;
         let ring = patiently(|| async { client.cluster().ring().await }).await?;
         let own = ring.buckets.get(self.bucket.as_str());
-        if first.is_none() && own.is_none() && bucket.keys().page_size(1).next().await?.is_none() {
+        if first.is_none()
+            && own.is_none()
+            && next_key(&mut bucket.keys().page_size(1)).await?.is_none()
+        {
             return Err(no_bucket(&self.bucket));
         }
         let (path, is_stdout) = (&self.out, is_stdout(&self.out));
@@ -134,7 +137,7 @@ impl Writer<'_> {
         let mut is_last = next.is_empty();
         loop {
             while !is_last && next.len() < GETS_MAX {
-                match keys.next().await? {
+                match next_key(&mut keys).await? {
                     Some(key) => next.push(key),
                     None => is_last = true,
                 }

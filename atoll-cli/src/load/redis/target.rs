@@ -20,7 +20,7 @@ use crate::load::args::Options;
 use crate::load::object::Object;
 use crate::load::repeat::put_all;
 use crate::output::Failure;
-use crate::patience::patiently;
+use crate::patience::{next_key, patiently};
 use crate::reading::BatchReader;
 
 /// Says that an import has handled a key.
@@ -206,7 +206,7 @@ impl<'a> Target<'a> {
     ) -> Result<(), Failure> {
         let (mut listing, mut keys) = (self.receipts.keys(), Vec::new());
         while !interrupt.came()
-            && let Some(key) = listing.next().await?
+            && let Some(key) = next_key(&mut listing).await?
         {
             let matches = key_matches(pattern.as_bytes(), &key)
                 .ok_or_else(|| Failure::new(exit::USAGE, "the --match pattern is too long"))?;

@@ -40,7 +40,8 @@ pub(super) async fn send(
     let Group { mut calls, parameters, .. } = group;
     for round in 1..=BATCH_ROUNDS_MAX {
         let timeout = deadline.saturating_duration_since(Instant::now());
-        match attempt(client, &calls, parameters, round > 1, timeout, answer_bytes_max).await {
+        let repeated = calls.iter().any(|call| is_in_doubt(call, answers));
+        match attempt(client, &calls, parameters, repeated, timeout, answer_bytes_max).await {
             Ok((lines, in_doubt)) => {
                 for (call, line) in calls.iter().zip(lines) {
                     let answer = line::read(&call.operation, line);

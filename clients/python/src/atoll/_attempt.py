@@ -56,6 +56,10 @@ class Failure:
     is_not_serving: bool = False
 
     @property
+    def is_shed(self) -> bool:
+        return self.error.status == 429 and self.error.code == "overloaded"
+
+    @property
     def is_endpoint_down(self) -> bool:
         return self.source is Source.NETWORK or (self.source is Source.PROXY and self.error.status in (502, 503, 504))
 
@@ -108,7 +112,7 @@ def _refused(call: Call[T], response: Response) -> Failure:
     error.context = response.headers.get(CONTEXT)
     if problem is None:
         return Failure(error, Source.PROXY, error.retryable)
-    is_retried = error.retryable and status in (421, 429, 503) and error.outcome == "not_applied"
+    is_retried = error.retryable and (status == 429 or (status in (421, 503) and error.outcome == "not_applied"))
     return Failure(error, Source.ROUTER, is_retried, is_not_serving=status == 503 and "x-atoll-not-serving" in response.headers)
 
 

@@ -216,7 +216,7 @@ def _send(caller: Caller, lines: list[_Line], query: Mapping[str, object], timeo
     for attempt in range(limits.ROUNDS):
         body = b"".join(line.encoded for line in lines)
         is_write = any(line.name is not None for line in lines)
-        is_repeated = attempt > 0 or any(line.is_repeated for line in lines)
+        is_repeated = any(line.is_repeated or line.maybe_applied for line in lines)
         headers = {"content-type": "application/x-ndjson", REPEATED: "true" if is_repeated else None}
         call = Call("POST", "/v1/batch", partial(_parse_lines, lines), query, headers, body, is_write=is_write, is_batch=True)
         try:

@@ -12,7 +12,8 @@ from functools import partial
 from typing import Generic, TypeVar
 
 from . import _limits as limits
-from ._attempt import REPEATED, REQUIRE_SERVING, Call, Failure, judge, may_be_outage
+from ._attempt import REPEATED, REQUIRE_SERVING, Call, Failure, Source, judge, may_be_outage
+from ._budget import RetryBudget
 from ._encoding import encode_headers, encode_query
 from ._endpoints import Endpoint
 from ._errors import AtollError
@@ -33,6 +34,7 @@ class Caller:
         self.timeout = _checked(timeout)
         self.regions = regions
         self.headers = headers
+        self.budget = RetryBudget()
 
     def timeout_or_default(self, timeout: float | None) -> float:
         return self.timeout if timeout is None else _checked(timeout)
@@ -46,7 +48,9 @@ class _Attempts(Generic[T]):
         self._call = call
         self._regions = caller.regions
         self._headers = encode_headers({**caller.headers, **call.headers})
-        self._deadline = time.monotonic() + timeout
+        self._budget = caller.budget
+        self._began_at = time.monotonic()
+        self._deadline = self._began_at + timeout
         self._hedge_delay = timeout / 2 if call.is_batch else min(max(timeout / 10, limits.HEDGE_DELAY_MIN), timeout / 2)
         time_for_pings = call.grace if call.lane is Lane.WATCH else timeout - self._hedge_delay
         self._new_pings = partial(Pings, caller.regions, headers=caller.headers, time_left=time_for_pings)
@@ -54,7 +58,7 @@ class _Attempts(Generic[T]):
         self._silent: set[Send] = set()
         self._failures: list[Failure] = []
         self._final: AtollError | None = None
-        self._is_repeated = False
+        self._was_shed = False
         self._was_crowded_out = False
         self._enter(caller.regions.target)
 
@@ -75,6 +79,7 @@ class _Attempts(Generic[T]):
         self._next_at = 0.0
 
     def run(self) -> Plan[T]:
+        self._budget.note_call()
         self._start()
         while True:
             yield Wait(self._next_event(), [*self._open, *self._pings.sends])
@@ -102,7 +107,11 @@ class _Attempts(Generic[T]):
             self._silent.update(self._open)
             self._enter(target)
         if now >= self._due_at():
-            self._start()
+            is_hedge = self._count > 0 and not self._is_paused
+            if is_hedge and not self._budget.spend_unless_served(self._call.is_write, self._began_at):
+                self._next_at = now + limits.HEDGE_RECHECK
+            else:
+                self._start()
         return not self._open and self._due_at() == math.inf
 
     def _due_at(self) -> float:
@@ -127,7 +136,7 @@ class _Attempts(Generic[T]):
             self._route.rotate(-1)
         call = self._call
         # With this header the coordinator first asks the replicas whether they have the write.
-        headers = {**self._headers, REPEATED: "true"} if call.is_write and self._is_repeated else self._headers
+        headers = {**self._headers, REPEATED: "true"} if call.is_write and (call.maybe_applied or self._open) else self._headers
         if self._target.requires_serving or self._prefers_serving:
             headers = {**headers, REQUIRE_SERVING: "region"}
         self._last = Send(self._route[0], call.lane, call.method, call.path + encode_query(call.query), headers, call.body, self._deadline)
@@ -135,7 +144,6 @@ class _Attempts(Generic[T]):
         self._route.rotate(-1)
         self._count += 1
         self._last_attempt_at = time.monotonic()
-        self._is_repeated = True
         self._next_at = math.inf
         self._is_paused = False
 
@@ -181,6 +189,7 @@ class _Attempts(Generic[T]):
             if isinstance(result, Failure):
                 self._note_failure(result, send)
             else:
+                self._budget.note_success(self._call.is_write, send.started_at or 0)
                 done = done or result
         return done
 
@@ -200,7 +209,10 @@ class _Attempts(Generic[T]):
             self._was_crowded_out = True
         if self._target.requires_serving and may_be_outage(error):
             self._noticed_by = self._noticed_by or time.monotonic() + limits.OUTAGE_NOTICE_TIME
-        retry_after = None if failure.is_not_serving else error.retry_after
+        # The first router that sheds load may be the only busy one.
+        tries_other = failure.is_shed and not self._was_shed and len(self._route) > 1
+        self._count, self._was_shed = self._count - tries_other, self._was_shed or failure.is_shed
+        retry_after = None if failure.is_not_serving or tries_other else error.retry_after
         self._is_failing = self._target.region is not None and (failure.is_endpoint_down or failure.is_not_serving)
         if self._is_failing and (self._target.is_failing or self._has_used_attempts()):
             pause = limits.UNANSWERED_PAUSE
@@ -212,6 +224,15 @@ class _Attempts(Generic[T]):
             pause = backoff(self._count - 1, retry_after if error.status == 429 or self._count >= len(self._route) else None)
         self._next_at = max(time.monotonic() + pause, self._next_at if self._is_paused else 0)
         self._is_paused = True
+        if self._due_at() < math.inf and not send.is_crowded_out and not self._pay_for_retry(failure):
+            self._next_at = math.inf
+
+    def _pay_for_retry(self, failure: Failure) -> bool:
+        if failure.is_shed:
+            return self._budget.spend()
+        # These add no load to the cluster, or lead to a failover.
+        is_free = failure.source is not Source.ROUTER or failure.is_not_serving or failure.error.status == 429 or self._noticed_by > 0
+        return is_free or self._budget.spend_unless_served(self._call.is_write, self._began_at)
 
     def _error(self) -> AtollError:
         if self._final is not None:
@@ -231,6 +252,10 @@ def backoff(failures: int, retry_after: float | None) -> float:
     """Seconds to wait after a failure that had so many failures before it."""
     bound = min(limits.BACKOFF_BASE * 2 ** min(max(failures, 0), 16), limits.BACKOFF_MAX)
     return (retry_after or 0) + _random.uniform(0, bound)
+
+
+def jittered(seconds: float) -> float:
+    return _random.uniform(seconds / 2, seconds)
 
 
 def sleep(seconds: float) -> Wait:

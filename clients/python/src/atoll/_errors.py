@@ -73,7 +73,8 @@ class BatchError(AtollError):
 
 def refusal(status: int, problem: Mapping[str, Any]) -> AtollError:
     """The error for a problem document, or for a line of a batch."""
-    unknown = status >= 500 and problem.get("outcome") != "not_applied"
+    # A 429 is `unknown` if a proxy may have made an earlier attempt.
+    unknown = problem.get("outcome") == "unknown" if status == 429 else status >= 500 and problem.get("outcome") != "not_applied"
     error = AtollError(problem.get("detail", ""), problem["code"], outcome="unknown" if unknown else "not_applied", retryable=problem.get("retryable") is True)
     error.status = status
     error.request_id = problem.get("request_id")

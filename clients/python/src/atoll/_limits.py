@@ -21,6 +21,19 @@ CONNECT_TIMEOUT = 2.0
 # Attempts of a call, unless there are more endpoints. More only add load to a cluster in trouble.
 ATTEMPTS = 3
 
+# Retries and hedges that a client may make at once, the calls that earn another, and those that each second earns.
+# In the long run they add a fifth to the load of an overloaded cluster.
+BUDGET_BURST = 50
+BUDGET_CALLS_PER_ATTEMPT = 5
+BUDGET_PER_SECOND = 1
+
+# A success within this time shows that the cluster is not overloaded. It counts for calls that begin up to the second time later.
+PROMPT_TIME = 0.5
+PROMPT_MEMORY = 1.0
+
+# A hedge that the budget has denied is considered again after this time.
+HEDGE_RECHECK = 0.25
+
 # Calls for one page of a listing, or for the failed lines of a batch. A long job should outlast a short failure.
 ROUNDS = 4
 
@@ -108,7 +121,7 @@ OFFER_INTERVAL = 1.0
 # Reads and merges of one update that meets conflicts.
 UPDATE_ROUNDS = 5
 
-# A watch waits this long at one router. A router that hangs is noticed after it.
+# A watch waits from half of this time up to it at one router, so that watches do not stay in step. A router that hangs is noticed after it.
 WATCH_POLL = 20.0
 
 # The same with a fallback. A watch follows the client to the other region after it.

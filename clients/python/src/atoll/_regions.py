@@ -1,12 +1,19 @@
 """Which endpoints a client asks: those of its first region, or while that cannot serve those of its fallback."""
 
 import itertools
+import random
 import time
 from collections.abc import Sequence
 from typing import NamedTuple
 
 from . import _limits as limits
 from ._endpoints import Endpoint
+from ._process import PerProcess
+
+
+def first_turn() -> int:
+    """Clients start at different endpoints, and so do the children of a fork."""
+    return random.SystemRandom().getrandbits(16)
 
 
 class Outage:
@@ -37,7 +44,7 @@ class Region:
     def __init__(self, endpoints: Sequence[Endpoint]) -> None:
         self.endpoints = frozenset(endpoints)
         self._avoid_until = dict.fromkeys(endpoints, 0.0)
-        self._turns = itertools.count()
+        self._turns = PerProcess(lambda: itertools.count(first_turn()))
         self._probed = itertools.cycle(self._avoid_until.copy())
         # A refusal to serve counts as a failure for the first, and as a success for the second.
         self.not_serving = Outage(len(self.endpoints))
@@ -49,7 +56,7 @@ class Region:
         healthy = [endpoint for endpoint, until in self._avoid_until.items() if until <= now]
         others = (endpoint for endpoint in self._avoid_until if endpoint not in healthy)
         avoided = sorted(others, key=lambda endpoint: (endpoint not in self.not_serving.refusing, self._avoid_until[endpoint]))
-        first = next(self._turns) % max(len(healthy), 1)
+        first = next(self._turns.get()) % max(len(healthy), 1)
         return healthy[first:] + healthy[:first] + avoided
 
     @property

@@ -6,7 +6,7 @@ from typing import Protocol, TypeVar
 
 from . import _limits as limits
 from ._attempt import Call
-from ._call import backoff, sleep
+from ._call import backoff, jittered, sleep
 from ._encoding import Key, Quorum, decode_key, key_bytes
 from ._errors import AtollError
 from ._objects import BaseBucket, get
@@ -99,7 +99,7 @@ class _Watch:
         while True:
             call = Call("GET", path, _parse_poll, query, {CONTEXT: self._context}, lane=Lane.WATCH, may_be_absent=True)
             try:
-                changed, state = yield from self._bucket._caller.call(call, poll)
+                changed, state = yield from self._bucket._caller.call(call, jittered(poll))
             except AtollError as error:
                 if not error.retryable:
                     raise
