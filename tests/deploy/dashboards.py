@@ -29,21 +29,19 @@ def share(le: str) -> str:
     return (f'1 - sum(rate(atoll_versions_per_read_bucket{{le=~"{le}([.]0)?",@}}[R])) / sum(rate(atoll_versions_per_read_count{{@}}[R]))')
 
 
-def requests(http: str = "", redis: str = "") -> str:
-    """Object requests per second over both protocols, with further matchers for each. A cluster may have either one alone."""
-    return f"sum(rate(atoll_http_requests_total{{{KV}{http}}}[R]) or rate(atoll_redis_commands_total{{@{redis}}}[R]))"
-
-
-FAILED = requests(',status="5xx"', ',result=~"unavailable|unknown"')
-AVAILABILITY = f"1 - ({FAILED} or vector(0)) / {requests()}"
+# Object requests per second over both protocols. A cluster may have either one alone.
+REQUESTS = f"sum(rate(atoll_http_requests_total{{{KV}}}[R]) or rate(atoll_redis_commands_total{{@}}[R]))"
+FAILED = (f'sum(rate(atoll_http_requests_total{{{KV},status="5xx"}}[R]) or rate(atoll_http_overloaded_total{{{KV}}}[R])'
+          ' or rate(atoll_redis_commands_total{@,result=~"unavailable|unknown"}[R]))')
+AVAILABILITY = f"1 - ({FAILED} or vector(0)) / {REQUESTS}"
 HTTP_P999 = quantiles("atoll_http_request_seconds", matchers=KV, of=("0.999",))[0][1]
 REDIS_P999 = quantiles("atoll_redis_command_seconds", of=("0.999",))[0][1]
 P999 = f'max({HTTP_P999} or label_replace({REDIS_P999}, "protocol", "redis", "", ""))'
 
 OVERVIEW = {
     "Now": [[
-        stat("Requests", "reqps", "Object requests and Redis commands per second, all routers.", requests()),
-        stat("Availability", "percentunit", "Share of object requests and Redis commands without a server error.", AVAILABILITY, maximum=1,
+        stat("Requests", "reqps", "Object requests and Redis commands per second, all routers.", REQUESTS),
+        stat("Availability", "percentunit", "Share of object requests and Redis commands without a server error or a refusal for overload.", AVAILABILITY, maximum=1,
              steps=(("red", None), ("orange", 0.99), ("green", 0.999)), alerts=("AtollRequestsRefused", "AtollRedisCommandsFail")),
         stat("p99.9", "s", "p99.9 latency of object requests over HTTP or the Redis protocol, whichever is slower.", P999,
              steps=(("green", None), ("orange", 0.1), ("red", 0.3)), alerts=("AtollRequestsSlow",)),
@@ -58,7 +56,7 @@ OVERVIEW = {
               ("{{method}} {{status}}", per_second("atoll_http_requests_total", "method, status", KV)), alerts=("AtollRequestsRefused",)),
         Panel("Latency", "s", "HTTP object request latency at the routers, from request headers to response headers.",
               *quantiles("atoll_http_request_seconds", matchers=KV), alerts=("AtollRequestsSlow",)),
-        Panel("Availability over time", "percentunit", "Share of object requests and Redis commands without a server error.",
+        Panel("Availability over time", "percentunit", "Share of object requests and Redis commands without a server error or a refusal for overload.",
               ("available", AVAILABILITY), minimum=None, maximum=1, alerts=("AtollRequestsRefused", "AtollRedisCommandsFail")),
     ], [
         Panel("Errors by code", "reqps", "Errors by code, and whether the write may have been applied. See docs/errors.md.",
@@ -116,6 +114,14 @@ OVERVIEW = {
               *((f"read {n}", q) for n, q in quantiles("atoll_router_value_bytes_out", of=("0.5", "0.99")))),
         Panel("In flight", "none", "HTTP requests in progress, by process.",
               ("{{container}}", "sum by (container) (atoll_http_requests_in_flight{@})"), alerts=("AtollShedding",)),
+    ], [
+        Panel("Operations that queue", "percentunit", "Share of operations that wait for admission. If it stays above 10%, add hosts.",
+              ("queued", per_second("atoll_router_queue_seconds_count") + " / " + per_second("atoll_router_forwards_total")),
+              alerts=("AtollClusterBusy",)),
+        Panel("Time in the queue", "s", "Wait for admission, of the operations that had to wait.",
+              *quantiles("atoll_router_queue_seconds", of=("0.5", "0.99")), alerts=("AtollClusterBusy",)),
+        Panel("Waits for response memory", "reqps", "Operations that waited for memory for a large value. Give the routers more memory.",
+              ("{{pod}}", per_second("atoll_router_response_memory_waits_total", "pod"))),
     ]],
 }
 

@@ -28,7 +28,9 @@ tests:
     interval: 1m
     input_series:
       - {series: 'atoll_http_requests_total{namespace="shop",route="/v1/kv/{bucket}/{*key}",method="GET",status="2xx"}', values: '0+900x60'}
-      - {series: 'atoll_http_requests_total{namespace="shop",route="/v1/kv/{bucket}/{*key}",method="GET",status="5xx"}', values: '0+100x60'}
+      - {series: 'atoll_http_requests_total{namespace="shop",route="/v1/kv/{bucket}/{*key}",method="GET",status="5xx"}', values: '0+40x60'}
+      - {series: 'atoll_http_requests_total{namespace="shop",route="/v1/kv/{bucket}/{*key}",method="GET",status="4xx"}', values: '0+60x60'}
+      - {series: 'atoll_http_overloaded_total{namespace="shop",route="/v1/kv/{bucket}/{*key}",method="GET"}', values: '0+60x60'}
     alert_rule_test:
       - eval_time: 20m
         alertname: AtollRequestsRefused
@@ -36,7 +38,7 @@ tests:
           - exp_labels: {namespace: shop, severity: critical}
             exp_annotations:
               summary: "More than 1 % of the object requests fail"
-              description: "10% of object requests fail with 5xx. See `atoll_router_refusals_total` for error codes, and `atoll health` for partitions without a quorum."
+              description: "10% of object requests fail with 5xx or 429 `overloaded`. See `atoll_router_refusals_total` for error codes, and `atoll health` for partitions without a quorum."
               runbook_url: docs/runbooks/AtollRequestsRefused.md
   - name: AtollRequestsRefused rests
     interval: 1m
@@ -137,6 +139,29 @@ tests:
     alert_rule_test:
       - eval_time: 10m
         alertname: AtollPeerDown
+        exp_alerts: []
+  - name: AtollClusterBusy fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_router_forwards_total{namespace="shop",pod="atoll-0"}', values: '0+1000x60'}
+      - {series: 'atoll_router_queue_seconds_count{namespace="shop",pod="atoll-0"}', values: '0+500x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollClusterBusy
+        exp_alerts:
+          - exp_labels: {namespace: shop, severity: warning}
+            exp_annotations:
+              summary: "The cluster is at its capacity"
+              description: "50% of operations wait for admission at a router. Add hosts, unless one host or one key is the cause."
+              runbook_url: docs/runbooks/AtollClusterBusy.md
+  - name: AtollClusterBusy rests
+    interval: 1m
+    input_series:
+      - {series: 'atoll_router_forwards_total{namespace="shop",pod="atoll-0"}', values: '0+1000x60'}
+      - {series: 'atoll_router_queue_seconds_count{namespace="shop",pod="atoll-0"}', values: '0+20x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollClusterBusy
         exp_alerts: []
   - name: AtollShedding fires
     interval: 1m

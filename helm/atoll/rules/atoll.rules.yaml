@@ -14,13 +14,13 @@ groups:
           runbook_url: docs/runbooks/AtollProcessDown.md
       - alert: AtollRequestsRefused
         expr: |
-          sum by (namespace) (rate(atoll_http_requests_total{route=~"/v1/kv/.*",status="5xx"}[5m]))
+          sum by (namespace) (rate(atoll_http_requests_total{route=~"/v1/kv/.*",status="5xx"}[5m]) or rate(atoll_http_overloaded_total{route=~"/v1/kv/.*"}[5m]))
             / sum by (namespace) (rate(atoll_http_requests_total{route=~"/v1/kv/.*"}[5m])) > 0.01
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: More than 1 % of the object requests fail
-          description: "{{ $value | humanizePercentage }} of object requests fail with 5xx. See `atoll_router_refusals_total` for error codes, and `atoll health` for partitions without a quorum."
+          description: "{{ $value | humanizePercentage }} of object requests fail with 5xx or 429 `overloaded`. See `atoll_router_refusals_total` for error codes, and `atoll health` for partitions without a quorum."
           runbook_url: docs/runbooks/AtollRequestsRefused.md
       - alert: AtollRedisCommandsFail
         # A failure with an unknown outcome counts; client errors do not.
@@ -67,6 +67,17 @@ groups:
           summary: A peer is unreachable
           description: "{{ $labels.pod }} has been unable to reach {{ $value }} peers for 5 minutes. Their writes are stored as hints."
           runbook_url: docs/runbooks/AtollPeerDown.md
+      - alert: AtollClusterBusy
+        # Operations queue before any is refused, and Redis commands only queue.
+        expr: |
+          sum by (namespace) (rate(atoll_router_queue_seconds_count[5m]))
+            / sum by (namespace) (rate(atoll_router_forwards_total[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The cluster is at its capacity
+          description: "{{ $value | humanizePercentage }} of operations wait for admission at a router. Add hosts, unless one host or one key is the cause."
+          runbook_url: docs/runbooks/AtollClusterBusy.md
       - alert: AtollShedding
         expr: sum by (namespace, pod, pool) (rate(atoll_admission_shed_total[5m])) > 0
         for: 5m
