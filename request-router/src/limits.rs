@@ -301,8 +301,18 @@ pub const REDIS_BACKLOG_DIVISOR: usize = 2 * BATCH_READ_AHEAD_DIVISOR;
 pub const REDIS_BACKLOG_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time for which a command waits for its share of `limits.body_bytes`; longer: `TRYAGAIN`. Commands
-/// that have arrived in part may be waiting for each other's.
-pub const REDIS_MEMORY_TIMEOUT: Duration = Duration::from_secs(10);
+/// that have arrived in part may be waiting for each other's, and a client that leaves meanwhile is
+/// not noticed.
+pub const REDIS_MEMORY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Time for which commands still wait for admission after their connection's input has ended; longer:
+/// `TRYAGAIN`. A client that has given up must not have its write applied after later ones, but one
+/// that only closes its output, as `nc` does, still expects replies.
+pub const REDIS_DEPARTURE_GRACE: Duration = Duration::from_millis(500);
+
+/// Bytes of the largest response that takes its memory from the part that is kept for such responses.
+/// A few clients that stall on much larger ones cannot use that part up.
+pub const MEDIUM_RESPONSE_BYTES: usize = 256 * 1024;
 
 /// Commands of one connection that run at once, and keys of one command that are worked on at once.
 pub const REDIS_PARALLEL_MAX: usize = 32;

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use dynamo_core::key::ObjectKey;
-use dynamo_core::requests::admission::{Arrival, Decision, Lane, Running, Ticket};
+use dynamo_core::requests::admission::{Arrival, Decision, End, Lane, Running, Ticket};
 use dynamo_core::time::Mono;
 use parking_lot::Mutex;
 use prometheus::{Histogram, IntGauge, Registry};
@@ -40,6 +40,7 @@ pub(crate) struct Turn<'a> {
     admission: &'a Admission,
     lane: &'a Mutex<Queue>,
     running: Option<Running>,
+    end: End,
     /// The operation's deadline. That of a patient one is later by its wait.
     pub(crate) deadline: Mono,
 }
@@ -72,24 +73,36 @@ impl Admission {
     }
 
     /// Waits for a slot among the requests for objects.
-    pub(crate) async fn slot(&self) -> (Slot, SemaphorePermit<'_>) {
-        let share = self.patient.acquire().await.expect("it is never closed");
-        (self.requests.wait().await, share)
+    pub(crate) async fn slot(
+        &self,
+        origin: Origin<'_>,
+    ) -> Result<(Slot, SemaphorePermit<'_>), Problem> {
+        let wait = async {
+            let share = self.patient.acquire().await.expect("it is never closed");
+            (self.requests.wait().await, share)
+        };
+        origin.unless_abandoned(wait).await.ok_or_else(|| self.refusal())
     }
 
     /// Waits until an operation may run.
     ///
-    /// Fails with `overloaded` if it could not finish by its deadline, unless it `is_patient`.
+    /// Fails with `overloaded` if it could not finish by its deadline, or if a patient one is abandoned.
     pub(crate) async fn turn(
         &self,
         kind: OperationKind,
         object: &ObjectKey,
         deadline: Mono,
-        Origin { is_patient, .. }: Origin<'_>,
+        origin: Origin<'_>,
     ) -> Result<Turn<'_>, Problem> {
         let lane = if kind == OperationKind::Get { &self.reads } else { &self.writes };
-        let turn =
-            |running, deadline| Turn { admission: self, lane, running: Some(running), deadline };
+        let (is_patient, end) = (origin.patience.is_some(), End::Failed);
+        let turn = |running, deadline| Turn {
+            admission: self,
+            lane,
+            running: Some(running),
+            end,
+            deadline,
+        };
         let (now, key, mut receiver) = (self.clock.mono(), object.position().0 as u64, None);
         let handle = || {
             let (sender, turn) = oneshot::channel();
@@ -102,12 +115,19 @@ impl Admission {
             (Decision::Start(running), _) => return Ok(turn(running, deadline)),
             (Decision::Wait { ticket, until }, Some(turn)) => {
                 self.waiting.inc();
+                self.update(lane, |_, _| {});
                 (Place { admission: self, lane, ticket, turn }, until)
+            }
+            (Decision::Refuse { after }, _) if !after.is_zero() => {
+                Box::pin(tokio::time::sleep(after)).await;
+                return Err(self.refusal());
             }
             _ => return Err(self.refusal()),
         };
         // Boxed because it is rare: inline it would enlarge every request's future.
-        let running = Box::pin(place.wait(until.map(|at| at.since(now)))).await;
+        let running = Box::pin(origin.unless_abandoned(place.wait(until.map(|at| at.since(now)))))
+            .await
+            .flatten();
         let waited = self.clock.mono().since(now);
         self.wait_seconds.observe(waited.as_secs_f64());
         let running = running.ok_or_else(|| self.refusal())?;
@@ -124,7 +144,7 @@ impl Admission {
         change(&mut lane, now);
         while let Some((waiter, running)) = lane.start_next(now) {
             if let Err(running) = waiter.send(running) {
-                lane.abandon(running, now);
+                lane.finish(running, End::Unsent, now);
             }
         }
     }
@@ -146,16 +166,23 @@ impl Drop for Place<'_> {
             if lane.withdraw(self.ticket).is_none()
                 && let Ok(running) = self.turn.try_recv()
             {
-                lane.abandon(running, now);
+                lane.finish(running, End::Unsent, now);
             }
         });
+    }
+}
+
+impl Turn<'_> {
+    /// Ends the turn of an operation that has succeeded.
+    pub(crate) fn succeed(mut self) {
+        self.end = End::Succeeded;
     }
 }
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
         if let Some(running) = self.running.take() {
-            self.admission.update(self.lane, |lane, now| lane.finish(running, now));
+            self.admission.update(self.lane, |lane, now| lane.finish(running, self.end, now));
         }
     }
 }

@@ -4,7 +4,8 @@
 //! bytes it has reserved, and a larger value is left out. The read then waits for the memory, and
 //! asks again. A write cannot be repeated, so it waits for what recent writes have returned.
 //!
-//! Invariants: a small value never waits. No operation holds a reservation while it waits for one.
+//! Invariants: a small value never waits, and a medium one never for a large one. No operation holds
+//! a reservation while it waits for one.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,15 +19,17 @@ use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use prometheus::IntCounter;
 use service_kit::http::body::{ByteBudget, ByteReservation};
-use service_kit::http::error::{ErrorCode, Problem};
 
 use super::Get;
 use crate::answer::Coordinated;
-use crate::limits::SMALL_RESPONSE_BYTES;
+use crate::limits::{MEDIUM_RESPONSE_BYTES, SMALL_RESPONSE_BYTES};
 
 /// While most of the memory is free, a read reserves this part of the excess. So an unexpectedly
 /// large value usually needs one attempt.
 const SPARE_DIVISOR: usize = 8;
+
+/// The part of the memory that is kept for medium values.
+const MEDIUM_DIVISOR: usize = 4;
 
 /// The size of recent responses falls by this part with each smaller one.
 const DECAY_DIVISOR: usize = 16;
@@ -35,6 +38,7 @@ const DECAY_DIVISOR: usize = 16;
 #[derive(Debug)]
 pub(crate) struct ResponseMemory {
     budget: ByteBudget,
+    medium: ByteBudget,
     /// The largest of the recent responses to reads, and to writes.
     read_bytes: AtomicUsize,
     written_bytes: AtomicUsize,
@@ -63,7 +67,14 @@ impl Room {
 impl ResponseMemory {
     pub(crate) fn new(bytes: usize, waits: IntCounter) -> Self {
         let (read_bytes, written_bytes) = Default::default();
-        Self { budget: ByteBudget::new(bytes), read_bytes, written_bytes, waits }
+        let medium = bytes / MEDIUM_DIVISOR;
+        Self {
+            budget: ByteBudget::new(bytes - medium),
+            medium: ByteBudget::new(medium),
+            read_bytes,
+            written_bytes,
+            waits,
+        }
     }
 
     /// The room that a read can have at once.
@@ -82,21 +93,18 @@ impl ResponseMemory {
 
     /// Waits for room for values of `bytes`, which may still grow a little.
     ///
-    /// Fails with `overloaded` after `most`.
-    pub(crate) async fn wait(&self, bytes: usize, most: Option<Duration>) -> Result<Room, Problem> {
+    /// `None` after `most`.
+    pub(crate) async fn wait(&self, bytes: usize, most: Option<Duration>) -> Option<Room> {
         if bytes <= SMALL_RESPONSE_BYTES {
-            return Ok(Room::SMALL);
+            return Some(Room::SMALL);
         }
+        let budget = if bytes <= MEDIUM_RESPONSE_BYTES { &self.medium } else { &self.budget };
         let bytes = bytes + bytes / 4;
-        if bytes > self.budget.free() {
+        if bytes > budget.free() {
             self.waits.inc();
         }
-        let wait = tokio::time::timeout(most.unwrap_or(Duration::MAX), self.budget.wait(bytes));
-        let reservation = wait.await.map_err(|_| {
-            let detail = "too many response bytes are in flight (limits.body_bytes)";
-            Problem::new(ErrorCode::Overloaded, detail)
-        })?;
-        Ok(Room { bytes, reservation: Some(reservation) })
+        let wait = tokio::time::timeout(most.unwrap_or(Duration::MAX), budget.wait(bytes));
+        Some(Room { bytes, reservation: Some(wait.await.ok()?) })
     }
 
     /// Gives `found` the part of `room` that its values take. An earlier release ignores the room,
@@ -155,5 +163,19 @@ impl HttpBody for Reserved<Body> {
 
     fn size_hint(&self) -> SizeHint {
         self.inner.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn large_responses_that_stall_hold_up_no_medium_one() {
+        let memory = ResponseMemory::new(4 << 20, IntCounter::new("waits", "help").unwrap());
+        let _stalled = memory.wait(8 << 20, None).await.unwrap();
+        let at_once = Some(Duration::ZERO);
+        assert!(memory.wait(MEDIUM_RESPONSE_BYTES + 1, at_once).await.is_none());
+        assert!(memory.wait(MEDIUM_RESPONSE_BYTES, at_once).await.is_some());
     }
 }

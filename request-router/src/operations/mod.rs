@@ -24,6 +24,7 @@ use service_kit::auth::scope::Scope;
 use service_kit::bulk_deletes::Requester;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::request_id::RequestId;
+use service_kit::shutdown::Shutdown;
 
 pub(crate) use self::admission::Admission;
 pub(crate) use self::memory::{ResponseMemory, Room, holding};
@@ -45,8 +46,9 @@ pub struct Origin<'a> {
     pub trace: Option<&'a HeaderValue>,
     /// True if the client says that it has sent it before.
     pub is_retry: bool,
-    /// True if its client would rather wait than be refused. Its timeout then begins after the wait.
-    pub is_patient: bool,
+    /// Set if its client would rather wait than be refused. Its timeout then begins after the wait.
+    /// The signal ends the wait when the client has left, so that no forgotten write is applied late.
+    pub patience: Option<&'a Shutdown>,
     /// The id of the client's API key, and its address.
     pub api_key: Option<&'a KeyId>,
     pub source: Option<IpAddr>,
@@ -57,6 +59,17 @@ impl<'a> Origin<'a> {
         Requester { api_key: self.api_key, source: self.source, id: self.id }
     }
 
+    /// The result of `wait`; `None` if it is not ready, and a patient client has left.
+    async fn unless_abandoned<F: Future>(self, wait: F) -> Option<F::Output> {
+        let Some(patience) = self.patience else { return Some(wait.await) };
+        tokio::select! {
+            biased;
+            // Otherwise a task that has used up its time slice would find nothing ready.
+            result = tokio::task::unconstrained(wait) => Some(result),
+            () = patience.requested() => None,
+        }
+    }
+
     /// The origin of an operation that the router makes for itself.
     pub fn internal(started: Mono) -> Self {
         Self {
@@ -64,7 +77,7 @@ impl<'a> Origin<'a> {
             id: None,
             trace: None,
             is_retry: false,
-            is_patient: false,
+            patience: None,
             api_key: None,
             source: None,
         }
@@ -194,7 +207,9 @@ impl Router {
             let message = OperationMessage::Get(get.message(&room));
             let mut found = self.forward(forward, &message, &Bytes::new()).await?;
             // Memory bounds the further attempts.
-            drop(turn.take());
+            if let Some(turn) = turn.take() {
+                turn.succeed();
+            }
             let Some(bytes) = room.lacks(get, &found) else {
                 self.responses.settle(room, &mut found, false);
                 return Ok(found);
@@ -214,8 +229,13 @@ impl Router {
     ) -> Result<(Room, Mono), Problem> {
         // Half of the time is left for the operation itself.
         let left = self.clock.remaining(deadline);
-        let room = self.responses.wait(bytes, (!origin.is_patient).then_some(left / 2)).await?;
-        Ok((room, if origin.is_patient { self.clock.deadline(left) } else { deadline }))
+        let most = origin.patience.is_none().then_some(left / 2);
+        let room = origin.unless_abandoned(self.responses.wait(bytes, most)).await.flatten();
+        let room = room.ok_or_else(|| {
+            let detail = "too many response bytes are in flight (limits.body_bytes)";
+            Problem::new(ErrorCode::Overloaded, detail)
+        })?;
+        Ok((room, if most.is_none() { self.clock.deadline(left) } else { deadline }))
     }
 
     /// An operation as `atoll top` counts it.

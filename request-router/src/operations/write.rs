@@ -173,6 +173,7 @@ impl Router {
         }
         let forward = Forward::write(write, ring, origin, may_be_retry).until(turn.deadline);
         let mut found = self.forward(forward, &message, &bytes).await?;
+        turn.succeed();
         if write.return_body {
             self.responses.settle(room, &mut found, true);
         }

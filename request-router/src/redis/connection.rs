@@ -1,7 +1,8 @@
 //! Reads the commands of one connection, writes their replies, and ends it.
 //!
-//! Invariants: a command that was taken runs to its end, even if its client has left. While the
-//! pipeline is full, input is read only if the client takes no replies, and only into the backlog.
+//! Invariants: a command that was admitted runs to its end, even if its client has left. One that
+//! still waits is then refused. While the pipeline is full, input is read only if the client takes
+//! no replies, and only into the backlog.
 
 use std::io;
 use std::net::IpAddr;
@@ -24,7 +25,7 @@ use super::session::Session;
 use super::table::Name;
 use super::wire::{self, Input, Parser};
 use crate::limits::{
-    REDIS_BACKLOG_TIMEOUT, REDIS_CHECK_INTERVAL, REDIS_SMALL_COMMAND_BYTES,
+    REDIS_BACKLOG_TIMEOUT, REDIS_CHECK_INTERVAL, REDIS_DEPARTURE_GRACE, REDIS_SMALL_COMMAND_BYTES,
     REDIS_SMALL_REPLY_BYTES, REDIS_STALL_TIMEOUT, REDIS_STRANGER_TIMEOUT,
 };
 
@@ -43,6 +44,8 @@ pub(super) async fn serve(
     let mut connection = Connection::new(redis, source, dialed);
     let mut stop = pin!(redis.dismissal(source));
     let mut check = pin!(sleep(REDIS_CHECK_INTERVAL));
+    // Its time runs from its first poll.
+    let mut grace = pin!(async { sleep(REDIS_DEPARTURE_GRACE).await });
     loop {
         connection.advance();
         let is_blocked = connection.memory.is_waiting();
@@ -61,6 +64,7 @@ pub(super) async fn serve(
             break;
         }
         let is_open = *is_reading && !session.is_over;
+        let is_leaving = (!*is_reading || output.is_lost) && !session.patience.is_requested();
         let wants_input = is_open && ((pipeline.has_room() && !is_blocked) || dropped.is_some());
         let reads_ahead = is_open && output.is_pending && !session.is_stranger();
         if wants_input && input.capacity() - input.len() < READ_BYTES / 2 {
@@ -79,6 +83,7 @@ pub(super) async fn serve(
                 connection.check();
                 check.as_mut().reset(Instant::now() + REDIS_CHECK_INTERVAL);
             }
+            () = &mut grace, if is_leaving => session.patience.request(),
             Some((arrival, task)) = session.event(), if pipeline.has_room() => {
                 pipeline.push(arrival, Ok(task));
             }
@@ -102,10 +107,14 @@ pub(super) async fn serve(
             }
         }
     }
-    // A socket that is closed with unread bytes is reset, which can take the last replies with it.
+    close(reader.unsplit(writer)).await;
+}
+
+/// A socket that is closed with unread bytes is reset, which can take the last replies with it.
+async fn close(mut stream: Box<dyn Stream>) {
     let close = async {
-        writer.shutdown().await?;
-        tokio::io::copy(&mut reader, &mut tokio::io::sink()).await
+        stream.shutdown().await?;
+        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
     };
     timeout(LAST_REQUEST_GRACE, close).await.ok();
 }

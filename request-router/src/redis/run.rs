@@ -78,7 +78,7 @@ pub(super) async fn run(redis: &Redis, job: &Job<'_>, permit: &Permit) -> Result
     let (run, app, kind) = (Run { redis, job, caller }, &redis.app, job.command.kind());
     let began = app.clock.mono();
     let result = async {
-        let _slot = app.admission.slot().await;
+        let _slot = app.admission.slot(run.origin()).await?;
         if kind != OperationKind::Get && !job.database.is_lww(&*app.ring()?) {
             Box::pin(run.set_up()).await?;
         }
@@ -143,7 +143,8 @@ impl<'a> Run<'a> {
     /// The origin of an operation that begins now.
     pub(super) fn origin(&self) -> Origin<'a> {
         let (api_key, source) = (self.caller.map(Principal::id), Some(self.job.source));
-        Origin { api_key, source, is_patient: true, ..Origin::internal(self.app().clock.mono()) }
+        let patience = Some(&self.job.patience);
+        Origin { api_key, source, patience, ..Origin::internal(self.app().clock.mono()) }
     }
 
     /// Checks that the API key is valid now, and has `scopes`. `None` if this router asks for none.

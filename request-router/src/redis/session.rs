@@ -10,6 +10,7 @@ use dynamo_core::time::WallMs;
 use service_kit::http::accept::Endpoint;
 use service_kit::http::body::ByteReservation;
 use service_kit::http::error::ErrorCode;
+use service_kit::shutdown::Shutdown;
 use service_kit::text::escape_echo;
 
 use super::Redis;
@@ -42,6 +43,7 @@ pub(super) struct Job<'r> {
     pub(super) password: Option<Arc<str>>,
     /// Set if it stands for a transaction.
     pub(super) folded: Option<Folded>,
+    pub(super) patience: Shutdown,
 }
 
 /// What a command leads to.
@@ -69,6 +71,8 @@ pub(super) struct Session<'r> {
     pub(super) version: Version,
     /// True if no further command is taken.
     pub(super) is_over: bool,
+    /// Ends the waits of its commands for admission.
+    pub(super) patience: Shutdown,
 }
 
 impl<'r> Session<'r> {
@@ -86,6 +90,7 @@ impl<'r> Session<'r> {
             watch: None,
             version: Version::Resp2,
             is_over: false,
+            patience: Shutdown::new(),
         }
     }
 
@@ -203,7 +208,8 @@ impl<'r> Session<'r> {
             )));
         }
         let (database, source, password) = (self.database, self.source, self.password.clone());
-        Ok(Task::Run(Job { command, database, source, connection: self.id, password, folded }))
+        let (connection, patience) = (self.id, self.patience.clone());
+        Ok(Task::Run(Job { command, database, source, connection, password, folded, patience }))
     }
 
     fn answer(

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use dynamo_core::entropy::{Entropy, SplitMix};
-use dynamo_core::requests::admission::{Arrival, Decision, Lane, Running, Ticket};
+use dynamo_core::requests::admission::{Arrival, Decision, End, Lane, Running, Ticket};
 use dynamo_core::time::Mono;
 
 const ROUTERS: usize = 4;
@@ -23,13 +23,22 @@ struct Group {
     looping: usize,
     timeout_ms: u64,
     keys: u64,
-    /// Time that an operation waits without using capacity, as for a disk.
+    /// Time that an operation waits without using capacity, as for a disk. It varies up to twofold.
     delay_ms: u64,
+    /// The time at which they begin.
+    from_ms: u64,
     is_patient: bool,
 }
 
-const USUAL: Group =
-    Group { per_s: 0, looping: 0, timeout_ms: 300, keys: 1 << 20, delay_ms: 1, is_patient: false };
+const USUAL: Group = Group {
+    per_s: 0,
+    looping: 0,
+    timeout_ms: 300,
+    keys: 1 << 20,
+    delay_ms: 1,
+    from_ms: 0,
+    is_patient: false,
+};
 
 #[derive(Debug, Default, Clone, Copy)]
 struct Counts {
@@ -63,6 +72,8 @@ struct World {
     idle: Vec<usize>,
     lanes: Vec<Lane<Operation>>,
     give_ups: BTreeSet<(Mono, usize, Ticket)>,
+    /// The groups of delayed refusals, by their time.
+    refusals: BTreeMap<Mono, Vec<usize>>,
     /// Operations in their delay, by its end.
     delayed: BTreeMap<u64, Vec<(Operation, Running)>>,
     /// Operations that compete for the capacity, with the steps of work that they still need.
@@ -89,12 +100,16 @@ impl World {
             Decision::Wait { ticket, until } => {
                 self.give_ups.extend(until.map(|at| (at, router, ticket)));
             }
-            Decision::Refuse => self.end(group).refused_at_once += 1,
+            Decision::Refuse { after: Duration::ZERO } => self.end(group).refused_at_once += 1,
+            Decision::Refuse { after } => {
+                self.refusals.entry(now.plus(after)).or_default().push(group)
+            }
         }
     }
 
     fn start(&mut self, operation: Operation, running: Running) {
-        let until = self.now_ms + self.groups[operation.group].delay_ms;
+        let delay_ms = self.groups[operation.group].delay_ms;
+        let until = self.now_ms + delay_ms + self.rng.below(delay_ms);
         self.delayed.entry(until).or_default().push((operation, running));
     }
 
@@ -113,7 +128,7 @@ impl World {
             *steps -= 1;
             if *steps == 0 {
                 let ((operation, running, _), now) = (self.working.swap_remove(at), self.now());
-                self.lanes[operation.router].finish(running, now);
+                self.lanes[operation.router].finish(running, End::Succeeded, now);
                 let Group { timeout_ms, is_patient, .. } = self.groups[operation.group];
                 let is_in_time = is_patient || self.now_ms - operation.arrived_ms <= timeout_ms;
                 let counts = self.end(operation.group);
@@ -131,13 +146,18 @@ impl World {
                 self.end(operation.group).refused_later += 1;
             }
         }
+        while let Some(due) = self.refusals.first_entry().filter(|due| *due.key() <= now) {
+            due.remove().into_iter().for_each(|group| self.end(group).refused_later += 1);
+        }
         for router in 0..ROUTERS {
             while let Some((operation, running)) = self.lanes[router].start_next(now) {
                 self.start(operation, running);
             }
         }
         let mut arrivals = Vec::new();
-        for (index, group) in self.groups.iter().enumerate() {
+        for (index, group) in
+            self.groups.iter().enumerate().filter(|(_, group)| group.from_ms <= self.now_ms)
+        {
             let open = (group.per_s + self.rng.below(1000)) / 1000;
             let returning = self.idle[index].min(50);
             self.idle[index] -= returning;
@@ -161,6 +181,7 @@ fn simulate<const N: usize>(groups: [Group; N], holds: impl Fn([Counts; N]) -> b
             idle: groups.map(|group| group.looping).into(),
             lanes: (0..ROUTERS).map(|_| Lane::new(CEILING)).collect(),
             give_ups: BTreeSet::new(),
+            refusals: BTreeMap::new(),
             delayed: BTreeMap::new(),
             working: Vec::new(),
             now_ms: 0,
@@ -173,7 +194,7 @@ fn simulate<const N: usize>(groups: [Group; N], holds: impl Fn([Counts; N]) -> b
 
 #[test]
 fn overload_keeps_the_goodput_and_refuses_the_rest_at_once() {
-    for (per_s, timeout_ms) in [(8_000, 300), (40_000, 300), (8_000, 2_000)] {
+    for (per_s, timeout_ms) in [(8_000, 300), (14_000, 300), (8_000, 2_000)] {
         simulate([Group { per_s, timeout_ms, ..USUAL }], |[all]| {
             all.share_of_capacity() > 0.9 && 10 * all.refused_at_once > 9 * all.unserved()
         });
@@ -183,7 +204,7 @@ fn overload_keeps_the_goodput_and_refuses_the_rest_at_once() {
 #[test]
 fn clients_that_can_be_served_in_time_get_no_error() {
     let queued = Group { looping: 3_000, timeout_ms: 2_000, ..USUAL };
-    let slow_disks = Group { looping: 400, timeout_ms: 2_000, delay_ms: 200, ..USUAL };
+    let slow_disks = Group { looping: 600, timeout_ms: 2_000, delay_ms: 200, ..USUAL };
     for group in [Group { per_s: 3_600, ..USUAL }, queued, Group { keys: 20, ..queued }, slow_disks]
     {
         // The slowest of a long queue are late with or without admission.
@@ -216,5 +237,56 @@ fn patient_operations_are_never_refused_and_starve_nobody() {
     let patient = Group { looping: 6_000, is_patient: true, ..USUAL };
     simulate([patient, Group { per_s: 8_000, ..USUAL }], |[patient, timed]| {
         patient.unserved() == 0 && [patient, timed].iter().all(|all| all.share_of_capacity() > 0.4)
+    });
+}
+
+#[test]
+fn neither_long_nor_short_timeouts_shut_the_others_out() {
+    for (flood_ms, other_ms) in [(2_000, 300), (5_000, 300), (30_000, 2_000), (300, 5_000)] {
+        let flood = Group { looping: 16_000, timeout_ms: flood_ms, ..USUAL };
+        simulate([flood, Group { per_s: 200, timeout_ms: other_ms, ..USUAL }], |[flood, other]| {
+            flood.share_of_capacity() > 0.8 && 10 * other.unserved() < other.in_time
+        });
+    }
+}
+
+#[test]
+fn a_timeout_that_the_disks_cannot_meet_does_not_slow_the_others() {
+    let slow_disks = Group { looping: 600, timeout_ms: 2_000, delay_ms: 200, ..USUAL };
+    let hasty = Group { per_s: 40, looping: 0, timeout_ms: 10, ..slow_disks };
+    simulate([slow_disks, hasty], |[all, _]| all.unserved() == 0 && all.share_of_capacity() > 0.3);
+}
+
+#[test]
+fn slow_disks_are_not_taken_for_a_queue() {
+    for (delay_ms, timeout_ms, looping) in [(50, 300, 0), (20, 300, 100), (20, 2_000, 2_000)] {
+        let quiet = Group { per_s: 20, delay_ms, timeout_ms, ..USUAL };
+        let sudden = Group { per_s: 1_000, looping, from_ms: 5_000, ..quiet };
+        let sudden = if looping > 0 { Group { per_s: 0, ..sudden } } else { sudden };
+        simulate([quiet, sudden], |groups| groups.iter().all(|all| all.unserved() == 0));
+    }
+}
+
+#[test]
+fn a_key_that_hangs_gets_no_other_key_refused() {
+    for timeout_ms in [300, 2_000] {
+        let stuck = Group {
+            looping: 1_200,
+            keys: 1,
+            timeout_ms: 2_000,
+            delay_ms: 2_000,
+            from_ms: 2_000,
+            ..USUAL
+        };
+        simulate([stuck, Group { per_s: 200, timeout_ms, ..USUAL }], |[_, others]| {
+            others.unserved() == 0
+        });
+    }
+}
+
+#[test]
+fn clients_that_retry_at_once_cannot_keep_a_router_refusing() {
+    simulate([Group { looping: 2_000, ..USUAL }], |[all]| {
+        all.share_of_capacity() > 0.9 && all.unserved() < 6 * all.in_time
     });
 }

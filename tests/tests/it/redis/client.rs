@@ -37,7 +37,7 @@ fn is_passing(reply: &str) -> bool {
     kinds.iter().any(|kind| reply.starts_with(kind))
 }
 
-fn connect(cluster: &Cluster, host: u16) -> TcpStream {
+pub(super) fn connect(cluster: &Cluster, host: u16) -> TcpStream {
     let stream = TcpStream::connect(cluster.url(host, 2).split_once("//").unwrap().1).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     stream.set_write_timeout(Some(PATIENCE)).unwrap();

@@ -1,14 +1,14 @@
 //! A router that is short of slots or memory makes Redis commands and large responses wait.
 
 use std::io::Write;
-use std::net::TcpStream;
+use std::net::{Shutdown, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
 use tests::harness::{Cluster, Http, Service, eventually};
 
-use super::client::{Client, PATIENCE};
+use super::client::{Client, PATIENCE, connect};
 use crate::scene::{ATOLL, scene};
 
 const VALUE_BYTES: usize = 300_000;
@@ -65,6 +65,19 @@ fn commands_wait_for_a_slot() {
     assert_eq!(reply_after(upload, &mut redis, "GET session"), "bob");
     let commands: Vec<_> = (0..200).map(|key| format!("GET {key}")).collect();
     assert!(redis.pipeline(&commands).iter().all(|reply| !reply.starts_with('-')));
+}
+
+/// Regression: a session that a client had given up saving came back after its logout.
+#[test]
+fn a_write_does_not_wait_on_after_its_client_has_left() {
+    let (cluster, _router) = with_setting("limits.requests=1");
+    let (mut redis, upload) = (Client::new(&cluster, 1), stalled_upload(&cluster, 100_000));
+    let mut leaver = connect(&cluster, 1);
+    leaver.write_all(b"SET session late\r\n").unwrap();
+    leaver.shutdown(Shutdown::Write).unwrap();
+    let reply = std::io::read_to_string(leaver).unwrap();
+    assert!(reply.starts_with("-TRYAGAIN"), "{reply}");
+    assert_eq!(reply_after(upload, &mut redis, "GET session"), "bob");
 }
 
 #[test]

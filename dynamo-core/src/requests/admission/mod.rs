@@ -1,0 +1,323 @@
+//! Admission at a router: an operation starts, waits its turn, or is refused.
+//!
+//! A [`Lane`] measures the rate at which the cluster finishes its operations. It runs as many at once
+//! as can finish within a *target* latency, which is a small part of their timeouts. The others wait
+//! here, where a refusal wastes no work. Latency includes every queue on the way, also this process's
+//! own sockets and tasks.
+//!
+//! Invariants:
+//! - An operation is refused only if the cluster is saturated, and it would not finish in time.
+//! - The target exceeds the latency without load, so a slow disk is not taken for a queue.
+//! - An operation that `is_patient` is never refused.
+//! - Short timeouts, long timeouts, patient operations and hot keys have queues that take turns, so
+//!   none can shut the others out. The shortest recent timeout sets the target for all.
+//! - Operations that hang hold up others only briefly, and those of one key never.
+//! - Refusing takes a bounded part of the router's time.
+
+mod estimate;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use self::estimate::{Estimate, Lease, RecentMin};
+use crate::requests::budget::{Allowance, Budget};
+use crate::time::Mono;
+
+/// Operations that may run beyond the estimate. They find out whether the cluster can do more, and
+/// move routers toward equal shares.
+const EXTRA_RUNNING: f64 = 8.0;
+
+/// A key with so many operations is hot. It may not take the last half of [`EXTRA_RUNNING`], and that
+/// many operations of other keys may always run.
+const HOT_FROM: usize = 4;
+
+/// The target is this part of a timeout. The rest is for the queue, and for slow operations.
+const TARGET_DIVISOR: u32 = 8;
+
+/// A shorter target would keep messages and commits too small to be efficient.
+const TARGET_MIN: Duration = Duration::from_millis(25);
+
+/// A longer target gains no throughput, and takes memory in the storage nodes.
+const TARGET_MAX: Duration = Duration::from_millis(250);
+
+/// Without a queue, operations average less than this many times the fastest: a write may wait for
+/// the sync before its own. The target is at least that, up to half of a timeout and the bound below.
+const UNLOADED_FACTOR: f64 = 2.5;
+const UNLOADED_MAX: Duration = Duration::from_secs(1);
+
+/// An operation that has run for so many targets waits for something else than its turn, such as a
+/// frozen host. It then counts as finished.
+const LEASE_TARGETS: u32 = 6;
+
+/// Time that an operation spends unseen, in socket buffers and at its client, while the host is busy.
+/// At most a quarter of its timeout is set aside for that.
+const UNSEEN: Duration = Duration::from_millis(100);
+
+/// Few operations take longer in the cluster than this many times the average.
+const SLOW_FACTOR: f64 = 2.5;
+
+/// Time for which saturation, a short timeout or a fast response is remembered, at least.
+const MEMORY: Duration = Duration::from_secs(1);
+
+/// Refusals without delay, of which each started operation earns several. Clients that retry at once
+/// would otherwise keep the router busy with refusing.
+const PROMPT_REFUSALS: Allowance = Allowance { burst: 1_000, requests_per_unit: 1, per_s: 100 };
+const PROMPT_REFUSALS_PER_START: u32 = 3;
+
+/// Further refusals are delayed by half of their timeout, up to this time.
+const REFUSAL_DELAY_MAX: Duration = Duration::from_secs(1);
+
+/// The longest timeout in each of the first queues. One more takes the longer ones.
+const QUEUE_TIMEOUTS_MS: [u64; 3] = [600, 2_500, 10_000];
+const HOT_QUEUE: usize = QUEUE_TIMEOUTS_MS.len() + 1;
+const PATIENT_QUEUE: usize = HOT_QUEUE + 1;
+
+/// An operation that asks for admission.
+#[derive(Debug, Clone, Copy)]
+pub struct Arrival {
+    /// A hash of its key.
+    pub key: u64,
+    /// The time that it has left.
+    pub timeout: Duration,
+    /// True if it waits however long that takes. Its timeout begins when it starts.
+    pub is_patient: bool,
+}
+
+impl Arrival {
+    fn target(&self) -> Duration {
+        (self.timeout / TARGET_DIVISOR).clamp(TARGET_MIN, TARGET_MAX)
+    }
+}
+
+/// The response to an [`Arrival`].
+#[derive(Debug)]
+pub enum Decision {
+    Start(Running),
+    /// It starts with [`Lane::start_next`]. If it has not by `until`, withdraw and refuse it.
+    Wait {
+        ticket: Ticket,
+        until: Option<Mono>,
+    },
+    Refuse {
+        after: Duration,
+    },
+}
+
+/// A place in a queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Ticket(u64);
+
+/// An operation that was started. It must be given to [`Lane::finish`].
+#[derive(Debug)]
+#[must_use]
+pub struct Running {
+    key: u64,
+    is_hot: bool,
+    since: Mono,
+    lease: Lease,
+}
+
+/// The end of an operation that was started.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum End {
+    Succeeded,
+    /// It has failed, or its client has left.
+    Failed,
+    /// It was never sent.
+    Unsent,
+}
+
+#[derive(Debug)]
+struct Waiter<T> {
+    arrival: Arrival,
+    since: Mono,
+    handle: T,
+}
+
+/// The operations of one key.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+struct OfKey {
+    waiting: usize,
+    running: usize,
+}
+
+/// The operations of one kind at one router. `T` is what the caller needs to wake one that waits.
+#[derive(Debug)]
+pub struct Lane<T> {
+    estimate: Estimate,
+    shortest_target: RecentMin,
+    fastest_success: RecentMin,
+    queues: [BTreeMap<Ticket, Waiter<T>>; PATIENT_QUEUE + 1],
+    /// The queue whose turn it is.
+    turn: usize,
+    by_key: BTreeMap<u64, OfKey>,
+    per_key_max: usize,
+    /// Running operations whose keys were not hot.
+    running_not_hot: usize,
+    last_id: u64,
+    /// The last time at which operations waited although the latency had reached the target.
+    saturated_at: Option<Mono>,
+    prompt_refusals: Budget,
+}
+
+impl<T> Lane<T> {
+    /// The caller bounds its requests by `ceiling`. One key may have half of that waiting.
+    pub fn new(ceiling: usize) -> Self {
+        Self {
+            estimate: Estimate::default(),
+            shortest_target: RecentMin::default(),
+            fastest_success: RecentMin::default(),
+            queues: Default::default(),
+            turn: 0,
+            by_key: BTreeMap::new(),
+            per_key_max: ceiling.div_ceil(2),
+            running_not_hot: 0,
+            last_id: 0,
+            saturated_at: None,
+            prompt_refusals: Budget::new(PROMPT_REFUSALS),
+        }
+    }
+
+    /// Decides on an operation. `handle` is called only if it has to wait.
+    pub fn arrive(&mut self, arrival: Arrival, handle: impl FnOnce() -> T, now: Mono) -> Decision {
+        self.estimate.expire(now);
+        self.shortest_target.observe(arrival.target(), now);
+        let limit = self.limit(&arrival, Duration::ZERO);
+        if self.queues.iter().all(BTreeMap::is_empty) && self.fits(&arrival, limit) {
+            return Decision::Start(self.start(&arrival, now));
+        }
+        let (queue, timeout) = (self.queue_of(&arrival), arrival.timeout);
+        if !arrival.is_patient && self.is_too_late(&arrival, queue, now) {
+            let is_prompt = self.prompt_refusals.spend(now);
+            let after = if is_prompt { Duration::ZERO } else { REFUSAL_DELAY_MAX.min(timeout / 2) };
+            return Decision::Refuse { after };
+        }
+        let to_run = self.estimate.latency().mul_f64(SLOW_FACTOR).max(arrival.target());
+        let until = now.plus(timeout.saturating_sub(to_run).max(timeout / 2));
+        self.count(arrival.key, |of_key| of_key.waiting += 1);
+        self.last_id += 1;
+        let ticket = Ticket(self.last_id);
+        self.queues[queue].insert(ticket, Waiter { arrival, since: now, handle: handle() });
+        Decision::Wait { ticket, until: (!arrival.is_patient).then_some(until) }
+    }
+
+    /// Starts the next waiting operation, if there is room. Call it until it returns `None`, after
+    /// each other call.
+    pub fn start_next(&mut self, now: Mono) -> Option<(T, Running)> {
+        self.estimate.expire(now);
+        let order = (0..self.queues.len()).map(|step| (self.turn + step) % self.queues.len());
+        let mut firsts = order.filter_map(|at| Some((at, self.queues[at].first_key_value()?)));
+        // One limit for all. Otherwise the queue with the highest would get every turn.
+        let limits =
+            firsts.clone().map(|(_, (_, next))| self.limit(&next.arrival, now.since(next.since)));
+        let limit = limits.reduce(f64::max)?;
+        let (at, (&ticket, next)) =
+            firsts.find(|(_, (_, next))| self.fits(&next.arrival, limit))?;
+        let arrival = next.arrival;
+        self.turn = at + 1;
+        Some((self.withdraw(ticket)?, self.start(&arrival, now)))
+    }
+
+    /// Takes an operation out of its queue; `None` if it has started.
+    pub fn withdraw(&mut self, ticket: Ticket) -> Option<T> {
+        let waiter = self.queues.iter_mut().find_map(|queue| queue.remove(&ticket))?;
+        self.count(waiter.arrival.key, |of_key| of_key.waiting -= 1);
+        Some(waiter.handle)
+    }
+
+    pub fn finish(&mut self, running: Running, end: End, now: Mono) {
+        if end == End::Succeeded {
+            self.fastest_success.observe(now.since(running.since), now);
+        }
+        self.estimate.expire(now);
+        self.estimate.end(running.lease, end != End::Unsent, now);
+        self.count(running.key, |of_key| of_key.running -= 1);
+        self.running_not_hot -= usize::from(!running.is_hot);
+    }
+
+    fn start(&mut self, arrival: &Arrival, now: Mono) -> Running {
+        self.last_id += 1;
+        let expires = now.plus(LEASE_TARGETS * self.target(arrival, Duration::ZERO));
+        let lease = Lease { expires, id: self.last_id };
+        self.estimate.start(lease, now);
+        let is_hot = self.is_hot(arrival);
+        self.running_not_hot += usize::from(!is_hot);
+        self.count(arrival.key, |of_key| of_key.running += 1);
+        (0..PROMPT_REFUSALS_PER_START).for_each(|_| self.prompt_refusals.earn());
+        Running { key: arrival.key, is_hot, since: now, lease }
+    }
+
+    fn count(&mut self, key: u64, change: impl FnOnce(&mut OfKey)) {
+        let of_key = self.by_key.entry(key).or_default();
+        change(of_key);
+        if *of_key == OfKey::default() {
+            self.by_key.remove(&key);
+        }
+    }
+
+    fn of_key(&self, arrival: &Arrival) -> OfKey {
+        self.by_key.get(&arrival.key).copied().unwrap_or_default()
+    }
+
+    fn is_hot(&self, arrival: &Arrival) -> bool {
+        let OfKey { waiting, running } = self.of_key(arrival);
+        waiting + running >= HOT_FROM
+    }
+
+    fn queue_of(&self, arrival: &Arrival) -> usize {
+        match arrival.is_patient {
+            true => PATIENT_QUEUE,
+            false if self.is_hot(arrival) => HOT_QUEUE,
+            false => {
+                QUEUE_TIMEOUTS_MS.partition_point(|ms| Duration::from_millis(*ms) < arrival.timeout)
+            }
+        }
+    }
+
+    /// The target for an operation that has `waited`. It grows up to twofold with the wait, so that a
+    /// router with a longer queue gets more of the cluster.
+    fn target(&self, arrival: &Arrival, waited: Duration) -> Duration {
+        let timeout = arrival.timeout;
+        let growth = if waited < timeout { waited.div_duration_f64(timeout) } else { 1.0 };
+        let unloaded = self.fastest_success.get().mul_f64(UNLOADED_FACTOR);
+        self.shortest_target
+            .get()
+            .mul_f64(1.0 + growth)
+            .max(unloaded.min(timeout / 2).min(UNLOADED_MAX))
+    }
+
+    /// The number of operations that may run.
+    fn limit(&self, arrival: &Arrival, waited: Duration) -> f64 {
+        let at_rate = |rate| rate * self.target(arrival, waited).as_secs_f64() + EXTRA_RUNNING;
+        self.estimate.rate().map_or(f64::INFINITY, at_rate)
+    }
+
+    fn fits(&self, arrival: &Arrival, limit: f64) -> bool {
+        let is_within_limit = (self.estimate.running() as f64) < limit
+            && (self.of_key(arrival).running as f64) < limit - EXTRA_RUNNING / 2.0;
+        is_within_limit || ((self.running_not_hot as f64) < EXTRA_RUNNING && !self.is_hot(arrival))
+    }
+
+    /// True if one more operation in `queue` would not finish within its timeout.
+    fn is_too_late(&mut self, arrival: &Arrival, queue: usize, now: Mono) -> bool {
+        // Only then is the rate the cluster's capacity.
+        let target = self.target(arrival, Duration::ZERO);
+        let mut firsts = self.queues.iter().filter_map(|queue| queue.values().next());
+        if self.estimate.latency() >= target
+            && firsts.any(|first| now.since(first.since) >= target / 2)
+        {
+            self.saturated_at = Some(now);
+        }
+        let is_saturated = self.saturated_at.is_some_and(|at| now.since(at) < MEMORY);
+        let own = self.queues[queue].len();
+        let ahead = self.queues.iter().map(|queue| queue.len().min(own + 1)).sum::<usize>() as f64;
+        let exceeds = |rate: f64| {
+            let wait = Duration::from_secs_f64(ahead / rate);
+            let run = self.target(arrival, wait) + Duration::from_secs_f64(EXTRA_RUNNING / rate);
+            let unseen = UNSEEN.min(arrival.timeout / 4);
+            ahead > EXTRA_RUNNING && wait + run.mul_f64(SLOW_FACTOR) + unseen > arrival.timeout
+        };
+        self.of_key(arrival).waiting >= self.per_key_max
+            || (is_saturated && self.estimate.rate().is_some_and(exceeds))
+    }
+}
