@@ -127,6 +127,7 @@ pub(crate) async fn nobody() -> String {
 pub(crate) fn client(endpoints: &[String]) -> Client {
     Client::builder()
         .endpoints(endpoints.iter().cloned())
+        .start_at_first_endpoint()
         .timeout(Duration::from_secs(2))
         .build()
         .unwrap()
