@@ -292,9 +292,12 @@ impl World {
 
     pub(super) fn put_event(&mut self, at: usize, id: u64, event: PutEvent) {
         let Some(mut run) = self.nodes[at].puts.remove(&id) else { return };
-        let now = self.now;
-        let effects = run.op.on_event(event, self.nodes[at].may_bypass(now), now);
+        let effects = self.advance_put(at, &mut run, event);
         self.drive_put(at, id, run, effects);
+    }
+
+    fn advance_put(&mut self, at: usize, run: &mut PutRun, event: PutEvent) -> Vec<PutEffect> {
+        run.op.on_event(event, self.nodes[at].may_bypass(self.now), self.now)
     }
 
     pub(super) fn put_timer(&mut self, at: usize, id: u64, due: Mono) {
@@ -317,28 +320,20 @@ impl World {
                 PutEffect::WriteLocal => match self.coordinate(at, key, &run.command) {
                     Ok((minted, ticket)) => {
                         run.minted = Some(Arc::new(minted));
-                        effects.extend(run.op.on_event(
-                            PutEvent::Minted,
-                            self.nodes[at].may_bypass(now),
-                            now,
-                        ));
+                        effects.extend(self.advance_put(at, &mut run, PutEvent::Minted));
                         let early = self.config.is(Mutant::AckBeforeStore)
                             || self.config.durability == Durability::Buffered;
                         if early || ticket <= self.nodes[at].durable {
-                            effects.extend(run.op.on_event(
-                                PutEvent::LocalDone,
-                                self.nodes[at].may_bypass(now),
-                                now,
-                            ));
+                            effects.extend(self.advance_put(at, &mut run, PutEvent::LocalDone));
                         } else {
                             self.nodes[at].waiting.push((ticket, AfterCommit::LocalDone(id)));
                         }
                     }
                     Err(failure) => {
-                        effects.extend(run.op.on_event(
+                        effects.extend(self.advance_put(
+                            at,
+                            &mut run,
                             PutEvent::LocalFailed(failure),
-                            self.nodes[at].may_bypass(now),
-                            now,
                         ));
                     }
                 },

@@ -197,7 +197,9 @@ impl<T> Lane<T> {
         self.count(arrival.key, |of_key| of_key.waiting += 1);
         self.last_id += 1;
         let ticket = Ticket(self.last_id);
-        self.queues[queue].insert(ticket, Waiter { arrival, since: now, handle: handle() });
+        if let Some(queue) = self.queues.get_mut(queue) {
+            queue.insert(ticket, Waiter { arrival, since: now, handle: handle() });
+        }
         Decision::Wait { ticket, until: (!arrival.is_patient).then_some(until) }
     }
 
@@ -206,7 +208,7 @@ impl<T> Lane<T> {
     pub fn start_next(&mut self, now: Mono) -> Option<(T, Running)> {
         self.estimate.expire(now);
         let order = (0..self.queues.len()).map(|step| (self.turn + step) % self.queues.len());
-        let mut firsts = order.filter_map(|at| Some((at, self.queues[at].first_key_value()?)));
+        let mut firsts = order.filter_map(|at| Some((at, self.queues.get(at)?.first_key_value()?)));
         // One limit for all. Otherwise the queue with the highest would get every turn.
         let limits =
             firsts.clone().map(|(_, (_, next))| self.limit(&next.arrival, now.since(next.since)));
@@ -309,7 +311,7 @@ impl<T> Lane<T> {
             self.saturated_at = Some(now);
         }
         let is_saturated = self.saturated_at.is_some_and(|at| now.since(at) < MEMORY);
-        let own = self.queues[queue].len();
+        let own = self.queues.get(queue).map_or(0, BTreeMap::len);
         let ahead = self.queues.iter().map(|queue| queue.len().min(own + 1)).sum::<usize>() as f64;
         let exceeds = |rate: f64| {
             let wait = Duration::from_secs_f64(ahead / rate);
