@@ -81,6 +81,15 @@ fn a_write_does_not_wait_on_after_its_client_has_left() {
 }
 
 #[test]
+fn a_write_that_gets_no_memory_in_time_is_refused_and_not_applied() {
+    let (cluster, _router) = with_setting("limits.body_bytes=1100000");
+    let (mut redis, _upload) = (Client::new(&cluster, 1), stalled_upload(&cluster, 1_000_000));
+    let reply = redis.call(&format!("SET session {}", "v".repeat(VALUE_BYTES)));
+    assert!(reply.starts_with("-TRYAGAIN"), "{reply:.80}");
+    assert_eq!(redis.call("GET session"), "bob");
+}
+
+#[test]
 fn commands_and_large_responses_wait_for_memory() {
     let (cluster, _router) = with_setting("limits.body_bytes=1100000");
     let (mut redis, upload) = (Client::new(&cluster, 1), stalled_upload(&cluster, 1_000_000));
