@@ -67,6 +67,21 @@ def test_frozen_agent(binary):
         eventually("the agent responds", lambda: is_healthy(hosts))
 
 
+def test_new_store_before_gossip_reports_it(binary):
+    with Hosts(binary, 3) as hosts:
+        eventually("the cluster is healthy", lambda: is_healthy(hosts))
+        hosts.stop(3)
+        shutil.rmtree(hosts.data_dir(3, "storage-node"))
+        # The first router keeps the ring in which host 3 holds everything.
+        hosts.processes[1, "membership"].send_signal(signal.SIGSTOP)
+        hosts.start(3)
+        found = lambda: [(p["name"], p["problem"]) for p in get_json(f"{hosts.url(1)}/v1/cluster/health").get("host_problems", [])]
+        eventually("host 3 is reported", lambda: ("host-3", "store_replaced") in found())
+        assert not is_healthy(hosts) and not get_json(f"{hosts.url(1)}/v1/cluster/safe-to-stop?node=host-2")["safe"]
+        hosts.processes[1, "membership"].send_signal(signal.SIGCONT)
+        eventually("host 3 is rebuilt", lambda: is_healthy(hosts))
+
+
 def test_watchdog_is_notified(binary, tmp_path):
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.bind(str(tmp_path / "notify"))

@@ -22,6 +22,8 @@ pub enum Problem {
     DiskFull,
     /// Its store is recovering from an I/O error or from damage.
     StoreFailed,
+    /// It has a new store, and the ring still lists the partitions of the former one.
+    StoreReplaced,
     /// Its agent does not respond, so it misses changes of the ring and of buckets.
     AgentUnresponsive,
     /// It runs, but has not joined the ring.
@@ -51,6 +53,7 @@ impl Problem {
             Self::DiskStalled => "disk_stalled",
             Self::DiskFull => "disk_full",
             Self::StoreFailed => "store_failed",
+            Self::StoreReplaced => "store_replaced",
             Self::AgentUnresponsive => "agent_unresponsive",
             Self::NotMember => "not_member",
             Self::NotReplaced => "not_replaced",
@@ -60,7 +63,7 @@ impl Problem {
 
     fn availability(self) -> Availability {
         match self {
-            Self::Down => Availability::Down,
+            Self::Down | Self::StoreReplaced => Availability::Down,
             Self::DiskStalled | Self::DiskFull | Self::StoreFailed => Availability::ReadOnly,
             Self::AgentUnresponsive | Self::NotMember | Self::NotReplaced | Self::Removed => {
                 Availability::Up
@@ -107,7 +110,10 @@ pub fn diagnose(
     // The agent shares the disk, and waits for it.
     let agent =
         (is_silent && store != Some(Problem::DiskStalled)).then_some(Problem::AgentUnresponsive);
-    [store, agent, membership].into_iter().flatten().collect()
+    let listed = view.and_then(|view| view.node(node)).filter(|info| info.status.may_hold());
+    let stores = listed.and_then(|info| info.store_id).zip(report.and_then(|it| it.store_id));
+    let replaced = stores.filter(|(listed, own)| listed != own).map(|_| Problem::StoreReplaced);
+    [store, replaced, agent, membership].into_iter().flatten().collect()
 }
 
 /// The problems of all hosts.
@@ -208,6 +214,10 @@ impl<'a> Diagnosis<'a> {
             Problem::StoreFailed => format!(
                 "the store of {name} has failed, so it stores no writes: see its log, and check \
                  its disk"
+            ),
+            Problem::StoreReplaced => format!(
+                "{name} has a new store, and has not announced it yet: it then copies its data \
+                 from the other hosts"
             ),
             Problem::AgentUnresponsive => format!(
                 "the membership agent of {name} does not respond, so the host misses changes of \

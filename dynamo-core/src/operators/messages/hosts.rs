@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::NodeId;
+use crate::id::{NodeId, StoreId};
 use crate::membership::capacity::Disk;
 use crate::operators::messages::operations::NodeReport;
 
@@ -19,6 +19,9 @@ pub struct HostDocument {
     pub version: String,
     /// `healthy`, `full`, `stalled`, `read_only`, `reopening` or `quarantined`.
     pub store: String,
+    /// The id of that store; absent before 0.5.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store_id: Option<StoreId>,
     /// Size of the file system of its data; absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_bytes: Option<u64>,

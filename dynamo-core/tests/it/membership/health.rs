@@ -1,5 +1,6 @@
 //! The problems of hosts, and their effect on the health of the cluster.
 
+use dynamo_core::id::StoreId;
 use dynamo_core::membership::auto_join;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::view::Delta;
@@ -99,4 +100,19 @@ fn an_old_volume_is_looked_for_only_if_its_successor_is_down() {
     };
     assert_eq!((asked(&[1, 2, 9]), asked(&[1, 2])), (vec![], vec![node(0)]));
     assert!(judge(&view, &healthy(&[0, 1, 2])).1.contains(&"n0 removed".to_owned()));
+}
+
+#[test]
+fn a_new_store_counts_for_nothing_while_the_ring_lists_the_former_one() {
+    let view = at_rest(on_host(0, 0), 3, &[]).cluster_view().unwrap();
+    let listed = view.node(node(2)).unwrap().store_id.unwrap();
+    let with_store = |others: &[usize], id: StoreId| {
+        let mut hosts = healthy(others);
+        hosts.push(running(2, &json!({ "store_id": id })));
+        judge(&view, &hosts)
+    };
+    assert_eq!(with_store(&[0, 1], listed), (Healthy, vec![]));
+    let new = StoreId(!listed.0);
+    assert_eq!(with_store(&[0, 1], new), (Degraded, vec!["n2 store_replaced".to_owned()]));
+    assert_eq!(with_store(&[0], new).0, Unavailable);
 }
