@@ -71,6 +71,16 @@ pub const UNSYNCED_EXCESS: u64 = 4;
 /// when values are refused already. On a small disk it is at most the size of the log.
 pub const CHECKPOINT_BYTES: u64 = 1024 * 1024;
 
+/// Least bytes of pages between two durable commits of a checkpoint that is behind, if the disk has
+/// room. It then waits less for syncs. A sync of this size delays those of the log only briefly.
+pub const CHECKPOINT_HURRY_BYTES: u64 = 8 * CHECKPOINT_BYTES;
+
+/// New rows in one gap of a table from which a checkpoint inserts them at once.
+pub const CHECKPOINT_RUN_ROWS_MIN: usize = 8;
+
+/// Rows after which a checkpoint looks for such a gap again. Each look costs as much as a row.
+pub const CHECKPOINT_RUN_PAUSE_ROWS: usize = 32;
+
 /// Bytes of a leaf with a value of the default maximum size, which redb rounds up. A change of a
 /// small row beside it rewrites all of it.
 pub const CHECKPOINT_LEAF_BYTES: u64 = 2 * 1024 * 1024;
@@ -100,6 +110,17 @@ pub const CHECKPOINT_TIME_MAX: Duration = Duration::from_secs(5);
 /// It is about one commit of the checkpoint, and well below the time at which a write looks late.
 pub const CHECKPOINT_WAIT_MAX: Duration = Duration::from_millis(25);
 
+/// The last part of the log is for requests: background writes leave it free until the previous
+/// checkpoint has ended. So they wait for a checkpoint, and requests do not.
+pub const LOG_PART_FOR_REQUESTS: u64 = 8;
+
+/// Longest such wait of one message. So a transfer also advances while requests alone keep the
+/// checkpoints behind.
+pub const BACKGROUND_CHECKPOINT_WAIT: Duration = Duration::from_millis(500);
+
+/// Pause between two looks at the checkpoint during that wait.
+pub const BACKGROUND_CHECKPOINT_TICK: Duration = Duration::from_millis(2);
+
 /// Reads of one file that requests have in progress at once. Further ones wait for their turn. At a
 /// millisecond each that is more reads a second than a network volume gives. Each takes a thread,
 /// and memory for its record.
@@ -107,6 +128,10 @@ pub const READERS_MAX: usize = 64;
 
 /// The same for background work, which leaves most of the disk to requests.
 pub const BACKGROUND_READERS_MAX: usize = 8;
+
+/// Expected wait for the disk of all rows that one reader takes in turn. A thread for each row would
+/// cost more than the reads if most pages are cached, or the disk is fast.
+pub const READER_WAIT: Duration = Duration::from_millis(1);
 
 /// Time after a page miss for which requests leave their reads to the readers. So a thread of
 /// requests, or the writer, waits for the disk at most once in this time.

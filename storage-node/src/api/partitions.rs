@@ -71,7 +71,7 @@ pub async fn page(
 fn encoded(node: &Node, of: &PageOf<'_>, mut read: PartitionPage) -> Result<(Bytes, u64), Problem> {
     let (ring, store) = (of.view.version(), node.epochs.file().store_id);
     loop {
-        let (records, next) = (read.records.clone(), read.next.clone());
+        let (records, next) = (std::mem::take(&mut read.records), read.next.clone());
         let moved = records.iter().filter(|_| of.for_node.is_some());
         let puts = moved
             .filter_map(|(object, record)| {
@@ -80,8 +80,10 @@ fn encoded(node: &Node, of: &PageOf<'_>, mut read: PartitionPage) -> Result<(Byt
             })
             .collect();
         let page = Page { ring, store, records, puts, unreadable: read.unreadable, next };
-        match encode_page(&page) {
-            Ok(frame) => return Ok((frame, page.records.len() as u64)),
+        let frame = encode_page(&page);
+        read.records = page.records;
+        match frame {
+            Ok(frame) => return Ok((frame, read.records.len() as u64)),
             Err(FrameError::HeaderTooLong) if read.halve() => {}
             Err(error) => {
                 tracing::error!(%error, "a page could not be encoded");

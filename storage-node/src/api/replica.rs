@@ -34,6 +34,7 @@ pub async fn batch(
     let ops = decode_request(held.bytes().clone()).map_err(bad_frame)?;
     let peer = caller.peer();
     refuse_force_removed(&api.node, peer)?;
+    let has_merges = ops.iter().any(|op| matches!(op, ReplicaOp::Merge { .. }));
     for op in &ops {
         match op {
             ReplicaOp::Merge { .. } => only_nodes(peer)?,
@@ -52,6 +53,9 @@ pub async fn batch(
         // Even a read would wait for the disk.
         let problem = Problem::new(ErrorCode::StoreUnavailable, "the disk is stalled");
         return Err(problem.outcome(Outcome::NotApplied));
+    }
+    if headers.contains_key(header_name!(BACKGROUND)) && has_merges {
+        api.node.store.yield_to_requests().await;
     }
     let slice = api.node.slices.admit(&headers, peer.deadline).await?;
     let supports =

@@ -22,6 +22,7 @@ struct Senses {
     foreground: Window,
     commits: Window,
     waits: Window,
+    requests: Growth,
     failures: Growth,
 }
 
@@ -36,6 +37,7 @@ impl Senses {
             foreground: Window::new(kinds.into_iter().flat_map(of).collect(), TICKS),
             commits: Window::new(files.map(|file| file.commit_seconds.clone()).to_vec(), TICKS),
             waits: Window::new(files.map(|file| file.queue_wait_seconds.clone()).to_vec(), TICKS),
+            requests: Growth::new(TICKS),
             failures: Growth::new(TICKS),
         }
     }
@@ -47,11 +49,14 @@ impl Senses {
         let files = [&metrics.records_file, &metrics.hints_file];
         let commits: u64 = files.iter().map(|file| file.failures.get() + file.rejected.get()).sum();
         let failures = commits + metrics.store.read_failures.get();
+        // Without requests the times of the store are those of the background work itself.
+        let requests = metrics.coordinator.requests() + metrics.replica.for_requests();
+        let is_felt = self.requests.tick(requests) > 0;
         Sample {
             foreground_p99_ms: ms(&self.foreground, 990),
-            store_p99_ms: ms(&self.commits, 990),
+            store_p99_ms: ms(&self.commits, 990).filter(|_| is_felt),
             failures: self.failures.tick(failures),
-            queue_wait_ms: ms(&self.waits, 1000).unwrap_or(0),
+            queue_wait_ms: ms(&self.waits, 1000).filter(|_| is_felt).unwrap_or(0),
         }
     }
 }
@@ -87,4 +92,27 @@ fn show(metrics: &Metrics, sample: &Sample) {
     slices.store_p99_seconds.set(seconds(sample.store_p99_ms.unwrap_or(0)));
     slices.failures.set(i64::try_from(sample.failures).unwrap_or(i64::MAX));
     slices.queue_wait_seconds.set(seconds(sample.queue_wait_ms));
+}
+
+#[cfg(test)]
+mod tests {
+    use dynamo_core::repair::admission::{Pressure, Thresholds};
+    use prometheus::Registry;
+
+    use super::*;
+
+    #[test]
+    fn slow_commits_reduce_background_work_only_if_there_are_requests() {
+        let metrics = Metrics::register(&Registry::new()).unwrap();
+        let mut senses = Senses::new(&metrics);
+        let mut pressure = || Thresholds::default().judge(&senses.sample(&metrics));
+        pressure();
+        metrics.records_file.commit_seconds.observe(1.0);
+        metrics.records_file.queue_wait_seconds.observe(1.0);
+        metrics.replica.merges.inc();
+        metrics.replica.background.inc();
+        assert_eq!(pressure(), Pressure::Calm);
+        metrics.replica.merges.inc();
+        assert_eq!(pressure(), Pressure::Breach);
+    }
 }

@@ -120,6 +120,11 @@ pub trait Tables: Snapshot {
         self.put(table, key, value)
     }
 
+    /// Adds new `rows`, which ascend, and between which the table has no row.
+    fn insert_run(&mut self, table: TableId, rows: &[(&[u8], &[u8])]) -> Result<(), EngineError> {
+        rows.iter().try_for_each(|(key, value)| self.insert(table, key, value))
+    }
+
     /// Removes `key`.
     fn remove(&mut self, table: TableId, key: &[u8]) -> Result<(), EngineError>;
 
@@ -190,6 +195,11 @@ pub trait Engine: Debug + Send + Sync {
     /// Time for which the last commit waited for a checkpoint; `None` if none was behind.
     fn checkpoint_wait(&self) -> Option<Duration> {
         None
+    }
+
+    /// True if writes will soon have to wait for a checkpoint. It does not block.
+    fn is_checkpoint_behind(&self) -> bool {
+        false
     }
 
     /// The redb file, for compaction; `None` if the tables are in memory.

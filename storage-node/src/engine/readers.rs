@@ -11,15 +11,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use prometheus::Histogram;
-use service_kit::disk::misses;
+use service_kit::disk::misses::{self, Misses};
 use service_kit::time::Clock;
 use tokio::sync::Semaphore;
 
 use super::{Engine, TableId};
 use crate::limits::{
-    BACKGROUND_READERS_MAX, COLD_TIME, PRELOADED_ROWS, PRELOADED_TIME, READERS_MAX,
+    BACKGROUND_READERS_MAX, COLD_TIME, PRELOADED_ROWS, PRELOADED_TIME, READER_WAIT, READERS_MAX,
 };
 use crate::metrics::FileMetrics;
+
+/// Rows over which the wait for the disk is averaged. A reader takes no more on that evidence.
+const SAMPLES: u64 = 16;
 
 /// The kind of work that rows are preloaded for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,6 +45,8 @@ struct Pool {
     cold_until: AtomicU64,
     /// Marks of the rows that were preloaded lately, see [`Pool::mark`].
     preloaded: Box<[AtomicU64]>,
+    /// Moving average of the microseconds for which a preloaded row has waited for the disk.
+    wait_us: AtomicU64,
     metrics: FileMetrics,
 }
 
@@ -54,6 +59,7 @@ impl Readers {
             for_background: Arc::new(Semaphore::new(BACKGROUND_READERS_MAX)),
             cold_until: AtomicU64::new(0),
             preloaded: (0..PRELOADED_ROWS).map(|_| AtomicU64::new(0)).collect(),
+            wait_us: AtomicU64::new(READER_WAIT.as_micros() as u64),
             metrics,
         }))
     }
@@ -72,8 +78,8 @@ impl Readers {
 
     /// Runs `work` on a thread that must not wait for the disk. If it did, the file is cold.
     pub(crate) fn inline<T>(&self, work: impl FnOnce() -> T) -> T {
-        let (result, has_missed) = counted(&self.0.metrics.blocking_miss_seconds, work);
-        if has_missed {
+        let (result, misses) = counted(&self.0.metrics.blocking_miss_seconds, work);
+        if misses.count > 0 {
             self.0.chill();
         }
         result
@@ -97,7 +103,7 @@ impl Readers {
             Urgency::Request => (&self.0.for_requests, READERS_MAX / 2),
             Urgency::Background => (&self.0.for_background, BACKGROUND_READERS_MAX),
         };
-        let share = rows.len().div_ceil(threads);
+        let share = rows.len().div_ceil(threads).max(self.0.rows_per_reader());
         let mut running = Vec::new();
         while !rows.is_empty() {
             let Ok(permit) = Arc::clone(permits).acquire_owned().await else { break };
@@ -118,13 +124,22 @@ impl Readers {
 impl Pool {
     fn preload<T>(&self, urgency: Urgency, hash: u64, row: &T, read: fn(&dyn Engine, &T)) {
         self.metrics.readers_busy.inc();
-        let ((), has_missed) = counted(&self.metrics.miss_seconds, || read(&*self.engine, row));
+        let ((), misses) = counted(&self.metrics.miss_seconds, || read(&*self.engine, row));
         self.metrics.readers_busy.dec();
-        if has_missed && urgency == Urgency::Request {
+        // Concurrent updates may lose a sample.
+        let (before, wait) = (self.wait_us.load(Ordering::Relaxed), misses.time.as_micros() as u64);
+        self.wait_us.store((before * (SAMPLES - 1) + wait) / SAMPLES, Ordering::Relaxed);
+        if misses.count > 0 && urgency == Urgency::Request {
             self.chill();
         }
         let (slot, mark) = self.mark(hash);
         slot.store(mark, Ordering::Relaxed);
+    }
+
+    /// The number of rows that are expected to wait for the disk for [`READER_WAIT`] together.
+    fn rows_per_reader(&self) -> usize {
+        let wait = self.wait_us.load(Ordering::Relaxed).max(1);
+        (READER_WAIT.as_micros() as u64 / wait).min(SAMPLES) as usize
     }
 
     fn chill(&self) {
@@ -150,13 +165,42 @@ pub(crate) fn read_ahead(engine: &dyn Engine, rows: &[(TableId, &[u8])], threads
     });
 }
 
-/// Runs `work`, and shows its misses in `seconds`. True if there was one.
-fn counted<T>(seconds: &Histogram, work: impl FnOnce() -> T) -> (T, bool) {
+/// Runs `work`, and shows its misses in `seconds`.
+fn counted<T>(seconds: &Histogram, work: impl FnOnce() -> T) -> (T, Misses) {
     misses::take();
     let result = work();
     let misses = misses::take();
     for _ in 0..misses.count {
         seconds.observe(misses.time.as_secs_f64() / f64::from(misses.count));
     }
-    (result, misses.count > 0)
+    (result, misses)
+}
+
+#[cfg(test)]
+mod tests {
+    use prometheus::Registry;
+
+    use super::*;
+    use crate::engine::test_disk::FaultyDisk;
+    use crate::engine::{Commit, Tables};
+    use crate::metrics::Metrics;
+
+    #[tokio::test]
+    async fn rows_share_a_reader_only_while_they_do_not_wait_for_the_disk() {
+        let (disk, rows) = (FaultyDisk::default(), 0..400u64);
+        let fill = &mut |tables: &mut dyn Tables| {
+            rows.clone().try_for_each(|row| tables.put(TableId(0), &row.to_be_bytes(), &[0; 3_000]))
+        };
+        disk.open().unwrap().transact(Commit::Durable, fill).unwrap();
+        let metrics = Metrics::register(&Registry::new()).unwrap().records_file;
+        let readers = Readers::new(disk.open().unwrap(), Clock::system(), metrics);
+        let all = |salt: u64| rows.clone().map(|row| (row + salt, row)).collect();
+        disk.slow_down();
+        readers.preload(Urgency::Request, all(0), |_, _| ()).await;
+        assert_eq!(readers.0.rows_per_reader(), SAMPLES as usize);
+        let read =
+            |engine: &dyn Engine, row: &u64| drop(engine.get(TableId(0), &row.to_be_bytes()));
+        readers.preload(Urgency::Request, all(1_000), read).await;
+        assert!(readers.0.rows_per_reader() <= 1);
+    }
 }

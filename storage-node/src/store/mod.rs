@@ -90,6 +90,7 @@ use self::watchers::Watchers;
 use crate::engine::Engine;
 use crate::engine::writer::{JobOptions, Location, Queued, StoreState, Writer, WriterParts};
 use crate::epoch::EpochKeeper;
+use crate::limits::{BACKGROUND_CHECKPOINT_TICK, BACKGROUND_CHECKPOINT_WAIT};
 use crate::limits::{SCAN_BYTES_MAX, SCAN_ROWS_MAX, SIZE_SAMPLE_BYTES_MAX, SIZE_SAMPLE_ROWS};
 use crate::metrics::{FileMetrics, StoreMetrics};
 
@@ -246,6 +247,15 @@ impl Store {
         deadline: Option<Mono>,
     ) -> Result<LaterStamps, StoreError> {
         self.submit_merges(merges, durability, deadline, false).await
+    }
+
+    /// Waits until background writes would not make requests wait for a checkpoint, or for
+    /// [`BACKGROUND_CHECKPOINT_WAIT`].
+    pub async fn yield_to_requests(&self) {
+        let until = self.shared.clock.deadline(BACKGROUND_CHECKPOINT_WAIT);
+        while self.engine.is_checkpoint_behind() && self.shared.clock.mono() < until {
+            tokio::time::sleep(BACKGROUND_CHECKPOINT_TICK).await;
+        }
     }
 
     /// Merges the versions that a delete is about to remove. A full disk takes these too.

@@ -16,7 +16,7 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, Weak, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -29,12 +29,13 @@ use service_kit::rng::OsEntropy;
 use super::super::error::EngineError;
 use super::super::readers::read_ahead;
 use super::super::redb_engine::RedbEngine;
-use super::memtable::{Changes, RowKey};
+use super::memtable::Changes;
+use super::plan::{Change, Planner};
 use super::window::window;
 use crate::engine::{Commit, Engine, TableId, Tables};
 use crate::limits::{
-    CHECKPOINT_AHEAD_ROWS, CHECKPOINT_CALM_BYTES, CHECKPOINT_CALM_TIME, CHECKPOINT_READERS,
-    SPACE_RESERVE_BYTES, STORE_PAGE_BYTES,
+    CHECKPOINT_AHEAD_ROWS, CHECKPOINT_CALM_BYTES, CHECKPOINT_CALM_TIME, CHECKPOINT_HURRY_BYTES,
+    CHECKPOINT_READERS, SPACE_RESERVE_BYTES,
 };
 
 /// The version of the form of a [`Position`].
@@ -113,29 +114,7 @@ pub(super) struct Checkpoint {
     pub(super) ends_durably: bool,
 }
 
-/// Estimated bytes of the pages that a change writes.
-fn page_bytes(row: &RowKey, to: &Option<Bytes>) -> u64 {
-    STORE_PAGE_BYTES.max((row.key.len() + to.as_ref().map_or(0, Bytes::len)) as u64)
-}
-
 impl Checkpoint {
-    /// The number of rows of the commit that begins with `rows`, at most `most`, and the bytes of
-    /// their pages.
-    fn plan<'a>(
-        &self,
-        rows: impl Iterator<Item = (&'a RowKey, &'a Option<Bytes>)>,
-        most: u64,
-    ) -> (usize, u64) {
-        let (mut count, mut bytes) = (0, 0);
-        for (row, to) in rows {
-            if bytes >= self.commit_bytes || count as u64 >= most {
-                break;
-            }
-            (count, bytes) = (count + 1, bytes + page_bytes(row, to));
-        }
-        (count, bytes)
-    }
-
     /// Returns the free pages to the disk if half of `room` is gone, and little is left. New pages
     /// may fill holes, while the replaced ones keep their blocks. Returns the room now.
     fn regain(&self, room: &mut u64) -> Result<u64, EngineError> {
@@ -148,37 +127,33 @@ impl Checkpoint {
         Ok(*room)
     }
 
+    /// Brings the pages of the next `rows` into the cache. Returns the number of these rows.
+    fn read_ahead<'a>(&self, rows: impl Iterator<Item = Change<'a>>) -> usize {
+        let next = rows.take(CHECKPOINT_AHEAD_ROWS).map(|change| (change.table, change.key));
+        let next: Vec<_> = next.collect();
+        read_ahead(self.base.as_ref(), &next, CHECKPOINT_READERS);
+        next.len()
+    }
+
     /// Writes the changes. Between two commits it calls `between` with the finished
-    /// fraction. After an error the main file may have some of the changes.
-    pub(super) fn run(&self, between: impl Fn(f64)) -> Result<(), EngineError> {
+    /// fraction, which returns true if the checkpoint is in a hurry. After an error the main file may have some of the changes.
+    pub(super) fn run(&self, between: impl Fn(f64) -> bool) -> Result<(), EngineError> {
         let total: usize = self.changes.iter().map(|rows| rows.len()).sum();
-        let (mut done, mut read_to) = (0usize, 0);
-        let rows = self.changes.iter().enumerate();
-        let mut rows =
-            rows.flat_map(|(table, rows)| rows.iter().map(move |row| (TableId(table), row)));
+        let (mut done, mut read_to, mut is_hurried) = (0usize, 0, false);
+        let mut planner = Planner::new(&self.base, &self.changes);
         let (mut room, written) = (self.base.room(), self.base.written());
         // The rows until the next durable commit, if the room limits them.
         let mut left = window(room, 0, 0);
         loop {
-            let (count, planned) =
-                self.plan(rows.clone().map(|(_, row)| row), left.unwrap_or(u64::MAX));
-            let end = done + count;
-            let is_last = end == total;
+            let (ahead, begun) = (planner.rest(), done);
+            let plan = planner.plan(self.commit_bytes, left.unwrap_or(u64::MAX))?;
+            let (count, planned) = (plan.rows, plan.bytes);
+            let is_last = done + count == total;
             let work = &mut |tables: &mut dyn Tables| {
-                while done < end
-                    && let Some((table, (row, to))) = rows.next()
-                {
-                    done += 1;
-                    match to {
-                        Some(value) => tables.put(table, &row.key, value)?,
-                        None => tables.remove(table, &row.key)?,
-                    }
+                for step in &plan.steps {
+                    done += step.write(tables)?;
                     if misses::take().count > 0 && done > read_to {
-                        let next = rows.clone().take(CHECKPOINT_AHEAD_ROWS);
-                        let next: Vec<_> =
-                            next.map(|(table, (row, _))| (table, &*row.key)).collect();
-                        read_ahead(self.base.as_ref(), &next, CHECKPOINT_READERS);
-                        read_to = done + next.len();
+                        read_to = done + self.read_ahead(ahead.clone().skip(done - begun));
                     }
                 }
                 if !is_last {
@@ -190,7 +165,8 @@ impl Checkpoint {
             if left == Some(0) || (is_last && (self.ends_durably || left.is_some())) {
                 self.base.transact(Commit::Durable, work)?;
             } else {
-                self.base.transact_paced(planned, work)?;
+                let least = if is_hurried && left.is_none() { CHECKPOINT_HURRY_BYTES } else { 0 };
+                self.base.transact_paced(planned, least, work)?;
             }
             if is_last {
                 return Ok(());
@@ -198,7 +174,7 @@ impl Checkpoint {
             if left.is_none_or(|left| left == 0) {
                 left = window(self.regain(&mut room)?, done as u64, self.base.written() - written);
             }
-            between(done as f64 / total as f64);
+            is_hurried = between(done as f64 / total as f64);
         }
     }
 }
@@ -211,6 +187,8 @@ pub(super) struct Running {
     /// The finished fraction after each commit, and the last one that was received.
     progress: mpsc::Receiver<f64>,
     done: f64,
+    /// Can be upgraded until the thread ends.
+    pub(super) alive: Weak<()>,
 }
 
 impl Running {
@@ -222,16 +200,20 @@ impl Running {
         let (rests, hurry) = mpsc::channel();
         let (report, progress) = mpsc::channel();
         let builder = std::thread::Builder::new().name("store-checkpoint".to_owned());
+        let life = Arc::new(());
+        let alive = Arc::downgrade(&life);
         let thread = builder.spawn(move || {
-            let begun = Instant::now();
+            let (begun, _life) = (Instant::now(), life);
             work.run(|part| {
                 // Fails if no caller waits for this checkpoint any more.
                 report.send(part).ok();
                 let early = time.mul_f64(part).saturating_sub(begun.elapsed());
-                let Err(_) = hurry.recv_timeout(early);
+                let Err(ended) = hurry.recv_timeout(early);
+                let is_late = early.is_zero() && time < CHECKPOINT_CALM_TIME;
+                is_late || ended == mpsc::RecvTimeoutError::Disconnected
             })
         })?;
-        Ok(Self { thread, rests: Some(rests), progress, done: 0.0 })
+        Ok(Self { thread, rests: Some(rests), progress, done: 0.0, alive })
     }
 
     /// Makes it continue without pauses.
@@ -266,6 +248,7 @@ impl Running {
 #[cfg(test)]
 mod tests {
     use super::super::super::files::LOGGED_TABLES;
+    use super::super::memtable::RowKey;
     use super::*;
     use crate::engine::test_disk::FaultyDisk;
 
@@ -333,7 +316,7 @@ mod tests {
             let mut work =
                 Checkpoint { base: Arc::new(base), commit_bytes: 1 << 20, ..checkpoint() };
             work.changes[0] = Arc::new(rows.collect());
-            work.run(|_| ()).unwrap();
+            work.run(|_| true).unwrap();
         };
         write(disk.open_alone(LOGGED_TABLES).unwrap());
         let cold = disk.open_alone(LOGGED_TABLES).unwrap();

@@ -10,7 +10,7 @@
 //! | `memtable` | the memtable: changes that are not in the main file yet, and reads over both |
 //! | `transaction` | the changes of a write until it is committed |
 //! | `checkpoint` | writing the memtable into the main file |
-//! | `window` | the size of its commits on a nearly full disk |
+//! | `plan`, `window` | its commits; their size on a nearly full disk |
 //! | `schedule` | the times of checkpoints |
 //!
 //! ```text
@@ -29,14 +29,15 @@ mod checkpoint;
 mod frame;
 mod log;
 mod memtable;
+mod plan;
 mod schedule;
 mod transaction;
 mod window;
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -69,6 +70,8 @@ pub(crate) struct LoggedEngine {
     journal: Mutex<Journal>,
     /// Number of times that the memtable was dropped before the main file had its changes.
     withdrawals: AtomicU64,
+    /// Can be upgraded while a checkpoint runs although the log is nearly full again.
+    behind: Mutex<Weak<()>>,
 }
 
 /// The state that only writers use.
@@ -119,6 +122,7 @@ impl LoggedEngine {
             generations: AtomicU64::new(0),
             journal: Mutex::new(journal),
             withdrawals: AtomicU64::new(0),
+            behind: Mutex::default(),
         };
         // Unlock the journal first: the code below locks it again.
         let loaded = engine.load(&mut engine.journal());
@@ -165,7 +169,7 @@ impl LoggedEngine {
             }
         }
         let position = Position { log: log.id, next: log.next, is_closed: false };
-        self.checkpoint(changes.into_iter().map(Arc::new).collect(), position).run(|_| ())?;
+        self.checkpoint(changes.into_iter().map(Arc::new).collect(), position).run(|_| true)?;
         // A commit that found the disk full has left its pages in the file.
         if self.base.room() < COMPACTION_ROOM_BYTES && self.base.can_release() {
             self.base.release(&|| true)?;
@@ -359,6 +363,10 @@ impl Engine for LoggedEngine {
         self.journal().waited
     }
 
+    fn is_checkpoint_behind(&self) -> bool {
+        self.behind.lock().strong_count() > 0
+    }
+
     fn file(&self) -> Option<&RedbEngine> {
         Some(&self.base)
     }
@@ -377,7 +385,7 @@ impl Engine for LoggedEngine {
         let memtable = self.recent_mut().take();
         if let (Ok(log), Some(memtable)) = (&journal.log, memtable) {
             let position = Position { log: log.id, next: log.next, is_closed: true };
-            if let Err(error) = self.checkpoint(memtable.new, position).run(|_| ()) {
+            if let Err(error) = self.checkpoint(memtable.new, position).run(|_| true) {
                 tracing::warn!(%error, "the last commits stay in the commit log until the next start");
             }
         }

@@ -9,7 +9,7 @@ use super::memtable::{Changes, Memtable};
 use super::{Journal, LoggedEngine};
 use crate::limits::{
     CHECKPOINT_BYTES, CHECKPOINT_PART_OF_TIME, CHECKPOINT_TIME_MAX, CHECKPOINT_WAIT_MAX,
-    LOG_FILE_BYTES_MAX, LOG_PART_OF_FILE, UPKEEP_PAUSE,
+    LOG_FILE_BYTES_MAX, LOG_PART_FOR_REQUESTS, LOG_PART_OF_FILE, UPKEEP_PAUSE,
 };
 
 impl LoggedEngine {
@@ -44,7 +44,6 @@ impl LoggedEngine {
     fn yield_to_checkpoint(&self, journal: &mut Journal, excess: u64) {
         let Some(running) = &mut journal.checkpoint else { return };
         let begun = Instant::now();
-        running.hurry();
         running.wait_for(2.0 * excess as f64 / self.log_bytes as f64, CHECKPOINT_WAIT_MAX);
         self.end_checkpoint(journal, excess >= self.log_bytes);
         journal.waited = Some(begun.elapsed());
@@ -53,6 +52,12 @@ impl LoggedEngine {
     /// Starts a checkpoint if the log is large enough. All changes must be in the log.
     pub(super) fn checkpoint_if_due(&self, journal: &mut Journal) {
         let unmarked = journal.unmarked();
+        if let Some(running) = &mut journal.checkpoint
+            && unmarked >= self.log_bytes - self.log_bytes / LOG_PART_FOR_REQUESTS
+        {
+            running.hurry();
+            *self.behind.lock() = running.alive.clone();
+        }
         if unmarked < self.log_bytes {
             return;
         }
@@ -122,5 +127,43 @@ impl LoggedEngine {
             drop(journal);
             std::thread::sleep(UPKEEP_PAUSE);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Barrier;
+
+    use crate::engine::test_disk::FaultyDisk;
+    use crate::engine::{Commit, Engine, TableId};
+
+    #[test]
+    fn a_checkpoint_is_reported_as_behind_before_a_write_waits_for_it() {
+        let (engine, gate) =
+            (FaultyDisk::default().open_with_log(1 << 20).unwrap(), Barrier::new(2));
+        std::thread::scope(|scope| {
+            // No checkpoint can end while this commit lasts.
+            scope.spawn(|| {
+                engine.file().unwrap().transact(Commit::Buffered, &mut |_| {
+                    gate.wait();
+                    gate.wait();
+                    Ok(())
+                })
+            });
+            gate.wait();
+            let write = |row: &u32| {
+                let (key, value) = (row.to_be_bytes(), [0; 8_000]);
+                let put =
+                    engine.transact(Commit::Durable, &mut |it| it.put(TableId(0), &key, &value));
+                put.is_ok() && engine.checkpoint_wait().is_none() && !engine.is_checkpoint_behind()
+            };
+            let rows = (0..1_000).take_while(write).count();
+            let seen = (engine.is_checkpoint_behind(), engine.checkpoint_wait());
+            gate.wait();
+            assert_eq!(seen, (true, None));
+            assert!(rows > 200, "only {rows} rows: it was not behind");
+        });
+        engine.flush().unwrap();
+        assert!(!engine.is_checkpoint_behind());
     }
 }

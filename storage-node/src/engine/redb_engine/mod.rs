@@ -335,22 +335,25 @@ impl RedbEngine {
     }
 
     /// The kind of a commit of about `bytes` of pages that need not be durable. It is durable if
-    /// enough pages have gathered to pay for saving the allocator's state.
-    fn pace(&self, writing: &mut Writing, bytes: u64) -> Commit {
+    /// enough pages have gathered to pay for saving the allocator's state, and at `least` so many bytes.
+    fn pace(&self, writing: &mut Writing, bytes: u64, least: u64) -> Commit {
         writing.unsynced += bytes;
         // Small rows beside large values write far more than their estimate.
         let written = (self.written() - writing.synced_at) / UNSYNCED_EXCESS;
-        let is_due = writing.unsynced.max(written) >= self.length() / UNSYNCED_PART_OF_FILE;
+        let is_due =
+            writing.unsynced.max(written) >= least.max(self.length() / UNSYNCED_PART_OF_FILE);
         if is_due || !self.is_large() { Commit::Durable } else { Commit::Buffered }
     }
 
-    /// As [`Engine::transact`], for changes of about `bytes` of pages that a log has durably.
+    /// As [`Engine::transact`], for changes of about `bytes` of pages that a log has durably. See
+    /// [`Self::pace`].
     pub(crate) fn transact_paced(
         &self,
         bytes: u64,
+        least: u64,
         work: &mut Work<'_>,
     ) -> Result<(), EngineError> {
-        let how = self.pace(&mut self.writing.lock(), bytes);
+        let how = self.pace(&mut self.writing.lock(), bytes, least);
         self.transact(how, work)
     }
 

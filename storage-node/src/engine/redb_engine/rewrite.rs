@@ -13,7 +13,7 @@ use redb::{ReadableDatabase, TableHandle, WriteTransaction};
 
 use super::super::error::EngineError;
 use super::errors::{open_error, storage_error, table_error, transaction_error, write_error};
-use super::tables::{Change, definition, page_of, remove_range, rows_of};
+use super::tables::{Change, definition, insert_run, page_of, remove_range, rows_of};
 use super::{Open, RedbEngine, Writing, begin, commit};
 use crate::engine::{Commit, KeyRange, Rows};
 use crate::limits::{CHECKPOINT_BYTES, COPY_SYNC_BYTES, SCAN_ROWS_MAX, UPKEEP_PAUSE};
@@ -59,15 +59,7 @@ impl Cursor {
         let Some(((first, _), (last, _))) = rows.first().zip(rows.last()) else { return Ok(()) };
         let range: KeyRange = (Bound::Included(first.to_vec()), Bound::Included(last.to_vec()));
         remove_range(&mut table, &range)?;
-        let gap = table.lower_bound_mut(Bound::Included(first.as_ref()));
-        let mut gap = gap.map_err(|error| storage_error(&error))?;
-        for (key, value) in rows {
-            gap.insert_before(key.as_ref(), value.as_ref()).map_err(|error| match error {
-                redb::CursorError::Storage(error) => storage_error(&error),
-                other => EngineError::Damaged(other.to_string()),
-            })?;
-        }
-        gap.close().map_err(|error| storage_error(&error))
+        insert_run(&mut table, rows)
     }
 
     fn advance(&mut self, rows: &Rows) {
@@ -151,7 +143,7 @@ impl RedbEngine {
         self.maintain(|open, writing| {
             let rows = cursor.next_rows(open)?;
             if !rows.is_empty() {
-                let how = self.pace(writing, bytes_of(&rows));
+                let how = self.pace(writing, bytes_of(&rows), 0);
                 self.write(open, writing, how, false, |into| cursor.write(into, &rows))?;
             }
             cursor.advance(&rows);

@@ -122,6 +122,13 @@ impl Tables for OpenTables<WriteTable<'_>> {
         put(self.tables.get_mut(table.0).ok_or_else(no_table)?, key, value)
     }
 
+    fn insert_run(&mut self, table: TableId, rows: &[(&[u8], &[u8])]) -> Result<(), EngineError> {
+        for (key, value) in rows {
+            self.note(|| Change::Row(table, key.to_vec(), Some(value.to_vec())));
+        }
+        insert_run(self.tables.get_mut(table.0).ok_or_else(no_table)?, rows)
+    }
+
     fn remove(&mut self, table: TableId, key: &[u8]) -> Result<(), EngineError> {
         self.note(|| Change::Row(table, key.to_vec(), None));
         remove(self.tables.get_mut(table.0).ok_or_else(no_table)?, key)
@@ -142,6 +149,23 @@ fn put(table: &mut WriteTable<'_>, key: &[u8], value: &[u8]) -> Result<(), Engin
         table.insert(key, value).map_err(|error| storage_error(&error))?;
     }
     Ok(())
+}
+
+/// See [`Tables::insert_run`]. The rows fill their pages; one by one they would fill half.
+pub(super) fn insert_run(
+    table: &mut WriteTable<'_>,
+    rows: &[(impl AsRef<[u8]>, impl AsRef<[u8]>)],
+) -> Result<(), EngineError> {
+    let Some((first, _)) = rows.first() else { return Ok(()) };
+    let gap = table.lower_bound_mut(Bound::Included(first.as_ref()));
+    let mut gap = gap.map_err(|error| storage_error(&error))?;
+    for (key, value) in rows {
+        gap.insert_before(key.as_ref(), value.as_ref()).map_err(|error| match error {
+            redb::CursorError::Storage(error) => storage_error(&error),
+            other => EngineError::Damaged(other.to_string()),
+        })?;
+    }
+    gap.close().map_err(|error| storage_error(&error))
 }
 
 fn remove(table: &mut WriteTable<'_>, key: &[u8]) -> Result<(), EngineError> {
