@@ -4,6 +4,7 @@ error, nothing lost, nothing risen, and what was planned is what happens."""
 
 import json
 import random
+import subprocess
 import time
 
 import pytest
@@ -114,3 +115,21 @@ def test_resize(binary, workload_binary, seed, objects=10_000):
         workload.conclude()
         for k in (4, 5):
             eventually(f"host {k} has dropped everything", lambda k=k: not left(hosts, k), 120, 1)
+
+
+def test_join_under_overload(binary, objects=20_000):
+    """The new host gets all of its data while the routers refuse requests."""
+    with Hosts(binary, 4, founders=3) as hosts:
+        hosts.load("cold", objects)
+        queries = [f"--{kind}-query=timeout_ms=300" for kind in ("read", "write")]
+        refused = lambda: hosts.metric(1, "router", "atoll_http_overloaded_total")
+        with subprocess.Popen(hosts.bench_command(900, "--clients=1500", *queries, bucket="foreground", keys=2000), stdout=subprocess.DEVNULL) as load:
+            try:
+                before = eventually("requests are refused", refused)
+                hosts.atoll("join", "host-4", "--yes")
+                eventually("host 4 has its data", lambda: not health(hosts)["pending_moves"] and shares(hosts).get("host-4"), 600, 1)
+                assert load.poll() is None and refused() > before
+            finally:
+                load.kill()
+        eventually("the replicas are equal", lambda: not hosts.unequal(), 180, 1)
+        assert len(hosts.atoll("list", "cold").splitlines()) == objects

@@ -189,12 +189,15 @@ impl Movement {
             TaskResult::Own(document, changes) => {
                 tasks.asking_own = false;
                 // An inventory from before a change may lack the change, and would undo it here.
-                match document.filter(|_| changes == tasks.changes) {
-                    Some(document) => self.state().scheduler.on_own(document),
-                    None => {
-                        let soon = self.steps.runner.clock.deadline(MOVE_TICK);
-                        tasks.own_due = tasks.own_due.min(soon);
-                    }
+                let document = document.filter(|_| changes == tasks.changes);
+                // The store and the worker each get a new ring from the agent, and either may be first.
+                let ring = self.view.load().as_ref().map(|view| view.version());
+                if document.as_ref().is_none_or(|document| Some(document.ring) != ring) {
+                    let soon = self.steps.runner.clock.deadline(MOVE_TICK);
+                    tasks.own_due = tasks.own_due.min(soon);
+                }
+                if let Some(document) = document {
+                    self.state().scheduler.on_own(document);
                 }
             }
             TaskResult::Event(event) => {

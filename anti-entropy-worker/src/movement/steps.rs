@@ -7,6 +7,7 @@ use std::sync::Arc;
 use dynamo_core::id::{NodeId, PartitionId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::REPLICA_BATCH_MAX;
+use dynamo_core::params::Durability;
 use dynamo_core::repair::merkle::exchange::{ExchangeEnd, ExchangePlan, MergeAnswer};
 use dynamo_core::repair::messages::partition::{
     DropRequest, PartitionsDocument, PartitionsRequest,
@@ -126,7 +127,8 @@ impl Steps {
             .ok()
     }
 
-    /// Merges a page into the local store, in as many messages as it takes.
+    /// Merges a page into the local store, in as many messages as it takes. Only the last one waits
+    /// for a sync. If the store crashes before that, the closing comparison finds what it has lost.
     async fn merge(
         &self,
         records: Vec<(ObjectKey, Record)>,
@@ -136,8 +138,10 @@ impl Steps {
         let mut records = records.into_iter().peekable();
         while records.peek().is_some() {
             let batch: Vec<_> = records.by_ref().take(REPLICA_BATCH_MAX).collect();
-            let answers = stores.merge(stores.caller().me(), batch, puts).await.map_err(text)?;
-            if answers.contains(&MergeAnswer::Refused) {
+            let is_last = records.peek().is_none();
+            let durability = if is_last { Durability::Fsync } else { Durability::Buffered };
+            let answers = stores.merge_with(durability, stores.caller().me(), batch, puts).await;
+            if answers.map_err(text)?.contains(&MergeAnswer::Refused) {
                 return Err("the local store refused a record".to_owned());
             }
         }

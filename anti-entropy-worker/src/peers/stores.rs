@@ -5,6 +5,7 @@ use bytes::Bytes;
 use dynamo_core::class::Class;
 use dynamo_core::id::{ClusterId, NodeId, PartitionId};
 use dynamo_core::key::ObjectKey;
+use dynamo_core::params::Durability;
 use dynamo_core::regions::messages::{OUTBOX_PATH, OutboxPage, OutboxRequest};
 use dynamo_core::regions::recovery::RecoveryUpdate;
 use dynamo_core::regions::sync::{
@@ -152,7 +153,18 @@ impl Stores {
         records: Vec<(ObjectKey, Record)>,
         puts: &PutsByKey,
     ) -> Result<Vec<MergeAnswer>, CallError> {
-        let op = |(object, record)| ReplicaOp::copy(object, record, puts);
+        self.merge_with(Durability::Fsync, node, records, puts).await
+    }
+
+    /// Merges records into a replica. A later durable merge also syncs those that are buffered.
+    pub async fn merge_with(
+        &self,
+        durability: Durability,
+        node: NodeId,
+        records: Vec<(ObjectKey, Record)>,
+        puts: &PutsByKey,
+    ) -> Result<Vec<MergeAnswer>, CallError> {
+        let op = |(object, record)| ReplicaOp::copy_with(durability, object, record, puts);
         let results = self.batch(node, records.into_iter().map(op).collect()).await?;
         let answer = |result| match result {
             ReplicaResult::Merged { .. } => MergeAnswer::Merged,

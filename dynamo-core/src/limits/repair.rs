@@ -21,13 +21,13 @@ pub const TRANSFER_PAGE_RECORDS_MAX: usize = 1_024;
 /// Bytes of the records in one page of a transfer; a single larger record goes alone.
 pub const TRANSFER_PAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Partitions that one node copies at a time. More would not be faster: the permits for background
-/// work are shared, and a partition that is nearly copied is worth nothing yet.
-pub const TRANSFERS_MAX: usize = 4;
+/// Partitions that one node copies at a time. A source reads the pages of each one by one, so this
+/// many reads hide the latency of a disk. Each has up to two pages in the worker's memory.
+pub const TRANSFERS_MAX: usize = 8;
 
 /// Number of these transfers from one source: a node that joins draws on all holders evenly (paper
 /// section 4.9). Beyond it a partition waits if no other holder is left.
-pub const TRANSFERS_PER_SOURCE_MAX: usize = 2;
+pub const TRANSFERS_PER_SOURCE_MAX: usize = 4;
 
 /// Partitions that one node gives up at a time.
 pub const RELEASES_MAX: usize = 4;

@@ -57,9 +57,19 @@ pub enum ReplicaOp {
 impl ReplicaOp {
     /// A durable merge of a whole record, with those of its `recent` puts that it does not name.
     pub fn copy(object: ObjectKey, record: Record, recent: &PutsByKey) -> Self {
+        Self::copy_with(Durability::Fsync, object, record, recent)
+    }
+
+    /// As [`Self::copy`], with this durability.
+    pub fn copy_with(
+        durability: Durability,
+        object: ObjectKey,
+        record: Record,
+        recent: &PutsByKey,
+    ) -> Self {
         let puts = recent.get(&object).into_iter().flat_map(|puts| &puts.0);
         let puts = puts.filter(|(id, put)| put.is_hidden_in(*id, &record)).copied().collect();
-        Self::Merge { object, record, hint_for: None, durability: Durability::Fsync, puts }
+        Self::Merge { object, record, hint_for: None, durability, puts }
     }
 }
 
