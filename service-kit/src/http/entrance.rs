@@ -9,13 +9,14 @@
 
 use std::convert::Infallible;
 use std::future::ready;
-use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
 use axum::extract::{MatchedPath, Request};
+use axum::handler::Handler;
 use axum::response::{IntoResponse, Response};
 use dynamo_core::time::Mono;
+use futures_util::FutureExt;
 use http::{Method, StatusCode};
 use hyper::body::Body as _;
 use tower::{Layer, Service};
@@ -23,6 +24,7 @@ use tower::{Layer, Service};
 use super::admission::{AdmissionPool, Slot};
 use super::error::{ErrorCode, Problem};
 use super::problem::ResponseProblem;
+use super::routes::{DirectRoute, Responding};
 use crate::metrics::{HttpMetrics, RouteMetrics};
 use crate::telemetry::trace::name_request;
 
@@ -90,6 +92,25 @@ impl<C: Check> Entrance<C> {
     pub fn counted_in(&self, pool: AdmissionPool) -> Self {
         Self { pool: Some(pool), ..self.clone() }
     }
+
+    /// `POST` to `path`, behind this entrance.
+    pub fn direct<H, T, S>(&self, path: &'static str, handler: H, state: S) -> DirectRoute
+    where
+        H: Handler<T, S>,
+        S: Clone + Send + Sync + 'static,
+    {
+        let way = self.way();
+        let call = move |request| {
+            let route = |request| handler.clone().call(request, state.clone()).map(Ok);
+            way.pass(Visit::begin(&way, Some(path), &request), request, route)
+        };
+        DirectRoute { path, call: Box::new(call) }
+    }
+
+    fn way(&self) -> Arc<Way<C>> {
+        let metrics = [const { OnceLock::new() }; METHODS.len()];
+        Arc::new(Way { entrance: self.clone(), metrics })
+    }
 }
 
 /// One route behind an [`Entrance`].
@@ -114,8 +135,7 @@ impl<S, C: Check> Layer<S> for Entrance<C> {
     type Service = Entered<S, C>;
 
     fn layer(&self, route: S) -> Entered<S, C> {
-        let metrics = [const { OnceLock::new() }; METHODS.len()];
-        Entered { route, way: Arc::new(Way { entrance: self.clone(), metrics }) }
+        Entered { route, way: self.way() }
     }
 }
 
@@ -127,17 +147,35 @@ where
 {
     type Response = Response;
     type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
+    type Future = Responding;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         self.route.poll_ready(cx)
     }
 
     fn call(&mut self, request: Request) -> Self::Future {
-        let visit = Visit::begin(&self.way, &request);
-        match self.way.admit(request) {
+        let path = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
+        let visit = Visit::begin(&self.way, path, &request);
+        self.way.pass(visit, request, |request| self.route.call(request))
+    }
+}
+
+/// The values that a request holds until its response.
+type Held<C> = (<C as Check>::Pass, Option<Slot>);
+
+impl<C: Check> Way<C> {
+    fn pass<F>(
+        &self,
+        visit: Visit<C>,
+        request: Request,
+        route: impl FnOnce(Request) -> F,
+    ) -> Responding
+    where
+        F: Future<Output = Result<Response, Infallible>> + Send + 'static,
+    {
+        match self.admit(request) {
             Ok((request, held)) => {
-                let answer = self.route.call(request);
+                let answer = route(request);
                 Box::pin(async move {
                     let response = answer.await?;
                     drop(held);
@@ -147,12 +185,7 @@ where
             Err(problem) => Box::pin(ready(Ok(visit.end(problem.into_response())))),
         }
     }
-}
 
-/// The values that a request holds until its response.
-type Held<C> = (<C as Check>::Pass, Option<Slot>);
-
-impl<C: Check> Way<C> {
     fn admit(&self, request: Request) -> Result<(Request, Held<C>), Problem> {
         let (request, pass) = self.entrance.check.check(request)?;
         let slot = self.entrance.pool.as_ref().map(|pool| pool.admit(&request)).transpose()?;
@@ -168,10 +201,9 @@ struct Visit<C> {
 }
 
 impl<C: Check> Visit<C> {
-    fn begin(way: &Arc<Way<C>>, request: &Request) -> Self {
-        let path = request.extensions().get::<MatchedPath>();
+    fn begin(way: &Arc<Way<C>>, path: Option<&str>, request: &Request) -> Self {
         if let Some(path) = path {
-            name_request(request.method().as_str(), path.as_str());
+            name_request(request.method().as_str(), path);
         }
         let method = method_index(request.method());
         let metrics = &way.entrance.metrics;
@@ -179,7 +211,7 @@ impl<C: Check> Visit<C> {
         let visit = Self { way: Arc::clone(way), method, started: metrics.clock().mono() };
         let of_route = way.metrics.get(method).map(|slot| {
             slot.get_or_init(|| {
-                let route = path.map_or("unmatched", MatchedPath::as_str);
+                let route = path.unwrap_or("unmatched");
                 metrics.of_route(route, METHODS.get(method).copied().unwrap_or("other"))
             })
         });
@@ -239,6 +271,7 @@ mod tests {
     use tower::ServiceExt;
 
     use super::*;
+    use crate::http::routes::Routes;
     use crate::metrics::encode;
     use crate::time::Clock;
 
@@ -275,6 +308,24 @@ mod tests {
         for line in wanted {
             assert!(text.contains(line), "{line} missing in\n{text}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_direct_route_is_checked_and_measured_and_leaves_the_rest_to_the_router() {
+        let registry = Registry::new();
+        let direct = entrance(&registry, Anonymous).direct("/v1/a", || async { "four" }, ());
+        let routes = Routes { router: Router::new(), direct: vec![direct] };
+        for (request, status) in [
+            (Request::post("/v1/a?b"), 200),
+            (Request::post("/v1/a").header("from", "me"), 403),
+            (Request::post("/v1/a/"), 404),
+            (Request::get("/v1/a"), 404),
+        ] {
+            let response = routes.call(request.body(Body::empty()).unwrap()).await.unwrap();
+            assert_eq!(response.status(), status);
+        }
+        let line = |status| format!(r#"method="POST",route="/v1/a",status="{status}"}} 1"#);
+        assert_lines(&registry, &[&line("2xx"), &line("4xx")]);
     }
 
     #[tokio::test]

@@ -7,9 +7,17 @@
 //!
 //! Not here: the meaning of a permission, and the code that checks it.
 
+use std::convert::Infallible;
+use std::pin::Pin;
+
 use axum::Router;
+use axum::extract::Request;
 use axum::handler::Handler;
+use axum::response::Response;
 use axum::routing::{MethodFilter, MethodRouter, any};
+use futures_util::future::Either;
+use http::Method;
+use tower::Service;
 
 use super::entrance::{Check, Entrance};
 use super::fallback::{unknown_method, unknown_path};
@@ -110,4 +118,41 @@ where
     C: Check,
 {
     Router::new().fallback(unknown_path).layer(entrance)
+}
+
+pub(super) type Responding = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
+
+/// A route of the table that is called without axum's search and layers, see [`Entrance::direct`].
+pub struct DirectRoute {
+    pub(super) path: &'static str,
+    pub(super) call: Box<dyn Fn(Request) -> Responding + Send + Sync>,
+}
+
+/// What a listener serves.
+pub struct Routes {
+    pub router: Router,
+    /// Its few routes that carry most messages between processes.
+    pub direct: Vec<DirectRoute>,
+}
+
+impl From<Router> for Routes {
+    fn from(router: Router) -> Self {
+        Self { router, direct: Vec::new() }
+    }
+}
+
+impl Routes {
+    pub(super) fn call(
+        &self,
+        request: Request,
+    ) -> impl Future<Output = Result<Response, Infallible>> + Unpin + use<> {
+        let is_meant = |route: &&DirectRoute| {
+            request.method() == Method::POST && request.uri().path() == route.path
+        };
+        match self.direct.iter().find(is_meant) {
+            Some(route) => Either::Left((route.call)(request)),
+            // The router is always ready.
+            None => Either::Right(self.router.clone().call(request)),
+        }
+    }
 }

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use axum::Router;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::upgrade::Upgraded;
@@ -25,6 +24,7 @@ use super::activity::{Activity, DueAction, PhaseLimits};
 use super::connection::ConnectionIo;
 use super::origins::Origins;
 use super::over_limit::Refusal;
+use super::routes::Routes;
 use super::service::{ConnectionContext, Way};
 use super::slots::Slots;
 use crate::limits::{
@@ -132,17 +132,27 @@ impl HttpServer {
     pub fn serve(
         self,
         listener: BoundListener,
-        router: Router,
+        routes: impl Into<Routes>,
+        shutdown: Shutdown,
+        drain: Duration,
+    ) -> std::pin::Pin<Box<dyn Future<Output = DrainReport> + Send>> {
+        self.serve_routes(listener, routes.into(), shutdown, drain)
+    }
+
+    fn serve_routes(
+        self,
+        listener: BoundListener,
+        routes: Routes,
         shutdown: Shutdown,
         drain: Duration,
     ) -> std::pin::Pin<Box<dyn Future<Output = DrainReport> + Send>> {
         // Done once here instead of once per request.
-        let router: Router = router.with_state(());
+        let routes = Arc::new(Routes { router: routes.router.with_state(()), ..routes });
         let (acceptor, stop) = (self.acceptor.clone(), shutdown.clone());
         let speak = move |opened, client| async move {
             match opened {
-                Opened::Tls(stream, peer) => self.speak(stream, (client, peer), router, stop).await,
-                Opened::Clear(stream) => self.speak(stream, (client, None), router, stop).await,
+                Opened::Tls(stream, peer) => self.speak(stream, (client, peer), routes, stop).await,
+                Opened::Clear(stream) => self.speak(stream, (client, None), routes, stop).await,
             }
         };
         Box::pin(acceptor.run(listener, Refusal::Http, speak, shutdown, drain))
@@ -153,12 +163,12 @@ impl HttpServer {
         &self,
         stream: S,
         (client, peer): (SocketAddr, Option<PeerCertificate>),
-        router: Router,
+        routes: Arc<Routes>,
         shutdown: Shutdown,
     ) {
         let activity = Activity::new(self.clock.clone());
         let metrics = self.acceptor.metrics.clone();
-        let way = Arc::new(Way { router, metrics, client, peer });
+        let way = Arc::new(Way { routes, metrics, client, peer });
         let context = Arc::new(ConnectionContext {
             way: Arc::clone(&way),
             activity: Arc::clone(&activity),

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
 use axum::response::{IntoResponse, Response};
@@ -22,7 +21,6 @@ use http::{Method, Request, StatusCode};
 use hyper::body::{Body as _, Incoming};
 use hyper::upgrade::OnUpgrade;
 use parking_lot::Mutex;
-use tower::Service;
 use tracing::Span;
 
 use super::activity::Activity;
@@ -33,6 +31,7 @@ use super::framing::Fault;
 use super::origins::Origins;
 use super::problem::ResponseProblem;
 use super::request_id::{RequestId, X_REQUEST_ID};
+use super::routes::Routes;
 use super::server::ServerMetrics;
 use super::strict;
 use crate::pipe::{self, PIPE_PATH};
@@ -41,7 +40,7 @@ use crate::tls::PeerCertificate;
 
 /// The way of every request of one connection, whether it came over HTTP or through a pipe.
 pub(super) struct Way {
-    pub(super) router: Router,
+    pub(super) routes: Arc<Routes>,
     pub(super) metrics: ServerMetrics,
     pub(super) client: SocketAddr,
     pub(super) peer: Option<PeerCertificate>,
@@ -149,8 +148,7 @@ impl Way {
         if let Some(peer) = &self.peer {
             parts.extensions.insert(peer.clone());
         }
-        // The router is always ready; its error type is uninhabited.
-        let mut answer = self.router.clone().call(Request::from_parts(parts, body));
+        let mut answer = self.routes.call(Request::from_parts(parts, body));
         poll_fn(move |cx| {
             let _entered = span.as_ref().map(Span::enter);
             let response = match catch_unwind(AssertUnwindSafe(|| Pin::new(&mut answer).poll(cx))) {
@@ -181,7 +179,10 @@ impl pipe::Answer for Way {
             Ok(()) => self.route(parts, body, &id).await,
             Err(problem) => self.refusal(problem),
         };
-        finish(&mut response, &id, false);
+        // Peers have no use for the id of a success.
+        if !response.status().is_success() {
+            finish(&mut response, &id, false);
+        }
         response
     }
 

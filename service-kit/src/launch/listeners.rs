@@ -18,6 +18,7 @@ use crate::config::{Invalid, Protection, Validate};
 use crate::disk::datadir::write_atomic;
 use crate::http::accept::{Acceptor, DrainReport, Protocol};
 use crate::http::admin;
+use crate::http::routes::Routes;
 use crate::http::server::{BoundListener, HttpServer, ServerLimits, ServerMetrics};
 use crate::limits::{DRAIN_TIMEOUT_MS, KEEP_ALIVE_IDLE};
 use crate::metrics::HandshakeMetrics;
@@ -241,7 +242,7 @@ impl<C: ServiceConfig> ServiceContext<C> {
     pub async fn serve_pair(
         &self,
         listeners: Listeners,
-        api: Router,
+        api: impl Into<Routes>,
         limits: ServerLimits,
     ) -> Result<(), RunError> {
         let drain = self.config.base().runtime.drain();

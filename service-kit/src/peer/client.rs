@@ -23,7 +23,7 @@ use super::caller::Caller;
 use super::config::PeerConfig;
 use super::connection::{Connection, Message, SendFailure};
 use super::connector::{Connector, TcpConnector};
-use super::identity::{self, PeerIdentity, X_ATOLL_DEADLINE_MS, X_ATOLL_RECEIVER};
+use super::identity::{PeerIdentity, X_ATOLL_DEADLINE_MS, X_ATOLL_RECEIVER};
 use super::piped::Choice;
 use super::pool::Pool;
 use crate::limits::{PEER_ADDRESSES_MAX, PIPE_LONG_SILENCE_MAX};
@@ -388,7 +388,7 @@ impl<C: Connector> Caller<C> {
         headers.insert(HOST, pool.host.clone());
         self.identity.stamp(headers);
         if let Some(node) = request.receiver {
-            headers.insert(X_ATOLL_RECEIVER, identity::text(&node));
+            headers.insert(X_ATOLL_RECEIVER, pool.receiver.of(node));
         }
         Ok(message)
     }

@@ -10,6 +10,7 @@ use dynamo_core::id::{ClusterId, Incarnation, NodeId};
 use dynamo_core::wire::headers::{DEADLINE_MS, RECEIVER, SENDER, SUPPORTS};
 use dynamo_core::wire::sender::SenderLine;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use parking_lot::Mutex;
 
 use super::auth::PeerAuth;
 
@@ -168,6 +169,29 @@ impl fmt::Debug for PeerIdentity {
             .field("role", &self.role)
             .field("cluster", &self.cluster())
             .finish()
+    }
+}
+
+/// The header for an id or a version that rarely changes, so that it is formatted once.
+#[derive(Debug)]
+pub struct LastHeader<T>(Mutex<Option<(T, HeaderValue)>>);
+
+impl<T> Default for LastHeader<T> {
+    fn default() -> Self {
+        Self(Mutex::new(None))
+    }
+}
+
+impl<T: PartialEq + fmt::Display> LastHeader<T> {
+    /// The header that names `value`.
+    pub fn of(&self, value: T) -> HeaderValue {
+        let mut last = self.0.lock();
+        last.take_if(|(known, _)| *known != value);
+        let format = || {
+            let header = text(&value);
+            (value, header)
+        };
+        last.get_or_insert_with(format).1.clone()
     }
 }
 

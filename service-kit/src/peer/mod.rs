@@ -28,6 +28,6 @@ pub use client::PeerClient;
 pub use config::PeerConfig;
 pub use connector::{Connector, PeerStream, TcpConnector};
 pub use identity::{
-    PROTOCOL_MAX, PROTOCOL_MIN, PeerIdentity, ProcessRole, X_ATOLL_DEADLINE_MS,
+    LastHeader, PROTOCOL_MAX, PROTOCOL_MIN, PeerIdentity, ProcessRole, X_ATOLL_DEADLINE_MS,
     X_ATOLL_INCARNATION, X_ATOLL_RECEIVER, X_ATOLL_SENDER,
 };

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use dynamo_core::id::NodeId;
 use dynamo_core::time::Mono;
 use http::HeaderValue;
 use parking_lot::Mutex;
@@ -13,6 +14,7 @@ use tokio::sync::Semaphore;
 use super::auth::Stream;
 use super::config::PeerConfig;
 use super::connection::Connection;
+use super::identity::LastHeader;
 use super::piped::Piped;
 use crate::time::Clock;
 
@@ -32,6 +34,8 @@ pub(super) struct Pool {
     pub(super) stream: Stream,
     /// The pipe to the address.
     pub(super) piped: Piped,
+    /// The node that messages were last addressed to, and the header that names it.
+    pub(super) receiver: LastHeader<NodeId>,
     idle: Mutex<Vec<Idle>>,
 }
 
@@ -42,6 +46,7 @@ impl Pool {
             slots: Arc::new(Semaphore::new(config.connections_max)),
             stream: Stream::new(),
             piped: Piped::default(),
+            receiver: LastHeader::default(),
             idle: Mutex::new(Vec::new()),
         }
     }

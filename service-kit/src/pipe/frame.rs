@@ -150,7 +150,10 @@ fn put_length(start: usize, more: usize, out: &mut BytesMut) {
 }
 
 /// Takes the next frame off `input`; `None` if it has not arrived as a whole.
-pub(super) fn decode(input: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
+pub(super) fn decode(
+    input: &mut BytesMut,
+    last: &mut LastHeaders,
+) -> Result<Option<Frame>, FrameError> {
     let Some(length) = input.first_chunk::<4>() else { return Ok(None) };
     let length = u32::from_be_bytes(*length) as usize + 4;
     if !(START..=PIPE_FRAME_BYTES_MAX).contains(&length) {
@@ -160,36 +163,32 @@ pub(super) fn decode(input: &mut BytesMut) -> Result<Option<Frame>, FrameError> 
         input.reserve(length - input.len());
         return Ok(None);
     }
-    // Copied, because a part of the buffer that somebody keeps would keep all of it.
-    let frame = Bytes::copy_from_slice(input.get(..length).unwrap_or_default());
+    let frame = read(Input(input.get(4..length).unwrap_or_default()), last);
     input.advance(length);
-    read(Input(frame.slice(4..))).map(Some)
+    frame.map(Some)
 }
 
-fn read(mut input: Input) -> Result<Frame, FrameError> {
+fn read(mut input: Input<'_>, last: &mut LastHeaders) -> Result<Frame, FrameError> {
     let (kind, id) = (input.u8()?, input.u32()?);
     Ok(match kind {
         1 => {
             let method = METHODS.get(usize::from(input.u8()?)).cloned();
-            let target = input.value()?;
-            let mut request = Request::new(Bytes::new());
+            let uri = last.target(input.value()?)?;
+            let headers = last.read(&mut input)?;
+            let mut request = Request::new(input.rest());
             *request.method_mut() = method.ok_or(FrameError("a method"))?;
-            *request.uri_mut() =
-                Uri::from_maybe_shared(target).map_err(|_| FrameError("a target"))?;
-            *request.headers_mut() = input.headers()?;
-            *request.body_mut() = input.0;
+            (*request.uri_mut(), *request.headers_mut()) = (uri, headers);
             Frame::Request { id, request }
         }
         2 => {
             let status = StatusCode::from_u16(input.u16()?).map_err(|_| FrameError("a status"))?;
             let is_whole = input.flag()?;
-            let mut answer = Response::new(Bytes::new());
-            *answer.status_mut() = status;
-            *answer.headers_mut() = input.headers()?;
-            *answer.body_mut() = input.0;
+            let headers = last.read(&mut input)?;
+            let mut answer = Response::new(input.rest());
+            (*answer.status_mut(), *answer.headers_mut()) = (status, headers);
             Frame::Answer { id, answer, is_whole }
         }
-        3 => Frame::More { id, is_last: input.flag()?, part: input.0 },
+        3 => Frame::More { id, is_last: input.flag()?, part: input.rest() },
         4 => Frame::Dropped { id },
         5 => Frame::Closing,
         _ => return Err(FrameError("its kind")),
@@ -220,12 +219,13 @@ fn number(value: usize) -> u8 {
     u8::try_from(value).unwrap_or(u8::MAX)
 }
 
-/// The rest of a frame. All parts share its memory.
-struct Input(Bytes);
+/// The rest of a frame.
+#[derive(Clone, Copy)]
+struct Input<'a>(&'a [u8]);
 
-impl Input {
-    fn take(&mut self, count: usize) -> Result<Bytes, FrameError> {
-        if self.0.len() < count { Err(FrameError("its end")) } else { Ok(self.0.split_to(count)) }
+impl<'a> Input<'a> {
+    fn take(&mut self, count: usize) -> Result<&'a [u8], FrameError> {
+        self.0.split_off(..count).ok_or(FrameError("its end"))
     }
 
     fn u8(&mut self) -> Result<u8, FrameError> {
@@ -248,31 +248,101 @@ impl Input {
         }
     }
 
-    fn value(&mut self) -> Result<Bytes, FrameError> {
+    fn value(&mut self) -> Result<&'a [u8], FrameError> {
         let length = self.u16()?;
         self.take(usize::from(length))
     }
 
-    fn headers(&mut self) -> Result<HeaderMap, FrameError> {
-        let count = usize::from(self.u8()?);
-        let mut headers = HeaderMap::with_capacity(count);
-        for _ in 0..count {
-            let name = match self.u8()? {
-                0 => {
-                    let length = self.u8()?;
-                    let name = self.take(usize::from(length))?;
-                    HeaderName::from_lowercase(&name).map_err(|_| FrameError("a header"))?
-                }
-                place => {
-                    let known = NAMES.get(usize::from(place) - 1);
-                    known.ok_or(FrameError("a header"))?.clone()
-                }
-            };
-            let value = HeaderValue::from_maybe_shared(self.value()?);
-            headers.append(name, value.map_err(|_| FrameError("a header"))?);
-        }
-        Ok(headers)
+    /// A copy, because a part of the buffer that somebody keeps would keep all of it.
+    fn rest(self) -> Bytes {
+        Bytes::copy_from_slice(self.0)
     }
+
+    /// The name of the next header.
+    fn name(&mut self) -> Result<Name<'a>, FrameError> {
+        match self.u8()? {
+            0 => {
+                let length = self.u8()?;
+                self.take(usize::from(length)).map(Name::Written)
+            }
+            place => {
+                NAMES.get(usize::from(place) - 1).map(Name::Known).ok_or(FrameError("a header"))
+            }
+        }
+    }
+}
+
+/// The name of a header in a frame.
+enum Name<'a> {
+    Known(&'static HeaderName),
+    Written(&'a [u8]),
+}
+
+impl Name<'_> {
+    fn is(&self, other: &HeaderName) -> bool {
+        match self {
+            Self::Known(name) => *name == other,
+            Self::Written(name) => *name == other.as_str().as_bytes(),
+        }
+    }
+
+    fn parse(&self) -> Result<HeaderName, FrameError> {
+        match self {
+            Self::Known(name) => Ok((*name).clone()),
+            Self::Written(name) => {
+                HeaderName::from_lowercase(name).map_err(|_| FrameError("a header"))
+            }
+        }
+    }
+}
+
+/// The target and the headers of the last frame of a connection. The next one mostly has the same,
+/// apart from its deadline and signature, and a copy costs a fifth of parsing them again.
+#[derive(Debug, Default)]
+pub(super) struct LastHeaders {
+    uri: Uri,
+    headers: HeaderMap,
+}
+
+impl LastHeaders {
+    fn target(&mut self, target: &[u8]) -> Result<Uri, FrameError> {
+        let last = self.uri.path_and_query().filter(|_| self.uri.authority().is_none());
+        if last.is_none_or(|last| last.as_str().as_bytes() != target) {
+            self.uri = Uri::try_from(target).map_err(|_| FrameError("a target"))?;
+        }
+        Ok(self.uri.clone())
+    }
+
+    fn read(&mut self, input: &mut Input<'_>) -> Result<HeaderMap, FrameError> {
+        let count = usize::from(input.u8()?);
+        let first = *input;
+        if count != self.headers.len() || !self.update(input)? {
+            *input = first;
+            self.headers.clear();
+            for _ in 0..count {
+                self.headers.append(input.name()?.parse()?, header_value(input.value()?)?);
+            }
+        }
+        Ok(self.headers.clone())
+    }
+
+    /// Takes over the values that differ. False if the names do.
+    fn update(&mut self, input: &mut Input<'_>) -> Result<bool, FrameError> {
+        for (name, value) in &mut self.headers {
+            if !input.name()?.is(name) {
+                return Ok(false);
+            }
+            let new = input.value()?;
+            if new != value.as_bytes() {
+                *value = header_value(new)?;
+            }
+        }
+        Ok(true)
+    }
+}
+
+fn header_value(value: &[u8]) -> Result<HeaderValue, FrameError> {
+    HeaderValue::from_bytes(value).map_err(|_| FrameError("a header"))
 }
 
 const _: () = assert!(PIPE_BODY_BYTES_MAX < PIPE_FRAME_BYTES_MAX);
@@ -295,6 +365,10 @@ mod tests {
             Frame::Dropped { id: 0x0102_0304 },
             Frame::Closing,
         ]
+    }
+
+    fn decode(input: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
+        super::decode(input, &mut LastHeaders::default())
     }
 
     fn encoded(frame: &Frame) -> BytesMut {
@@ -349,6 +423,25 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_frame_is_read_the_same_after_any_others(
+            heads in prop::collection::vec(
+                (0..3usize, prop::collection::vec((0..4usize, "[ab]?"), 0..4)),
+                1..12,
+            ),
+        ) {
+            let mut last = LastHeaders::default();
+            for (target, headers) in heads {
+                let mut request = Request::post(["/", "/a", "/a?b"][target]);
+                for (name, value) in headers {
+                    request = request.header(["host", "x-atoll-ring", "x-a", "x-b"][name], value);
+                }
+                let frame = Frame::Request { id: 1, request: request.body(Bytes::new()).unwrap() };
+                let read = super::decode(&mut encoded(&frame), &mut last).unwrap().unwrap();
+                prop_assert_eq!(format!("{read:?}"), format!("{frame:?}"));
+            }
+        }
+
         #[test]
         fn damage_is_an_error_and_no_panic(
             which in 0..5usize,

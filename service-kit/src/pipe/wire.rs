@@ -9,7 +9,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::io::poll_read_buf;
 
-use super::frame::{Frame, decode, encode};
+use super::frame::{Frame, LastHeaders, decode, encode};
 use crate::limits::PIPE_UNWRITTEN_BYTES;
 
 /// Room for one read.
@@ -19,6 +19,7 @@ const READ_BYTES: usize = 16 * 1024;
 pub(super) struct Wire<S> {
     io: S,
     input: BytesMut,
+    last: LastHeaders,
     output: BytesMut,
     /// True if something was written since the last flush.
     is_unflushed: bool,
@@ -30,7 +31,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     /// `first` are the bytes that were read behind the opening.
     pub(super) fn new(io: S, first: &Bytes) -> Self {
         let input = BytesMut::from(&**first);
-        Self { io, input, output: BytesMut::new(), is_unflushed: false, moved: true }
+        Self {
+            io,
+            input,
+            last: LastHeaders::default(),
+            output: BytesMut::new(),
+            is_unflushed: false,
+            moved: true,
+        }
     }
 
     /// Adds a frame to those that the next write sends.
@@ -66,7 +74,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
-            self.output.advance(written);
+            if written == self.output.len() {
+                // The next frames reuse memory that is in the processor's cache.
+                self.output.clear();
+            } else {
+                self.output.advance(written);
+            }
             (self.is_unflushed, self.moved) = (true, true);
         }
         if self.is_unflushed {
@@ -79,7 +92,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     /// The next frame; `None` at the end of the connection.
     pub(super) fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<Frame>>> {
         loop {
-            if let Some(frame) = decode(&mut self.input).map_err(io::Error::other)? {
+            if let Some(frame) =
+                decode(&mut self.input, &mut self.last).map_err(io::Error::other)?
+            {
                 self.moved = true;
                 return Poll::Ready(Ok(Some(frame)));
             }

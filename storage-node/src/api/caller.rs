@@ -115,8 +115,10 @@ impl Door {
         if self.gate.is_claimed(request) {
             return None;
         }
-        let pattern = request.extensions().get::<MatchedPath>()?;
-        match self.needs.get(&(pattern.as_str(), request.method().as_str()))? {
+        // The path of a direct route is its pattern.
+        let pattern = request.extensions().get::<MatchedPath>();
+        let pattern = pattern.map_or(request.uri().path(), MatchedPath::as_str);
+        match self.needs.get(&(pattern, request.method().as_str()))? {
             Need::Host => None,
             Need::Known | Need::Permitted => Some(keys),
         }

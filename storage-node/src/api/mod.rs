@@ -40,9 +40,10 @@ pub mod watch;
 
 use std::sync::Arc;
 
-use axum::Router;
 use dynamo_core::limits::{PEER_MESSAGE_BYTES_MAX, RECORD_MESSAGE_BYTES_MAX};
 use dynamo_core::ring::RingVersion;
+use dynamo_core::versions::messages::operations::COORDINATE_OPERATIONS_PATH;
+use dynamo_core::versions::messages::replica::REPLICA_BATCH_PATH;
 use dynamo_core::wire::headers::RING_VERSION;
 use http::HeaderMap;
 use prometheus::Registry;
@@ -52,7 +53,7 @@ use service_kit::http::admission::AdmissionPool;
 use service_kit::http::body::{BodyLimits, BodyReader, ByteBudget};
 use service_kit::http::entrance::Entrance;
 use service_kit::http::error::{ErrorCode, Problem};
-use service_kit::http::routes::{fallback_routes, of_pool};
+use service_kit::http::routes::{Routes, fallback_routes, of_pool};
 use service_kit::metrics::{HttpMetrics, MetricsError};
 use service_kit::peer::gate::{PeerContext, PeerGate};
 
@@ -81,7 +82,7 @@ pub fn router(
     keys: Option<ApiKeys>,
     limits: &LimitSettings,
     registry: &Registry,
-) -> Result<Router, MetricsError> {
+) -> Result<Routes, MetricsError> {
     let budget = ByteBudget::new(limits.body_bytes);
     let record_bodies =
         BodyReader::new(BodyLimits::up_to(RECORD_MESSAGE_BYTES_MAX), budget.clone());
@@ -103,11 +104,17 @@ pub fn router(
     let single = of_pool(routes::table(), Pool::Coordinate)
         .route_layer(entrance.counted_in(coordinated.clone()));
     let mut router = fallback_routes(entrance.clone()).merge(never_shed).merge(single);
+    let api = Api { node, bodies, record_bodies, coordinated };
+    let mut direct =
+        vec![entrance.direct(COORDINATE_OPERATIONS_PATH, operations::operations, api.clone())];
     for (pool, name, limit) in pools {
         let pooled = entrance.counted_in(AdmissionPool::register(name, limit, registry)?);
+        if pool == Pool::Replica {
+            direct.push(pooled.direct(REPLICA_BATCH_PATH, replica::batch, api.clone()));
+        }
         router = router.merge(of_pool(routes::table(), pool).route_layer(pooled));
     }
-    Ok(router.with_state(Api { node, bodies, record_bodies, coordinated }))
+    Ok(Routes { router: router.with_state(api), direct })
 }
 
 /// The ring that a message was made with, if the header is present and readable.

@@ -17,6 +17,7 @@ use dynamo_core::limits::REPLICA_BATCH_MAX;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::requests::failure_detector::FailureKind;
 use dynamo_core::requests::quorum::ReplicaFailure;
+use dynamo_core::ring::RingVersion;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::messages::replica::{
     REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response, encode_request,
@@ -28,7 +29,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use service_kit::header_name;
 use service_kit::http::error::{ErrorCode, Problem};
-use service_kit::peer::{NotSentReason, PeerClient, PeerError, PeerRequest};
+use service_kit::peer::{LastHeader, NotSentReason, PeerClient, PeerError, PeerRequest};
 use service_kit::telemetry::trace;
 use service_kit::time::Clock;
 use tracing::Span;
@@ -146,6 +147,7 @@ struct Inner {
     health: Arc<PeerHealth>,
     metrics: PeerMetricsSet,
     peers: RwLock<HashMap<NodeId, Arc<Peer>>>,
+    ring: LastHeader<RingVersion>,
 }
 
 /// Sends operations to peers. Clones share the queues.
@@ -167,8 +169,8 @@ impl Peers {
         health: Arc<PeerHealth>,
         metrics: PeerMetricsSet,
     ) -> Self {
-        let peers = RwLock::default();
-        Self(Arc::new(Inner { client, clock, view, health, metrics, peers }))
+        let (peers, ring) = Default::default();
+        Self(Arc::new(Inner { client, clock, view, health, metrics, peers, ring }))
     }
 
     /// Queues an operation for `node`. `reply` is called by `deadline` or soon after.
@@ -313,10 +315,8 @@ impl Inner {
             .and_then(|info| info.addresses.storage.as_deref())
             .ok_or(SendError::NoAddress)?;
         let mut headers = HeaderMap::with_capacity(12);
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static(FRAME_CONTENT_TYPE));
-        if let Ok(ring) = HeaderValue::try_from(view.version().to_string()) {
-            headers.insert(X_ATOLL_RING, ring);
-        }
+        headers.insert(CONTENT_TYPE, const { HeaderValue::from_static(FRAME_CONTENT_TYPE) });
+        headers.insert(X_ATOLL_RING, self.ring.of(view.version()));
         if let Some(changed) = view.buckets_changed() {
             headers.insert(header_name!(BUCKETS_CHANGED), changed.into());
         }

@@ -33,10 +33,11 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
 /// The frames of a stream as they are written again, and the bytes that are left.
 fn frames(pieces: &mut dyn Iterator<Item = &[u8]>) -> (BytesMut, Result<usize, FrameError>) {
     let (mut input, mut frames) = (BytesMut::new(), BytesMut::new());
+    let mut last = frame::LastHeaders::default();
     for piece in pieces {
         input.extend_from_slice(piece);
         loop {
-            match frame::decode(&mut input) {
+            match frame::decode(&mut input, &mut last) {
                 Ok(Some(frame)) => frames.extend_from_slice(&written_again(&frame)),
                 Ok(None) => break,
                 Err(error) => return (frames, Err(error)),
@@ -50,7 +51,7 @@ fn written_again(frame: &Frame) -> BytesMut {
     let mut written = BytesMut::new();
     frame::encode(frame, &mut written);
     let mut input = written.clone();
-    match (frame, frame::decode(&mut input)) {
+    match (frame, frame::decode(&mut input, &mut frame::LastHeaders::default())) {
         // Only the path and the query of a target are written.
         (Frame::Request { request, .. }, _) if request.uri().authority().is_some() => {}
         (_, again) => assert_eq!(format!("{again:?}"), format!("Ok(Some({frame:?}))")),
