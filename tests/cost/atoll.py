@@ -92,6 +92,10 @@ class Atoll(System):
         """The first router."""
         return f"http://127.0.0.1:{self.port}"
 
+    def urls(self) -> list[str]:
+        """All routers."""
+        return [f"http://127.0.0.1:{self.port + PORTS_PER_HOST * host}" for host in range(self.hosts)]
+
     def pids(self) -> list[int]:
         """All services. What starts them is none."""
         return self.dev.pids()
@@ -139,10 +143,10 @@ class Atoll(System):
         if errors := self.fill(objects, "?durability=buffered&timeout_ms=20000").errors:
             raise SystemExit(f"{errors} of {objects:,} objects were not written")
 
-    def load_at_random(self, method: str, objects: int, seconds: float, clients: int = 64) -> Seen:
+    def load_at_random(self, method: str, objects: int, seconds: float, clients: int = 64, urls: list[str] | None = None) -> Seen:
         """`GET` or `PUT` of keys that are drawn evenly from those of `fill`."""
         script = RANDOM_KEYS % {"method": method, "keys": objects, "value": f"string.rep('x', {VALUE_BYTES})" if method == "PUT" else "nil"}
-        return wrk(self.folder, script, [self.url()], Row(method, clients), seconds)
+        return wrk(self.folder, script, urls or [self.url()], Row(method, clients), seconds)
 
     def wait_until_writable(self, patience_s: float) -> None:
         """Waits for a put that succeeds."""

@@ -11,7 +11,7 @@ import statistics
 import tempfile
 from collections.abc import Sequence
 
-from tests.cost import chart, cold, hosts
+from tests.cost import chart, cold, hosts, rebuild, spike
 from tests.cost.atoll import Atoll, executable
 from tests.cost.cassandra import Cassandra
 from tests.cost.etcd import Etcd
@@ -104,7 +104,7 @@ def main() -> None:
     parser.add_argument("--rows", default="", metavar="WORD", help="only the rows that have this word")
     parser.add_argument("--json", action="store_true", help="print the tables as JSON")
     parser.add_argument("--chart", type=pathlib.Path, metavar="FILE", help="write a chart of the CPU times, as SVG")
-    parser.add_argument("--short", action="store_true", help="leave out the slow disk and the larger clusters; so do --rows and --json")
+    parser.add_argument("--short", action="store_true", help="leave out the slow disk, the larger clusters, the spike and the rebuild; so do --rows and --json")
     args = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="atoll-cost-") as name, contextlib.ExitStack() as running:
         folder = pathlib.Path(name)
@@ -129,7 +129,7 @@ def main() -> None:
         for name, shares in parts.items():
             print(f"{name}: {', '.join(f'{share:.0%} {part}' for part, share in shares.items() if share >= 0.01)}")
     if not (args.short or args.rows or args.json):
-        for part in (cold, hosts):
+        for part in (cold, hosts, spike, rebuild):
             print(flush=True)
             part.measure(first.binary)
 

@@ -1,58 +1,62 @@
-"""What a request costs in a larger cluster: CPU time of all server processes, less what they take when idle.
+"""What a request costs in a larger cluster: its CPU time, relative to the same hosts as separate clusters of three.
 
-The clusters run one after the other. All clients ask the first router."""
+Every router has the same number of clients. Both sides run on the same cores and take turns, so the crowding of the machine cancels out."""
 
 import argparse
+import contextlib
 import pathlib
 import statistics
 import tempfile
 import time
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 
 from tests.cost.atoll import SETTLE_S, Atoll, executable
 
-COUNTS, ROUNDS, KEYS = (3, 10, 20), 3, 1_000
-IDLE_S, TURN_S = 5, 3
+COUNTS, ROUNDS, TURN_S = (6, 12), 3, 4
+SMALL, CLIENTS_PER_HOST, KEYS_PER_HOST = 3, 32, 1_000
 
 
-def cost_us(cluster: Atoll, method: str, idle: float) -> float:
-    """Of one request in one turn. `idle` is the part of a core that the cluster takes without requests."""
-    begun, before = time.monotonic(), cluster.cpu_s()
-    seen = cluster.load_at_random(method, KEYS, TURN_S)
-    if seen.errors or not seen.requests:
-        raise SystemExit(f"{cluster.hosts} hosts: {seen.errors} of {seen.requests} requests failed")
-    return 1_000_000 * (cluster.cpu_s() - before - idle * (time.monotonic() - begun)) / seen.requests
+def cost_us(side: Sequence[Atoll], method: str) -> float:
+    """Of one request in one turn."""
+    before = sum(cluster.cpu_s() for cluster in side)
+    with ThreadPoolExecutor(len(side)) as pool:
+        loads = [pool.submit(one.load_at_random, method, KEYS_PER_HOST * one.hosts, TURN_S, CLIENTS_PER_HOST * one.hosts, one.urls()) for one in side]
+    requests, errors = sum(load.result().requests for load in loads), sum(load.result().errors for load in loads)
+    if errors or not requests:
+        raise SystemExit(f"{errors} of {requests} requests failed")
+    return 1_000_000 * (sum(cluster.cpu_s() for cluster in side) - before) / requests
 
 
-def costs_us(cluster: Atoll, rounds: int) -> list[float]:
-    """The medians of a get and of a put."""
-    cluster.preload(KEYS)
-    time.sleep(SETTLE_S)
-    before = cluster.cpu_s()
-    time.sleep(IDLE_S)
-    idle = (cluster.cpu_s() - before) / IDLE_S
-    return [statistics.median(cost_us(cluster, method, idle) for _ in range(rounds)) for method in ("GET", "PUT")]
+def compare(large: Atoll, small: Sequence[Atoll], method: str, rounds: int) -> str:
+    """The medians of both sides, and of their ratio."""
+    turns = [(cost_us([large], method), cost_us(small, method)) for _ in range(rounds)]
+    ours, theirs = (statistics.median(side) for side in zip(*turns, strict=True))
+    return f"{ours:10.0f}{theirs:8.0f}{statistics.median(a / b for a, b in turns):8.2f}"
 
 
 def measure(binary: pathlib.Path, counts: Sequence[int] = COUNTS, rounds: int = ROUNDS) -> None:
-    """Prints a row for each cluster, with the ratios to the first one."""
-    print(f"{'hosts':>5}{'get, us':>10}{'ratio':>7}{'put, us':>10}{'ratio':>7}", flush=True)
-    first: list[float] = []
+    """Prints a row for each number of hosts."""
+    print("CPU time per request in us: in one cluster, and with the same hosts in clusters of three")
+    print(f"{'hosts':>5}" + "".join(f"{name + ', one':>10}{'threes':>8}{'factor':>8}" for name in ("get", "put")), flush=True)
     for count in counts:
-        with tempfile.TemporaryDirectory(prefix="atoll-hosts-") as folder, Atoll(binary, pathlib.Path(folder, "cluster"), count) as cluster:
-            costs = costs_us(cluster, rounds)
-        first = first or costs
-        print(f"{count:5}" + "".join(f"{ours:10.0f}{ours / theirs:7.2f}" for ours, theirs in zip(costs, first, strict=True)), flush=True)
+        with tempfile.TemporaryDirectory(prefix="atoll-hosts-") as folder, contextlib.ExitStack() as running:
+            sizes = [count] + [SMALL] * (count // SMALL)
+            large, *small = (running.enter_context(Atoll(binary, pathlib.Path(folder, str(place)), size)) for place, size in enumerate(sizes))
+            for cluster in (large, *small):
+                cluster.preload(KEYS_PER_HOST * cluster.hosts)
+            time.sleep(SETTLE_S)
+            print(f"{count:5}" + "".join(compare(large, small, method, rounds) for method in ("GET", "PUT")), flush=True)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("atoll", type=executable, help="a release build")
-    parser.add_argument("--hosts", type=int, nargs="+", default=COUNTS, metavar="N", help="sizes of the clusters")
+    parser.add_argument("--hosts", type=int, nargs="+", default=COUNTS, metavar="N", help="sizes of the large clusters")
     parser.add_argument("--rounds", type=int, default=ROUNDS)
     args = parser.parse_args()
-    if args.rounds < 1 or min(args.hosts) < 3:
-        parser.error("it needs at least 1 round and 3 hosts")
+    if args.rounds < 1 or any(count < SMALL or count % SMALL for count in args.hosts):
+        parser.error(f"it needs at least 1 round, and hosts in multiples of {SMALL}")
     measure(args.atoll.resolve(), args.hosts, args.rounds)
 
 

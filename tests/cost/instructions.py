@@ -1,6 +1,7 @@
 """Instructions and allocations per operation, in the router and in the three storage nodes.
 
-One client sends a fixed sequence of requests. Work that the processes also do when idle is subtracted. The kernel is not counted."""
+One client sends a fixed sequence of requests. Work that the processes also do when idle is subtracted. The kernel is not counted.
+Each figure is the least of several rounds: a task that runs every ten seconds can add a quarter to one round, or take it off if it falls into the idle time."""
 
 import argparse
 import json
@@ -13,16 +14,16 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from tests.cost.atoll import Atoll, executable
+from tests.cost.atoll import SETTLE_S, Atoll, executable
 from tests.cost.callgrind import Profile, Traced
 from tests.cost.system import VALUE_BYTES
 from tests.support.http import Client
 
-KEYS, IDLE_S = 100, 5
+KEYS, IDLE_S, ROUNDS = 100, 2, 4
 # Gets query all replicas until each coordinator has enough samples of their freshness.
 WARM_UP_BATCHES = 40
 # The operation, whether it is batched, and the number of passes over all keys.
-ROWS = {f"{op}{', batched' * batched}": (op, batched, 16 if batched else 8) for op in ("get", "put", "change") for batched in (False, True)}
+ROWS = {f"{op}{', batched' * batched}": (op, batched, 8 if batched else 4) for op in ("get", "put", "change") for batched in (False, True)}
 VALUE, CHANGE = "x" * VALUE_BYTES, {"update": {"book": {"increment": 1}}}
 OURS = re.compile("request_router|storage_node|service_kit|dynamo_core")
 
@@ -59,6 +60,10 @@ class Counted(Atoll):
                 raise SystemExit(f"{op} failed: {text[:500]!r}")
         connection.close()
 
+    def least(self, work: Callable[[], None]) -> tuple[dict[str, Profile], float]:
+        """The round of `work` with the fewest instructions."""
+        return min((self.profile(work) for _ in range(ROUNDS)), key=lambda found: sum(profile.instructions for profile in found[0].values()))
+
     def profile(self, work: Callable[[], None]) -> tuple[dict[str, Profile], float]:
         """The profile of each service during `work`, and its duration."""
         with ThreadPoolExecutor(len(self.traced)) as pool:
@@ -79,13 +84,13 @@ def measure(cluster: Counted, rows: list[str], calls: int) -> dict[str, float]:
     cluster.send("get", True, WARM_UP_BATCHES)
     for _, traced in cluster.traced:
         traced.control("instrumentation", "on")
-    time.sleep(IDLE_S)
-    idle, idle_s = cluster.profile(partial(time.sleep, IDLE_S))
+    time.sleep(SETTLE_S)
+    idle, idle_s = cluster.least(partial(time.sleep, IDLE_S))
     totals = dict.fromkeys(rows, 0.0)
     for row in rows:
         op, batched, passes = ROWS[row]
         cluster.send(op, batched, 3)
-        profiles, seconds = cluster.profile(partial(cluster.send, op, batched, passes))
+        profiles, seconds = cluster.least(partial(cluster.send, op, batched, passes))
         count, share = passes * KEYS, seconds / idle_s
         for service, profile in profiles.items():
             instructions = (profile.instructions - idle[service].instructions * share) / count
