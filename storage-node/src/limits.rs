@@ -129,6 +129,9 @@ pub const READERS_MAX: usize = 64;
 /// The same for background work, which leaves most of the disk to requests.
 pub const BACKGROUND_READERS_MAX: usize = 8;
 
+/// Part of a page of a transfer that is read first, to find out if the rest needs those readers.
+pub const PAGE_SAMPLE_PART: usize = 4 * BACKGROUND_READERS_MAX;
+
 /// Expected wait for the disk of all rows that one reader takes in turn. A thread for each row would
 /// cost more than the reads if most pages are cached, or the disk is fast.
 pub const READER_WAIT: Duration = Duration::from_millis(1);

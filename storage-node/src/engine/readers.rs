@@ -119,6 +119,16 @@ impl Readers {
             reader.await.ok();
         }
     }
+
+    /// Runs `read` for all `parts` on the background readers that are free, and blocks until then.
+    /// Does nothing if none is.
+    pub(crate) fn preload_blocking<T: Sync>(&self, parts: &[T], read: impl Fn(&T) + Sync) {
+        let free = std::iter::from_fn(|| self.0.for_background.try_acquire().ok());
+        let permits: Vec<_> = free.take(parts.len()).collect();
+        if !permits.is_empty() {
+            in_parallel(parts, permits.len(), read);
+        }
+    }
 }
 
 impl Pool {
@@ -157,10 +167,13 @@ impl Pool {
 /// Brings the pages of `rows` into the cache with so many threads, and blocks until then. For work
 /// that has a thread of its own. Errors show when the rows are used.
 pub(crate) fn read_ahead(engine: &dyn Engine, rows: &[(TableId, &[u8])], threads: usize) {
+    in_parallel(rows, threads, |(table, key)| drop(engine.get(*table, key)));
+}
+
+fn in_parallel<T: Sync>(items: &[T], threads: usize, read: impl Fn(&T) + Sync) {
     std::thread::scope(|scope| {
-        for part in rows.chunks(rows.len().div_ceil(threads).max(1)) {
-            let read = move || part.iter().for_each(|(table, key)| drop(engine.get(*table, key)));
-            std::thread::Builder::new().spawn_scoped(scope, read).ok();
+        for part in items.chunks(items.len().div_ceil(threads).max(1)) {
+            std::thread::Builder::new().spawn_scoped(scope, || part.iter().for_each(&read)).ok();
         }
     });
 }

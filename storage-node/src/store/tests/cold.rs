@@ -1,5 +1,6 @@
 //! A store whose pages are in no cache: who waits for the disk, and how many at once.
 
+use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use tempfile::TempDir;
 use super::{ME, block_on, command, context, object, put, store};
 use crate::engine::slow_reads::SlowReads;
 use crate::engine::test_disk::FaultyDisk;
-use crate::limits::READERS_MAX;
+use crate::limits::{BACKGROUND_READERS_MAX, READERS_MAX};
 use crate::metrics::Metrics;
 use crate::store::Store;
 use crate::store::merge::MergeRequest;
@@ -95,4 +96,13 @@ fn the_writer_finds_records_and_names_preloaded() {
     // It reads the way to the tree's log, once.
     assert!(reads.all() > 100 && of_writer <= 4, "{of_writer} of {}", reads.all());
     assert!(store.read(&object("199")).unwrap().unwrap().is_deleted(Default::default()));
+}
+
+#[test]
+fn a_page_of_a_transfer_is_read_by_several_readers() {
+    let Cold { store, reads, .. } = &cold();
+    store.preload_page((Bound::Unbounded, Bound::Unbounded));
+    let (all, own) = (reads.all(), reads.by_this_thread());
+    assert!(all > KEYS / 4 && own < all / 5, "{own} of {all} reads");
+    assert!((2..=BACKGROUND_READERS_MAX).contains(&reads.most_at_once()));
 }
