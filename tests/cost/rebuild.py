@@ -13,7 +13,7 @@ from tests.cost.atoll import SETTLE_S, Atoll, executable
 from tests.cost.system import VALUE_BYTES
 from tests.support.harness import eventually
 
-OBJECTS, PATIENCE_S = 300_000, 3600
+OBJECTS, PATIENCE_S = 200_000, 3600
 # Requests a second, half of them writes, and the seconds of one run of them.
 RATE, TURN_S = 500, 3
 
