@@ -15,6 +15,7 @@ use axum::body::Body;
 use axum::extract::ConnectInfo;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use futures_util::future::{FutureExt, lazy};
 use http::header::{CONNECTION, CONTENT_LENGTH, HeaderValue, TRANSFER_ENCODING};
 use http::request::Parts;
 use http::{Method, Request, StatusCode};
@@ -148,7 +149,9 @@ impl Way {
         if let Some(peer) = &self.peer {
             parts.extensions.insert(peer.clone());
         }
-        let mut answer = self.routes.call(Request::from_parts(parts, body));
+        let request = Request::from_parts(parts, body);
+        // Called in the first poll, so that the entrance too runs in the span, and its panic is caught.
+        let mut answer = lazy(move |_| self.routes.call(request)).flatten();
         poll_fn(move |cx| {
             let _entered = span.as_ref().map(Span::enter);
             let response = match catch_unwind(AssertUnwindSafe(|| Pin::new(&mut answer).poll(cx))) {
