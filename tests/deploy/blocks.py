@@ -65,6 +65,7 @@ NOWHERE = {
     ("docs/errors.md", "json"): "an answer; `cargo test -p service-kit` writes the page",
     ("docs/regions.md", "toml"): "needs two sites; `atoll dev --regions 2` writes such a table",
     ("docs/sizing.md", "bytes per host"): "formulas",
+    ("docs/sizing.md", "busy cores"): "formulas",
     ("helm/atoll/README.md", "yaml apiVersion"): "needs cert-manager",
     ("helm/atoll/UPGRADING.md", "helm uninstall"): "needs a cluster of Kubernetes with a wrong storage class",
     ("docs/retries.md", "text"): "pseudocode; examples/generated-clients implements it",
