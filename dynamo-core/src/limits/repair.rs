@@ -21,8 +21,8 @@ pub const TRANSFER_PAGE_RECORDS_MAX: usize = 1_024;
 /// Bytes of the records in one page of a transfer; a single larger record goes alone.
 pub const TRANSFER_PAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Partitions that one node copies at a time. A source reads the pages of each one by one, so this
-/// many reads hide the latency of a disk. Each has up to two pages in the worker's memory.
+/// Partitions that one node copies at a time. Each fetches and merges its pages in turn, so several
+/// keep both sides busy. Each has up to two pages in the worker's memory.
 pub const TRANSFERS_MAX: usize = 8;
 
 /// Number of these transfers from one source: a node that joins draws on all holders evenly (paper

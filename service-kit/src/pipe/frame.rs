@@ -297,7 +297,7 @@ impl Name<'_> {
 }
 
 /// The target and the headers of the last frame of a connection. The next one mostly has the same,
-/// apart from its deadline and signature, and a copy costs a fifth of parsing them again.
+/// apart from its deadline and signature, and a copy costs less than parsing them again.
 #[derive(Debug, Default)]
 pub(super) struct LastHeaders {
     uri: Uri,
