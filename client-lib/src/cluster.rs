@@ -97,11 +97,12 @@ pub struct PreferenceEntry {
 #[derive(Debug, Clone)]
 pub struct Cluster {
     client: Client,
+    pub(crate) reads_all_replicas: bool,
 }
 
 impl Cluster {
     pub(crate) fn new(client: Client) -> Self {
-        Self { client }
+        Self { client, reads_all_replicas: false }
     }
 
     pub(crate) fn client(&self) -> &Client {

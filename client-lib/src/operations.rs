@@ -123,6 +123,13 @@ impl Cluster {
         self.read(&format!("/v1/cluster/safe-to-stop?node={node}")).await
     }
 
+    /// Makes the reads of records, leaf sums and leaf keys fail unless all replicas respond.
+    #[must_use]
+    pub fn reading_all_replicas(mut self) -> Self {
+        self.reads_all_replicas = true;
+        self
+    }
+
     /// A page of all records of a partition, with all versions, merged from its holders.
     ///
     /// Fails with `quorum_unavailable` if too few holders respond.
@@ -220,6 +227,9 @@ impl Cluster {
     async fn bulk(&self, path: String, body: &impl Serialize) -> Result<Answer, Error> {
         let mut request = Request::new(Method::POST, path, Kind::Write);
         json_body(&mut request, body)?;
+        if self.reads_all_replicas {
+            request.header(dynamo_core::wire::headers::ALL_REPLICAS, "true")?;
+        }
         self.bulk_call(request).await.map_err(|error| error.with_outcome(Outcome::NotApplied))
     }
 

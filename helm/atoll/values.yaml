@@ -331,6 +331,8 @@ backup:
   enabled: false
   ## @param backup.schedule When it runs, in cron syntax
   schedule: "0 3 * * *"
+  ## @param backup.timeZone Time zone of the schedule, such as `Europe/Paris`; empty for that of the cluster
+  timeZone: ""
   ## @param backup.location `s3://BUCKET/PREFIX`
   location: ""
   ## @param backup.existingClaim A PersistentVolumeClaim to back up to, instead of a location
@@ -355,6 +357,12 @@ backup:
   alertAfterHours: 26
   ## @param backup.activeDeadlineSeconds Time limit of one backup
   activeDeadlineSeconds: 82800
+  ## @param backup.podLabels Labels of the Job's pod
+  podLabels: {}
+  ## @param backup.podAnnotations Annotations of the Job's pod
+  podAnnotations: {}
+  ## @param backup.extraArgs More arguments of `atoll backup`, such as `--renew-within=7`
+  extraArgs: []
   ## @param backup.extraEnv More environment variables of the Job
   extraEnv: []
   ## @param backup.resources [object] Resources of the Job

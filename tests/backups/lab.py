@@ -1,6 +1,8 @@
 """A cluster, an S3 server, and data of every kind."""
 
 import contextlib
+import http.client
+import http.server
 import json
 import os
 import re
@@ -12,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 from pathlib import Path
 
-from tests.support.harness import Dev, eventually, free_base, free_ports
+from tests.support.harness import PORTS_PER_HOST, Dev, eventually, free_base, free_ports
 from tests.support.http import fetch
 from tests.support.tools import conda
 
@@ -94,6 +96,12 @@ class Cluster:
         response = fetch("GET", f"http://127.0.0.1:{self.port + offset}/metrics", timeout=30)
         return float(re.search(rf"^{name} (\S+)", response.text, re.MULTILINE)[1])
 
+    def usage(self):
+        """The CPU seconds of three hosts, and the operations on their replicas."""
+        ports = [self.port + PORTS_PER_HOST * host + offset for host in range(3) for offset in (1, 11, 21, 31)]
+        pages = "".join(fetch("GET", f"http://127.0.0.1:{port}/metrics", timeout=30).text for port in ports)
+        return [sum(map(float, re.findall(rf"^{name}\S* (\S+)", pages, re.MULTILINE))) for name in ("process_cpu_seconds_total", "atoll_replica_ops_total")]
+
     def fill(self, bucket, count):
         self.write("put", bucket, names("order", count), value="paid", content_type="text/plain", meta={"by": "alice"})
         self.write("change", bucket, names("cart", count), change={"update": {"book": {"increment": 2}, "tags": {"add": ["a"]}}})
@@ -165,3 +173,42 @@ def minio(client, tls=False):
             yield data / "backups"
         finally:
             server.kill()
+
+
+@contextlib.contextmanager
+def proxy(client, rule):
+    """Puts a proxy before the client's MinIO. `rule(request)` returns the status of a refusal, or None."""
+    upstream = client.env["AWS_ENDPOINT_URL"]
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        protocol_version, disable_nagle_algorithm = "HTTP/1.1", True
+
+        def serve(self):
+            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            status, headers, text = rule(self), [], b""
+            if not status:
+                with contextlib.closing(http.client.HTTPConnection(upstream.removeprefix("http://"))) as link:
+                    link.request(self.command, self.path, body, dict(self.headers))
+                    answer = link.getresponse()
+                    status, headers, text = answer.status, answer.getheaders(), answer.read()
+            self.send_response_only(status)
+            for name, value in headers:
+                if name.lower() not in ("content-length", "transfer-encoding"):
+                    self.send_header(name, value)
+            self.send_header("Content-Length", str(len(text)))
+            self.end_headers()
+            self.wfile.write(text)
+
+        do_GET = do_PUT = do_POST = do_DELETE = serve
+
+    class Server(http.server.ThreadingHTTPServer):
+        request_queue_size = 128
+
+    with Server(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        client.env["AWS_ENDPOINT_URL"] = f"http://127.0.0.1:{server.server_port}"
+        try:
+            yield
+        finally:
+            client.env["AWS_ENDPOINT_URL"] = upstream
+            server.shutdown()

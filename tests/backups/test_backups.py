@@ -16,6 +16,7 @@ from tests.support.harness import PORTS_PER_HOST, PORTS_PER_REGION, eventually
 pytestmark = pytest.mark.backups
 
 S3 = "s3://backups/atoll"
+NO_RENEWAL = ("--renew-within", 0)
 LAST_SUCCESS = "atoll_backup_last_success_timestamp_seconds"
 
 
@@ -33,7 +34,7 @@ def prepare(live, count, buckets=BUCKETS):
 
 def same_as_full(live, location):
     """An incremental backup has the records that a scan of everything finds."""
-    made, scanned = live.json("backup", "--out", location, "--hints-wait-s", 0), live.json("backup", "--out", location, "--partial", "--hints-wait-s", 0)
+    made, scanned = live.json("backup", "--out", location, "--hints-wait-s", 0), live.json("backup", "--out", location, "--partial", "--hints-wait-s", 0, *NO_RENEWAL)
     assert (scanned["new_bytes"], scanned["records"], scanned["partial"]) == (0, made["records"], False), (made, scanned)
     live.run("backup", "verify", location)
     return made
@@ -72,7 +73,7 @@ def test_rollback(binary):
 
 
 def test_renewed(binary):
-    """A restore shortens no lifetime, and changes no property of a bucket that is in use."""
+    """A restore keeps the extended lifetime of a CRDT, and changes no property of a bucket that is in use."""
     with cluster(binary, 1) as live:
         out, ttl_s = live.folder / "backups", 15
         live.write("change", "carts", ["active", "idle"], change={"increment": 1}, ttl_s=ttl_s)
@@ -88,7 +89,9 @@ def test_renewed(binary):
         assert live.run("get", "carts", "active").strip() == "1"
         live.write("put", "notes", ["permanent"], value="bad")
         assert [roll_back(live, out, "notes")["restored"] for _ in range(2)] == [1, 0]
-        assert json.loads(*live.state("notes"))["expires_at"] > 99 * 365 * 24
+        assert "expires_at" not in json.loads(*live.state("notes"))
+        assert roll_back(live, out, "carts", "--revive-expired=3600")["restored"] == 1
+        assert [json.loads(line)["expires_at"] for line in live.state("carts")] == [2, 1, 2]
         props = live.run("bucket", "get", "carts")
         live.run("restore", out, "--bucket", "notes", "--into", "carts", "--yes")
         assert live.run("bucket", "get", "carts") == props
@@ -118,6 +121,8 @@ def test_files(binary):
             live.run("backup", "verify", out)
         oldest = live.json("backup", "list", out)["backups"][0]["id"]
         (out / "backups" / oldest).write_text("damaged")
+        assert live.json("backup", "list", out)["backups"][0]["id"] == oldest
+        (out / "copies" / oldest).write_text("damaged")
         assert "nothing was pruned" in live.run("backup", "prune", out, "--keep-last", 1, code=1)
         live.run("backup", "prune", out, "--backup", oldest)
         saved["plain"] = live.state("plain")
@@ -128,8 +133,12 @@ def test_files(binary):
                 scratch.expect(bucket, state)
             scratch.run("restore", out, "--bucket", "plain", "--into", "copy")
             scratch.expect("copy", saved["plain"])
-            scratch.run("backup", "--out", out)
-            assert "several clusters" in scratch.run("restore", out, code=2)
+            assert "another cluster" in scratch.run("restore", out, "--bucket", "plain", "--rollback", "--yes", code=2)
+            own = scratch.json("backup", "--out", out, "--keep-last", 1)
+            assert own["pruned"]["deleted"] == [] and roll_back(scratch, out, "plain")["backup"] == own["id"]
+            scratch.run("backup", "verify", out)
+        with cluster(binary, 1) as third:
+            assert "several clusters" in third.run("restore", out, code=2)
 
 
 def test_s3(binary):
@@ -258,14 +267,15 @@ def test_regions(binary):
 
 
 def test_secured(binary):
-    """A rollback with an API key that cannot finish it changes nothing."""
+    """A rollback needs an admin key, and is audited."""
     with cluster(binary, 1, "--secure") as live:
         out, data = live.folder / "backups", live.folder / "data"
         live.url = live.url.replace("http", "https")
         live.env |= {"ATOLL_CA_FILE": str(data / "ca.crt"), "ATOLL_API_KEY": (data / "admin-key").read_text().strip()}
-        weak = ("--api-key", live.run("keys", "new", "weak", "--scope", "admin,read,list,delete", "--file", data / "keys.json").strip())
+        weak = ("--api-key", live.run("keys", "new", "weak", "--scope", "read,write,list,delete", "--file", data / "keys.json").strip())
         live.run("change", "plain", "likes", '{"increment":1}')
-        eventually("the key is known", lambda: live.run("backup", "--out", out, *weak), tolerated=(AssertionError,), pause_s=2)
+        live.run("backup", "--out", out)
+        eventually("the key is known", lambda: live.run("get", "plain", "likes", *weak), tolerated=(AssertionError,), pause_s=2)
         live.run("change", "plain", "likes", '{"increment":1}')
         live.run("restore", out, "--bucket", "plain", "--rollback", "--yes", *weak, code=1)
         assert live.run("get", "plain", "likes").strip() == "2"
@@ -333,8 +343,31 @@ def test_scale(binary, objects=20_000):
         store(range(objects // 2, objects))
         first = step("first", "backup", "--out", S3)
         store(random.sample(range(objects), objects // 100), "--replace")
-        second, third = step("1 % changed", "backup", "--out", S3), step("unchanged", "backup", "--out", S3)
+        second, third = step("1 % changed", "backup", "--out", S3, *NO_RENEWAL), step("unchanged", "backup", "--out", S3)
         assert [it["records_read"] for it in (first, second, third)] == [objects, objects // 100, 0]
         assert second["uploaded_bytes"] <= first["uploaded_bytes"] / 10
+        assert third["uploaded_bytes"] <= first["uploaded_bytes"] / 8
         verified = step("verify", "backup", "verify", S3)
-        assert max(it["peak_mib"] for it in (first, second, verified)) < 1.5 * half["peak_mib"]
+        assert max(it["peak_mib"] for it in (first, second, third, verified)) < 1.5 * half["peak_mib"]
+
+
+def test_rollback_cost(binary, objects=20_000):
+    """A rollback of 1 % of the objects touches few records. Prints its CPU time beside that of a full restore."""
+    def cost(live, *words):
+        before = live.usage()
+        live.run("restore", *words)
+        return [now - then for now, then in zip(live.usage(), before, strict=True)]
+
+    objects = min(objects, 100_000)
+    with cluster(binary) as live:
+        out, keys = live.folder / "backups", names("user", objects)
+        live.write("put", "users", keys, value="x" * 100)
+        live.run("hints", "--wait")
+        live.run("backup", "--out", out)
+        live.write("put", "users", random.sample(keys, objects // 100), value="garbage")
+        rollback = cost(live, out, "--bucket", "users", "--rollback", "--yes")
+        assert len(live.state("users")) == objects
+        with cluster(binary) as empty:
+            full = cost(empty, out)
+    print(f"     CPU seconds of the cluster: rollback {rollback[0]:.2f}, full restore {full[0]:.2f}, ratio {rollback[0] / full[0]:.2f}")
+    assert 0 < rollback[1] < full[1] / 20, (rollback, full)

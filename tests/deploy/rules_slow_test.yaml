@@ -7,11 +7,13 @@ tests:
     input_series:
       - {series: 'atoll_backup_last_success_timestamp_seconds{namespace="shop",pod="atoll-0"}', values: '0x30'}
       - {series: 'atoll_backup_max_age_seconds{namespace="shop",pod="atoll-0"}', values: '93600x30'}
+      - {series: 'atoll_backup_last_success_timestamp_seconds{namespace="shop",pod="other-release-0"}', values: '86400x30'}
+      - {series: 'atoll_backup_max_age_seconds{namespace="shop",pod="other-release-0"}', values: '93600x30'}
     alert_rule_test:
       - eval_time: 29h
         alertname: AtollBackupOverdue
         exp_alerts:
-          - exp_labels: {namespace: shop, severity: warning}
+          - exp_labels: {namespace: shop, statefulset: atoll, severity: warning}
             exp_annotations:
               summary: "The last backup is too old"
               description: "No scheduled backup has completed in time. A restore would lose all writes since the last one. Look at the log of the backup job."

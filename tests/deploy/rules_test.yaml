@@ -548,11 +548,12 @@ tests:
     input_series:
       - {series: 'atoll_ring_version{namespace="shop",pod="atoll-0"}', values: '4x60'}
       - {series: 'atoll_ring_version{namespace="shop",pod="atoll-1"}', values: '5x60'}
+      - {series: 'atoll_ring_version{namespace="shop",pod="other-release-0"}', values: '9x60'}
     alert_rule_test:
       - eval_time: 20m
         alertname: AtollRingVersionsDiffer
         exp_alerts:
-          - exp_labels: {namespace: shop, severity: warning}
+          - exp_labels: {namespace: shop, statefulset: atoll, severity: warning}
             exp_annotations:
               summary: "Hosts have different ring versions"
               description: "Storage nodes have differed by 1 ring versions for 5 minutes."

@@ -156,6 +156,16 @@ def test_redis(chart: Chart) -> None:
     print(f"{len(cases)} renderings")
 
 
+def test_backup(chart: Chart) -> None:
+    """The CronJob takes a time zone, labels, annotations and arguments."""
+    spec = chart.render("-f", chart.path / "ci/insecure-values.yaml").one("CronJob")["spec"]
+    pod = spec["jobTemplate"]["spec"]["template"]
+    assert spec["timeZone"] == "Europe/Paris"
+    assert pod["metadata"]["labels"].items() >= {"azure.workload.identity/use": "true", "app.kubernetes.io/component": "backup"}.items()
+    assert pod["metadata"]["annotations"]["sidecar.istio.io/inject"] == "false"
+    assert pod["spec"]["containers"][0]["args"][-1] == "--renew-within=7"
+
+
 def test_gitops(chart: Chart) -> None:
     """With the values for GitOps, a render names everything that is missing. With those of the README, two renders are equal."""
     gitops = ["-f", chart.path / "values-gitops.yaml"]

@@ -5,6 +5,7 @@
 //! | `repository` | the files of all backups at one location |
 //! | [`mod@format`], [`manifest`] | readers for the backups of releases before 0.4.0 |
 //! | `source` | one backup of either format, as a stream of records |
+//! | `selection` | the backup that a command line means |
 //! | `backup` | `atoll backup`, with `list`, `verify` and `prune` |
 //! | `restore` | `atoll restore`: a merge, or a rollback |
 //!
@@ -16,6 +17,7 @@ pub mod format;
 pub mod manifest;
 mod repository;
 pub(crate) mod restore;
+mod selection;
 mod source;
 
 use std::collections::BTreeMap;
@@ -45,6 +47,16 @@ const POLL: Duration = Duration::from_millis(200);
 
 fn failed(why: impl ToString) -> Failure {
     Failure::new(exit::FAILURE, why.to_string())
+}
+
+/// An RFC 3339 time in UTC, without fractional seconds.
+fn seconds(time: &str) -> String {
+    format!("{}Z", time.split(['.', 'Z']).next().unwrap_or(time))
+}
+
+/// A time as the id of a backup begins with it.
+fn id_time(time: &str) -> String {
+    seconds(time).replace(['-', ':'], "")
 }
 
 /// True for the response of a router from before 0.4.0 to a newer route.

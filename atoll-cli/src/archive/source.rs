@@ -3,9 +3,7 @@
 use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
-use clap::Args;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::TREE_LEAF_BITS;
 use dynamo_core::repair::merkle::Leaf;
@@ -16,106 +14,17 @@ use serde_json::json;
 
 use super::format::{Header, Reader};
 use super::manifest::{FILE, FileEntry, Manifest};
-use super::repository::layer::{Layer, ShardReader};
-use super::repository::lock::{Access, Lock};
+use super::repository::layer::{Layer, Salvage, ShardReader, Total};
 use super::repository::snapshot::{Buckets, Snapshot, Summary};
-use super::repository::{Encryption, Location, Repository};
-use super::{CONCURRENCY_DEFAULT, failed};
+use super::repository::{Encryption, Location, Repository, damage};
+use super::{CONCURRENCY_DEFAULT, failed, seconds};
 use crate::output::{Done, Failure, Output};
 use crate::{exit, human};
 
-pub(super) type Records<'a> = LocalBoxStream<'a, Result<(ObjectKey, Record), Failure>>;
+type Records<'a> = LocalBoxStream<'a, Result<(ObjectKey, Record), Failure>>;
 
-#[derive(Debug, Args)]
-pub(crate) struct Selection {
-    /// A directory, or s3://BUCKET/PREFIX.
-    location: Location,
-    /// The backup, by its id in `atoll backup list`. Default: the newest.
-    #[arg(long, value_name = "ID")]
-    backup: Option<String>,
-    /// The newest backup that was complete at this time, such as 2030-01-31T12:00:00Z.
-    #[arg(long, value_name = "TIME", conflicts_with = "backup", value_parser = time)]
-    before: Option<SystemTime>,
-    #[command(flatten)]
-    encryption: Encryption,
-}
-
-fn time(text: &str) -> Result<SystemTime, &'static str> {
-    human::parse_rfc3339(text).ok_or("expected a time such as 2030-01-31T12:00:00Z")
-}
-
-impl Selection {
-    /// Runs `work` on the backup, and keeps a prune waiting meanwhile.
-    pub(super) async fn with(
-        &self,
-        output: Output,
-        work: impl AsyncFnOnce(&Source) -> Done,
-    ) -> Done {
-        if let Some(source) = Source::of_first_format(&self.location)? {
-            self.choose(std::slice::from_ref(&source.summary))?;
-            return work(&source).await;
-        }
-        let repository = Repository::open(&self.location, &self.encryption).await?;
-        // The location may be read-only. Without a lock, a prune can only make this command fail.
-        let lock: Option<Lock> = repository.lock(Access::Shared, output).await.ok();
-        let done = async {
-            let Snapshot { summary, buckets, shards } = self.snapshot(&repository).await?;
-            work(&Source { repository, summary, buckets, parts: Parts::Shards(shards) }).await
-        };
-        let done = done.await;
-        if let Some(lock) = lock {
-            lock.release().await;
-        }
-        done
-    }
-
-    /// Refuses to restore the newest backup by default if it was probably made after the loss.
-    pub(super) async fn check_default(&self, source: &Source) -> Result<(), Failure> {
-        if self.backup.is_some()
-            || self.before.is_some()
-            || !matches!(source.parts, Parts::Shards(_))
-        {
-            return Ok(());
-        }
-        let ((all, _), newest) = (source.repository.summaries().await?, &source.summary);
-        let Some(larger) = all.iter().rfind(|it| it.suggests_loss(newest.records)) else {
-            return Ok(());
-        };
-        let message = format!(
-            "the newest backup, {}, has {} records, and {} has {}; choose one with --backup",
-            newest.id, newest.records, larger.id, larger.records
-        );
-        Err(Failure::new(exit::USAGE, message))
-    }
-
-    async fn snapshot(&self, repository: &Repository) -> Result<Snapshot, Failure> {
-        if let Some(id) = &self.backup {
-            return repository.snapshot(id).await;
-        }
-        let (all, failures) = repository.summaries().await?;
-        if let Some(failure) = failures.first() {
-            return Err(failed(format!("{}; choose a backup with --backup", failure.message)));
-        }
-        repository.snapshot(&self.choose(&all)?.id).await
-    }
-
-    fn choose<'a>(&self, all: &'a [Summary]) -> Result<&'a Summary, Failure> {
-        let mut fitting = all.iter().filter(|it| {
-            self.before.is_none_or(|time| it.ended() <= time)
-                && self.backup.as_ref().is_none_or(|id| *id == it.id)
-        });
-        let refused = |exit, why| {
-            Failure::new(exit, format!("{} {why}; see `atoll backup list`", self.location))
-        };
-        let newest = fitting.next_back();
-        let newest = newest.ok_or_else(|| refused(exit::NOT_FOUND, "has no such backup"))?;
-        // After a disaster, the newest backup may be one of the new, empty cluster.
-        if fitting.any(|other| other.cluster != newest.cluster) {
-            return Err(refused(exit::USAGE, "has backups of several clusters: pass --backup"));
-        }
-        Ok(newest)
-    }
-}
+/// Keys in scan order, each with its record unless that is lost.
+pub(super) type Entries<'a> = LocalBoxStream<'a, Result<(ObjectKey, Option<Record>), Failure>>;
 
 enum Parts {
     Shards(Vec<Vec<Layer>>),
@@ -130,6 +39,11 @@ pub(super) struct Source {
 }
 
 impl Source {
+    pub(super) fn new(repository: Repository, snapshot: Snapshot) -> Self {
+        let Snapshot { summary, buckets, shards } = snapshot;
+        Self { repository, summary, buckets, parts: Parts::Shards(shards) }
+    }
+
     /// The backup of a release before 0.4.0, if the location is one.
     pub(super) fn of_first_format(location: &Location) -> Result<Option<Self>, Failure> {
         let directory = match location {
@@ -152,6 +66,8 @@ impl Source {
             hints: old.hints,
             unreadable: old.unreadable,
             partial: false,
+            run: 0,
+            follows: [].into(),
         };
         let (own, local) = (old.buckets, old.local_buckets);
         Ok(Some(Self {
@@ -192,9 +108,29 @@ impl Source {
             Parts::Files(directory, files) => {
                 let path = directory.join(&files[part].file);
                 let records = stream::iter([self.file_records(&path, &files[part])]).try_flatten();
-                let named = move |e: Failure| failed(format!("{}: {}", path.display(), e.message));
+                let named =
+                    move |e: Failure| damage(failed(format!("{}: {}", path.display(), e.message)));
                 records.map_err(named).boxed_local()
             }
+        }
+    }
+
+    /// As [`Self::records`], for a part with damaged records. It fails if its keys are damaged too.
+    pub(super) fn salvaged(&self, part: usize) -> Entries<'_> {
+        let Parts::Shards(shards) = &self.parts else {
+            return self.records(part).map_ok(|(key, record)| (key, Some(record))).boxed_local();
+        };
+        stream::try_unfold(Salvage::new(&self.repository, &shards[part]), async |mut reader| {
+            Ok(reader.next().await?.map(|entry| (entry, reader)))
+        })
+        .boxed_local()
+    }
+
+    /// The number of records in a part, of all buckets.
+    pub(super) fn records_in(&self, part: usize) -> u64 {
+        match &self.parts {
+            Parts::Shards(shards) => Total::of(&shards[part]).records,
+            Parts::Files(_, files) => files[part].records,
         }
     }
 
@@ -220,8 +156,7 @@ impl Source {
         let check = async |part: usize| {
             self.records(part).try_for_each(async |_| Ok(())).await?;
             if let Parts::Shards(shards) = &self.parts {
-                let mut keys = ShardReader::new(&self.repository, &shards[part]);
-                while keys.next_key().await?.is_some() {}
+                ShardReader::new(&self.repository, &shards[part]).check_keys().await?;
             }
             progress.inc(1);
             Ok::<_, Failure>(())
@@ -229,16 +164,18 @@ impl Source {
         let parts = stream::iter(0..self.parts()).map(Ok);
         parts.try_for_each_concurrent(usize::from(CONCURRENCY_DEFAULT), check).await?;
         progress.finish_and_clear();
-        let Summary { id, records, bytes, cluster, began_at, .. } = &self.summary;
+        let Summary { id, records, bytes, cluster, ended_at, partial, .. } = &self.summary;
         if output.is_json() {
             let mut document = json!(self.summary);
             document["whole"] = json!(true);
             output.document(&document)?;
         } else {
+            let state = if *partial { "undamaged, but partial" } else { "complete" };
             output.line(format!(
-                "the backup is complete: {records} records, {}, of cluster {cluster}, begun \
-                 {began_at}, id {id}",
-                human::bytes(*bytes)
+                "the backup is {state}: {records} records, {}, of cluster {cluster}, completed {}, \
+                 id {id}",
+                human::bytes(*bytes),
+                seconds(ended_at)
             ))?;
         }
         Ok(exit::OK)

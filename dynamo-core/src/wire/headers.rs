@@ -35,6 +35,8 @@ pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 pub const REPEATED: &str = "x-atoll-repeated";
 /// Makes a write without a context lose against every delete in a bucket with `delete_wins`.
 pub const UNLESS_DELETED: &str = "x-atoll-unless-deleted";
+/// Makes a read for a backup or restore fail unless all replicas respond.
+pub const ALL_REPLICAS: &str = "x-atoll-all-replicas";
 /// Set on all requests by a proxy that retries writes, and returns only the last response.
 pub const PROXY_RETRIES: &str = "x-atoll-proxy-retries";
 /// Between processes: the time at which the sender got the request, as milliseconds of its wall

@@ -397,7 +397,10 @@ groups:
           description: "{{ $labels.pod }} detected missing or unreadable data {{ $value | humanize }} times. The other replicas have it; check the disk."
           runbook_url: docs/runbooks/AtollEpochEnded.md
       - alert: AtollBackupOverdue
-        expr: time() - max by (namespace) (atoll_backup_last_success_timestamp_seconds) > (max by (namespace) (atoll_backup_max_age_seconds) > 0)
+        # A namespace can have several releases. The names of their pods tell them apart.
+        expr: |
+          time() - max by (namespace, job, statefulset) (label_replace(atoll_backup_last_success_timestamp_seconds, "statefulset", "$1", "pod", "(.+)-[0-9]+"))
+            > (max by (namespace, job, statefulset) (label_replace(atoll_backup_max_age_seconds, "statefulset", "$1", "pod", "(.+)-[0-9]+")) > 0)
         for: 1h
         labels: {severity: warning}
         annotations:
@@ -440,7 +443,9 @@ groups:
           description: "The membership of {{ $labels.pod }} last matched a peer's {{ $value | humanizeDuration }} ago."
           runbook_url: docs/runbooks/AtollGossipStuck.md
       - alert: AtollRingVersionsDiffer
-        expr: max by (namespace) (atoll_ring_version) - min by (namespace) (atoll_ring_version) > 0
+        expr: |
+          max by (namespace, statefulset) (label_replace(atoll_ring_version, "statefulset", "$1", "pod", "(.+)-[0-9]+"))
+            - min by (namespace, statefulset) (label_replace(atoll_ring_version, "statefulset", "$1", "pod", "(.+)-[0-9]+")) > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -42,6 +42,9 @@ metadata:
   {{- include "atoll.annotations" (dict "root" . "indent" 2) }}
 spec:
   schedule: {{ $backup.schedule | quote }}
+  {{- with $backup.timeZone }}
+  timeZone: {{ . | quote }}
+  {{- end }}
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
@@ -51,10 +54,11 @@ spec:
       template:
         metadata:
           labels:
-            {{- include "atoll.labels" . | nindent 12 }}
-            app.kubernetes.io/component: backup
-            {{ $fullname }}-client: "true"
-          {{- include "atoll.annotations" (dict "root" . "indent" 10) }}
+            {{- $labels := dict "app.kubernetes.io/component" "backup" (printf "%s-client" $fullname) "true" }}
+            {{- range $key, $value := merge $labels (include "atoll.selectorLabels" . | fromYaml) ($backup.podLabels | default dict) (include "atoll.labels" . | fromYaml) }}
+            {{ $key }}: {{ $value | toString | quote }}
+            {{- end }}
+          {{- include "atoll.annotations" (dict "root" . "indent" 10 "extra" $backup.podAnnotations) }}
         spec:
           {{- toYaml $pod | nindent 10 }}
           containers:
@@ -74,6 +78,9 @@ spec:
                 - --alert-after-hours={{ int $backup.alertAfterHours }}
                 - --timeout-ms=30000
                 - --endpoint={{ include "atoll.scheme" . }}://{{ $fullname }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:{{ int .Values.service.port }}
+                {{- range $backup.extraArgs }}
+                - {{ . | quote }}
+                {{- end }}
               {{- with $backup.credentialsSecret }}
               envFrom:
                 - secretRef:

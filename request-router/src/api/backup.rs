@@ -32,7 +32,7 @@ use serde_json::{Value, json};
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::{parse_strict, require_json};
 
-use super::bulk::{object, page_response, read_json, to_ask, too_few, unreadable};
+use super::bulk::{needs_all, object, page_response, read_json, to_ask, too_few, unreadable};
 use super::call::Call;
 use super::fresh_json;
 use crate::fan_out::{Question, reports};
@@ -101,8 +101,10 @@ async fn leaf_sums(call: &Call<'_>, body: Body) -> Result<LeafSums, Problem> {
         &partitions.iter().flat_map(leaves).map(|leaf| Leaf(leaf).into()).collect();
     let mut classes = Vec::new();
     for class in view.classes() {
-        let sources: Vec<_> =
-            partitions.iter().map(|at| Sources::of_class(view, *at, *class)).collect();
+        let sources: Vec<_> = partitions
+            .iter()
+            .map(|at| Sources::of_class(view, *at, *class).needing_all(needs_all(call)))
+            .collect();
         let nodes = sources.iter().flat_map(|sources| to_ask(app, sources)).collect();
         let question = &DigestsRequest::new(*class, prefixes);
         let trees = Responses::gather(nodes, |node| async move {
@@ -158,7 +160,7 @@ async fn leaf_keys(call: &Call<'_>, body: Body) -> Result<LeafKeys, Problem> {
     for class in ring.view.classes() {
         let question = &KeysRequest { n: *class, leaves: leaves.clone(), after: after.clone() };
         question.parse().map_err(unprocessable)?;
-        let sources = Sources::of_class(&ring.view, partition, *class);
+        let sources = Sources::of_class(&ring.view, partition, *class).needing_all(needs_all(call));
         let nodes = to_ask(app, &sources).into_iter().collect();
         let listed = Responses::gather(nodes, |node| async move {
             let body = app.ask_bulk_json(ring, node, Kind::Backup, TREE_KEYS_PATH, question);
@@ -195,15 +197,22 @@ pub async fn records(State(app): State<App>, request: Request) -> Response {
         }
         let objects: Vec<_> = request.objects.iter().map(object).collect::<Result<_, _>>()?;
         let _room = app.budget.reserve(PEER_MESSAGE_BYTES_MAX)?;
-        page_response(fetch(&app, &objects).await?)
+        page_response(fetch(&app, &objects, needs_all(&call)).await?)
     };
     let result = result.await;
     call.conclude(result)
 }
 
-async fn fetch(app: &App, objects: &[ObjectKey]) -> Result<Page, Problem> {
+pub(super) async fn fetch(
+    app: &App,
+    objects: &[ObjectKey],
+    needs_all: bool,
+) -> Result<Page, Problem> {
     let ring = &app.ring()?;
-    let sources: Vec<_> = objects.iter().map(|it| Sources::of_object(&ring.view, it)).collect();
+    let sources: Vec<_> = objects
+        .iter()
+        .map(|it| Sources::of_object(&ring.view, it).needing_all(needs_all))
+        .collect();
     let asked: &Vec<_> = &sources.iter().map(|sources| to_ask(app, sources)).collect();
     let nodes = asked.iter().flatten().copied().collect();
     let mut found = Responses::gather(nodes, |node| async move {
@@ -241,7 +250,8 @@ async fn fetch(app: &App, objects: &[ObjectKey]) -> Result<Page, Problem> {
 
 /// Announce a rollback
 ///
-/// A rollback consists of ordinary writes. This request changes nothing, but appears in the audit log.
+/// A rollback consists of merges, which name no bucket. This request changes nothing, but appears in the
+/// audit log.
 #[utoipa::path(post, operation_id = "announce_rollback", path = "/v1/admin/backup/rollback/{bucket}", tag = "admin",
     params(("bucket" = String, Path, description = "The bucket that will be overwritten")),
     responses((status = 200, description = "The bucket", body = Object)))]

@@ -26,12 +26,13 @@ use dynamo_core::repair::messages::tree::{
     TREE_KEYS_PATH, TreeMessageError,
 };
 use dynamo_core::repair::survey::page::{halve, join_pages};
+use dynamo_core::repair::survey::restore::merge::is_outdated;
 use dynamo_core::repair::survey::sources::Sources;
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::versions::apply::delete_wins::would_undo;
 use dynamo_core::versions::record::Record;
 use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, FrameError};
-use dynamo_core::wire::headers::ACKS;
+use dynamo_core::wire::headers::{ACKS, ALL_REPLICAS};
 use futures_util::{StreamExt, stream};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue, StatusCode};
@@ -39,6 +40,7 @@ use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
+use super::backup::fetch;
 use super::call::Call;
 use super::{fresh_json, no_partition, resolve};
 use crate::limits::MERGE_BODY_BYTES_MAX;
@@ -73,8 +75,9 @@ async fn page(call: &Call<'_>, partition: &str, body: Body) -> Result<Response, 
     call.no_parameters()?;
     let (ring, partition) = (call.app.ring()?, partition_of(call, partition)?);
     let (request, _) = call.json::<RecordsRequest>(body).await?;
-    let sources = Sources::of(&ring.view, partition);
-    let holders = to_ask(call.app, &sources);
+    let sources = Sources::of(&ring.view, partition).needing_all(needs_all(call));
+    let mut holders = to_ask(call.app, &sources);
+    holders.retain(|node| !request.partial || call.app.balance.state(*node) != PeerState::Down);
     let asked = sources.nodes().len();
     // Held until the response is ready, because the pages of all holders may be in memory at once.
     let _room = call.app.budget.reserve(asked.saturating_mul(TRANSFER_PAGE_BYTES_MAX))?;
@@ -90,6 +93,10 @@ async fn page(call: &Call<'_>, partition: &str, body: Body) -> Result<Response, 
         response.headers_mut().insert(HeaderName::from_static(ACKS), acks);
     }
     Ok(response)
+}
+
+pub(super) fn needs_all(call: &Call<'_>) -> bool {
+    call.headers().contains_key(ALL_REPLICAS)
 }
 
 pub(super) fn to_ask(app: &App, sources: &Sources) -> Vec<NodeId> {
@@ -225,9 +232,13 @@ async fn unless_outdated(
     let origin = Origin::internal(app.clock.mono());
     let get = Get { values: false, ..Get::new(object, origin.started.plus(BULK_TIMEOUT)) };
     let found = app.get(&get, origin).await.map_err(|refused| refused.problem)?;
-    let is_outdated =
-        found.versions.siblings.iter().any(|stored| would_undo(&record, stored.last_modified));
-    Ok((!is_outdated).then_some((get.object, record)))
+    if !found.versions.siblings.iter().any(|stored| would_undo(&record, stored.last_modified)) {
+        return Ok(Some((get.object, record)));
+    }
+    // Only the stored record tells its generation.
+    let stored = fetch(app, std::slice::from_ref(&get.object), false).await?.records;
+    let skips = stored.iter().any(|(_, stored)| is_outdated(&record, stored, app.clock.wall()));
+    Ok((!skips).then_some((get.object, record)))
 }
 
 /// Keys of a partition at one node

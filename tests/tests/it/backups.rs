@@ -99,18 +99,17 @@ fn the_backup_from_before_a_loss_is_kept_and_fully_restored() {
 }
 
 #[test]
-fn a_rollback_deletes_no_crdt_that_it_cannot_recreate() {
+fn a_rollback_restores_crdts_that_no_write_could_make() {
     let cluster = &scene(1);
     let change = |key: &str, change: Value| check(cluster, &format!("change s {key} {change}"), 0);
     let add = |from: u32| {
         let members: Vec<_> = (from..from + 5_001).map(|member| member.to_string()).collect();
         change("merged", json!({"add": members}))
     };
-    let check_survives = |key: &str| {
-        let before = check(cluster, &format!("get s {key}"), 0);
-        let errors = check(cluster, &format!("restore b --bucket s --key {key} --rollback -y"), 1);
-        assert!(errors.contains(&format!("{key} was not restored")), "{errors}");
-        assert_eq!(check(cluster, &format!("get s {key}"), 0), before);
+    let get = |key: &str| check(cluster, &format!("get s {key}"), 0);
+    let rolled_back = |key: &str| {
+        check(cluster, &format!("restore b --bucket s --key {key} --rollback -y"), 0);
+        get(key)
     };
     // A merge makes a set with more members than a write may have.
     copy_store(cluster, "host-1/storage", "empty");
@@ -121,9 +120,10 @@ fn a_rollback_deletes_no_crdt_that_it_cannot_recreate() {
     check(cluster, "restore b", 0);
     change("cart", json!({"update": {"note": {"set": "x".repeat(9_000)}, "n": {"increment": 1}}}));
     check(cluster, "backup --out b", 0);
+    let saved = ["merged", "cart"].map(get);
 
     change("merged", json!({"remove": ["0"]}));
-    check_survives("merged");
+    assert_eq!(rolled_back("merged"), saved[0]);
 
     change("cart", json!({"drop": ["note"]}));
     cluster.kill(1, Service::Router);
@@ -136,7 +136,7 @@ fn a_rollback_deletes_no_crdt_that_it_cannot_recreate() {
         .spawn()
         .unwrap();
     await_service(cluster);
-    check_survives("cart");
+    assert_eq!(rolled_back("cart"), saved[1]);
     // This closes its input first.
     router.wait().unwrap();
 }
@@ -162,4 +162,32 @@ fn a_rollback_succeeds_only_if_no_later_write_can_return() {
     check(cluster, "hints --wait", 0);
     check(cluster, rollback, 0);
     assert_eq!(check(cluster, "get s k --r all", 0).trim(), "good");
+}
+
+#[test]
+fn damage_is_contained_reported_and_repaired() {
+    let cluster = &scene(1);
+    let lines: Vec<_> = (0..KEYS).map(|key| json!({"k": key}).to_string()).collect();
+    fs::write(cluster.data().join("lines"), lines.join("\n")).unwrap();
+    check(cluster, "bucket set s --reconciliation lww", 0);
+    check(cluster, "load s lines --key k", 0);
+    let id = document(cluster, "backup --out b")["id"].as_str().unwrap().to_owned();
+    let at = cluster.data().join("b");
+    let records = files(&at.join("data")).next().unwrap().join("records-0");
+    for file in [records, at.join("REPOSITORY"), at.join("backups").join(&id)] {
+        fs::write(file, "damaged").unwrap();
+    }
+    check(cluster, "bucket delete s --yes", 0);
+    check(cluster, "put s new value", 0);
+
+    let rollback = "restore b --bucket s --rollback -y";
+    assert!(check(cluster, rollback, 1).contains("--skip-damaged"));
+    assert_eq!(check(cluster, "list s", 0).trim(), "new");
+    let errors = check(cluster, &format!("{rollback} --skip-damaged"), 1);
+    let lost = KEYS - check(cluster, "list s", 0).lines().count();
+    assert!(lost > 0 && errors.contains(&format!("{lost} objects are damaged")), "{errors}");
+    assert!(check(cluster, "bucket get s", 0).contains("lww"));
+
+    assert!(check(cluster, "backup --out b --renew-within 1", 1).contains("earlier ones are damaged"));
+    check(cluster, "backup verify b", 0);
 }

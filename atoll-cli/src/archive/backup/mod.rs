@@ -16,14 +16,20 @@ use self::prune::{Prune, Retention};
 use self::shard::{Counts, Job};
 use super::repository::layer::Total;
 use super::repository::lock::Access;
-use super::repository::snapshot::{Buckets, READS_MAX, Snapshot, Summary, snapshot_name};
+use super::repository::snapshot::{Buckets, READS_MAX, Snapshot, Summary};
 use super::repository::{Encryption, Location, Repository};
-use super::source::{Selection, Source};
-use super::{CONCURRENCY_DEFAULT, CONCURRENCY_MAX, HINTS_WAIT_S, failed, undelivered_hints};
+use super::selection::{Purpose, Selection};
+use super::source::Source;
+use super::{
+    CONCURRENCY_DEFAULT, CONCURRENCY_MAX, HINTS_WAIT_S, failed, id_time, seconds, undelivered_hints,
+};
 use crate::exit;
 use crate::human::{self, rfc3339};
 use crate::output::{Done, Failure, Output, complain, table};
 use crate::patience::patiently;
+
+/// Backups within which each file is renewed. Each then uploads a twelfth of the data.
+const RENEW_WITHIN_DEFAULT: u16 = 12;
 
 /// Back up all data while the cluster is online. Uploads only the changes since the last backup at
 /// the same location.
@@ -41,11 +47,15 @@ pub struct Backup {
     /// Read and upload everything, and share no file with earlier backups.
     #[arg(long)]
     full: bool,
+    /// Check and rewrite a share of the old files, so that each is renewed within this many backups.
+    /// This finds damage, and lets a prune remove deleted values. 0 turns it off.
+    #[arg(long, value_name = "RUNS", default_value_t = RENEW_WITHIN_DEFAULT)]
+    renew_within: u16,
     /// No effect: an interrupted backup is always resumed.
     #[arg(long, hide = true)]
     resume: bool,
-    /// Back up a partition even if a majority of the nodes that hold it do not respond. Such a
-    /// backup may lack data.
+    /// Save whatever is reachable, even if most or all replicas of a partition do not respond. Such
+    /// a backup may lack data, and is restored only if it is named.
     #[arg(long)]
     partial: bool,
     #[command(flatten)]
@@ -103,10 +113,13 @@ impl Backup {
         let ring = cluster.ring().await?;
         let repository = &Repository::create(out, &self.encryption).await?;
         let (id, partitions, counts) = (ring.cluster, ring.partitions.get(), Counts::default());
-        let job = Job { options: self, cluster, repository, id, partitions, counts, output };
+        let (own, others): (Vec<_>, Vec<_>) =
+            repository.summaries().await?.0.into_iter().partition(|backup| backup.cluster == id);
+        let run = own.iter().map(|backup| backup.run).max().unwrap_or(0) + 1;
+        let job = Job { options: self, cluster, repository, id, partitions, run, counts, output };
         let lock = repository.lock(Access::Shared, output).await?;
         let written = async {
-            let snapshot = self.snapshot(&job, Buckets::of(ring)).await?;
+            let snapshot = self.snapshot(&job, Buckets::of(ring), &own).await?;
             Ok::<_, Failure>((commit(repository, &snapshot, output).await?, snapshot.summary))
         };
         let written = written.await;
@@ -114,14 +127,15 @@ impl Backup {
         let (bytes, summary) = written?;
         self.report(cluster, !summary.partial).await;
         let mut document = describe(&job, &summary, bytes)?;
-        if repository.summaries().await.is_ok_and(|(all, _)| all.iter().any(|it| it.cluster != id))
-        {
+        if !others.is_empty() {
             output.note(format!(
-                "{out} also has backups of another cluster, so restore and verify need --backup"
+                "{out} also has {} of another cluster, which this one never prunes; see `atoll \
+                 backup list`",
+                human::counted(others.len() as u64, "backup")
             ));
         }
         if self.retention.is_set() {
-            let prune = Prune { retention: self.retention, backup: Vec::new(), dry_run: false };
+            let prune = Prune::after(self.retention, id);
             let pruned = prune.run(repository, output).await.map_err(|failure| Failure {
                 message: format!(
                     "the backup is complete, but the prune failed: {}",
@@ -134,10 +148,22 @@ impl Backup {
         if output.is_json() {
             output.document(&document)?;
         }
-        Ok(exit::OK)
+        match job.counts.damage.take().as_slice() {
+            [] => Ok(exit::OK),
+            damage => Err(failed(format!(
+                "the backup is complete, but earlier ones are damaged: {}. Check the storage, and \
+                 run `atoll backup verify`",
+                damage.join("; ")
+            ))),
+        }
     }
 
-    async fn snapshot(&self, job: &Job<'_>, buckets: Buckets) -> Result<Snapshot, Failure> {
+    async fn snapshot(
+        &self,
+        job: &Job<'_>,
+        buckets: Buckets,
+        earlier: &[Summary],
+    ) -> Result<Snapshot, Failure> {
         let began_at = rfc3339(SystemTime::now());
         let hints = undelivered_hints(job.cluster, self.hints_wait_s).await;
         let progress = job.output.progress(Some(job.shards().into()), "{bar:30} {elapsed} {msg}");
@@ -150,14 +176,16 @@ impl Backup {
         let shards: BTreeMap<_, _> =
             shards.buffer_unordered(self.concurrency.into()).try_collect().await?;
         progress.finish_and_clear();
-        let time = seconds(&began_at).replace(['-', ':'], "");
+        let (time, ended, partial) =
+            (id_time(&began_at), SystemTime::now(), job.counts.partial.get());
+        let follows = earlier.iter().filter(|backup| backup.ended() > ended);
         let summary = Summary {
             id: format!("{time}-{:08x}", getrandom::u32().map_err(failed)?),
             cluster: job.id,
             // The upgrade may have been finalized meanwhile.
             cluster_version: patiently(|| job.cluster.ring()).await?.cluster_version,
             began_at,
-            ended_at: rfc3339(SystemTime::now()),
+            ended_at: rfc3339(ended),
             written_by: env!("CARGO_PKG_VERSION").to_owned(),
             partitions: job.partitions,
             records: shards.values().map(|layers| Total::of(layers).records).sum(),
@@ -165,7 +193,10 @@ impl Backup {
             new_bytes: job.counts.new_bytes.get(),
             hints,
             unreadable: job.counts.unreadable.get(),
-            partial: job.counts.partial.get(),
+            partial,
+            // It has renewed nothing.
+            run: job.run - u64::from(partial),
+            follows: follows.map(|backup| backup.id.clone()).collect(),
         };
         Ok(Snapshot { summary, buckets, shards: shards.into_values().collect() })
     }
@@ -181,8 +212,7 @@ impl Backup {
 /// Commits the backup. It locks again and rechecks the layers, in case the first lock expired and a
 /// prune ran.
 async fn commit(at: &Repository, snapshot: &Snapshot, output: Output) -> Result<u64, Failure> {
-    let lock = at.lock(Access::Shared, output).await?;
-    let saved = async {
+    at.locked(Access::Shared, output, async |lock| {
         let shards = stream::iter(&snapshot.shards).map(Ok);
         let checked = shards.try_for_each_concurrent(READS_MAX, |layers| async {
             let is_intact = at.intact(layers).await? == layers.len();
@@ -190,18 +220,16 @@ async fn commit(at: &Repository, snapshot: &Snapshot, output: Output) -> Result<
             is_intact.then_some(()).ok_or_else(|| Failure::new(exit::UNAVAILABLE, message))
         });
         checked.await?;
-        lock.guard(at.save(&snapshot_name(&snapshot.summary.id), snapshot)).await
-    };
-    let saved = saved.await;
-    lock.release().await;
-    saved
+        at.save_snapshot(snapshot, lock).await
+    })
+    .await
 }
 
 /// Prints the result as text, and returns it as JSON.
 fn describe(job: &Job<'_>, summary: &Summary, snapshot_bytes: u64) -> Result<Value, Failure> {
     let Summary { id, records, unreadable, .. } = summary;
     let (output, location, read) = (job.output, &job.repository.location, job.counts.read.get());
-    let uploaded = summary.new_bytes + job.counts.head_bytes.get() + snapshot_bytes;
+    let uploaded = summary.new_bytes + job.counts.other_bytes.get() + snapshot_bytes;
     if !output.is_json() {
         let (bytes, uploaded) = (human::bytes(summary.bytes), human::bytes(uploaded));
         output.line(format!("{records} records, {bytes}, in {location}"))?;
@@ -222,23 +250,25 @@ fn describe(job: &Job<'_>, summary: &Summary, snapshot_bytes: u64) -> Result<Val
     if summary.partial {
         output.note("too few replicas responded: this backup is partial, and may lack data");
     }
+    let unreachable = job.counts.unreachable.get();
+    if unreachable > 0 {
+        output.note(format!("{unreachable} of {} partitions were unreachable", job.partitions));
+    }
     let mut document = json!(summary);
     document["directory"] = json!(location.to_string());
     document["records_read"] = json!(read);
+    document["unreachable_partitions"] = json!(unreachable);
     document["uploaded_bytes"] = json!(uploaded);
     Ok(document)
-}
-
-/// An RFC 3339 time in UTC, without fractional seconds.
-fn seconds(time: &str) -> String {
-    format!("{}Z", time.split(['.', 'Z']).next().unwrap_or(time))
 }
 
 impl Command {
     async fn run(&self, output: Output) -> Done {
         match self {
             Self::List(place) => list(place, output).await,
-            Self::Verify(backup) => backup.with(output, async |it| it.verify(output).await).await,
+            Self::Verify(backup) => {
+                backup.with(Purpose::Verify, output, async |it| it.verify(output).await).await
+            }
             Self::Prune { place, prune } => {
                 let repository = Repository::open(&place.location, &place.encryption).await?;
                 let pruned = prune.run(&repository, output).await?;
@@ -260,14 +290,15 @@ async fn list(Place { location, encryption }: &Place, output: Output) -> Done {
         output.document(&json!({ "backups": backups }))?;
     } else {
         let mut rows = table(["ID", "COMPLETED", "RECORDS", "SIZE", "ADDED", "CLUSTER", "NOTE"]);
-        for backup in backups {
+        for backup in &backups {
             let note = match backup.hints {
+                _ if backup.is_from_future(SystemTime::now()) => "from the future",
                 _ if backup.partial => "partial",
                 Some(0) => "",
                 _ => "without hints",
             };
             rows.add_row([
-                backup.id,
+                backup.id.clone(),
                 seconds(&backup.ended_at),
                 backup.records.to_string(),
                 human::bytes(backup.bytes),
@@ -278,6 +309,6 @@ async fn list(Place { location, encryption }: &Place, output: Output) -> Done {
         }
         output.table(&rows)?;
     }
-    failures.iter().for_each(|failure| output.failure(failure));
+    failures.iter().for_each(|(_, failure)| output.failure(failure));
     Ok(if failures.is_empty() { exit::OK } else { exit::FAILURE })
 }

@@ -1,17 +1,19 @@
 //! `atoll backup prune`. Snapshots are deleted first, and then the layers that no other snapshot
 //! references. So an interrupted prune leaves only unused files, which the next one deletes.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 use clap::{Args, value_parser};
+use dynamo_core::id::ClusterId;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 
 use crate::archive::failed;
 use crate::archive::repository::Repository;
 use crate::archive::repository::lock::{Access, Lock};
-use crate::archive::repository::snapshot::{READS_MAX, Summary, snapshot_name};
+use crate::archive::repository::snapshot::{READS_MAX, Summary};
 use crate::human;
 use crate::output::{Failure, Output};
 
@@ -31,7 +33,7 @@ impl Retention {
     }
 
     /// Selects the backups to delete from `all`, which is sorted oldest first. Retention applies
-    /// per cluster and ignores partial backups, so that the last good backup is kept.
+    /// per cluster. Partial and misdated backups do not count, so that the last good one is kept.
     fn expired(self, all: &[Summary], now: SystemTime) -> BTreeSet<String> {
         let mut newer = BTreeMap::new();
         let is_expired = |backup: &&Summary| {
@@ -39,7 +41,8 @@ impl Retention {
             let count = newer.entry(backup.cluster).or_insert(0);
             let is_kept = *count < self.keep_last.unwrap_or(1)
                 || self.keep_days.is_some_and(|days| age < Duration::from_hours(24) * days);
-            *count += u32::from(!backup.partial);
+            let is_misdated = backup.is_from_future(now) || backup.is_overtaken(all);
+            *count += u32::from(!backup.partial && !is_misdated);
             self.is_set() && !is_kept
         };
         all.iter().rev().filter(is_expired).map(|backup| backup.id.clone()).collect()
@@ -68,13 +71,22 @@ fn protected(all: &[Summary], expired: &BTreeSet<String>) -> BTreeSet<String> {
 ))]
 pub(super) struct Prune {
     #[command(flatten)]
-    pub(super) retention: Retention,
+    retention: Retention,
     /// Delete this backup, even if it is damaged or the newest. May be repeated.
     #[arg(long, value_name = "ID", conflicts_with = "Retention")]
-    pub(super) backup: Vec<String>,
+    backup: Vec<String>,
     /// Show what would be deleted.
     #[arg(long)]
-    pub(super) dry_run: bool,
+    dry_run: bool,
+    /// The only cluster whose backups expire.
+    #[arg(skip)]
+    cluster: Option<ClusterId>,
+}
+
+/// The backups that a prune deletes, and those that it keeps beyond the retention.
+struct Plan {
+    deleted: BTreeSet<String>,
+    protected: BTreeSet<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -88,15 +100,26 @@ pub(super) struct Pruned {
 }
 
 impl Prune {
+    /// The prune that follows a backup of `cluster`.
+    pub(super) fn after(retention: Retention, cluster: ClusterId) -> Self {
+        Self { retention, backup: Vec::new(), dry_run: false, cluster: Some(cluster) }
+    }
+
     /// Prints the result, unless the output is JSON.
     pub(super) async fn run(&self, at: &Repository, output: Output) -> Result<Pruned, Failure> {
         let (pruned, verb) = if self.dry_run {
-            (self.prune(at, None).await?, "would delete")
+            (self.prune(at, &self.plan(at, output).await?, None).await?, "would delete")
         } else {
-            let lock = at.lock(Access::Exclusive, output).await?;
-            let pruned = self.prune(at, Some(&lock)).await;
-            lock.release().await;
-            (pruned?, "deleted")
+            // A second attempt finishes the plan of the first.
+            let first = OnceCell::new();
+            let pruned = at.locked(Access::Exclusive, output, async |lock| {
+                let plan = match first.get() {
+                    Some(plan) => plan,
+                    None => self.plan(at, output).await.map(|plan| first.get_or_init(|| plan))?,
+                };
+                self.prune(at, plan, Some(lock)).await
+            });
+            (pruned.await?, "deleted")
         };
         for id in &pruned.protected {
             output.note(format!(
@@ -114,17 +137,38 @@ impl Prune {
         Ok(pruned)
     }
 
-    /// Deletes nothing without the lock.
-    async fn prune(&self, at: &Repository, lock: Option<&Lock>) -> Result<Pruned, Failure> {
-        let mut kept = at.snapshot_ids().await?;
-        if let Some(unknown) = self.backup.iter().find(|id| !kept.contains(id)) {
+    async fn plan(&self, at: &Repository, output: Output) -> Result<Plan, Failure> {
+        let ids = at.snapshot_ids().await?;
+        if let Some(unknown) = self.backup.iter().find(|id| !ids.contains(*id)) {
             return Err(at.no_such_backup(unknown));
         }
-        let (all, _) = at.summaries().await?;
-        let expired = self.retention.expired(&all, SystemTime::now());
+        let ((mut all, _), now) = (at.summaries().await?, SystemTime::now());
+        all.retain(|backup| self.cluster.is_none_or(|only| backup.cluster == only));
+        let expired = self.retention.expired(&all, now);
         let protected = protected(&all, &expired);
         let mut deleted = &expired - &protected;
         deleted.extend(self.backup.iter().cloned());
+        for Summary { id, .. } in all.iter().filter(|backup| backup.is_from_future(now)) {
+            if !deleted.contains(id) {
+                output.note(format!(
+                    "kept {id}, which is from the future. If this machine's clock is right, delete \
+                     it with `atoll backup prune {} --backup {id}`",
+                    at.location
+                ));
+            }
+        }
+        Ok(Plan { deleted, protected })
+    }
+
+    /// Deletes nothing without the lock.
+    async fn prune(
+        &self,
+        at: &Repository,
+        plan: &Plan,
+        lock: Option<&Lock>,
+    ) -> Result<Pruned, Failure> {
+        let (deleted, protected) = (plan.deleted.clone(), plan.protected.clone());
+        let mut kept = at.snapshot_ids().await?;
         kept.retain(|id| !deleted.contains(id));
         let mut unused: BTreeSet<_> = at.layer_ids().await?.into_iter().collect();
         let mut snapshots = stream::iter(&kept).map(|id| at.snapshot(id)).buffered(READS_MAX);
@@ -138,7 +182,7 @@ impl Prune {
         }
         if let Some(lock) = lock {
             for id in &deleted {
-                lock.guard(at.delete(&snapshot_name(id))).await?;
+                at.delete_snapshot(id, lock).await?;
             }
         }
         let free = async |layer| {
@@ -156,30 +200,16 @@ impl Prune {
 
 #[cfg(test)]
 mod tests {
-    use dynamo_core::id::ClusterId;
-
     use super::*;
+    use crate::archive::selection::tests::{backup, day};
 
-    fn day(day: u32) -> SystemTime {
-        SystemTime::UNIX_EPOCH + Duration::from_hours(24) * day
-    }
-
-    fn backup((at, cluster, partial): (u32, u128, bool)) -> Summary {
-        Summary {
-            id: at.to_string(),
-            cluster: ClusterId(cluster),
-            cluster_version: Default::default(),
-            began_at: String::new(),
-            ended_at: human::rfc3339(day(at)),
-            written_by: String::new(),
-            partitions: 8,
-            records: 0,
-            bytes: 0,
-            new_bytes: 0,
-            hints: None,
-            unreadable: 0,
-            partial,
-        }
+    #[test]
+    fn a_misdated_backup_displaces_none() {
+        let keep_one = Retention { keep_last: Some(1), keep_days: None };
+        let mut all = [(1, 1, false), (2, 1, false), (400, 1, false)].map(backup);
+        assert_eq!(String::from_iter(keep_one.expired(&all, day(2))), "1");
+        all[1].follows.insert("400".to_owned());
+        assert_eq!(String::from_iter(keep_one.expired(&all, day(401))), "1");
     }
 
     #[test]

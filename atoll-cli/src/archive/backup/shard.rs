@@ -3,8 +3,10 @@
 //! Leaves with an unchanged sum are skipped. Of the others the keys are listed, and only records
 //! with another digest are fetched. If the trees cannot be used, all records are read and compared.
 //! Both sides come in scan order, so neither is held in memory.
+//!
+//! The shards take turns at being *renewed*: their layers are checked, and rewritten as one.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use atoll_client::{Cluster, Error, RecordsRequest};
@@ -17,8 +19,8 @@ use dynamo_core::repair::messages::partition::Page;
 use dynamo_core::versions::record::digest::RecordDigest;
 
 use super::Backup;
-use crate::archive::repository::Repository;
 use crate::archive::repository::layer::{Layer, LayerWriter, ShardReader, Total, layers_to_keep};
+use crate::archive::repository::{Repository, is_damage};
 use crate::archive::{failed, fetch_first, is_old_router};
 use crate::output::{Failure, Output};
 use crate::patience::patiently;
@@ -34,8 +36,13 @@ pub(super) struct Counts {
     pub(super) read: Cell<u64>,
     pub(super) unreadable: Cell<u64>,
     pub(super) new_bytes: Cell<u64>,
-    pub(super) head_bytes: Cell<u64>,
+    /// Uploads that are no part of the backup.
+    pub(super) other_bytes: Cell<u64>,
     pub(super) partial: Cell<bool>,
+    /// Partitions of which no replica has responded.
+    pub(super) unreachable: Cell<u32>,
+    /// What is wrong with files of earlier backups, at most once for each shard.
+    pub(super) damage: RefCell<Vec<String>>,
 }
 
 pub(super) struct Job<'a> {
@@ -44,6 +51,8 @@ pub(super) struct Job<'a> {
     pub(super) repository: &'a Repository,
     pub(super) id: ClusterId,
     pub(super) partitions: u32,
+    /// See [`Summary::run`](crate::archive::repository::snapshot::Summary::run).
+    pub(super) run: u64,
     pub(super) counts: Counts,
     pub(super) output: Output,
 }
@@ -78,40 +87,64 @@ impl Job<'_> {
         let first = PartitionId(shard * width);
         let range = SumsRequest { first, last: PartitionId(first.0 + width - 1) };
         let head = format!("heads/{}-{shard}", self.id);
-        let mut layers = if self.options.full { Vec::new() } else { self.earlier(&head).await? };
-        let trees = self.sums(range).await?;
+        let earlier = if self.options.full { Vec::new() } else { self.earlier(&head).await? };
+        let layers = match self.build_on(&earlier, range, self.renews(shard)).await {
+            Err(failure) if is_damage(&failure) => {
+                self.counts.damage.borrow_mut().push(failure.message);
+                self.build_on(&[], range, false).await?
+            }
+            layers => layers?,
+        };
+        let new = layers.iter().filter(|layer| earlier.iter().all(|old| old.id != layer.id));
+        let new_bytes: u64 = new.map(|layer| layer.bytes).sum();
+        if new_bytes > 0 || layers.len() != earlier.len() || self.options.full {
+            let bytes = self.repository.save(&head, &layers).await?;
+            self.counts.new_bytes.update(|sum| sum + new_bytes);
+            self.counts.other_bytes.update(|sum| sum + bytes);
+        }
+        Ok(layers)
+    }
+
+    fn renews(&self, shard: u32) -> bool {
+        let runs = u64::from(self.options.renew_within);
+        self.run.checked_rem(runs) == Some(u64::from(shard) * runs / u64::from(self.shards()))
+    }
+
+    /// Adds the changes to the `earlier` layers.
+    async fn build_on(
+        &self,
+        earlier: &[Layer],
+        range: SumsRequest,
+        renews: bool,
+    ) -> Result<Vec<Layer>, Failure> {
+        let (trees, mut layers, mut added) = (self.sums(range).await?, earlier.to_vec(), None);
         let sum = trees.sums.iter().try_fold(0u128, |all, sum| Some(all.wrapping_add((*sum)?.0)));
-        if trees.classes.is_some() && sum == Some(Total::of(&layers).sum.0) {
+        if trees.classes.is_none() || sum != Some(Total::of(&layers).sum.0) {
+            layers.truncate(layers_to_keep(&layers));
+            let known = self.known_sums(&layers).await?;
+            added = match self.by_trees(range, &layers, &trees, &known).await {
+                Ok(layer) => layer,
+                Err(Stop::NoTrees) => self.by_scan(range, &layers).await?,
+                Err(Stop::Failed(failure)) => return Err(failure),
+            };
+        }
+        let renews = renews && !layers.is_empty() && !self.counts.partial.get();
+        layers.extend(added.clone());
+        if !renews {
             return Ok(layers);
         }
-        layers.truncate(layers_to_keep(&layers));
-        let known = self.known_sums(&layers).await.unwrap_or_else(|failure| {
-            self.not_reused(&failure.message);
-            layers.clear();
-            BTreeMap::new()
-        });
-        let layer = match self.by_trees(range, &layers, &trees, &known).await {
-            Ok(layer) => layer,
-            Err(Stop::NoTrees) => self.by_scan(range, &layers).await?,
-            Err(Stop::Failed(failure)) => return Err(failure),
-        };
-        self.counts.new_bytes.update(|sum| sum + layer.as_ref().map_or(0, |layer| layer.bytes));
-        layers.extend(layer);
-        let bytes = self.repository.save(&head, &layers).await?;
-        self.counts.head_bytes.update(|sum| sum + bytes);
-        Ok(layers)
+        self.counts.other_bytes.update(|sum| sum + added.map_or(0, |layer| layer.bytes));
+        Ok(self.repository.rewrite(&layers).await?.into_iter().collect())
     }
 
     /// The newest layers, as far as their files still exist.
     async fn earlier(&self, head: &str) -> Result<Vec<Layer>, Failure> {
-        let loaded = self.repository.load(head).await.inspect_err(|e| self.not_reused(&e.message));
+        let loaded = self.repository.load(head).await.inspect_err(|Failure { message, .. }| {
+            self.output.note(format!("{message}; this backup does not build on that file"));
+        });
         let mut layers: Vec<Layer> = loaded.ok().flatten().unwrap_or_default();
         layers.truncate(self.repository.intact(&layers).await?);
         Ok(layers)
-    }
-
-    fn not_reused(&self, why: &str) {
-        self.output.note(format!("{why}; this backup does not build on that file"));
     }
 
     async fn sums(&self, range: SumsRequest) -> Result<LeafSums, Error> {
@@ -188,16 +221,31 @@ impl Job<'_> {
         diff.writer.finish().await
     }
 
-    async fn page(&self, partition: PartitionId, after: Option<&ObjectKey>) -> Result<Page, Error> {
+    /// `None` if the backup goes on without the rest of the partition.
+    async fn page(
+        &self,
+        partition: PartitionId,
+        after: Option<&ObjectKey>,
+    ) -> Result<Option<Page>, Error> {
         let mut request = RecordsRequest { after: after.map(Into::into), partial: false };
-        if self.options.partial {
+        // Once the backup is partial, no page waits for hosts that are down.
+        if self.options.partial && !self.counts.partial.get() {
             if let Ok(page) = self.cluster.records(partition, &request).await {
-                return Ok(page);
+                return Ok(Some(page));
             }
-            request.partial = true;
             self.counts.partial.set(true);
         }
-        patiently(|| self.cluster.records(partition, &request)).await
+        request.partial = self.options.partial;
+        patiently(|| async {
+            match self.cluster.records(partition, &request).await {
+                Err(error) if request.partial && error.code() == Some("quorum_unavailable") => {
+                    self.counts.unreachable.update(|count| count + 1);
+                    Ok(None)
+                }
+                page => page.map(Some),
+            }
+        })
+        .await
     }
 
     fn count(&self, read: usize, unreadable: u64) {
@@ -248,7 +296,7 @@ impl<'a> Diff<'a> {
     async fn scan(&mut self, partition: PartitionId) -> Result<(), Failure> {
         let mut after = None;
         loop {
-            let page = self.job.page(partition, after.as_ref()).await?;
+            let Some(page) = self.job.page(partition, after.as_ref()).await? else { return Ok(()) };
             self.job.count(page.records.len(), page.unreadable);
             for (object, record) in page.records {
                 while let Some((gone, old)) = self.known_until(Some(&object)).await? {

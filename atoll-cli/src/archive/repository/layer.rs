@@ -21,15 +21,15 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::lock::Lock;
-use super::{Location, Repository};
+use super::{Location, Repository, damage, is_damage};
 use crate::archive::failed;
 use crate::output::Failure;
 
 /// Layers of one shard. It bounds the memory of a reader, and the requests of a backup.
 pub(super) const LAYERS_MAX: usize = 12;
 
-/// Files in one delete request, which must end within a step of a lock.
-const DELETES_MAX: usize = 200;
+/// Files that are deleted within one step of a lock.
+const DELETES_MAX: usize = 100;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Column {
@@ -117,6 +117,17 @@ impl Repository {
             }
         }
         Ok(layers.len())
+    }
+
+    /// Checks all files of a shard, and writes its current records into one new layer.
+    pub(crate) async fn rewrite(&self, layers: &[Layer]) -> Result<Option<Layer>, Failure> {
+        ShardReader::new(self, layers).check_keys().await?;
+        let (mut reader, mut writer) =
+            (ShardReader::new(self, layers), LayerWriter::new(self, &[]));
+        while let Some((object, record)) = reader.next_record().await? {
+            writer.add(object, None, Some(&record)).await?;
+        }
+        writer.finish().await
     }
 
     pub(crate) async fn delete_layer(&self, layer: Uuid, lock: &Lock) -> Result<(), Failure> {
@@ -226,12 +237,19 @@ pub(crate) struct ShardReader<'a> {
     layers: &'a [Layer],
     cursors: Vec<Cursor>,
     seen: Total,
+    /// If set, a record may be missing, or be one that a later layer has replaced.
+    skips_damage: bool,
 }
 
 impl<'a> ShardReader<'a> {
     pub(crate) fn new(repository: &'a Repository, layers: &'a [Layer]) -> Self {
         let cursors = layers.iter().map(|_| Cursor::default()).collect();
-        Self { repository, layers, cursors, seen: Total::default() }
+        Self { repository, layers, cursors, seen: Total::default(), skips_damage: false }
+    }
+
+    pub(crate) async fn check_keys(mut self) -> Result<(), Failure> {
+        while self.next_key().await?.is_some() {}
+        Ok(())
     }
 
     pub(crate) async fn next_key(&mut self) -> Result<Option<(ObjectKey, RecordDigest)>, Failure> {
@@ -255,8 +273,9 @@ impl<'a> ShardReader<'a> {
             let heads = self.cursors.iter().rev().filter_map(|cursor| cursor.head.as_ref());
             let Some((object, payload)) = heads.min_by(|a, b| scan_order(&a.0, &b.0)).cloned()
             else {
-                if self.seen != Total::of(self.layers) {
-                    return Err(self.repository.error("data", "records do not match their backup"));
+                if self.seen != Total::of(self.layers) && !self.skips_damage {
+                    let why = "records do not match their backup";
+                    return Err(damage(self.repository.error("data", why)));
                 }
                 return Ok(None);
             };
@@ -272,18 +291,47 @@ impl<'a> ShardReader<'a> {
     async fn fill(&mut self, column: Column) -> Result<(), Failure> {
         let (repository, all) = (self.repository, self.cursors.iter_mut().zip(self.layers));
         for (cursor, layer) in all.filter(|(cursor, _)| cursor.head.is_none()) {
-            if cursor.rest.is_empty() {
-                if cursor.chunks_read == layer.chunks[column as usize] {
-                    continue;
-                }
+            while cursor.rest.is_empty() && cursor.chunks_read < layer.chunks[column as usize] {
                 let name = chunk_name(layer.id, column, cursor.chunks_read);
-                let chunk = repository.read(&name).await?;
-                cursor.rest =
-                    chunk.ok_or_else(|| repository.error(&name, "the file is missing"))?;
+                let missing = || damage(repository.error(&name, "the file is missing"));
+                match repository.read(&name).await.and_then(|chunk| chunk.ok_or_else(missing)) {
+                    Err(failure) if self.skips_damage && is_damage(&failure) => {}
+                    chunk => cursor.rest = chunk?,
+                }
                 cursor.chunks_read += 1;
             }
-            cursor.parse().ok_or_else(|| repository.error(&folder(layer.id), "invalid entry"))?;
+            if !cursor.rest.is_empty() {
+                let invalid = || damage(repository.error(&folder(layer.id), "invalid entry"));
+                cursor.parse().ok_or_else(invalid)?;
+            }
         }
         Ok(())
+    }
+}
+
+/// Reads a shard whose records are damaged. Its keys tell which records are current.
+pub(crate) struct Salvage<'a> {
+    keys: ShardReader<'a>,
+    records: ShardReader<'a>,
+    ahead: Option<(ObjectKey, Record)>,
+}
+
+impl<'a> Salvage<'a> {
+    pub(crate) fn new(repository: &'a Repository, layers: &'a [Layer]) -> Self {
+        let records = ShardReader { skips_damage: true, ..ShardReader::new(repository, layers) };
+        Self { keys: ShardReader::new(repository, layers), records, ahead: None }
+    }
+
+    /// The next key, with its record unless that is lost.
+    pub(crate) async fn next(&mut self) -> Result<Option<(ObjectKey, Option<Record>)>, Failure> {
+        let Some((object, digest)) = self.keys.next_key().await? else { return Ok(None) };
+        while self.ahead.as_ref().is_none_or(|(ahead, _)| scan_order(ahead, &object).is_lt()) {
+            self.ahead = self.records.next_record().await?;
+            if self.ahead.is_none() {
+                break;
+            }
+        }
+        let record = self.ahead.take_if(|(ahead, _)| *ahead == object).map(|(_, record)| record);
+        Ok(Some((object, record.filter(|record| RecordDigest::of(record) == digest))))
     }
 }

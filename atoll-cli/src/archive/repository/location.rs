@@ -7,11 +7,11 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
-use object_store::{Certificate, ClientOptions, ObjectStore};
+use object_store::{Certificate, ClientOptions, ObjectStore, RetryConfig};
 use rustix::fs::Mode;
 
 use crate::archive::failed;
@@ -20,6 +20,9 @@ use crate::output::Failure;
 
 /// Time for one request. It allows a chunk on a link of 150 kbit/s.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Time for which a request is repeated. It outlasts one that has timed out.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// The sets of variables that name credentials.
 const CREDENTIALS: [&[&str]; 4] = [
@@ -87,10 +90,37 @@ impl Location {
                 Ok(Arc::new(store.with_fsync(true)))
             }
             Self::S3 { bucket, prefix } => {
-                Ok(Arc::new(PrefixStore::new(s3(bucket)?, prefix.clone())))
+                Ok(Arc::new(PrefixStore::new(s3(bucket, false)?, prefix.clone())))
             }
         }
     }
+
+    pub(super) fn connect_with_checksums(&self) -> Result<Arc<dyn ObjectStore>, Failure> {
+        let Self::S3 { bucket, prefix } = self else { return self.connect(false) };
+        Ok(Arc::new(PrefixStore::new(s3(bucket, true)?, prefix.clone())))
+    }
+}
+
+/// The status is only in the text of an error.
+pub(super) fn is_bad_request(error: &object_store::Error) -> bool {
+    error.to_string().contains("400 Bad Request")
+}
+
+/// True if a web identity token would go to Amazon's token service, although the store is elsewhere.
+pub(super) fn sends_token_unasked(variables: &BTreeMap<String, String>) -> bool {
+    let has = |names: &[&str]| names.iter().all(|name| variables.contains_key(*name));
+    let is_elsewhere = |(name, url): (&String, &String)| {
+        let is_amazon = |url: reqwest::Url| {
+            let host = url.host_str().unwrap_or_default();
+            [".amazonaws.com", ".amazonaws.com.cn"].iter().any(|domain| host.ends_with(domain))
+        };
+        name.starts_with("AWS_ENDPOINT") && !url.parse().is_ok_and(is_amazon)
+    };
+    let [keys, token, ..] = CREDENTIALS;
+    has(token)
+        && !has(keys)
+        && !has(&["AWS_ENDPOINT_URL_STS"])
+        && variables.iter().any(is_elsewhere)
 }
 
 /// The instance metadata service is used only on request. Otherwise a forgotten variable would
@@ -100,7 +130,7 @@ pub(super) fn has_credentials(variables: &BTreeMap<String, String>) -> bool {
         || variables.get("AWS_EC2_METADATA_DISABLED").is_some_and(|value| value == "false")
 }
 
-fn s3(bucket: &str) -> Result<AmazonS3, Failure> {
+fn s3(bucket: &str, has_checksums: bool) -> Result<AmazonS3, Failure> {
     let variables: BTreeMap<String, String> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .map(|(name, value)| (name, value.trim().to_owned()))
@@ -111,6 +141,12 @@ fn s3(bucket: &str) -> Result<AmazonS3, Failure> {
         return Err(invalid(
             &"no credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
               AWS_EC2_METADATA_DISABLED=false to use the role of this EC2 instance",
+        ));
+    }
+    if sends_token_unasked(&variables) {
+        return Err(invalid(
+            &"the web identity token would be sent to Amazon, and the store is elsewhere; set \
+              AWS_ENDPOINT_URL_STS to the service that takes it",
         ));
     }
     // It fails only if a provider is installed already.
@@ -126,8 +162,16 @@ fn s3(bucket: &str) -> Result<AmazonS3, Failure> {
     };
     let roots = roots.map_err(|error| invalid(&error))?.into_iter();
     let options = roots.fold(ClientOptions::new(), ClientOptions::with_root_certificate);
-    let mut builder =
-        AmazonS3Builder::new().with_client_options(options.with_timeout(REQUEST_TIMEOUT));
+    let retry =
+        RetryConfig { max_retries: 1_000, retry_timeout: RETRY_TIMEOUT, ..RetryConfig::default() };
+    // Every store has the delete of one object.
+    let mut builder = AmazonS3Builder::new()
+        .with_client_options(options.with_timeout(REQUEST_TIMEOUT))
+        .with_retry(retry)
+        .with_disable_bulk_delete(true);
+    if has_checksums {
+        builder = builder.with_checksum_algorithm(Checksum::SHA256);
+    }
     for (name, value) in &variables {
         let Ok(key) = name.to_ascii_lowercase().parse() else { continue };
         builder = builder.with_config(key, value);

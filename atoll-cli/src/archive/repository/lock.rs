@@ -31,6 +31,11 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(25);
 /// Longest wait for another command.
 const WAIT_MAX: Duration = Duration::from_secs(600);
 
+/// Attempts of work that loses its lock, as it does while the store is unavailable.
+const ATTEMPTS_MAX: u32 = 4;
+
+const LOST: &str = "the lock on the backups has expired; run the command again";
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {
     Shared,
@@ -49,6 +54,25 @@ fn is_valid(renewed: SystemTime) -> bool {
 }
 
 impl Repository {
+    /// Runs `work` under a lock, and again under a new one if that expires.
+    pub(crate) async fn locked<T>(
+        &self,
+        access: Access,
+        output: Output,
+        work: impl AsyncFn(&Lock) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let mut attempt = 1;
+        loop {
+            let lock = self.lock(access, output).await?;
+            let done = work(&lock).await;
+            lock.release().await;
+            match done {
+                Err(failure) if failure.message == LOST && attempt < ATTEMPTS_MAX => attempt += 1,
+                done => return done,
+            }
+        }
+    }
+
     pub(crate) async fn lock(&self, access: Access, output: Output) -> Result<Lock, Failure> {
         let (kind, other) = match access {
             Access::Shared => ("shared", "a prune"),
@@ -115,8 +139,7 @@ impl Lock {
         &self,
         step: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
-        let message = "the lock on the backups has expired; run the command again";
-        let lost = || Failure::new(exit::UNAVAILABLE, message);
+        let lost = || Failure::new(exit::UNAVAILABLE, LOST);
         let check = || is_valid(*self.renewed.lock()).then_some(()).ok_or_else(lost);
         check()?;
         let done = timeout(STEP_TIMEOUT, step).await.map_err(|_| lost())??;

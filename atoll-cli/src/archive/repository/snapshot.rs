@@ -1,7 +1,7 @@
 //! The metadata of one backup. It lists all its layers, so it depends on no other snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::ClusterId;
@@ -10,8 +10,9 @@ use dynamo_core::params::BucketProps;
 use futures_util::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
 
-use super::Repository;
 use super::layer::{LAYERS_MAX, Layer};
+use super::lock::Lock;
+use super::{Repository, damage, is_damage};
 use crate::exit;
 use crate::human::parse_rfc3339;
 use crate::output::Failure;
@@ -21,6 +22,12 @@ pub(crate) const READS_MAX: usize = 16;
 
 /// The factor by which backups may shrink. Expiry and deletes seldom explain more, and data loss does.
 const SHRINK_FACTOR_MAX: u64 = 2;
+
+/// The time by which the clocks of two machines may differ, before a backup is from the future.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(300);
+
+/// The folders that have a file of each snapshot.
+const FOLDERS: [&str; 2] = ["backups", "copies"];
 
 /// What the commands print about a backup.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -44,12 +51,27 @@ pub(crate) struct Summary {
     pub(crate) unreadable: u64,
     /// True if a partition was read from too few replicas.
     pub(crate) partial: bool,
+    /// The number of complete backups of its cluster up to this one. It selects the shards to renew.
+    #[serde(default)]
+    pub(crate) run: u64,
+    /// Earlier backups of its cluster that have later times: a clock was wrong.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) follows: BTreeSet<String>,
 }
 
 impl Summary {
     /// True if a later backup with only this many records was probably made after a data loss.
     pub(crate) fn suggests_loss(&self, later_records: u64) -> bool {
         self.records > SHRINK_FACTOR_MAX * later_records
+    }
+
+    pub(crate) fn is_from_future(&self, now: SystemTime) -> bool {
+        self.ended() > now + CLOCK_TOLERANCE
+    }
+
+    /// True if one of `others` was made after this backup, and has an earlier time.
+    pub(crate) fn is_overtaken<'a>(&self, others: impl IntoIterator<Item = &'a Self>) -> bool {
+        others.into_iter().any(|other| other.follows.contains(&self.id))
     }
 
     pub(crate) fn ended(&self) -> SystemTime {
@@ -98,16 +120,44 @@ pub(crate) struct Snapshot {
     pub(crate) shards: Vec<Vec<Layer>>,
 }
 
-pub(crate) fn snapshot_name(id: &str) -> String {
-    format!("backups/{id}")
-}
+/// A backup that cannot be read, by its id.
+pub(crate) type Unreadable = (String, Failure);
 
 impl Repository {
-    pub(crate) async fn snapshot_ids(&self) -> Result<Vec<String>, Failure> {
-        let mut names = self.children("backups").await?;
-        // File managers and NFS leave hidden files.
-        names.retain(|name| !name.starts_with('.'));
-        Ok(names)
+    pub(crate) async fn snapshot_ids(&self) -> Result<BTreeSet<String>, Failure> {
+        let mut ids = BTreeSet::new();
+        for folder in FOLDERS {
+            // File managers and NFS leave hidden files.
+            ids.extend(self.children(folder).await?.into_iter().filter(|it| !it.starts_with('.')));
+        }
+        Ok(ids)
+    }
+
+    /// True if a snapshot can be read. Like the marker, that shows that the key is right.
+    pub(super) async fn has_snapshot(&self) -> Result<bool, Failure> {
+        for id in self.snapshot_ids().await? {
+            match self.snapshot(&id).await {
+                Err(failure) if is_damage(&failure) || failure.exit == exit::NOT_FOUND => {}
+                read => return read.map(|_| true),
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns the size of its files.
+    pub(crate) async fn save_snapshot(&self, it: &Snapshot, lock: &Lock) -> Result<u64, Failure> {
+        let mut bytes = 0;
+        for folder in FOLDERS {
+            bytes += lock.guard(self.save(&format!("{folder}/{}", it.summary.id), it)).await?;
+        }
+        Ok(bytes)
+    }
+
+    pub(crate) async fn delete_snapshot(&self, id: &str, lock: &Lock) -> Result<(), Failure> {
+        for folder in FOLDERS.iter().rev() {
+            lock.guard(self.delete(&format!("{folder}/{id}"))).await?;
+        }
+        Ok(())
     }
 
     pub(crate) fn no_such_backup(&self, id: &str) -> Failure {
@@ -116,24 +166,34 @@ impl Repository {
     }
 
     pub(crate) async fn snapshot(&self, id: &str) -> Result<Snapshot, Failure> {
-        let name = snapshot_name(id);
-        let snapshot: Snapshot = self.load(&name).await?.ok_or_else(|| self.no_such_backup(id))?;
-        let shards = &snapshot.shards;
-        if !shards.len().is_power_of_two() || shards.iter().any(|it| it.len() > LAYERS_MAX) {
-            return Err(self.error(&name, "invalid shards"));
+        let mut failure = self.no_such_backup(id);
+        for name in FOLDERS.map(|folder| format!("{folder}/{id}")) {
+            match self.load::<Snapshot>(&name).await {
+                Ok(Some(snapshot)) => {
+                    let shards = &snapshot.shards;
+                    let is_valid = shards.len().is_power_of_two()
+                        && shards.iter().all(|layers| layers.len() <= LAYERS_MAX);
+                    let invalid = || damage(self.error(&name, "invalid shards"));
+                    return is_valid.then_some(snapshot).ok_or_else(invalid);
+                }
+                Ok(None) => {}
+                Err(damaged) if is_damage(&damaged) => failure = damaged,
+                Err(failure) => return Err(failure),
+            }
         }
-        Ok(snapshot)
+        Err(failure)
     }
 
     /// The backups from old to new, and the failures to read others.
-    pub(crate) async fn summaries(&self) -> Result<(Vec<Summary>, Vec<Failure>), Failure> {
+    pub(crate) async fn summaries(&self) -> Result<(Vec<Summary>, Vec<Unreadable>), Failure> {
         let (ids, mut all, mut failures) = (self.snapshot_ids().await?, Vec::new(), Vec::new());
-        let mut reads = stream::iter(&ids).map(|id| self.snapshot(id)).buffered(READS_MAX);
-        while let Some(read) = reads.next().await {
+        let mut reads =
+            stream::iter(&ids).map(async |id| (id, self.snapshot(id).await)).buffered(READS_MAX);
+        while let Some((id, read)) = reads.next().await {
             match read {
                 Ok(snapshot) => all.push(snapshot.summary),
                 Err(pruned) if pruned.exit == exit::NOT_FOUND => {}
-                Err(failure) => failures.push(failure),
+                Err(failure) => failures.push((id.clone(), failure)),
             }
         }
         all.sort_by_cached_key(Summary::ended);

@@ -10,7 +10,7 @@ use simulation::strategy::records;
 
 use super::envelope::{EnvelopeError, open, seal};
 use super::layer::{LAYERS_MAX, Layer, LayerWriter, ShardReader, Total, layers_to_keep};
-use super::location::has_credentials;
+use super::location::{has_credentials, sends_token_unasked};
 use super::lock::Access;
 use super::*;
 use crate::output::Output;
@@ -27,14 +27,31 @@ fn only_paths_and_known_urls_are_locations() {
     }
 }
 
+fn variables(text: &str) -> BTreeMap<String, String> {
+    let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
+    pairs.map(|(name, value)| (format!("AWS_{name}"), value.to_owned())).collect()
+}
+
 #[test]
 fn instance_credentials_are_used_only_on_request() {
-    let has = |text: &str| {
-        let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
-        has_credentials(&pairs.map(|(name, it)| (format!("AWS_{name}"), it.to_owned())).collect())
-    };
+    let has = |text: &str| has_credentials(&variables(text));
     assert!(has("ACCESS_KEY_ID=a SECRET_ACCESS_KEY=b") && has("EC2_METADATA_DISABLED=false"));
     assert!(!has("") && !has("ROLE_ARN=a") && !has("EC2_METADATA_DISABLED=true"));
+}
+
+#[test]
+fn a_token_for_another_store_is_not_sent_to_amazon() {
+    for (text, expected) in [
+        ("", false),
+        ("ENDPOINT_URL=https://minio.example.com", true),
+        ("ENDPOINT_URL_S3=https://amazonaws.com.example.com", true),
+        ("ENDPOINT_URL=https://s3-fips.us-east-1.amazonaws.com", false),
+        ("ENDPOINT_URL=https://minio ENDPOINT_URL_STS=https://minio", false),
+        ("ENDPOINT_URL=https://minio ACCESS_KEY_ID=a SECRET_ACCESS_KEY=b", false),
+    ] {
+        let text = format!("WEB_IDENTITY_TOKEN_FILE=f ROLE_ARN=r {text}");
+        assert_eq!(sends_token_unasked(&variables(&text)), expected, "{text}");
+    }
 }
 
 #[test]
@@ -97,7 +114,8 @@ async fn a_prune_excludes_others_until_it_ends_or_dies() {
 /// Writes a layer for each state, and reads the state back.
 async fn check_layers(states: Vec<BTreeMap<u8, Record>>) {
     let store = Arc::new(object_store::memory::InMemory::new());
-    let at = Repository { location: "memory".parse().unwrap(), store, secret: None };
+    let (location, with_checksums) = ("memory".parse().unwrap(), Arc::default());
+    let at = Repository { location, store, with_checksums, secret: None };
     let name = |key: u8| ObjectKey::parse("b", &key.to_string()).unwrap();
     let mut keys: Vec<u8> = (0..8).collect();
     keys.sort_by(|a, b| scan_order(&name(*a), &name(*b)));

@@ -2,38 +2,25 @@
 //! meanwhile stays superseded, so a second merge changes nothing.
 
 use std::cell::{Cell, RefCell};
-use std::time::Duration;
 
-use atoll_client::{Error, MergedDocument};
-use dynamo_core::id::{ClusterId, StoreId};
+use atoll_client::Error;
+use dynamo_core::entropy::Entropy;
+use dynamo_core::id::ClusterId;
 use dynamo_core::key::ObjectKey;
-use dynamo_core::limits::{FRAME_HEADER_BYTES_MAX, TRANSFER_PAGE_RECORDS_MAX};
-use dynamo_core::repair::messages::partition::Page;
-use dynamo_core::repair::survey::restore::{MergeEffect, merge_effect};
-use dynamo_core::ring::RingVersion;
+use dynamo_core::repair::survey::restore::merge::{MergeEffect, is_safe_unseen, plan_merge};
 use dynamo_core::versions::record::Record;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use serde_json::json;
+use service_kit::rng::OsEntropy;
 
+use super::findings::Findings;
 use super::journal::Journal;
+use super::pages::{Batch, bytes_of, send};
 use super::{Job, now};
-use crate::archive::fetch_first;
+use crate::archive::{fetch_first, is_old_router};
 use crate::exit;
-use crate::output::{Done, Failure};
-use crate::patience::patiently;
-
-/// Maximum attempts to bring one page to a majority of its replicas.
-const SHORT_ATTEMPTS_MAX: u32 = 8;
-
-/// Pause between two of these attempts.
-const SHORT_PAUSE: Duration = Duration::from_secs(2);
-
-/// Bytes of a page of several records. It fits a frame even if it is all metadata, and escaped.
-const PAGE_BYTES_MAX: usize = FRAME_HEADER_BYTES_MAX / 4;
-
-/// Bytes of a clock entry or of a sibling without its value, in a frame.
-const ITEM_BYTES: usize = 256;
+use crate::output::{Done, Failure, Output, complain};
 
 #[derive(Debug, Default, Serialize)]
 struct Counts {
@@ -44,14 +31,27 @@ struct Counts {
     identical: u64,
     superseded: u64,
     expired: u64,
+    /// Objects whose saved content has lost against a write that had not seen it.
+    conflicts: Findings,
+    /// Objects that were left alone, because a counter might have become wrong.
+    refused: Findings,
 }
 
 struct Merge<'a> {
     job: &'a Job<'a>,
     dry_run: bool,
     counts: RefCell<Counts>,
-    /// False after the present records could not be read. The merge does not depend on them.
-    compares: Cell<bool>,
+    /// Where findings are printed.
+    output: Option<Output>,
+    /// Why the present records could not be read. They are then not asked for again.
+    unread: Cell<Option<Unread>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Unread {
+    /// Its release has no route for that, and no rollback that a merge could miscount.
+    OldRouter,
+    HostsDown,
 }
 
 pub(super) async fn run(job: &Job<'_>, target: ClusterId) -> Done {
@@ -60,8 +60,9 @@ pub(super) async fn run(job: &Job<'_>, target: ClusterId) -> Done {
     let mut journal = Journal::open(job.source, target, options.again).await;
     for part in journal.done.clone() {
         // The cluster may have lost it since, for example by a return to disk snapshots.
-        let check = Merge::new(job, true);
-        if check.part(part).await.is_err() || check.counts.borrow().changed > 0 {
+        let check = Merge { output: None, ..Merge::new(job, true) };
+        let is_done = |counts: Counts| counts.changed + counts.refused.count == 0;
+        if check.part(part).await.is_err() || !is_done(check.counts.take()) {
             journal.done.remove(&part);
         }
     }
@@ -88,93 +89,125 @@ pub(super) async fn run(job: &Job<'_>, target: ClusterId) -> Done {
 
 impl<'a> Merge<'a> {
     fn new(job: &'a Job<'a>, dry_run: bool) -> Self {
-        Self { job, dry_run, counts: RefCell::default(), compares: Cell::new(true) }
+        let (counts, output) = (RefCell::default(), Some(job.output));
+        Self { job, dry_run, counts, output, unread: Cell::new(None) }
     }
 
     async fn part(&self, part: usize) -> Result<(), Failure> {
-        let (mut records, mut page, mut bytes) = (self.job.records(part), Vec::new(), 0);
-        while let Some((object, record)) = records.try_next().await? {
-            let items = record.clock().len() + record.sibling_count();
-            let more = object.key().len() + record.payload_bytes() + items * ITEM_BYTES;
-            if bytes + more > PAGE_BYTES_MAX || page.len() == TRANSFER_PAGE_RECORDS_MAX {
-                self.page(std::mem::take(&mut page)).await?;
-                bytes = 0;
+        let (Some(mut entries), mut batch) = (self.job.entries(part), Batch::new()) else {
+            return Ok(());
+        };
+        while let Some((object, record)) = entries.try_next().await? {
+            let Some(record) = record else { continue };
+            let bytes = bytes_of(&object, &record);
+            if let Some(full) = batch.push((object, record), bytes) {
+                self.page(full).await?;
             }
-            bytes += more;
-            page.push((object, record));
         }
-        self.page(page).await
+        self.page(batch.finish()).await
     }
 
-    async fn page(&self, records: Vec<(ObjectKey, Record)>) -> Result<(), Failure> {
-        self.counts.borrow_mut().records += records.len() as u64;
-        if self.dry_run || records.is_empty() {
-            return Ok(self.compare(&records).await?);
-        }
-        if self.compares.get() && self.compare(&records).await.is_err() {
-            self.compares.set(false);
-        }
-        let (ring, store) = (RingVersion::default(), StoreId(0));
-        let page = Page { ring, store, records, puts: [].into(), unreadable: 0, next: None };
-        let (cluster, mut attempt) = (self.job.client.cluster(), 1);
-        loop {
-            let merged = patiently(|| cluster.merge(&page)).await?;
-            if merged.short == 0 {
-                let mut counts = self.counts.borrow_mut();
-                counts.everywhere += merged.everywhere;
-                counts.quorum += merged.quorum;
-                return Ok(());
-            }
-            if attempt == SHORT_ATTEMPTS_MAX {
-                return Err(short(&merged));
-            }
-            attempt += 1;
-            tokio::time::sleep(SHORT_PAUSE).await;
-        }
-    }
-
-    /// Counts what the merge of these records is going to change.
-    async fn compare(&self, records: &[(ObjectKey, Record)]) -> Result<(), Error> {
-        let objects: Vec<_> = records.iter().map(|(object, _)| object.clone()).collect();
-        let mut done = 0;
-        while done < objects.len() {
-            let (found, _) = fetch_first(&self.job.client.cluster(), &objects[done..]).await?;
-            let mut counts = self.counts.borrow_mut();
-            for (present, (object, saved)) in found.into_iter().zip(&records[done..]) {
-                let rule = self.job.target.props(object.bucket().as_str()).reconciliation;
-                match merge_effect(&present.unwrap_or_default(), saved, rule, now()) {
-                    MergeEffect::Changed => counts.changed += 1,
-                    MergeEffect::Identical => counts.identical += 1,
-                    MergeEffect::Superseded => counts.superseded += 1,
-                    MergeEffect::Expired => counts.expired += 1,
+    async fn page(&self, mut saved: Vec<(ObjectKey, Record)>) -> Result<(), Failure> {
+        self.counts.borrow_mut().records += saved.len() as u64;
+        let mut records = Vec::new();
+        while !saved.is_empty() && self.unread.get().is_none() {
+            let objects: Vec<_> = saved.iter().map(|(object, _)| object.clone()).collect();
+            match fetch_first(&self.job.client.cluster(), &objects).await {
+                Ok((found, _)) => {
+                    for (entry, present) in saved.drain(..found.len()).zip(found) {
+                        records.extend(self.plan(entry, &present.unwrap_or_default())?);
+                    }
                 }
-                done += 1;
+                Err(error) => self.go_on_without(error)?,
             }
+        }
+        for (object, record) in saved {
+            if self.unread.get() == Some(Unread::OldRouter) || is_safe_unseen(&record) {
+                records.push((object, record));
+            } else {
+                self.counts.borrow_mut().refused.add("refused", &object, self.output)?;
+            }
+        }
+        if !self.dry_run {
+            let count = records.len() as u64;
+            let quorum = send(&self.job.client.cluster(), records).await?;
+            let mut counts = self.counts.borrow_mut();
+            (counts.everywhere, counts.quorum) =
+                (counts.everywhere + count - quorum, counts.quorum + quorum);
         }
         Ok(())
+    }
+
+    /// A cluster that has lost disks may take writes where it cannot be read.
+    fn go_on_without(&self, error: Error) -> Result<(), Error> {
+        if self.dry_run {
+            return Err(error);
+        }
+        let why = if is_old_router(&error) { Unread::OldRouter } else { Unread::HostsDown };
+        self.unread.set(Some(why));
+        Ok(())
+    }
+
+    /// Counts the effect of a saved record, and returns the record to send.
+    fn plan(
+        &self,
+        (object, saved): (ObjectKey, Record),
+        present: &Record,
+    ) -> Result<Option<(ObjectKey, Record)>, Failure> {
+        let rule = self.job.target.props(object.bucket().as_str()).reconciliation;
+        let plan = plan_merge(present, &saved, rule, now(), OsEntropy.next_u64());
+        let mut counts = self.counts.borrow_mut();
+        match plan.effect {
+            MergeEffect::Changed => counts.changed += 1,
+            MergeEffect::Identical => counts.identical += 1,
+            MergeEffect::Superseded => counts.superseded += 1,
+            MergeEffect::Expired => counts.expired += 1,
+            MergeEffect::Refused => counts.refused.add("refused", &object, self.output)?,
+        }
+        if plan.is_conflict {
+            counts.conflicts.add("conflict", &object, self.output)?;
+        }
+        Ok(plan.record.map(|record| (object, record)))
     }
 
     fn report(&self, skipped: usize) -> Done {
         let (counts, output) = (self.counts.take(), self.job.output);
         let Counts { records, quorum, changed, identical, superseded, expired, .. } = counts;
         let no_effect = identical + superseded + expired;
-        let unknown = records - changed - no_effect;
+        let (conflicts, refused) = (counts.conflicts.count, counts.refused.count);
+        let unknown = records - changed - no_effect - refused;
         let mut document = json!(counts);
         document["no_effect"] = json!(no_effect);
         document["effect_unknown"] = json!(unknown);
         document["partitions_skipped"] = json!(skipped);
-        let mut text = format!("{records} records merged");
+        let mut text = format!("{} records merged", records - refused);
         if unknown < records {
             text += &format!(
                 ": {changed} changed an object, {no_effect} had no effect ({identical} identical, \
                  {superseded} superseded, {expired} expired)"
             );
         }
-        self.job.report(document, &text)?;
+        let is_whole = self.job.report(document, &text)? && refused == 0;
         let advice = "to undo those, use --rollback --bucket BUCKET";
         if superseded > 0 {
             output.note(format!(
                 "{superseded} records are superseded by newer writes or deletes; {advice}"
+            ));
+        }
+        if conflicts > 0 {
+            output.note(format!(
+                "in {conflicts} objects, saved content has lost against writes that had not seen \
+                 it; to read it, use --bucket BUCKET --into OTHER"
+            ));
+        }
+        if expired > 0 {
+            output.note("expired values stay expired; --rollback and --into take --revive-expired");
+        }
+        if refused > 0 {
+            complain(format!(
+                "{refused} objects were not merged: after a rollback, or while hosts are down, that \
+                 could miscount their counters. To restore one, use --rollback --bucket BUCKET \
+                 --key KEY"
             ));
         }
         if unknown > 0 {
@@ -189,24 +222,6 @@ impl<'a> Merge<'a> {
                  to the rest"
             ));
         }
-        Ok(exit::OK)
+        Ok(if is_whole { exit::OK } else { exit::FAILURE })
     }
-}
-
-fn short(merged: &MergedDocument) -> Failure {
-    let failing: Vec<String> = merged
-        .nodes
-        .iter()
-        .filter(|node| node.failed > 0)
-        .map(|node| {
-            let name = node.name.clone().unwrap_or_else(|| node.node.to_string());
-            format!("{name}: {}", node.error.as_deref().unwrap_or("refused"))
-        })
-        .collect();
-    let message = format!(
-        "{} records did not reach a majority of their replicas ({}); run the restore again",
-        merged.short,
-        failing.join(", ")
-    );
-    Failure::new(exit::UNAVAILABLE, message)
 }

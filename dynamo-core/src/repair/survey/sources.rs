@@ -12,23 +12,38 @@ use crate::versions::record::Record;
 
 /// The replica sets of all buckets in one partition.
 #[derive(Debug, Clone)]
-pub struct Sources(Vec<ReplicaSets>);
+pub struct Sources {
+    sets: Vec<ReplicaSets>,
+    needs_all: bool,
+}
 
 impl Sources {
+    fn new(sets: Vec<ReplicaSets>) -> Self {
+        Self { sets, needs_all: false }
+    }
+
+    /// The same sources, of which all must respond if `needs_all`. A rollback asks for that: a version
+    /// that it does not read would stay.
+    pub fn needing_all(self, needs_all: bool) -> Self {
+        Self { needs_all, ..self }
+    }
+
     /// The sources of a partition.
     pub fn of(view: &ClusterView, partition: PartitionId) -> Self {
-        Self(view.replication().values().map(|bucket| bucket.replica_sets(partition)).collect())
+        Self::new(
+            view.replication().values().map(|bucket| bucket.replica_sets(partition)).collect(),
+        )
     }
 
     /// The sources of the buckets of one class in a partition.
     pub fn of_class(view: &ClusterView, partition: PartitionId, class: Class) -> Self {
         let buckets = view.replication().values().filter(|bucket| bucket.n == class.n());
-        Self(buckets.map(|bucket| bucket.replica_sets(partition)).collect())
+        Self::new(buckets.map(|bucket| bucket.replica_sets(partition)).collect())
     }
 
     /// The sources of one object.
     pub fn of_object(view: &ClusterView, object: &ObjectKey) -> Self {
-        Self(vec![view.replica_sets(object)])
+        Self::new(vec![view.replica_sets(object)])
     }
 
     /// Joins the reads of one object. Also counts the holders that could not read it.
@@ -41,7 +56,7 @@ impl Sources {
             match result {
                 ReplicaResult::Record { record, .. } => records.push(record),
                 ReplicaResult::Absent { holds } => {
-                    let should_hold = self.0.iter().any(|sets| sets.confirmable(node));
+                    let should_hold = self.sets.iter().any(|sets| sets.confirmable(node));
                     unreadable += u64::from(should_hold && !holds);
                 }
                 _ => continue,
@@ -61,14 +76,22 @@ impl Sources {
 
     /// The nodes to ask.
     pub fn nodes(&self) -> Vec<NodeId> {
-        let nodes: BTreeSet<NodeId> = self.0.iter().flat_map(ReplicaSets::read_targets).collect();
+        let nodes: BTreeSet<NodeId> =
+            self.sets.iter().flat_map(ReplicaSets::read_targets).collect();
         nodes.into_iter().collect()
     }
 
     /// `None` if the nodes that have `answered` meet every majority of every bucket. Otherwise the
     /// responses that some bucket has, and those that it needs.
     pub fn shortfall(&self, answered: &[NodeId]) -> Option<(usize, usize)> {
-        self.0.iter().find_map(|sets| {
+        if self.needs_all {
+            let nodes = self.nodes();
+            let got = nodes.iter().filter(|node| answered.contains(node)).count();
+            if got < nodes.len() {
+                return Some((got, nodes.len()));
+            }
+        }
+        self.sets.iter().find_map(|sets| {
             let r = u8::try_from(sets.owners.len().div_ceil(2)).unwrap_or(u8::MAX);
             let got = sets.readers().iter().filter(|node| answered.contains(node)).count();
             let is_whole = sets.is_read_quorum(r, |node| answered.contains(&node));

@@ -101,7 +101,7 @@ pub(super) struct Share {
 }
 
 impl Share {
-    fn first(&self) -> u64 {
+    pub(super) fn first(&self) -> u64 {
         let recent = || self.recent.first().map_or(0, |increment| increment.at);
         self.older.as_ref().map_or_else(recent, |sum| sum.first)
     }
@@ -244,7 +244,7 @@ impl Counter {
     }
 
     /// False if the increment with this dot was removed. A sum may have any within its range.
-    fn may_have(&self, dot: Dot) -> bool {
+    pub(super) fn may_have(&self, dot: Dot) -> bool {
         let mut runs = self.shares.range(Dot { counter: 0, ..dot }..=dot);
         runs.next_back().is_some_and(|(_, share)| dot.counter >= share.first())
             || self.folded.get(&dot.actor.node).is_some_and(|f| (f.first..=f.last).contains(&dot))
@@ -257,7 +257,7 @@ impl Counter {
         i64::try_from(total).unwrap_or(if total < 0 { i64::MIN } else { i64::MAX })
     }
 
-    fn total(&self, base: i64) -> i128 {
+    pub(super) fn total(&self, base: i64) -> i128 {
         let folded = self.folded.values().map(|folded| folded.amount);
         folded.chain(amounts(self.shares.values())).fold(base.into(), i128::saturating_add)
     }

@@ -34,7 +34,7 @@ use crate::versions::record::{Content, Record, Sibling, Value};
 const PAST_KEPT: Duration = Duration::from_secs(CRDT_PAST_KEPT_S);
 
 /// The write that creates an object with all its content, and has seen everything.
-fn creation(dot: Dot, stamp: Hlc, put: PutId, format: Format) -> Event<'static> {
+pub(super) fn creation(dot: Dot, stamp: Hlc, put: PutId, format: Format) -> Event<'static> {
     Event {
         dot,
         run: Dot { counter: 1, ..dot },

@@ -87,7 +87,7 @@ impl Field {
     }
 
     /// The latest register, with its JSON.
-    fn register(&self) -> Option<(&Mark<Shape>, &Bytes)> {
+    pub(super) fn register(&self) -> Option<(&Mark<Shape>, &Bytes)> {
         self.marks.iter().rev().find_map(|mark| match &mark.value {
             Shape::Register(json) => Some((mark, json)),
             _ => None,
@@ -95,7 +95,7 @@ impl Field {
     }
 
     /// The latest register, if it has a whole number. Redis clients store one as a string.
-    fn base(&self) -> Option<(&Mark<Shape>, i64)> {
+    pub(super) fn base(&self) -> Option<(&Mark<Shape>, i64)> {
         let (mark, json) = self.register()?;
         let quoted = json.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\""));
         Some((mark, whole_number(quoted.unwrap_or(json))?))

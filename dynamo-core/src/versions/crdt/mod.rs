@@ -20,6 +20,7 @@
 //! | [`stored`] | CRDTs among the siblings of a record |
 //! | [`visible`] | the values of a record as a reader sees them |
 //! | `draft` | the next version of a CRDT |
+//! | `restore` | the state that returns to a saved value |
 //! | [`downgrade`] | states for clients that read only the first format |
 
 pub mod action;
@@ -33,6 +34,7 @@ mod field;
 mod life;
 mod receipts;
 mod removal;
+pub(crate) mod restore;
 pub mod stored;
 #[cfg(test)]
 mod tests;

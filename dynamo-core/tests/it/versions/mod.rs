@@ -13,5 +13,6 @@ mod paper_versioning;
 mod params_and_names;
 mod reference_model;
 mod repetition;
+mod restores;
 mod siblings;
 mod truncation;

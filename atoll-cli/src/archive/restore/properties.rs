@@ -1,0 +1,134 @@
+//! Restores the properties of buckets.
+
+use atoll_client::Regions;
+use dynamo_core::key::Bucket;
+use dynamo_core::params::BucketProps;
+use dynamo_core::repair::survey::restore::fitted;
+use serde_json::json;
+
+use super::Job;
+use crate::exit;
+use crate::output::{Failure, complain};
+
+/// The options of `atoll bucket set` that turn `present` into `saved`.
+fn differences(present: (BucketProps, bool), saved: (BucketProps, bool)) -> Vec<String> {
+    let [present, saved] = [present, saved].map(|(props, delete_wins)| {
+        let mut all = json!(props);
+        all["delete_wins"] = json!(delete_wins);
+        all
+    });
+    let differing = saved.as_object().into_iter().flatten().filter(|(it, to)| present[it] != **to);
+    differing
+        .map(|(name, to)| {
+            format!("--{} {}", name.replace('_', "-"), to.to_string().trim_matches('"'))
+        })
+        .collect()
+}
+
+impl Job<'_> {
+    /// A bucket without properties of its own gets those of the backup. Others keep theirs, because
+    /// an operator has set them.
+    pub(super) async fn restore_properties(&mut self, hosts: usize) -> Result<(), Failure> {
+        let Self { options, source, .. } = *self;
+        let only = options.bucket.as_ref().map(Bucket::as_str);
+        if !self.keeps_properties().await? {
+            if !options.dry_run {
+                self.restore_locality().await?;
+            }
+            self.restore_missing(hosts).await?;
+        }
+        let saved = &source.buckets;
+        for from in
+            only.map_or_else(|| saved.own.keys().map(String::as_str).collect(), |it| vec![it])
+        {
+            let bucket = options.target_of(from).unwrap_or(from);
+            let options = differences(
+                (
+                    fitted(self.target.props(bucket), hosts),
+                    self.target.delete_wins.contains(bucket),
+                ),
+                (fitted(saved.props(from), hosts), saved.delete_wins.contains(from)),
+            );
+            if !options.is_empty() {
+                complain(format!(
+                    "bucket {bucket} keeps its current properties; for those of the backup, run: \
+                     atoll bucket set {bucket} {}",
+                    options.join(" ")
+                ));
+            }
+        }
+        if only.is_none() && self.target.defaults != saved.defaults {
+            self.output.note(
+                "the default properties of buckets differ from the backup and are not changed",
+            );
+        }
+        Ok(())
+    }
+
+    /// True if one bucket is restored into one that is in use, and was not merely deleted. Other
+    /// properties could drop the siblings of its objects, expire them, or stop their replication.
+    async fn keeps_properties(&self) -> Result<bool, Failure> {
+        let Some(from) = self.options.bucket.as_ref().map(Bucket::as_str) else { return Ok(false) };
+        let (saved, bucket) = (&self.source.buckets, self.options.target_of(from).unwrap_or(from));
+        let has_lost_them =
+            bucket == from && saved.own.contains_key(from) && !self.target.own.contains_key(from);
+        if has_lost_them || !self.has_objects(bucket).await? {
+            return Ok(false);
+        }
+        if saved.is_local(from) && !self.target.is_local(bucket) {
+            let message = format!(
+                "the saved bucket is region-local, and {bucket} is replicated; to restore it \
+                 anyway, add --no-buckets"
+            );
+            return Err(Failure::new(exit::CONFLICT, message));
+        }
+        Ok(true)
+    }
+
+    /// Restores the region-local setting, so that a restore never replicates data to a region that
+    /// should not have it.
+    async fn restore_locality(&self) -> Result<(), Failure> {
+        let (cluster, saved, target) = (self.client.cluster(), &self.source.buckets, &self.target);
+        let only = self.options.bucket.as_ref().map(Bucket::as_str);
+        if only.is_none() && saved.local_by_default && !target.local_by_default {
+            cluster.set_default_regions(Regions::None).await?;
+            self.output.note("buckets without properties are region-local, as in the backup");
+            for bucket in saved.own.keys().filter(|name| !target.own.contains_key(*name)) {
+                if !saved.is_local(bucket) {
+                    cluster.set_bucket_regions(bucket, Regions::All).await?;
+                }
+            }
+        }
+        let named = saved.local.iter().map(String::as_str).chain(only);
+        let local = named.filter(|from| saved.is_local(from));
+        for bucket in local.filter_map(|from| self.options.target_of(from)) {
+            if !target.local.contains(bucket) {
+                cluster.set_bucket_regions(bucket, Regions::None).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn restore_missing(&mut self, hosts: usize) -> Result<(), Failure> {
+        let Self { options, output, .. } = *self;
+        let (cluster, saved) = (self.client.cluster(), &self.source.buckets);
+        for (from, original) in &saved.own {
+            let Some(bucket) = options.target_of(from) else { continue };
+            if self.target.own.contains_key(bucket) {
+                continue;
+            }
+            let (props, wins) = (fitted(*original, hosts), saved.delete_wins.contains(from));
+            if props.n < original.n {
+                let (n, was) = (props.n, original.n);
+                output.note(format!("bucket {bucket} gets n={n} instead of {was}: too few hosts"));
+            }
+            output.note(format!("bucket {bucket} gets the properties in the backup"));
+            if !options.dry_run {
+                cluster.set_bucket(bucket, &props, wins.then_some(true)).await?;
+            }
+            self.target.own.insert(bucket.to_owned(), props);
+            self.target.delete_wins.extend(wins.then(|| bucket.to_owned()));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,107 @@
+//! What a record of a backup means for the cluster that it is restored into.
+//!
+//! Invariants:
+//! - Restoring an object is the merge of one record, so it happens whole or not at all. Writes that
+//!   the restore has not read stay, like any concurrent write.
+//! - A rollback supersedes the saved record as well as the present one. A merge of that backup, or of
+//!   an earlier one, then changes nothing.
+//! - No sequence of restores counts a saved increment twice. A merge that would is refused.
+//! - A merge reports saved content that it cannot show.
+//! - A value is valid beyond its saved expiry only if the application has extended it, or on request.
+
+pub mod merge;
+pub mod rollback;
+
+use crate::cluster_version::{ClusterVersion, Format};
+use crate::id::{ActorId, NodeId, PutId};
+use crate::params::{BucketProps, Quorum, WriteQuorum};
+use crate::time::WallMs;
+use crate::versions::clock::dot::Dot;
+use crate::versions::clock::hlc::Hlc;
+use crate::versions::crdt::stored::{has_second_format, joined};
+use crate::versions::record::Record;
+
+/// The node in the dots that a restore makes. No host has this id.
+const RESTORER: NodeId = NodeId(u128::MAX - 2);
+
+/// The author of one record.
+#[derive(Debug, Clone, Copy)]
+struct Author {
+    epoch: u64,
+    random: u64,
+}
+
+impl Author {
+    /// Each has an epoch of its own, after all that `records` know: a CRDT retires epochs in order.
+    /// The random part sets apart two restores that have read the same.
+    fn after(records: [&Record; 2], now: WallMs, random: u64) -> Self {
+        let actors = records.iter().flat_map(|record| record.clock().vector());
+        let in_clocks = actors.filter(|(it, _)| it.node == RESTORER).map(|(it, _)| it.epoch);
+        let in_states = records.iter().filter_map(|record| joined(record)?.last_epoch(RESTORER));
+        let last = Hlc(in_clocks.chain(in_states).max().unwrap_or_default());
+        Self { epoch: Hlc::after(last, now).0.saturating_add(random >> 40), random }
+    }
+
+    fn version(self, counter: u64) -> (Dot, PutId) {
+        let dot = Dot { actor: ActorId { node: RESTORER, epoch: self.epoch }, counter };
+        (dot, PutId(u128::from(self.random) << 64 | u128::from(self.epoch ^ counter)))
+    }
+}
+
+/// True if a rollback has written a counter of `record`, and a join has made it wrong in `later`.
+fn is_miscounted(record: &Record, later: &Record) -> bool {
+    let restored = joined(record).filter(|state| state.last_epoch(RESTORER).is_some());
+    let Some((own, later)) = restored.and_then(|own| Some((own, joined(later)?))) else {
+        return false;
+    };
+    own.is_recounted_in(&later) || own.is_split_in(&later, RESTORER)
+}
+
+/// True if all hosts of a cluster at `version` can read `record`.
+pub fn is_readable(record: &Record, version: ClusterVersion) -> bool {
+    (version.allows(Format::SecondCrdt) || !has_second_format(record))
+        && (version.allows(Format::Generations) || record.generation().is_first())
+}
+
+/// Lowers N and the quorums to what a cluster of `hosts` can provide.
+pub fn fitted(props: BucketProps, hosts: usize) -> BucketProps {
+    let n = props.n.min(u8::try_from(hosts.max(1)).unwrap_or(u8::MAX));
+    let fit = |quorum| match quorum {
+        Quorum::Count(count) => Quorum::Count(count.min(n)),
+        named => named,
+    };
+    let w = match props.w {
+        WriteQuorum::Of(quorum) => WriteQuorum::Of(fit(quorum)),
+        WriteQuorum::Any => WriteQuorum::Any,
+    };
+    BucketProps { n, r: fit(props.r), w, pr: props.pr.min(n), pw: props.pw.min(n), ..props }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::versions::clock::dvv::Dvv;
+    use crate::versions::clock::generation::Generation;
+    use crate::versions::crdt::CRDT_CONTENT_TYPE;
+    use crate::versions::record::{Content, Sibling, Value};
+
+    #[test]
+    fn new_formats_need_a_finalized_cluster() {
+        let crdt = |format: u8| {
+            let (bytes, content_type) = (vec![format; 32].into(), Some(CRDT_CONTENT_TYPE.into()));
+            Content::Value(Value { bytes, content_type, ..Value::default() })
+        };
+        let dot = Dot { actor: ActorId { node: NodeId(1), epoch: 1 }, counter: 1 };
+        let (stamp, first) = (Hlc::at(WallMs(1)), Generation::default());
+        for (content, generation, is_old) in [
+            (crdt(1), first, true),
+            (crdt(2), first, false),
+            (Content::Tombstone, Generation(stamp), false),
+        ] {
+            let version = Sibling { dot, put_id: PutId(1), stamp, generation, content };
+            let record = Record::new(Dvv::new(), [version]);
+            assert_eq!(is_readable(&record, ClusterVersion::FIRST), is_old);
+            assert!(is_readable(&record, ClusterVersion::V0_4));
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! Gives a CRDT the value that it has in a backup, beside changes that are made at the same time.
+//!
+//! The new state has seen all of the present one, and has the saved value under one new dot. But a
+//! join cannot take a part of a sum away ([`super::counter`]). So a counter that has a sum keeps its
+//! shares, and gets the difference to the saved value.
+
+use super::change::Kind;
+use super::codec::{self, CRDT_CONTENT_TYPE};
+use super::counter::Counter;
+use super::draft::creation;
+use super::field::{Field, Shape};
+use super::life::Life;
+use super::stored::fingerprint;
+use super::{Crdt, Event, Format, Mark, SeenDots};
+use crate::id::{ActorId, NodeId, PutId};
+use crate::time::WallMs;
+use crate::versions::clock::dot::Dot;
+use crate::versions::clock::hlc::Hlc;
+use crate::versions::record::{Content, Value};
+
+/// The write that replaces a state.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Replacement {
+    pub(crate) dot: Dot,
+    pub(crate) stamp: Hlc,
+    pub(crate) put_id: PutId,
+    /// The latest format that all hosts read.
+    pub(crate) format: Format,
+    pub(crate) now: WallMs,
+}
+
+impl Crdt {
+    /// The stored value that follows this state, and shows `saved` until its expiry. Without one, the
+    /// CRDT is deleted. The entries of `history` count as removed, also if they arrive later.
+    pub(crate) fn replaced(
+        mut self,
+        saved: Option<(&Self, Option<WallMs>)>,
+        history: Option<&Self>,
+        write: Replacement,
+    ) -> Value {
+        let Replacement { dot, stamp, put_id, now, .. } = write;
+        let others = history.into_iter().chain(saved.map(|(state, _)| state));
+        if others.map(|state| state.format).fold(write.format, Format::max) == Format::Second {
+            self.upgrade();
+        }
+        let (format, life) = (self.format, &mut self.life);
+        let mut present = std::mem::take(&mut life.root);
+        if saved.is_some() && (life.seen.is_empty() || life.has_expired(now)) {
+            present = Field::default();
+            life.since = if format == Format::First { life.since } else { now };
+        } else if let Some(Self { life: old, .. }) = history {
+            // A share that is kept must have all increments of its run that the state has seen.
+            present = Field::join((&present, &life.seen), (&old.root, &old.seen));
+        }
+        let earlier = self.past.iter().chain(history.map(|state| &state.life));
+        earlier.for_each(|earlier| life.seen.merge(&earlier.seen));
+        self.past = None;
+        life.seen.insert_up_to(dot);
+        life.receipts.keep(&|_| true);
+        life.receipts.trim();
+        let mut request = fingerprint(&Content::Tombstone).exact;
+        if let Some((saved, expiry)) = saved {
+            life.root = saved.life.root.rewritten(&present, creation(dot, stamp, put_id, format));
+            // In the first format, the oldest mark tells when the life began.
+            let oldest = present.marks.first().filter(|_| format == Format::First);
+            let oldest = oldest.filter(|_| present.kind() == saved.kind()).cloned();
+            life.root.marks.extend(oldest);
+            life.expiry = [Mark { stamp, dot, value: expiry }].into();
+            request = put_id.0;
+        }
+        Value {
+            bytes: codec::encode(&self, request),
+            content_type: Some(CRDT_CONTENT_TYPE.to_owned()),
+            meta: Vec::new(),
+            expires_at: self.version_expiry(),
+        }
+    }
+
+    /// True if this is the life of `saved`, extended before its `expiry`.
+    pub(crate) fn continues(&self, saved: &Self, expiry: WallMs) -> bool {
+        let Life { since, seen, .. } = &self.life;
+        let began = if self.format == Format::First { self.life.began() } else { Some(*since) };
+        began.is_some_and(|began| began < expiry)
+            && saved.life.root.marks.iter().any(|mark| seen.covers(mark.dot))
+    }
+
+    /// The latest epoch in which `node` has changed this state.
+    pub(crate) fn last_epoch(&self, node: NodeId) -> Option<u64> {
+        let lives = self.past.iter().chain([&self.life]);
+        let actors = lives.flat_map(|life| life.seen.actors());
+        actors.filter(|actor| actor.node == node).map(|ActorId { epoch, .. }| epoch).max()
+    }
+
+    /// True if a join could not remove only some of the increments of this state.
+    pub(crate) fn has_sum(&self) -> bool {
+        self.life.root.any(&Field::default(), &|field, _| field.counter.sums().next().is_some())
+    }
+
+    /// True if `later`, a join with this state, counts increments again that this state has removed.
+    pub(crate) fn is_recounted_in(&self, later: &Self) -> bool {
+        later.life.root.any(&self.life.root, &|later, own| {
+            let is_removed = |dot| self.life.seen.covers(dot) && !own.counter.may_have(dot);
+            later.counter.sums().any(is_removed)
+        })
+    }
+
+    /// True if `later` has a difference that `author` wrote in this state, without the shares to which
+    /// it belongs, or beside another that it has not seen.
+    pub(crate) fn is_split_in(&self, later: &Self, author: NodeId) -> bool {
+        self.life.root.any(&later.life.root, &|own, later| {
+            let differences = |field: &Field| {
+                let base = field.base().map(|(mark, _)| mark.dot);
+                let dots = field.counter.shares.keys().copied().chain(base);
+                dots.filter(|dot| dot.actor.node == author).collect::<Vec<_>>()
+            };
+            let all = differences(later);
+            differences(own).iter().any(|dot| all.contains(dot))
+                && (own.counter.beginnings().any(|first| !later.counter.may_have(first))
+                    || all.iter().any(|dot| !self.life.seen.covers(*dot)))
+        })
+    }
+
+    /// True if `joined` does not show something of this state that `present` has never seen.
+    pub(crate) fn is_hidden_in(&self, joined: &Self, present: Option<&Self>) -> bool {
+        let none = SeenDots::default();
+        let seen = present.map_or(&none, |state| &state.life.seen);
+        let class = |field: &Field| match field.kind() {
+            Some(Kind::Counter) => Some(Kind::Register),
+            kind => kind,
+        };
+        let is_left_out = self.life.root.marks.iter().any(|it| !joined.life.seen.covers(it.dot));
+        is_left_out
+            || self.life.root.any(&joined.life.root, &|own, joined| {
+                let is_replaced = |(mark, json): (&Mark<Shape>, _)| {
+                    !seen.covers(mark.dot)
+                        && joined.register().is_none_or(|(_, shown)| shown != json)
+                };
+                let is_new = own.marks.iter().any(|mark| !seen.covers(mark.dot));
+                (is_new && class(own) != class(joined)) || own.register().is_some_and(is_replaced)
+            })
+    }
+}
+
+impl Field {
+    /// True if `test` holds for this field or one inside it, and its counterpart in `other`.
+    fn any(&self, other: &Self, test: &dyn Fn(&Self, &Self) -> bool) -> bool {
+        let none = Self::default();
+        let of = |name| other.fields.get(name).unwrap_or(&none);
+        test(self, other) || self.fields.iter().any(|(name, field)| field.any(of(name), test))
+    }
+
+    /// The field that `event` puts in place of `present`, with the value of this one.
+    fn rewritten(&self, present: &Self, event: Event<'_>) -> Self {
+        let (mut new, none) = (Self::default(), Self::default());
+        let shapes = match self.kind() {
+            None => Vec::new(),
+            Some(Kind::Counter) => new.counter.reach(self.count(), &present.counter, event),
+            Some(Kind::Register) => {
+                self.register().map(|(_, json)| Shape::Register(json.clone())).into_iter().collect()
+            }
+            Some(Kind::Set) => {
+                new.members = self.members.iter().map(|it| (it.0.clone(), event.dot)).collect();
+                vec![Shape::Set]
+            }
+            Some(Kind::Map) => {
+                for (name, field) in self.fields.iter().filter(|(_, it)| it.kind().is_some()) {
+                    let present = present.fields.get(name).unwrap_or(&none);
+                    new.fields.insert(name.clone(), field.rewritten(present, event));
+                }
+                vec![Shape::Map]
+            }
+        };
+        let mark = |value| Mark { stamp: event.stamp, dot: event.dot, value };
+        Self { marks: shapes.into_iter().map(mark).collect(), ..new }
+    }
+}
+
+impl Counter {
+    /// The first dot of each sum.
+    fn sums(&self) -> impl Iterator<Item = Dot> + '_ {
+        let shares = self.shares.iter().filter_map(|(run, share)| {
+            share.older.as_ref().map(|sum| Dot { counter: sum.first, ..*run })
+        });
+        shares.chain(self.folded.values().map(|folded| folded.first))
+    }
+
+    /// The first dot of each share, and of each folded amount.
+    fn beginnings(&self) -> impl Iterator<Item = Dot> + '_ {
+        let shares = self.shares.iter().map(|(run, share)| Dot { counter: share.first(), ..*run });
+        shares.chain(self.folded.values().map(|folded| folded.first))
+    }
+
+    /// Gives an empty counter this value. Returns the shapes of its field.
+    fn reach(&mut self, value: i64, present: &Self, event: Event<'_>) -> Vec<Shape> {
+        let difference = i64::try_from(i128::from(value) - present.total(0)).ok();
+        let difference = difference.filter(|_| present.sums().next().is_some());
+        if difference.is_some() {
+            self.clone_from(present);
+        }
+        let amount = difference.unwrap_or(value);
+        if event.format == Format::Second {
+            return vec![Shape::Number, Shape::Register(amount.to_string().into())];
+        }
+        // The result is `value`, so it cannot overflow.
+        self.increment((0, amount), event).ok();
+        vec![Shape::Counter]
+    }
+}

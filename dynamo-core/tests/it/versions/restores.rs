@@ -1,0 +1,325 @@
+//! The invariants of restores ([`dynamo_core::repair::survey::restore`]), on one key with three
+//! replicas.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use dynamo_core::entropy::{Entropy, SplitMix};
+use dynamo_core::id::{NodeId, PutId};
+use dynamo_core::limits::SHARE_INCREMENTS_MAX;
+use dynamo_core::params::Reconciliation::{self, Lww, Siblings};
+use dynamo_core::repair::survey::restore::merge::{MergeEffect, MergePlan, plan_merge};
+use dynamo_core::repair::survey::restore::rollback::{Rollback, Step, has_taken_effect};
+use dynamo_core::time::WallMs;
+use dynamo_core::versions::apply::command::{Action, PutCommand};
+use dynamo_core::versions::apply::delete_wins::DeleteRule;
+use dynamo_core::versions::apply::merge::merge;
+use dynamo_core::versions::apply::put::coordinate_put;
+use dynamo_core::versions::client_view::read_view;
+use dynamo_core::versions::clock::actor::Actor;
+use dynamo_core::versions::crdt::Format;
+use dynamo_core::versions::crdt::action::ChangeAction;
+use dynamo_core::versions::crdt::change::Change;
+use dynamo_core::versions::crdt::visible::read_context;
+use dynamo_core::versions::record::{Record, Value};
+
+const SEEDS: u64 = 1_500;
+
+/// A backup of the key.
+#[derive(Clone)]
+struct Saved {
+    record: Record,
+    at: WallMs,
+}
+
+struct Cluster {
+    records: [Record; 3],
+    actors: [Actor; 3],
+    now: WallMs,
+    random: SplitMix,
+    options: Rollback,
+}
+
+fn idle(_: &mut Cluster) {}
+
+impl Cluster {
+    fn new(seed: u64, rule: Reconciliation, delete_wins: bool, format: Format) -> Self {
+        let now = WallMs(1 << 40);
+        let options = Rollback {
+            saved_rule: rule,
+            rule,
+            delete_wins,
+            format,
+            saved_at: now,
+            is_in_place: true,
+            deletes: true,
+            revival: None,
+        };
+        let actors = [1, 2, 3].map(|node| Actor::resumed(NodeId(node), 1));
+        Self { records: Default::default(), actors, now, random: SplitMix::new(seed), options }
+    }
+
+    /// Replaces all hosts by empty ones.
+    fn lose(&mut self) {
+        self.records = Default::default();
+        self.actors = self.actors.map(|old| Actor::resumed(NodeId(old.id().node.0 + 3), 1));
+    }
+
+    fn write(&mut self, at: usize, action: Action) {
+        self.now.0 += 1;
+        let replaces = !action.is_edit();
+        let command = PutCommand {
+            context: read_context(&self.records[at], None).filter(|_| replaces),
+            has_read: true,
+            reconciliation: self.options.rule,
+            format: self.options.format,
+            deletes: DeleteRule { wins: self.options.delete_wins, ..DeleteRule::default() },
+            ..PutCommand::new(PutId(self.now.0.into()), action)
+        };
+        let minted = coordinate_put(&self.records[at], &command, &mut self.actors[at], self.now);
+        self.records[at] = minted.unwrap().record;
+    }
+
+    fn expiry(&self, ttl_ms: Option<u64>) -> Option<WallMs> {
+        ttl_ms.map(|ttl| WallMs(self.now.0 + ttl))
+    }
+
+    fn change(&mut self, at: usize, json: &str, ttl_ms: Option<u64>) {
+        let json = Bytes::copy_from_slice(json.as_bytes());
+        let change = ChangeAction::new(Change::parse(&json).unwrap(), json);
+        self.write(at, ChangeAction { expires_at: self.expiry(ttl_ms), ..change }.into());
+    }
+
+    fn put(&mut self, text: &'static str, ttl_ms: Option<u64>) {
+        let expires_at = self.expiry(ttl_ms);
+        self.write(0, Action::Put(Value { bytes: text.into(), expires_at, ..Value::default() }));
+    }
+
+    fn spread(&mut self, record: &Record) {
+        for local in &mut self.records {
+            *local = merge(local, record, NodeId(0), self.options.rule).record;
+        }
+    }
+
+    /// Makes the replicas equal, and returns their record.
+    fn read(&mut self) -> Record {
+        self.records.clone().iter().for_each(|record| self.spread(record));
+        self.records[0].clone()
+    }
+
+    fn values(&mut self) -> Vec<String> {
+        let token = |_: &_| Ok::<_, ()>(String::new());
+        let (_, values) = read_view(&self.read(), self.now, true, None, token).unwrap();
+        values.iter().map(|bytes| String::from_utf8(bytes.to_vec()).unwrap()).collect()
+    }
+
+    fn back_up(&mut self) -> Saved {
+        Saved { record: self.read(), at: self.now }
+    }
+
+    fn step(&mut self, saved: &Saved) -> Step {
+        self.now.0 += 1;
+        let options = Rollback { saved_at: saved.at, ..self.options };
+        options.step(&self.read(), &saved.record, self.now, self.random.next_u64())
+    }
+
+    /// Runs `traffic` between the first read and its write. False if a second step was needed.
+    fn roll_back(&mut self, saved: &Saved, traffic: impl FnOnce(&mut Self)) -> bool {
+        let step = self.step(saved);
+        traffic(self);
+        let (Step::Restore(record) | Step::Delete(record)) = step else { return true };
+        self.spread(&record);
+        let is_done = has_taken_effect(&record, &self.read());
+        assert!(is_done || self.roll_back(saved, idle));
+        is_done
+    }
+
+    fn merge(&mut self, saved: &Saved) -> MergePlan {
+        self.now.0 += 1;
+        let (present, random) = (self.read(), self.random.next_u64());
+        let plan = plan_merge(&present, &saved.record, self.options.rule, self.now, random);
+        plan.record.iter().for_each(|record| self.spread(record));
+        plan
+    }
+}
+
+/// Each increment has a base-4 digit of its own, so the value shows how often it counts.
+struct Model {
+    cluster: Cluster,
+    increments: u32,
+    /// The digits that this cluster has ever had or undone.
+    seen: i64,
+    /// Each with its value, and what it has seen.
+    backups: Vec<(Saved, i64, i64)>,
+}
+
+const ONCE: i64 = 0x0555_5555_5555_5555;
+
+fn count(cluster: &mut Cluster) -> i64 {
+    let field =
+        |json: &String| serde_json::from_str::<serde_json::Value>(json).unwrap()["n"].as_i64();
+    let values = cluster.values();
+    assert!(values.len() <= 1, "{values:?}");
+    values.first().and_then(field).unwrap_or(0)
+}
+
+/// One increment, sometimes with so many of 0 after it that it ends up in a sum.
+fn increment(cluster: &mut Cluster, amount: i64) {
+    let at = usize::try_from(cluster.random.below(3)).unwrap();
+    let more = if cluster.random.chance(1, 3) { SHARE_INCREMENTS_MAX } else { 0 };
+    for amount in std::iter::once(amount).chain(std::iter::repeat_n(0, more)) {
+        cluster.change(at, &format!(r#"{{"update":{{"n":{{"increment":{amount}}}}}}}"#), None);
+    }
+}
+
+impl Model {
+    fn next_amount(&mut self) -> i64 {
+        self.increments += 1;
+        self.seen |= 1 << (2 * self.increments);
+        1 << (2 * self.increments)
+    }
+
+    fn step(&mut self) {
+        let before = count(&mut self.cluster);
+        let index = self.cluster.random.below(self.backups.len() as u64);
+        let backup = self.backups.get(usize::try_from(index).unwrap()).cloned();
+        match (self.cluster.random.below(16), backup) {
+            (0, _) => {
+                self.cluster.lose();
+                self.seen = 0;
+            }
+            (1, _) if before != 0 => self.cluster.write(0, Action::Delete),
+            (2..=4, _) => self.backups.push((self.cluster.back_up(), before, self.seen)),
+            (5..=7, Some(backup)) => self.roll_back(&backup),
+            (8..=10, Some((saved, value, seen))) => {
+                let plan = self.cluster.merge(&saved);
+                let after = count(&mut self.cluster);
+                if plan.effect == MergeEffect::Refused {
+                    return assert_eq!(after, before);
+                }
+                assert!(
+                    plan.is_conflict || value & !self.seen & !after == 0,
+                    "content was dropped"
+                );
+                self.seen |= seen;
+            }
+            _ => {
+                let amount = self.next_amount();
+                increment(&mut self.cluster, amount);
+                assert_eq!(count(&mut self.cluster), before + amount);
+            }
+        }
+        assert_eq!(count(&mut self.cluster) & !ONCE, 0, "an increment counts twice, or negatively");
+    }
+
+    fn roll_back(&mut self, (saved, value, seen): &(Saved, i64, i64)) {
+        // Traffic keeps a key from being deleted.
+        let is_busy = *value != 0 && self.cluster.random.chance(1, 2);
+        let amount = if is_busy { self.next_amount() } else { 0 };
+        let traffic = |cluster: &mut Cluster| {
+            if is_busy {
+                increment(cluster, amount);
+            }
+        };
+        let was_one_write = self.cluster.roll_back(saved, traffic);
+        let expected = value + if was_one_write { amount } else { 0 };
+        assert_eq!(count(&mut self.cluster), expected);
+        self.seen |= seen;
+        if *value != 0 {
+            self.cluster.merge(saved);
+            assert_eq!(count(&mut self.cluster), expected, "after a merge of the same backup");
+        }
+    }
+}
+
+#[test]
+fn no_sequence_of_restores_counts_an_increment_twice() {
+    let buckets = [
+        (Siblings, false, Format::Second),
+        (Lww, false, Format::Second),
+        (Lww, true, Format::Second),
+        (Siblings, false, Format::First),
+    ];
+    for (seed, (rule, delete_wins, format)) in (0..SEEDS).zip(buckets.into_iter().cycle()) {
+        let run = std::panic::catch_unwind(|| {
+            let cluster = Cluster::new(seed, rule, delete_wins, format);
+            let mut model = Model { cluster, increments: 0, seen: 0, backups: Vec::new() };
+            (0..28).for_each(|_| model.step());
+        });
+        assert!(run.is_ok(), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_busy_counter_is_restored_by_one_write() {
+    let mut cluster = Cluster::new(1, Siblings, false, Format::Second);
+    let count = |cluster: &mut Cluster| {
+        (0..120).for_each(|at| cluster.change(at % 3, r#"{"increment":1}"#, None));
+    };
+    cluster.change(0, r#"{"increment":1000000}"#, None);
+    let saved = cluster.back_up();
+    count(&mut cluster);
+    assert!(cluster.roll_back(&saved, count));
+    assert_eq!(cluster.values(), ["1000120"]);
+    // The difference alone would be negative.
+    assert!(!cluster.roll_back(&saved, |cluster| cluster.write(1, Action::Delete)));
+    assert_eq!(cluster.values(), ["1000000"]);
+    assert_eq!(cluster.step(&saved), Step::Identical);
+}
+
+#[test]
+fn an_expired_value_becomes_valid_only_on_request() {
+    let mut cluster = Cluster::new(1, Lww, false, Format::Second);
+    cluster.put("old code", Some(1_000));
+    let saved = cluster.back_up();
+    cluster.put("new code", Some(9_000));
+    cluster.roll_back(&saved, idle);
+    assert_eq!(cluster.values(), ["old code"]);
+    cluster.now.0 += 1_000;
+    assert!(cluster.values().is_empty());
+    cluster.put("new code", Some(9_000));
+    assert_eq!(cluster.step(&saved), Step::Expired);
+    cluster.options.revival = Some(Duration::from_secs(60));
+    cluster.roll_back(&saved, idle);
+    assert_eq!(
+        (cluster.values(), cluster.step(&saved)),
+        (vec!["old code".into()], Step::Identical)
+    );
+}
+
+#[test]
+fn a_cart_keeps_its_extension_but_not_that_of_the_next_cart() {
+    for (pause_ms, is_restored) in [(0, true), (2_000, false)] {
+        let mut cluster = Cluster::new(1, Siblings, false, Format::Second);
+        cluster.change(0, r#"{"add":["book"]}"#, Some(1_000));
+        let saved = cluster.back_up();
+        cluster.now.0 += pause_ms;
+        cluster.change(0, r#"{"add":["junk"]}"#, Some(9_000));
+        cluster.now.0 += 2_000;
+        cluster.roll_back(&saved, idle);
+        assert_eq!(cluster.values(), [if is_restored { r#"["book"]"# } else { r#"["junk"]"# }]);
+    }
+}
+
+#[test]
+fn a_merge_keeps_saved_content_or_reports_it() {
+    let mut cluster = Cluster::new(1, Lww, true, Format::Second);
+    cluster.put("earlier", None);
+    cluster.write(0, Action::Delete);
+    cluster.change(0, r#"{"update":{"book":{"set":1}}}"#, None);
+    let saved = cluster.back_up();
+    for (change, expected, is_conflict) in [
+        (r#"{"update":{"mug":{"set":2}}}"#, r#"{"book":1,"mug":2}"#, false),
+        (r#"{"update":{"book":{"set":2}}}"#, r#"{"book":2}"#, true),
+        (r#"{"add":["mug"]}"#, r#"["mug"]"#, true),
+    ] {
+        cluster.lose();
+        cluster.change(0, change, None);
+        assert_eq!(cluster.merge(&saved).is_conflict, is_conflict, "{change}");
+        assert_eq!(cluster.values(), [expected]);
+    }
+    cluster.lose();
+    cluster.put("plain", None);
+    assert!(cluster.merge(&saved).is_conflict);
+    assert_eq!(cluster.values(), ["plain"]);
+}
