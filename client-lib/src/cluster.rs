@@ -116,6 +116,14 @@ impl Cluster {
         self.read(RING_PATH).await
     }
 
+    /// The time at a router, in whole seconds; `None` if its response does not state it.
+    pub async fn time(&self) -> Result<Option<std::time::SystemTime>, Error> {
+        let request = Request::new(Method::GET, RING_PATH, Kind::Read);
+        let answer = self.client.routed_to_first(&request, self.client.timeout_or(None)?).await?;
+        let date = answer.headers.get("date").and_then(|date| date.to_str().ok());
+        Ok(date.and_then(|date| httpdate::parse_http_date(date).ok()))
+    }
+
     /// Members with their states.
     pub async fn status(&self) -> Result<ClusterDocument, Error> {
         self.read(CLUSTER_PATH).await

@@ -12,6 +12,7 @@ import pytest
 
 from tests.backups.lab import BUCKETS, Cluster, cluster, minio, names
 from tests.support.harness import PORTS_PER_HOST, PORTS_PER_REGION, eventually
+from tests.support.tools import require
 
 pytestmark = pytest.mark.backups
 
@@ -67,6 +68,9 @@ def test_rollback(binary):
             live.expect(bucket, state)
         live.run("restore", out, *good, "--bucket", "sessions", "--into", "copy")
         live.expect("copy", saved["sessions"])
+        live.damage("copy", 10)
+        roll_back(live, out, "sessions", *good, "--into", "copy")
+        live.expect("copy", saved["sessions"])
         assert len(live.json("backup", "prune", out, "--keep-last", 1)["deleted"]) == 2
         roll_back(live, out, "plain")
         live.expect("plain", damaged)
@@ -97,6 +101,20 @@ def test_renewed(binary):
         assert live.run("bucket", "get", "carts") == props
 
 
+def test_wrong_clock(binary):
+    """The cluster's clock decides what has expired."""
+    require("faketime")
+    with cluster(binary, 1) as live:
+        out = live.folder / "backups"
+        live.write("put", "codes", ["old"], value="good", ttl_s=1800)
+        live.run("backup", "--out", out)
+        saved = live.state("codes")
+        live.write("put", "codes", ["old", "new"], value="bad", ttl_s=1800)
+        command = ["faketime", "-f", "+1h", binary, "--endpoint", live.url, "restore", out, "--bucket", "codes", "--rollback", "--yes"]
+        subprocess.run(command, env=live.env | {"FAKETIME_DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}, check=True)
+        assert [json.loads(line)["value"] for line in live.state("codes")] == [json.loads(line)["value"] for line in saved]
+
+
 def test_files(binary):
     """Large and odd records, many layers, damaged files, and a scratch cluster."""
     with cluster(binary) as live:
@@ -112,12 +130,13 @@ def test_files(binary):
         for key in names("large", 2) * 7:
             live.write("put", "plain", [key], value=os.urandom(500_000).hex())
         same_as_full(live, out)
-        for pattern, is_deleted, cure in [("data/*/records-0", True, []), ("data/*/records-0", False, ["--full"]), ("data/*/keys-0", False, ["--full"])]:
+        for pattern, is_deleted, cure, code in [("data/*/records-0", True, [], 1), ("data/*/records-0", False, ["--full"], 0), ("data/*/keys-0", False, ["--renew-within", 1], 1)]:
             live.run("backup", "prune", out, "--keep-last", 1)
-            victim = next(out.glob(pattern))
+            victim, other, *_ = out.glob(pattern)
             victim.unlink() if is_deleted else victim.write_bytes(victim.read_bytes()[::-1])
+            other.write_bytes(other.read_bytes()[::-1])
             assert str(victim) in live.run("backup", "verify", out, code=1)
-            live.run("backup", "--out", out, *cure)
+            live.run("backup", "--out", out, *cure, code=code)
             live.run("backup", "verify", out)
         oldest = live.json("backup", "list", out)["backups"][0]["id"]
         (out / "backups" / oldest).write_text("damaged")
@@ -264,6 +283,8 @@ def test_regions(binary):
             roll_back(live, out, bucket)
             agree()
             other.expect(bucket, state)
+        live.dev("cut")
+        assert "incomplete" in live.run("restore", out, "--bucket", "plain", "--rollback", "--yes", code=75)
 
 
 def test_secured(binary):
@@ -290,6 +311,8 @@ def test_unseen(binary):
     with cluster(binary) as live:
         out = live.folder / "backups"
         live.run("bucket", "set", "fast", "--r", 1, "--w", 1, "--wait")
+        live.run("bucket", "set", "single", "--n", 1, "--wait")
+        live.write("put", "single", names("key", 20), value="unreachable")
         live.run("change", "fast", "likes", '{"increment":1}', "--w", "all")
         live.run("backup", "--out", out)
         live.dev("stop", 1)
@@ -298,6 +321,9 @@ def test_unseen(binary):
         for step in (("stop", 3), ("start", 1), ("start", 2)):
             live.dev(*step)
         assert "incomplete" in live.run("restore", out, "--bucket", "fast", "--key", "likes", "--rollback", "--yes", code=75)
+        live.run("put", "fast", "new", "garbage")
+        live.run("restore", out, "--bucket", "fast", "--rollback", "--yes", code=75)
+        live.run("get", "fast", "new", "--r", 2, code=3)
         live.dev("start", 3)
         roll_back(live, out, "fast")
         assert live.run("get", "fast", "likes", "--r", "all").strip() == "1"

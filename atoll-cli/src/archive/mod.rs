@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 use atoll_client::{Cluster, Error};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::REPLICA_BATCH_MAX;
-use dynamo_core::operators::messages::backup::FetchRequest;
+use dynamo_core::operators::messages::backup::{FetchRequest, LeafSums, SumsRequest};
 use dynamo_core::versions::record::Record;
 
 use crate::exit;
@@ -62,6 +62,14 @@ fn id_time(time: &str) -> String {
 /// True for the response of a router from before 0.4.0 to a newer route.
 fn is_old_router(error: &Error) -> bool {
     error.code() == Some("unknown_route")
+}
+
+/// Without sums if the router is too old for them.
+async fn leaf_sums(cluster: &Cluster, range: SumsRequest) -> Result<LeafSums, Error> {
+    match patiently(|| cluster.leaf_sums(&range)).await {
+        Err(error) if is_old_router(&error) => Ok(LeafSums::default()),
+        sums => sums,
+    }
 }
 
 /// Fetches the records of a non-empty prefix of `objects`. Also counts unreadable replicas.

@@ -24,7 +24,8 @@ pub(crate) struct Selection {
     /// The backup, by its id in `atoll backup list`. Default: the newest.
     #[arg(long, value_name = "ID")]
     backup: Option<String>,
-    /// The newest backup that was complete at this time, such as 2030-01-31T12:00:00Z.
+    /// The newest backup that was complete at this time, such as 2030-01-31T12:00:00Z. See the
+    /// column COMPLETED of `atoll backup list`.
     #[arg(long, value_name = "TIME", conflicts_with = "backup", value_parser = time)]
     before: Option<SystemTime>,
     #[command(flatten)]
@@ -59,6 +60,11 @@ impl Selection {
     /// True if the operator has named the backup.
     pub(super) fn is_explicit(&self) -> bool {
         self.backup.is_some()
+    }
+
+    /// True if the operator has not chosen at all.
+    pub(super) fn is_default(&self) -> bool {
+        self.backup.is_none() && self.before.is_none()
     }
 
     /// Runs `work` on the backup, and keeps a prune waiting meanwhile.
@@ -123,7 +129,12 @@ impl Selection {
         let fitting: Vec<_> = all.iter().filter(fits).collect();
         let is_own = |it: &&&Summary| Some(it.cluster) == target;
         let Some(&dated_last) = fitting.iter().rfind(is_own).or(fitting.last()) else {
-            let message = format!("{} has no such backup; see `atoll backup list`", self.location);
+            let which = if self.before.is_some() {
+                "backup that was complete by then"
+            } else {
+                "such backup"
+            };
+            let message = format!("{} has no {which}; see `atoll backup list`", self.location);
             return Err(Failure::new(exit::NOT_FOUND, message));
         };
         let (own, others): (Vec<&Summary>, Vec<_>) =
@@ -194,7 +205,7 @@ pub(super) mod tests {
             cluster: ClusterId(cluster),
             cluster_version: Default::default(),
             began_at: String::new(),
-            ended_at: human::rfc3339(day(at) + Duration::from_millis(700)),
+            ended_at: human::rfc3339(day(at)),
             written_by: String::new(),
             partitions: 8,
             records: 0,
@@ -219,7 +230,8 @@ pub(super) mod tests {
 
     #[test]
     fn a_printed_time_selects_its_backup() {
-        let all = [(1, 1, false), (2, 1, false), (3, 1, false)].map(backup);
+        let mut all = [(1, 1, false), (2, 1, false), (3, 1, false)].map(backup);
+        all[1].ended_at = human::rfc3339(day(2) + Duration::from_millis(700));
         assert_eq!(chosen(&all, Some(&all[1]), Some(1)), "2");
     }
 

@@ -16,9 +16,9 @@ use super::format::{Header, Reader};
 use super::manifest::{FILE, FileEntry, Manifest};
 use super::repository::layer::{Layer, Salvage, ShardReader, Total};
 use super::repository::snapshot::{Buckets, Snapshot, Summary};
-use super::repository::{Encryption, Location, Repository, damage};
+use super::repository::{Encryption, Location, Repository, damage, is_damage};
 use super::{CONCURRENCY_DEFAULT, failed, seconds};
-use crate::output::{Done, Failure, Output};
+use crate::output::{Done, Failure, Output, complain};
 use crate::{exit, human};
 
 type Records<'a> = LocalBoxStream<'a, Result<(ObjectKey, Record), Failure>>;
@@ -154,16 +154,30 @@ impl Source {
     pub(super) async fn verify(&self, output: Output) -> Done {
         let progress = output.progress(Some(self.parts() as u64), "checking {bar:30} {eta}");
         let check = async |part: usize| {
-            self.records(part).try_for_each(async |_| Ok(())).await?;
-            if let Parts::Shards(shards) = &self.parts {
-                ShardReader::new(&self.repository, &shards[part]).check_keys().await?;
-            }
+            let checked = match &self.parts {
+                Parts::Shards(shards) => self.repository.check(&shards[part]).await,
+                Parts::Files(..) => self.records(part).try_for_each(async |_| Ok(())).await,
+            };
             progress.inc(1);
-            Ok::<_, Failure>(())
+            match checked {
+                Err(failure) if is_damage(&failure) => Ok(Some(failure.message)),
+                checked => checked.map(|()| None),
+            }
         };
-        let parts = stream::iter(0..self.parts()).map(Ok);
-        parts.try_for_each_concurrent(usize::from(CONCURRENCY_DEFAULT), check).await?;
+        let parts = stream::iter(0..self.parts()).map(check).buffered(CONCURRENCY_DEFAULT.into());
+        let found: Vec<String> = parts.try_filter_map(async |it| Ok(it)).try_collect().await?;
         progress.finish_and_clear();
+        if !found.is_empty() {
+            return Err(damage(failed(format!(
+                "{}\nbackup {} is damaged. `atoll backup --full` makes an undamaged one, and `atoll \
+                 restore --skip-damaged` restores what is left of this one",
+                found.join("\n"),
+                self.summary.id
+            ))));
+        }
+        for Failure { message, .. } in self.repository.spare_damage(&self.summary.id).await {
+            complain(format!("{message}; the backup does not need it"));
+        }
         let Summary { id, records, bytes, cluster, ended_at, partial, .. } = &self.summary;
         if output.is_json() {
             let mut document = json!(self.summary);

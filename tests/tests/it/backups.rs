@@ -185,9 +185,9 @@ fn damage_is_contained_reported_and_repaired() {
     assert_eq!(check(cluster, "list s", 0).trim(), "new");
     let errors = check(cluster, &format!("{rollback} --skip-damaged"), 1);
     let lost = KEYS - check(cluster, "list s", 0).lines().count();
-    assert!(lost > 0 && errors.contains(&format!("{lost} objects are damaged")), "{errors}");
+    assert!(lost > 0 && errors.contains(&format!("left alone: {lost}\n")), "{errors}");
     assert!(check(cluster, "bucket get s", 0).contains("lww"));
 
-    assert!(check(cluster, "backup --out b --renew-within 1", 1).contains("earlier ones are damaged"));
+    assert!(check(cluster, "backup --out b --renew-within 1", 1).contains("complete and checked"));
     check(cluster, "backup verify b", 0);
 }

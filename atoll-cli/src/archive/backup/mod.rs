@@ -9,12 +9,13 @@ use std::time::SystemTime;
 use atoll_client::{Client, Cluster};
 use clap::{Args, Subcommand};
 use dynamo_core::operators::messages::backup::BackupReport;
+use futures_util::future::OptionFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 
 use self::prune::{Prune, Retention};
 use self::shard::{Counts, Job};
-use super::repository::layer::Total;
+use super::repository::layer::{Layer, Total};
 use super::repository::lock::Access;
 use super::repository::snapshot::{Buckets, READS_MAX, Snapshot, Summary};
 use super::repository::{Encryption, Location, Repository};
@@ -116,15 +117,19 @@ impl Backup {
         let (own, others): (Vec<_>, Vec<_>) =
             repository.summaries().await?.0.into_iter().partition(|backup| backup.cluster == id);
         let run = own.iter().map(|backup| backup.run).max().unwrap_or(0) + 1;
-        let job = Job { options: self, cluster, repository, id, partitions, run, counts, output };
         let lock = repository.lock(Access::Shared, output).await?;
+        let last = OptionFuture::from(own.last().map(|last| repository.snapshot(&last.id))).await;
+        let layers = last.into_iter().flatten().flat_map(|last| last.shards.concat());
+        let in_use = layers.map(|layer| layer.id).collect();
+        let job =
+            Job { options: self, cluster, repository, id, partitions, run, in_use, counts, output };
         let written = async {
             let snapshot = self.snapshot(&job, Buckets::of(ring), &own).await?;
             Ok::<_, Failure>((commit(repository, &snapshot, output).await?, snapshot.summary))
         };
         let written = written.await;
         lock.release().await;
-        let (bytes, summary) = written?;
+        let (bytes, summary) = written.map_err(suggest_partial)?;
         self.report(cluster, !summary.partial).await;
         let mut document = describe(&job, &summary, bytes)?;
         if !others.is_empty() {
@@ -151,9 +156,9 @@ impl Backup {
         match job.counts.damage.take().as_slice() {
             [] => Ok(exit::OK),
             damage => Err(failed(format!(
-                "the backup is complete, but earlier ones are damaged: {}. Check the storage, and \
-                 run `atoll backup verify`",
-                damage.join("; ")
+                "the backup is complete and checked, but earlier ones that use these files are \
+                 damaged. Check the storage:\n{}",
+                damage.join("\n")
             ))),
         }
     }
@@ -166,16 +171,11 @@ impl Backup {
     ) -> Result<Snapshot, Failure> {
         let began_at = rfc3339(SystemTime::now());
         let hints = undelivered_hints(job.cluster, self.hints_wait_s).await;
-        let progress = job.output.progress(Some(job.shards().into()), "{bar:30} {elapsed} {msg}");
-        let shards = stream::iter(0..job.shards()).map(async |shard| {
-            let layers = job.back_up(shard).await?;
-            progress.inc(1);
-            progress.set_message(human::bytes(job.counts.new_bytes.get()));
-            Ok::<_, Failure>((shard, layers))
-        });
-        let shards: BTreeMap<_, _> =
-            shards.buffer_unordered(self.concurrency.into()).try_collect().await?;
-        progress.finish_and_clear();
+        let mut layers = shards(job, &[]).await?;
+        // Damage seldom comes alone.
+        if !job.counts.damage.borrow().is_empty() {
+            layers = shards(job, &layers).await?;
+        }
         let (time, ended, partial) =
             (id_time(&began_at), SystemTime::now(), job.counts.partial.get());
         let follows = earlier.iter().filter(|backup| backup.ended() > ended);
@@ -188,8 +188,8 @@ impl Backup {
             ended_at: rfc3339(ended),
             written_by: env!("CARGO_PKG_VERSION").to_owned(),
             partitions: job.partitions,
-            records: shards.values().map(|layers| Total::of(layers).records).sum(),
-            bytes: shards.values().flatten().map(|layer| layer.bytes).sum(),
+            records: layers.iter().map(|layers| Total::of(layers).records).sum(),
+            bytes: layers.iter().flatten().map(|layer| layer.bytes).sum(),
             new_bytes: job.counts.new_bytes.get(),
             hints,
             unreadable: job.counts.unreadable.get(),
@@ -198,7 +198,7 @@ impl Backup {
             run: job.run - u64::from(partial),
             follows: follows.map(|backup| backup.id.clone()).collect(),
         };
-        Ok(Snapshot { summary, buckets, shards: shards.into_values().collect() })
+        Ok(Snapshot { summary, buckets, shards: layers })
     }
 
     async fn report(&self, cluster: &Cluster, succeeded: bool) {
@@ -207,6 +207,28 @@ impl Backup {
             complain(format!("the backup metrics of the cluster were not updated: {error}"));
         }
     }
+}
+
+fn suggest_partial(mut failure: Failure) -> Failure {
+    if failure.details.as_ref().is_some_and(|it| it["problem"]["code"] == "quorum_unavailable") {
+        failure.message += "; see `atoll health`. --partial saves what is reachable";
+    }
+    failure
+}
+
+/// The layers of all shards. Those that are `made` already are only checked.
+async fn shards(job: &Job<'_>, made: &[Vec<Layer>]) -> Result<Vec<Vec<Layer>>, Failure> {
+    let progress = job.output.progress(Some(job.shards().into()), "{bar:30} {elapsed} {msg}");
+    let shards = stream::iter(0..job.shards()).map(async |shard| {
+        let layers = job.back_up(shard, made.get(shard as usize).cloned()).await?;
+        progress.inc(1);
+        progress.set_message(human::bytes(job.counts.new_bytes.get()));
+        Ok::<_, Failure>((shard, layers))
+    });
+    let shards: BTreeMap<_, _> =
+        shards.buffer_unordered(job.options.concurrency.into()).try_collect().await?;
+    progress.finish_and_clear();
+    Ok(shards.into_values().collect())
 }
 
 /// Commits the backup. It locks again and rechecks the layers, in case the first lock expired and a

@@ -14,8 +14,8 @@ use crate::archive::failed;
 use crate::archive::repository::Repository;
 use crate::archive::repository::lock::{Access, Lock};
 use crate::archive::repository::snapshot::{READS_MAX, Summary};
-use crate::human;
 use crate::output::{Failure, Output};
+use crate::{exit, human};
 
 #[derive(Debug, Clone, Copy, Args)]
 pub(super) struct Retention {
@@ -171,8 +171,15 @@ impl Prune {
         let mut kept = at.snapshot_ids().await?;
         kept.retain(|id| !deleted.contains(id));
         let mut unused: BTreeSet<_> = at.layer_ids().await?.into_iter().collect();
-        let mut snapshots = stream::iter(&kept).map(|id| at.snapshot(id)).buffered(READS_MAX);
-        while let Some(snapshot) = snapshots.next().await {
+        let mut snapshots =
+            stream::iter(&kept).map(async |id| (id, at.snapshot(id).await)).buffered(READS_MAX);
+        // Copies that a prune of release 0.4.0 has left.
+        let mut leftovers = Vec::new();
+        while let Some((id, snapshot)) = snapshots.next().await {
+            if snapshot.as_ref().is_err_and(|failure| failure.exit == exit::NOT_FOUND) {
+                leftovers.push(id);
+                continue;
+            }
             let snapshot = snapshot.map_err(|Failure { message, .. }| {
                 failed(format!("{message}; nothing was pruned. `prune --backup ID` deletes it"))
             })?;
@@ -181,7 +188,7 @@ impl Prune {
             }
         }
         if let Some(lock) = lock {
-            for id in &deleted {
+            for id in deleted.iter().chain(leftovers.iter().copied()) {
                 at.delete_snapshot(id, lock).await?;
             }
         }
@@ -194,7 +201,13 @@ impl Prune {
         };
         let freed = stream::iter(unused).map(free).buffer_unordered(READS_MAX);
         let freed_bytes = freed.try_fold(0, async |sum, bytes| Ok(sum + bytes)).await?;
-        Ok(Pruned { deleted, protected, kept: kept.len(), freed_bytes, dry_run: self.dry_run })
+        Ok(Pruned {
+            deleted,
+            protected,
+            kept: kept.len() - leftovers.len(),
+            freed_bytes,
+            dry_run: self.dry_run,
+        })
     }
 }
 

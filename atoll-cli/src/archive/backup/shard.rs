@@ -7,7 +7,7 @@
 //! The shards take turns at being *renewed*: their layers are checked, and rewritten as one.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use atoll_client::{Cluster, Error, RecordsRequest};
 use dynamo_core::id::{ClusterId, PartitionId};
@@ -17,11 +17,12 @@ use dynamo_core::operators::messages::backup::{LeafKeysRequest, LeafSums, SumsRe
 use dynamo_core::repair::merkle::{Leaf, TreeDigest, entry_digest, scan_order};
 use dynamo_core::repair::messages::partition::Page;
 use dynamo_core::versions::record::digest::RecordDigest;
+use uuid::Uuid;
 
 use super::Backup;
 use crate::archive::repository::layer::{Layer, LayerWriter, ShardReader, Total, layers_to_keep};
 use crate::archive::repository::{Repository, is_damage};
-use crate::archive::{failed, fetch_first, is_old_router};
+use crate::archive::{failed, fetch_first, is_old_router, leaf_sums};
 use crate::output::{Failure, Output};
 use crate::patience::patiently;
 
@@ -41,7 +42,7 @@ pub(super) struct Counts {
     pub(super) partial: Cell<bool>,
     /// Partitions of which no replica has responded.
     pub(super) unreachable: Cell<u32>,
-    /// What is wrong with files of earlier backups, at most once for each shard.
+    /// What is wrong with files of earlier backups.
     pub(super) damage: RefCell<Vec<String>>,
 }
 
@@ -53,6 +54,8 @@ pub(super) struct Job<'a> {
     pub(super) partitions: u32,
     /// See [`Summary::run`](crate::archive::repository::snapshot::Summary::run).
     pub(super) run: u64,
+    /// The layers of the last backup.
+    pub(super) in_use: BTreeSet<Uuid>,
     pub(super) counts: Counts,
     pub(super) output: Output,
 }
@@ -81,14 +84,26 @@ impl Job<'_> {
         self.partitions.min(SHARDS_MAX)
     }
 
-    /// Returns the layers that make up the current state of the shard.
-    pub(super) async fn back_up(&self, shard: u32) -> Result<Vec<Layer>, Failure> {
+    /// Returns the layers that make up the current state of the shard. If these are `made`
+    /// already, it only checks all their files.
+    pub(super) async fn back_up(
+        &self,
+        shard: u32,
+        made: Option<Vec<Layer>>,
+    ) -> Result<Vec<Layer>, Failure> {
         let width = self.partitions / self.shards();
         let first = PartitionId(shard * width);
         let range = SumsRequest { first, last: PartitionId(first.0 + width - 1) };
         let head = format!("heads/{}-{shard}", self.id);
-        let earlier = if self.options.full { Vec::new() } else { self.earlier(&head).await? };
-        let layers = match self.build_on(&earlier, range, self.renews(shard)).await {
+        let (built, earlier) = match made {
+            Some(made) => (self.repository.check(&made).await.map(|()| made.clone()), made),
+            None => {
+                let earlier =
+                    if self.options.full { Vec::new() } else { self.earlier(&head).await? };
+                (self.build_on(&earlier, range, self.renews(shard)).await, earlier)
+            }
+        };
+        let layers = match built {
             Err(failure) if is_damage(&failure) => {
                 self.counts.damage.borrow_mut().push(failure.message);
                 self.build_on(&[], range, false).await?
@@ -143,7 +158,13 @@ impl Job<'_> {
             self.output.note(format!("{message}; this backup does not build on that file"));
         });
         let mut layers: Vec<Layer> = loaded.ok().flatten().unwrap_or_default();
-        layers.truncate(self.repository.intact(&layers).await?);
+        let broken = layers.split_off(self.repository.intact(&layers).await?);
+        // Other layers are of an interrupted backup, and a prune may delete them.
+        if let Some(layer) = broken.first().filter(|layer| self.in_use.contains(&layer.id)) {
+            let (location, id) = (&self.repository.location, layer.id);
+            let message = format!("{location}/data/{id}: a file is missing, or has another size");
+            self.counts.damage.borrow_mut().push(message);
+        }
         Ok(layers)
     }
 
@@ -151,10 +172,7 @@ impl Job<'_> {
         if self.options.partial {
             return Ok(LeafSums::default());
         }
-        match patiently(|| self.cluster.leaf_sums(&range)).await {
-            Err(error) if is_old_router(&error) => Ok(LeafSums::default()),
-            sums => sums,
-        }
+        leaf_sums(self.cluster, range).await
     }
 
     async fn known_sums(&self, layers: &[Layer]) -> Result<BTreeMap<u16, TreeDigest>, Failure> {

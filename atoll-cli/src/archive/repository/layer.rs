@@ -119,6 +119,13 @@ impl Repository {
         Ok(layers.len())
     }
 
+    /// Reads and checks all files of a shard.
+    pub(crate) async fn check(&self, layers: &[Layer]) -> Result<(), Failure> {
+        let mut records = ShardReader::new(self, layers);
+        while records.next_record().await?.is_some() {}
+        ShardReader::new(self, layers).check_keys().await
+    }
+
     /// Checks all files of a shard, and writes its current records into one new layer.
     pub(crate) async fn rewrite(&self, layers: &[Layer]) -> Result<Option<Layer>, Failure> {
         ShardReader::new(self, layers).check_keys().await?;
@@ -247,7 +254,7 @@ impl<'a> ShardReader<'a> {
         Self { repository, layers, cursors, seen: Total::default(), skips_damage: false }
     }
 
-    pub(crate) async fn check_keys(mut self) -> Result<(), Failure> {
+    async fn check_keys(mut self) -> Result<(), Failure> {
         while self.next_key().await?.is_some() {}
         Ok(())
     }

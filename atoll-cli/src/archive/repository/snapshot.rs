@@ -1,13 +1,14 @@
 //! The metadata of one backup. It lists all its layers, so it depends on no other snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
 use std::time::{Duration, SystemTime};
 
 use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::ClusterId;
 use dynamo_core::membership::messages::ring::RingSnapshot;
 use dynamo_core::params::BucketProps;
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};
 
 use super::layer::{LAYERS_MAX, Layer};
@@ -167,8 +168,11 @@ impl Repository {
 
     pub(crate) async fn snapshot(&self, id: &str) -> Result<Snapshot, Failure> {
         let mut failure = self.no_such_backup(id);
+        let mut is_missing = false;
         for name in FOLDERS.map(|folder| format!("{folder}/{id}")) {
             match self.load::<Snapshot>(&name).await {
+                // Release 0.4.0 prunes a backup without its copy.
+                Ok(Some(snapshot)) if is_missing && !self.has_layers(&snapshot).await? => {}
                 Ok(Some(snapshot)) => {
                     let shards = &snapshot.shards;
                     let is_valid = shards.len().is_power_of_two()
@@ -176,12 +180,27 @@ impl Repository {
                     let invalid = || damage(self.error(&name, "invalid shards"));
                     return is_valid.then_some(snapshot).ok_or_else(invalid);
                 }
-                Ok(None) => {}
+                Ok(None) => is_missing = true,
                 Err(damaged) if is_damage(&damaged) => failure = damaged,
                 Err(failure) => return Err(failure),
             }
         }
         Err(failure)
+    }
+
+    /// True if no file of its layers is missing.
+    pub(crate) async fn has_layers(&self, snapshot: &Snapshot) -> Result<bool, Failure> {
+        let is_intact = async |layers: &Vec<Layer>| Ok(self.intact(layers).await? == layers.len());
+        stream::iter(&snapshot.shards).map(is_intact).buffered(READS_MAX).try_all(ready).await
+    }
+
+    /// What is wrong with the files of a snapshot, of which one suffices.
+    pub(crate) async fn spare_damage(&self, id: &str) -> Vec<Failure> {
+        let mut failures = Vec::new();
+        for folder in FOLDERS {
+            failures.extend(self.read(&format!("{folder}/{id}")).await.err());
+        }
+        failures
     }
 
     /// The backups from old to new, and the failures to read others.

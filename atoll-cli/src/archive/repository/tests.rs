@@ -144,6 +144,6 @@ proptest! {
     fn layers_add_up_to_the_last_state(
         states in prop::collection::vec(prop::collection::btree_map(0u8..8, records(), 0..8), 1..5),
     ) {
-        tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(check_layers(states));
+        tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap().block_on(check_layers(states));
     }
 }

@@ -14,7 +14,7 @@ use dynamo_core::repair::messages::tree::ObjectDto;
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
 
-use crate::archive::{failed, is_old_router};
+use crate::archive::{failed, leaf_sums};
 use crate::output::Failure;
 use crate::patience::patiently;
 
@@ -46,13 +46,6 @@ pub(super) struct Changes<'a> {
     found: VecDeque<(ObjectKey, Found)>,
 }
 
-async fn sums(cluster: &Cluster, range: SumsRequest) -> Result<LeafSums, Failure> {
-    match patiently(|| cluster.leaf_sums(&range)).await {
-        Err(error) if is_old_router(&error) => Ok(LeafSums::default()),
-        sums => Ok(sums?),
-    }
-}
-
 impl<'a> Changes<'a> {
     /// `saved` has the sums of all leaves of the backup.
     pub(super) async fn find(
@@ -65,7 +58,7 @@ impl<'a> Changes<'a> {
         let partition_of = |leaf: &u16| PartitionId(u32::from(*leaf) / width);
         let range =
             SumsRequest { first: partition_of(leaves.start()), last: partition_of(leaves.end()) };
-        let LeafSums { classes, sums } = sums(cluster, range).await?;
+        let LeafSums { classes, sums } = leaf_sums(cluster, range).await?;
         let differs = |leaf: &u16| {
             let present = sums.get(usize::from(*leaf) - (range.first.0 * width) as usize);
             present != Some(&Some(saved[usize::from(*leaf)]))
@@ -123,7 +116,7 @@ impl<'a> Changes<'a> {
             return Ok(true);
         };
         let first = SumsRequest { last: self.range.first, ..self.range };
-        Ok(sums(self.cluster, first).await?.classes == Some(*classes))
+        Ok(leaf_sums(self.cluster, first).await?.classes == Some(*classes))
     }
 
     async fn read_page(&mut self) -> Result<(), Failure> {

@@ -14,12 +14,13 @@ use serde::Serialize;
 use serde_json::json;
 use service_kit::rng::OsEntropy;
 
+use super::Job;
 use super::findings::Findings;
 use super::journal::Journal;
 use super::pages::{Batch, bytes_of, send};
-use super::{Job, now};
 use crate::archive::{fetch_first, is_old_router};
 use crate::exit;
+use crate::human::counted;
 use crate::output::{Done, Failure, Output, complain};
 
 #[derive(Debug, Default, Serialize)]
@@ -155,7 +156,7 @@ impl<'a> Merge<'a> {
         present: &Record,
     ) -> Result<Option<(ObjectKey, Record)>, Failure> {
         let rule = self.job.target.props(object.bucket().as_str()).reconciliation;
-        let plan = plan_merge(present, &saved, rule, now(), OsEntropy.next_u64());
+        let plan = plan_merge(present, &saved, rule, self.job.clock.now(), OsEntropy.next_u64());
         let mut counts = self.counts.borrow_mut();
         match plan.effect {
             MergeEffect::Changed => counts.changed += 1,
@@ -196,8 +197,9 @@ impl<'a> Merge<'a> {
         }
         if conflicts > 0 {
             output.note(format!(
-                "in {conflicts} objects, saved content has lost against writes that had not seen \
-                 it; to read it, use --bucket BUCKET --into OTHER"
+                "in {}, saved content has lost against writes that had not seen it; to read it, use \
+                 --bucket BUCKET --into OTHER",
+                counted(conflicts, "object")
             ));
         }
         if expired > 0 {

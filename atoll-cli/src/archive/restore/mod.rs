@@ -2,12 +2,15 @@
 
 mod changes;
 mod check;
+mod clock;
 mod findings;
 mod journal;
 mod merge;
 mod pages;
 mod properties;
 mod rollback;
+mod saved_keys;
+mod settled;
 
 use std::future::ready;
 use std::ops::Range;
@@ -19,12 +22,14 @@ use clap::{ArgGroup, Args, value_parser};
 use dynamo_core::id::ClusterId;
 use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::operators::duration::parse_seconds;
 use dynamo_core::time::WallMs;
 use futures_util::{StreamExt, TryStreamExt};
 use request_router::limits::TTL_S_MAX;
 use serde_json::{Value, json};
 
 use self::check::Checked;
+use self::clock::Clock;
 use super::repository::snapshot::Buckets;
 use super::selection::{Purpose, Selection};
 use super::source::{Entries, Source};
@@ -54,16 +59,17 @@ pub struct Restore {
     /// it does not have. Without this the backup is merged, and newer writes and deletes stay.
     #[arg(long, requires = "bucket")]
     rollback: bool,
-    /// With --rollback, keep the keys that the backup does not have.
+    /// With --rollback, keep the keys that the backup does not have, or whose saved values have
+    /// expired.
     #[arg(long, requires = "rollback")]
     keep_new: bool,
     /// Write the objects into this bucket instead. They replace objects with the same keys.
     #[arg(long, value_name = "BUCKET", requires = "bucket")]
     into: Option<Bucket>,
     /// With --rollback or --into, also restore the values that have expired since the backup. They
-    /// get this time to live; without one, a day.
-    #[arg(long, value_name = "SECONDS", requires = "rewrites", num_args = 0..=1, require_equals = true,
-          default_missing_value = "86400", value_parser = value_parser!(u64).range(1..=TTL_S_MAX))]
+    /// get this time to live: seconds, or 5m, 12h, 7d. Without one, it is a day.
+    #[arg(long, value_name = "TIME", requires = "rewrites", num_args = 0..=1, require_equals = true,
+          default_missing_value = "1d", value_parser = time_to_live)]
     revive_expired: Option<u64>,
     /// Restore what is left of a damaged backup, list the objects that it lacks, and exit with 1.
     #[arg(long)]
@@ -98,12 +104,13 @@ struct Job<'a> {
     /// The buckets of the cluster.
     target: Buckets,
     checked: Checked,
+    clock: Clock,
     output: Output,
 }
 
-fn now() -> WallMs {
-    let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    WallMs::default().plus(since)
+fn time_to_live(text: &str) -> Result<u64, &'static str> {
+    let seconds = parse_seconds(text).ok().filter(|seconds| (1..=TTL_S_MAX).contains(seconds));
+    seconds.ok_or("expected seconds, or 5m, 12h, 7d; at least a second, and at most 100 years")
 }
 
 fn too_new() -> Failure {
@@ -145,8 +152,8 @@ impl Restore {
         }
         let view = ClusterView::from_snapshot(ring.clone()).map_err(failed)?;
         let (parts, target) = (self.parts(source)?, Buckets::of(ring));
-        let checked = Checked::default();
-        let mut job = Job { options: self, source, parts, client, target, checked, output };
+        let (checked, clock) = (Checked::default(), Clock::of(&client.cluster()).await?);
+        let mut job = Job { options: self, source, parts, client, target, checked, clock, output };
         let rewritten = self.bucket.as_ref().filter(|_| self.rollback || self.into.is_some());
         if let Some(from) = rewritten {
             job.confirm(self.into.as_ref().unwrap_or(from), view.cluster()).await?;
@@ -202,7 +209,7 @@ impl Job<'_> {
     /// The time at which the objects of the backup were current.
     fn saved_at(&self) -> WallMs {
         let since = self.source.summary.ended().duration_since(SystemTime::UNIX_EPOCH);
-        WallMs::default().plus(since.unwrap_or_default()).min(now())
+        WallMs::default().plus(since.unwrap_or_default()).min(self.clock.now())
     }
 
     /// The selected entries of a part; `None` if the part cannot be used.
@@ -254,7 +261,7 @@ impl Job<'_> {
             _ => self.output.line(text)?,
         }
         if lost.count > 0 {
-            complain(format!("{} objects are damaged, and were left alone", lost.count));
+            complain(format!("damaged objects, which were left alone: {}", lost.count));
         }
         if *unnamed > 0 {
             complain(format!("{unnamed} records of any bucket are damaged, and so are their keys"));

@@ -3,7 +3,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::ops::RangeInclusive;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use atoll_client::Cluster;
 use dynamo_core::entropy::Entropy;
@@ -12,17 +12,22 @@ use dynamo_core::limits::TREE_LEAF_BITS;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::repair::merkle::Leaf;
 use dynamo_core::repair::survey::restore::rollback::{Rollback, Step, has_taken_effect};
+use dynamo_core::repair::survey::restore::rollback_quorum;
 use dynamo_core::versions::crdt::Format;
 use dynamo_core::versions::record::Record;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use serde_json::json;
 use service_kit::rng::OsEntropy;
+use tokio::sync::Mutex;
 
+use super::Job;
 use super::changes::{Changes, Present};
+use super::check::Damage;
 use super::pages::{Batch, bytes_of, send};
-use super::{Job, now};
-use crate::archive::{HINTS_WAIT_S, POLL, failed, fetch_first, is_old_router, undelivered_hints};
+use super::saved_keys::SavedKeys;
+use super::settled::settled_hosts;
+use crate::archive::{failed, fetch_first, is_old_router};
 use crate::exit;
 use crate::output::{Done, Failure, complain};
 use crate::patience::patiently;
@@ -30,9 +35,6 @@ use crate::text::Key;
 
 /// Attempts for an object that applications change at the same time.
 const ATTEMPTS_MAX: u32 = 8;
-
-/// Time to wait for rebalancing. Restoring the `n` of a deleted bucket starts a short one.
-const REBALANCING_WAIT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default, Serialize)]
 struct Counts {
@@ -57,6 +59,8 @@ struct Run<'a> {
     partitions: u32,
     into: &'a Bucket,
     rules: Rollback,
+    /// False if all objects are read, and the bucket is listed.
+    uses_trees: bool,
     counts: RefCell<Counts>,
     /// False if a write that is to be undone may have been missed.
     is_complete: Cell<bool>,
@@ -73,9 +77,11 @@ pub(super) async fn run(job: &Job<'_>, from: &Bucket, view: &ClusterView) -> Don
         saved_at: job.saved_at(),
         is_in_place: into == from,
         deletes: options.deletes(),
+        keeps_new: options.keep_new,
         revival: options.revive_expired.map(Duration::from_secs),
     };
-    let is_settled = options.rollback && is_settled(job).await == Some(true);
+    let hosts = if options.rollback { settled_hosts(job, view, into.as_str()).await } else { None };
+    let is_settled = hosts.is_some();
     let cluster = job.client.cluster();
     if !options.dry_run {
         match patiently(|| cluster.audit_rollback(into.as_str())).await {
@@ -86,14 +92,21 @@ pub(super) async fn run(job: &Job<'_>, from: &Bucket, view: &ClusterView) -> Don
     let cluster = if is_settled { cluster.reading_all_replicas() } else { cluster };
     let (partitions, counts) = (view.partitions().get(), RefCell::default());
     let is_complete = Cell::new(is_settled);
-    let run = Run { job, cluster, partitions, into, rules, counts, is_complete };
+    // Another bucket has other hashes. And the trees need the replicas of all buckets.
+    let uses_trees = is_settled && into == from;
+    let run = Run { job, cluster, partitions, into, rules, uses_trees, counts, is_complete };
     let progress = output.progress(Some(job.parts.len() as u64), "{bar:30} {elapsed} eta {eta}");
     // A dry run prints its lines in a stable order.
     let width = if options.dry_run { 1 } else { options.concurrency.into() };
     let parts = stream::iter(job.parts.clone()).map(Ok);
-    let done = parts.try_for_each_concurrent(width, async |part| {
-        run.part(part).await.map(|()| progress.inc(1))
-    });
+    let done = async {
+        let part = async |part| run.part(part).await.map(|()| progress.inc(1));
+        parts.try_for_each_concurrent(width, part).await?;
+        if uses_trees || !rules.deletes {
+            return Ok(());
+        }
+        run.delete_others(from, rollback_quorum(job.target.props(into.as_str()), hosts)).await
+    };
     done.await.map_err(|failure| Failure {
         message: format!("{}; the restore is incomplete: run it again", failure.message),
         ..failure
@@ -102,32 +115,11 @@ pub(super) async fn run(job: &Job<'_>, from: &Bucket, view: &ClusterView) -> Don
     run.report()
 }
 
-/// True if every earlier write is on a replica that responds. Waits a while for that.
-async fn is_settled(job: &Job<'_>) -> Option<bool> {
-    let (cluster, began) = (job.client.cluster(), Instant::now());
-    undelivered_hints(&cluster, HINTS_WAIT_S).await.filter(|hints| *hints == 0)?;
-    let mut health = patiently(|| cluster.health()).await.ok()?;
-    if health.pending_moves > 0 {
-        job.output.note("waiting for rebalancing");
-    }
-    while health.pending_moves > 0 && began.elapsed() < REBALANCING_WAIT {
-        tokio::time::sleep(POLL).await;
-        health = patiently(|| cluster.health()).await.ok()?;
-    }
-    // A cluster with fewer hosts than replicas is never healthy.
-    let is_settled = health.status == "healthy"
-        || (health.nodes_reachable == health.nodes
-            && health.pending_moves == 0
-            && !health.more.contains_key("region_warnings"));
-    Some(is_settled)
-}
-
 impl Run<'_> {
     async fn part(&self, part: usize) -> Result<(), Failure> {
         let (job, mut batch) = (self.job, Batch::new());
         let Some(mut entries) = job.entries(part) else { return Ok(()) };
-        // The keys of another bucket have other hashes.
-        if !job.options.rollback || !self.rules.is_in_place {
+        if !self.uses_trees {
             while let Some((object, saved)) = entries.try_next().await? {
                 let Some(saved) = saved else { continue };
                 self.add(&mut batch, object, saved, Present::Unread).await?;
@@ -158,6 +150,30 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Deletes the keys that a listing has and the backup lacks.
+    async fn delete_others(&self, from: &Bucket, quorum: u8) -> Result<(), Failure> {
+        let (job, mut saved, mut batch) = (self.job, SavedKeys::new(), Batch::new());
+        for mut entries in job.parts.clone().filter_map(|part| job.entries(part)) {
+            while let Some((object, _)) = entries.try_next().await? {
+                saved.push(&object)?;
+            }
+        }
+        let mut keys = job.client.bucket(self.into.as_str()).keys().r(quorum);
+        if let Some(prefix) = &job.options.prefix {
+            keys = keys.prefix(prefix);
+        }
+        let keys = &Mutex::new(keys);
+        while let Some(key) = patiently(|| async { keys.lock().await.next().await }).await? {
+            let object = ObjectKey::new(from.clone(), key).map_err(failed)?;
+            let is_unknown =
+                job.checked.damage.get(&job.source.part_of(&object)) == Some(&Damage::All);
+            if !is_unknown && !saved.contains(&object)? {
+                self.add(&mut batch, object, Record::default(), Present::Unread).await?;
+            }
+        }
+        self.restore(batch.finish()).await
+    }
+
     async fn changes(&self, part: usize) -> Result<Changes<'_>, Failure> {
         let width = (1 << TREE_LEAF_BITS) / self.job.source.parts();
         let leaf = |at: usize| u16::try_from(at).map_err(failed);
@@ -176,7 +192,7 @@ impl Run<'_> {
         present: Present,
     ) -> Result<(), Failure> {
         let present = match present {
-            Present::Saved => match self.rules.step(&saved, &saved, now(), 0) {
+            Present::Saved => match self.rules.step(&saved, &saved, self.job.clock.now(), 0) {
                 Step::Restore(_) | Step::Delete(_) => None,
                 step => return self.count(&object, &step),
             },
@@ -197,7 +213,7 @@ impl Run<'_> {
         while !items.is_empty() {
             let mut again = Vec::new();
             while !items.is_empty() {
-                let began = now();
+                let began = self.job.clock.now();
                 let read = self.read_first(&mut items).await?;
                 let steps = read.into_iter().map(|mut item| {
                     let (present, random) = (item.present.take(), OsEntropy.next_u64());
@@ -228,7 +244,10 @@ impl Run<'_> {
         let objects: Vec<_> = items.iter().map(|item| item.object.clone()).collect();
         let records = match fetch_first(&self.cluster, &objects).await {
             Err(error) if is_old_router(&error) => {
-                return Err(Failure::new(exit::CONFLICT, "--into needs hosts of 0.4.0 or later"));
+                return Err(Failure::new(
+                    exit::CONFLICT,
+                    "hosts before 0.4.0 take no --into, and a rollback only while all are healthy",
+                ));
             }
             fetched => fetched?.0,
         };
@@ -293,11 +312,14 @@ impl Run<'_> {
         let is_whole = job.report(json!(counts), &text)? && failed == 0;
         if expired > 0 {
             job.output.note(format!(
-                "{expired} objects have expired since the backup, and their keys were left alone; \
+                "the keys of values that have expired since the backup ({expired}) were left alone; \
                  --revive-expired restores them"
             ));
         } else if restored + deleted == 0 && is_whole {
-            job.output.note("nothing differs from this backup; --before selects an earlier one");
+            let advice =
+                job.options.source.is_default().then_some("; --before selects an earlier one");
+            job.output
+                .note(format!("nothing differs from this backup{}", advice.unwrap_or_default()));
         }
         let is_unconfirmed = job.options.rollback && !self.is_complete.get();
         if is_unconfirmed {

@@ -8,7 +8,7 @@ use super::change::{Change, Kind, short, whole_number};
 use super::counter::Counter;
 use super::receipts::Duplicates;
 use super::removal::Part;
-use super::{EditRefusal, Event, Format, Mark, SeenDots, Side, join_entries};
+use super::{EditRefusal, Event, Format, Mark, RESTORER, SeenDots, Side, join_entries};
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
@@ -258,7 +258,11 @@ impl Field {
     pub(super) fn forget(&mut self, has_seen: &dyn Fn(Dot) -> bool) -> bool {
         self.marks.retain(|mark| !has_seen(mark.dot));
         self.members.retain(|(_, dot)| !has_seen(*dot));
+        // The base that a rollback has set is a difference to the increments before it.
+        let is_restored = self.base().is_some_and(|(mark, _)| mark.dot.actor.node == RESTORER);
+        let before = is_restored.then(|| self.counter.total(0));
         let mut is_exact = self.counter.forget(has_seen);
+        is_exact &= before.is_none_or(|total| total == self.counter.total(0));
         self.fields.retain(|_, field| {
             is_exact &= field.forget(has_seen);
             *field != Self::default()

@@ -52,11 +52,15 @@ pub use self::draft::check_first_change;
 pub use self::codec::{decode, encode};
 use self::life::Life;
 use self::removal::Removal;
+use crate::id::NodeId;
 use crate::limits::{CRDT_ENTRIES_MAX, SHARE_INCREMENTS_MAX};
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::seen::SeenDots;
+
+/// The node in the dots that the restore of a backup makes. No host has this id.
+pub(crate) const RESTORER: NodeId = NodeId(u128::MAX - 2);
 
 /// Why a change or a touch is not applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -121,7 +125,8 @@ pub enum EditRefusal {
         "the key has a {0}; change it with POST, or replace it by a PUT with the context of a read"
     )]
     BlindPut(Kind),
-    /// A sum has increments that the removal has seen, and others. Or its context cannot tell.
+    /// A sum has increments that the removal has seen, and others. Or its context cannot tell, or is
+    /// from before a rollback that has kept the sum.
     #[error(
         "this context is too old to remove exactly what it has seen; read again. If a counter gets \
          more than {SHARE_INCREMENTS_MAX} increments after each read, subtract the amount instead"

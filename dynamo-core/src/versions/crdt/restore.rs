@@ -2,7 +2,8 @@
 //!
 //! The new state has seen all of the present one, and has the saved value under one new dot. But a
 //! join cannot take a part of a sum away ([`super::counter`]). So a counter that has a sum keeps its
-//! shares, and gets the difference to the saved value.
+//! shares, and gets the difference to the saved value. A removal that would take the shares and leave the
+//! difference is refused ([`Field::forget`]).
 
 use super::change::Kind;
 use super::codec::{self, CRDT_CONTENT_TYPE};
@@ -11,8 +12,8 @@ use super::draft::creation;
 use super::field::{Field, Shape};
 use super::life::Life;
 use super::stored::fingerprint;
-use super::{Crdt, Event, Format, Mark, SeenDots};
-use crate::id::{ActorId, NodeId, PutId};
+use super::{Crdt, Event, Format, Mark, RESTORER, SeenDots};
+use crate::id::{ActorId, PutId};
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::hlc::Hlc;
@@ -84,11 +85,11 @@ impl Crdt {
             && saved.life.root.marks.iter().any(|mark| seen.covers(mark.dot))
     }
 
-    /// The latest epoch in which `node` has changed this state.
-    pub(crate) fn last_epoch(&self, node: NodeId) -> Option<u64> {
+    /// The latest epoch in which a restore has changed this state.
+    pub(crate) fn last_restore(&self) -> Option<u64> {
         let lives = self.past.iter().chain([&self.life]);
         let actors = lives.flat_map(|life| life.seen.actors());
-        actors.filter(|actor| actor.node == node).map(|ActorId { epoch, .. }| epoch).max()
+        actors.filter(|actor| actor.node == RESTORER).map(|ActorId { epoch, .. }| epoch).max()
     }
 
     /// True if a join could not remove only some of the increments of this state.
@@ -104,14 +105,14 @@ impl Crdt {
         })
     }
 
-    /// True if `later` has a difference that `author` wrote in this state, without the shares to which
+    /// True if `later` has a difference that a rollback wrote in this state, without the shares to which
     /// it belongs, or beside another that it has not seen.
-    pub(crate) fn is_split_in(&self, later: &Self, author: NodeId) -> bool {
+    pub(crate) fn is_split_in(&self, later: &Self) -> bool {
         self.life.root.any(&later.life.root, &|own, later| {
             let differences = |field: &Field| {
                 let base = field.base().map(|(mark, _)| mark.dot);
                 let dots = field.counter.shares.keys().copied().chain(base);
-                dots.filter(|dot| dot.actor.node == author).collect::<Vec<_>>()
+                dots.filter(|dot| dot.actor.node == RESTORER).collect::<Vec<_>>()
             };
             let all = differences(later);
             differences(own).iter().any(|dot| all.contains(dot))

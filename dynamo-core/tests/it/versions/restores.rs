@@ -17,10 +17,10 @@ use dynamo_core::versions::apply::merge::merge;
 use dynamo_core::versions::apply::put::coordinate_put;
 use dynamo_core::versions::client_view::read_view;
 use dynamo_core::versions::clock::actor::Actor;
-use dynamo_core::versions::crdt::Format;
 use dynamo_core::versions::crdt::action::ChangeAction;
 use dynamo_core::versions::crdt::change::Change;
 use dynamo_core::versions::crdt::visible::read_context;
+use dynamo_core::versions::crdt::{EditRefusal, Format};
 use dynamo_core::versions::record::{Record, Value};
 
 const SEEDS: u64 = 1_500;
@@ -53,6 +53,7 @@ impl Cluster {
             saved_at: now,
             is_in_place: true,
             deletes: true,
+            keeps_new: false,
             revival: None,
         };
         let actors = [1, 2, 3].map(|node| Actor::resumed(NodeId(node), 1));
@@ -268,6 +269,21 @@ fn a_busy_counter_is_restored_by_one_write() {
 }
 
 #[test]
+fn a_removal_from_before_a_rollback_leaves_no_difference_behind() {
+    let mut cluster = Cluster::new(1, Siblings, false, Format::Second);
+    cluster.change(0, r#"{"increment":2}"#, None);
+    let saved = cluster.back_up();
+    (0..40).for_each(|_| cluster.change(0, r#"{"increment":1}"#, None));
+    let context = read_context(&cluster.read(), None);
+    cluster.roll_back(&saved, idle);
+    let delete = PutCommand { context, ..PutCommand::new(PutId(1), Action::Delete) };
+    let done = coordinate_put(&cluster.read(), &delete, &mut cluster.actors[0], cluster.now);
+    assert_eq!(done.unwrap_err(), EditRefusal::PartlySeen.into());
+    cluster.write(0, Action::Delete);
+    assert!(cluster.values().is_empty());
+}
+
+#[test]
 fn an_expired_value_becomes_valid_only_on_request() {
     let mut cluster = Cluster::new(1, Lww, false, Format::Second);
     cluster.put("old code", Some(1_000));
@@ -279,7 +295,9 @@ fn an_expired_value_becomes_valid_only_on_request() {
     assert!(cluster.values().is_empty());
     cluster.put("new code", Some(9_000));
     assert_eq!(cluster.step(&saved), Step::Expired);
-    cluster.options.revival = Some(Duration::from_secs(60));
+    (cluster.options.revival, cluster.options.keeps_new) = (Some(Duration::from_secs(60)), true);
+    assert_eq!(cluster.step(&saved), Step::Expired);
+    cluster.options.keeps_new = false;
     cluster.roll_back(&saved, idle);
     assert_eq!(
         (cluster.values(), cluster.step(&saved)),

@@ -13,16 +13,14 @@ pub mod merge;
 pub mod rollback;
 
 use crate::cluster_version::{ClusterVersion, Format};
-use crate::id::{ActorId, NodeId, PutId};
+use crate::id::{ActorId, PutId};
 use crate::params::{BucketProps, Quorum, WriteQuorum};
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::hlc::Hlc;
+use crate::versions::crdt::RESTORER;
 use crate::versions::crdt::stored::{has_second_format, joined};
 use crate::versions::record::Record;
-
-/// The node in the dots that a restore makes. No host has this id.
-const RESTORER: NodeId = NodeId(u128::MAX - 2);
 
 /// The author of one record.
 #[derive(Debug, Clone, Copy)]
@@ -37,7 +35,7 @@ impl Author {
     fn after(records: [&Record; 2], now: WallMs, random: u64) -> Self {
         let actors = records.iter().flat_map(|record| record.clock().vector());
         let in_clocks = actors.filter(|(it, _)| it.node == RESTORER).map(|(it, _)| it.epoch);
-        let in_states = records.iter().filter_map(|record| joined(record)?.last_epoch(RESTORER));
+        let in_states = records.iter().filter_map(|record| joined(record)?.last_restore());
         let last = Hlc(in_clocks.chain(in_states).max().unwrap_or_default());
         Self { epoch: Hlc::after(last, now).0.saturating_add(random >> 40), random }
     }
@@ -50,17 +48,32 @@ impl Author {
 
 /// True if a rollback has written a counter of `record`, and a join has made it wrong in `later`.
 fn is_miscounted(record: &Record, later: &Record) -> bool {
-    let restored = joined(record).filter(|state| state.last_epoch(RESTORER).is_some());
+    let restored = joined(record).filter(|state| state.last_restore().is_some());
     let Some((own, later)) = restored.and_then(|own| Some((own, joined(later)?))) else {
         return false;
     };
-    own.is_recounted_in(&later) || own.is_split_in(&later, RESTORER)
+    own.is_recounted_in(&later) || own.is_split_in(&later)
 }
 
 /// True if all hosts of a cluster at `version` can read `record`.
 pub fn is_readable(record: &Record, version: ClusterVersion) -> bool {
     (version.allows(Format::SecondCrdt) || !has_second_format(record))
         && (version.allows(Format::Generations) || record.generation().is_first())
+}
+
+/// The replicas from which a rollback lists keys. A version that the read misses would survive, and a request
+/// can lower its `w`. So it reads all, if the cluster's `settled_hosts` respond and hold their data.
+/// Otherwise it reads at least a majority, and enough to overlap the bucket's write quorum.
+pub fn rollback_quorum(props: BucketProps, settled_hosts: Option<usize>) -> u8 {
+    if let Some(hosts) = settled_hosts {
+        return fitted(props, hosts).n;
+    }
+    let count = |quorum: Quorum| quorum.resolve(props.n).unwrap_or(1);
+    let w = match props.w {
+        WriteQuorum::Of(quorum) => count(quorum),
+        WriteQuorum::Any => 1,
+    };
+    count(props.r).max(count(Quorum::Quorum)).max(props.n - w + 1)
 }
 
 /// Lowers N and the quorums to what a cluster of `hosts` can provide.
@@ -80,10 +93,18 @@ pub fn fitted(props: BucketProps, hosts: usize) -> BucketProps {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::id::NodeId;
     use crate::versions::clock::dvv::Dvv;
     use crate::versions::clock::generation::Generation;
     use crate::versions::crdt::CRDT_CONTENT_TYPE;
     use crate::versions::record::{Content, Sibling, Value};
+
+    #[test]
+    fn a_rollback_reads_all_replicas_if_it_can() {
+        for (hosts, expected) in [(Some(5), 3), (Some(1), 1), (None, 2)] {
+            assert_eq!(rollback_quorum(BucketProps::default(), hosts), expected, "{hosts:?}");
+        }
+    }
 
     #[test]
     fn new_formats_need_a_finalized_cluster() {

@@ -31,6 +31,8 @@ pub struct Rollback {
     pub is_in_place: bool,
     /// True if an object that the backup lacks is deleted.
     pub deletes: bool,
+    /// True if an object that has replaced an expired one stays, also with a `revival`.
+    pub keeps_new: bool,
     /// The time to live of values that have expired since the backup, if they are restored.
     pub revival: Option<Duration>,
 }
@@ -124,6 +126,7 @@ impl Rollback {
             Some(Some(later)) if later > expiry => Some(later),
             _ if expiry > now => Some(expiry),
             Some(renewed) => renewed,
+            None if self.keeps_new && !present.is_empty() => return None,
             None => Some(now.plus(self.revival?)),
         };
         Some(saved)

@@ -1,0 +1,30 @@
+//! The time of the cluster. It decides what has expired, and this machine's clock may be wrong.
+
+use std::time::{Duration, Instant, SystemTime};
+
+use atoll_client::{Cluster, Error};
+use dynamo_core::time::WallMs;
+
+/// A response states the time in whole seconds, and a server may reuse that for a second.
+const RESOLUTION: Duration = Duration::from_secs(2);
+
+pub(super) struct Clock {
+    began: Instant,
+    began_at: SystemTime,
+}
+
+impl Clock {
+    /// This machine's clock, corrected as far as a router shows it to be wrong.
+    pub(super) async fn of(cluster: &Cluster) -> Result<Self, Error> {
+        let asked = Instant::now();
+        let (stated, own) = (cluster.time().await?, SystemTime::now());
+        let corrected =
+            stated.map(|stated| own.clamp(stated, stated + RESOLUTION + asked.elapsed()));
+        Ok(Self { began: Instant::now(), began_at: corrected.unwrap_or(own) })
+    }
+
+    pub(super) fn now(&self) -> WallMs {
+        let since = self.began_at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        WallMs::default().plus(since + self.began.elapsed())
+    }
+}
