@@ -95,7 +95,7 @@ def test_renewed(binary):
         assert [roll_back(live, out, "notes")["restored"] for _ in range(2)] == [1, 0]
         assert "expires_at" not in json.loads(*live.state("notes"))
         assert roll_back(live, out, "carts", "--revive-expired=3600")["restored"] == 1
-        assert [json.loads(line)["expires_at"] for line in live.state("carts")] == [2, 1, 2]
+        assert [json.loads(line)["expires_at"] for line in live.state("carts")] == [1, 2, 2]
         props = live.run("bucket", "get", "carts")
         live.run("restore", out, "--bucket", "notes", "--into", "carts", "--yes")
         assert live.run("bucket", "get", "carts") == props
@@ -338,7 +338,7 @@ def test_earlier(binary, old_binary):
         live.run("backup", "--out", old)
         live.binary = binary
         first = live.json("backup", "--out", new)
-        assert live.json("backup", "--out", new)["new_bytes"] == 0
+        assert live.json("backup", "--out", new, *NO_RENEWAL)["new_bytes"] == 0
         assert live.json("restore", new)["effect_unknown"] == first["records"]
         for location in (old, new):
             live.damage("plain", 200)

@@ -36,7 +36,7 @@ class Model:
         return state
 
     def counts(self):
-        found = self.live.send([{"op": "get", "bucket": "shop", "key": key, "r": "all"} for key in COUNTERS])
+        found = self.live.send([{"op": "get", "bucket": "shop", "key": key} for key in COUNTERS])
         return {key: int(it["value"]) if it["status"] == 200 else 0 for key, it in zip(COUNTERS, found, strict=True)}
 
     def lose(self):

@@ -61,19 +61,10 @@ pub fn is_readable(record: &Record, version: ClusterVersion) -> bool {
         && (version.allows(Format::Generations) || record.generation().is_first())
 }
 
-/// The replicas from which a rollback lists keys. A version that the read misses would survive, and a request
-/// can lower its `w`. So it reads all, if the cluster's `settled_hosts` respond and hold their data.
-/// Otherwise it reads at least a majority, and enough to overlap the bucket's write quorum.
+/// The replicas from which a rollback lists keys. A key that it misses would stay, and a request can
+/// lower its `w`. So it asks all, if the cluster's `settled_hosts` respond and hold their data.
 pub fn rollback_quorum(props: BucketProps, settled_hosts: Option<usize>) -> u8 {
-    if let Some(hosts) = settled_hosts {
-        return fitted(props, hosts).n;
-    }
-    let count = |quorum: Quorum| quorum.resolve(props.n).unwrap_or(1);
-    let w = match props.w {
-        WriteQuorum::Of(quorum) => count(quorum),
-        WriteQuorum::Any => 1,
-    };
-    count(props.r).max(count(Quorum::Quorum)).max(props.n - w + 1)
+    settled_hosts.map_or(props.n / 2 + 1, |hosts| fitted(props, hosts).n)
 }
 
 /// Lowers N and the quorums to what a cluster of `hosts` can provide.
