@@ -1,6 +1,8 @@
 //! The invariants of restores ([`dynamo_core::repair::survey::restore`]), on one key with three
 //! replicas.
 
+#![allow(clippy::unwrap_used, reason = "a test that fails should panic, also in its helpers")]
+
 use std::time::Duration;
 
 use bytes::Bytes;
