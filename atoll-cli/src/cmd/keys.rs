@@ -2,7 +2,7 @@
 //! reload it automatically.
 
 use std::fs::OpenOptions;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use serde_json::json;
 use service_kit::auth::api_key::{KeyDigest, KeyId, mint};
 use service_kit::auth::key_file::{KeyEntry, KeyFile, KeyVersion, Timestamp};
 use service_kit::auth::scope::{BucketPattern, Scope};
-use service_kit::disk::datadir::write_atomic;
+use service_kit::disk::datadir::rewrite_atomic;
 use service_kit::limits::API_KEY_VERSIONS_MAX;
 use service_kit::rng::OsEntropy;
 use service_kit::time::Clock;
@@ -332,11 +332,15 @@ fn change<T>(
         .mode(0o600)
         .open(&lock_path)
         .map_err(|error| broken(&error))?;
+    if let Ok(file) = path.metadata() {
+        // A lock that root has made would shut the owner out. Others cannot change it, nor need to.
+        drop(fchown(&lock, Some(file.uid()), Some(file.gid())));
+    }
     lock.lock().map_err(|error| broken(&error))?;
     let mut file = if path.exists() { read(path)? } else { KeyFile::empty() };
     let done = edit(&mut file)?;
     let json = file.to_json().map_err(|error| broken(&error))?;
-    write_atomic(path, &json).map_err(|error| broken(&error))?;
+    rewrite_atomic(path, &json).map_err(|error| broken(&error))?;
     Ok(done)
 }
 

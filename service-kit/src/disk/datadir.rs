@@ -1,9 +1,9 @@
 //! Private files: directories that nobody else may enter (0700), and files that nobody else may
 //! read (0600). After a crash a reader sees the old content or the new, never a part.
 
-use std::fs::{DirBuilder, File, OpenOptions};
+use std::fs::{DirBuilder, File, Metadata, OpenOptions};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
 
 /// Creates `path` and its missing parents, each with mode 0700. An existing directory is kept as
@@ -32,6 +32,23 @@ pub fn read_bounded(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> 
 /// # Errors
 /// Any failure of these steps; `path` then still has its old content.
 pub fn write_atomic(path: &Path, content: &[u8]) -> io::Result<()> {
+    replace(path, content, None)
+}
+
+/// As [`write_atomic`], for a command that changes a file of a service. An existing file keeps its
+/// owner and mode, also under `sudo`, and a link stays a link.
+///
+/// # Errors
+/// Also if this user cannot give a file to that owner.
+pub fn rewrite_atomic(path: &Path, content: &[u8]) -> io::Result<()> {
+    match path.canonicalize() {
+        Ok(path) => replace(&path, content, Some(&path.metadata()?)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => write_atomic(path, content),
+        Err(error) => Err(error),
+    }
+}
+
+fn replace(path: &Path, content: &[u8], former: Option<&Metadata>) -> io::Result<()> {
     let name = path
         .file_name()
         .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "the path names no file"))?;
@@ -43,7 +60,7 @@ pub fn write_atomic(path: &Path, content: &[u8]) -> io::Result<()> {
     temporary_name.push(name);
     temporary_name.push(format!(".{}.tmp", std::process::id()));
     let temporary = directory.join(temporary_name);
-    let written = write_synced(&temporary, content)
+    let written = write_synced(&temporary, content, former)
         .and_then(|()| std::fs::rename(&temporary, path))
         .and_then(|()| File::open(directory)?.sync_all());
     if written.is_err()
@@ -55,9 +72,13 @@ pub fn write_atomic(path: &Path, content: &[u8]) -> io::Result<()> {
     written
 }
 
-fn write_synced(path: &Path, content: &[u8]) -> io::Result<()> {
+fn write_synced(path: &Path, content: &[u8], former: Option<&Metadata>) -> io::Result<()> {
     let mut file =
         OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+    if let Some(former) = former {
+        fchown(&file, Some(former.uid()), Some(former.gid()))?;
+        file.set_permissions(former.permissions())?;
+    }
     file.write_all(content)?;
     file.sync_all()
 }
@@ -67,6 +88,21 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    #[test]
+    fn a_rewritten_file_keeps_its_owner_mode_and_links() {
+        let root = tempfile::tempdir().unwrap();
+        let [file, link] = ["keys.json", "link"].map(|name| root.path().join(name));
+        rewrite_atomic(&file, b"first").unwrap();
+        std::fs::set_permissions(&file, PermissionsExt::from_mode(0o640)).unwrap();
+        // Only root can do this. Others check that the file stays theirs.
+        std::os::unix::fs::chown(&file, Some(4_321), Some(4_322)).ok();
+        std::os::unix::fs::symlink(&file, &link).unwrap();
+        let access = || file.metadata().map(|it| (it.uid(), it.gid(), it.mode())).unwrap();
+        let before = access();
+        rewrite_atomic(&link, b"second").unwrap();
+        assert_eq!((access(), std::fs::read(&file).unwrap()), (before, b"second".to_vec()));
+    }
 
     #[test]
     fn files_are_private_and_replaced_whole() {
