@@ -1,9 +1,11 @@
 //! Requests to the Kubernetes API with the service account of a pod.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use http::header::CONTENT_TYPE;
+use http::HeaderMap;
+use http::header::{CONTENT_TYPE, RETRY_AFTER};
+use parking_lot::Mutex;
 use reqwest::{Client, RequestBuilder, StatusCode};
 use serde_json::Value;
 
@@ -12,6 +14,9 @@ use crate::tls::plain_client;
 /// The directory in which a pod has the `token` and `ca.crt` of its service account.
 pub const ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
+/// The longest `Retry-After` that is honoured, so that a wrong one cannot end the requests for good.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
+
 /// A client of the API. Its errors are messages for operators.
 #[derive(Debug)]
 pub struct Kubernetes {
@@ -19,6 +24,8 @@ pub struct Kubernetes {
     server: String,
     /// Read for each request, because the kubelet rotates it.
     token_file: PathBuf,
+    /// The end of the pause that the API has asked for.
+    paused_until: Mutex<Option<Instant>>,
 }
 
 impl Kubernetes {
@@ -33,7 +40,17 @@ impl Kubernetes {
         let tls = plain_client(Some(&account.join("ca.crt")))?;
         let builder = Client::builder().tls_backend_preconfigured(tls).no_proxy().timeout(timeout);
         let client = builder.build().map_err(|error| error.to_string())?;
-        Ok(Self { client, server, token_file: account.join("token") })
+        Ok(Self {
+            client,
+            server,
+            token_file: account.join("token"),
+            paused_until: Mutex::default(),
+        })
+    }
+
+    /// True while the API has asked for no requests. They then fail without being sent.
+    pub fn is_paused(&self) -> bool {
+        self.paused_until.lock().is_some_and(|until| Instant::now() < until)
     }
 
     /// The object at `path`; `None` if it does not exist.
@@ -55,16 +72,28 @@ impl Kubernetes {
     }
 
     async fn send(&self, request: RequestBuilder, url: &str) -> Result<Option<Value>, String> {
+        if self.is_paused() {
+            return Err(format!("{url}: the API has asked to retry later"));
+        }
         let token = std::fs::read_to_string(&self.token_file)
             .map_err(|error| format!("{}: {error}", self.token_file.display()))?;
         let response = request.bearer_auth(token.trim()).send().await;
         let response = response.map_err(|error| format!("{url}: {error:?}"))?;
         match response.status() {
             StatusCode::NOT_FOUND => Ok(None),
-            status if !status.is_success() => Err(format!("{url}: {status}")),
+            status if !status.is_success() => {
+                *self.paused_until.lock() =
+                    retry_after(response.headers()).map(|it| Instant::now() + it);
+                Err(format!("{url}: {status}"))
+            }
             _ => response.json().await.map_err(|error| format!("{url}: {error}")),
         }
     }
+}
+
+fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    let seconds = headers.get(RETRY_AFTER)?.to_str().ok()?.parse().ok()?;
+    Some(Duration::from_secs(seconds).min(RETRY_AFTER_MAX))
 }
 
 /// The address of the API, which Kubernetes sets in the environment of every pod.
@@ -75,4 +104,33 @@ fn server_of_the_pod() -> Result<String, String> {
     let (host, port) = (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
     let host = if host.contains(':') { format!("[{host}]") } else { host };
     Ok(format!("https://{host}:{port}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn no_request_is_sent_before_the_time_that_the_api_has_asked_for() {
+        let requests = Arc::new(AtomicU32::new(0));
+        let counted = Arc::clone(&requests);
+        let router = axum::Router::new().fallback(async move || {
+            counted.fetch_add(1, Ordering::Relaxed);
+            (StatusCode::TOO_MANY_REQUESTS, [(RETRY_AFTER, "100")])
+        });
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let server = format!("http://{}", listener.local_addr().unwrap());
+        tokio::spawn(axum::serve(listener, router).into_future());
+        let token = tempfile::NamedTempFile::new().unwrap();
+        let builder = Client::builder().tls_backend_preconfigured(plain_client(None).unwrap());
+        let (client, token_file) = (builder.no_proxy().build().unwrap(), token.path().into());
+        let api = Kubernetes { client, server, token_file, paused_until: Mutex::default() };
+        for _ in 0..3 {
+            assert!(api.get("/lease").await.is_err() && api.is_paused());
+        }
+        assert_eq!(requests.load(Ordering::Relaxed), 1);
+    }
 }

@@ -50,7 +50,8 @@ pub(crate) async fn run(app: App) {
 struct Lease<'a> {
     name: &'a str,
     path: String,
-    /// Made again after an error, as the CA of the cluster may have changed.
+    /// Made again after an error, as the CA of the cluster may have changed. But it stays while the
+    /// API has asked for a pause.
     api: Option<Kubernetes>,
     evidence: Evidence,
 }
@@ -64,6 +65,17 @@ impl Lease<'_> {
             Some(api) => api,
             None => Kubernetes::new(None, Path::new(ACCOUNT_DIR), LEASE_TIMEOUT)?,
         };
+        let result = self.exchange(&api, app, status).await;
+        self.api = (result.is_ok() || api.is_paused()).then_some(api);
+        result
+    }
+
+    async fn exchange(
+        &mut self,
+        api: &Kubernetes,
+        app: &App,
+        status: &Status,
+    ) -> Result<(), String> {
         if !status.is_confirmed {
             // From the first doubt on, so that the result is known when the outage begins.
             let fields = self.with_spec(&json!({ "holderIdentity": "" }));
@@ -78,7 +90,6 @@ impl Lease<'_> {
             let spec = json!({ "holderIdentity": pod, "leaseTransitions": next });
             api.apply(&self.path, "atoll-serving", &self.with_spec(&spec)).await?;
         }
-        self.api = Some(api);
         Ok(())
     }
 
