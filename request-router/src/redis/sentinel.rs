@@ -24,6 +24,10 @@ use crate::limits::{SENTINEL_CHANNEL_BYTES_MAX, SENTINEL_SUBSCRIPTIONS_MAX};
 /// The only channel that has messages.
 const SWITCH_MASTER: &str = "+switch-master";
 
+/// Names without a sign that Lettuce and node-redis subscribe to.
+const UNSIGNED_EVENTS: [&[u8]; 3] =
+    [b"failover-end", b"failover-end-for-timeout", b"switch-master"];
+
 /// How a subscription selects channels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum By {
@@ -110,14 +114,14 @@ impl<'r> Sentinel<'r> {
         self.switches.is_some()
     }
 
-    /// Subscribes to Sentinel's events, whose names begin with a sign. An application's own
+    /// Subscribes to Sentinel's events, whose names mostly begin with a sign. An application's own
     /// channel is refused, because it would stay silent.
     pub(super) fn subscribe(&mut self, by: By, channels: &[Bytes]) -> Result<Reply, Failure> {
         let command = if by == By::Name { "subscribe" } else { "psubscribe" };
         let is_event = |channel: &Bytes| match &channel[..] {
             [b'+' | b'-', ..] => true,
             [b'*'] | [b'[', b'+' | b'-', ..] => by == By::Pattern,
-            _ => false,
+            name => UNSIGNED_EVENTS.contains(&name),
         };
         if !channels.iter().all(is_event) {
             return Err(Failure::refused(format_args!(

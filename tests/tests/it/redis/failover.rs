@@ -32,6 +32,8 @@ fn clients_leave_a_router_without_quorums() {
         ("GET k", "-ERR Can't execute 'get'"),
         ("PING", "[pong ]"),
         ("PUNSUBSCRIBE", "[punsubscribe * :0]"),
+        ("SUBSCRIBE failover-end", "[subscribe failover-end :1]"),
+        ("UNSUBSCRIBE", "[unsubscribe failover-end :0]"),
         ("ROLE", "[master :0 []]"),
     ]);
     subscriber.check(&[("SUBSCRIBE +switch-master", "[subscribe +switch-master :1]")]);
