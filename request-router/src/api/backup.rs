@@ -32,7 +32,9 @@ use serde_json::{Value, json};
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::{parse_strict, require_json};
 
-use super::bulk::{needs_all, object, page_response, read_json, to_ask, too_few, unreadable};
+use super::bulk::{
+    ReplicaHeaders, needs_all, object, page_response, read_json, to_ask, too_few, unreadable,
+};
 use super::call::Call;
 use super::fresh_json;
 use crate::fan_out::{Question, reports};
@@ -77,6 +79,7 @@ fn unprocessable(why: impl ToString) -> Problem {
 ///
 /// One for each leaf of a range of partitions, over all buckets; null where replicas differ.
 #[utoipa::path(post, operation_id = "backup_sums", path = "/v1/admin/backup/sums", tag = "admin",
+    params(ReplicaHeaders),
     request_body(content = Object, description = "{\"first\":0,\"last\":15}"),
     responses((status = 200, description = "The sums; none while a tree is rebuilt", body = Object),
               (status = 422, description = "No such partitions"),
@@ -137,6 +140,7 @@ async fn leaf_sums(call: &Call<'_>, body: Body) -> Result<LeafSums, Problem> {
 ///
 /// A page of the keys that any replica has, each with its digest; null where replicas differ.
 #[utoipa::path(post, operation_id = "backup_keys", path = "/v1/admin/backup/keys", tag = "admin",
+    params(ReplicaHeaders),
     request_body(content = Object, description = "{\"partition\":0,\"leaves\":[3,17]}"),
     responses((status = 200, description = "A page of keys", body = Object),
               (status = 422, description = "The leaves do not belong to the partition"),
@@ -181,6 +185,7 @@ async fn leaf_keys(call: &Call<'_>, body: Body) -> Result<LeafKeys, Problem> {
 /// With all versions and clocks, merged from their replicas. Absent objects are left out. If the
 /// page has `next`, the objects after that one were not read.
 #[utoipa::path(post, operation_id = "backup_records", path = "/v1/admin/backup/records", tag = "admin",
+    params(ReplicaHeaders),
     request_body(content = Object, description = "{\"objects\":[{\"bucket\":\"b\",\"key\":\"k\"}]}"),
     responses((status = 200, description = "A frame", content_type = "application/vnd.atoll.frame"),
               (status = 422, description = "More than 128 objects, or an invalid name"),

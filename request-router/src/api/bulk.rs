@@ -39,6 +39,7 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use std::sync::Arc;
 use tokio::task::JoinSet;
+use utoipa::IntoParams;
 
 use super::backup::fetch;
 use super::call::Call;
@@ -50,12 +51,22 @@ use crate::operations::{Get, Origin};
 use crate::ring_view::RingView;
 use crate::state::App;
 
+/// Headers of the reads for a backup or restore.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Header)]
+#[expect(dead_code, reason = "it only describes the API")]
+pub(super) struct ReplicaHeaders {
+    /// If true, the read fails unless all replicas respond.
+    #[param(rename = "X-Atoll-All-Replicas")]
+    all_replicas: Option<bool>,
+}
+
 /// All records of a partition
 ///
 /// A page with all versions and clocks, merged from the holders of the partition. A record that one
 /// holder lacks comes from the others.
 #[utoipa::path(post, path = "/v1/admin/partitions/{partition}/records", tag = "admin",
-    params(("partition" = u32, Path, description = "the partition")),
+    params(("partition" = u32, Path, description = "the partition"), ReplicaHeaders),
     request_body(content = Object, description = "{} or {\"after\":{\"bucket\":\"b\",\"key\":\"k\"}}"),
     responses((status = 200, description = "A frame; X-Atoll-Acks: holders that responded/were queried",
                   content_type = "application/vnd.atoll.frame"),
@@ -96,7 +107,7 @@ async fn page(call: &Call<'_>, partition: &str, body: Body) -> Result<Response, 
 }
 
 pub(super) fn needs_all(call: &Call<'_>) -> bool {
-    call.headers().contains_key(ALL_REPLICAS)
+    call.headers().get(ALL_REPLICAS).is_some_and(|value| value == "true")
 }
 
 pub(super) fn to_ask(app: &App, sources: &Sources) -> Vec<NodeId> {
