@@ -28,6 +28,8 @@ def listed(host: int, bucket: str) -> list[str]:
 def check(cluster, want):
     """Compares what is shown with what was."""
     eventually("the hints are delivered", lambda: not json.loads(cluster.atoll("health", "--json"))["hints"], pause_s=0.5)
+    # After a day offline, a node returns 503 until a peer has confirmed that its data is current.
+    eventually("the hosts serve", lambda: all(shown(1, path)[0] != 503 for path in want), pause_s=0.5)
     for path, expected in want.items():
         for host in HOSTS:
             found = shown(host, path)
