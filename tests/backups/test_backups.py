@@ -12,6 +12,7 @@ import pytest
 
 from tests.backups.lab import BUCKETS, Cluster, cluster, minio, names
 from tests.support.harness import PORTS_PER_HOST, PORTS_PER_REGION, eventually
+from tests.support.http import request
 from tests.support.tools import require
 
 pytestmark = pytest.mark.backups
@@ -324,6 +325,9 @@ def test_unseen(binary):
         live.run("put", "fast", "new", "garbage")
         live.run("restore", out, "--bucket", "fast", "--rollback", "--yes", code=75)
         live.run("get", "fast", "new", "--r", 2, code=3)
+        for value, status in [("false", 200), ("true", 503)]:
+            body, headers = b'{"objects":[{"bucket":"fast","key":"likes"}]}', {"Content-Type": "application/json", "X-Atoll-All-Replicas": value}
+            assert request("POST", f"{live.url}/v1/admin/backup/records", body, headers, 60)[0] == status
         live.dev("start", 3)
         roll_back(live, out, "fast")
         assert live.run("get", "fast", "likes", "--r", "all").strip() == "1"
