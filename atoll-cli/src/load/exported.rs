@@ -22,7 +22,7 @@ use super::object::Object;
 use crate::human::{parse_rfc3339, rfc3339};
 
 /// Content type that a get returns if none is stored. It is omitted.
-pub(crate) const NO_TYPE: &str = "application/octet-stream";
+const NO_TYPE: &str = "application/octet-stream";
 
 /// Ends the lines of a last-write-wins bucket. It is no field, as earlier releases refuse those that
 /// they do not know.

@@ -50,7 +50,8 @@ struct Merge<'a> {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Unread {
-    /// Its release has no route for that, and no rollback that a merge could miscount.
+    /// Its release has no route for that. All records are merged, or else a backup could not return
+    /// a cluster to that release.
     OldRouter,
     HostsDown,
 }
