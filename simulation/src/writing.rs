@@ -7,6 +7,7 @@ use crate::network::Answer;
 use crate::node::{AfterCommit, Requester};
 use crate::store::{Key, Ticket};
 use crate::world::World;
+use dynamo_core::id::NodeId;
 use dynamo_core::id::PutId;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::requests::write::{
@@ -69,6 +70,10 @@ struct Own<'w> {
 }
 
 impl OwnReplica for Own<'_> {
+    fn is_in_region(&self, _: NodeId) -> bool {
+        true
+    }
+
     fn is_dropping_partition(&self) -> bool {
         self.world.nodes[self.at].is_dropping_partition(self.key)
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use dynamo_core::id::NodeId;
 use dynamo_core::id::{KeyHash, PutId};
 use dynamo_core::limits::{BACKDATE_MS_MAX, LAST_WRITE_TRIES};
 use dynamo_core::params::Reconciliation::{self, Lww, Siblings};
@@ -15,6 +16,7 @@ use dynamo_core::requests::write::{
 };
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::apply::command::{Action, Attempt};
+use dynamo_core::versions::apply::delete_wins::SessionHints;
 use dynamo_core::versions::apply::merge::merge;
 use dynamo_core::versions::apply::put::{Minted, PutRefusal, coordinate_put, coordinate_put_in};
 use dynamo_core::versions::client_view::version_set_etag;
@@ -38,6 +40,10 @@ struct Own {
 }
 
 impl OwnReplica for Own {
+    fn is_in_region(&self, _: NodeId) -> bool {
+        true
+    }
+
     fn is_dropping_partition(&self) -> bool {
         self.is_dropping_partition
     }
@@ -419,4 +425,23 @@ fn a_change_learns_the_expiry_from_its_quorum() {
             .then("merge", WriteEvent::Merge(Ok(())))
             .is("put");
     }
+}
+
+#[test]
+fn a_read_may_overlap_only_a_delete_of_this_region() {
+    for (is_local, alive_at) in [(true, 3_000), (false, 5_000)] {
+        let mut hints = SessionHints {
+            alive_at: Some(WallMs(5_000)),
+            overlap_ms: Some(2_000),
+            ..Default::default()
+        };
+        hints.allow_overlap(&minted(2).record, |author| is_local && author == node(2));
+        assert_eq!(hints.alive_at, Some(WallMs(alive_at)));
+    }
+    let session =
+        SessionHints { alive_at: Some(WALL), overlap_ms: Some(WALL.0), ..Default::default() };
+    let own = Own { record: minted(2).record, ..Own::default() };
+    let run = Run::start_at(Write { session, ..write(value()) }, Reconciliation::Siblings, 2, own);
+    let WriteEffect::Put(command) = run.effect else { panic!("{:?}", run.effect) };
+    assert_eq!(command.deletes.hints.alive_at, Some(WallMs(0)));
 }

@@ -228,12 +228,15 @@ impl<'a> Run<'a> {
         let (reads, key, connection) = (&self.redis.reads, object.position(), self.job.connection);
         let is_delete = matches!(action, Action::Delete);
         let is_partial = is_delete && context.is_some();
-        // A read that overlaps a delete is not stale. Another region lags by less than a delete may take.
+        let (mut alive_at, overlap) =
+            (reads.alive_at(key, connection, now), self.app().config.redis.timeout_ms);
+        // With regions, only the coordinator knows whether the overlap applies.
         let has_regions = self.app().ring()?.view.links().next().is_some();
-        let overlap = if has_regions { 0 } else { self.app().config.redis.timeout_ms };
-        let alive_at =
-            reads.alive_at(key, connection, now).map(|at| WallMs(at.0.saturating_sub(overlap)));
-        let session = SessionHints { alive_at, is_partial, unless_deleted: false };
+        if !has_regions {
+            alive_at = alive_at.map(|at| WallMs(at.0.saturating_sub(overlap)));
+        }
+        let overlap_ms = alive_at.and(has_regions.then_some(overlap));
+        let session = SessionHints { alive_at, overlap_ms, is_partial, unless_deleted: false };
         let write = Write { context, return_body, session, ..Write::new(object, deadline) };
         let written = self.app().write(&write, action, origin).await.map_err(|e| self.problem(e));
         match &written {

@@ -78,6 +78,10 @@ impl Region {
 }
 
 impl OwnReplica for Request<'_> {
+    fn is_in_region(&self, node: NodeId) -> bool {
+        self.region.view.node(node).is_some()
+    }
+
     fn is_dropping_partition(&self) -> bool {
         false
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use dynamo_core::id::NodeId;
 use dynamo_core::limits::LOOKUP_WAIT_MS;
 use dynamo_core::params::Durability;
 use dynamo_core::requests::quorum::{GetFailureKind, PutPlan, WriteGoal};
@@ -70,6 +71,10 @@ struct Own<'a> {
 }
 
 impl OwnReplica for Own<'_> {
+    fn is_in_region(&self, node: NodeId) -> bool {
+        self.request.view.node(node).is_some()
+    }
+
     fn is_dropping_partition(&self) -> bool {
         self.node.is_dropping_partition(&self.request.view, &self.request.object)
     }

@@ -105,6 +105,9 @@ pub trait OwnReplica {
     /// True if the node is deleting its copy of the object's partition.
     fn is_dropping_partition(&self) -> bool;
 
+    /// True if `node` belongs to this cluster, or once did.
+    fn is_in_region(&self, node: NodeId) -> bool;
+
     /// The stored record. It is empty if it is unreadable: the put then reports that.
     fn record(&mut self) -> Record;
 

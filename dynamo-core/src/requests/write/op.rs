@@ -333,6 +333,10 @@ impl WriteOp {
         if let Some(found) = &self.found {
             command.context = Some(CausalContext::clone(found));
         }
+        if command.deletes.hints.overlap_ms.is_some() {
+            let local = own.record();
+            command.deletes.hints.allow_overlap(&local, |node| own.is_in_region(node));
+        }
         WriteEffect::Put(command)
     }
 

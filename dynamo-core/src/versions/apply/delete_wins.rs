@@ -44,6 +44,10 @@ pub struct SessionHints {
     /// not seen a delete from before this time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alive_at: Option<WallMs>,
+    /// The time that a delete may take to be acknowledged. A read in that time is not stale, if the
+    /// delete was made in this region. Other regions usually lag by less.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub overlap_ms: Option<u64>,
     /// True for a delete that only removes the last entries of a CRDT. Concurrent changes stay.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_partial: bool,
@@ -55,6 +59,15 @@ pub struct SessionHints {
 impl SessionHints {
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// Applies [`Self::overlap_ms`] if the latest version of `local` was made at a node that `is_local`.
+    pub fn allow_overlap(&mut self, local: &Record, is_local: impl Fn(NodeId) -> bool) {
+        let latest = local.siblings().max_by_key(|sibling| sibling.stamp);
+        if latest.is_some_and(|sibling| is_local(sibling.dot.actor.node)) {
+            let overlap = self.overlap_ms.unwrap_or(0);
+            self.alive_at = self.alive_at.map(|at| WallMs(at.0.saturating_sub(overlap)));
+        }
     }
 }
 
