@@ -14,8 +14,8 @@ LOOPBACK = "127.0.0.1"
 
 
 @contextlib.contextmanager
-def valkey(folder: pathlib.Path, *options: object) -> Iterator[int]:
-    """A server of Valkey that keeps nothing."""
+def valkey(folder: pathlib.Path, *options: object, sentinel_of: int | None = None) -> Iterator[int]:
+    """A server of Valkey that keeps nothing, or a Sentinel for the master `atoll` at that port."""
 
     def answers() -> bool:
         with Connection(LOOPBACK, port) as link:
@@ -24,6 +24,10 @@ def valkey(folder: pathlib.Path, *options: object) -> Iterator[int]:
     programs = valkey_programs()
     port = free_ports(LOOPBACK, [0])
     command = [f"{programs}/valkey-server", "--bind", LOOPBACK, "--port", str(port), "--dir", folder, "--save", "", *map(str, options)]
+    if sentinel_of:
+        settings = folder / f"sentinel-{port}.conf"
+        settings.write_text(f"bind {LOOPBACK}\nport {port}\ndir {folder}\nsentinel monitor atoll {LOOPBACK} {sentinel_of} 2\n")
+        command = [f"{programs}/valkey-sentinel", settings]
     with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL) as process:
         try:
             eventually("Valkey answers", answers, pause_s=0.05)

@@ -2,6 +2,7 @@
 differential_known.py say. A failure prints the shortest sequence that it finds for it."""
 
 import collections
+import contextlib
 import itertools
 import random
 import re
@@ -15,6 +16,7 @@ from tests.sessions import differential_known as known
 from tests.sessions.differential_commands import RUN, Command, Step, many_keys, sequence
 from tests.sessions.differential_known import Case
 from tests.sessions.servers import LOOPBACK, atoll, valkey
+from tests.support.harness import eventually
 from tests.support.resp import OK, Connection, Reply
 
 pytestmark = pytest.mark.sessions
@@ -225,3 +227,34 @@ def test_same_replies_as_valkey(binary, tmp_path, seed, rounds=40):
         print(f"{checker.tolerated[difference]:6} times: {difference}")
     print(f"{checker.compared} replies compared")
     assert not failures, "\n".join(failures)
+
+
+def test_same_sentinel_replies_as_valkey(binary, tmp_path):
+    """Atoll lists fewer fields, but in the same form. Each of three Sentinels has two others, like a router."""
+
+    def lacks(ours: Reply, theirs: Reply) -> list:
+        """The fields of our description that theirs does not have, with the same type."""
+        ours, theirs = (dict(zip(reply.body[::2], reply.body[1::2], strict=True)) for reply in (ours, theirs))
+        same = {b"flags", b"ip", b"role-reported", b"num-other-sentinels", b"num-slaves"}
+        return [name for name, value in ours.items()
+                if name not in theirs or value.kind != theirs[name].kind or (name.body in same and value != theirs[name])]
+
+    with contextlib.ExitStack() as stack:
+        master = stack.enter_context(valkey(tmp_path))
+        ports = [stack.enter_context(valkey(tmp_path, sentinel_of=master)) for _ in range(3)]
+        links = [stack.enter_context(Connection(LOOPBACK, port)) for port in (stack.enter_context(atoll(binary, tmp_path)), ports[0])]
+
+        def both(command: str) -> list[Reply]:
+            return [link.ask(*command.split()) for link in links]
+
+        eventually("all know two others", lambda: [len(reply.body) for reply in both("SENTINEL SENTINELS atoll")] == [2, 2])
+        ours, theirs = both("SENTINEL SENTINELS atoll")
+        assert not any(lacks(one, theirs.body[0]) for one in ours.body), (ours, theirs)
+        assert not lacks(*both("SENTINEL MASTER atoll"))
+        assert not lacks(*(reply.body[0] for reply in both("SENTINEL MASTERS")))
+        ours, theirs = both("SENTINEL GET-MASTER-ADDR-BY-NAME atoll")
+        assert [part.kind for part in ours.body] == [part.kind for part in theirs.body] and ours.body[0] == theirs.body[0]
+        events = ("+switch-master", "+replica-reconf-done", "failover-end", "failover-end-for-timeout", "switch-master")
+        for command in ("SENTINEL REPLICAS atoll", "SENTINEL SLAVES atoll", *(f"SUBSCRIBE {name}" for name in events), "PSUBSCRIBE [-+]sdown", "PING"):
+            ours, theirs = both(command)
+            assert ours == theirs, command

@@ -78,6 +78,9 @@ pub(super) async fn serve(
             () = &mut stop, if *is_reading => {
                 *is_reading = false;
                 backlog.clear();
+                if let Some((arrival, task)) = session.farewell().filter(|_| pipeline.has_room()) {
+                    pipeline.push(arrival, Ok(task));
+                }
             }
             () = &mut check => {
                 connection.check();

@@ -4,18 +4,23 @@ use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use bytes::BytesMut;
 use dynamo_core::time::Mono;
 use parking_lot::Mutex;
 use service_kit::http::accept::Stream;
 use service_kit::limits::LAST_REQUEST_GRACE;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::Redis;
 use super::failure::{Cause, Failure};
 use super::reply::{Reply, Version};
-use crate::limits::{HEARTBEAT_TICK, SENTINEL_CLIENTS_MAX};
+use super::table::is;
+use super::wire::{Input, Limits, Parser};
+use crate::limits::{
+    HEARTBEAT_TICK, REDIS_SMALL_COMMAND_BYTES, REDIS_STRANGER_COMMANDS_MAX, SENTINEL_CLIENTS_MAX,
+};
 use crate::serving::heartbeat::{Heartbeats, Target};
 use crate::serving::{Outage, Status};
 
@@ -49,25 +54,58 @@ impl Failover {
 }
 
 /// Clients treat `LOADING` as a temporary failure of the server, and try again or elsewhere.
-pub(super) fn not_serving(outage: &Outage) -> Failure {
+fn not_serving(outage: &Outage) -> Failure {
     let text = format!("LOADING this Atoll router cannot serve ({outage})");
     Failure { cause: Cause::Unavailable, text }
 }
 
-/// Sends the error to a new connection, and closes it.
-pub(super) async fn refuse(mut stream: Box<dyn Stream>, failure: Failure) {
-    let mut bytes = Vec::new();
-    Reply::Error(failure.text).encode(Version::Resp2, &mut bytes);
-    let close = async {
-        stream.write_all(&bytes).await?;
-        stream.shutdown().await?;
-        // Unread bytes would reset the connection, which can discard the error.
-        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
-    };
-    timeout(LAST_REQUEST_GRACE, close).await.ok();
-}
-
 impl Redis {
+    /// Ends a new connection with `failure`, but Sentinel discovery without a reply: after an error,
+    /// some clients would not ask the next router.
+    pub(super) async fn refuse(
+        &self,
+        mut stream: Box<dyn Stream>,
+        source: IpAddr,
+        failure: Failure,
+    ) {
+        let is_discovery =
+            timeout(LAST_REQUEST_GRACE, self.is_discovery(&mut stream, source)).await;
+        let mut bytes = Vec::new();
+        if is_discovery != Ok(Some(true)) {
+            Reply::Error(failure.text).encode(Version::Resp2, &mut bytes);
+        }
+        let close = async {
+            stream.write_all(&bytes).await?;
+            stream.shutdown().await?;
+            // Unread bytes would reset the connection, which can discard the error.
+            tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
+        };
+        timeout(LAST_REQUEST_GRACE, close).await.ok();
+    }
+
+    /// Whether the first command after a successful `AUTH` is `SENTINEL`.
+    async fn is_discovery(&self, stream: &mut Box<dyn Stream>, source: IpAddr) -> Option<bool> {
+        let (mut parser, mut input) = (Parser::default(), BytesMut::new());
+        let (arguments, bytes) = (REDIS_STRANGER_COMMANDS_MAX, REDIS_SMALL_COMMAND_BYTES);
+        let limits = Limits { arguments, argument_bytes: bytes, command_bytes: bytes };
+        loop {
+            let words = match parser.next(&mut input, &limits).ok()? {
+                Some(Input::Command(words)) => words,
+                Some(Input::TooLarge) => return None,
+                None if stream.read_buf(&mut input).await.ok()? == 0 => return None,
+                None => continue,
+            };
+            if !is(&words[0], "auth") {
+                return Some(is(&words[0], "sentinel"));
+            }
+            if let Some(keys) = &self.app.keys {
+                keys.authenticate_password(&String::from_utf8_lossy(words.last()?), source).ok()?;
+            }
+            stream.write_all(b"+OK\r\n").await.ok()?;
+            stream.flush().await.ok()?;
+        }
+    }
+
     /// Returns when the connections from `source` must finish their commands and close.
     pub(super) async fn dismissal(&self, source: IpAddr) {
         let mut statuses = self.app.serving.subscribe();

@@ -135,8 +135,9 @@ impl Protocol for Redis {
         client: SocketAddr,
         dialed: Endpoint,
     ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-        if let Some(failure) = self.failover.eviction(&self.app.serving.borrow(), client.ip()) {
-            return Box::pin(failover::refuse(stream, failure));
+        let eviction = self.failover.eviction(&self.app.serving.borrow(), client.ip());
+        if let Some(failure) = eviction {
+            return Box::pin(async move { self.refuse(stream, client.ip(), failure).await });
         }
         Box::pin(async move { connection::serve(&self, stream, client.ip(), dialed).await })
     }

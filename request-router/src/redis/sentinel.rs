@@ -2,27 +2,29 @@
 //!
 //! Every router serves every key, so there is no election: a router names itself as the master
 //! while it can serve. Otherwise it ends the connection, and the client asks the next router in
-//! its list. So a client is never sent to an address that it has not just reached.
+//! its list. So a client's master is always an address that it has just reached.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use bytes::Bytes;
 use service_kit::http::accept::Endpoint;
-use service_kit::text::escape_echo;
+use service_kit::text::{escape_echo, hex};
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
 use super::Redis;
-use super::failover::not_serving;
 use super::failure::Failure;
 use super::glob::Pattern;
 use super::reply::Reply;
 use super::table::{is, wrong_arity};
 use crate::limits::{SENTINEL_CHANNEL_BYTES_MAX, SENTINEL_SUBSCRIPTIONS_MAX};
 
-/// The only channel that has messages.
+/// The event that offers this router as the master.
 const SWITCH_MASTER: &str = "+switch-master";
+
+/// An event that makes go-redis ask for the master again. Unlike a switch, it moves no client here.
+const RECONFIGURED: &str = "+replica-reconf-done";
 
 /// Names without a sign that Lettuce and node-redis subscribe to.
 const UNSIGNED_EVENTS: [&[u8]; 3] =
@@ -56,13 +58,20 @@ impl<'r> Sentinel<'r> {
         &self.redis.app.config.redis.sentinel_name
     }
 
-    /// Runs `SENTINEL`.
-    pub(super) fn command(&self, arguments: &[Bytes], source: IpAddr) -> Result<Reply, Failure> {
+    /// Runs `SENTINEL`; `None` if the connection must end without a reply. After an error, some
+    /// clients would not ask the next router.
+    pub(super) fn command(
+        &self,
+        arguments: &[Bytes],
+        source: IpAddr,
+    ) -> Result<Option<Reply>, Failure> {
         let app = &self.redis.app;
         self.redis.failover.note_discovery(source, app.clock.mono());
-        if let Some(outage) = &app.serving.borrow().outage {
-            return Err(not_serving(outage));
-        }
+        let can_serve = app.serving.borrow().outage.is_none();
+        can_serve.then(|| self.answer(arguments)).transpose()
+    }
+
+    fn answer(&self, arguments: &[Bytes]) -> Result<Reply, Failure> {
         const ADDRESS: &str = "get-master-addr-by-name";
         let known = [ADDRESS, "masters", "master", "replicas", "slaves", "sentinels"];
         let Some(command) = known.into_iter().find(|name| is(&arguments[0], name)) else {
@@ -86,20 +95,33 @@ impl<'r> Sentinel<'r> {
                 Ok(Reply::Array(vec![text(&self.master.host), text(&self.master.port.to_string())]))
             }
             ("master", _) => Ok(self.describe()),
+            ("sentinels", _) => {
+                Ok(Reply::Array(self.others().iter().map(describe_sentinel).collect()))
+            }
             _ => Ok(Reply::Array(Vec::new())),
         }
     }
 
+    /// The Redis ports of the other members, which are taken to be as far from their HTTP ports as
+    /// here. Behind a port mapping they are unknown.
+    fn others(&self) -> Vec<Endpoint> {
+        let (app, own) = (&self.redis.app, &self.master);
+        let port_of = |address: &str| address.rsplit_once(':')?.1.parse::<u16>().ok();
+        let ring = app.watch.current().filter(|_| self.redis.advertised.is_none());
+        let (Some(ring), Some(http)) = (ring, port_of(&app.config.listen)) else {
+            return Vec::new();
+        };
+        let other = |address: &str| {
+            let host = address.rsplit_once(':')?.0.trim_matches(['[', ']']).to_owned();
+            let port = port_of(address)?.wrapping_add(own.port.wrapping_sub(http));
+            (host != own.host || port != own.port).then_some(Endpoint { host, port })
+        };
+        ring.view.members().filter_map(|info| other(info.addresses.router.as_deref()?)).collect()
+    }
+
     fn describe(&self) -> Reply {
-        let Endpoint { host, port } = &self.master;
         let hosts = self.redis.app.watch.current().map_or(0, |ring| ring.view.members().count());
-        let digest = Sha256::digest(format!("{host}:{port}"));
-        let id: Vec<_> = digest.iter().take(20).map(|byte| format!("{byte:02x}")).collect();
-        let fields = [
-            ("name", self.name()),
-            ("ip", host),
-            ("port", &port.to_string()),
-            ("runid", &id.concat()),
+        let more = [
             ("flags", "master"),
             ("role-reported", "master"),
             ("config-epoch", "0"),
@@ -107,7 +129,7 @@ impl<'r> Sentinel<'r> {
             ("num-other-sentinels", &hosts.saturating_sub(1).to_string()),
             ("quorum", "1"),
         ];
-        Reply::Map(fields.into_iter().flat_map(|(name, value)| [text(name), text(value)]).collect())
+        describe(self.name(), &self.master, &more)
     }
 
     pub(super) fn is_subscribed(&self) -> bool {
@@ -178,19 +200,46 @@ impl<'r> Sentinel<'r> {
         let Endpoint { host, port } = &self.master;
         // The client's former master is unknown here. Clients read only the new one.
         let payload = format!("{} {host} {port} {host} {port}", self.name());
-        let matches = |glob| Pattern::new(glob).is_ok_and(|p| p.matches(SWITCH_MASTER.as_bytes()));
+        Some(self.messages(SWITCH_MASTER, &payload))
+    }
+
+    /// The messages that tell a subscriber to look for another master.
+    pub(super) fn farewell(&self) -> Option<Reply> {
+        let Endpoint { host, port } = &self.master;
+        let payload = format!("master {} {host} {port}", self.name());
+        self.is_subscribed().then(|| self.messages(RECONFIGURED, &payload))
+    }
+
+    fn messages(&self, event: &str, payload: &str) -> Reply {
+        let matches = |glob| Pattern::new(glob).is_ok_and(|p| p.matches(event.as_bytes()));
         let messages = self.subscriptions.iter().filter_map(|(by, channel)| {
             let head = match by {
-                By::Name if channel == SWITCH_MASTER => vec![text("message")],
+                By::Name if channel == event => vec![text("message")],
                 By::Pattern if matches(channel) => {
                     vec![text("pmessage"), Reply::Bulk(channel.clone())]
                 }
                 _ => return None,
             };
-            Some(Reply::Push([head, vec![text(SWITCH_MASTER), text(&payload)]].concat()))
+            Some(Reply::Push([head, vec![text(event), text(payload)]].concat()))
         });
-        Some(Reply::Several(messages.collect()))
+        Reply::Several(messages.collect())
     }
+}
+
+fn run_id(Endpoint { host, port }: &Endpoint) -> String {
+    hex(&Sha256::digest(format!("{host}:{port}"))[..20])
+}
+
+fn describe(name: &str, at: &Endpoint, more: &[(&str, &str)]) -> Reply {
+    let (port, id) = (at.port.to_string(), run_id(at));
+    let first = [("name", name), ("ip", &at.host), ("port", &port), ("runid", &id)];
+    Reply::Map(
+        first.iter().chain(more).flat_map(|(name, value)| [text(name), text(value)]).collect(),
+    )
+}
+
+fn describe_sentinel(at: &Endpoint) -> Reply {
+    describe(&run_id(at), at, &[("flags", "sentinel")])
 }
 
 /// The reply to `ROLE`: a master without replicas.

@@ -16,7 +16,7 @@ use service_kit::text::escape_echo;
 use super::Redis;
 use super::command::{Command, Local, Request};
 use super::database::Database;
-use super::failure::{Cause, Failure};
+use super::failure::Failure;
 use super::pipeline::Arrival;
 use super::reply::{Reply, Version};
 use super::sentinel::{self, Sentinel};
@@ -144,9 +144,18 @@ impl<'r> Session<'r> {
 
     /// Waits for the next message of its subscriptions; `None` at once if it has none.
     pub(super) async fn event(&mut self) -> Option<(Arrival, Task<'r>)> {
-        let task = Task::Reply(self.sentinel.event().await?);
+        let messages = self.sentinel.event().await?;
+        Some(self.unasked(messages))
+    }
+
+    /// The last messages of its subscriptions, when this router dismisses the client.
+    pub(super) fn farewell(&self) -> Option<(Arrival, Task<'r>)> {
+        self.sentinel.farewell().map(|messages| self.unasked(messages))
+    }
+
+    fn unasked(&self, messages: Reply) -> (Arrival, Task<'r>) {
         let (name, version) = (Name::Unknown, self.version);
-        Some((Arrival { name, version, bytes: 0, memory: Vec::new() }, task))
+        (Arrival { name, version, bytes: 0, memory: Vec::new() }, Task::Reply(messages))
     }
 
     /// True if a client could not tell a reply from a message, as in RESP2 with a subscription.
@@ -280,8 +289,9 @@ impl<'r> Session<'r> {
 
     fn discover(&mut self, arguments: &[Bytes]) -> Result<Reply, Failure> {
         self.check_key()?;
-        let reply = self.sentinel.command(arguments, self.source);
-        reply.inspect_err(|failure| self.is_over = failure.cause == Cause::Unavailable)
+        let reply = self.sentinel.command(arguments, self.source)?;
+        self.is_over |= reply.is_none();
+        Ok(reply.unwrap_or(Reply::Several(Vec::new())))
     }
 
     /// A router without API keys takes any password, as it ignores one over HTTP.

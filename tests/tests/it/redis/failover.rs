@@ -36,7 +36,16 @@ fn clients_leave_a_router_without_quorums() {
         ("UNSUBSCRIBE", "[unsubscribe failover-end :0]"),
         ("ROLE", "[master :0 []]"),
     ]);
-    subscriber.check(&[("SUBSCRIBE +switch-master", "[subscribe +switch-master :1]")]);
+    let others = idle.call("SENTINEL sentinels atoll");
+    let listed = [1, 2, 3].map(|host| {
+        let port = cluster.url(host, 2).rsplit(':').next().unwrap().to_owned();
+        others.contains(&format!(" port {port} "))
+    });
+    assert_eq!(listed, [false, true, true], "{others}");
+    subscriber.check(&[
+        ("SUBSCRIBE +switch-master", "[subscribe +switch-master :1]"),
+        ("SUBSCRIBE +replica-reconf-done", "[subscribe +replica-reconf-done :2]"),
+    ]);
 
     cluster.kill(3, Service::Storage);
     cluster.kill(3, Service::Router);
@@ -46,6 +55,11 @@ fn clients_leave_a_router_without_quorums() {
     cluster.kill(2, Service::Storage);
     reports(cluster, 503, "no_quorum: 1 of 3");
     assert_eq!(idle.reply(), None);
+    assert!(subscriber.reply().unwrap().starts_with("[message +replica-reconf-done"));
+    let mut discoverer = Client::new(cluster, 1);
+    discoverer.check(&[("AUTH any", "+OK")]);
+    discoverer.stream().write_all(b"SENTINEL masters\r\n").unwrap();
+    assert_eq!(discoverer.reply(), None);
     let mut late = Client::new(cluster, 1);
     assert!(late.reply().unwrap().starts_with("-LOADING"));
     assert_eq!(late.reply(), None);
