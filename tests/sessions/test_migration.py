@@ -126,8 +126,25 @@ def test_deletes_spare_sets_and_other_patterns(servers):
     old.sadd("sess:index", "ann")
     assert servers.copy(3) == {"stored": 3}
     old.delete("sess:ann", "other", "sess:index")
-    servers.copy(3, "--sync-deletes", "--match", "sess:*")
+    assert "add --yes" in servers.cli("import", "redis-3", f"{servers.urls[OLD]}/3", "--sync-deletes", status=4)
+    assert new.exists("sess:ann", "other") == 2
+    servers.copy(3, "--sync-deletes", "--yes", "--match", "sess:*")
     assert [new.exists(key) for key in ("sess:ann", "other", "sess:index")] == [0, 1, 1]
+
+
+def test_a_second_import_names_changes_and_another_address(servers):
+    old, _ = servers.clients(7)
+    old.mset({"changed": "a", "renewed": "a", "same": "a"})
+    old.sadd("members", *range(200))
+    servers.copy(7)
+    old.set("changed", "b")
+    old.expire("renewed", 900)
+    # The set keeps its members in another order from now on.
+    old.sadd("members", "x")
+    old.srem("members", "x")
+    assert sorted(servers.copy(7)["differing"]["examples"]) == ["changed", "renewed"]
+    other = f"redis://[::ffff:{LOOPBACK}]:{servers.ports[OLD]}/7"
+    assert f"imported from {LOOPBACK}:" in servers.cli("import", "redis-7", other, "--sync-deletes")
 
 
 def test_passwords_and_tls_work(servers, tmp_path):

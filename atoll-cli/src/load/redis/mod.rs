@@ -19,7 +19,7 @@ use self::report::Report;
 use self::source::{BATCH_KEYS_MAX, Source};
 use self::target::Target;
 use super::args::Import;
-use crate::cmd::confirm::Interrupt;
+use crate::cmd::confirm::{Interrupt, can_ask, is_agreed};
 use crate::exit;
 use crate::output::{Done, Failure, Output};
 
@@ -41,26 +41,41 @@ pub(super) async fn import(url: &str, args: &Import, client: &Client, output: Ou
     let source = Source::connect(url, &args.redis)?;
     let target = Target::new(client, &args.bucket, &source.name, options)?;
     let mut report = Report::default();
-    if source.is_sharded().await? {
-        report.warnings.push("this server is one shard of a cluster: import each primary");
+    let is_sharded = source.is_sharded().await?;
+    if is_sharded {
+        report.warnings.push("this server is one shard of a cluster: import each primary".into());
     }
     target.set_up().await?;
+    let pattern = args.redis.pattern.as_deref().unwrap_or("*");
+    if args.redis.sync_deletes && !args.redis.yes {
+        confirm_total_loss(target.count_if_all_missing(&source, pattern).await?, &source)?;
+    }
     let interrupt = Interrupt::listen();
     let mut result = copy(&source, &target, args, &mut report, &interrupt, output).await;
     if result.is_ok() && args.redis.sync_deletes {
-        result = target
-            .sync_deletes(
-                &source,
-                args.redis.pattern.as_deref().unwrap_or("*"),
-                &mut report,
-                &interrupt,
-            )
-            .await;
+        result = target.sync_deletes(&source, pattern, &mut report, &interrupt).await;
+    }
+    if let Some(other) = target.other_source().filter(|_| !is_sharded) {
+        report.warnings.push(format!(
+            "earlier keys were imported from {other}, not from {}; --sync-deletes covers them only \
+             if you give that address",
+            source.name
+        ));
     }
     if interrupt.came() {
         result = result.and(Err(Failure::new(exit::FAILURE, "interrupted")));
     }
     report.print(result, output)
+}
+
+/// A source that has lost all `count` imported keys was more likely flushed or restarted.
+fn confirm_total_loss(count: usize, source: &Source) -> Result<(), Failure> {
+    let fact = format!("{} has none of the {count} keys that were imported from it", source.name);
+    if count == 0 || (can_ask() && is_agreed(&format!("{fact}. Delete them all in Atoll?"))?) {
+        return Ok(());
+    }
+    let message = format!("{fact}, so nothing was changed; to delete them all in Atoll, add --yes");
+    Err(Failure::new(exit::CONFLICT, message))
 }
 
 async fn copy(

@@ -19,6 +19,8 @@ pub(super) enum Fate {
     Stored,
     /// An earlier run has handled it.
     Earlier,
+    /// The same, but its value or expiry in the source has changed since.
+    Differs,
     /// Atoll has a value or a tombstone for it.
     Kept,
     /// It expired or was deleted in the source during this run.
@@ -35,15 +37,31 @@ struct Skipped {
     examples: Vec<String>,
 }
 
+impl Skipped {
+    fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    fn add(&mut self, key: &[u8]) {
+        self.count += 1;
+        if self.examples.len() < EXAMPLES_MAX {
+            self.examples.push(escape_echo(key));
+        }
+    }
+}
+
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Report {
     stored: u64,
     imported_earlier: u64,
+    /// Those of them that have changed in the source.
+    #[serde(skip_serializing_if = "Skipped::is_empty")]
+    differing: Skipped,
     kept: u64,
     expired: u64,
     deleted: u64,
     skipped: BTreeMap<String, Skipped>,
-    pub(super) warnings: Vec<&'static str>,
+    pub(super) warnings: Vec<String>,
 }
 
 impl Report {
@@ -51,17 +69,17 @@ impl Report {
         match fate {
             Fate::Stored => self.stored += 1,
             Fate::Earlier => self.imported_earlier += 1,
+            Fate::Differs => {
+                self.imported_earlier += 1;
+                self.differing.add(key);
+            }
             Fate::Kept => self.kept += 1,
             Fate::Expired => self.expired += 1,
             Fate::Deleted => self.deleted += 1,
             Fate::Skipped(reason) => {
                 let fits = self.skipped.len() < REASONS_MAX || self.skipped.contains_key(&reason);
                 let reason = if fits { reason } else { "other reasons".to_owned() };
-                let skipped = self.skipped.entry(reason).or_default();
-                skipped.count += 1;
-                if skipped.examples.len() < EXAMPLES_MAX {
-                    skipped.examples.push(escape_echo(key));
-                }
+                self.skipped.entry(reason).or_default().add(key);
             }
         }
     }
@@ -76,7 +94,15 @@ impl Report {
         ];
         let others: Vec<_> = others.into_iter().filter(|(count, _)| *count > 0).collect();
         if ending.is_ok() && self.stored == 0 && others.is_empty() && self.skipped.is_empty() {
-            self.warnings.push("no key was found: check --match, and the database in the URL");
+            self.warnings
+                .push("no key was found: check --match, and the database in the URL".into());
+        }
+        if let Skipped { count: count @ 1.., examples } = &self.differing {
+            self.warnings.push(format!(
+                "{count} keys differ: their value or expiry has changed in the source since they \
+                 were imported, and updates are not copied ({})",
+                examples.join(", ")
+            ));
         }
         if !output.is_json() {
             output.line(format_args!("{} stored", self.stored))?;

@@ -4,13 +4,15 @@
 //! Tombstones are removed after their grace period. Receipts stay, in the bucket `BUCKET.imported`,
 //! so that a run weeks later still undoes no logout.
 
+use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
 
-use atoll_client::{Bucket, Client, Error, GetResult, Put, PutResult, Reconciliation};
+use atoll_client::{Bucket, Client, Error, GetResult, Keys, Put, PutResult, Reconciliation};
 use bytes::Bytes;
 use request_router::limits::TTL_S_MAX;
 use request_router::redis::{DatabaseSetup, key_matches};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::report::{Fate, Report};
 use super::source::{BATCH_KEYS_MAX, Entry, Source};
@@ -30,6 +32,37 @@ struct Receipt {
     source: Option<String>,
     /// Its expiry there, in seconds since 1970.
     expires_at_s: Option<u64>,
+    /// The [`digest`] of its value there; absent before 0.5.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    digest: Option<u32>,
+}
+
+/// Expiries are read as the time left, so those of two runs differ a little.
+const EXPIRY_TOLERANCE_S: u64 = 2;
+
+impl Receipt {
+    fn of(read: &GetResult) -> impl Iterator<Item = Self> {
+        read.versions.iter().filter_map(|version| version.json().ok())
+    }
+
+    /// True if `object` is known to have changed in the source.
+    fn is_outdated_by(&self, object: &Object) -> bool {
+        let [then, now] =
+            [self.expires_at_s, object.expires_at.map(seconds)].map(|at| at.unwrap_or(0));
+        self.digest
+            .is_some_and(|old| old != digest(object) || then.abs_diff(now) > EXPIRY_TOLERANCE_S)
+    }
+}
+
+/// A checksum of a value that does not depend on the order in which the source lists its entries.
+fn digest(object: &Object) -> u32 {
+    let change = object.is_change.then(|| serde_json::from_slice::<Value>(&object.value).ok());
+    let Some(mut change) = change.flatten() else { return crc32c::crc32c(&object.value) };
+    change.sort_all_objects();
+    if let Some(members) = change.get_mut("add").and_then(Value::as_array_mut) {
+        members.sort_by_cached_key(Value::to_string);
+    }
+    crc32c::crc32c(change.to_string().as_bytes())
 }
 
 fn seconds(time: SystemTime) -> u64 {
@@ -43,6 +76,8 @@ pub(super) struct Target<'a> {
     source: &'a str,
     options: &'a Options,
     reader: BatchReader,
+    /// Another address that a receipt has named.
+    other_source: OnceLock<String>,
 }
 
 impl<'a> Target<'a> {
@@ -58,7 +93,21 @@ impl<'a> Target<'a> {
             parsed.map_err(|error| Failure::new(exit::USAGE, format!("{name}: {error}")))?;
         }
         let (bucket, receipts) = (client.bucket(bucket), client.bucket(&receipts));
-        Ok(Self { client, bucket, receipts, source, options, reader: BatchReader::new(client) })
+        let (reader, other_source) = (BatchReader::new(client), OnceLock::new());
+        Ok(Self { client, bucket, receipts, source, options, reader, other_source })
+    }
+
+    pub(super) fn other_source(&self) -> Option<&String> {
+        self.other_source.get()
+    }
+
+    /// True if `receipt` names this source. Another one is noted.
+    fn is_own(&self, receipt: &Receipt) -> bool {
+        let Some(source) = &receipt.source else { return false };
+        if source != self.source {
+            self.other_source.get_or_init(|| source.clone());
+        }
+        source == self.source
     }
 
     /// Gives an unused bucket the properties of a Redis database.
@@ -156,15 +205,23 @@ impl<'a> Target<'a> {
                 Err(fate) => fates.push((key, fate)),
             }
         }
-        let has_value = |read: GetResult| !read.versions.is_empty();
-        let has_receipt = self.read(&self.receipts, &keys(&objects), has_value).await?;
-        let earlier = take(&mut objects, has_receipt);
+        let receipts = self.read(&self.receipts, &keys(&objects), |read| read).await?;
+        let earlier =
+            take(&mut objects, receipts.iter().map(|read| !read.versions.is_empty()).collect());
+        for (object, read) in
+            earlier.into_iter().zip(receipts.iter().filter(|it| !it.versions.is_empty()))
+        {
+            let differs = Receipt::of(read).any(|receipt| {
+                self.is_own(&receipt);
+                receipt.is_outdated_by(&object)
+            });
+            fates.push((object.key, if differs { Fate::Differs } else { Fate::Earlier }));
+        }
         let known = self.read(&self.bucket, &keys(&objects), is_known).await?;
         let mut handled = take(&mut objects, known);
         let now = SystemTime::now();
         let expired = objects.extract_if(.., |object| object.has_expired(now));
         fates.extend(expired.map(|object| (object.key, Fate::Expired)));
-        fates.extend(earlier.into_iter().map(|object| (object.key, Fate::Earlier)));
         fates.extend(handled.iter().map(|object| (object.key.clone(), Fate::Kept)));
 
         let results = put_all(self.client, &objects, |object| self.create(object)).await;
@@ -190,10 +247,68 @@ impl<'a> Target<'a> {
             let is_set = object.is_change && object.value.starts_with(br#"{"add""#);
             let (source, expires_at_s) =
                 ((!is_set).then(|| self.source.to_owned()), object.expires_at.map(seconds));
-            self.put_receipt(&object.key, &Receipt { source, expires_at_s })
+            self.put_receipt(
+                &object.key,
+                &Receipt { source, expires_at_s, digest: Some(digest(object)) },
+            )
         };
         self.write(&handled, receipt).await?;
         failure.map_or(Ok(fates), |error| Err(error.into()))
+    }
+
+    /// The next keys with receipts that match `pattern`; none at the end.
+    async fn next_receipts(listing: &mut Keys, pattern: &str) -> Result<Vec<Bytes>, Failure> {
+        let mut keys = Vec::new();
+        while keys.len() < BATCH_KEYS_MAX
+            && let Some(key) = next_key(listing).await?
+        {
+            let matches = key_matches(pattern.as_bytes(), &key)
+                .ok_or_else(|| Failure::new(exit::USAGE, "the --match pattern is too long"))?;
+            keys.extend(matches.then_some(key));
+        }
+        Ok(keys)
+    }
+
+    /// True if the source should still have the key of these receipts. One that has merely expired
+    /// there may have been renewed in Atoll.
+    fn is_expected(&self, read: &GetResult) -> bool {
+        let now = seconds(SystemTime::now());
+        Receipt::of(read).any(|it| it.expires_at_s.is_none_or(|at| now < at) && self.is_own(&it))
+    }
+
+    /// The expected ones of `keys` that the source lacks, and whether it has any.
+    async fn missing(
+        &self,
+        keys: Vec<Bytes>,
+        source: &Source,
+    ) -> Result<(Vec<(Bytes, GetResult)>, bool), Failure> {
+        let receipts = self.read(&self.receipts, &keys, |read| read).await?;
+        let mut missing: Vec<_> =
+            keys.into_iter().zip(receipts).filter(|(_, read)| self.is_expected(read)).collect();
+        let keys: Vec<_> = missing.iter().map(|(key, _)| key.clone()).collect();
+        let present = take(&mut missing, source.has(&keys).await?);
+        // Again, for those that expired while the source was asked.
+        missing.retain(|(_, read)| self.is_expected(read));
+        Ok((missing, !present.is_empty()))
+    }
+
+    /// The number of keys that [`Self::sync_deletes`] would delete, if that is all of them; else 0.
+    pub(super) async fn count_if_all_missing(
+        &self,
+        source: &Source,
+        pattern: &str,
+    ) -> Result<usize, Failure> {
+        let (mut listing, mut count) = (self.receipts.keys(), 0);
+        loop {
+            let keys = Self::next_receipts(&mut listing, pattern).await?;
+            if keys.is_empty() {
+                return Ok(count);
+            }
+            match self.missing(keys, source).await? {
+                (_, true) => return Ok(0),
+                (missing, false) => count += missing.len(),
+            }
+        }
     }
 
     /// Deletes the imported keys that have left the source before their expiry, each only once.
@@ -204,43 +319,22 @@ impl<'a> Target<'a> {
         report: &mut Report,
         interrupt: &Interrupt,
     ) -> Result<(), Failure> {
-        let (mut listing, mut keys) = (self.receipts.keys(), Vec::new());
-        while !interrupt.came()
-            && let Some(key) = next_key(&mut listing).await?
-        {
-            let matches = key_matches(pattern.as_bytes(), &key)
-                .ok_or_else(|| Failure::new(exit::USAGE, "the --match pattern is too long"))?;
-            keys.extend(matches.then_some(key));
-            if keys.len() == BATCH_KEYS_MAX {
-                self.delete_missing(std::mem::take(&mut keys), source, report).await?;
+        let mut listing = self.receipts.keys();
+        while !interrupt.came() {
+            let keys = Self::next_receipts(&mut listing, pattern).await?;
+            if keys.is_empty() {
+                break;
             }
+            self.delete(self.missing(keys, source).await?.0, report).await?;
         }
-        self.delete_missing(keys, source, report).await
+        Ok(())
     }
 
-    async fn delete_missing(
+    async fn delete(
         &self,
-        keys: Vec<Bytes>,
-        source: &Source,
+        missing: Vec<(Bytes, GetResult)>,
         report: &mut Report,
     ) -> Result<(), Failure> {
-        // A key that has merely expired in the source may have been renewed in Atoll.
-        let is_expected = |read: &GetResult| {
-            let now = seconds(SystemTime::now());
-            read.versions.iter().filter_map(|version| version.json().ok()).any(
-                |receipt: Receipt| {
-                    receipt.source.as_deref() == Some(self.source)
-                        && receipt.expires_at_s.is_none_or(|at| now < at)
-                },
-            )
-        };
-        let receipts = self.read(&self.receipts, &keys, |read| read).await?;
-        let mut missing: Vec<_> =
-            keys.into_iter().zip(receipts).filter(|(_, read)| is_expected(read)).collect();
-        let keys: Vec<_> = missing.iter().map(|(key, _)| key.clone()).collect();
-        take(&mut missing, source.has(&keys).await?);
-        // Again, for those that expired while the source was asked.
-        missing.retain(|(_, read)| is_expected(read));
         self.write(&missing, |(key, _)| self.bucket.delete(key)).await?;
         for (key, _) in &missing {
             report.add(key, Fate::Deleted);
