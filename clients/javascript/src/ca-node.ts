@@ -7,7 +7,9 @@ const agents = new Map<string, Agent>();
 
 /** A `fetch` that trusts `ca` and no other CA. */
 export function fetchTrusting(ca: string): typeof globalThis.fetch {
-  const dispatcher = agents.get(String(ca)) ?? new Agent({ connect: { ca } });
+  // `ca` may be an intermediate CA without its root, as the hosts allow.
+  const connect = { ca, allowPartialTrustChain: true };
+  const dispatcher = agents.get(String(ca)) ?? new Agent({ connect });
   agents.set(String(ca), dispatcher);
   const trusting = (url: string, init: object) => fetch(url, { ...init, dispatcher });
   return trusting as unknown as typeof globalThis.fetch;

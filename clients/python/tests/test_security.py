@@ -85,3 +85,12 @@ def test_settings_that_cannot_work_are_refused(connect, cluster, tmp_path):
         with pytest.raises(ValueError) as raised:
             connect(endpoints, **settings)
         assert "secret" not in str(raised.value)
+
+
+def test_system_ca_trusts_only_the_store_of_the_system(cluster, monkeypatch):
+    key = (cluster.data / "admin-key").read_text()
+    with Client(cluster.endpoints[0], api_key=key, system_ca=True) as client, pytest.raises(AtollError, match="CERTIFICATE_VERIFY_FAILED"):
+        client.bucket("b").put("system", "v")
+    monkeypatch.setenv("SSL_CERT_FILE", str(cluster.data / "ca.crt"))
+    with Client(cluster.endpoints[0], api_key=key, system_ca=True, timeout=30) as client:
+        client.bucket("b").put("system", "v")

@@ -34,6 +34,7 @@ class BaseClient:
         fallback_endpoints: str | Iterable[str] | None = None,
         api_key: str | None = None,
         ca_file: str | os.PathLike[str] | None = None,
+        system_ca: bool = False,
         timeout: float = limits.TIMEOUT_DEFAULT,
     ) -> None:
         """Nothing is sent before the first call.
@@ -42,18 +43,20 @@ class BaseClient:
             endpoints: URLs of routers. With several, calls go on if a host fails.
             fallback_endpoints: URLs of routers of a second region. Calls go there when no router of `endpoints` can serve, until they have caught up.
             api_key: The API key to authenticate with.
-            ca_file: A PEM file with the CAs of `https://` endpoints. No other CA is trusted.
+            ca_file: A PEM file with the CAs of `https://` endpoints.
+            system_ca: Trust the CAs of the system, alone or beside those of `ca_file`.
             timeout: Seconds for a call, with all its attempts. At most 60.
         """
-        urls = parse_endpoints(endpoints, ca_file is not None)
+        has_ca = system_ca or ca_file is not None
+        urls = parse_endpoints(endpoints, has_ca)
         if not urls:
             raise ValueError("a client needs at least one endpoint")
-        fallback_urls = parse_endpoints(fallback_endpoints or (), ca_file is not None)
+        fallback_urls = parse_endpoints(fallback_endpoints or (), has_ca)
         if shared := set(urls) & set(fallback_urls):
             raise ValueError(f"{min(map(str, shared))} is in both endpoints and fallback_endpoints")
         headers = encode_headers({"user-agent": "atoll-client-python", "authorization": None if api_key is None else f"Bearer {api_key.strip()}"})
         self._caller = Caller(Regions(urls, fallback_urls), headers, timeout)
-        self._pools = Pools(None if ca_file is None else _tls_context(ca_file))
+        self._pools = Pools(_tls_context(ca_file, system_ca) if has_ca else None)
         self._call_slots = PerProcess(lambda: Slots(lambda: limits.ASYNC_CALLS_MAX))
         self._lookout = PerProcess(dict[str, threading.Thread])
 
@@ -105,9 +108,15 @@ def _look_while_gone(reference: weakref.ref[BaseClient], running: dict[str, thre
         running.clear()
 
 
-def _tls_context(ca_file: str | os.PathLike[str]) -> ssl.SSLContext:
+def _tls_context(ca_file: str | os.PathLike[str] | None, system_ca: bool) -> ssl.SSLContext:
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     tls.set_alpn_protocols(["http/1.1"])
+    # The file may have an intermediate CA without its root, as the hosts allow.
+    tls.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    if system_ca:
+        tls.load_default_certs()
+    if ca_file is None:
+        return tls
     try:
         tls.load_verify_locations(ca_file)
     except OSError as error:

@@ -33,9 +33,9 @@ def parse_endpoints(urls: str | Iterable[str], has_ca: bool) -> list[Endpoint]:
             # The URL is not shown, as it may contain a password.
             raise ValueError("an endpoint has the form http://host:port or https://host:port, without credentials or query")
         if endpoint.scheme == "https" and not has_ca:
-            raise ValueError(f"{endpoint} needs ca_file: the client does not use the system trust store")
+            raise ValueError(f"{endpoint} needs ca_file, or system_ca=True")
         if endpoint.scheme == "http" and has_ca:
-            raise ValueError(f"{endpoint} would be plaintext: with ca_file all endpoints must be https://")
+            raise ValueError(f"{endpoint} would be plaintext: with ca_file or system_ca all endpoints must be https://")
         endpoints.append(endpoint)
     return endpoints
 
