@@ -34,7 +34,7 @@ const CONNECTION: &str = "Connection";
 #[derive(Debug, Clone, Args)]
 pub struct Global {
     /// Router to connect to. Specify several for failover [default: the routers of `atoll dev` in
-    /// this directory, otherwise http://127.0.0.1:7700].
+    /// this directory, then the one in /etc/atoll/client.env, otherwise http://127.0.0.1:7700].
     #[arg(
         long = "endpoint",
         value_name = "URL",
@@ -77,6 +77,10 @@ pub struct Global {
     /// PEM file with the CA of https:// endpoints. No other CA is trusted.
     #[arg(long, value_name = "FILE", env = "ATOLL_CA_FILE", help_heading = CONNECTION, global = true)]
     pub ca: Option<PathBuf>,
+
+    /// Trust the system's CAs for https:// endpoints, unless --ca is given.
+    #[arg(long, env = "ATOLL_SYSTEM_CA", value_parser = clap::builder::BoolishValueParser::new(), help_heading = CONNECTION, global = true)]
+    pub system_ca: bool,
 }
 
 /// Route of requests for objects.
@@ -244,7 +248,17 @@ pub enum Command {
     #[command(subcommand)]
     Bucket(cmd::bucket::BucketCommand),
 
-    /// Manage client API keys in the routers' key file
+    /// Write the settings, secrets and certificates of hosts
+    ///
+    /// The first run creates a cluster's CA and secrets, and one bundle for each host. Hosts that
+    /// start from their bundles form the cluster, with TLS and API keys. Later runs add hosts, or
+    /// renew the certificates.
+    #[command(
+        after_help = "Example:\n  atoll prepare host-1=10.0.0.1@rack-1 host-2=10.0.0.2@rack-2 host-3=10.0.0.3@rack-3"
+    )]
+    Prepare(cmd::prepare::Prepare),
+
+    /// Create, list and revoke API keys
     #[command(subcommand)]
     Keys(cmd::keys::Keys),
 

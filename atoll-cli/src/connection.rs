@@ -7,13 +7,16 @@ use std::time::Duration;
 use atoll_client::Client;
 
 use crate::args::Global;
-use crate::dev::here;
+use crate::dev::here::{self, Here};
 use crate::exit;
 use crate::output::Failure;
 use crate::text::read_text;
 
 /// The router of this host, on its default port.
 const ENDPOINT_DEFAULT: &str = "http://127.0.0.1:7700";
+
+/// The defaults on a host that `atoll prepare` has set up.
+const HOST_SETTINGS: &str = "/etc/atoll/client.env";
 
 /// Maximum bytes of a file with an API key. A key has less than a hundred.
 const KEY_FILE_BYTES_MAX: u64 = 4096;
@@ -24,6 +27,18 @@ const KEY_FILE_BYTES_MAX: u64 = 4096;
 pub(crate) fn with_key(global: Global) -> Result<Global, Failure> {
     let Some(file) = &global.api_key_file else { return Ok(global) };
     Ok(Global { api_key: Some(key_of("--api-key-file", file)?), ..global })
+}
+
+/// The options, with the system's bundle as the CA file if `--system-ca` asks for that.
+pub(crate) fn with_system_ca(global: Global) -> Result<Global, Failure> {
+    if !global.system_ca || global.ca.is_some() {
+        return Ok(global);
+    }
+    let missing =
+        "--system-ca: no bundle of CAs was found: install ca-certificates, or set SSL_CERT_FILE";
+    let file =
+        openssl_probe::probe().cert_file.ok_or_else(|| Failure::new(exit::CONFIG, missing))?;
+    Ok(Global { ca: Some(file), ..global })
 }
 
 /// The API key in the `file` that `option` names.
@@ -43,7 +58,7 @@ pub(crate) fn with_endpoints(global: &Global) -> Global {
     if !global.endpoints.is_empty() {
         return global;
     }
-    let Some(here) = here::running() else {
+    let Some(here) = here::running().or_else(of_host) else {
         global.endpoints = vec![ENDPOINT_DEFAULT.to_owned()];
         return global;
     };
@@ -51,6 +66,18 @@ pub(crate) fn with_endpoints(global: &Global) -> Global {
     global.api_key = global.api_key.or(here.api_key);
     global.ca = global.ca.or(here.ca);
     global
+}
+
+/// The router of this host, with its admin key if the user may read that.
+fn of_host() -> Option<Here> {
+    let text = std::fs::read_to_string(HOST_SETTINGS).ok()?;
+    let value =
+        |name| text.lines().find_map(|line| line.trim().strip_prefix(name)?.strip_prefix('='));
+    Some(Here {
+        endpoints: value("ATOLL_ENDPOINT")?.split(',').map(str::to_owned).collect(),
+        api_key: value("ATOLL_API_KEY_FILE").and_then(|file| key_of("", Path::new(file)).ok()),
+        ca: value("ATOLL_CA_FILE").map(Into::into),
+    })
 }
 
 fn read_key(file: &Path) -> io::Result<String> {
@@ -79,7 +106,7 @@ pub(crate) fn client(global: &Global) -> Result<Client, Failure> {
         })?;
         builder = builder.ca_pem(pem);
     } else if global.endpoints.iter().any(|endpoint| endpoint.starts_with("https://")) {
-        let reason = "https:// requires the routers' CA certificate: specify it with --ca";
+        let reason = "https:// requires the routers' CA certificate: specify it with --ca, or use --system-ca";
         return Err(atoll_client::Error::Config(reason.to_owned()).into());
     }
     Ok(builder.build()?)

@@ -1,13 +1,16 @@
-//! Calls for operators: the busiest keys, the permissions of the API key, and pausing workers.
+//! Calls for operators: the busiest keys, API keys and their permissions, and pausing workers.
 
+use dynamo_core::operators::messages::api_keys::{
+    API_KEYS_PATH, ApiKey, ApiKeyList, CreatedApiKey, NewApiKey, RevokedApiKey,
+};
 use dynamo_core::operators::messages::operations::ClusterAntiEntropy;
 use dynamo_core::operators::messages::top::{TOP_PATH, TOP_ROWS_MAX, Top};
 use dynamo_core::repair::messages::worker::{PAUSE_PATH, RESUME_PATH};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Method;
 use serde::Deserialize;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, json_body};
 use crate::error::Error;
 use crate::transport::exchange::{Kind, Request};
 
@@ -38,6 +41,35 @@ impl Cluster {
         Ok(self.read::<Permissions>(&path).await?.scopes)
     }
 
+    /// All versions of the API keys of the cluster and of its key files. Needs the scope `admin`.
+    pub async fn api_keys(&self) -> Result<Vec<ApiKey>, Error> {
+        Ok(self.read::<ApiKeyList>(API_KEYS_PATH).await?.keys)
+    }
+
+    /// Creates the API key `id`, or a new version of it.
+    ///
+    /// Fails with 501 until the upgrade to 0.5.0 is finalized.
+    pub async fn create_api_key(&self, id: &str, new: &NewApiKey) -> Result<CreatedApiKey, Error> {
+        let mut request = Request::new(Method::POST, api_key_path(id), Kind::Write);
+        json_body(&mut request, new)?;
+        self.send(request).await
+    }
+
+    /// Revokes one version of an API key, or all. Hosts that are down are not an error: see
+    /// [`RevokedApiKey::unreached`].
+    ///
+    /// Fails with 404 for an unknown key, and without `force` with 409 for the last admin key.
+    pub async fn revoke_api_key(
+        &self,
+        id: &str,
+        version: Option<u32>,
+        force: bool,
+    ) -> Result<RevokedApiKey, Error> {
+        let version = version.map(|number| format!("&version={number}")).unwrap_or_default();
+        let target = format!("{}?force={force}{version}", api_key_path(id));
+        self.send(Request::new(Method::DELETE, target, Kind::NamedWrite)).await
+    }
+
     /// Pauses or resumes the worker of `node`, or all workers. A node without a report in the
     /// result has not confirmed it.
     ///
@@ -51,6 +83,11 @@ impl Cluster {
         let target = format!("{path}{}", parameter("?node", node));
         self.send(Request::new(Method::POST, target.as_str(), Kind::Write)).await
     }
+}
+
+fn api_key_path(id: &str) -> String {
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
+    format!("{API_KEYS_PATH}/{}", utf8_percent_encode(id, RESERVED))
 }
 
 fn parameter(name: &str, value: Option<&str>) -> String {

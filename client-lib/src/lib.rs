@@ -54,11 +54,15 @@ pub use context::Context;
 pub use dynamo_core::cluster_version::ClusterVersion;
 pub use dynamo_core::id::PutId;
 pub use dynamo_core::key::NameError;
+pub use dynamo_core::membership::api_keys::Grant;
 pub use dynamo_core::membership::messages::membership::{
     BucketDocument, BucketsDocument, ClusterDocument, CommitDocument, FinalizeDocument, MemberView,
     MoveView, NoteView, PlanDocument, PlanNode, SpreadView, StageRequest as Stage, StagedDocument,
 };
 pub use dynamo_core::membership::messages::ring::{NodeInfo, RingSnapshot};
+pub use dynamo_core::operators::messages::api_keys::{
+    ApiKey, ApiKeySource, ApiKeyStatus, CreatedApiKey, NewApiKey, RevokedApiKey,
+};
 pub use dynamo_core::operators::messages::compaction::{
     ClusterCompaction, CompactionDocument, CompactionEnd,
 };

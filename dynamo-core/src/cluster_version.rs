@@ -39,6 +39,8 @@ pub enum Format {
     /// Registers with the credentials of links, versions of bucket properties, and the default for
     /// region-local buckets.
     ManagedLinks,
+    /// API keys and revocations in gossip.
+    ClusterKeys,
 }
 
 impl Format {
@@ -50,6 +52,7 @@ impl Format {
             | Self::SecondCrdt
             | Self::ManagedLinks
             | Self::Generations => ClusterVersion::V0_4,
+            Self::ClusterKeys => ClusterVersion::V0_5,
         }
     }
 }
@@ -84,8 +87,16 @@ impl ClusterVersion {
     pub const FIRST: Self = Self(1);
     /// Release 0.4.0.
     pub const V0_4: Self = Self(2);
+    /// Release 0.5.0.
+    pub const V0_5: Self = Self(3);
     /// The highest version that this build supports.
-    pub const LATEST: Self = Self::V0_4;
+    pub const LATEST: Self = Self::V0_5;
+
+    /// The lowest version that reads all records of a cluster at this one.
+    #[must_use]
+    pub fn of_records(self) -> Self {
+        self.min(Self::V0_4)
+    }
 
     /// True if a cluster at this version may write `format`.
     pub fn allows(self, format: Format) -> bool {

@@ -300,6 +300,11 @@ tls:
   optional: false
   ## @param tls.existingSecret Secret with `tls.crt`, `tls.key` and `ca.crt`, as from cert-manager; if empty, a CA and certificate are generated, retained, and renewed by upgrades
   existingSecret: ""
+  trustBundle:
+    ## @param tls.trustBundle.configMap ConfigMap with the CAs to trust in place of the Secret's `ca.crt`, as from trust-manager
+    configMap: ""
+    ## @param tls.trustBundle.key Entry in that ConfigMap
+    key: ca.crt
   ## @param tls.extraNames Extra DNS names and IP addresses in the generated certificate, such as those that other regions use
   extraNames: []
   ## @param tls.metrics Serve metrics and health over TLS, without client certificates; requires tls.enabled

@@ -202,6 +202,13 @@ async fn after(
         RoundError::Refused { problem, .. } if problem.code() == ErrorCode::WrongCluster => {
             tracing::warn!(peer = peer.address, %error, "a peer rejected this node as not part of its cluster");
         }
+        RoundError::Refused { problem, .. } if problem.code() == ErrorCode::Unauthorized => {
+            tracing::warn!(
+                peer = peer.address,
+                %error,
+                "a peer does not accept this host's credentials: all hosts need the same peer keys (peer_auth.keys_file)"
+            );
+        }
         // Every supported release reads the gossip of a cluster at the first version.
         RoundError::Refused { problem, .. }
             if problem.code() == ErrorCode::ProtocolVersion

@@ -123,6 +123,13 @@ impl App {
         self.ask_each_as(None, questions).await
     }
 
+    /// True if other routers can be reached, and a client's key would not be sent in plaintext by a
+    /// router that has a certificate.
+    pub fn can_ask_routers(&self) -> bool {
+        let tls = &self.config.tls;
+        tls.cert_file.is_none() || (tls.ca_file.is_some() && !(tls.optional && self.keys.is_some()))
+    }
+
     /// Like [`Self::ask_each`], with a client's `Authorization` header.
     pub async fn ask_each_as<'a>(
         &self,

@@ -77,6 +77,11 @@ impl Guard {
         };
         let principal =
             self.keys.authenticate(request.headers(), source_of(request)).map_err(explain)?;
+        if matches!(need, Some(Need::InBucket(_) | Need::Items)) && !self.keys.knows_cluster() {
+            // The ring, and with it a revocation of this key, could arrive before the handler looks.
+            self.app.ring()?;
+            return self.principal(request, need);
+        }
         match need {
             Some(Need::InBucket(scope)) => {
                 // The handler refuses a path that names no bucket. It reads the path in the same

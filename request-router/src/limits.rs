@@ -142,6 +142,9 @@ pub const STATS_WINDOW_S: usize = 10;
 /// Time for a call to the local membership agent.
 pub const AGENT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Time for a host to store a new API key or a revocation; a slower one is reported as unreached.
+pub const KEY_FACTS_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Pause between two searches for nodes that are due for a probe.
 pub const PROBE_TICK: Duration = Duration::from_millis(50);
 

@@ -3,6 +3,7 @@
 //! permissions.
 
 use dynamo_core::membership::messages::membership::FINALIZE_PATH;
+use dynamo_core::operators::messages::api_keys::API_KEYS_PATH;
 use dynamo_core::operators::messages::backup::{
     BACKUP_KEYS_PATH, BACKUP_RECORDS_PATH, BACKUP_REPORT_PATH, BACKUP_SUMS_PATH,
 };
@@ -25,8 +26,8 @@ use service_kit::http::routes;
 use crate::api::backup;
 use crate::api::regions::{link, setup};
 use crate::api::{
-    anti_entropy, batch, buckets, bulk, cluster, compaction, health, hints, hosts, kv, load,
-    log_level, regions, ring, top, transfers, upgrade, usage,
+    anti_entropy, api_keys, batch, buckets, bulk, cluster, compaction, health, hints, hosts, kv,
+    load, log_level, regions, ring, top, transfers, upgrade, usage,
 };
 use crate::request::path::{BUCKET_ROUTE, OBJECT_ROUTE};
 use crate::state::App;
@@ -85,6 +86,10 @@ fn of_operators() -> Vec<Route> {
     let route = |pattern| Route::new(pattern, Pool::Admin);
     vec![
         route(TOP_PATH).get(Need::Admin, top::top),
+        route(API_KEYS_PATH).get(Need::Admin, api_keys::list),
+        route("/v1/api-keys/{id}")
+            .post(Need::Admin, api_keys::create)
+            .delete(Need::Admin, api_keys::revoke),
         route(PAUSE_PATH).post(Need::Admin, anti_entropy::pause),
         route(RESUME_PATH).post(Need::Admin, anti_entropy::resume),
         route("/v1/permissions").get(Need::Known, buckets::permissions),

@@ -10,7 +10,7 @@ use dynamo_core::membership::messages::ring::RING_PATH;
 use dynamo_core::requests::budget::Budget;
 use service_kit::audit::AuditLog;
 use service_kit::auth::address_rate::AddressRate;
-use service_kit::auth::api_keys::ApiKeys;
+use service_kit::auth::api_keys::{ApiKeys, with_keys};
 use service_kit::bulk_deletes::BulkDeletes;
 use service_kit::config::Invalid;
 use service_kit::disk::datadir::create_private_dir;
@@ -153,7 +153,8 @@ fn assemble(context: &ServiceContext<RouterConfig>, http: HttpMetrics) -> Result
     let reloads = context.reload_metrics.clone();
     let keys =
         ApiKeys::of_config(&config.auth, clock.clone(), &context.registry, reloads, audit.clone())?;
-    let watch = RingWatch::start(watched, peers.clone(), deps, RingView::parse, version);
+    let parse = with_keys(keys.clone(), RingView::parse);
+    let watch = RingWatch::start(watched, peers.clone(), deps, parse, version);
     let metrics = RouterMetrics::register(&context.registry)?;
     Ok(App(Arc::new(Router {
         budget: ByteBudget::new(config.limits.body_bytes),
@@ -181,6 +182,7 @@ fn assemble(context: &ServiceContext<RouterConfig>, http: HttpMetrics) -> Result
         hints: SharedRound::default(),
         hosts: SharedRound::default(),
         shutdown: context.shutdown.clone(),
+        tls: context.tls.clone(),
         config,
         keys,
         audit,

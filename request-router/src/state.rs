@@ -18,6 +18,7 @@ use service_kit::peer::PeerClient;
 use service_kit::ring_watch::RingWatch;
 use service_kit::shutdown::Shutdown;
 use service_kit::time::Clock;
+use service_kit::tls::Tls;
 use tokio::sync::watch;
 
 use crate::config::{LimitsConfig, RouterConfig};
@@ -86,6 +87,7 @@ pub struct Router {
     pub config: Arc<RouterConfig>,
     /// The API keys of clients; `None` if this router asks for none.
     pub keys: Option<ApiKeys>,
+    pub(crate) tls: Tls,
     /// The audit log for changes of the cluster.
     pub audit: AuditLog,
     pub(crate) deletes: BulkDeletes,

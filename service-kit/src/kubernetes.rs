@@ -20,7 +20,10 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 /// A client of the API. Its errors are messages for operators.
 #[derive(Debug)]
 pub struct Kubernetes {
-    client: Client,
+    /// The client, and the CA file that it was made from.
+    client: Mutex<(Client, Vec<u8>)>,
+    ca_file: PathBuf,
+    timeout: Duration,
     server: String,
     /// Read for each request, because the kubelet rotates it.
     token_file: PathBuf,
@@ -37,15 +40,28 @@ impl Kubernetes {
             Some(url) => url.trim_end_matches('/').to_owned(),
             None => server_of_the_pod()?,
         };
-        let tls = plain_client(Some(&account.join("ca.crt")))?;
-        let builder = Client::builder().tls_backend_preconfigured(tls).no_proxy().timeout(timeout);
-        let client = builder.build().map_err(|error| error.to_string())?;
+        let ca_file = account.join("ca.crt");
+        let ca = std::fs::read(&ca_file).unwrap_or_default();
         Ok(Self {
-            client,
+            client: Mutex::new((client(&ca_file, timeout)?, ca)),
+            ca_file,
+            timeout,
             server,
             token_file: account.join("token"),
             paused_until: Mutex::default(),
         })
+    }
+
+    /// A client with the present CA: the kubelet replaces that file too.
+    fn client(&self) -> Client {
+        let mut known = self.client.lock();
+        if let Ok(ca) = std::fs::read(&self.ca_file)
+            && ca != known.1
+            && let Ok(client) = client(&self.ca_file, self.timeout)
+        {
+            *known = (client, ca);
+        }
+        known.0.clone()
     }
 
     /// True while the API has asked for no requests. They then fail without being sent.
@@ -58,7 +74,7 @@ impl Kubernetes {
     /// Fails if the API is unreachable or refuses the request.
     pub async fn get(&self, path: &str) -> Result<Option<Value>, String> {
         let url = format!("{}{path}", self.server);
-        self.send(self.client.get(&url), &url).await
+        self.send(self.client().get(&url), &url).await
     }
 
     /// Creates the object at `path` or sets its `fields`, by server-side apply. Returns the object.
@@ -66,7 +82,8 @@ impl Kubernetes {
     /// Fails if the API is unreachable or refuses the request.
     pub async fn apply(&self, path: &str, manager: &str, fields: &Value) -> Result<Value, String> {
         let url = format!("{}{path}?force=true&fieldManager={manager}", self.server);
-        let request = self.client.patch(&url).header(CONTENT_TYPE, "application/apply-patch+yaml");
+        let request =
+            self.client().patch(&url).header(CONTENT_TYPE, "application/apply-patch+yaml");
         let object = self.send(request.body(fields.to_string()), &url).await?;
         object.ok_or_else(|| format!("{url}: {}", StatusCode::NOT_FOUND))
     }
@@ -89,6 +106,12 @@ impl Kubernetes {
             _ => response.json().await.map_err(|error| format!("{url}: {error}")),
         }
     }
+}
+
+fn client(ca_file: &Path, timeout: Duration) -> Result<Client, String> {
+    let tls = plain_client(Some(ca_file))?;
+    let builder = Client::builder().tls_backend_preconfigured(tls).no_proxy().timeout(timeout);
+    builder.build().map_err(|error| error.to_string())
 }
 
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {
@@ -127,7 +150,9 @@ mod tests {
         let token = tempfile::NamedTempFile::new().unwrap();
         let builder = Client::builder().tls_backend_preconfigured(plain_client(None).unwrap());
         let (client, token_file) = (builder.no_proxy().build().unwrap(), token.path().into());
-        let api = Kubernetes { client, server, token_file, paused_until: Mutex::default() };
+        let (client, ca_file) = (Mutex::new((client, Vec::new())), PathBuf::new());
+        let (timeout, paused_until) = (Duration::ZERO, Mutex::default());
+        let api = Kubernetes { client, ca_file, timeout, server, token_file, paused_until };
         for _ in 0..3 {
             assert!(api.get("/lease").await.is_err() && api.is_paused());
         }

@@ -17,6 +17,7 @@
 //! | [`mod@metrics`], [`window`] | tables of metrics on an injected registry, and their recent values |
 //! | [`run_error`] | the reason for a service to end |
 //! | [`disk`] | private files, files that show damage, files that are read again when they change |
+//! | [`expiry`] | when to warn of certificates and API keys that expire |
 //! | [`tls`] | certificates that are replaced while the process runs, handshakes with limits |
 //! | [`kubernetes`] | requests to the Kubernetes API from inside a pod |
 //! | [`telemetry`] | logs and traces |
@@ -36,6 +37,7 @@ pub mod auth;
 pub mod bulk_deletes;
 pub mod config;
 pub mod disk;
+pub mod expiry;
 pub mod http;
 pub mod kubernetes;
 pub mod launch;

@@ -259,6 +259,17 @@ pub const API_KEY_ID_BYTES_MAX: usize = 32;
 /// Bytes of a pattern of bucket names: a bucket name, and some stars.
 pub const BUCKET_PATTERN_BYTES_MAX: usize = 80;
 
+/// Time before the expiry of a certificate or API key at which warnings begin, at most.
+pub const EXPIRY_NOTICE: Duration = Duration::from_secs(7 * 86_400);
+
+/// Time between two updates of the warnings about expiry in logs and metrics.
+pub const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Age from which a peer's connection ends once its certificate is no longer trusted. Hosts have
+/// replaced theirs by then, so a change of the CA fails no request.
+pub const TLS_RECHECK_AGE: Duration =
+    PEER_CONNECTION_AGE_MAX.saturating_add(Duration::from_secs(15));
+
 /// Time between two checks of files that may be replaced while the process runs. Revoked keys must
 /// be refused within five seconds.
 pub const RELOAD_INTERVAL: Duration = Duration::from_secs(2);

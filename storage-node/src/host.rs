@@ -58,6 +58,8 @@ impl Node {
             reclaimable_bytes: disk_bytes.and(bytes(&space.reclaimable_bytes)),
             agent_silent_ms: u64::try_from(silence.as_millis()).unwrap_or(u64::MAX),
             join_obstacle,
+            secret_fingerprints: self.vault.fingerprints(),
+            expiry_warnings: self.tls.warnings(),
             objects: total.objects,
             bytes: total.bytes,
             counting: self.store.is_counting(),

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use service_kit::bulk_deletes::BulkDeletes;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::time::Clock;
+use service_kit::tls::Tls;
 use tokio_util::task::TaskTracker;
 
 use crate::background::Permits;
@@ -73,6 +74,7 @@ pub struct Node {
     pub epochs: Arc<EpochKeeper>,
     /// The keys that sign contexts, and the credentials of links.
     pub vault: Vault,
+    pub tls: Tls,
     /// Sends operations to the other nodes.
     pub peers: Peers,
     /// The failure detector.

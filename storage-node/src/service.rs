@@ -10,7 +10,7 @@ use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::messages::ring::RING_PATH;
 use dynamo_core::regions::restore::DataStatus;
 use service_kit::audit::AuditLog;
-use service_kit::auth::api_keys::ApiKeys;
+use service_kit::auth::api_keys::{ApiKeys, with_keys};
 use service_kit::bulk_deletes::BulkDeletes;
 use service_kit::config::{Invalid, Secret};
 use service_kit::disk::datadir::create_private_dir;
@@ -210,6 +210,7 @@ impl Parts {
             epochs,
             vault: Vault::new(secrets, (config.membership.clone(), client.clone()))
                 .ok_or_else(|| Invalid::new("cluster_secret", "not set"))?,
+            tls: context.tls.clone(),
             peers,
             health,
             handoff: Handoff::default(),
@@ -242,7 +243,7 @@ impl Parts {
         // The background tasks stop after the API, because running requests may still need peers
         // and the ring.
         let stop = Shutdown::new();
-        let mut tasks = spawn_tasks(context, &node, identity, client, &stop)?;
+        let mut tasks = spawn_tasks(context, &node, identity, client, keys.clone(), &stop)?;
         if let Some(keys) = keys {
             tasks.spawn(infallible(keys.follow(stop.clone())));
         }
@@ -327,6 +328,7 @@ fn spawn_tasks(
     node: &Arc<Node>,
     identity: PeerIdentity,
     client: PeerClient,
+    keys: Option<ApiKeys>,
     stop: &Shutdown,
 ) -> Result<JoinSet<Result<(), RunError>>, RunError> {
     let config = &context.config;
@@ -337,10 +339,9 @@ fn spawn_tasks(
         metrics: RingWatchMetrics::register(&context.registry)?,
         shutdown: stop.clone(),
     };
-    let rings =
-        RingWatch::start(watching, client.clone(), deps, parse_view, |view: &ClusterView| {
-            view.version().number
-        });
+    let (parse, version) =
+        (with_keys(keys, parse_view), |view: &ClusterView| view.version().number);
+    let rings = RingWatch::start(watching, client.clone(), deps, parse, version);
     let changed = Arc::clone(&node.possession.changed);
     let prober = Prober {
         me: node.me,

@@ -52,7 +52,7 @@ def is_ready_to_finalize(cluster: Cluster) -> bool:
     return not json.loads(cluster.atoll("upgrade", "status", "--json"))["obstacles"]
 
 
-def finalize(cluster: Cluster) -> None:
+def finalize(cluster: Cluster, identity_format: int) -> None:
     """The upgrade is shown, and is finalized only on request and with every process running."""
     assert json.loads(cluster.atoll("status", "--json"))["upgrade_unfinalized"]
     assert json.loads(cluster.atoll("health", "--json"))["upgrade_unfinalized"]
@@ -63,7 +63,7 @@ def finalize(cluster: Cluster) -> None:
     assert status == 409 and b"host-3 does not respond" in body, (status, body)
     cluster.atoll("dev", "start", *worker)
     eventually("all processes respond", lambda: is_ready_to_finalize(cluster))
-    assert formats(cluster) == [2] * 2 * len(HOSTS)
+    assert formats(cluster) == [identity_format] * 2 * len(HOSTS)
     # A stalled machine makes a process miss its turn to respond.
     eventually("a confirmation is asked for", lambda: "--yes" in cluster.atoll("upgrade", "finalize", status=2), tolerated=(AssertionError,))
     eventually("the upgrade is finalized", lambda: cluster.atoll("upgrade", "finalize", "--yes"), tolerated=(AssertionError,))
@@ -73,7 +73,7 @@ def finalize(cluster: Cluster) -> None:
 def stays_finalized(cluster: Cluster) -> None:
     """A restart keeps the version, and finalizing again changes nothing."""
     assert not json.loads(cluster.atoll("status", "--json"))["upgrade_unfinalized"]
-    assert json.loads(cluster.atoll("upgrade", "finalize", "--json")) == {"cluster_version": 2, "changed": False}
+    assert json.loads(cluster.atoll("upgrade", "finalize", "--json")) == {"cluster_version": 3, "changed": False}
     assert formats(cluster) == [3] * 2 * len(HOSTS)
 
 
@@ -86,8 +86,8 @@ assert ARCHIVES, "no data of an earlier release"
 def test_data_of_a_release(binary, tmp_path, archive):
     subprocess.run(["tar", "-C", tmp_path, "-xf", archive], check=True)
     want = json.loads((tmp_path / "want.json").read_text(encoding="utf-8"))
-    is_current = archive.name not in FIRST_CLUSTER_VERSION
-    for upgrade in (stays_finalized if is_current else finalize, stays_finalized):
+    identity_format = 2 if archive.name in FIRST_CLUSTER_VERSION else 3
+    for upgrade in (lambda cluster: finalize(cluster, identity_format), stays_finalized):
         with Cluster(binary, tmp_path / "data") as cluster:
             check(cluster, want)
             upgrade(cluster)

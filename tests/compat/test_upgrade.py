@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.upgrade, pytest.mark.isolated]
 LOAD = (workloads.Sets, workloads.Registers, workloads.Deletes, workloads.Expiry)
 PAUSE_S = 2
 EXIT_CONFLICT, EXIT_UNAVAILABLE, EXIT_CONFIG = 4, 75, 78
-REFUSAL = "the cluster was finalized at cluster version 2"
+REFUSAL = "the cluster was finalized at cluster version 3"
 
 
 class Served(Hosts):
@@ -114,7 +114,8 @@ def release_is_refused(hosts: Served, old: str, new: str) -> None:
     hosts.binary = old
     hosts.start(3)
     for service, content in before.items():
-        assert hosts.processes[3, service].wait(60) == EXIT_CONFIG and "has format 3" in hosts.log(3, service), service
+        assert hosts.processes[3, service].wait(60) == EXIT_CONFIG, service
+        assert any(reason in hosts.log(3, service) for reason in ("has format 3", REFUSAL)), service
         assert files(hosts.data_dir(3, service)) == content, f"the release has changed the data of {service}"
     assert not eventually("the older router responds", lambda: [serves(hosts, 3)])[0], "it serves from its cached ring"
     assert command(hosts, new, "health", "--strict").returncode == EXIT_UNAVAILABLE
@@ -174,9 +175,9 @@ def test_rolling_upgrade(old_binary, binary):
                 hosts.like(k)
 
 
-@pytest.mark.parametrize("old_binary", ["0ca4924"], indirect=True)
+@pytest.mark.parametrize("old_binary", ["0ca4924", "f652c848"], indirect=True)
 def test_finalization(old_binary, binary):
-    """Upgrades from cluster version 1, goes back, upgrades again and finalizes."""
+    """Upgrades, goes back, upgrades again and finalizes."""
     old, new = str(old_binary), str(binary)
     with Served(old, 3) as hosts:
         hosts.atoll("bucket", "set", workloads.Registers.bucket, "--reconciliation", "lww")
@@ -194,6 +195,6 @@ def test_finalization(old_binary, binary):
             is_refused(hosts, new, "host-3 runs an older release (request-router)")
             hosts.change(3, new)
             done = eventually("finalized", lambda: command(hosts, new, "upgrade", "finalize", "--yes", "--json").stdout)
-            assert json.loads(done) == {"cluster_version": 2, "changed": True}
+            assert json.loads(done) == {"cluster_version": 3, "changed": True}
         older_client_works(hosts, old)
         release_is_refused(hosts, old, new)

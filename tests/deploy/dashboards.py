@@ -358,9 +358,12 @@ NODE = {
               alerts=("AtollPeersNotBelieved",)),
         Panel("Clocks", "s", "Each host's clock offset from the median; negative if it is behind.",
               ("{{pod}}", "max by (pod) (atoll_clock_offset_seconds{@})"), minimum=None, alerts=("AtollClockWrong",)),
-        Panel("Certificate expiry", "s", "Time until the certificate in use expires.",
+        Panel("Certificate expiry", "s", "Time until the certificate in use, or its CA, expires.",
               ("{{pod}} {{container}}", "min by (pod, container) (atoll_tls_certificate_expires_timestamp_seconds{@}) - time()"),
               ("lifetime", "min(atoll_tls_certificate_lifetime_seconds{@})"), minimum=None, alerts=("AtollCertificateExpires",)),
+        Panel("API key expiry", "s", "Time until each valid API key expires, if it does.",
+              ("{{key}} {{version}}", "min by (key, version) (atoll_api_key_expires_timestamp_seconds{@}) - time()"),
+              ("lifetime", "min(atoll_api_key_lifetime_seconds{@})"), minimum=None, alerts=("AtollApiKeyExpires",)),
     ]],
     "Background work": [[
         Panel("Background throttle", "none", "Background work permits: total, in use and awaited.",

@@ -751,7 +751,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, container: storage-node, severity: critical}
             exp_annotations:
               summary: "A certificate expires within a week"
-              description: "The certificate of storage-node on atoll-0 expires in 2d 0h 0m 0s. New connections will then fail."
+              description: "The certificate or CA of storage-node on atoll-0 expires in 2d 0h 0m 0s. New connections will then fail."
               runbook_url: docs/runbooks/AtollCertificateExpires.md
   - name: AtollCertificateExpires rests
     interval: 1m
@@ -762,6 +762,31 @@ tests:
     alert_rule_test:
       - eval_time: 20m
         alertname: AtollCertificateExpires
+        exp_alerts: []
+  - name: AtollApiKeyExpires fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_api_key_expires_timestamp_seconds{namespace="shop",pod="atoll-0",key="app",version="1"}', values: '174000x30'}
+      - {series: 'atoll_api_key_expires_timestamp_seconds{namespace="shop",pod="atoll-1",key="app",version="1"}', values: '174000x30'}
+      - {series: 'atoll_api_key_lifetime_seconds{namespace="shop",pod="atoll-0",key="app",version="1"}', values: '864000x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollApiKeyExpires
+        exp_alerts:
+          - exp_labels: {namespace: shop, key: app, version: "1", severity: warning}
+            exp_annotations:
+              summary: "An API key expires within a week"
+              description: "Version 1 of the API key app expires in 2d 0h 0m 0s. Its requests will then fail."
+              runbook_url: docs/runbooks/AtollApiKeyExpires.md
+  - name: AtollApiKeyExpires rests
+    interval: 1m
+    input_series:
+      - {series: 'atoll_api_key_expires_timestamp_seconds{namespace="shop",pod="atoll-0",key="app",version="2"}', values: '8640000x30'}
+      - {series: 'atoll_api_key_expires_timestamp_seconds{namespace="shop",pod="atoll-0",key="job",version="1"}', values: '40000x30'}
+      - {series: 'atoll_api_key_lifetime_seconds{namespace="shop",pod="atoll-0",key="job",version="1"}', values: '86400x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollApiKeyExpires
         exp_alerts: []
   - name: AtollClockWrong fires
     interval: 1m

@@ -54,6 +54,14 @@ def chart(cache):
     return Chart(ROOT, cache)
 
 
+def test_trust_bundle_replaces_the_ca_of_the_secret(chart):
+    r = chart.render("--set", "tls.enabled=true,tls.existingSecret=own,tls.trustBundle.configMap=cas,tls.trustBundle.key=all.pem")
+    (volume,) = [volume for volume in r.one("StatefulSet")["spec"]["template"]["spec"]["volumes"] if volume["name"] == "tls"]
+    secret, bundle = volume["projected"]["sources"]
+    assert [item["key"] for item in secret["secret"]["items"]] == ["tls.crt", "tls.key"]
+    assert bundle == {"configMap": {"name": "cas", "items": [{"key": "all.pem", "path": "ca.crt"}]}}
+
+
 def test_lint(chart: Chart) -> None:
     """Lint by both Helms, over all values."""
     for helm in HELMS:

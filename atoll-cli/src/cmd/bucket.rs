@@ -224,7 +224,7 @@ impl BucketCommand {
                 let bucket = cluster.set_bucket(&set.bucket, &props, set.delete_wins).await?;
                 let is_changed = props != before || set.delete_wins.is_some();
                 if is_changed || set.regions.is_some() {
-                    note_regions(client, output).await;
+                    note_warnings(client, output).await;
                 }
                 return set.wait.after(client, &bucket, before.n, output).await;
             }
@@ -245,7 +245,7 @@ impl BucketCommand {
 }
 
 /// Says which other regions get a change of properties.
-async fn note_regions(client: &Client, output: Output) {
+async fn note_warnings(client: &Client, output: Output) {
     let links = client.cluster().ring().await.map(|ring| ring.links).unwrap_or_default();
     for Link { name, reads_second_crdt, .. } in links.iter().filter(|link| !link.forgotten) {
         output.note(match reads_second_crdt {
@@ -277,7 +277,7 @@ async fn defaults(client: &Client, regions: Option<Regions>, yes: bool, output: 
             }
         }
         cluster.set_default_regions(regions).await?;
-        note_regions(client, output).await;
+        note_warnings(client, output).await;
     }
     let document = BucketDocument {
         bucket: "*".to_owned(),

@@ -78,7 +78,7 @@ impl Health {
                 ));
             }
             host_problems(&health).into_iter().for_each(|problem| output.note(problem.detail));
-            note_regions(&health, output);
+            note_warnings(&health, output);
             if health.more.get("upgrade_unfinalized").is_some_and(|flag| *flag == true) {
                 output.note(super::upgrade::UNFINALIZED);
             }
@@ -94,11 +94,11 @@ pub(super) fn host_problems(health: &atoll_client::Health) -> Vec<HostProblem> {
     serde_json::from_value(problems).unwrap_or_default()
 }
 
-/// Prints the problems with other regions.
-pub(super) fn note_regions(health: &atoll_client::Health, output: Output) {
-    let warnings = health.more.get("region_warnings").and_then(serde_json::Value::as_array);
-    warnings
+/// Prints the problems with other regions, and what expires soon.
+pub(super) fn note_warnings(health: &atoll_client::Health, output: Output) {
+    ["region_warnings", "expiry_warnings"]
         .into_iter()
+        .filter_map(|name| health.more.get(name)?.as_array())
         .flatten()
         .filter_map(serde_json::Value::as_str)
         .for_each(|text| output.note(text));

@@ -29,6 +29,7 @@ pub(crate) mod object;
 mod obstacles;
 pub(crate) mod peers;
 pub(crate) mod plan;
+pub(crate) mod prepare;
 pub(crate) mod put;
 pub(crate) mod ready;
 pub(crate) mod region;
@@ -53,7 +54,7 @@ use std::process::ExitCode;
 use atoll_client::Client;
 
 use crate::args::{Cli, Command, Global};
-use crate::connection::{client, with_endpoints, with_key};
+use crate::connection::{client, with_endpoints, with_key, with_system_ca};
 use crate::exit;
 use crate::output::{Done, Failure, Output};
 use crate::{dev, load, verify};
@@ -62,7 +63,7 @@ use crate::{dev, load, verify};
 pub(crate) fn run(cli: Cli) -> ExitCode {
     let Cli { global, command } = cli;
     let output = Output::new(global.json);
-    let global = match with_key(global) {
+    let global = match with_key(global).and_then(with_system_ca) {
         Ok(global) => global,
         Err(failure) => {
             output.failure(&failure);
@@ -78,7 +79,11 @@ pub(crate) fn run(cli: Cli) -> ExitCode {
         Command::Bench(args) => args.run(global, output),
         Command::Completions(args) => args.run(output),
         Command::Man(args) => args.run(),
-        Command::Keys(command) => command.run(output),
+        Command::Keys(command) => match command.file() {
+            Some(file) => command.run_on_file(&file, output),
+            None => block_on(command.run_at_cluster(&global, output)),
+        },
+        Command::Prepare(args) => args.run(output),
         Command::Audit(command) => command.run(output),
         Command::SetAside(args) => args.run(output),
         Command::KubeZone(args) => block_on(args.run(output)),
@@ -157,6 +162,7 @@ async fn run_with_client(command: Command, global: &Global, output: Output) -> D
         | Command::Completions(_)
         | Command::Man(_)
         | Command::Keys(_)
+        | Command::Prepare(_)
         | Command::Audit(_)
         | Command::SetAside(_)
         | Command::KubeZone(_)

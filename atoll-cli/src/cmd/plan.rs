@@ -64,10 +64,15 @@ pub(crate) fn print(plan: &PlanDocument, output: Output) -> std::io::Result<()> 
     let load = plan.load_max_milli;
     output.line(format!("highest load {}.{:03} times the mean", load / 1000, load % 1000))?;
     let spread = &plan.spread;
-    output.line(format!(
-        "zones {}  partitions on {} distinct zones: {}, on fewer: {}",
-        spread.zones, spread.zones_wanted, spread.partitions_spread, spread.partitions_short
-    ))?;
+    output.line(if spread.unset {
+        "no zones are set: all replicas of a key may share a rack or an availability zone"
+            .to_owned()
+    } else {
+        format!(
+            "zones {}  partitions on {} distinct zones: {}, on fewer: {}",
+            spread.zones, spread.zones_wanted, spread.partitions_spread, spread.partitions_short
+        )
+    })?;
     let mut rows = table(vec!["NODE", "OWNS", "AFTER", "REPLICAS", "AFTER", "GAINS", "LOSES"]);
     let mut nodes: Vec<_> = plan.nodes.iter().collect();
     nodes.sort_by(|a, b| a.name.cmp(&b.name));

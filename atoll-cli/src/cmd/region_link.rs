@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use atoll_client::{Client, Error, RegionStatus};
 use clap::Args;
 use dynamo_core::cluster_version::Format;
-use dynamo_core::limits::REGION_CLOCK_SKEW_MS_MAX;
+use dynamo_core::limits::{LINK_ACCESS_BYTES_MAX, REGION_CLOCK_SKEW_MS_MAX};
 use dynamo_core::membership::links::check_name;
 use dynamo_core::regions::linking::{Access, Profile, Step, clock_skew_ms};
 use dynamo_core::regions::mismatched_links::MismatchedLinks;
@@ -102,6 +102,13 @@ impl Side {
         let url =
             |url: &String| if url.contains("://") { url.clone() } else { format!("http://{url}") };
         let ca = global.ca.as_deref().map(read_certificates).transpose();
+        if matches!(&ca, Ok(Some(pem)) if pem.len() > LINK_ACCESS_BYTES_MAX) {
+            let message = format!(
+                "the CA file of {name} is too large: a link stores at most {} KiB, so give only the CA of that region's routers",
+                LINK_ACCESS_BYTES_MAX / 1024
+            );
+            return Err(Failure::new(exit::USAGE, message));
+        }
         let access = Access {
             routers: urls.iter().map(url).collect(),
             ca: ca.map_err(|why| Failure::new(exit::USAGE, why))?,

@@ -54,7 +54,7 @@ pub(crate) async fn run(client: &Client, output: Output) -> Done {
     }
     problems.iter().for_each(|found| output.note(&found.detail));
     if let Ok(health) = &health {
-        super::health::note_regions(health, output);
+        super::health::note_warnings(health, output);
     }
     if cluster.upgrade_unfinalized {
         output.note(super::upgrade::UNFINALIZED);

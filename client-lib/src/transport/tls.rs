@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use dynamo_core::wire::pem::separate_blocks;
 use rustls::crypto::ring;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -20,9 +21,7 @@ pub(crate) fn config(pem: Option<&[u8]>) -> Result<ClientConfig, Error> {
         let bad = |reason: &dyn std::fmt::Display| {
             Error::Config(format!("the CA is not a PEM certificate: {reason}"))
         };
-        // Some editors put a byte-order mark before the text.
-        let pem = pem.strip_prefix(b"\xef\xbb\xbf").unwrap_or(pem);
-        for ca in CertificateDer::pem_slice_iter(pem) {
+        for ca in CertificateDer::pem_slice_iter(separate_blocks(pem).as_bytes()) {
             roots.add(ca.map_err(|error| bad(&error))?).map_err(|error| bad(&error))?;
         }
         if roots.is_empty() {
@@ -45,6 +44,10 @@ mod tests {
         let ca = ca.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem();
         let broken = "-----BEGIN CERTIFICATE-----\n!\n-----END CERTIFICATE-----\n";
         assert!(config(Some(format!("\u{feff}{ca}\n\n").as_bytes())).is_ok());
+        assert!(
+            config(Some(format!("{}{broken}", ca.trim()).as_bytes())).is_err(),
+            "none is skipped"
+        );
         for (pem, good) in
             [(None, true), (Some(ca.as_str()), true), (Some(""), false), (Some(broken), false)]
         {

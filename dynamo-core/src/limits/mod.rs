@@ -259,6 +259,14 @@ pub const OPERATIONS_MAX: usize = 128;
 /// Replica operations in one coalesced request to a peer.
 pub const REPLICA_BATCH_MAX: usize = 128;
 
+/// Bytes of a cluster's API keys and revocations, which are gossiped as a whole; beyond them no further
+/// key from a file can be revoked. A revocation takes about 140.
+pub const KEY_FACTS_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// The part of [`KEY_FACTS_BYTES_MAX`] up to which keys are created: about 5,000 versions. Gossip
+/// accepts twice as much, because routers may create keys at the same time.
+pub const KEY_CREATIONS_BYTES_MAX: usize = KEY_FACTS_BYTES_MAX / 4;
+
 /// Bytes of events and states in one gossip delta: one round stays a small message; what does not
 /// fit goes with the next round.
 pub const GOSSIP_DELTA_BYTES_MAX: usize = 256 * 1024;

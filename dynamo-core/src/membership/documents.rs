@@ -151,6 +151,7 @@ impl PlanDocument {
             nodes,
             load_max_milli: plan.diff.load_max_milli,
             spread: SpreadView {
+                unset: plan.has_no_zones,
                 zones: spread.zones,
                 zones_wanted: spread.zones_wanted,
                 partitions_spread: spread.partitions_spread,

@@ -13,7 +13,7 @@ use super::state::{NodeState, Stamp, StateError};
 use super::view::{Delta, Membership};
 use crate::id::{ClusterId, NodeId};
 use crate::key::Bucket;
-use crate::limits::{BUCKETS_MAX, LINK_REGISTERS_MAX};
+use crate::limits::{BUCKETS_MAX, KEY_CREATIONS_BYTES_MAX, LINK_REGISTERS_MAX};
 
 /// Why a part of a delta was not accepted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -33,6 +33,9 @@ pub enum Refusal {
     /// There is no room for another bucket.
     #[error("at most {BUCKETS_MAX} buckets can have custom properties")]
     TooManyBuckets,
+    /// There is no room for another API key or revocation.
+    #[error("too many API keys")]
+    TooManyKeys,
     /// The timestamp of a register leaves no room for a later one.
     #[error("a timestamp is beyond the year 9999")]
     Stamp,
@@ -82,6 +85,10 @@ impl Membership {
         }
         if cluster.is_some() {
             self.judge_buckets(delta.buckets, &mut judged);
+            let (news, is_whole) =
+                self.api_keys().news(delta.api_keys, 2 * KEY_CREATIONS_BYTES_MAX);
+            judged.accept.api_keys = news;
+            judged.refused.extend((!is_whole).then_some(Refusal::TooManyKeys));
         }
         for state in delta.states {
             self.judge_state(state, &mut judged);

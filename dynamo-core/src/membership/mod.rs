@@ -9,6 +9,7 @@
 //! | [`state`] | the state that each node publishes: addresses, incarnation, partitions |
 //! | [`registers`] | bucket properties and staged changes: last writer wins |
 //! | [`buckets`] | bucket properties as an administrator sets them |
+//! | [`api_keys`] | the API keys of the cluster, and their revocations |
 //! | [`links`] | the other regions of this cluster |
 //! | [`credentials`], [`shared_buckets`] | the credentials of links; bucket properties between regions |
 //! | [`view`], [`judge`] | all of it together, as one agent knows it; checks of incoming data |
@@ -31,6 +32,7 @@
 //! Not here: files and sockets (membership-svc), and reachability (every process judges that for
 //! itself).
 
+pub mod api_keys;
 pub mod auto_join;
 pub mod buckets;
 pub mod capacity;
@@ -42,6 +44,7 @@ pub mod fold;
 pub mod gossip;
 pub mod history;
 mod host_addresses;
+mod host_checks;
 pub mod judge;
 pub mod links;
 pub mod member;

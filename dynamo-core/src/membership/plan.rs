@@ -15,6 +15,7 @@ use super::capacity::{self, Disks, FORCE_HINT, can_be_forced};
 use super::cluster_view::ClusterView;
 use super::fold::Fold;
 use super::history::{Change, Event, EventId, Joiner};
+use super::host_checks::check_hosts;
 use super::registers::{StagedChange, StagedEntry};
 use super::stage::check;
 use super::view::{Delta, Membership};
@@ -69,6 +70,8 @@ pub struct Plan {
     pub ring: Arc<Ring>,
     /// Members after the commit.
     pub members_after: usize,
+    /// True if none of them has a zone.
+    pub has_no_zones: bool,
     /// Bytes to copy; `None` if the size of a partition is unknown.
     pub bytes: Option<u64>,
     /// Concerns; none of them stops a commit.
@@ -160,6 +163,7 @@ pub fn plan(
     let diff = RingDiff::between(&old, &after.ring, after.spacing, &after.claim_members())
         .expect("a cluster keeps its number of partitions for life");
     let mut warnings = warnings(view, &after, &diff);
+    check_hosts(view, &event, &after, &mut refusals, &mut warnings);
     let mut lost = Vec::new();
     if let Some(current) = view.cluster_view() {
         let space = capacity::check_space(&current, &after, disks);
@@ -185,6 +189,7 @@ pub fn plan(
         diff,
         ring: Arc::clone(&after.ring),
         members_after,
+        has_no_zones: after.members.values().all(|member| member.zone.is_none()),
         bytes,
         warnings,
         refusals,

@@ -2,7 +2,7 @@
 //! that each side lacks (never the full table).
 //!
 //! Invariants: a delta holds at most [`GOSSIP_DELTA_BYTES_MAX`] bytes, or one item; the rest
-//! follows in later rounds. Registers are compared within one cluster only.
+//! follows in later rounds. API keys come in addition, and whole. Registers are compared within one cluster only.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +23,7 @@ pub(super) fn summary(view: &Membership) -> Summary {
         states: *view.states().ranges(),
         buckets: view.registers().buckets_hash(),
         staged: staged.map(|entry| entry.stamp),
+        api_keys: view.api_keys().hash(),
     }
 }
 
@@ -38,6 +39,7 @@ pub(super) fn digest(view: &Membership, theirs: &Summary, shared: bool) -> Diges
         states: differing.map(|range| (range, view.states().stamps(range).collect())).collect(),
         buckets: (shared && mine.buckets != theirs.buckets).then(|| stamps(view.registers())),
         staged: (shared && mine.staged != theirs.staged).then(|| mine.staged.into_iter().collect()),
+        api_keys: shared && mine.api_keys != theirs.api_keys,
     }
 }
 
@@ -51,6 +53,10 @@ pub(super) fn compare(view: &Membership, theirs: &Digest, shared: bool) -> (Delt
         if view.history().lacks(history) {
             want.history = Some(view.history().digest());
         }
+    }
+    if shared && theirs.api_keys {
+        parcel.api_keys(view);
+        want.api_keys = true;
     }
     if let Some(staged) = theirs.staged.as_ref().filter(|_| shared) {
         let theirs = staged.first().copied();
@@ -112,6 +118,9 @@ pub(super) fn give(view: &Membership, want: &Want) -> Delta {
     if let Some(history) = &want.history {
         parcel.events(view, history);
     }
+    if want.api_keys {
+        parcel.api_keys(view);
+    }
     if want.staged {
         parcel.staged(view);
     }
@@ -147,7 +156,15 @@ impl Parcel {
         fits
     }
 
+    fn api_keys(&mut self, view: &Membership) {
+        self.delta.api_keys = view.api_keys().clone();
+    }
+
     fn events(&mut self, view: &Membership, known: &BTreeMap<NodeId, u64>) {
+        if known.is_empty() {
+            // A new host must not have a ring before it has the revocations.
+            self.api_keys(view);
+        }
         for event in view.history().missing(known) {
             if !self.fits(event.encode().len()) {
                 break;

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::api_keys::KeyFacts;
 use super::cluster_view::ClusterView;
 use super::credentials::{self, Slot};
 use super::fold::{Fold, FoldCache};
@@ -49,6 +50,8 @@ pub struct Delta {
     pub buckets: BTreeMap<String, BucketEntry>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub states: Vec<NodeState>,
+    #[serde(skip_serializing_if = "KeyFacts::is_empty")]
+    pub api_keys: KeyFacts,
     /// A higher cluster version. Gossip has it in the envelope of every message instead.
     #[serde(skip)]
     pub cluster_version: Option<ClusterVersion>,
@@ -70,6 +73,7 @@ impl Delta {
         !self.events.is_empty()
             || self.staged.is_some()
             || !self.buckets.is_empty()
+            || !self.api_keys.is_empty()
             || self.cluster_version.is_some()
     }
 }
@@ -99,6 +103,7 @@ pub struct Membership {
     pub(super) fold: Option<Arc<Fold>>,
     pub(super) states: States,
     pub(super) registers: Registers,
+    api_keys: KeyFacts,
     cluster_version: ClusterVersion,
     said_at: Mono,
 }
@@ -117,6 +122,7 @@ impl Membership {
             fold: None,
             states,
             registers: Registers::default(),
+            api_keys: KeyFacts::default(),
             cluster_version: ClusterVersion::FIRST,
             said_at: now,
         }
@@ -159,6 +165,10 @@ impl Membership {
 
     pub fn registers(&self) -> &Registers {
         &self.registers
+    }
+
+    pub fn api_keys(&self) -> &KeyFacts {
+        &self.api_keys
     }
 
     /// The cluster; `None` before the founding.
@@ -313,6 +323,7 @@ impl Membership {
     /// means that the caller's file is damaged. Parts already applied are not rolled back.
     pub fn apply(&mut self, accept: Delta, now: Mono) -> Result<(), HistoryError> {
         self.cluster_version = self.cluster_version.max(accept.cluster_version.unwrap_or_default());
+        self.api_keys.merge(accept.api_keys);
         let mut changed = false;
         for event in accept.events {
             changed |= self.history.insert(event)?;
@@ -366,6 +377,7 @@ impl Membership {
             staged: self.registers.staged.clone(),
             buckets: self.registers.buckets.clone(),
             states: self.states.iter().cloned().collect(),
+            api_keys: self.api_keys.clone(),
             cluster_version: Some(self.cluster_version).filter(|version| !version.is_first()),
         }
     }

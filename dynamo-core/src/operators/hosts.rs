@@ -32,6 +32,8 @@ pub enum Problem {
     NotReplaced,
     /// It runs, although it was removed from the ring.
     Removed,
+    /// It and other hosts reject each other's contexts.
+    SecretDiffers,
 }
 
 impl Problem {
@@ -58,6 +60,7 @@ impl Problem {
             Self::NotMember => "not_member",
             Self::NotReplaced => "not_replaced",
             Self::Removed => "removed",
+            Self::SecretDiffers => "secret_differs",
         }
     }
 
@@ -65,9 +68,11 @@ impl Problem {
         match self {
             Self::Down | Self::StoreReplaced => Availability::Down,
             Self::DiskStalled | Self::DiskFull | Self::StoreFailed => Availability::ReadOnly,
-            Self::AgentUnresponsive | Self::NotMember | Self::NotReplaced | Self::Removed => {
-                Availability::Up
-            }
+            Self::AgentUnresponsive
+            | Self::NotMember
+            | Self::NotReplaced
+            | Self::Removed
+            | Self::SecretDiffers => Availability::Up,
         }
     }
 }
@@ -116,6 +121,21 @@ pub fn diagnose(
     [store, replaced, agent, membership].into_iter().flatten().collect()
 }
 
+/// The nodes whose cluster secret fits the fewest others, unless all fit. During a rotation they do.
+fn with_other_secret(reports: &BTreeMap<NodeId, Option<&HostDocument>>) -> Vec<NodeId> {
+    let all =
+        reports.iter().filter_map(|(id, report)| Some((*id, &(*report)?.secret_fingerprints)));
+    let accepts = |one: &[String], other: &[String]| {
+        one.is_empty() || other.first().is_none_or(|signing| one.contains(signing))
+    };
+    let misfits = |own: &[String]| {
+        all.clone().filter(|(_, other)| !accepts(own, other) || !accepts(other, own)).count()
+    };
+    let counts: Vec<_> = all.clone().map(|(id, own)| (id, misfits(own))).collect();
+    let most = counts.iter().map(|(_, count)| *count).max().filter(|most| *most > 0);
+    counts.into_iter().filter(|(_, count)| Some(*count) == most).map(|(id, _)| id).collect()
+}
+
 /// The problems of all hosts.
 #[derive(Debug)]
 pub struct Diagnosis<'a> {
@@ -143,6 +163,10 @@ impl<'a> Diagnosis<'a> {
                 None => (Vec::from_iter(node.status.may_hold().then_some(Problem::Down)), None),
             };
             found.extend(problems.into_iter().map(|problem| Finding { node, problem, report }));
+        }
+        for id in with_other_secret(&reports) {
+            let (problem, report) = (Problem::SecretDiffers, None);
+            found.extend(view.node(id).map(|node| Finding { node, problem, report }));
         }
         found.sort_by_key(|finding| &finding.node.name);
         Self { view, found }
@@ -226,6 +250,10 @@ impl<'a> Diagnosis<'a> {
             Problem::NotMember => {
                 format!("{name} is not a member{obstacle}: add it with `atoll join {name}`")
             }
+            Problem::SecretDiffers => format!(
+                "{name} has a different cluster secret than other hosts, so writes with a context \
+                 can fail: copy the secret from another host, and restart its storage node"
+            ),
             Problem::NotReplaced => self.not_replaced(finding.node, &obstacle),
             Problem::Removed => format!(
                 "{name} runs with the data of the removed node {id}: shut it down, or to use it \

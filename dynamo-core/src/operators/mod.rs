@@ -15,6 +15,7 @@
 //! | [`duration`] | times as people write them |
 //! | [`messages`] | between routers, storage nodes and operators |
 
+pub mod api_keys;
 pub mod duration;
 pub mod evenness;
 pub mod health;

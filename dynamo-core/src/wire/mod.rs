@@ -10,4 +10,5 @@
 pub mod frame;
 pub mod headers;
 pub mod key_text;
+pub mod pem;
 pub mod sender;

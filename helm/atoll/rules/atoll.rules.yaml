@@ -550,8 +550,19 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A certificate expires within a week
-          description: "The certificate of {{ $labels.container }} on {{ $labels.pod }} expires in {{ $value | humanizeDuration }}. New connections will then fail."
+          description: "The certificate or CA of {{ $labels.container }} on {{ $labels.pod }} expires in {{ $value | humanizeDuration }}. New connections will then fail."
           runbook_url: docs/runbooks/AtollCertificateExpires.md
+      - alert: AtollApiKeyExpires
+        expr: |
+          min by (namespace, key, version) (atoll_api_key_expires_timestamp_seconds) - time() < 7 * 86400
+          unless on (namespace, key, version)
+          atoll_api_key_expires_timestamp_seconds - time() > atoll_api_key_lifetime_seconds / 4
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: An API key expires within a week
+          description: "Version {{ $labels.version }} of the API key {{ $labels.key }} expires in {{ $value | humanizeDuration }}. Its requests will then fail."
+          runbook_url: docs/runbooks/AtollApiKeyExpires.md
       - alert: AtollPeersNotBelieved
         expr: >-
           sum by (namespace, pod, reason) (rate(atoll_peer_auth_refused_total{reason!="other_receiver"}[5m])) > 0

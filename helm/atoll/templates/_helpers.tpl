@@ -178,6 +178,16 @@ tolerations:
 volumes:
   # Excludes the hosts' private key.
   - name: tls
+    {{- if include "atoll.trustBundle" . }}
+    configMap:
+      name: {{ include "atoll.trustBundle" . }}
+      {{- if .mayLackSecrets }}
+      optional: true
+      {{- end }}
+      items:
+        - key: {{ include "atoll.trustBundleKey" . }}
+          path: ca.crt
+    {{- else }}
     secret:
       secretName: {{ include "atoll.tlsName" . }}
       {{- if .mayLackSecrets }}
@@ -187,7 +197,17 @@ volumes:
       items:
         - key: ca.crt
           path: ca.crt
+    {{- end }}
 {{- end }}
+{{- end -}}
+
+{{/* The ConfigMap with the trusted CAs, if any, and its entry. Values that are reused from earlier releases lack both. */}}
+{{- define "atoll.trustBundle" -}}
+{{- dig "trustBundle" "configMap" "" .Values.tls -}}
+{{- end -}}
+
+{{- define "atoll.trustBundleKey" -}}
+{{- dig "trustBundle" "key" "ca.crt" .Values.tls -}}
 {{- end -}}
 
 {{/* Client ports of pods that survive a scale-down to replicaCount, comma-separated. */}}

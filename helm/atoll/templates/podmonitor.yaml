@@ -25,9 +25,15 @@ spec:
       scheme: https
       tlsConfig:
         ca:
+          {{- if include "atoll.trustBundle" $ }}
+          configMap:
+            name: {{ include "atoll.trustBundle" $ }}
+            key: {{ include "atoll.trustBundleKey" $ }}
+          {{- else }}
           secret:
             name: {{ include "atoll.tlsName" $ }}
             key: ca.crt
+          {{- end }}
         serverName: {{ include "atoll.peersDomain" $ | quote }}
       {{- end }}
       {{- with $monitor.relabelings }}

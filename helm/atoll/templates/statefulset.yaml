@@ -179,6 +179,17 @@ spec:
         {{- end }}
         {{- if $v.tls.enabled }}
         - name: tls
+          {{- if include "atoll.trustBundle" . }}
+          projected:
+            defaultMode: 0400
+            sources:
+              - secret:
+                  name: {{ include "atoll.tlsName" . }}
+                  items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
+              - configMap:
+                  name: {{ include "atoll.trustBundle" . }}
+                  items: [{key: {{ include "atoll.trustBundleKey" . }}, path: ca.crt}]
+          {{- else }}
           secret:
             secretName: {{ include "atoll.tlsName" . }}
             defaultMode: 0400
@@ -186,6 +197,7 @@ spec:
               {{- range list "tls.crt" "tls.key" "ca.crt" }}
               - {key: {{ . }}, path: {{ . }}}
               {{- end }}
+          {{- end }}
         {{- end }}
         {{- if $v.auth.enabled }}
         # Excludes the plaintext admin key.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use dynamo_core::membership::member::MemberStatus;
-use dynamo_core::membership::messages::ring::{HostAddresses, RingDocument};
+use dynamo_core::membership::messages::ring::{HostAddresses, RingDocument, RingKeys};
 use dynamo_core::membership::view::Membership;
 use dynamo_core::ring::ClaimViolation;
 
@@ -13,6 +13,8 @@ use super::Agent;
 pub struct Published {
     /// The JSON of the snapshot.
     pub body: Bytes,
+    /// The same with the API keys, for routers and storage nodes.
+    pub with_keys: Bytes,
     /// Its entity tag, quoted.
     pub etag: String,
 }
@@ -33,21 +35,28 @@ impl Agent {
     /// Publishes the snapshot if it has changed. The caller holds the turn, so that the newest
     /// snapshot is published last.
     pub(super) fn publish(&self) {
-        let (snapshot, pending, hosts) = {
+        let (snapshot, pending, hosts, api_keys) = {
             let view = self.view();
             self.count_nodes(&view);
             self.observe_removal(&view);
-            (view.snapshot(), view.moves().unsettled(), self.host_addresses(&view))
+            let hosts = self.host_addresses(&view);
+            (view.snapshot(), view.moves().unsettled(), hosts, view.api_keys().clone())
         };
         self.metrics.partitions_pending.set(i64::try_from(pending).unwrap_or(i64::MAX));
         let Some(snapshot) = snapshot else { return };
-        let body = serde_json::to_vec(&RingDocument { snapshot: &snapshot, hosts: &hosts })
-            .expect("a snapshot has string keys only and no failing serializer");
-        let etag = snapshot.etag(&body);
+        let encode = |keys| -> Bytes {
+            serde_json::to_vec(&RingDocument { snapshot: &snapshot, hosts: &hosts, keys: &keys })
+                .expect("a snapshot has string keys only and no failing serializer")
+                .into()
+        };
+        let body = encode(RingKeys::default());
+        let with_keys =
+            if api_keys.is_empty() { body.clone() } else { encode(RingKeys { api_keys }) };
+        let etag = snapshot.etag(&with_keys);
         self.published.send_if_modified(|published| {
             let changed = published.as_ref().is_none_or(|published| published.etag != etag);
             if changed {
-                *published = Some(Published { body: body.into(), etag });
+                *published = Some(Published { body, with_keys, etag });
             }
             changed
         });

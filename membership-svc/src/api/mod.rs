@@ -6,6 +6,7 @@
 //! | [`ring`] | `GET /v1/ring` |
 //! | [`cluster`] | `GET /v1/cluster`, `…/plan`, `POST …/stage`, `…/commit`, `…/reservation`, `DELETE …/stage` |
 //! | [`buckets`] | `/v1/buckets` |
+//! | [`api_keys`] | `POST /v1/key-facts` |
 //! | [`regions`] | `/v1/regions` |
 //! | [`upgrade`] | `GET /v1/version`, `POST /v1/cluster/upgrade/finalize` |
 //! | [`node`] | `GET /v1/node`, `POST /v1/local/storage` |
@@ -13,6 +14,7 @@
 //!
 //! `/v1/admin/log-level` is the same in every process ([`service_kit::http::log_level`]).
 
+pub mod api_keys;
 pub mod buckets;
 pub mod cluster;
 pub mod gossip;

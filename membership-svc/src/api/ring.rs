@@ -11,6 +11,7 @@ use dynamo_core::wire::headers::TIME;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use service_kit::http::error::{ErrorCode, Problem, escape_echo};
+use service_kit::peer::ProcessRole;
 use service_kit::peer::gate::PeerContext;
 
 use super::ApiState;
@@ -44,7 +45,12 @@ pub async fn snapshot(
         () = tokio::time::sleep(wait) => {}
         () = state.stopping.requested() => {}
     }
-    let present = published.borrow().clone();
+    let mut present = published.borrow().clone();
+    let role = peer.sender.map(|sender| sender.role);
+    if let (Some(present), Some(ProcessRole::Router | ProcessRole::Storage)) = (&mut present, role)
+    {
+        present.body = present.with_keys.clone();
+    }
     let mut response = answer(present, known)?;
     response.headers_mut().insert(TIME, HeaderValue::from(state.agent.clock.wall().0));
     Ok(response)
@@ -122,7 +128,8 @@ mod tests {
     /// nothing had changed.
     #[test]
     fn not_modified_only_if_the_client_has_the_snapshot() {
-        let present = Published { etag: "\"1\"".to_owned(), body: "{}".into() };
+        let (body, with_keys) = ("{}".into(), "{}".into());
+        let present = Published { etag: "\"1\"".to_owned(), body, with_keys };
         let cases = [
             (None, None, Err(ErrorCode::NotReady)),
             (None, Some("\"1\""), Err(ErrorCode::NotReady)),

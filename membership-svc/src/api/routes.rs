@@ -1,6 +1,7 @@
 //! The table of all routes of the agent. The axum router is built from it, and a test compares the
 //! matrix of permissions with it.
 
+use dynamo_core::membership::api_keys::KEY_FACTS_PATH;
 use dynamo_core::membership::messages::gossip::GOSSIP_PATH;
 use dynamo_core::membership::messages::membership::{
     BUCKETS_PATH, CLUSTER_PATH, COMMIT_PATH, FINALIZE_PATH, LOCAL_STORAGE_PATH, NODE_PATH,
@@ -13,7 +14,7 @@ use dynamo_core::regions::linking::{DEFAULT_REGIONS_PATH, LINKS_BUCKETS_PATH, LI
 use service_kit::http::routes::Host;
 use service_kit::http::{log_level, routes};
 
-use super::{ApiState, buckets, cluster, gossip, node, regions, ring, upgrade};
+use super::{ApiState, api_keys, buckets, cluster, gossip, node, regions, ring, upgrade};
 
 /// The pool of requests in flight that a route belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,6 +46,7 @@ pub fn table() -> Vec<Route> {
         route(FINALIZE_PATH, Admin).post(Host, upgrade::finalize),
         route(VERSION_PATH, Admin).get(Host, upgrade::version),
         route(LOG_LEVEL_PATH, Admin).get(Host, log_level::read).put(Host, log_level::change),
+        route(KEY_FACTS_PATH, Admin).post(Host, api_keys::add),
         route(BUCKETS_PATH, Admin).get(Host, buckets::list),
         route("/v1/buckets/{bucket}", Admin)
             .get(Host, buckets::get)

@@ -45,6 +45,9 @@ const STATES: TableDefinition<'_, u128, &[u8]> = TableDefinition::new("states");
 /// only if it agrees with that in [`STATES`]: such a release may have run meanwhile.
 const WHOLE_STATES: TableDefinition<'_, u128, &[u8]> = TableDefinition::new("whole_states");
 
+/// Exists only from the first API key on.
+const API_KEYS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("api_keys");
+
 const STAGED_KEY: &str = "staged";
 const CLUSTER_VERSION_KEY: &str = "cluster_version";
 
@@ -189,6 +192,10 @@ impl Store {
             for (name, entry) in &delta.buckets {
                 buckets.insert(name.as_str(), seal_json(entry).as_slice())?;
             }
+            for (digest, fact) in &delta.api_keys.0 {
+                let mut keys = transaction.open_table(API_KEYS)?;
+                keys.insert(digest.as_str(), seal_json(fact).as_slice())?;
+            }
             let mut states = transaction.open_table(STATES)?;
             let mut whole = transaction.open_table(WHOLE_STATES)?;
             for state in &delta.states {
@@ -304,6 +311,16 @@ fn read_everything(transaction: &ReadTransaction) -> Result<Delta, StateFileErro
         let (name, value) = row?;
         let entry = unseal_json::<BucketEntry>(value.value(), "bucket")?;
         delta.buckets.insert(name.value().to_owned(), entry);
+    }
+    match transaction.open_table(API_KEYS) {
+        Err(redb::TableError::TableDoesNotExist(_)) => {}
+        keys => {
+            for row in keys?.iter()? {
+                let (digest, fact) = row?;
+                let fact = unseal_json(fact.value(), "API key")?;
+                delta.api_keys.0.insert(digest.value().to_owned(), fact);
+            }
+        }
     }
     let states = transaction.open_table(STATES)?;
     let whole = transaction.open_table(WHOLE_STATES).ok();

@@ -1,16 +1,19 @@
 //! `/v1/cluster/health` and `/v1/cluster/safe-to-stop`: the partitions that the hosts can serve right
 //! now, according to their reports. Simultaneous requests share one round of questions.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use axum::extract::{Request, State};
 use axum::response::Response;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::operators::health::{HealthStatus, PartitionHealth};
 use dynamo_core::operators::hosts::{Availability, Diagnosis};
-use dynamo_core::operators::messages::hosts::HostProblem;
-use dynamo_core::operators::messages::operations::{SafeToStop, StopReasonView};
+use dynamo_core::operators::messages::hosts::{HostDocument, HostProblem};
+use dynamo_core::operators::messages::operations::{NodeReport, SafeToStop, StopReasonView};
 use dynamo_core::operators::stopping::{StopRisk, stopping};
 use dynamo_core::regions::messages::RegionStatus;
 use serde::Serialize;
+use service_kit::auth::api_keys::ApiKeys;
 use service_kit::http::error::Problem;
 
 use super::call::Call;
@@ -57,6 +60,10 @@ pub struct Health {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<Object>)]
     host_problems: Vec<HostProblem>,
+    /// Certificates and API keys that expire soon. They do not affect `status`. Only an admin sees
+    /// the keys of others.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    expiry_warnings: Vec<String>,
     /// Names of the linked regions.
     regions: Vec<String>,
     /// Problems with other regions. After ten seconds they make the cluster `degraded`.
@@ -101,9 +108,33 @@ async fn check(call: &Call<'_>) -> Result<Health, Problem> {
         upgrade_unfinalized: !ring.view.cluster_version().is_finalized(),
         outdated: ring.view.outdated_nodes().map(|node| node.name.clone()).collect(),
         host_problems: diagnosis.problems(),
+        expiry_warnings: expiry_warnings(call, &hosts),
         regions: ring.view.links().map(|link| link.name.clone()).collect(),
         region_warnings: links.iter().flat_map(RegionStatus::warnings).collect(),
     })
+}
+
+fn expiry_warnings(call: &Call<'_>, hosts: &[NodeReport<HostDocument>]) -> Vec<String> {
+    let mut places: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
+    for host in hosts {
+        for warning in host.report.iter().flat_map(|report| &report.expiry_warnings) {
+            places.entry(warning.clone()).or_default().insert(&host.name);
+        }
+    }
+    for warning in call.app.tls.warnings() {
+        places.entry(warning).or_insert_with(|| ["this router"].into());
+    }
+    let of_hosts = places
+        .into_iter()
+        .map(|(warning, at)| format!("{}: {warning}; renew it", Vec::from_iter(at).join(", ")));
+    let is_shown =
+        |id: &str| call.principal().is_some_and(|who| who.is_admin() || who.id().as_str() == id);
+    let keys =
+        call.app.keys.iter().flat_map(ApiKeys::expiries).filter(|(key, _)| is_shown(&key.id));
+    let of_keys = keys.filter_map(|(_, expiry)| expiry.warning(call.app.clock.wall()));
+    of_hosts
+        .chain(of_keys.map(|warning| format!("{warning}; rotate it, and revoke this version")))
+        .collect()
 }
 
 /// The regions that are linked. A cluster without links asks nobody.

@@ -9,6 +9,7 @@
 //! | [`usage`], [`hosts`] | the buckets and the hosts, with their sizes |
 //! | [`ring`], [`health`], [`hints`] | `/v1/ring…`, health, `/v1/hints…` |
 //! | [`load`] | what clients experience, how evenly the nodes share it, who is slow |
+//! | [`api_keys`] | `/v1/api-keys…`: the API keys of the cluster |
 //! | [`top`] | the busiest keys, buckets and API keys |
 //! | [`transfers`], [`anti_entropy`] | what the workers of all hosts do |
 //! | [`bulk`] | `/v1/admin/…`: reading and writing everything |
@@ -17,6 +18,7 @@
 //! | [`batch`] | many requests for objects in one body |
 
 pub mod anti_entropy;
+pub mod api_keys;
 pub mod backup;
 pub mod batch;
 pub mod buckets;

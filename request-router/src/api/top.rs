@@ -54,9 +54,9 @@ async fn rank(call: &Call<'_>) -> Result<Top, Problem> {
 }
 
 async fn include_others(call: &Call<'_>, path: String, top: &mut Top) -> Result<(), Problem> {
-    let (app, tls) = (call.app, &call.app.config.tls);
+    let app = call.app;
     let key = call.headers().get(AUTHORIZATION).filter(|_| app.keys.is_some());
-    if tls.cert_file.is_some() && (tls.ca_file.is_none() || tls.optional && key.is_some()) {
+    if !app.can_ask_routers() {
         let reason =
             "TLS between hosts is off or optional; name each router in `atoll top --direct`";
         top.missing.push(MissingRouter { name: "other routers".into(), reason: reason.into() });

@@ -16,8 +16,8 @@ use shared::SharedComponents;
 
 use crate::answer::siblings::with_status;
 use crate::api::{
-    anti_entropy, backup, batch, buckets, bulk, cluster, compaction, health, hints, hosts, kv,
-    load, log_level, regions, ring, top, transfers, upgrade, usage,
+    anti_entropy, api_keys, backup, batch, buckets, bulk, cluster, compaction, health, hints,
+    hosts, kv, load, log_level, regions, ring, top, transfers, upgrade, usage,
 };
 
 /// The description.
@@ -41,6 +41,7 @@ use crate::api::{
         cluster::cluster, cluster::stage, cluster::unstage, cluster::plan, cluster::commit,
         health::health, health::safe_to_stop, hosts::hosts, load::stats, load::load, load::peers, ring::ring, ring::preference,
         hints::hints, hints::set_sync_point, hints::sync_point,
+        api_keys::list, api_keys::create, api_keys::revoke,
         top::top, anti_entropy::pause, anti_entropy::resume, buckets::permissions,
         transfers::transfers, transfers::accept_loss,
         anti_entropy::anti_entropy, anti_entropy::repair, anti_entropy::repair_status,

@@ -29,11 +29,18 @@ pub(crate) enum Reason {
     Minority,
     /// Storage nodes respond, but reject this router: for example, its release is too old.
     Rejected,
+    CertificateExpired,
 }
 
 impl Reason {
-    const ALL: [Self; 5] =
-        [Self::Starting, Self::NoRing, Self::NoQuorum, Self::Minority, Self::Rejected];
+    const ALL: [Self; 6] = [
+        Self::Starting,
+        Self::NoRing,
+        Self::NoQuorum,
+        Self::Minority,
+        Self::Rejected,
+        Self::CertificateExpired,
+    ];
 
     fn as_str(self) -> &'static str {
         match self {
@@ -42,6 +49,7 @@ impl Reason {
             Self::NoQuorum => "no_quorum",
             Self::Minority => "minority",
             Self::Rejected => "rejected",
+            Self::CertificateExpired => "certificate_expired",
         }
     }
 }

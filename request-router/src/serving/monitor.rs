@@ -15,13 +15,19 @@ use crate::state::App;
 pub(crate) async fn run(app: App, databases: Vec<Bucket>) {
     let mut heartbeats = Heartbeats::new(Target::Storage, &app.peers);
     let mut rings = app.watch.subscribe();
-    let (mut ring, mut reach) = (None, Reach::default());
+    let (mut ring, mut reach, mut expired) = (None, Reach::default(), None);
     loop {
         let (new_ring, new_reach) = (rings.borrow_and_update().clone(), heartbeats.reach());
         let is_same = new_ring.as_ref().map(Arc::as_ptr) == ring.as_ref().map(Arc::as_ptr)
-            && new_reach == reach;
-        (ring, reach) = (new_ring, new_reach);
+            && new_reach == reach
+            && expired.is_none();
+        (ring, reach, expired) = (new_ring, new_reach, app.tls.expired());
         match ring.as_ref().map(|ring| &ring.view).filter(|view| view.members().next().is_some()) {
+            _ if expired.is_some() => {
+                let (reason, detail) =
+                    (Reason::CertificateExpired, expired.clone().unwrap_or_default());
+                publish(&app, Some(Outage { reason, detail, allows_redis: true }), false);
+            }
             Some(_) if is_same => {}
             Some(view) => {
                 let recent = Coverage::of(view, None, |node| reach.recent.contains(&node));
@@ -30,7 +36,9 @@ pub(crate) async fn run(app: App, databases: Vec<Bucket>) {
                 } else {
                     // Between the two thresholds the status stays as it is, so it does not flap.
                     let before = app.serving.borrow().outage.clone().map(|before| {
-                        if before.reason == Reason::NoRing { Outage::starting() } else { before }
+                        let is_over =
+                            matches!(before.reason, Reason::NoRing | Reason::CertificateExpired);
+                        if is_over { Outage::starting() } else { before }
                     });
                     publish(&app, outage(view, &reach, &databases).or(before), false);
                 }

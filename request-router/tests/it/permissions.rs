@@ -30,7 +30,7 @@ const REPLICATE: Needed = &[Scope::Replicate];
 
 /// The scopes that each route needs. They are written by hand, so that a change of the router's
 /// table is noticed.
-const ROUTES: [(&str, &str, Needed); 73] = [
+const ROUTES: [(&str, &str, Needed); 76] = [
     ("GET", "/v1/kv/{bucket}/{*key}", READ),
     ("HEAD", "/v1/kv/{bucket}/{*key}", READ),
     ("PUT", "/v1/kv/{bucket}/{*key}", WRITE),
@@ -60,6 +60,9 @@ const ROUTES: [(&str, &str, Needed); 73] = [
     ("GET", "/v1/ring/preference", &[]),
     ("GET", "/v1/permissions", &[]),
     ("GET", "/v1/admin/top", ADMIN),
+    ("GET", "/v1/api-keys", ADMIN),
+    ("POST", "/v1/api-keys/{id}", ADMIN),
+    ("DELETE", "/v1/api-keys/{id}", ADMIN),
     ("POST", "/v1/anti-entropy/pause", ADMIN),
     ("POST", "/v1/anti-entropy/resume", ADMIN),
     ("GET", "/v1/hints", ADMIN),

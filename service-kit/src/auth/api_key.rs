@@ -85,6 +85,10 @@ impl KeyDigest {
         unhex(text).map(Self)
     }
 
+    pub(super) fn bytes(&self) -> [u8; 32] {
+        self.0
+    }
+
     pub fn to_hex(self) -> String {
         hex(&self.0)
     }

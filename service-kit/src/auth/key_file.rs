@@ -142,7 +142,7 @@ impl KeyFile {
 }
 
 impl KeyEntry {
-    fn check(&self) -> Result<(), String> {
+    pub(super) fn check(&self) -> Result<(), String> {
         if self.scopes.is_empty() {
             return Err("no scopes".to_owned());
         }

@@ -110,11 +110,10 @@ pub(crate) fn read_private(path: &Path, bytes_max: u64) -> Result<Vec<u8>, Strin
     Ok(content)
 }
 
-/// True if only the owner can read a file with these permissions, or if Kubernetes has mounted it
-/// as a secret for a process that is not root. Such a file belongs to root, is read-only, and is
-/// readable for the group of the pod.
+/// True if only the owner can read a file with these permissions, or if root owns it and lets one
+/// group read it, as Kubernetes does with a secret.
 fn is_private(mode: u32, owner: u32) -> bool {
-    mode & 0o077 == 0 || (owner == 0 && mode & 0o777 == 0o440)
+    mode & 0o077 == 0 || (owner == 0 && mode & 0o577 == 0o440)
 }
 
 impl fmt::Debug for Secret {
@@ -155,7 +154,8 @@ mod tests {
             (0o400, 0, true),
             (0o440, 0, true),
             (0o440, 1000, false),
-            (0o640, 0, false),
+            (0o640, 0, true),
+            (0o660, 0, false),
             (0o444, 0, false),
             (0o644, 1000, false),
         ];

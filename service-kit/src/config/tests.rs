@@ -186,7 +186,7 @@ fn secret_files_must_be_private() {
     let resolve = |inline: &str| Secret::resolve(&Secret::new(inline), Some(&path), "key");
     assert_eq!(resolve("").unwrap_err().key, "key_file");
     std::fs::write(&path, "sesame\n").unwrap();
-    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o640)).unwrap();
+    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o660)).unwrap();
     assert!(resolve("").unwrap_err().reason.contains("chmod 600"));
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).unwrap();
     assert_eq!(resolve("").unwrap().expose(), b"sesame");

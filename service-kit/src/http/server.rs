@@ -151,7 +151,18 @@ impl HttpServer {
         let (acceptor, stop) = (self.acceptor.clone(), shutdown.clone());
         let speak = move |opened, client| async move {
             match opened {
-                Opened::Tls(stream, peer) => self.speak(stream, (client, peer), routes, stop).await,
+                Opened::Tls(stream, peer) => {
+                    let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+                    let tls = self.acceptor.handshakes.as_ref().map(Handshakes::tls);
+                    let is_peer = peer.is_some();
+                    tokio::select! {
+                        biased;
+                        () = self.speak(stream, (client, peer), routes, stop) => {}
+                        () = tls.unwrap_or_default().until_distrusted(chain), if is_peer => {
+                            tracing::warn!(%client, "closed a connection whose certificate is no longer trusted");
+                        }
+                    }
+                }
                 Opened::Clear(stream) => self.speak(stream, (client, None), routes, stop).await,
             }
         };

@@ -54,6 +54,10 @@ metrics! {
     pub(crate) struct ApiKeyMetrics {
         pub(crate) refused: IntCounterVec = "atoll_auth_refused_total",
             "Requests refused for their credentials.", by(&["reason"]);
+        pub(crate) expires: IntGaugeVec = "atoll_api_key_expires_timestamp_seconds",
+            "Expiry of each valid API key that has one.", by(&["key", "version"]);
+        pub(crate) lifetime: IntGaugeVec = "atoll_api_key_lifetime_seconds",
+            "Validity period of that key.", by(&["key", "version"]);
     }
 
     pub(crate) struct HandshakeMetrics(listener) {
@@ -66,7 +70,7 @@ metrics! {
 
     pub(crate) struct CertificateMetrics {
         pub(crate) expires: IntGauge = "atoll_tls_certificate_expires_timestamp_seconds",
-            "Earliest expiry of the certificate and its intermediates.";
+            "Earliest expiry of the certificate, its intermediates and its CA.";
         pub(crate) lifetime: IntGauge = "atoll_tls_certificate_lifetime_seconds",
             "Validity period of the certificate that expires first.";
     }

@@ -1,9 +1,8 @@
-//! A private CA for clusters on one machine and for tests. A production cluster needs a CA that
-//! stores its key safely; this one loses its key when the process ends.
+//! A private CA that issues the certificates of hosts.
 
 use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, KeyUsagePurpose,
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose,
 };
 use time::{Duration, OffsetDateTime};
 
@@ -11,7 +10,10 @@ use time::{Duration, OffsetDateTime};
 const BACKDATED: Duration = Duration::hours(1);
 
 /// A CA.
-pub struct Authority(CertifiedIssuer<'static, KeyPair>);
+pub struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    cert_pem: String,
+}
 
 /// A certificate and its private key, in PEM.
 #[derive(Clone)]
@@ -32,12 +34,25 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.distinguished_name.push(DnType::CommonName, name);
         (params.not_before, params.not_after) = validity(lifetime);
-        CertifiedIssuer::self_signed(params, KeyPair::generate()?).map(Self)
+        let key = KeyPair::generate()?;
+        let cert_pem = params.self_signed(&key)?.pem();
+        Ok(Self { issuer: Issuer::new(params, key), cert_pem })
+    }
+
+    /// The CA with this certificate and key. Of several certificates, the first issues.
+    pub fn load(Issued { cert_pem, key_pem }: Issued) -> Result<Self, rcgen::Error> {
+        let issuer = Issuer::from_ca_cert_pem(&cert_pem, KeyPair::from_pem(&key_pem)?)?;
+        Ok(Self { issuer, cert_pem })
+    }
+
+    /// The CA's private key, in PEM.
+    pub fn key_pem(&self) -> String {
+        self.issuer.key().serialize_pem()
     }
 
     /// The CA's own certificate, in PEM.
     pub fn pem(&self) -> String {
-        self.0.pem()
+        self.cert_pem.clone()
     }
 
     /// A certificate for a host with `names` (DNS names and addresses), for both ends of a
@@ -55,7 +70,7 @@ impl Authority {
         params.distinguished_name.push(DnType::CommonName, "atoll host");
         (params.not_before, params.not_after) = validity(lifetime);
         let key = KeyPair::generate()?;
-        let cert = params.signed_by(&key, &self.0)?;
+        let cert = params.signed_by(&key, &self.issuer)?;
         Ok(Issued { cert_pem: cert.pem(), key_pem: key.serialize_pem() })
     }
 }

@@ -4,21 +4,25 @@
 use dynamo_core::id::NodeId;
 use dynamo_core::time::WallMs;
 use rustls::pki_types::{CertificateDer, ServerName};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use x509_parser::extensions::GeneralName;
-use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate};
+
+use crate::expiry::Expiry;
+use crate::time::Timestamp;
 
 /// Prefix of the name of a node in a certificate: `node-<id>.<cluster name>`.
 const NODE_PREFIX: &str = "node-";
 
 /// The relevant part of a certificate.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Certificate {
-    /// Start of its validity, in seconds since 1970.
-    pub(super) not_before_s: i64,
-    /// End of its validity, in seconds since 1970.
-    pub(super) not_after_s: i64,
+    pub(super) begins: WallMs,
+    /// The last second of its validity.
+    pub(super) ends: WallMs,
+    pub(super) subject: String,
+    issuer: String,
+    pub(super) is_ca: bool,
+    pub(super) allows_servers: bool,
     names: Vec<String>,
 }
 
@@ -32,26 +36,37 @@ impl Certificate {
             GeneralName::DNSName(name) => Some((*name).to_owned()),
             _ => None,
         });
+        let usages = found.extended_key_usage().map_err(|error| broken(&error))?;
+        let time = |time: ASN1Time| WallMs(u64::try_from(time.timestamp()).unwrap_or(0) * 1000);
         Ok(Self {
-            not_before_s: found.validity().not_before.timestamp(),
-            not_after_s: found.validity().not_after.timestamp(),
+            begins: time(found.validity().not_before),
+            ends: time(found.validity().not_after),
+            subject: found.subject().to_string(),
+            issuer: found.issuer().to_string(),
+            is_ca: found.is_ca(),
+            allows_servers: usages.is_none_or(|usages| usages.value.server_auth),
             names: names.collect(),
         })
     }
 
-    /// Refuses a certificate that is not valid at `now`.
+    /// Fails with the end of a sentence if it is not valid at `now`.
     pub(super) fn check_time(&self, now: WallMs) -> Result<(), String> {
-        let now_s = i64::try_from(now.0 / 1000).unwrap_or(i64::MAX);
-        if now_s > self.not_after_s {
-            return Err(format!("the certificate expired at {}", shown(self.not_after_s)));
+        if now.0 / 1000 > self.ends.0 / 1000 {
+            return Err(format!("expired at {}", Timestamp(self.ends)));
         }
-        if now_s < self.not_before_s {
-            return Err(format!(
-                "the certificate is not valid before {}",
-                shown(self.not_before_s)
-            ));
+        if now < self.begins {
+            return Err(format!("is not valid before {}", Timestamp(self.begins)));
         }
         Ok(())
+    }
+
+    pub(super) fn expiry(&self, what: &str) -> Expiry {
+        Expiry { what: what.to_owned(), begins: self.begins, ends: self.ends }
+    }
+
+    /// The certificate with the name of its issuer; of several, the one that lasts longest.
+    pub(super) fn issuer_among<'a>(&self, others: &'a [Self]) -> Option<&'a Self> {
+        others.iter().filter(|other| other.subject == self.issuer).max_by_key(|other| other.ends)
     }
 
     /// The nodes that it names; none if it is valid for every node of the cluster.
@@ -65,11 +80,6 @@ impl Certificate {
         };
         self.names.iter().filter_map(node).collect()
     }
-}
-
-fn shown(seconds: i64) -> String {
-    let time = OffsetDateTime::from_unix_timestamp(seconds).ok();
-    time.and_then(|time| time.format(&Rfc3339).ok()).unwrap_or_else(|| format!("{seconds} s"))
 }
 
 #[cfg(test)]
@@ -99,7 +109,8 @@ mod tests {
 
     #[test]
     fn a_certificate_is_valid_between_its_times() {
-        let found = Certificate { not_before_s: 100, not_after_s: 200, names: Vec::new() };
+        let (begins, ends) = (WallMs(100_000), WallMs(200_000));
+        let found = Certificate { begins, ends, ..Certificate::default() };
         let cases =
             [(99_999, Some("before 1970-01-01T00:01:40Z")), (100_000, None), (200_999, None)];
         for (now, part) in cases.into_iter().chain([(201_000, Some("expired at 1970"))]) {

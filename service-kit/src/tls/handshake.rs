@@ -155,6 +155,10 @@ impl Handshakes {
         Self { tls, listener, metrics, free, log: Arc::new(log) }
     }
 
+    pub(crate) fn tls(&self) -> Tls {
+        self.tls.clone()
+    }
+
     /// The same handshakes with a limit of their own, so that they cannot crowd out these.
     pub(crate) fn apart(&self) -> Self {
         Self { free: Arc::new(Semaphore::new(TLS_HANDSHAKES_MAX)), ..self.clone() }

@@ -5,6 +5,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use dynamo_core::wire::pem::separate_blocks;
 use rustls::client::Resumption;
 use rustls::client::verify_server_name;
 use rustls::crypto::{CryptoProvider, ring};
@@ -18,11 +19,11 @@ use rustls::{
     ServerConfig, SignatureScheme,
 };
 
-use super::certificate::Certificate;
+use super::chain::{Chain, SUPPORTED, explain};
 use super::config::{Callers, Files};
 use crate::config::{Invalid, read_private};
+use crate::expiry::Expiry;
 use crate::limits::TLS_FILE_BYTES_MAX;
-use crate::text::without_bom;
 use crate::time::Clock;
 
 /// The protocol inside TLS.
@@ -36,10 +37,11 @@ pub(super) struct Material {
     pub(super) admin: Arc<ServerConfig>,
     /// For calls to peers, if there is a CA to verify them with.
     pub(super) client: Option<Arc<ClientConfig>>,
-    /// Seconds since 1970 at which the first certificate of our chain expires.
-    pub(super) expires_s: i64,
-    /// The validity period of that certificate.
-    pub(super) lifetime_s: i64,
+    /// Verifies the certificates of hosts, if there is a CA.
+    pub(super) hosts: Option<Arc<dyn ClientCertVerifier>>,
+    /// See [`Chain`].
+    pub(super) own: Expiry,
+    pub(super) ca: Option<Expiry>,
 }
 
 impl Material {
@@ -48,52 +50,60 @@ impl Material {
             Invalid::new(key, format!("{}: {reason}", path.display()))
         };
         let of_cert = |reason: String| wrong("tls.cert_file", &files.cert, &reason);
-        let chain = certificates(&files.cert).map_err(|r| Invalid::new("tls.cert_file", r))?;
-        let (mut expires_s, mut lifetime_s) = (i64::MAX, 0);
-        for one in &chain {
-            let parsed = Certificate::parse(one).map_err(of_cert)?;
-            parsed.check_time(clock.wall()).map_err(of_cert)?;
-            if parsed.not_after_s < expires_s {
-                expires_s = parsed.not_after_s;
-                lifetime_s = expires_s - parsed.not_before_s;
-            }
-        }
+        let of_key = |reason: &str| wrong("tls.key_file", &files.key, &reason);
+        let file = certificates(&files.cert).map_err(|r| Invalid::new("tls.cert_file", r))?;
+        let cas = files.ca.as_deref().map(certificates).transpose();
+        let cas = cas.map_err(|reason| Invalid::new("tls.ca_file", reason))?.unwrap_or_default();
+        let Chain { presented: chain, own, ca } =
+            Chain::check(file, &cas, clock.wall()).map_err(of_cert)?;
         let pem = read_private(&files.key, TLS_FILE_BYTES_MAX)
             .map_err(|reason| Invalid::new("tls.key_file", reason))?;
-        let key = PrivateKeyDer::from_pem_slice(without_bom(&pem))
-            .map_err(|_| wrong("tls.key_file", &files.key, &"no private key in PEM"))?;
+        let key = private_key(&pem).map_err(|reason| of_key(&reason))?;
         let unusable = |error: rustls::Error| match error {
             rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
-                wrong("tls.key_file", &files.key, &"is not the key of the certificate")
+                of_key("is not the key of the certificate")
             }
-            other => wrong("tls.key_file", &files.key, &other),
+            other => of_key(&other.to_string()),
         };
-        let mut verifier = None;
-        let mut client = None;
-        if let Some(ca) = &files.ca {
-            let roots = roots(ca).map_err(|reason| Invalid::new("tls.ca_file", reason))?;
-            let hosts = HostVerifier::new(roots.clone(), files.cluster_name.clone(), callers)
-                .map_err(|reason| wrong("tls.ca_file", ca, &reason))?;
+        let (mut hosts, mut client) = (None::<Arc<dyn ClientCertVerifier>>, None);
+        if let Some(path) = &files.ca {
+            let roots = store_of(cas).map_err(|reason| wrong("tls.ca_file", path, &reason))?;
+            let verifier = HostVerifier::new(roots.clone(), files.cluster_name.clone(), callers)
+                .map_err(|reason| wrong("tls.ca_file", path, &reason))?;
             let (own, between) = chain.split_first().ok_or_else(|| of_cert("empty".to_owned()))?;
-            hosts.verify_client_cert(own, between, UnixTime::now()).map_err(|error| {
-                of_cert(format!("is not a certificate of a host of this cluster: {error}"))
-            })?;
-            verifier = Some(Arc::new(hosts));
+            let verified = verifier.verify_client_cert(own, between, UnixTime::now());
+            verified.map_err(|error| of_cert(explain(&error)))?;
+            hosts = Some(Arc::new(verifier));
             let made = client_config(roots).with_client_auth_cert(chain.clone(), key.clone_key());
             client = Some(Arc::new(finished(made.map_err(unusable)?)));
         }
-        let server = |verifier: Option<Arc<HostVerifier>>| {
-            server_config(verifier, chain.clone(), key.clone_key()).map_err(unusable)
-        };
+        let server =
+            |verifier| server_config(verifier, chain.clone(), key.clone_key()).map_err(unusable);
         // The settings already refuse a port of peers without a CA.
-        let asked = verifier.filter(|_| callers != Callers::Clients);
-        Ok(Self { api: server(asked)?, admin: server(None)?, client, expires_s, lifetime_s })
+        let asked = hosts.clone().filter(|_| callers != Callers::Clients);
+        Ok(Self { api: server(asked)?, admin: server(None)?, client, hosts, own, ca })
     }
+
+    /// The certificate that expires first.
+    pub(super) fn first_expiry(&self) -> &Expiry {
+        self.ca.as_ref().filter(|ca| ca.ends < self.own.ends).unwrap_or(&self.own)
+    }
+}
+
+fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
+    let text = separate_blocks(pem);
+    if text.contains("BEGIN ENCRYPTED") || text.contains(",ENCRYPTED") {
+        return Err("is encrypted: remove its passphrase with `openssl pkey`".to_owned());
+    }
+    let key =
+        PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| "no private key in PEM")?;
+    let loaded = provider().key_provider.load_private_key(key.clone_key());
+    loaded.map(|_| key).map_err(|_| format!("is an unsupported kind of key; {SUPPORTED}"))
 }
 
 /// The configuration of a listener. With a `verifier` it requests certificates from callers.
 fn server_config(
-    verifier: Option<Arc<HostVerifier>>,
+    verifier: Option<Arc<dyn ClientCertVerifier>>,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<Arc<ServerConfig>, rustls::Error> {
@@ -142,7 +152,8 @@ pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
         return Err(format!("{shown}: not a file of at most {TLS_FILE_BYTES_MAX} bytes"));
     }
     let pem = std::fs::read(path).map_err(|error| format!("{shown}: {error}"))?;
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(without_bom(&pem)).collect();
+    let all: Result<Vec<_>, _> =
+        CertificateDer::pem_slice_iter(separate_blocks(&pem).as_bytes()).collect();
     let all = all.map_err(|error| format!("{shown}: not PEM: {error}"))?;
     if all.is_empty() {
         return Err(format!("{shown}: no certificate in PEM"));
@@ -152,9 +163,13 @@ pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
 
 /// The CAs of a PEM file.
 pub(super) fn roots(path: &Path) -> Result<Arc<RootCertStore>, String> {
+    store_of(certificates(path)?).map_err(|error| format!("{}: {error}", path.display()))
+}
+
+fn store_of(cas: Vec<CertificateDer<'static>>) -> Result<Arc<RootCertStore>, rustls::Error> {
     let mut roots = RootCertStore::empty();
-    for ca in certificates(path)? {
-        roots.add(ca).map_err(|error| format!("{}: {error}", path.display()))?;
+    for ca in cas {
+        roots.add(ca)?;
     }
     Ok(Arc::new(roots))
 }

@@ -6,7 +6,8 @@
 //! | [`config`] | the `[tls]` table, and the valid combinations of its files |
 //! | [`material`] | the files, checked and ready for handshakes |
 //! | [`certificate`] | the validity of a certificate, and the nodes that it names |
-//! | [`authority`] | a CA for clusters on one machine |
+//! | [`chain`] | what is wrong with a chain, and when it expires |
+//! | [`authority`] | the CA of `atoll prepare` and `atoll dev` |
 //! | [`handshake`] | the handshake of an accepted connection: bounded, counted, logged |
 //!
 //! A client verifies the host in the address that it was given. Processes of the cluster verify the
@@ -28,6 +29,7 @@ pub mod authority;
 pub mod config;
 
 mod certificate;
+mod chain;
 mod handshake;
 mod material;
 
@@ -39,13 +41,15 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use dynamo_core::id::NodeId;
-use prometheus::{IntGauge, Registry};
+use dynamo_core::wire::pem::separate_blocks;
+use prometheus::Registry;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use crate::config::Invalid;
 use crate::disk::reloaded::{ReloadMetrics, Reloaded};
+use crate::limits::{EXPIRY_CHECK_INTERVAL, TLS_RECHECK_AGE};
 use crate::metrics::CertificateMetrics;
 use crate::run_error::RunError;
 use crate::shutdown::Shutdown;
@@ -82,8 +86,16 @@ struct TlsState {
     material: Arc<Reloaded<Material>>,
     cluster_name: ServerName<'static>,
     optional: bool,
-    expires: IntGauge,
-    lifetime: IntGauge,
+    metrics: CertificateMetrics,
+    clock: Clock,
+}
+
+impl TlsState {
+    fn show_expiry(&self) {
+        let (ends, lifetime) = self.material.current().first_expiry().seconds();
+        self.metrics.expires.set(ends);
+        self.metrics.lifetime.set(lifetime);
+    }
 }
 
 impl Tls {
@@ -110,21 +122,30 @@ impl Tls {
         if optional {
             tracing::warn!("tls.optional is set: connections without TLS are accepted too");
         }
-        let clock = clock.clone();
-        let read =
-            move || Material::read(&files, callers, &clock).map_err(|invalid| invalid.to_string());
+        let (clock, of_reader) = (clock.clone(), clock.clone());
+        let read = move || {
+            Material::read(&files, callers, &of_reader).map_err(|invalid| invalid.to_string())
+        };
         let material = Reloaded::load_all(FILE, paths, read, reloads)
             .map_err(|reason| Invalid::new("tls", reason))?;
-        let CertificateMetrics { expires, lifetime } = CertificateMetrics::register(registry)?;
-        expires.set(material.current().expires_s);
-        lifetime.set(material.current().lifetime_s);
-        Ok(Self(Some(Arc::new(TlsState {
-            material: Arc::new(material),
-            cluster_name,
-            optional,
-            expires,
-            lifetime,
-        }))))
+        let (material, metrics) = (Arc::new(material), CertificateMetrics::register(registry)?);
+        let state = TlsState { material, cluster_name, optional, metrics, clock };
+        state.show_expiry();
+        Ok(Self(Some(Arc::new(state))))
+    }
+
+    /// The certificates of this host that expire soon, or have expired.
+    pub fn warnings(&self) -> Vec<String> {
+        let Some(shared) = &self.0 else { return Vec::new() };
+        let (material, now) = (shared.material.current(), shared.clock.wall());
+        [&material.own].into_iter().chain(&material.ca).filter_map(|it| it.warning(now)).collect()
+    }
+
+    /// The reason why no client can connect, if the certificate has expired.
+    pub fn expired(&self) -> Option<String> {
+        let shared = self.0.as_ref().filter(|shared| !shared.optional)?;
+        let (own, now) = (&shared.material.current().own, shared.clock.wall());
+        own.warning(now).filter(|_| now >= own.ends)
     }
 
     /// True if the listener uses TLS.
@@ -142,17 +163,37 @@ impl Tls {
         self.client().is_some() && !self.is_optional()
     }
 
-    /// Reloads the files when they change, until the process stops. Open connections are not
-    /// affected.
+    /// Reloads the files when they change, and logs each warning once, until the process stops.
     pub async fn follow(self, shutdown: Shutdown) {
-        if let Some(shared) = self.0 {
-            let material = Arc::clone(&shared.material);
-            let show = move || {
-                let current = shared.material.current();
-                shared.expires.set(current.expires_s);
-                shared.lifetime.set(current.lifetime_s);
-            };
-            material.follow(shutdown, show).await;
+        let Some(shared) = &self.0 else { return };
+        let warn = async {
+            let mut logged = Vec::new();
+            loop {
+                let warnings = self.warnings();
+                for warning in warnings.iter().filter(|warning| !logged.contains(*warning)) {
+                    tracing::warn!("{warning}: renew it");
+                }
+                logged = warnings;
+                tokio::time::sleep(EXPIRY_CHECK_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            () = Arc::clone(&shared.material).follow(shutdown, || shared.show_expiry()) => {}
+            () = warn => {}
+        }
+    }
+
+    /// Returns when the connection of a host with this `chain` must end: its CA has been removed, or
+    /// it has expired.
+    pub(crate) async fn until_distrusted(self, chain: Vec<CertificateDer<'static>>) {
+        let is_trusted = || {
+            let hosts = self.0.as_ref()?.material.current().hosts.clone()?;
+            let (own, between) = chain.split_first()?;
+            Some(hosts.verify_client_cert(own, between, UnixTime::now()).is_ok())
+        };
+        tokio::time::sleep(TLS_RECHECK_AGE).await;
+        while is_trusted() != Some(false) {
+            tokio::time::sleep(EXPIRY_CHECK_INTERVAL).await;
         }
     }
 
@@ -204,7 +245,7 @@ pub fn plain_client(ca_file: Option<&Path>) -> Result<ClientConfig, String> {
 /// Fails if a certificate is invalid.
 pub fn client_of_pem(pem: &str) -> Result<ClientConfig, String> {
     let mut roots = RootCertStore::empty();
-    for ca in CertificateDer::pem_slice_iter(pem.as_bytes()) {
+    for ca in CertificateDer::pem_slice_iter(separate_blocks(pem.as_bytes()).as_bytes()) {
         let ca = ca.map_err(|error| format!("the CA is not PEM: {error}"))?;
         roots.add(ca).map_err(|error| format!("the CA is invalid: {error}"))?;
     }

@@ -415,7 +415,7 @@ async fn optional_tls_works_with_peers_with_and_without_tls() {
 
 #[tokio::test]
 async fn good_changed_files_are_used_and_bad_ones_are_ignored() {
-    let (old, new) = (Authority::new("old", DAY).unwrap(), Authority::new("new", DAY).unwrap());
+    let (old, new) = (Authority::new("old", DAY).unwrap(), Authority::new("new", DAY * 3).unwrap());
     let files = Files::new(&old, &old.issue(&["atoll"], DAY).unwrap());
     let served = Served::start(files.config(), Callers::Peers);
     let tls13 = &rustls::version::TLS13;
@@ -488,7 +488,7 @@ fn a_start_with_unusable_files_is_refused() {
         ("no certificate", &|f| f.write("tls.crt", "x"), Err("tls.cert_file")),
         ("other key", &|f| f.write("tls.key", &key_of_other.key_pem), Err("tls.key_file")),
         ("no key", &|f| f.write("tls.key", &host.cert_pem), Err("tls.key_file")),
-        ("open key", &mode("tls.key", 0o640), Err("tls.key_file")),
+        ("open key", &mode("tls.key", 0o660), Err("tls.key_file")),
         ("missing key", &|f| std::fs::remove_file(f.path("tls.key")).unwrap(), Err("tls.key_file")),
         ("missing CA", &|f| std::fs::remove_file(f.path("ca.crt")).unwrap(), Err("tls.ca_file")),
         ("no CA", &|f| f.write("ca.crt", ""), Err("tls.ca_file")),

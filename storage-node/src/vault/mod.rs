@@ -56,6 +56,11 @@ impl Vault {
         self.contexts.load()
     }
 
+    /// The fingerprints of this node's secrets, the signing one first.
+    pub fn fingerprints(&self) -> Vec<String> {
+        self.own_keys.iter().map(ContextKey::fingerprint).collect()
+    }
+
     /// Reads the credentials whenever a ring shows that they have changed.
     pub async fn follow(&self, mut rings: watch::Receiver<Option<Arc<ClusterView>>>) {
         let mut known = None;

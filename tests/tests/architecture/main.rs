@@ -66,7 +66,7 @@ const VERSION_LAYERS: &[&str] = &[
 const KIT_FLOORS: &[&[&str]] = &[
     &["allocator", "limits"],
     &["readiness", "rng", "shutdown", "text", "time"],
-    &["config", "process"],
+    &["config", "expiry", "process"],
     &["metrics", "window"],
     // A macro of `disk`, which is exported at the root.
     &["forward_locks", "run_error"],

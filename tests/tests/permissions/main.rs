@@ -23,7 +23,7 @@ use crate::principal::{Principal, Shown, Signed, Who};
 /// The routes of the membership agent and of the worker; all are for hosts. The list is written by
 /// hand, so that a change of their tables is noticed. Storage nodes have such a list in their own
 /// tests.
-const ROUTES: [(Process, &str, &str); 41] = [
+const ROUTES: [(Process, &str, &str); 42] = [
     (Process::Membership, "POST", "/v1/gossip"),
     (Process::Membership, "GET", "/v1/ring"),
     (Process::Membership, "GET", "/v1/cluster"),
@@ -36,6 +36,7 @@ const ROUTES: [(Process, &str, &str); 41] = [
     (Process::Membership, "POST", "/v1/cluster/upgrade/finalize"),
     (Process::Membership, "GET", "/v1/admin/log-level"),
     (Process::Membership, "PUT", "/v1/admin/log-level"),
+    (Process::Membership, "POST", "/v1/key-facts"),
     (Process::Membership, "GET", "/v1/buckets"),
     (Process::Membership, "GET", "/v1/buckets/{bucket}"),
     (Process::Membership, "PUT", "/v1/buckets/{bucket}"),

@@ -183,7 +183,7 @@ impl Backup {
             id: format!("{time}-{:08x}", getrandom::u32().map_err(failed)?),
             cluster: job.id,
             // The upgrade may have been finalized meanwhile.
-            cluster_version: patiently(|| job.cluster.ring()).await?.cluster_version,
+            cluster_version: patiently(|| job.cluster.ring()).await?.cluster_version.of_records(),
             began_at,
             ended_at: rfc3339(ended),
             written_by: env!("CARGO_PKG_VERSION").to_owned(),

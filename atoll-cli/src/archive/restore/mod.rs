@@ -133,7 +133,7 @@ impl Restore {
 
     async fn restore(&self, source: &Source, client: &Client, output: Output) -> Done {
         let (backup, ring) = (&source.summary, client.cluster().ring().await?);
-        if ring.cluster_version < backup.cluster_version {
+        if ring.cluster_version < backup.cluster_version.of_records() {
             return Err(too_new());
         }
         if self.deletes() && backup.partial {

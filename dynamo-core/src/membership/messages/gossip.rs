@@ -44,8 +44,11 @@ pub const GOSSIP_PROTOCOL_BUCKETS: u32 = 3;
 /// it once the cluster version allows [`Format::VersionedGossip`].
 pub const GOSSIP_PROTOCOL_VERSIONED: u32 = 4;
 
+/// The version that also has [API keys](crate::membership::api_keys), from [`Format::ClusterKeys`] on.
+pub const GOSSIP_PROTOCOL_KEYS: u32 = 5;
+
 /// The versions that this build reads.
-pub const GOSSIP_PROTOCOLS: RangeInclusive<u32> = GOSSIP_PROTOCOL..=GOSSIP_PROTOCOL_VERSIONED;
+pub const GOSSIP_PROTOCOLS: RangeInclusive<u32> = GOSSIP_PROTOCOL..=GOSSIP_PROTOCOL_KEYS;
 
 /// Hashes of everything the sender knows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +62,13 @@ pub struct Summary {
     /// Its staged changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub staged: Option<WriteStamp>,
+    /// Its API keys.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub api_keys: u64,
+}
+
+fn is_zero(hash: &u64) -> bool {
+    *hash == 0
 }
 
 /// The responding agent's knowledge of the parts that differ; empty if none does.
@@ -77,6 +87,9 @@ pub struct Digest {
     /// Stamp of the staged changes, as `[stamp]`, or `[]` for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub staged: Option<Vec<WriteStamp>>,
+    /// True if the API keys differ. Both sides then send all of theirs.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub api_keys: bool,
 }
 
 /// The items that the sender lacks.
@@ -97,6 +110,9 @@ pub struct Want {
     /// Without this flag, release 0ca4924 omits the holdings of buckets from the states.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub with_buckets: bool,
+    /// All API keys.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub api_keys: bool,
 }
 
 /// One step of a round.
@@ -186,7 +202,9 @@ impl GossipMessage {
     /// The same message from an agent that knows `cluster_version`.
     pub fn at_version(mut self, cluster_version: ClusterVersion) -> Self {
         if cluster_version.allows(Format::VersionedGossip) {
-            (self.protocol, self.cluster_version) = (GOSSIP_PROTOCOL_VERSIONED, cluster_version);
+            let has_keys = cluster_version.allows(Format::ClusterKeys);
+            self.protocol = if has_keys { GOSSIP_PROTOCOL_KEYS } else { GOSSIP_PROTOCOL_VERSIONED };
+            self.cluster_version = cluster_version;
             self.checksum = self.sum();
         }
         self

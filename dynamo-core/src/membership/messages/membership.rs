@@ -288,6 +288,9 @@ pub struct NoteView {
 /// Spread of the replicas over failure domains.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpreadView {
+    /// True if no member has a zone. The numbers then count each host as one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unset: bool,
     /// Zones among the members.
     pub zones: u32,
     /// Distinct zones that every preference list can have.

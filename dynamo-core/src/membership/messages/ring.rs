@@ -14,6 +14,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::by_bucket::ByBucket;
 use crate::cluster_version::ClusterVersion;
 use crate::id::{ClusterId, Incarnation, NodeId, StoreId};
+use crate::membership::api_keys::KeyFacts;
 use crate::membership::links::Link;
 use crate::membership::member::{Addresses, MemberStatus};
 use crate::membership::state::NodeState;
@@ -162,6 +163,15 @@ pub struct RingDocument<'a> {
     pub snapshot: &'a RingSnapshot,
     #[serde(flatten)]
     pub hosts: &'a HostAddresses,
+    #[serde(flatten)]
+    pub keys: &'a RingKeys,
+}
+
+/// The part of a [`RingDocument`] that an agent gives only to routers and storage nodes.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct RingKeys {
+    #[serde(default, skip_serializing_if = "KeyFacts::is_empty")]
+    pub api_keys: KeyFacts,
 }
 
 /// [`Addresses`] of this or a later release: unknown fields are skipped. [`Addresses`] itself

@@ -40,6 +40,12 @@ pub struct HostDocument {
     /// The reason why it has not joined the ring, if it is configured to join by itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub join_obstacle: Option<String>,
+    /// Fingerprints of the cluster secrets that it accepts. It signs with the first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub secret_fingerprints: Vec<String>,
+    /// Its certificates that expire soon.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub expiry_warnings: Vec<String>,
     /// Objects of which it has a copy.
     pub objects: u64,
     /// Bytes of their values.

@@ -13,6 +13,7 @@
 //! | [`upgrade`] | the release of each process |
 //! | [`operations`] | the workers of all nodes, backups, verification |
 
+pub mod api_keys;
 pub mod backup;
 pub mod compaction;
 pub mod hosts;

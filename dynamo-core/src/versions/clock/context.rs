@@ -85,6 +85,15 @@ impl ContextKey {
             .expect("32 bytes are a valid HKDF-SHA256 output length");
         Self(key)
     }
+
+    /// Tells keys apart, and does not reveal them.
+    pub fn fingerprint(&self) -> String {
+        let mut bytes = [0u8; 4];
+        Hkdf::<Sha256>::new(None, &self.0)
+            .expand(b"atoll fingerprint v1", &mut bytes)
+            .expect("4 bytes are a valid HKDF-SHA256 output length");
+        format!("{:08x}", u32::from_be_bytes(bytes))
+    }
 }
 
 impl std::fmt::Debug for ContextKey {

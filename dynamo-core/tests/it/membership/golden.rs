@@ -12,8 +12,8 @@ use dynamo_core::id::{ClusterId, Incarnation, NodeId};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::member::Addresses;
 use dynamo_core::membership::messages::gossip::{
-    Digest, GOSSIP_PROTOCOL_BUCKETS, GOSSIP_PROTOCOL_VERSIONED, GOSSIP_PROTOCOLS, GossipBody,
-    GossipMessage, Summary, Want,
+    Digest, GOSSIP_PROTOCOL_BUCKETS, GOSSIP_PROTOCOL_KEYS, GOSSIP_PROTOCOL_VERSIONED,
+    GOSSIP_PROTOCOLS, GossipBody, GossipMessage, Summary, Want,
 };
 use dynamo_core::membership::messages::membership::{ReservationDocument, ReservationRequest};
 use dynamo_core::membership::messages::ring::RingSnapshot;
@@ -96,6 +96,7 @@ fn delta() -> Delta {
     ];
     let bare = NodeState { zone: None, store: None, ..state(2) };
     Delta {
+        api_keys: Default::default(),
         events: founded(2).events().map(|event| (**event).clone()).collect(),
         staged: Some(StagedEntry { stamp: STAMP, cluster: Some(ClusterId(7)), changes }),
         buckets: [
@@ -134,12 +135,14 @@ fn messages(protocol: u32) -> Vec<GossipMessage> {
     let stamp = Stamp { incarnation: Incarnation(2), life: 9, version: 4 };
     let bodies = [
         GossipBody::Probe(Summary {
+            api_keys: 0,
             history: version,
             states: [5; STATE_RANGES],
             buckets: 6,
             staged: Some(STAMP),
         }),
         GossipBody::Digest(Digest {
+            api_keys: false,
             history: Some([(node(1), 3)].into()),
             states: [(4, [(node(1), stamp)].into())].into(),
             buckets: Some([("carts".to_owned(), STAMP)].into()),
@@ -148,6 +151,7 @@ fn messages(protocol: u32) -> Vec<GossipMessage> {
         GossipBody::Push {
             delta: delta(),
             want: Want {
+                api_keys: false,
                 history: Some([(node(1), 2)].into()),
                 states: vec![node(1)],
                 buckets: vec!["carts".into()],
@@ -176,10 +180,28 @@ fn messages(protocol: u32) -> Vec<GossipMessage> {
             let give = Delta::of_state(state_with_buckets(1));
             vec![GossipBody::Push { delta: Delta::default(), want }, GossipBody::Give(give)]
         }
+        GOSSIP_PROTOCOL_KEYS => {
+            let (history, states) = Default::default();
+            let delta = Delta { api_keys: super::api_keys::revocations(0..1), ..Delta::default() };
+            vec![
+                GossipBody::Probe(Summary {
+                    history,
+                    states,
+                    buckets: 0,
+                    staged: None,
+                    api_keys: 7,
+                }),
+                GossipBody::Digest(Digest { api_keys: true, ..Digest::default() }),
+                GossipBody::Push { delta, want: Want { api_keys: true, ..Want::default() } },
+            ]
+        }
         _ => bodies.into(),
     };
-    let is_versioned = protocol == GOSSIP_PROTOCOL_VERSIONED;
-    let at = if is_versioned { ClusterVersion::V0_4 } else { ClusterVersion::FIRST };
+    let at = match protocol {
+        GOSSIP_PROTOCOL_KEYS => ClusterVersion::V0_5,
+        GOSSIP_PROTOCOL_VERSIONED => ClusterVersion::V0_4,
+        _ => ClusterVersion::FIRST,
+    };
     let seal = |body| GossipMessage::seal(Some(ClusterId(7)), node(0), stamp, body).at_version(at);
     bodies.into_iter().map(seal).collect()
 }

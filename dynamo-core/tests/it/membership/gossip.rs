@@ -405,11 +405,11 @@ fn damaged_messages_and_those_of_other_protocols_are_not_read() {
     }
     assert!(missed.is_empty(), "flips that went unnoticed: {missed:?}");
     let text = String::from_utf8(bytes).unwrap();
-    let newer = text.replace("\"protocol\":4", "\"protocol\":5");
+    let newer = text.replace("\"protocol\":5", "\"protocol\":6");
     let newer = newer.replace("\"body\":", "\"something_new\":1,\"body\":");
     assert_eq!(
         GossipMessage::decode(newer.as_bytes()),
-        Err(GossipDecodeError::Protocol(5)),
+        Err(GossipDecodeError::Protocol(6)),
         "the version is wrong, not the field"
     );
     let unknown = text.replace("\"body\":", "\"something_new\":1,\"body\":");
@@ -437,6 +437,7 @@ fn answers_to_unknown_rounds_change_nothing() {
 
 fn probe() -> GossipBody {
     GossipBody::Probe(Summary {
+        api_keys: 0,
         history: dynamo_core::ring::RingVersion::default(),
         states: [0; STATE_RANGES],
         buckets: 0,

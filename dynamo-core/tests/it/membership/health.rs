@@ -116,3 +116,17 @@ fn a_new_store_counts_for_nothing_while_the_ring_lists_the_former_one() {
     assert_eq!(with_store(&[0, 1], new), (Degraded, vec!["n2 store_replaced".to_owned()]));
     assert_eq!(with_store(&[0], new).0, Unavailable);
 }
+
+#[test]
+fn a_different_cluster_secret_is_named_but_a_rotation_is_not() {
+    let view = at_rest(on_host(0, 0), 3, &[]).cluster_view().unwrap();
+    let with = |secrets: [&[&str]; 3]| {
+        let host = |(at, own)| running(at, &json!({ "secret_fingerprints": own }));
+        judge(&view, &Vec::from_iter(secrets.into_iter().enumerate().map(host)))
+    };
+    assert_eq!(with([&["a"], &["a", "b"], &[]]), (Healthy, vec![]));
+    assert_eq!(with([&["b", "a"], &["a", "b"], &["a", "b"]]), (Healthy, vec![]));
+    let named = (Degraded, vec!["n2 secret_differs".to_owned()]);
+    assert_eq!(with([&["a"], &["a"], &["b"]]), named);
+    assert_eq!(with([&["b", "a"], &["b", "a"], &["a"]]), named);
+}

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
+mod api_keys;
 mod auto_join;
 mod capacity;
 mod cluster;

@@ -307,3 +307,16 @@ fn bytes_are_estimated_from_reports() {
     let plan = plan_of(&view);
     assert_eq!(plan.bytes, Some(plan.diff.moves.len() as u64 * 100));
 }
+
+#[test]
+fn hosts_with_one_address_are_refused_and_those_without_a_zone_are_named() {
+    let mut view = knowing(1);
+    for mut copy in [state(1), state(2)] {
+        (copy.addresses.storage, copy.zone) = (Some("host:7710".into()), None);
+        view.apply(Delta::of_state(copy), NOW).unwrap();
+    }
+    (0..3).for_each(|index| stage(&mut view, join(index)));
+    let plan = plan_of(&view);
+    assert!(plan.refusals[0].detail.starts_with("n1, n2 advertise the same address"), "{plan:?}");
+    assert!(plan.warnings.iter().any(|note| note.detail.starts_with("no zone is set for n1, n2")));
+}

@@ -2,6 +2,7 @@ use std::path::Path;
 
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::id::{ClusterId, StoreId};
+use dynamo_core::membership::api_keys::{KeyFact, KeyFacts, KeyState};
 use dynamo_core::membership::history::{Change, EventId, Joiner};
 use dynamo_core::membership::member::Addresses;
 use dynamo_core::membership::registers::WriteStamp;
@@ -65,7 +66,9 @@ fn delta() -> Delta {
         addresses: Addresses::default(),
         store: None,
     };
+    let revoked = KeyFact { state: KeyState::Revoked(WallMs(7)), id: "app".into(), version: 1 };
     Delta {
+        api_keys: KeyFacts([("ab".to_owned(), revoked)].into()),
         events: vec![event],
         staged: Some(StagedEntry { stamp, cluster: None, changes: Vec::new() }),
         buckets: [(
@@ -146,8 +149,8 @@ fn foreign_directories_are_refused_and_left_alone() {
     };
     let checked = |json| checked_json::encode(&json).unwrap();
     check(checked(serde_json::json!({ "format": 4, "other": true })), "format 4");
-    let finalized = serde_json::json!({ "format": 4, "cluster_version": 3 });
-    check(checked(finalized), "finalized at cluster version 3");
+    let finalized = serde_json::json!({ "format": 4, "cluster_version": 4 });
+    check(checked(finalized), "finalized at cluster version 4");
     let foreign = serde_json::json!({ "format": 2, "store_id": 1 });
     check(checked(foreign), "does not belong to a membership agent");
     let other = r#"{"format":1,"node_id":"00000000000000000000000000000009","incarnation":1}"#;

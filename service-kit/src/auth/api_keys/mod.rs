@@ -3,6 +3,7 @@
 //! Invariants: neither the response nor its time shows whether an id is known. Every refusal has
 //! the same text, whatever was wrong. Valid keys are never refused because other requests failed.
 
+mod cluster;
 mod regions;
 
 use std::collections::HashMap;
@@ -10,23 +11,27 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 
+use arc_swap::ArcSwapOption;
 use axum::extract::ConnectInfo;
 use dynamo_core::time::WallMs;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use parking_lot::Mutex;
-use prometheus::{IntCounterVec, Registry};
+use prometheus::Registry;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use self::cluster::ClusterKeys;
+pub use self::cluster::with_keys;
 use super::api_key::{KeyDigest, KeyId, id_of};
 use super::budget::{Budget, Rate};
 use super::config::{AuthConfig, AuthMode};
 use super::failures::{Failure, Failures};
-use super::key_file::{KeyEntry, KeyFile, KeyVersion};
+use super::key_file::{KeyEntry, KeyFile};
 use super::scope::{BucketPattern, Scope};
 use crate::audit::{AuditLog, Event};
 use crate::disk::reloaded::{ReloadMetrics, Reloaded};
 use crate::http::error::{ErrorCode, Problem};
+use crate::limits::EXPIRY_CHECK_INTERVAL;
 use crate::metrics::ApiKeyMetrics;
 use crate::run_error::RunError;
 use crate::shutdown::Shutdown;
@@ -49,6 +54,16 @@ pub struct Principal {
 }
 
 impl Principal {
+    fn of(entry: &KeyEntry) -> Self {
+        Self {
+            id: entry.id.clone(),
+            scopes: entry.scopes.clone(),
+            buckets: entry.buckets.clone(),
+            rate: entry.requests_per_s.map(|per_s| Rate { burst: per_s, per_s }),
+            at_once: entry.requests_at_once.map(|n| Arc::new(Semaphore::new(n as usize))),
+        }
+    }
+
     /// The id of the key.
     pub fn id(&self) -> &KeyId {
         &self.id
@@ -133,7 +148,7 @@ const REASONS: [&str; 10] = [
 
 /// One set of keys, as read from the file.
 pub struct KeySet {
-    keys: HashMap<KeyId, (Arc<Principal>, Vec<KeyVersion>)>,
+    keys: HashMap<KeyId, (Arc<Principal>, KeyEntry)>,
     /// Digest that is compared for an unknown id, so that it takes as long as a known one.
     nobody: KeyDigest,
 }
@@ -145,30 +160,27 @@ impl KeySet {
 
     /// A set with the keys in `entries`.
     pub fn new(entries: Vec<KeyEntry>) -> Self {
-        let keys = entries.into_iter().map(|entry| {
-            let principal = Principal {
-                id: entry.id.clone(),
-                scopes: entry.scopes,
-                buckets: entry.buckets,
-                rate: entry.requests_per_s.map(|per_s| Rate { burst: per_s, per_s }),
-                at_once: entry.requests_at_once.map(|n| Arc::new(Semaphore::new(n as usize))),
-            };
-            (entry.id, (Arc::new(principal), entry.versions))
-        });
+        let keys = entries
+            .into_iter()
+            .map(|entry| (entry.id.clone(), (Arc::new(Principal::of(&entry)), entry)));
         Self { keys: keys.collect(), nobody: KeyDigest::of("nobody") }
     }
 
     /// Finds the key that `text` is, and its permissions.
-    pub fn verify(&self, text: &str, now: WallMs) -> Result<&Arc<Principal>, Denial> {
-        let presented = KeyDigest::of(text);
+    fn verify(
+        &self,
+        text: &str,
+        presented: &KeyDigest,
+        now: WallMs,
+    ) -> Result<&Arc<Principal>, Denial> {
         let id = id_of(text).ok_or(Denial::Malformed)?;
-        let Some((principal, versions)) = self.keys.get(&id) else {
+        let Some((principal, entry)) = self.keys.get(&id) else {
             // The result is not used: the comparison only takes the same time as for a known id.
             let _ = std::hint::black_box(presented.matches(&self.nobody));
             return Err(Denial::Unknown);
         };
         let mut found = None;
-        for version in versions {
+        for version in &entry.versions {
             if presented.matches(&version.sha256) {
                 found = Some(version);
             }
@@ -192,12 +204,14 @@ pub struct ApiKeys(Arc<KeyState>);
 
 struct KeyState {
     file: Arc<Reloaded<KeySet>>,
+    /// `None` until the first ring.
+    cluster: ArcSwapOption<ClusterKeys>,
     link_keys: Mutex<Vec<KeyDigest>>,
     clock: Clock,
     failures: Mutex<Failures>,
     /// The current budgets of keys with a rate limit. They outlive a reload of the file.
     rates: Mutex<HashMap<KeyId, Budget>>,
-    refused: IntCounterVec,
+    metrics: ApiKeyMetrics,
     audit: AuditLog,
 }
 
@@ -222,22 +236,22 @@ impl ApiKeys {
             .map_err(|reason| crate::config::Invalid::new("auth.keys_file", reason))?;
         if file.current().len() == 0 {
             tracing::warn!(
-                "there is no API key yet, so every client is refused; create one with `atoll \
-                 keys new`"
+                "the key file is empty; create a first admin key with `atoll keys new --file`"
             );
         }
-        let ApiKeyMetrics { refused } = ApiKeyMetrics::register(registry)?;
+        let metrics = ApiKeyMetrics::register(registry)?;
         // Create all labels at the start, so that alerts see the first refusal as an increase.
         for reason in REASONS {
-            refused.with_label_values(&[reason]);
+            metrics.refused.with_label_values(&[reason]);
         }
         Ok(Self(Arc::new(KeyState {
             file: Arc::new(file),
+            cluster: ArcSwapOption::empty(),
             link_keys: Mutex::default(),
             clock,
             failures: Mutex::default(),
             rates: Mutex::default(),
-            refused,
+            metrics,
             audit,
         })))
     }
@@ -263,8 +277,18 @@ impl ApiKeys {
         let changed = || {
             let action = "the API key file has changed".to_owned();
             self.0.audit.note(Event { action, outcome: "in use".into(), ..Event::default() });
+            self.show_expiries();
         };
-        Arc::clone(&self.0.file).follow(shutdown, changed).await;
+        let expiries = async {
+            loop {
+                self.show_expiries();
+                tokio::time::sleep(EXPIRY_CHECK_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            () = Arc::clone(&self.0.file).follow(shutdown, changed) => {}
+            () = expiries => {}
+        }
     }
 
     /// Authenticates a client by the `Authorization` header.
@@ -276,12 +300,13 @@ impl ApiKeys {
         headers: &HeaderMap,
         source: IpAddr,
     ) -> Result<Arc<Principal>, Problem> {
-        self.verify(bearer(headers)).map_err(|denial| self.denied(denial, source))
+        let key = bearer(headers);
+        self.verify(key).map_err(|denial| self.denied(denial, key.unwrap_or_default(), source))
     }
 
     /// Authenticates a client that gives its key as a password.
     pub fn authenticate_password(&self, password: &str, source: IpAddr) -> Result<(), Problem> {
-        self.verify(Ok(password)).map(drop).map_err(|denial| self.denied(denial, source))
+        self.verify(Ok(password)).map(drop).map_err(|denial| self.denied(denial, password, source))
     }
 
     /// The permissions of a password that was accepted earlier, by the keys that are in force now.
@@ -310,8 +335,13 @@ impl ApiKeys {
     }
 
     fn verify(&self, key: Result<&str, Denial>) -> Result<Arc<Principal>, Denial> {
-        let of_file = self.0.file.current().verify(key?, self.0.clock.wall()).map(Arc::clone);
-        of_file.or_else(|denial| self.verify_link_key(key?).ok_or(denial))
+        let (key, now) = (key?, self.0.clock.wall());
+        let presented = KeyDigest::of(key);
+        let of_cluster = self.0.cluster.load().as_ref().and_then(|it| it.verify(&presented, now));
+        of_cluster.unwrap_or_else(|| {
+            let of_file = self.0.file.current().verify(key, &presented, now).map(Arc::clone);
+            of_file.or_else(|denial| self.verify_link_key(&presented).ok_or(denial))
+        })
     }
 
     fn verify_again(&self, key: Result<&str, Denial>) -> Result<Arc<Principal>, Problem> {
@@ -374,13 +404,17 @@ impl ApiKeys {
         Problem::new(ErrorCode::BadRequest, detail)
     }
 
-    fn denied(&self, denial: Denial, source: IpAddr) -> Problem {
+    fn denied(&self, denial: Denial, key: &str, source: IpAddr) -> Problem {
         self.count(denial.as_str());
         let failure = self.0.failures.lock().count(source, self.0.clock.mono());
         match failure {
             Failure::First => {
-                tracing::warn!(%source, reason = denial.as_str(), "credentials were refused");
+                // Otherwise the id is only a claim.
+                let was_valid = matches!(denial, Denial::Expired | Denial::Revoked);
+                let id = id_of(key).filter(|_| was_valid).map(|id| id.to_string());
+                tracing::warn!(%source, reason = denial.as_str(), key = id, "credentials were refused");
                 self.0.audit.note(Event {
+                    principal: id.unwrap_or_default(),
                     source: source.to_string(),
                     action: "present credentials".to_owned(),
                     outcome: denial.as_str().to_owned(),
@@ -394,11 +428,17 @@ impl ApiKeys {
                 return Problem::new(ErrorCode::TooManyRequests, detail).retry_after_s(wait_s);
             }
         }
+        if matches!(denial, Denial::Unknown | Denial::Wrong) && !self.knows_cluster() {
+            // The key may be valid, and clients try another host only after this code.
+            let detail =
+                "this host has not joined a cluster yet, and its key file lacks this API key";
+            return Problem::new(ErrorCode::NotReady, detail);
+        }
         Problem::new(ErrorCode::Unauthorized, REFUSAL)
     }
 
     fn count(&self, reason: &str) {
-        self.0.refused.with_label_values(&[reason]).inc();
+        self.0.metrics.refused.with_label_values(&[reason]).inc();
     }
 }
 

@@ -15,8 +15,7 @@ impl ApiKeys {
         *self.0.link_keys.lock() = digests;
     }
 
-    pub(super) fn verify_link_key(&self, text: &str) -> Option<Arc<Principal>> {
-        let presented = KeyDigest::of(text);
+    pub(super) fn verify_link_key(&self, presented: &KeyDigest) -> Option<Arc<Principal>> {
         let is_known = self.0.link_keys.lock().iter().any(|digest| presented.matches(digest));
         is_known.then(|| {
             let (id, scopes) = (KeyId::of_links(), vec![Scope::Replicate]);
@@ -24,12 +23,15 @@ impl ApiKeys {
         })
     }
 
-    /// The keys of the file that are valid, and those that are revoked.
+    /// The keys of the file that are valid, and those that are revoked. Keys that the cluster has created
+    /// are in no other region.
     pub fn states(&self) -> KeyStates {
         let (mut states, now) = (KeyStates::default(), self.0.clock.wall());
-        for (id, (_, versions)) in &self.0.file.current().keys {
-            for version in versions {
-                if version.revoked_at.is_some() {
+        let cluster = self.0.cluster.load_full();
+        for (id, (_, entry)) in &self.0.file.current().keys {
+            for version in &entry.versions {
+                let by_cluster = cluster.as_ref().is_some_and(|it| it.has_revoked(&version.sha256));
+                if by_cluster || version.revoked_at.is_some() {
                     states.revoked.insert(version.sha256.fingerprint(), id.to_string());
                 } else if version.is_active(now) {
                     states.valid.insert(version.sha256.fingerprint(), id.to_string());

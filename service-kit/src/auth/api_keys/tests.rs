@@ -7,7 +7,7 @@ use http::HeaderValue;
 
 use super::*;
 use crate::auth::api_key::mint;
-use crate::auth::key_file::Timestamp;
+use crate::auth::key_file::{KeyVersion, Timestamp};
 use crate::limits::FAILED_AUTH_BURST;
 use crate::rng::OsEntropy;
 use crate::time::ManualClock;
@@ -69,6 +69,7 @@ fn scene(edit: impl FnOnce(&mut KeyEntry)) -> Scene {
     let metrics = ReloadMetrics::register(&registry).unwrap();
     let (clock, hand) = Clock::manual(NOW);
     let keys = ApiKeys::load(&path, clock, &registry, metrics, AuditLog::off()).unwrap();
+    keys.take_from(b"{}").unwrap();
     Scene { dir, keys, hand, registry, texts }
 }
 
@@ -82,7 +83,7 @@ fn ask(keys: &ApiKeys, authorization: Option<&str>) -> Result<Arc<Principal>, Pr
 
 fn counted(scene: &Scene, reason: &str) -> u64 {
     assert!(!scene.registry.gather().is_empty());
-    scene.keys.0.refused.with_label_values(&[reason]).get()
+    scene.keys.0.metrics.refused.with_label_values(&[reason]).get()
 }
 
 #[test]
@@ -177,4 +178,24 @@ fn a_changed_file_is_used_at_once_and_a_broken_one_is_ignored() {
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
     assert!(!scene.keys.0.file.check());
     assert!(ask(&scene.keys, Some(&format!("Bearer {new}"))).is_ok());
+}
+
+#[test]
+fn an_unknown_key_may_be_valid_until_the_first_ring() {
+    let scene = scene(|_| {});
+    let stranger = format!("Bearer {}", mint(&id("other"), &mut OsEntropy));
+    scene.keys.0.cluster.store(None);
+    assert_eq!(ask(&scene.keys, Some(&stranger)).unwrap_err().code(), ErrorCode::NotReady);
+}
+
+#[test]
+fn a_valid_key_shows_its_expiry_until_the_cluster_revokes_it() {
+    let scene = scene(|_| {});
+    let shown = || scene.registry.gather().iter().any(|it| it.name().starts_with("atoll_api_key_"));
+    assert!(shown() && scene.keys.expiries()[0].1.warning(NOW).unwrap().starts_with("version 2"));
+    let fact = serde_json::json!({ "state": { "revoked": 1 }, "id": "app", "version": 2 });
+    let ring = serde_json::json!({ "api_keys": { KeyDigest::of(&scene.texts[1]).to_hex(): fact } });
+    scene.keys.take_from(ring.to_string().as_bytes()).unwrap();
+    assert!(!shown() && scene.keys.principal_now(&scene.texts[1]).is_err());
+    assert_eq!(scene.keys.states().revoked.len(), 2, "other regions are told");
 }

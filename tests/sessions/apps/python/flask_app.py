@@ -10,6 +10,7 @@ url = os.environ["REDIS_URL"]
 
 app = Flask(__name__)
 app.config.update(SESSION_TYPE="redis", SESSION_REDIS=redis.from_url(url))
+app.config.from_prefixed_env()
 Session(app)
 
 

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that fails should panic, also in its helpers")]
 
+mod api_keys;
 mod client;
 mod failover;
 mod guards;

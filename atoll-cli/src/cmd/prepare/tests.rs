@@ -1,0 +1,72 @@
+use std::collections::BTreeMap;
+use std::io::Read;
+
+use super::*;
+
+fn prepare(dir: &Path, hosts: &[&str]) -> Done {
+    let hosts: Vec<Host> = hosts.iter().map(|host| host.parse().unwrap()).collect();
+    let (renew, extra_names) = (hosts.is_empty(), Vec::new());
+    Prepare { hosts, dir: dir.to_owned(), renew, extra_names, days: 1 }.run(Output::new(true))
+}
+
+fn unpack(path: &Path) -> BTreeMap<String, String> {
+    let mut archive = tar::Archive::new(std::fs::File::open(path).unwrap());
+    let files = archive.entries().unwrap().map(Result::unwrap).map(|mut entry| {
+        let (name, mut text) = (entry.path().unwrap().display().to_string(), String::new());
+        let is_private = entry.header().mode().unwrap() & 0o077 == 0;
+        assert_eq!(is_private, name.starts_with("secrets"), "{name}");
+        entry.read_to_string(&mut text).unwrap();
+        (name, text)
+    });
+    files.filter(|(_, text)| !text.is_empty()).collect()
+}
+
+#[test]
+fn adding_and_renewing_keep_the_secrets_and_the_ca() {
+    let temporary = tempfile::tempdir().unwrap();
+    let dir = &temporary.path().join("cluster");
+    prepare(dir, &["a=10.0.0.1@x", "b=b.example@y", "c=fd00::3@z"]).unwrap();
+    let first = unpack(&dir.join("a.tar"));
+    assert!(first["atoll.env"].contains("SEEDS=10.0.0.1:7720,b.example:7720,[fd00::3]:7720\n"));
+    assert!(first["atoll.env"].contains("join.founders=a,b,c\""));
+    let ca_key = std::fs::read_to_string(dir.join("ca.key")).unwrap();
+    assert!(!first.values().any(|text| text.contains(&ca_key)));
+
+    prepare(dir, &["d=10.0.0.4@x"]).unwrap();
+    let added = unpack(&dir.join("d.tar"));
+    let differing: Vec<_> = first.keys().filter(|name| first[*name] != added[*name]).collect();
+    assert_eq!(differing, ["atoll.env", "secrets/tls.crt", "secrets/tls.key"]);
+    assert!(!added["atoll.env"].contains("founders"));
+
+    prepare(dir, &[]).unwrap();
+    let renewed = unpack(&dir.join("a-certificate.tar"));
+    assert_eq!(Vec::from_iter(renewed.keys()), ["secrets/tls.crt", "secrets/tls.key"]);
+    assert_ne!(renewed["secrets/tls.crt"], first["secrets/tls.crt"]);
+    assert_eq!(unpack(&dir.join("a.tar"))["ca.crt"], first["ca.crt"]);
+}
+
+#[test]
+fn mistakes_write_nothing() {
+    let temporary = tempfile::tempdir().unwrap();
+    let dir = &temporary.path().join("cluster");
+    let cases: [(&[&str], &str); 3] = [
+        (&["a=fd00::1", "b=[fd00:0::1]"], "a and b have the same address"),
+        (&["a=10.0.0.1", "a=10.0.0.2"], "named twice"),
+        (&[], "cluster.json"),
+    ];
+    for (hosts, reason) in cases {
+        assert!(prepare(dir, hosts).unwrap_err().message.contains(reason), "{reason}");
+        assert!(!dir.exists());
+    }
+    for text in ["a", "a=", "a=10.0.0.1:7700", "a=0.0.0.0", "a b=h", "../a=h", "a=h@", "a=h@x y"] {
+        assert!(text.parse::<Host>().is_err(), "{text}");
+    }
+    std::fs::write(temporary.path().join("ca.key"), "mine").unwrap();
+    assert!(prepare(temporary.path(), &["a=h"]).unwrap_err().message.contains("not empty"));
+}
+
+#[test]
+fn the_first_format_of_the_inventory_is_read_and_written() {
+    let golden = include_str!("cluster_v1.json");
+    assert_eq!(Inventory::parse(golden).unwrap().to_json(), golden);
+}
