@@ -147,7 +147,7 @@ struct Seen {
 
 /// Identifies one state of the files.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Fingerprint(Vec<(PathBuf, [i64; 5])>);
+struct Fingerprint(Vec<(PathBuf, [i64; 7])>);
 
 impl Fingerprint {
     fn of_all(paths: &[PathBuf]) -> Result<Self, String> {
@@ -166,6 +166,9 @@ impl Fingerprint {
                 number(found.size()),
                 found.mtime(),
                 found.mtime_nsec(),
+                // tar reuses the inode, and sets the time of the archive.
+                found.ctime(),
+                found.ctime_nsec(),
                 i64::from(found.mode()),
             ];
             files.push((file, state));
