@@ -130,7 +130,7 @@ pub struct RedisOptions {
     /// there. Do not use it after that Redis has lost its data.
     #[arg(long)]
     pub sync_deletes: bool,
-    /// Do not ask before --sync-deletes deletes all imported keys.
+    /// Do not ask before --sync-deletes deletes nearly all imported keys.
     #[arg(long, short, requires = "sync_deletes")]
     pub yes: bool,
     /// CA certificate of the Redis, as PEM [default: the system's CAs].

@@ -26,6 +26,9 @@ use crate::output::{Done, Failure, Output};
 /// Batches in flight. Each has about 2 MiB at most.
 const BATCHES_MAX: usize = 4;
 
+/// `--sync-deletes` asks from this share of deleted keys on. After a flush, a few come back.
+const LOSS_PERCENT: usize = 90;
+
 /// True if the operand of `atoll import` names a server.
 pub(super) fn is_url(operand: &str) -> bool {
     let schemes = ["redis", "rediss", "valkey", "valkeys"];
@@ -48,7 +51,8 @@ pub(super) async fn import(url: &str, args: &Import, client: &Client, output: Ou
     target.set_up().await?;
     let pattern = args.redis.pattern.as_deref().unwrap_or("*");
     if args.redis.sync_deletes && !args.redis.yes {
-        confirm_total_loss(target.count_if_all_missing(&source, pattern).await?, &source)?;
+        let (missing, present) = target.count_missing(&source, pattern).await?;
+        confirm_loss(missing, missing + present, &source)?;
     }
     let interrupt = Interrupt::listen();
     let mut result = copy(&source, &target, args, &mut report, &interrupt, output).await;
@@ -68,13 +72,15 @@ pub(super) async fn import(url: &str, args: &Import, client: &Client, output: Ou
     report.print(result, output)
 }
 
-/// A source that has lost all `count` imported keys was more likely flushed or restarted.
-fn confirm_total_loss(count: usize, source: &Source) -> Result<(), Failure> {
-    let fact = format!("{} has none of the {count} keys that were imported from it", source.name);
-    if count == 0 || (can_ask() && is_agreed(&format!("{fact}. Delete them all in Atoll?"))?) {
+/// A source that lacks nearly `all` imported keys was more likely flushed or restarted.
+fn confirm_loss(missing: usize, all: usize, source: &Source) -> Result<(), Failure> {
+    let fact =
+        format!("{} lacks {missing} of the {all} keys that were imported from it", source.name);
+    let is_usual = missing == 0 || missing * 100 < all * LOSS_PERCENT;
+    if is_usual || (can_ask() && is_agreed(&format!("{fact}. Delete them in Atoll?"))?) {
         return Ok(());
     }
-    let message = format!("{fact}, so nothing was changed; to delete them all in Atoll, add --yes");
+    let message = format!("{fact}, so nothing was changed; to delete them in Atoll, add --yes");
     Err(Failure::new(exit::CONFLICT, message))
 }
 

@@ -276,12 +276,12 @@ impl<'a> Target<'a> {
         Receipt::of(read).any(|it| it.expires_at_s.is_none_or(|at| now < at) && self.is_own(&it))
     }
 
-    /// The expected ones of `keys` that the source lacks, and whether it has any.
+    /// The expected ones of `keys` that the source lacks, and the number that it has.
     async fn missing(
         &self,
         keys: Vec<Bytes>,
         source: &Source,
-    ) -> Result<(Vec<(Bytes, GetResult)>, bool), Failure> {
+    ) -> Result<(Vec<(Bytes, GetResult)>, usize), Failure> {
         let receipts = self.read(&self.receipts, &keys, |read| read).await?;
         let mut missing: Vec<_> =
             keys.into_iter().zip(receipts).filter(|(_, read)| self.is_expected(read)).collect();
@@ -289,25 +289,23 @@ impl<'a> Target<'a> {
         let present = take(&mut missing, source.has(&keys).await?);
         // Again, for those that expired while the source was asked.
         missing.retain(|(_, read)| self.is_expected(read));
-        Ok((missing, !present.is_empty()))
+        Ok((missing, present.len()))
     }
 
-    /// The number of keys that [`Self::sync_deletes`] would delete, if that is all of them; else 0.
-    pub(super) async fn count_if_all_missing(
+    /// The numbers of keys that [`Self::sync_deletes`] would delete, and would keep.
+    pub(super) async fn count_missing(
         &self,
         source: &Source,
         pattern: &str,
-    ) -> Result<usize, Failure> {
-        let (mut listing, mut count) = (self.receipts.keys(), 0);
+    ) -> Result<(usize, usize), Failure> {
+        let (mut listing, mut counts) = (self.receipts.keys(), (0, 0));
         loop {
             let keys = Self::next_receipts(&mut listing, pattern).await?;
             if keys.is_empty() {
-                return Ok(count);
+                return Ok(counts);
             }
-            match self.missing(keys, source).await? {
-                (_, true) => return Ok(0),
-                (missing, false) => count += missing.len(),
-            }
+            let (missing, present) = self.missing(keys, source).await?;
+            counts = (counts.0 + missing.len(), counts.1 + present);
         }
     }
 
