@@ -438,10 +438,9 @@ fn a_read_may_overlap_only_a_delete_of_this_region() {
         hints.allow_overlap(&minted(2).record, |author| is_local && author == node(2));
         assert_eq!(hints.alive_at, Some(WallMs(alive_at)));
     }
-    let session =
-        SessionHints { alive_at: Some(WALL), overlap_ms: Some(WALL.0), ..Default::default() };
+    let session = SessionHints { alive_at: Some(WALL), overlap_ms: Some(7), ..Default::default() };
     let own = Own { record: minted(2).record, ..Own::default() };
     let run = Run::start_at(Write { session, ..write(value()) }, Reconciliation::Siblings, 2, own);
     let WriteEffect::Put(command) = run.effect else { panic!("{:?}", run.effect) };
-    assert_eq!(command.deletes.hints.alive_at, Some(WallMs(0)));
+    assert_eq!(command.deletes.hints.alive_at, Some(WallMs(WALL.0 - 7)));
 }

@@ -235,7 +235,7 @@ impl<'a> Run<'a> {
         if !has_regions {
             alive_at = alive_at.map(|at| WallMs(at.0.saturating_sub(overlap)));
         }
-        let overlap_ms = alive_at.and(has_regions.then_some(overlap));
+        let overlap_ms = alive_at.and(has_regions.then(|| overlap.try_into().unwrap_or(u16::MAX)));
         let session = SessionHints { alive_at, overlap_ms, is_partial, unless_deleted: false };
         let write = Write { context, return_body, session, ..Write::new(object, deadline) };
         let written = self.app().write(&write, action, origin).await.map_err(|e| self.problem(e));

@@ -47,7 +47,7 @@ pub struct SessionHints {
     /// The time that a delete may take to be acknowledged. A read in that time is not stale, if the
     /// delete was made in this region. Other regions usually lag by less.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub overlap_ms: Option<u64>,
+    pub overlap_ms: Option<u16>,
     /// True for a delete that only removes the last entries of a CRDT. Concurrent changes stay.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_partial: bool,
@@ -65,7 +65,7 @@ impl SessionHints {
     pub fn allow_overlap(&mut self, local: &Record, is_local: impl Fn(NodeId) -> bool) {
         let latest = local.siblings().max_by_key(|sibling| sibling.stamp);
         if latest.is_some_and(|sibling| is_local(sibling.dot.actor.node)) {
-            let overlap = self.overlap_ms.unwrap_or(0);
+            let overlap = self.overlap_ms.map_or(0, u64::from);
             self.alive_at = self.alive_at.map(|at| WallMs(at.0.saturating_sub(overlap)));
         }
     }
