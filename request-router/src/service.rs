@@ -182,6 +182,7 @@ fn assemble(context: &ServiceContext<RouterConfig>, http: HttpMetrics) -> Result
         hints: SharedRound::default(),
         hosts: SharedRound::default(),
         shutdown: context.shutdown.clone(),
+        changing_keys: Default::default(),
         tls: context.tls.clone(),
         config,
         keys,

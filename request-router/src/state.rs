@@ -87,6 +87,8 @@ pub struct Router {
     pub config: Arc<RouterConfig>,
     /// The API keys of clients; `None` if this router asks for none.
     pub keys: Option<ApiKeys>,
+    /// Held while a command changes the keys, so that the next one sees its result.
+    pub(crate) changing_keys: tokio::sync::Mutex<()>,
     pub(crate) tls: Tls,
     /// The audit log for changes of the cluster.
     pub audit: AuditLog,

@@ -14,6 +14,10 @@ const ADMIN: &str = "admin";
 pub enum KeyCommandError {
     #[error("a new key needs scopes (--scope)")]
     NoScopes,
+    #[error(
+        "the latest version is revoked, so give its permissions again: --scope, --bucket and any limits"
+    )]
+    NothingToKeep,
     #[error("the expiry is in the past")]
     Expired,
     #[error("there is no such key or version; see `atoll keys list`")]
@@ -64,6 +68,9 @@ pub fn create(
     let latest = versions().max_by_key(|key| key.version);
     // Not from an earlier version, which may have been wider.
     let before = latest.and_then(|key| key.grant.as_ref());
+    if latest.is_some() && before.is_none() && (new.scopes.is_empty() || new.buckets.is_empty()) {
+        return Err(KeyCommandError::NothingToKeep);
+    }
     let given = |list: Vec<String>| Some(list).filter(|list| !list.is_empty());
     let scopes = given(new.scopes).or_else(|| Some(before?.scopes.clone()));
     let buckets = given(new.buckets).or_else(|| given(before?.buckets.clone()));
@@ -146,7 +153,10 @@ mod tests {
         let keys = list(&KeyFacts::default(), files.clone(), NOW);
         assert_eq!(keys, [files[1].clone()]);
         let facts = revoke(&keys, "app", None, false, NOW).unwrap();
-        assert_eq!(list(&facts, files, NOW)[0].status, ApiKeyStatus::Revoked);
+        let revoked = list(&facts, files, NOW);
+        assert_eq!(revoked[0].status, ApiKeyStatus::Revoked);
+        let widened = create(&revoked, "app", scopes("read"), NOW);
+        assert_eq!(widened, Err(KeyCommandError::NothingToKeep));
         assert_eq!(revoke(&keys, "app", Some(2), false, NOW), Err(KeyCommandError::Unknown));
     }
 

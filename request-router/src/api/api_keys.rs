@@ -3,15 +3,19 @@
 //! A command first asks all hosts, so that it covers keys that have not been gossiped here, and those
 //! of other hosts' files. It stores its facts at this host's agent, and then at all others.
 
+use std::collections::BTreeSet;
+
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use bytes::Bytes;
 use dynamo_core::membership::api_keys::{KEY_FACTS_PATH, KeyFact, KeyFacts, KeyState};
+use dynamo_core::membership::cluster_view::{MemberStatus, NodeInfo};
 use dynamo_core::operators::api_keys::{self, KeyCommandError};
 use dynamo_core::operators::messages::api_keys::{
     API_KEYS_PATH, ApiKey, ApiKeyList, CreatedApiKey, RevokedApiKey,
 };
+use dynamo_core::operators::messages::hosts::{HOST_PATH, HostDocument};
 use dynamo_core::operators::messages::operations::NodeReport;
 use http::Method;
 use http::header::AUTHORIZATION;
@@ -41,7 +45,7 @@ pub async fn list(State(app): State<App>, request: Request) -> Response {
     let (call, _) = Call::begin(&app, request);
     let result = async {
         let is_local = Query::parse(call.query(), &["local"])?.switch("local")? == Some(true);
-        let keys = if is_local { own(&app)?.of_file() } else { gather(&call).await? };
+        let keys = if is_local { own(&app)?.of_file() } else { survey(&call).await?.keys };
         Ok::<_, Problem>(fresh_json(ApiKeyList { keys }))
     };
     let result = result.await;
@@ -83,7 +87,8 @@ pub async fn revoke(State(app): State<App>, request: Request) -> Response {
 async fn make(call: &Call<'_>, body: Body) -> Result<CreatedApiKey, Refused> {
     call.no_parameters()?;
     let (id, (new, _)) = (id_in(call)?, call.json(body).await?);
-    let keys = gather(call).await?;
+    let _alone = call.app.changing_keys.lock().await;
+    let Survey { keys, hosts, .. } = survey(call).await?;
     let (version, grant) =
         api_keys::create(&keys, id.as_str(), new, call.app.clock.wall()).map_err(refused)?;
     KeyEntry::of_grant(id.clone(), &grant)
@@ -93,22 +98,23 @@ async fn make(call: &Call<'_>, body: Body) -> Result<CreatedApiKey, Refused> {
     let action =
         format!("create version {version} of the API key '{id}': {}", grant.scopes.join(","));
     let facts = KeyFacts([(KeyDigest::of(&key).to_hex(), fact)].into());
-    let unreached = store(call, &facts, action).await?;
+    let unreached = store(call, &facts, &hosts, action).await?.into_iter().collect();
     Ok(CreatedApiKey { id, version, key, grant, unreached })
 }
 
 async fn end(call: &Call<'_>) -> Result<RevokedApiKey, Refused> {
     let query = Query::parse(call.query(), &["version", "force"])?;
     let (version, is_forced) = (query.parsed("version")?, query.switch("force")? == Some(true));
-    let (id, keys) = (id_in(call)?.to_string(), gather(call).await?);
+    let (id, _alone) = (id_in(call)?.to_string(), call.app.changing_keys.lock().await);
+    let Survey { keys, hosts, mut silent_routers } = survey(call).await?;
     let facts =
         api_keys::revoke(&keys, &id, version, is_forced, call.app.clock.wall()).map_err(refused)?;
     let mut revoked: Vec<u32> = facts.0.values().map(|fact| fact.version).collect();
     revoked.sort_unstable();
     revoked.dedup();
     let action = format!("revoke the versions {revoked:?} of the API key '{id}'");
-    let unreached = store(call, &facts, action).await?;
-    Ok(RevokedApiKey { id, revoked, unreached })
+    silent_routers.extend(store(call, &facts, &hosts, action).await?);
+    Ok(RevokedApiKey { id, revoked, unreached: silent_routers.into_iter().collect() })
 }
 
 /// Without authentication, anybody could leave a key behind for the day that it is switched on.
@@ -123,26 +129,61 @@ fn id_in(call: &Call<'_>) -> Result<KeyId, Problem> {
     id.map_err(|error: InvalidKeyId| Problem::new(ErrorCode::BadRequest, error.to_string()))
 }
 
-/// The keys that the hosts know, as far as they respond.
-async fn gather(call: &Call<'_>) -> Result<Vec<ApiKey>, Problem> {
-    let (app, mut files, ring) = (call.app, own(call.app)?.of_file(), call.app.ring()?);
-    let path = format!("{API_KEYS_PATH}?local=true");
-    let question = Question { process: Process::Router, ..Question::storage(Method::GET, path) };
-    let asks_routers = app.can_ask_routers();
-    let hosts = ring.view.nodes().filter(|node| asks_routers && ring.view.is_present(node.id));
-    let hosts: Vec<_> = hosts.map(|node| (node, question.clone())).collect();
-    let routers = app.ask_each_as(call.headers().get(AUTHORIZATION), hosts.into_iter());
-    let none = KeyFacts::default();
-    let (routers, agents) = tokio::join!(routers, send_to_agents(app, &none));
-    let others = reports::<ApiKeyList>(routers).into_iter().filter_map(|router| router.report);
-    files.extend(others.flat_map(|list| list.keys));
-    let mut cluster = own(app)?.of_cluster();
-    agents?.into_iter().filter_map(|agent| agent.report).for_each(|facts| cluster.merge(facts));
-    Ok(api_keys::list(&cluster, files, app.clock.wall()))
+/// What the hosts know, as far as they respond.
+struct Survey {
+    keys: Vec<ApiKey>,
+    /// The hosts whose routers may serve clients: also candidates, and removed ones that still run.
+    hosts: Vec<NodeInfo>,
+    /// The hosts whose key files are unknown.
+    silent_routers: BTreeSet<String>,
 }
 
-/// Stores `facts`, and returns the names of the hosts that have not confirmed them.
-async fn store(call: &Call<'_>, facts: &KeyFacts, action: String) -> Result<Vec<String>, Refused> {
+async fn survey(call: &Call<'_>) -> Result<Survey, Problem> {
+    let (app, mut files, ring) = (call.app, own(call.app)?.of_file(), call.app.ring()?);
+    let (mut hosts, removed): (Vec<NodeInfo>, Vec<NodeInfo>) =
+        ring.view.nodes().cloned().partition(|node| ring.view.is_present(node.id));
+    let path = format!("{API_KEYS_PATH}?local=true");
+    let question = Question { process: Process::Router, ..Question::storage(Method::GET, path) };
+    let routers = hosts.iter().filter(|it| app.can_ask_routers() && it.addresses.router.is_some());
+    let routers: Vec<_> = routers.map(|node| (node, question.clone())).collect();
+    let (none, question) = (KeyFacts::default(), Question::storage(Method::GET, HOST_PATH));
+    let stores: Vec<_> = removed.iter().map(|node| (node, question.clone())).collect();
+    let (routers, agents, stores) = tokio::join!(
+        app.ask_each_as(call.headers().get(AUTHORIZATION), routers.into_iter()),
+        send_to_agents(app, &hosts, &none),
+        app.ask_each(stores.into_iter()),
+    );
+    let mut silent_routers = BTreeSet::new();
+    for (router, name) in reports::<ApiKeyList>(routers).into_iter().map(|it| labelled(it, &hosts))
+    {
+        match router {
+            Some(list) => files.extend(list.keys),
+            None => drop(silent_routers.insert(name)),
+        }
+    }
+    let stores = removed.into_iter().zip(reports::<HostDocument>(stores));
+    hosts.extend(stores.filter_map(|(node, store)| store.report.map(|_| node)));
+    let mut cluster = own(app)?.of_cluster();
+    agents.into_iter().filter_map(|agent| agent.report).for_each(|facts| cluster.merge(facts));
+    Ok(Survey { keys: api_keys::list(&cluster, files, app.clock.wall()), hosts, silent_routers })
+}
+
+/// A report, and the name of its host. One that is no member may share a member's name.
+fn labelled<T>(of: NodeReport<T>, hosts: &[NodeInfo]) -> (Option<T>, String) {
+    let status = hosts.iter().find(|host| host.id == of.node).map(|host| host.status);
+    match status.filter(|status| *status != MemberStatus::Member) {
+        Some(status) => (of.report, format!("{} ({})", of.name, status.as_str())),
+        None => (of.report, of.name),
+    }
+}
+
+/// Stores `facts`, and returns the names of the `hosts` that have not confirmed them.
+async fn store(
+    call: &Call<'_>,
+    facts: &KeyFacts,
+    hosts: &[NodeInfo],
+    action: String,
+) -> Result<BTreeSet<String>, Refused> {
     let (app, method, path) = (call.app, Method::POST, KEY_FACTS_PATH);
     let request = AgentRequest { method, path, body: json(facts), if_match: None, id: call.id() };
     app.call_agent(request).await?;
@@ -153,10 +194,9 @@ async fn store(call: &Call<'_>, facts: &KeyFacts, action: String) -> Result<Vec<
         request_id: call.id().map(|id| id.as_str().to_owned()).unwrap_or_default(),
         ..Event::default()
     });
-    let mut agents = send_to_agents(app, facts).await?;
-    agents.retain(|agent| !agent.report.as_ref().is_some_and(|known| known.covers(facts)));
-    let mut unreached: Vec<String> = agents.into_iter().map(|agent| agent.name).collect();
-    unreached.sort();
+    let agents = send_to_agents(app, hosts, facts).await.into_iter().map(|it| labelled(it, hosts));
+    let unreached = agents.filter(|(known, _)| !known.as_ref().is_some_and(|it| it.covers(facts)));
+    let unreached = unreached.map(|(_, name)| name).collect();
     // The caller's next request must find the change in force here.
     let (keys, mut rings) = (own(app)?, app.watch.subscribe());
     let in_force = async { rings.wait_for(|_| keys.of_cluster().covers(facts)).await.is_ok() };
@@ -164,16 +204,18 @@ async fn store(call: &Call<'_>, facts: &KeyFacts, action: String) -> Result<Vec<
     Ok(unreached)
 }
 
-/// Candidates are included, because their routers serve clients too.
-async fn send_to_agents(app: &App, facts: &KeyFacts) -> Result<Vec<NodeReport<KeyFacts>>, Problem> {
-    let (ring, mut question) = (app.ring()?, Question::storage(Method::POST, KEY_FACTS_PATH));
-    (question.process, question.body) = (Process::Membership, json(facts));
+async fn send_to_agents(
+    app: &App,
+    hosts: &[NodeInfo],
+    facts: &KeyFacts,
+) -> Vec<NodeReport<KeyFacts>> {
+    let mut question = Question::storage(Method::POST, KEY_FACTS_PATH).with_body(json(facts));
+    question.process = Process::Membership;
     if !facts.is_empty() {
         question.timeout = KEY_FACTS_TIMEOUT;
     }
-    let hosts = ring.view.nodes().filter(|node| ring.view.is_present(node.id));
-    let hosts: Vec<_> = hosts.map(|node| (node, question.clone())).collect();
-    Ok(reports(app.ask_each(hosts.into_iter()).await))
+    let questions: Vec<_> = hosts.iter().map(|node| (node, question.clone())).collect();
+    reports(app.ask_each(questions.into_iter()).await)
 }
 
 fn json(facts: &KeyFacts) -> Bytes {
@@ -182,7 +224,9 @@ fn json(facts: &KeyFacts) -> Bytes {
 
 fn refused(error: KeyCommandError) -> Problem {
     let code = match error {
-        KeyCommandError::NoScopes | KeyCommandError::Expired => ErrorCode::Unprocessable,
+        KeyCommandError::NoScopes | KeyCommandError::NothingToKeep | KeyCommandError::Expired => {
+            ErrorCode::Unprocessable
+        }
         KeyCommandError::Unknown => ErrorCode::NotFound,
         KeyCommandError::LastAdmin => ErrorCode::Conflict,
     };

@@ -79,8 +79,8 @@ async fn revoke(args: Revoke, client: &Client, output: Output) -> Done {
         return Ok(exit::OK);
     }
     let message = format!(
-        "the revocation stands, but {} did not confirm it, and may accept the key until reaching a \
-         peer; run this command again to check",
+        "the revocation stands, but {} did not confirm it, and may still accept the key: \
+         start or shut down each such host, and run this again with a valid admin key",
         done.unreached.join(", ")
     );
     Err(Failure::new(exit::UNAVAILABLE, message))

@@ -180,21 +180,7 @@ fn messages(protocol: u32) -> Vec<GossipMessage> {
             let give = Delta::of_state(state_with_buckets(1));
             vec![GossipBody::Push { delta: Delta::default(), want }, GossipBody::Give(give)]
         }
-        GOSSIP_PROTOCOL_KEYS => {
-            let (history, states) = Default::default();
-            let delta = Delta { api_keys: super::api_keys::revocations(0..1), ..Delta::default() };
-            vec![
-                GossipBody::Probe(Summary {
-                    history,
-                    states,
-                    buckets: 0,
-                    staged: None,
-                    api_keys: 7,
-                }),
-                GossipBody::Digest(Digest { api_keys: true, ..Digest::default() }),
-                GossipBody::Push { delta, want: Want { api_keys: true, ..Want::default() } },
-            ]
-        }
+        GOSSIP_PROTOCOL_KEYS => bodies_with_keys(),
         _ => bodies.into(),
     };
     let at = match protocol {
@@ -271,4 +257,14 @@ fn the_reservation_of_a_removal_keeps_its_form() {
     let read: (ReservationRequest, ReservationDocument) =
         serde_json::from_str(&stored("reservation_v1.json")).unwrap();
     assert_eq!(read, exchange);
+}
+
+fn bodies_with_keys() -> Vec<GossipBody> {
+    let (history, states) = Default::default();
+    let delta = Delta { api_keys: super::api_keys::revocations(0..1), ..Delta::default() };
+    vec![
+        GossipBody::Probe(Summary { history, states, buckets: 0, staged: None, api_keys: 7 }),
+        GossipBody::Digest(Digest { api_keys: true, ..Digest::default() }),
+        GossipBody::Push { delta, want: Want { api_keys: true, ..Want::default() } },
+    ]
 }

@@ -18,21 +18,26 @@ use crate::expiry::Expiry;
 /// The facts, and the same prepared for requests.
 pub(super) struct ClusterKeys {
     facts: KeyFacts,
-    /// The permissions and the expiry; `None` if the key is revoked.
-    by_digest: HashMap<[u8; 32], Option<(Arc<Principal>, Option<WallMs>)>>,
+    by_digest: HashMap<[u8; 32], Key>,
+}
+
+enum Key {
+    Created { principal: Arc<Principal>, expires: Option<WallMs> },
+    Revoked,
 }
 
 impl ClusterKeys {
     fn new(facts: KeyFacts) -> Self {
         let prepare = |(digest, fact): (&String, &KeyFact)| {
-            let allowed = match &fact.state {
-                KeyState::Revoked(_) => None,
+            let key = match &fact.state {
+                KeyState::Revoked(_) => Key::Revoked,
                 KeyState::Created(grant) => {
                     let entry = KeyEntry::of_grant(fact.id.parse().ok()?, grant).ok()?;
-                    Some((Arc::new(Principal::of(&entry)), grant.expires_at_ms))
+                    let principal = Arc::new(Principal::of(&entry));
+                    Key::Created { principal, expires: grant.expires_at_ms }
                 }
             };
-            Some((KeyDigest::from_hex(digest)?.bytes(), allowed))
+            Some((KeyDigest::from_hex(digest)?.bytes(), key))
         };
         Self { by_digest: facts.0.iter().filter_map(prepare).collect(), facts }
     }
@@ -45,14 +50,14 @@ impl ClusterKeys {
         now: WallMs,
     ) -> Option<Result<Arc<Principal>, Denial>> {
         Some(match self.by_digest.get(&presented.bytes())? {
-            None => Err(Denial::Revoked),
-            Some((_, Some(end))) if *end <= now => Err(Denial::Expired),
-            Some((principal, _)) => Ok(Arc::clone(principal)),
+            Key::Revoked => Err(Denial::Revoked),
+            Key::Created { expires: Some(end), .. } if *end <= now => Err(Denial::Expired),
+            Key::Created { principal, .. } => Ok(Arc::clone(principal)),
         })
     }
 
     pub(super) fn has_revoked(&self, digest: &KeyDigest) -> bool {
-        matches!(self.by_digest.get(&digest.bytes()), Some(None))
+        matches!(self.by_digest.get(&digest.bytes()), Some(Key::Revoked))
     }
 }
 

@@ -210,7 +210,8 @@ struct KeyState {
     clock: Clock,
     failures: Mutex<Failures>,
     /// The current budgets of keys with a rate limit. They outlive a reload of the file.
-    rates: Mutex<HashMap<KeyId, Budget>>,
+    /// Versions of a key share one if they have the same rate.
+    rates: Mutex<HashMap<(KeyId, u32), Budget>>,
     metrics: ApiKeyMetrics,
     audit: AuditLog,
 }
@@ -366,7 +367,9 @@ impl ApiKeys {
         let Some(rate) = principal.rate else { return Ok(()) };
         let now = self.0.clock.mono();
         let mut rates = self.0.rates.lock();
-        let budget = rates.entry(principal.id.clone()).or_insert_with(|| Budget::full(rate, now));
+        let budget = rates
+            .entry((principal.id.clone(), rate.per_s))
+            .or_insert_with(|| Budget::full(rate, now));
         if budget.take(rate, now) {
             return Ok(());
         }

@@ -52,11 +52,13 @@ fn a_revocation_reaches_every_host_and_connection() {
 
     SERVICES.into_iter().rev().for_each(|service| cluster.revive(3, service));
     eventually("the third refuses it", PATIENCE, || is_refused(3));
-    assert_eq!(keys(cluster, "revoke app"), (Some(0), "key 'app': revoked versions: 1, 2".into()));
+    let confirmed = (Some(0), "key 'app': revoked versions: 1, 2".to_owned());
+    eventually("all confirm it", PATIENCE, || keys(cluster, "revoke app") == confirmed);
 
     // A router that starts without its agent has the keys of its cached ring.
-    cluster.kill(2, Service::Membership);
     cluster.kill(2, Service::Router);
+    assert_eq!(keys(cluster, "revoke app").0, Some(75), "its file may have another version");
+    cluster.kill(2, Service::Membership);
     cluster.revive(2, Service::Router);
     eventually("it serves", PATIENCE, || status(cluster, 2, &kept) == 404);
     assert!(is_refused(2));
