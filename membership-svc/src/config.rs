@@ -89,6 +89,9 @@ pub struct JoinConfig {
     /// If a member with this node's name and storage address no longer responds, take its place and
     /// force-remove it, once all other hosts have confirmed their copies. Only with `join.auto`.
     pub replace: bool,
+    /// Join or bootstrap only once the new hosts respond at their advertised storage addresses. Turn
+    /// it off if a host cannot reach its own, as behind some NATs.
+    pub check_address: bool,
 }
 
 /// All settings.

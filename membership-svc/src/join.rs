@@ -113,7 +113,10 @@ impl Joiner {
                 };
             }
             Some(old) if old.status == MemberStatus::Member => Disks::new(),
-            _ => peers::disks(&self.agent, &self.client).await,
+            _ => {
+                self.check_addresses(&[]).await?;
+                peers::disks(&self.agent, &self.client).await
+            }
         };
         commit(&self.agent, &self.client, |view| self.decide(view, &disks)).await
     }
@@ -126,9 +129,17 @@ impl Joiner {
             None => self.decide(view, &disks),
         };
         decide(&self.agent.view()).map_err(ChangeError::Refused)?;
+        self.check_addresses(&config.join.founders).await?;
         let seeds = peers::seeds(&self.client, &config.seeds, &config.seed_dns).await;
         auto_join::check_seeds(&seeds).map_err(waiting)?;
         commit(&self.agent, &self.client, decide).await
+    }
+
+    async fn check_addresses(&self, others: &[String]) -> Attempt {
+        if !self.config.join.check_address {
+            return Ok(());
+        }
+        peers::check_addresses(&self.agent, &self.client, others).await.map_err(waiting)
     }
 
     async fn replace(

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use dynamo_core::id::NodeId;
-use dynamo_core::membership::auto_join::SeedResponse;
+use dynamo_core::membership::auto_join::{SeedResponse, Waiting};
 use dynamo_core::membership::capacity::Disks;
 use dynamo_core::membership::cluster_view::{ClusterView, MemberStatus, NodeInfo};
 use dynamo_core::membership::messages::membership::{NODE_PATH, NodeView};
+use dynamo_core::membership::state::NodeState;
 use dynamo_core::operators::messages::hosts::{HINTS_PATH, HOST_PATH, HintsDocument, HostDocument};
 use dynamo_core::operators::replacement::{Inventories, has_handed_off, witnesses};
 use dynamo_core::repair::messages::partition::PARTITIONS_PATH;
@@ -31,6 +32,31 @@ pub(crate) async fn disks(agent: &Agent, client: &PeerClient) -> Disks {
     let nodes = view.nodes().filter(|node| node.status != MemberStatus::Removed);
     let hosts = ask_stores::<HostDocument>(client, nodes, HOST_PATH, PROMPT_TIMEOUT).await;
     hosts.into_iter().filter_map(|(node, host)| Some((node, host.disk()?))).collect()
+}
+
+/// Checks that this node, and the candidates with these `names`, respond at their storage addresses.
+pub(crate) async fn check_addresses(
+    agent: &Agent,
+    client: &PeerClient,
+    names: &[String],
+) -> Result<(), Waiting> {
+    let nodes: Vec<NodeInfo> = {
+        let view = agent.view();
+        let is_new = |node| view.status(node) == Some(MemberStatus::Candidate);
+        // An earlier node of this host may still be known.
+        let is_meant = |state: &&NodeState| match state.name == view.my_state().name {
+            true => state.node == view.me(),
+            false => names.contains(&state.name) && is_new(state.node),
+        };
+        view.states().iter().filter(is_meant).map(NodeInfo::candidate).collect()
+    };
+    let found = ask_stores::<HostDocument>(client, &nodes, HOST_PATH, JOIN_TIMEOUT).await;
+    match nodes.into_iter().find(|node| !found.contains_key(&node.id)) {
+        Some(NodeInfo { name, addresses, .. }) => {
+            Err(Waiting::Address { name, address: addresses.storage.unwrap_or_default() })
+        }
+        None => Ok(()),
+    }
 }
 
 /// The partitions of the nodes that decide whether `new` may replace `old`.

@@ -58,6 +58,7 @@ def ten_commands(lab):
 def on_the_hosts(lab):
     machine = lab.machines[1]
     assert "rack-3" in machine.run("atoll", "status")
+    assert "API key 'app'" in lab.machines[0].file("/var/lib/atoll/router/audit.log").read_text()
     assert "read,write,delete" in machine.run("atoll", "keys", "list")
     machine.shell("install -d -o atoll /var/backups/atoll; echo LOCATION=/var/backups/atoll >> /etc/atoll/backup.env")
     machine.shell("timeout 60 systemctl start atoll-scheduled-backup || { journalctl --no-pager -u atoll-scheduled-backup; exit 1; }")
@@ -65,7 +66,11 @@ def on_the_hosts(lab):
 
 
 def add_a_host(lab):
-    lab.type(lab.reader.text(INSTALL, "atoll prepare host-4"))
+    text = lab.reader.text(INSTALL, "atoll prepare host-4")
+    lab.type(text.replace(".4@", ".44@"))
+    until("the typo is named", 60, lambda: "advertised address" in lab.machines[3].run("journalctl", "-u", "atoll-membership"))
+    assert lab.is_healthy(3) is True
+    lab.type(text.replace("enable --now", "restart"))
     until("four members", 120, lambda: lab.is_healthy(4))
     return ""
 

@@ -69,6 +69,9 @@ pub enum Waiting {
     /// The address of that member does not lead to this node yet.
     #[error("this host does not respond at its advertised storage address yet")]
     OwnAddress,
+    /// The address of a new host is wrong, or that host is not up yet.
+    #[error("{name} does not respond at its advertised address {address}: check its settings")]
+    Address { name: String, address: String },
     /// Another node that may have data does not respond.
     #[error("{0} does not respond either, and the two may have the only copy of some writes")]
     OtherSilent(String),

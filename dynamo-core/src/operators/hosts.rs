@@ -223,7 +223,8 @@ impl<'a> Diagnosis<'a> {
                 format!("the former node of {name} does not respond")
             }
             Problem::Down => format!(
-                "{name} does not respond: start it; if its volume is lost, delete its claim and \
+                "{name} does not respond: start it, or check its address and certificate; if its volume \
+                 is lost, delete its claim and \
                  pod, or start it empty and run `atoll replace {name} --lost`; or remove it with \
                  `{}`",
                 force_remove(*id)

@@ -14,7 +14,7 @@ async fn agents_publish_the_addresses_of_other_hosts() {
     let dir = tempfile::tempdir().unwrap();
     let client = Client::new();
     let founders = ["a1", "a2", "a3"].map(String::from).to_vec();
-    let join = JoinConfig { auto: true, founders: founders.clone(), replace: false };
+    let join = JoinConfig { auto: true, founders: founders.clone(), ..JoinConfig::default() };
     let mut agents: Vec<TestAgent> = Vec::new();
     for name in &founders {
         let seeds: Vec<String> = agents.iter().map(|agent| agent.address.clone()).collect();
@@ -43,7 +43,7 @@ async fn founders_found_once_a_later_node_joins_and_a_removed_one_stays_out() {
     let dir = tempfile::tempdir().unwrap();
     let client = Client::new();
     let founders = ["a1", "a2", "a3"].map(String::from).to_vec();
-    let join = JoinConfig { auto: true, founders, replace: false };
+    let join = JoinConfig { auto: true, founders, ..JoinConfig::default() };
     let mut agents: Vec<TestAgent> = Vec::new();
     for name in ["a1", "a2", "a3", "a4"] {
         let seeds: Vec<String> = agents.iter().map(|agent| agent.address.clone()).collect();

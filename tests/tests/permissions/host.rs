@@ -199,7 +199,7 @@ fn start_membership(files: &Files, proof: Proof, shutdown: &Shutdown) -> Running
         name: "one".to_owned(),
         gossip_interval_ms: 100,
         founding: FoundingConfig { partitions: 8, spacing: 1 },
-        join: JoinConfig { auto: true, founders: vec!["one".to_owned()], replace: false },
+        join: JoinConfig { auto: true, founders: vec!["one".to_owned()], ..JoinConfig::default() },
         peer_auth: files.peer_auth(proof),
         tls: files.tls(proof),
         ..membership_svc::Config::default()

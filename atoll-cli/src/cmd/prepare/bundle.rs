@@ -90,7 +90,7 @@ fn settings(inventory: &Inventory, host: &Host) -> String {
     let listen = if has_ipv6 { "[::]" } else { "0.0.0.0" };
     let seeds = inventory.hosts.iter().rev().take(SEEDS_MAX).rev().map(|seed| seed.with_port(7720));
     let seeds = Vec::from_iter(seeds).join(",");
-    let mut join = "--set join.auto=true".to_owned();
+    let mut join = "--set join.auto=true --set join.check_address=true".to_owned();
     if inventory.founders.contains(name) {
         join += &format!(" --set join.founders={}", inventory.founders.join(","));
         if inventory.founders.len() < REPLICAS {
@@ -113,12 +113,13 @@ METRICS_LISTEN=127.0.0.1
 ATOLL_PEER_AUTH__MODE=hmac
 ATOLL_PEER_AUTH__KEYS_FILE=/etc/atoll/secrets/peer-keys
 CLIENT_AUTH="--set auth.mode=keys --set auth.keys_file=/etc/atoll/secrets/keys.json"
+AUDIT="--set audit_file=/var/lib/atoll/router/audit.log"
 ATOLL_TLS__CERT_FILE=/etc/atoll/secrets/tls.crt
 ATOLL_TLS__KEY_FILE=/etc/atoll/secrets/tls.key
 ATOLL_TLS__CA_FILE=/etc/atoll/ca.crt
 
 MEMBERSHIP_OPTIONS="{join}"
-ROUTER_OPTIONS="--set audit_file=/var/lib/atoll/router/audit.log"
+#ROUTER_OPTIONS=
 #STORAGE_NODE_OPTIONS=
 #WORKER_OPTIONS=
 "#

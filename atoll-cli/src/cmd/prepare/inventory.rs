@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 
 const FORMAT: u32 = 1;
 
+/// Follows the name of a host in that of a bundle with only its certificate.
+pub(super) const RENEWAL_SUFFIX: &str = "-certificate";
+
 /// The default replication factor.
 pub(super) const REPLICAS: usize = 3;
 
@@ -48,6 +51,9 @@ impl FromStr for Host {
         let (name, rest) = text.split_once('=').ok_or("expected NAME=ADDRESS[@ZONE]")?;
         let (at, zone) = rest.split_once('@').map_or((rest, None), |(at, zone)| (at, Some(zone)));
         check_name(name).and(check_zone(zone)).map_err(|error| error.to_string())?;
+        if name.ends_with(RENEWAL_SUFFIX) {
+            return Err(format!("names that end with {RENEWAL_SUFFIX} are those of renewals"));
+        }
         Ok(Self { name: name.to_owned(), address: address(at)?, zone: zone.map(str::to_owned) })
     }
 }
@@ -92,6 +98,13 @@ impl Inventory {
             if let Some(other) = self.hosts[..index].iter().find(|it| it.address == *address) {
                 return Err(format!("{} and {name} have the same address, {address}", other.name));
             }
+        }
+        let is_loopback = |host: &&Host| {
+            host.address == "localhost"
+                || host.address.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+        };
+        if let Some(host) = self.hosts.iter().find(is_loopback).filter(|_| self.hosts.len() > 1) {
+            return Err(format!("other hosts cannot reach {} at {}", host.name, host.address));
         }
         self.extra_names.extend_from_slice(extra_names);
         self.extra_names.sort();

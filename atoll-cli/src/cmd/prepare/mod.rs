@@ -5,6 +5,8 @@
 mod bundle;
 mod inventory;
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -18,7 +20,7 @@ use service_kit::time::Clock;
 use service_kit::tls::authority::{Authority, Issued};
 use time::Duration;
 
-use self::inventory::{Host, Inventory};
+use self::inventory::{Host, Inventory, RENEWAL_SUFFIX};
 use crate::exit;
 use crate::output::{Done, Failure, Output, complain};
 
@@ -85,6 +87,7 @@ impl Directory {
             Authority::new(&name, CA_LIFETIME).map_err(|error| self.broken("ca.key", &error))?;
         self.write("ca.key", ca.key_pem())?;
         self.write("ca.crt", ca.pem())?;
+        std::fs::set_permissions(self.0.join("ca.crt"), Permissions::from_mode(0o644))?;
         self.write("cluster-secret", String::from_iter(random(4)) + "\n")?;
         self.write("peer-keys", String::from_iter(random(4)) + "\n")?;
         let (key, file) = admin_key();
@@ -112,7 +115,15 @@ fn admin_key() -> (String, KeyFile) {
 impl Prepare {
     pub(crate) fn run(self, output: Output) -> Done {
         let directory = Directory(self.dir.clone());
-        let is_new = !self.renew && !self.dir.join(INVENTORY_FILE).exists();
+        let is_new = !self.dir.join(INVENTORY_FILE).exists();
+        if is_new && self.renew {
+            let reason = "is missing: name the directory of the first run with --dir";
+            return Err(directory.broken(INVENTORY_FILE, &reason));
+        }
+        if is_new && !output.is_json() {
+            output
+                .note(format!("Preparing a new cluster, because {} has none.", self.dir.display()));
+        }
         let mut inventory = if is_new {
             Inventory::new(&self.hosts)
         } else {
@@ -158,7 +169,7 @@ impl Prepare {
             directory
                 .write(&name, bundle::whole(inventory, host, &secrets, &ca.pem(), &issued)?)?;
             if self.renew {
-                name = format!("{}-certificate.tar", host.name);
+                name = format!("{}{RENEWAL_SUFFIX}.tar", host.name);
                 directory.write(&name, bundle::certificate(&issued)?)?;
             }
             bundles.push((host.clone(), self.dir.join(name)));
@@ -182,6 +193,8 @@ impl Prepare {
             output.line(format!(". {}", quoted(&self.dir.join("client.env"))))?;
             let dir = self.dir.display();
             output.note(format!("Keep {dir} private and backed up: it has the CA's only key."));
+        } else if !self.renew {
+            output.note("A host that runs already loses its edits of atoll.env, and needs `systemctl restart atoll`.");
         }
         Ok(exit::OK)
     }

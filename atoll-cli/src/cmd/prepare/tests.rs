@@ -49,7 +49,8 @@ fn adding_and_renewing_keep_the_secrets_and_the_ca() {
 fn mistakes_write_nothing() {
     let temporary = tempfile::tempdir().unwrap();
     let dir = &temporary.path().join("cluster");
-    let cases: [(&[&str], &str); 3] = [
+    let cases: [(&[&str], &str); 4] = [
+        (&["a=127.0.0.1", "b=10.0.0.2"], "cannot reach a"),
         (&["a=fd00::1", "b=[fd00:0::1]"], "a and b have the same address"),
         (&["a=10.0.0.1", "a=10.0.0.2"], "named twice"),
         (&[], "cluster.json"),
@@ -58,7 +59,17 @@ fn mistakes_write_nothing() {
         assert!(prepare(dir, hosts).unwrap_err().message.contains(reason), "{reason}");
         assert!(!dir.exists());
     }
-    for text in ["a", "a=", "a=10.0.0.1:7700", "a=0.0.0.0", "a b=h", "../a=h", "a=h@", "a=h@x y"] {
+    for text in [
+        "a",
+        "a=",
+        "a=10.0.0.1:7700",
+        "a=0.0.0.0",
+        "a b=h",
+        "../a=h",
+        "a=h@",
+        "a-certificate=h",
+        "a=h@x y",
+    ] {
         assert!(text.parse::<Host>().is_err(), "{text}");
     }
     std::fs::write(temporary.path().join("ca.key"), "mine").unwrap();
