@@ -127,7 +127,7 @@ pub const REGION_COMPARE_RETRY_MAX: Duration = Duration::from_secs(30);
 
 /// Interval between handshakes with a region whose link is up. Bucket changes are detected within
 /// this time.
-pub const REGION_GREET_INTERVAL: Duration = Duration::from_secs(5);
+pub const REGION_HANDSHAKE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Time between two looks at the ring for new links and for changed bucket properties.
 pub const REGION_RING_POLL: Duration = Duration::from_millis(250);
@@ -137,7 +137,7 @@ pub const REGION_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timeout for the whole handshake with such a router, which responds without contacting other
 /// hosts. After it, the next router is tried.
-pub const REGION_GREET_TIMEOUT: Duration = Duration::from_secs(6);
+pub const REGION_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Time that such a router may be silent in a call. It waits up to 20 s for its storage nodes.
 pub const REGION_SILENCE_MAX: Duration = Duration::from_secs(30);

@@ -16,7 +16,7 @@ use dynamo_core::id::PartitionId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{REAP_KEYS_MAX, TREE_LEAVES_MAX};
 use dynamo_core::membership::cluster_view::ClusterView;
-use dynamo_core::repair::merkle::exchange::{ReadAnswer, RecordRead};
+use dynamo_core::repair::merkle::exchange::{ReadResponse, RecordRead};
 use dynamo_core::repair::merkle::{Leaf, Prefix, led};
 use dynamo_core::repair::reap::{Candidate, NotNow, ReapEffect, ReapEvent, ReapRound};
 use dynamo_core::time::Mono;
@@ -84,8 +84,10 @@ impl Reaper {
     /// most `fresh` ago.
     pub fn new(
         runner: Runner,
-        (rounds, regions): (Arc<Rounds>, Arc<Regions>),
-        (grace, fresh): (Duration, Duration),
+        rounds: Arc<Rounds>,
+        regions: Arc<Regions>,
+        grace: Duration,
+        fresh: Duration,
         metrics: ReapMetrics,
     ) -> Self {
         Self {
@@ -164,7 +166,8 @@ impl Reaper {
     ) -> Result<usize, Interrupted> {
         let (stores, now) = (&self.runner.stores, self.runner.clock.wall());
         let read = vec![RecordRead { object: object.clone(), unless: None }];
-        let Some(ReadAnswer::Record(record)) = stores.read(stores.caller().me(), read).await?.pop()
+        let Some(ReadResponse::Record(record)) =
+            stores.read(stores.caller().me(), read).await?.pop()
         else {
             return Ok(0);
         };

@@ -95,7 +95,8 @@ impl Parts {
         let wake = Arc::new(Notify::new());
         let reach = Arc::new(Reach::new(Arc::clone(&wake)));
         let caller = Caller::new(
-            (me, &config.storage),
+            me,
+            &config.storage,
             client.clone(),
             clock.clone(),
             Arc::clone(&view),
@@ -122,14 +123,20 @@ impl Parts {
             metrics.transfers.clone(),
             metrics.exchanges.clone(),
         )?;
-        let agent = (config.membership.clone(), client.clone());
-        let regions =
-            Regions::new(runner(Kind::Exchange), Arc::clone(&view), agent, config, metrics.regions);
+        let regions = Regions::new(
+            runner(Kind::Exchange),
+            Arc::clone(&view),
+            client.clone(),
+            config,
+            metrics.regions,
+        );
         let regions = Arc::new(regions);
         let reaper = Reaper::new(
             runner(Kind::Reap),
-            (Arc::clone(&rounds), Arc::clone(&regions)),
-            (config.tombstone_grace(), config.exchange_interval() * FRESH_INTERVALS),
+            Arc::clone(&rounds),
+            Arc::clone(&regions),
+            config.tombstone_grace(),
+            config.exchange_interval() * FRESH_INTERVALS,
             metrics.reap.clone(),
         );
         let worker = Arc::new(Worker {

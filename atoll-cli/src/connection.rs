@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use atoll_client::Client;
 
-use crate::args::Global;
 use crate::dev::here::{self, Here};
 use crate::exit;
+use crate::global::Global;
 use crate::output::Failure;
 use crate::text::read_text;
 

@@ -3,7 +3,8 @@
 //!
 //! | module | noun |
 //! |---|---|
-//! | [`args`] | commands and options |
+//! | [`args`], [`dispatch`] | the list of commands, and the call of the chosen one |
+//! | [`global`] | the options that every command has |
 //! | [`exit`] | exit codes |
 //! | [`output`] | tables for people, JSON for programs |
 //! | [`cmd`] | one file per command: parse, call the client library, print |
@@ -20,12 +21,14 @@ pub mod args;
 mod cmd;
 mod connection;
 pub mod dev;
+mod dispatch;
 pub mod exit;
+pub mod global;
 mod human;
 pub mod load;
 mod output;
-mod patience;
 mod reading;
+mod retry;
 mod text;
 pub mod verify;
 
@@ -50,5 +53,5 @@ pub fn main() -> ExitCode {
             return if error.use_stderr() { exit::USAGE.into() } else { ExitCode::SUCCESS };
         }
     };
-    cmd::run(cli)
+    dispatch::run(cli)
 }

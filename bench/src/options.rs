@@ -35,7 +35,7 @@ pub struct Options {
     #[arg(long, default_value = "2", value_parser = seconds)]
     pub warmup: Duration,
     /// Seconds after which an operation counts as failed, with at least that latency.
-    #[arg(long, default_value = "10", value_parser = patience)]
+    #[arg(long, default_value = "10", value_parser = timeout)]
     pub timeout: Duration,
     /// Number of keys.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=100_000_000))]
@@ -172,7 +172,7 @@ fn seconds(text: &str) -> Result<Duration, String> {
     }
 }
 
-fn patience(text: &str) -> Result<Duration, String> {
+fn timeout(text: &str) -> Result<Duration, String> {
     let timeout = seconds(text)?;
     if timeout.is_zero() || timeout > LATENCY_MAX {
         return Err(format!("above 0, and at most {} seconds", LATENCY_MAX.as_secs()));
@@ -195,9 +195,9 @@ mod tests {
         for bad in ["", "x", "20-1", "9999999", "-1"] {
             assert!(bad.parse::<ValueSize>().is_err(), "{bad}");
         }
-        assert_eq!(patience("0.5"), Ok(Duration::from_millis(500)));
+        assert_eq!(timeout("0.5"), Ok(Duration::from_millis(500)));
         for bad in ["0", "61", "-1", "NaN"] {
-            assert!(patience(bad).is_err(), "{bad}");
+            assert!(timeout(bad).is_err(), "{bad}");
         }
     }
 }

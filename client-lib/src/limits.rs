@@ -44,7 +44,7 @@ pub const HEDGE_DELAY_DIVISOR: u32 = 10;
 pub const HEDGE_DELAY_MIN: Duration = Duration::from_secs(1);
 
 /// The hedge delay is at most the timeout divided by this, so that the next attempt has time too.
-pub const PATIENCE_DIVISOR: u32 = 2;
+pub const HEDGE_DELAY_MAX_DIVISOR: u32 = 2;
 
 /// Requests in flight to one endpoint, apart from watches. Further calls wait, within their timeout.
 /// It is half of the connections that a router accepts from one address by default.
@@ -156,6 +156,10 @@ pub const BATCH_ROUNDS_MAX: usize = 4;
 
 /// Calls of a batch that are made alone at the same time, if no batch can carry them.
 pub const ALONE_MAX: usize = 32;
+
+#[doc(hidden)]
+#[deprecated = "use HEDGE_DELAY_MAX_DIVISOR"]
+pub const PATIENCE_DIVISOR: u32 = HEDGE_DELAY_MAX_DIVISOR;
 
 #[doc(hidden)]
 #[deprecated = "use HEDGE_DELAY_MIN"]

@@ -25,7 +25,7 @@ use dynamo_core::operators::messages::operations::{
 };
 use dynamo_core::operators::messages::peers::ClusterPeers;
 use dynamo_core::repair::messages::partition::{Page, decode_page, encode_page};
-use dynamo_core::repair::messages::tree::KeysAnswer;
+use dynamo_core::repair::messages::tree::KeysResponse;
 use dynamo_core::repair::messages::worker::{
     ACCEPT_LOSS_PATH, ANTI_ENTROPY_PATH, AcceptLossRequest, REPAIR_PATH, RepairRequest,
     TRANSFERS_PATH,
@@ -201,7 +201,7 @@ impl Cluster {
         &self,
         partition: PartitionId,
         list: &ListRequest,
-    ) -> Result<KeysAnswer, Error> {
+    ) -> Result<KeysResponse, Error> {
         self.bulk_json(partition_keys_path(partition), list).await
     }
 

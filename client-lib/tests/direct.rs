@@ -3,7 +3,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on shall end")]
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -15,8 +14,8 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use dynamo_core::id::{ActorId, ClusterId, Incarnation, NodeId, PutId};
 use dynamo_core::membership::member::{Addresses, MemberStatus};
-use dynamo_core::membership::messages::ring::{NodeInfo, RING_FORMAT, RingSnapshot};
-use dynamo_core::params::{BucketProps, Durability, Quorum};
+use dynamo_core::membership::messages::ring::{NodeInfo, RingSnapshot};
+use dynamo_core::params::{Durability, Quorum};
 use dynamo_core::ring::{PartitionSet, Partitions, RingVersion};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::dot::Dot;
@@ -168,23 +167,9 @@ impl Cluster {
             reads_states: true,
         });
         let ring = RingSnapshot {
-            format: RING_FORMAT,
-            cluster_version: Default::default(),
-            local_buckets: BTreeSet::new(),
-            local_by_default: false,
-            links_revision: None,
-            force_removed: [].into(),
-            links: Vec::new(),
-            cluster: ClusterId(9),
-            version: RingVersion { number: 1, hash: 1 },
-            partitions,
-            spacing: 3,
             nodes: nodes.collect(),
             owners: (0..8).map(|partition| Some(partition % 3)).collect(),
-            defaults: BucketProps::default(),
-            buckets: BTreeMap::new(),
-            buckets_changed: None,
-            delete_wins: Default::default(),
+            ..RingSnapshot::empty(ClusterId(9), RingVersion { number: 1, hash: 1 }, partitions)
         };
         for host in &cluster.hosts {
             host.lock().unwrap().ring = Some(ring.clone());

@@ -72,7 +72,7 @@ async fn a_refusal_or_one_lost_answer_moves_nobody() {
 }
 
 #[tokio::test]
-async fn a_write_in_doubt_is_repeated_under_its_name_and_the_client_returns() {
+async fn an_unknown_write_is_retried_with_its_idempotency_key_and_the_client_fails_back() {
     let first = Server::start([BAD_GATEWAY]).await;
     first.refuse_probes(true);
     let fallback = Server::start([CONFLICT]).await;

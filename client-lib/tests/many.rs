@@ -129,7 +129,7 @@ async fn a_batch_gives_each_call_the_answer_that_it_would_have_alone() {
 }
 
 #[tokio::test]
-async fn a_batch_is_repeated_under_the_same_names_and_refused_calls_alone() {
+async fn a_batch_retry_keeps_idempotency_keys_and_resends_only_refused_calls() {
     let partly = Reaction::Answer(
         200,
         &[],

@@ -1,5 +1,5 @@
-//! Questions of operators that only all nodes together can answer. The number of parallel calls and
-//! their time are limited, and simultaneous questions about hints share one round. The result lists
+//! Sends an operator's request to all hosts. The number of parallel calls and their time are
+//! limited, and simultaneous requests for hints share one round. The result lists
 //! nodes that did not respond.
 
 use std::collections::HashMap;
@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use crate::limits::{FAN_OUT_PARALLEL_MAX, FAN_OUT_TIMEOUT, WORKER_TIMEOUT};
-use crate::node_answer::{Answers, NodeAnswer, NodeResponse};
+use crate::node_reply::{Answers, NodeReply, NodeResponse};
 use crate::ring_view::RingView;
 use crate::state::App;
 
@@ -47,9 +47,9 @@ impl Process {
     }
 }
 
-/// One question to a process of every host.
+/// One request to a process of every host.
 #[derive(Debug, Clone)]
-pub struct Question {
+pub struct HostRequest {
     /// The process that is asked.
     pub process: Process,
     pub method: Method,
@@ -60,14 +60,14 @@ pub struct Question {
     pub timeout: Duration,
 }
 
-impl Question {
-    /// A question without a body to the storage nodes.
+impl HostRequest {
+    /// A request without a body to the storage nodes.
     pub fn storage(method: Method, path: impl Into<String>) -> Self {
         let (process, timeout) = (Process::Storage, FAN_OUT_TIMEOUT);
         Self { process, method, path: path.into(), body: Bytes::new(), timeout }
     }
 
-    /// A question without a body to the workers.
+    /// A request without a body to the workers.
     pub fn workers(method: Method, path: impl Into<String>) -> Self {
         let (process, timeout) = (Process::Worker, WORKER_TIMEOUT);
         Self { process, method, path: path.into(), body: Bytes::new(), timeout }
@@ -80,10 +80,10 @@ impl Question {
 }
 
 /// Parses the documents in the responses. An unexpected document counts as a refusal.
-pub fn reports<T: DeserializeOwned>(answers: Vec<NodeAnswer>) -> Vec<NodeReport<T>> {
+pub fn reports<T: DeserializeOwned>(answers: Vec<NodeReply>) -> Vec<NodeReport<T>> {
     answers
         .into_iter()
-        .map(|NodeAnswer { node, name, said }| {
+        .map(|NodeReply { node, name, said }| {
             let reachable = !matches!(said, NodeResponse::Unreachable);
             let (refused, report) = match said {
                 NodeResponse::Ok(json) => match serde_json::from_value(json) {
@@ -104,22 +104,22 @@ pub fn reports<T: DeserializeOwned>(answers: Vec<NodeAnswer>) -> Vec<NodeReport<
 impl App {
     /// Asks every node that may hold data for its hints. Simultaneous callers share one round.
     pub async fn ask_for_hints(&self, ring: &Arc<RingView>) -> Answers {
-        let question = Question::storage(Method::GET, "/v1/hints");
+        let question = HostRequest::storage(Method::GET, "/v1/hints");
         self.hints.join(&self.clock, self.ask_all(ring, question)).await
     }
 
     /// Asks a process of every node that may hold data; the responses come in the order of the
     /// nodes.
-    pub async fn ask_all(&self, ring: &Arc<RingView>, question: Question) -> Vec<NodeAnswer> {
+    pub async fn ask_all(&self, ring: &Arc<RingView>, question: HostRequest) -> Vec<NodeReply> {
         let nodes = ring.view.nodes().filter(|node| node.status.may_hold());
         self.ask_each(nodes.map(|node| (node, question.clone()))).await
     }
 
-    /// Asks each of these nodes its question; the responses come in the order of the questions.
+    /// Asks each of these nodes its request; the responses come in the order of the requests.
     pub async fn ask_each<'a>(
         &self,
-        questions: impl Iterator<Item = (&'a NodeInfo, Question)>,
-    ) -> Vec<NodeAnswer> {
+        questions: impl Iterator<Item = (&'a NodeInfo, HostRequest)>,
+    ) -> Vec<NodeReply> {
         self.ask_each_as(None, questions).await
     }
 
@@ -134,8 +134,8 @@ impl App {
     pub async fn ask_each_as<'a>(
         &self,
         authorization: Option<&HeaderValue>,
-        questions: impl Iterator<Item = (&'a NodeInfo, Question)>,
-    ) -> Vec<NodeAnswer> {
+        questions: impl Iterator<Item = (&'a NodeInfo, HostRequest)>,
+    ) -> Vec<NodeReply> {
         let slots = Arc::new(Semaphore::new(FAN_OUT_PARALLEL_MAX));
         let mut calls = JoinSet::new();
         let mut nodes = Vec::new();
@@ -154,7 +154,7 @@ impl App {
             });
         }
         let mut said: HashMap<NodeId, NodeResponse> = calls.join_all().await.into_iter().collect();
-        let answer = |(node, name)| NodeAnswer {
+        let answer = |(node, name)| NodeReply {
             node,
             name,
             said: said.remove(&node).unwrap_or(NodeResponse::Unreachable),
@@ -166,10 +166,10 @@ impl App {
         &self,
         node: NodeId,
         address: &str,
-        question: &Question,
+        question: &HostRequest,
         headers: HeaderMap,
     ) -> NodeResponse {
-        let Question { method, path, body, timeout, .. } = question;
+        let HostRequest { method, path, body, timeout, .. } = question;
         let request = PeerRequest::idempotent(method.clone(), address, path, *timeout).to(node);
         let request = PeerRequest { headers, ..request }.json(body.clone());
         let response = match self.peers.call(request).await {

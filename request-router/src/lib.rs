@@ -15,7 +15,7 @@
 //! | [`api`], [`routes`], [`openapi`] | the routes and their description |
 //! | [`redis`] | the listener for session stores that speak the Redis protocol |
 //! | [`console`] | the web console |
-//! | [`agent`], [`fan_out`], [`node_answer`], [`merge`] | the membership agent, all nodes at once, records put back |
+//! | [`agent`], [`fan_out`], [`node_reply`], [`merge`] | the membership agent, all nodes at once, records put back |
 //! | `serving` | whether this router reaches quorums, for load balancers and Sentinel clients |
 //! | [`stats`], `top` | what clients experienced lately; the busiest keys, buckets and API keys |
 //! | [`ring_view`], [`state`], [`service`], [`config`] | what requests share, and how it starts |
@@ -41,12 +41,13 @@ pub mod limits;
 mod listing;
 pub mod merge;
 pub mod metrics;
-pub mod node_answer;
+pub mod node_reply;
 pub mod openapi;
 pub mod operations;
 pub mod redis;
 pub mod refused;
 mod regions;
+mod replicas;
 pub mod request;
 pub mod ring_view;
 pub mod routes;

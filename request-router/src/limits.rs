@@ -104,7 +104,7 @@ pub const CATCH_UP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time for which a region waits after an outage for another that is unreachable. That one may be
 /// lost, and a load balancer would then have no target at all.
-pub const CATCH_UP_PATIENCE: Duration = Duration::from_secs(60);
+pub const CATCH_UP_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Time between two questions to a worker whether another region has forgotten this one. The worker
 /// responds from memory, and learns it only as often.
@@ -215,7 +215,7 @@ pub const LIST_READS_MAX: usize = 32;
 
 /// Time for the page of a node that counts as down. If it is back, it answers by then; if not, a
 /// listing for which incomplete pages are enough need not wait for its deadline.
-pub const LIST_PATIENCE_DOWN: Duration = Duration::from_millis(250);
+pub const LIST_DOWN_NODE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Time that slower nodes have to respond after a page is ready. Longer would pile up calls to a
 /// node that is frozen.

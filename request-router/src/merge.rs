@@ -14,20 +14,13 @@ use dynamo_core::repair::survey::spread::Spread;
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::ring::ReplicaSets;
 use dynamo_core::versions::messages::replica::{
-    PutsByKey, REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response, encode_request,
+    PutsByKey, ReplicaOp, ReplicaResult, encode_request,
 };
 use dynamo_core::versions::record::Record;
-use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, FrameError};
-use dynamo_core::wire::headers::BACKGROUND;
-use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderName, HeaderValue, Method};
-use serde::Serialize;
-use service_kit::http::error::{ErrorCode, Outcome, Problem};
-use service_kit::peer::PeerRequest;
+use dynamo_core::wire::frame::FrameError;
+use service_kit::http::error::ErrorCode;
 use tokio::task::JoinSet;
 
-use crate::dispatch::note_failure;
-use crate::limits::{BULK_TIMEOUT, LINK_MERGE_TIMEOUT};
 use crate::ring_view::RingView;
 use crate::state::App;
 
@@ -118,7 +111,7 @@ fn begin(
         let (app, ring, shared) = (app.clone(), Arc::clone(ring), Arc::clone(&shared));
         calls.spawn(async move {
             let (records, puts) = &*shared;
-            merge_at(&app, &ring, (node, work), records, puts, places).await
+            merge_at(&app, &ring, node, work, records, puts, places).await
         });
     }
     (sets, calls)
@@ -135,7 +128,8 @@ fn spreads(sets: &[ReplicaSets], taken: &[MergeOutcome]) -> impl Iterator<Item =
 async fn merge_at(
     app: &App,
     ring: &RingView,
-    (node, work): (NodeId, Option<Kind>),
+    node: NodeId,
+    work: Option<Kind>,
     records: &[(ObjectKey, Record)],
     puts: &PutsByKey,
     places: Vec<usize>,
@@ -153,7 +147,7 @@ async fn merge_at(
             }
         };
         let (batch, later) = rest.split_at(length);
-        match merge_batch(app, ring, (node, work), body, length).await {
+        match app.replica_batch(ring, node, work, body, length).await {
             Ok(results) => {
                 for (place, result) in batch.iter().zip(results) {
                     match result {
@@ -211,84 +205,6 @@ fn encode_batch(
             Err(FrameError::HeaderTooLong) if length > 1 => length /= 2,
             Err(error) => return Err(error),
         }
-    }
-}
-
-async fn merge_batch(
-    app: &App,
-    ring: &RingView,
-    (node, work): (NodeId, Option<Kind>),
-    body: Bytes,
-    expected: usize,
-) -> Result<Vec<ReplicaResult>, Problem> {
-    let (path, form) = (REPLICA_BATCH_PATH, FRAME_CONTENT_TYPE);
-    let answer = app.ask_bulk(ring, node, work, path, (form, body)).await?;
-    decode_response(answer, expected).map_err(|error| {
-        tracing::warn!(%node, %error, "the response to a batch of records cannot be read");
-        Problem::new(ErrorCode::BadFrame, "a storage node sent an unreadable response")
-    })
-}
-
-impl App {
-    /// One request of background work to one storage node, with a JSON body.
-    pub async fn ask_bulk_json(
-        &self,
-        ring: &RingView,
-        node: NodeId,
-        kind: Kind,
-        path: &str,
-        body: &impl Serialize,
-    ) -> Result<Bytes, Problem> {
-        let body = serde_json::to_vec(body).map_err(|error| {
-            tracing::error!(%error, "a question could not be encoded");
-            Problem::new(ErrorCode::Internal, "the question could not be encoded")
-        })?;
-        self.ask_bulk(ring, node, Some(kind), path, ("application/json", Bytes::from(body))).await
-    }
-
-    /// One request to one storage node. With a `kind` it is background work, and waits for a permit.
-    ///
-    /// # Errors
-    /// The node's refusal; 503 `not_ready` if it does not respond. Repeating the request is safe.
-    pub async fn ask_bulk(
-        &self,
-        ring: &RingView,
-        node: NodeId,
-        kind: Option<Kind>,
-        path: &str,
-        (form, body): (&'static str, Bytes),
-    ) -> Result<Bytes, Problem> {
-        let silent = || {
-            let detail = "a storage node that is needed does not respond";
-            Problem::new(ErrorCode::NotReady, detail).outcome(Outcome::Unknown).retry_after_s(1)
-        };
-        let address = ring.view.node(node).and_then(|info| info.addresses.storage.as_deref());
-        let address = address.ok_or_else(silent)?;
-        let mut headers = HeaderMap::new();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static(form));
-        if let Some(kind) = kind {
-            headers.insert(
-                HeaderName::from_static(BACKGROUND),
-                HeaderValue::from_static(kind.as_str()),
-            );
-        }
-        let timeout = if kind.is_some() { BULK_TIMEOUT } else { LINK_MERGE_TIMEOUT };
-        let request = PeerRequest::idempotent(Method::POST, address, path, timeout)
-            .to(node)
-            .with(headers, body);
-        let began = self.clock.mono();
-        let response = self.peers.call(request).await.map_err(|error| {
-            tracing::warn!(%node, %error, "a storage node did not respond to a bulk request");
-            note_failure(
-                &self.balance,
-                node,
-                self.clock.mono(),
-                self.clock.mono().since(began),
-                &error,
-            );
-            silent()
-        })?;
-        Ok(response.into_success()?.body)
     }
 }
 

@@ -17,20 +17,20 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use service_kit::http::error::{ErrorCode, Problem};
 
-use crate::fan_out::{Question, reports};
+use crate::fan_out::{HostRequest, reports};
 use crate::limits::{CATCH_UP_TIMEOUT, CATCH_UP_WORKERS_MAX, WORKER_TIMEOUT};
 use crate::ring_view::RingView;
 use crate::state::App;
 
-fn with_json(question: Question, body: &impl Serialize, timeout: Duration) -> Question {
+fn with_json(question: HostRequest, body: &impl Serialize, timeout: Duration) -> HostRequest {
     let body = serde_json::to_vec(body).expect("ids and numbers are always JSON");
-    Question { timeout, ..question.with_body(body.into()) }
+    HostRequest { timeout, ..question.with_body(body.into()) }
 }
 
 impl App {
     pub(crate) async fn survey_regions(&self, ring: &Arc<RingView>, timeout: Duration) -> Survey {
-        let workers = Question { timeout, ..Question::workers(Method::GET, REGIONS_PATH) };
-        let stores = Question::storage(Method::POST, RECOVERY_PATH);
+        let workers = HostRequest { timeout, ..HostRequest::workers(Method::GET, REGIONS_PATH) };
+        let stores = HostRequest::storage(Method::POST, RECOVERY_PATH);
         let stores = with_json(stores, &RecoveryUpdate::default(), timeout);
         let (workers, stores) =
             tokio::join!(self.ask_all(ring, workers), self.ask_all(ring, stores));
@@ -71,7 +71,7 @@ impl App {
     /// does so when it starts.
     pub(crate) async fn compare_regions(&self, ring: &Arc<RingView>, region: Option<ClusterId>) {
         if ring.view.links().next().is_some() {
-            let question = Question::workers(Method::POST, COMPARE_PATH);
+            let question = HostRequest::workers(Method::POST, COMPARE_PATH);
             let timeout = question.timeout;
             self.ask_all(ring, with_json(question, &SyncRequest { region, start: true }, timeout))
                 .await;
@@ -84,22 +84,22 @@ impl App {
         ring: &RingView,
         request: SyncRequest,
     ) -> Option<SyncState> {
-        let question = Question::workers(Method::POST, CATCH_UP_PATH);
+        let question = HostRequest::workers(Method::POST, CATCH_UP_PATH);
         self.ask_any_worker(ring, with_json(question, &request, CATCH_UP_TIMEOUT)).await
     }
 
     /// Whether the other regions have forgotten this one; `None` if no worker responds.
     pub(crate) async fn is_forgotten(&self, ring: &RingView) -> Option<bool> {
-        let question = Question::workers(Method::GET, REGIONS_PATH);
+        let question = HostRequest::workers(Method::GET, REGIONS_PATH);
         let statuses: Vec<RegionStatus> =
-            self.ask_any_worker(ring, Question { timeout: WORKER_TIMEOUT, ..question }).await?;
+            self.ask_any_worker(ring, HostRequest { timeout: WORKER_TIMEOUT, ..question }).await?;
         Some(is_forgotten(&statuses))
     }
 
     async fn ask_any_worker<T: DeserializeOwned>(
         &self,
         ring: &RingView,
-        question: Question,
+        question: HostRequest,
     ) -> Option<T> {
         let mut hosts: Vec<_> = ring.view.members().collect();
         hosts.sort_by_key(|host| self.balance.state(host.id) == PeerState::Down);

@@ -37,7 +37,7 @@ use crate::limits::{
     BATCH_READ_AHEAD_DIVISOR, REGION_REQUESTS_MAX, RELEASED_CONNECTIONS, RESPONSE_BYTES_DIVISOR,
 };
 use crate::metrics::RouterMetrics;
-use crate::node_answer::SharedRound;
+use crate::node_reply::SharedRound;
 use crate::operations::{Admission, ResponseMemory};
 use crate::redis::Redis;
 use crate::request::params::is_watch;

@@ -25,7 +25,7 @@ use crate::config::{LimitsConfig, RouterConfig};
 use crate::dispatch::Messages;
 use crate::dispatch::balance::Balance;
 use crate::metrics::RouterMetrics;
-use crate::node_answer::SharedRound;
+use crate::node_reply::SharedRound;
 use crate::operations::{Admission, ResponseMemory};
 use crate::ring_view::RingView;
 use crate::serving::Status;

@@ -139,7 +139,8 @@ impl Table {
     /// All traffic, and a row for each name that has a `text`.
     fn read(
         &self,
-        (period, time): (u64, Duration),
+        period: u64,
+        time: Duration,
         text: impl Fn(Vec<u8>) -> Option<String>,
     ) -> (Traffic, Vec<TopRow>) {
         let (mut total, mut found) = (Traffic::default(), Vec::new());
@@ -200,9 +201,9 @@ impl Busiest {
         let dropped = Duration::from_secs(period.saturating_sub(1) * TOP_PERIOD.as_secs());
         let time = now.since(self.started).saturating_sub(dropped).max(Duration::from_secs(1));
         let plain = |name| String::from_utf8(name).ok();
-        let (total, buckets) = self.buckets.read((period, time), plain);
-        let (_, api_keys) = self.api_keys.read((period, time), plain);
-        let (_, keys) = self.keys.read((period, time), |name| {
+        let (total, buckets) = self.buckets.read(period, time, plain);
+        let (_, api_keys) = self.api_keys.read(period, time, plain);
+        let (_, keys) = self.keys.read(period, time, |name| {
             let slash = name.iter().position(|byte| *byte == b'/')?;
             let bucket: Bucket = str::from_utf8(&name[..slash]).ok()?.parse().ok()?;
             let object = ObjectKey::new(bucket, Bytes::from(name).slice(slash + 1..)).ok()?;

@@ -191,7 +191,7 @@ impl Tail {
             file.set_len(bytes)?;
         }
         let Some(line) = whole.strip_suffix(b"\n") else {
-            return Ok(Self { file, bytes, seq: 0, hash: hash_of_nothing() });
+            return Ok(Self { file, bytes, seq: 0, hash: genesis_hash() });
         };
         let line = line.rsplit(|&byte| byte == b'\n').next().unwrap_or_default();
         let parsed: Line = serde_json::from_slice(line).map_err(|error| {
@@ -254,7 +254,7 @@ pub enum BrokenChain {
 /// Reads a file from its beginning and checks every link.
 pub fn verify(path: &Path) -> Result<Verified, BrokenChain> {
     let mut reader = BufReader::new(File::open(path)?);
-    let mut verified = Verified { entries: 0, last_hash: hash_of_nothing() };
+    let mut verified = Verified { entries: 0, last_hash: genesis_hash() };
     loop {
         let mut bytes = Vec::new();
         reader.by_ref().take(2 * AUDIT_LINE_BYTES_MAX).read_until(b'\n', &mut bytes)?;
@@ -281,7 +281,7 @@ fn hash(line: &[u8]) -> String {
     crate::text::hex(&digest)
 }
 
-fn hash_of_nothing() -> String {
+fn genesis_hash() -> String {
     "0".repeat(64)
 }
 

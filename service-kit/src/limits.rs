@@ -131,7 +131,7 @@ pub const PEER_CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Time for the name service to resolve a peer that it has resolved before. After it, the last
 /// response is used. The rest of [`PEER_CONNECT_TIMEOUT`] is for the connection.
-pub const PEER_LOOKUP_PATIENCE: Duration = Duration::from_millis(200);
+pub const PEER_LOOKUP_WAIT: Duration = Duration::from_millis(200);
 
 /// Time for a connection to the known address of a peer before its name is looked up as well.
 /// Within one data centre a connection takes a millisecond. The delay costs little, because a host

@@ -174,7 +174,7 @@ impl World {
             }
         };
         let clock = self.host_clock(at);
-        self.send(at, from, Body::GossipAnswer { round, message, clock });
+        self.send(at, from, Body::GossipResponse { round, message, clock });
     }
 
     pub(super) fn gossip_answered(

@@ -6,7 +6,7 @@ use crate::founding::partition_of;
 use crate::network::Request;
 use crate::node::{AfterCommit, Purpose};
 use crate::store::Key;
-use crate::work::{Job, Work, WorkAnswer};
+use crate::work::{Job, Work, WorkResponse};
 use crate::world::{Event, World, index_of};
 use dynamo_core::id::NodeId;
 use dynamo_core::repair::merkle::exchange::{
@@ -86,7 +86,13 @@ impl World {
         self.drive_exchange(at, id, effects);
     }
 
-    pub(super) fn exchange_answered(&mut self, at: usize, id: u64, side: Side, answer: WorkAnswer) {
+    pub(super) fn exchange_answered(
+        &mut self,
+        at: usize,
+        id: u64,
+        side: Side,
+        answer: WorkResponse,
+    ) {
         self.exchange_event(at, id, event_of(side, answer));
     }
 
@@ -191,19 +197,19 @@ impl World {
     }
 }
 
-fn event_of(side: Side, answer: WorkAnswer) -> ExchangeEvent {
+fn event_of(side: Side, answer: WorkResponse) -> ExchangeEvent {
     match answer {
-        WorkAnswer::Digests { ring, classes, store, digests } => {
+        WorkResponse::Digests { ring, classes, store, digests } => {
             ExchangeEvent::Digests { side, ring, classes, store, state: TreeState::Built, digests }
         }
-        WorkAnswer::Keys { keys, next } => ExchangeEvent::Keys { side, keys, next },
-        WorkAnswer::Records(answers) => ExchangeEvent::Records { side, answers },
-        WorkAnswer::Merged(answers) => ExchangeEvent::Merged { side, answers },
-        WorkAnswer::Document(_)
-        | WorkAnswer::Page(_)
-        | WorkAnswer::Checked(_)
-        | WorkAnswer::Reaped(_)
-        | WorkAnswer::Refused => {
+        WorkResponse::Keys { keys, next } => ExchangeEvent::Keys { side, keys, next },
+        WorkResponse::Records(answers) => ExchangeEvent::Records { side, answers },
+        WorkResponse::Merged(answers) => ExchangeEvent::Merged { side, answers },
+        WorkResponse::Document(_)
+        | WorkResponse::Page(_)
+        | WorkResponse::Checked(_)
+        | WorkResponse::Reaped(_)
+        | WorkResponse::Refused => {
             ExchangeEvent::Failed { side, reason: "refused, or no answer".to_owned() }
         }
     }

@@ -71,8 +71,9 @@ impl World {
             deadline,
             wall: self.wall(at),
         };
-        let (state, patience) = (|peer| node.view.state(peer), |peer| node.view.patience(peer));
-        match GetOp::start(&plan, state, patience, self.now) {
+        let (state, hedge_delay) =
+            (|peer| node.view.state(peer), |peer| node.view.hedge_delay(peer));
+        match GetOp::start(&plan, state, hedge_delay, self.now) {
             Err(failure) => self.get_failed(at, asker, write, failure),
             Ok((op, effects)) => {
                 if !self.sets(at, key).pending.is_empty() {
@@ -273,8 +274,9 @@ impl World {
             replicas: self.sets(at, key),
             deadline,
         };
-        let (state, patience) = (|peer| node.view.state(peer), |peer| node.view.patience(peer));
-        match PutOp::start(&plan, state, patience, self.now) {
+        let (state, hedge_delay) =
+            (|peer| node.view.state(peer), |peer| node.view.hedge_delay(peer));
+        match PutOp::start(&plan, state, hedge_delay, self.now) {
             Err(failure) => self.write_event(at, write, WriteEvent::Put(Err(failure))),
             Ok((op, effects)) => {
                 let sets = self.sets(at, key);

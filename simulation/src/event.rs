@@ -66,7 +66,7 @@ impl Event {
                     Body::ClientOp { request, .. } => (4, *request),
                     Body::Answer { request, .. } => (5, *request),
                     Body::Gossip { round, .. } => (14, round.0),
-                    Body::GossipAnswer { round, .. } => (15, round.0),
+                    Body::GossipResponse { round, .. } => (15, round.0),
                 };
                 (kind, (*to * 1_000 + message.from) as u64, number)
             }

@@ -141,7 +141,7 @@ impl World {
         self.start_ticking(at);
         self.restart_agent(at);
         for peer in (0..self.nodes.len()).filter(|peer| *peer != at) {
-            self.call(at, id_of(peer), Request::Ping, Purpose::Greeting);
+            self.call(at, id_of(peer), Request::Ping, Purpose::Announcement);
         }
     }
 

@@ -19,7 +19,7 @@ pub enum Mutant {
     /// A hint is dropped although more was merged into it while it was on its way.
     DropChangedHint,
     /// The coordinator answers before the hint that makes its copy count is on disk.
-    AnswerBeforeHint,
+    ResponseBeforeHint,
     /// A last-write-wins replica keeps what arrived last instead of what was written last.
     LastArrivalWins,
     /// A joining node claims to hold a partition that it never copied.
@@ -110,7 +110,7 @@ impl Mutant {
         Self::AckBeforeStore,
         Self::DropHintBeforeAck,
         Self::DropChangedHint,
-        Self::AnswerBeforeHint,
+        Self::ResponseBeforeHint,
         Self::LastArrivalWins,
         Self::IgnoredPartition,
         Self::DeadIsRemoved,
@@ -155,7 +155,7 @@ impl Mutant {
     #[must_use]
     pub fn run_of(self, seed: u64) -> SimConfig {
         let config = match self {
-            Self::AnswerBeforeHint | Self::DropChangedHint => {
+            Self::ResponseBeforeHint | Self::DropChangedHint => {
                 SimConfig { blackouts: true, ..SimConfig::harsh(seed).settled() }
             }
             Self::DropBeforeConfirmed

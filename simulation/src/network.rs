@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::config::SimConfig;
 use crate::store::Key;
-use crate::work::{Work, WorkAnswer};
+use crate::work::{Work, WorkResponse};
 use dynamo_core::cluster_time::Reading;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::{NodeId, PutId};
@@ -64,7 +64,7 @@ pub(super) enum Body {
         round: RoundId,
         message: Box<GossipMessage>,
     },
-    GossipAnswer {
+    GossipResponse {
         round: RoundId,
         message: Option<Box<GossipMessage>>,
         /// The times that it states.
@@ -113,7 +113,7 @@ pub(super) enum Reply {
     },
     Pong,
     Names(Box<NamesPage>),
-    Work(WorkAnswer),
+    Work(WorkResponse),
 }
 
 #[derive(Debug, Clone)]

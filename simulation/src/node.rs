@@ -8,7 +8,7 @@ use crate::clocks::HostClock;
 use crate::network::{Answer, Endpoint};
 use crate::store::{Key, Store, Ticket};
 use crate::watching::Watch;
-use crate::work::{Job, WorkAnswer};
+use crate::work::{Job, WorkResponse};
 use crate::worker::Worker;
 use crate::world::Event;
 use crate::writing::WriteRun;
@@ -48,7 +48,7 @@ pub(super) enum Purpose {
     },
     Probe,
     /// Says that the node has started. The outcome tells nothing about the peer.
-    Greeting,
+    Announcement,
     /// A step of the background worker.
     Work(Job),
 }
@@ -112,12 +112,12 @@ pub(super) enum AfterCommit {
     Reply {
         to: Endpoint,
         call: u64,
-        answer: WorkAnswer,
+        answer: WorkResponse,
     },
     /// A step of the own worker is done.
     Worked {
         job: Job,
-        answer: WorkAnswer,
+        answer: WorkResponse,
     },
 }
 

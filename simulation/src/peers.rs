@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::mutant::Mutant;
 use crate::network::{Answer, Body, Endpoint, Reply, Request};
 use crate::node::{Call, Purpose, Requester};
-use crate::work::WorkAnswer;
+use crate::work::WorkResponse;
 use crate::world::{Event, World, id_of, index_of};
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::NodeId;
@@ -92,7 +92,7 @@ impl World {
                 let change = self.nodes[at].view.on_probe(from, now, true, rng);
                 self.peer_changed(at, change);
             }
-            (Purpose::Greeting, _) => {}
+            (Purpose::Announcement, _) => {}
             (purpose, _) => {
                 self.call_failed(at, from, purpose, &ReplicaFailure::Refused("corrupt".to_owned()));
             }
@@ -101,7 +101,7 @@ impl World {
 
     pub(super) fn peer_refused(&mut self, at: usize, call: u64) {
         let Some(Call { to, purpose, .. }) = self.nodes[at].calls.remove(&call) else { return };
-        if !matches!(purpose, Purpose::Greeting) {
+        if !matches!(purpose, Purpose::Announcement) {
             self.peer_failed(at, id_of(to), FailureKind::Refused);
         }
         self.call_failed(at, id_of(to), purpose, &ReplicaFailure::Unreachable);
@@ -109,7 +109,7 @@ impl World {
 
     pub(super) fn call_timed_out(&mut self, at: usize, call: u64) {
         let Some(Call { to, purpose, .. }) = self.nodes[at].calls.remove(&call) else { return };
-        if !matches!(purpose, Purpose::Greeting) {
+        if !matches!(purpose, Purpose::Announcement) {
             self.peer_failed(at, id_of(to), FailureKind::Timeout { waited: CALL_TIMEOUT });
         }
         self.call_failed(at, id_of(to), purpose, &ReplicaFailure::Timeout);
@@ -147,8 +147,8 @@ impl World {
         match purpose {
             Purpose::Get(op) => self.get_event(at, op, GetEvent::Failed { from, failure }),
             Purpose::Put(op) => self.put_event(at, op, PutEvent::Failed { from, failure }),
-            Purpose::Repair | Purpose::Greeting => {}
-            Purpose::Work(job) => self.worked(at, job, WorkAnswer::Refused),
+            Purpose::Repair | Purpose::Announcement => {}
+            Purpose::Work(job) => self.worked(at, job, WorkResponse::Refused),
             Purpose::Hint { owed, key } => self.hint_answered(at, owed, key, false),
             Purpose::Probe => {
                 let (now, rng) = (self.now, &mut self.rng);

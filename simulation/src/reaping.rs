@@ -8,12 +8,12 @@ use crate::mutant::Mutant;
 use crate::network::Request;
 use crate::node::{AfterCommit, Purpose};
 use crate::store::Key;
-use crate::work::{Job, Work, WorkAnswer};
+use crate::work::{Job, Work, WorkResponse};
 use crate::world::World;
 use dynamo_core::id::{NodeId, PartitionId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::repair::messages::reap::{
-    ReapAction, ReapCheckAnswer, ReapItem, ReapPresence, ReapResult,
+    ReapAction, ReapCheckResponse, ReapItem, ReapPresence, ReapResult,
 };
 use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::repair::reap::{Candidate, ReapEffect, ReapEvent, ReapRound, stray};
@@ -58,14 +58,16 @@ impl World {
         }
     }
 
-    pub(super) fn reap_answered(&mut self, at: usize, id: u64, node: NodeId, answer: WorkAnswer) {
+    pub(super) fn reap_answered(&mut self, at: usize, id: u64, node: NodeId, answer: WorkResponse) {
         let Some(reaping) = &mut self.nodes[at].worker.reaping else { return };
         if reaping.id != id {
             return;
         }
         let events = match answer {
-            WorkAnswer::Checked(answer) => vec![ReapEvent::Checked { node, answer: Some(answer) }],
-            WorkAnswer::Reaped(results) => {
+            WorkResponse::Checked(answer) => {
+                vec![ReapEvent::Checked { node, answer: Some(answer) }]
+            }
+            WorkResponse::Reaped(results) => {
                 vec![ReapEvent::Reaped { node, results: Some(results) }]
             }
             // Sends both failures. Nothing waits for the wrong one of the two.
@@ -142,10 +144,10 @@ impl World {
         self.nodes[at].store.hints().any(|(_, other)| other == key)
     }
 
-    pub(super) fn reap_check(&mut self, at: usize, objects: &[ObjectKey]) -> WorkAnswer {
+    pub(super) fn reap_check(&mut self, at: usize, objects: &[ObjectKey]) -> WorkResponse {
         let mut presence = Vec::with_capacity(objects.len());
         for object in objects {
-            let Some(key) = key_of(object) else { return WorkAnswer::Refused };
+            let Some(key) = key_of(object) else { return WorkResponse::Refused };
             let record = self.load(at, key);
             let digest = match &record {
                 Ok(record) if record.is_empty() => None,
@@ -159,13 +161,19 @@ impl World {
         }
         let node = &self.nodes[at];
         let (ring, store, epoch) = (node.agent.version(), node.store_id, node.actor.id().epoch);
-        WorkAnswer::Checked(ReapCheckAnswer { ring, store, epoch, presence, actors: Vec::new() })
+        WorkResponse::Checked(ReapCheckResponse {
+            ring,
+            store,
+            epoch,
+            presence,
+            actors: Vec::new(),
+        })
     }
 
     fn hand_over_stray(&mut self, at: usize, key: Key, presence: ReapPresence) {
         let node = &self.nodes[at];
         let (Some(view), Some(inventory)) = (&node.agent.view, &node.inventory) else { return };
-        for target in stray::hint_targets((node.id, view, inventory), object(key), presence) {
+        for target in stray::hint_targets(node.id, view, inventory, object(key), presence) {
             self.covered("stray copy handed over");
             self.keep_reference(at, target, key);
         }
@@ -176,15 +184,15 @@ impl World {
         at: usize,
         ring: RingVersion,
         items: &[ReapItem],
-    ) -> WorkAnswer {
+    ) -> WorkResponse {
         if ring != self.nodes[at].agent.version() {
-            return WorkAnswer::Refused;
+            return WorkResponse::Refused;
         }
         let mut results = Vec::with_capacity(items.len());
         for item in items {
             results.push(self.reap_item(at, item));
         }
-        WorkAnswer::Reaped(results)
+        WorkResponse::Reaped(results)
     }
 
     fn reap_item(&mut self, at: usize, item: &ReapItem) -> ReapResult {

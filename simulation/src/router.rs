@@ -17,7 +17,7 @@ use crate::store::Key;
 use crate::world::{Event, World, index_of};
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::NodeId;
-use dynamo_core::limits::{PATIENCE_MS_MAX, PATIENCE_MS_MIN, TIMEOUT_MS_DEFAULT};
+use dynamo_core::limits::{HEDGE_DELAY_MS_MAX, HEDGE_DELAY_MS_MIN, TIMEOUT_MS_DEFAULT};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::requests::quorum::Outcome;
@@ -80,17 +80,17 @@ struct Running {
 struct Opinion {
     /// One bit for each node.
     down: u64,
-    patience: Duration,
+    hedge_delay: Duration,
     has_budget: bool,
 }
 
 impl Opinion {
     fn drawn(rng: &mut impl Entropy) -> Self {
         let down = if rng.chance(1, 4) { rng.below(u64::MAX) } else { 0 };
-        let usual = PATIENCE_MS_MIN + rng.below(PATIENCE_MS_MAX - PATIENCE_MS_MIN + 1);
+        let usual = HEDGE_DELAY_MS_MIN + rng.below(HEDGE_DELAY_MS_MAX - HEDGE_DELAY_MS_MIN + 1);
         let is_slow = rng.chance(1, 12);
-        let patience = Duration::from_millis(if is_slow { 0 } else { usual });
-        Self { down, patience, has_budget: rng.chance(2, 3) }
+        let hedge_delay = Duration::from_millis(if is_slow { 0 } else { usual });
+        Self { down, hedge_delay, has_budget: rng.chance(2, 3) }
     }
 }
 
@@ -99,8 +99,8 @@ impl Coordinators for Opinion {
         if self.down >> index_of(node) & 1 == 1 { PeerState::Down } else { PeerState::Up }
     }
 
-    fn patience(&self, _: NodeId) -> Duration {
-        self.patience
+    fn hedge_delay(&self, _: NodeId) -> Duration {
+        self.hedge_delay
     }
 
     fn may_repeat(&self, _: Mono) -> bool {

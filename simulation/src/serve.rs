@@ -52,7 +52,7 @@ impl World {
                 }
                 Body::Gossip { round, .. } => {
                     let clock = self.host_clock(at);
-                    self.send(at, from, Body::GossipAnswer { round, message: None, clock });
+                    self.send(at, from, Body::GossipResponse { round, message: None, clock });
                 }
                 _ => {}
             }
@@ -67,7 +67,7 @@ impl World {
             Body::Refused { call } => self.peer_refused(at, call),
             Body::Answer { .. } => {}
             Body::Gossip { round, message } => self.gossip_asked(at, from, round, *message),
-            Body::GossipAnswer { round, message, clock } => {
+            Body::GossipResponse { round, message, clock } => {
                 self.gossip_answered(at, round, message, clock);
             }
         }

@@ -29,7 +29,7 @@ const POLL: Duration = Duration::from_secs(20);
 const NOTICE: Duration = Duration::from_secs(2);
 
 /// Time within which a change reaches all clients if nothing is lost. A flush and the longest
-/// patience with a node are shorter.
+/// hedge delay with a node are shorter.
 const ARRIVAL: Duration = Duration::from_secs(5);
 
 /// Changes of each key at the end, one soon after the other.

@@ -10,10 +10,10 @@ use dynamo_core::class::Class;
 use dynamo_core::id::{NodeId, PartitionId, StoreId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::Durability;
-use dynamo_core::repair::merkle::exchange::{MergeAnswer, ReadAnswer, RecordRead, Side};
+use dynamo_core::repair::merkle::exchange::{MergeResponse, ReadResponse, RecordRead, Side};
 use dynamo_core::repair::merkle::{KeyEntry, Leaf, Prefix, TreeDigest, scan_order};
 use dynamo_core::repair::messages::partition::{Page, PartitionsDocument};
-use dynamo_core::repair::messages::reap::{ReapCheckAnswer, ReapItem, ReapResult};
+use dynamo_core::repair::messages::reap::{ReapCheckResponse, ReapItem, ReapResult};
 use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::repair::transfer::{Inventory, Ticket as MoveTicket};
@@ -42,7 +42,7 @@ pub(super) enum Work {
 }
 
 #[derive(Debug, Clone)]
-pub(super) enum WorkAnswer {
+pub(super) enum WorkResponse {
     Document(Box<PartitionsDocument>),
     Page(Box<Page>),
     Digests {
@@ -55,9 +55,9 @@ pub(super) enum WorkAnswer {
         keys: Vec<KeyEntry>,
         next: Option<ObjectKey>,
     },
-    Records(Vec<ReadAnswer>),
-    Merged(Vec<MergeAnswer>),
-    Checked(ReapCheckAnswer),
+    Records(Vec<ReadResponse>),
+    Merged(Vec<MergeResponse>),
+    Checked(ReapCheckResponse),
     Reaped(Vec<ReapResult>),
     /// The request was refused, or nobody answered.
     Refused,
@@ -131,21 +131,26 @@ impl World {
 
     /// Performs a worker's request. If there is a ticket, the response waits until that ticket is
     /// durable.
-    pub(super) fn do_work(&mut self, at: usize, work: Work) -> (WorkAnswer, Option<Ticket>) {
+    pub(super) fn do_work(&mut self, at: usize, work: Work) -> (WorkResponse, Option<Ticket>) {
         let Some(document) = self.nodes[at].document() else {
-            return (WorkAnswer::Refused, None);
+            return (WorkResponse::Refused, None);
         };
         let answer = match work {
-            Work::Document => WorkAnswer::Document(Box::new(document)),
+            Work::Document => WorkResponse::Document(Box::new(document)),
             Work::Page { partition, for_node, after } => {
                 let page = self.page(at, partition, for_node, after.as_ref());
-                WorkAnswer::Page(Box::new(page))
+                WorkResponse::Page(Box::new(page))
             }
             Work::Digests { class, prefixes } => {
                 let tree = self.nodes[at].store.tree();
                 let digests = prefixes.iter().map(|prefix| tree.digest(class, *prefix)).collect();
                 let classes = self.nodes[at].agent.view.as_ref().map(|view| view.classes_hash());
-                WorkAnswer::Digests { ring: document.ring, classes, store: document.store, digests }
+                WorkResponse::Digests {
+                    ring: document.ring,
+                    classes,
+                    store: document.store,
+                    digests,
+                }
             }
             Work::Keys { class, leaves, after } => {
                 let store = &self.nodes[at].store;
@@ -156,11 +161,11 @@ impl World {
                         && leaves.contains(&Leaf::of(object.position()))
                 };
                 let (keys, next) = self.scan(at, is_asked, after.as_ref(), KEYS_PAGE);
-                WorkAnswer::Keys { keys, next }
+                WorkResponse::Keys { keys, next }
             }
             Work::Records(reads) => {
                 let answers = reads.iter().map(|read| self.read_stored(at, read)).collect();
-                WorkAnswer::Records(answers)
+                WorkResponse::Records(answers)
             }
             Work::ReapCheck(objects) => self.reap_check(at, &objects),
             Work::Reap { ring, items } => {
@@ -169,7 +174,7 @@ impl World {
             }
             Work::Merge { records, ring } => {
                 let answers = self.merge_all(at, records, ring);
-                return (WorkAnswer::Merged(answers), Some(self.nodes[at].store.last_ticket()));
+                return (WorkResponse::Merged(answers), Some(self.nodes[at].store.last_ticket()));
             }
         };
         (answer, None)
@@ -238,13 +243,13 @@ impl World {
     }
 
     /// Reads a record from the main store. Hints kept for others do not count.
-    fn read_stored(&mut self, at: usize, read: &RecordRead) -> ReadAnswer {
-        let Some(key) = key_of(&read.object) else { return ReadAnswer::Absent };
+    fn read_stored(&mut self, at: usize, read: &RecordRead) -> ReadResponse {
+        let Some(key) = key_of(&read.object) else { return ReadResponse::Absent };
         match self.load(at, key) {
-            Err(()) => ReadAnswer::Refused,
-            Ok(record) if record.is_empty() => ReadAnswer::Absent,
-            Ok(record) if read.unless == Some(RecordDigest::of(&record)) => ReadAnswer::Same,
-            Ok(record) => ReadAnswer::Record(record),
+            Err(()) => ReadResponse::Refused,
+            Ok(record) if record.is_empty() => ReadResponse::Absent,
+            Ok(record) if read.unless == Some(RecordDigest::of(&record)) => ReadResponse::Same,
+            Ok(record) => ReadResponse::Record(record),
         }
     }
 
@@ -253,16 +258,16 @@ impl World {
         at: usize,
         records: Vec<(ObjectKey, Record)>,
         ring: RingVersion,
-    ) -> Vec<MergeAnswer> {
+    ) -> Vec<MergeResponse> {
         let mut answers = Vec::with_capacity(records.len());
         for (object, record) in records {
             let key = key_of(&object).filter(|key| self.takes(at, *key, ring, None));
             answers.push(match key {
                 Some(key) => {
                     self.merge(at, key, &record, Durability::Fsync);
-                    MergeAnswer::Merged
+                    MergeResponse::Merged
                 }
-                None => MergeAnswer::Refused,
+                None => MergeResponse::Refused,
             });
         }
         answers

@@ -11,7 +11,7 @@ use crate::network::Request;
 use crate::node::{AfterCommit, Purpose};
 use crate::reaping::Reaping;
 use crate::store::Key;
-use crate::work::{Job, Work, WorkAnswer};
+use crate::work::{Job, Work, WorkResponse};
 use crate::world::{World, index_of};
 use dynamo_core::by_bucket::ByBucket;
 use dynamo_core::entropy::Entropy;
@@ -166,21 +166,21 @@ impl World {
     }
 
     /// Handles the response to a request of the worker.
-    pub(super) fn worked(&mut self, at: usize, job: Job, answer: WorkAnswer) {
+    pub(super) fn worked(&mut self, at: usize, job: Job, answer: WorkResponse) {
         let life = self.nodes[at].worker.life;
         match job {
             Job::Offer { life: of, node } if of == life => {
                 let document = match answer {
-                    WorkAnswer::Document(document) => Some(*document),
+                    WorkResponse::Document(document) => Some(*document),
                     _ => None,
                 };
                 self.move_event(at, MoveEvent::Offer { node, document });
             }
             Job::Move { life: of, ticket } if of == life => {
-                let refused = dynamo_core::repair::merkle::exchange::MergeAnswer::Refused;
+                let refused = dynamo_core::repair::merkle::exchange::MergeResponse::Refused;
                 let event = match answer {
-                    WorkAnswer::Page(page) => MoveEvent::Page { ticket, page: *page },
-                    WorkAnswer::Merged(all) if !all.contains(&refused) => {
+                    WorkResponse::Page(page) => MoveEvent::Page { ticket, page: *page },
+                    WorkResponse::Merged(all) if !all.contains(&refused) => {
                         MoveEvent::Merged { ticket }
                     }
                     _ => failed(ticket),

@@ -278,8 +278,10 @@ impl World {
     pub(super) fn send(&mut self, from: Endpoint, to: Endpoint, body: Body) {
         // Clients and agents use connections, which double nothing. Clients double requests by
         // retrying.
-        let once =
-            matches!(body, Body::ClientOp { .. } | Body::Gossip { .. } | Body::GossipAnswer { .. });
+        let once = matches!(
+            body,
+            Body::ClientOp { .. } | Body::Gossip { .. } | Body::GossipResponse { .. }
+        );
         let most = if once { 1 } else { usize::MAX };
         let delays = self.network.delays(from, to, &self.config, &mut self.rng);
         for delay in delays.into_iter().take(most) {

@@ -106,8 +106,10 @@ impl World {
             format: self.format(),
             delete_wins: self.config.delete_wins(key) && self.format() == Format::Second,
             quorums_overlap: quorums_overlap(
-                (node.id, self.sets(at, key)),
-                (w.max(1), w.max(1)),
+                node.id,
+                self.sets(at, key),
+                w.max(1),
+                w.max(1),
                 |peer| node.view.state(peer),
             ),
         };
@@ -231,7 +233,7 @@ impl World {
         let context = write_context(written.context.as_ref(), &written.minted, self.nodes[at].id);
         let etag = version_set_etag(&written.minted.record, self.wall(at));
         let answer = Answer::Stored { context, etag };
-        if self.config.is(Mutant::AnswerBeforeHint) || self.config.is(Mutant::AckBeforeStore) {
+        if self.config.is(Mutant::ResponseBeforeHint) || self.config.is(Mutant::AckBeforeStore) {
             return self.answer(at, asker, answer);
         }
         self.when_durable(at, hint, AfterCommit::Answer { asker, answer });

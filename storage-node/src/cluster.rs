@@ -138,7 +138,7 @@ pub async fn follow(
             }
             if let Some((prober, readiness)) = unready.take() {
                 tasks.spawn(async move {
-                    prober.greet().await;
+                    prober.announce().await;
                     readiness.set(RING_READY);
                 });
             }

@@ -10,7 +10,7 @@ use dynamo_core::id::PartitionId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::repair::messages::partition::{
-    DropAnswer, DropRequest, PartitionsDocument, PartitionsRequest,
+    DropRequest, DropResponse, PartitionsDocument, PartitionsRequest,
 };
 use dynamo_core::repair::transfer::{Inventory, InventoryError};
 use dynamo_core::ring::RingVersion;
@@ -120,7 +120,10 @@ impl Node {
     /// stay until the hint is delivered.
     ///
     /// Returns 409 if nothing is left over or the ring is another one.
-    pub async fn drop_page(self: &Arc<Self>, request: DropRequest) -> Result<DropAnswer, Problem> {
+    pub async fn drop_page(
+        self: &Arc<Self>,
+        request: DropRequest,
+    ) -> Result<DropResponse, Problem> {
         let DropRequest { ring, partition, buckets } = request;
         let mut dropping = self.possession.dropping.lock().await;
         let life = self.possession.life();
@@ -165,7 +168,7 @@ impl Node {
             progress.cursor = next;
             dropping.insert(partition, progress);
         }
-        Ok(DropAnswer { done: dropped.done, dropped: dropped.records, spared })
+        Ok(DropResponse { done: dropped.done, dropped: dropped.records, spared })
     }
 
     /// The state of every partition of which the node has data or should have some.

@@ -93,7 +93,7 @@ impl Node {
                     }
                     let refusal = view
                         .as_deref()
-                        .and_then(|v| self.refusal(v, (&object, &record), hint_for, terms));
+                        .and_then(|v| self.refusal(v, &object, &record, hint_for, terms));
                     // A delete that found nothing brings only its outcome.
                     let merged = ReplicaResult::Merged { later: None };
                     let result = refusal.or(record.is_empty().then_some(merged));
@@ -147,7 +147,8 @@ impl Node {
     fn refusal(
         &self,
         view: &ClusterView,
-        (object, record): (&ObjectKey, &Record),
+        object: &ObjectKey,
+        record: &Record,
         hint_for: Option<NodeId>,
         terms: Terms,
     ) -> Option<ReplicaResult> {

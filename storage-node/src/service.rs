@@ -208,7 +208,7 @@ impl Parts {
             compactor,
             last_backup: LastBackup::open(&config.data_dir, metrics.backup.clone()),
             epochs,
-            vault: Vault::new(secrets, (config.membership.clone(), client.clone()))
+            vault: Vault::new(secrets, config.membership.clone(), client.clone())
                 .ok_or_else(|| Invalid::new("cluster_secret", "not set"))?,
             tls: context.tls.clone(),
             peers,

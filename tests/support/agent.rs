@@ -3,7 +3,7 @@
 
 #![allow(dead_code, reason = "the tests of each crate use a part")]
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use dynamo_core::membership::cluster_view::{
 use dynamo_core::membership::messages::membership::{
     LOCAL_STORAGE_PATH, NODE_PATH, NodeView, StorageReport,
 };
-use dynamo_core::membership::messages::ring::{RING_FORMAT, RING_PATH};
+use dynamo_core::membership::messages::ring::RING_PATH;
 use dynamo_core::params::BucketProps;
 use dynamo_core::ring::{PartitionSet, Partitions, RingVersion};
 use http::header::{ETAG, IF_MATCH, IF_NONE_MATCH};
@@ -74,23 +74,12 @@ impl Agents {
             reads_states: true,
         };
         let mut ring = RingSnapshot {
-            format: RING_FORMAT,
-            cluster_version: Default::default(),
-            local_buckets: BTreeSet::new(),
-            local_by_default: false,
-            links_revision: None,
-            force_removed: [].into(),
-            links: Vec::new(),
-            cluster: CLUSTER,
-            version: RingVersion { number: 1, hash: 7 },
-            partitions: Partitions::new(partitions).unwrap(),
-            spacing: 3,
             nodes: (1..=nodes as u128).map(info).collect(),
-            owners: vec![None; partitions as usize],
-            defaults: BucketProps::default(),
-            buckets: BTreeMap::new(),
-            buckets_changed: None,
-            delete_wins: Default::default(),
+            ..RingSnapshot::empty(
+                CLUSTER,
+                RingVersion { number: 1, hash: 7 },
+                Partitions::new(partitions).unwrap(),
+            )
         };
         assign(&mut ring, nodes);
         Self { real_stores: true, ..Self::of(ring) }

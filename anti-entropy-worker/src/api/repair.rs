@@ -8,7 +8,7 @@ use dynamo_core::key::Bucket;
 use dynamo_core::repair::messages::worker::{RepairDocument, RepairRequest};
 use http::StatusCode;
 use service_kit::http::error::{ErrorCode, Problem};
-use service_kit::http::json::{JsonAnswer, StrictJson};
+use service_kit::http::json::{JsonResponse, StrictJson};
 use service_kit::rng::OsEntropy;
 use uuid::Uuid;
 
@@ -21,7 +21,7 @@ use crate::worker::Worker;
 pub async fn ask(
     State(worker): State<Arc<Worker>>,
     StrictJson(scope): StrictJson<RepairRequest>,
-) -> Result<(StatusCode, JsonAnswer<RepairDocument>), Problem> {
+) -> Result<(StatusCode, JsonResponse<RepairDocument>), Problem> {
     take(&worker, fresh_id(&mut OsEntropy), scope)
 }
 
@@ -34,12 +34,12 @@ pub async fn ask_as(
     State(worker): State<Arc<Worker>>,
     Path(id): Path<String>,
     StrictJson(scope): StrictJson<RepairRequest>,
-) -> Result<(StatusCode, JsonAnswer<RepairDocument>), Problem> {
+) -> Result<(StatusCode, JsonResponse<RepairDocument>), Problem> {
     let id: Uuid = id
         .parse()
         .map_err(|_| Problem::new(ErrorCode::Unprocessable, "a repair ID must be a UUID"))?;
     match worker.repairs.get(&id.to_string()) {
-        Some(known) => Ok((StatusCode::ACCEPTED, JsonAnswer(known))),
+        Some(known) => Ok((StatusCode::ACCEPTED, JsonResponse(known))),
         None => take(&worker, id, scope),
     }
 }
@@ -48,7 +48,7 @@ fn take(
     worker: &Worker,
     id: Uuid,
     scope: RepairRequest,
-) -> Result<(StatusCode, JsonAnswer<RepairDocument>), Problem> {
+) -> Result<(StatusCode, JsonResponse<RepairDocument>), Problem> {
     let unprocessable = |reason: String| Problem::new(ErrorCode::Unprocessable, reason);
     scope.check().map_err(|error| unprocessable(error.to_string()))?;
     let view = worker
@@ -67,7 +67,7 @@ fn take(
         .repairs
         .ask(id, scope, worker.clock.wall())
         .map_err(|error| Problem::new(ErrorCode::Overloaded, error.to_string()))?;
-    Ok((StatusCode::ACCEPTED, JsonAnswer(repair)))
+    Ok((StatusCode::ACCEPTED, JsonResponse(repair)))
 }
 
 /// `GET /v1/anti-entropy/repair/{id}`.
@@ -76,9 +76,9 @@ fn take(
 pub async fn get(
     State(worker): State<Arc<Worker>>,
     Path(id): Path<String>,
-) -> Result<JsonAnswer<RepairDocument>, Problem> {
+) -> Result<JsonResponse<RepairDocument>, Problem> {
     let repair = worker.repairs.get(&id);
-    repair.map(JsonAnswer).ok_or_else(|| Problem::new(ErrorCode::NotFound, "no such repair"))
+    repair.map(JsonResponse).ok_or_else(|| Problem::new(ErrorCode::NotFound, "no such repair"))
 }
 
 fn fresh_id(entropy: &mut impl Entropy) -> Uuid {

@@ -14,7 +14,7 @@ use dynamo_core::repair::messages::worker::{
 use dynamo_core::ring::RingVersion;
 use serde::{Deserialize, Serialize};
 use service_kit::http::error::{ErrorCode, Problem};
-use service_kit::http::json::{JsonAnswer, StrictJson};
+use service_kit::http::json::{JsonResponse, StrictJson};
 
 use crate::exchange::agreement::Apart;
 use crate::worker::Worker;
@@ -32,38 +32,38 @@ pub struct PingDocument {
 }
 
 /// `GET /v1/regions`.
-pub async fn regions(State(worker): State<Arc<Worker>>) -> JsonAnswer<Vec<RegionStatus>> {
-    JsonAnswer(worker.regions.statuses())
+pub async fn regions(State(worker): State<Arc<Worker>>) -> JsonResponse<Vec<RegionStatus>> {
+    JsonResponse(worker.regions.statuses())
 }
 
 /// `POST /v1/regions/compare`.
 pub async fn compare(
     State(worker): State<Arc<Worker>>,
     StrictJson(request): StrictJson<SyncRequest>,
-) -> JsonAnswer<Vec<RegionStatus>> {
+) -> JsonResponse<Vec<RegionStatus>> {
     if request.start {
         worker.regions.request_comparison(request.region);
     }
-    JsonAnswer(worker.regions.statuses())
+    JsonResponse(worker.regions.statuses())
 }
 
 /// `POST /v1/regions/catch-up`.
 pub async fn catch_up(
     State(worker): State<Arc<Worker>>,
     StrictJson(request): StrictJson<SyncRequest>,
-) -> Result<JsonAnswer<SyncState>, Problem> {
+) -> Result<JsonResponse<SyncState>, Problem> {
     let result = worker.regions.catch_up(request).await;
-    result.map(JsonAnswer).map_err(|error| Problem::new(ErrorCode::NotReady, error.to_string()))
+    result.map(JsonResponse).map_err(|error| Problem::new(ErrorCode::NotReady, error.to_string()))
 }
 
 /// `GET /v1/version`.
-pub async fn version(State(worker): State<Arc<Worker>>) -> JsonAnswer<ProcessVersion> {
-    JsonAnswer(ProcessVersion::new(worker.identity.cluster_version()))
+pub async fn version(State(worker): State<Arc<Worker>>) -> JsonResponse<ProcessVersion> {
+    JsonResponse(ProcessVersion::new(worker.identity.cluster_version()))
 }
 
 /// `GET /v1/ping`.
-pub async fn ping(State(worker): State<Arc<Worker>>) -> JsonAnswer<PingDocument> {
-    JsonAnswer(PingDocument {
+pub async fn ping(State(worker): State<Arc<Worker>>) -> JsonResponse<PingDocument> {
+    JsonResponse(PingDocument {
         node: worker.me,
         cluster: worker.identity.cluster(),
         incarnation: worker.identity.incarnation(),
@@ -72,25 +72,25 @@ pub async fn ping(State(worker): State<Arc<Worker>>) -> JsonAnswer<PingDocument>
 }
 
 /// `GET /v1/anti-entropy`.
-pub async fn anti_entropy(State(worker): State<Arc<Worker>>) -> JsonAnswer<AntiEntropyDocument> {
-    JsonAnswer(document(&worker))
+pub async fn anti_entropy(State(worker): State<Arc<Worker>>) -> JsonResponse<AntiEntropyDocument> {
+    JsonResponse(document(&worker))
 }
 
 /// `POST /v1/anti-entropy/pause`.
-pub async fn pause(State(worker): State<Arc<Worker>>) -> JsonAnswer<AntiEntropyDocument> {
+pub async fn pause(State(worker): State<Arc<Worker>>) -> JsonResponse<AntiEntropyDocument> {
     set_paused(&worker, true)
 }
 
 /// `POST /v1/anti-entropy/resume`.
-pub async fn resume(State(worker): State<Arc<Worker>>) -> JsonAnswer<AntiEntropyDocument> {
+pub async fn resume(State(worker): State<Arc<Worker>>) -> JsonResponse<AntiEntropyDocument> {
     set_paused(&worker, false)
 }
 
-fn set_paused(worker: &Worker, paused: bool) -> JsonAnswer<AntiEntropyDocument> {
+fn set_paused(worker: &Worker, paused: bool) -> JsonResponse<AntiEntropyDocument> {
     worker.pause.set(paused);
     worker.rounds.wake.notify_waiters();
     tracing::info!(target: "audit", paused, "exchanges and transfers");
-    JsonAnswer(document(worker))
+    JsonResponse(document(worker))
 }
 
 fn document(worker: &Worker) -> AntiEntropyDocument {
@@ -148,6 +148,6 @@ fn document(worker: &Worker) -> AntiEntropyDocument {
 pub async fn probe(
     State(worker): State<Arc<Worker>>,
     StrictJson(probe): StrictJson<Probe>,
-) -> JsonAnswer<ProbeResult> {
-    JsonAnswer(ProbeResult { problem: worker.regions.probe(probe).await.err() })
+) -> JsonResponse<ProbeResult> {
+    JsonResponse(ProbeResult { problem: worker.regions.probe(probe).await.err() })
 }

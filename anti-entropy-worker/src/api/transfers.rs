@@ -5,13 +5,13 @@ use std::sync::Arc;
 use axum::extract::State;
 use dynamo_core::repair::messages::worker::{AcceptLossRequest, TransfersDocument};
 use service_kit::http::error::{ErrorCode, Problem};
-use service_kit::http::json::{JsonAnswer, StrictJson};
+use service_kit::http::json::{JsonResponse, StrictJson};
 
 use crate::worker::Worker;
 
 /// `GET /v1/transfers`.
-pub async fn all(State(worker): State<Arc<Worker>>) -> JsonAnswer<TransfersDocument> {
-    JsonAnswer(worker.movement.document())
+pub async fn all(State(worker): State<Arc<Worker>>) -> JsonResponse<TransfersDocument> {
+    JsonResponse(worker.movement.document())
 }
 
 /// `POST /v1/transfers/accept-loss`.
@@ -20,7 +20,7 @@ pub async fn all(State(worker): State<Arc<Worker>>) -> JsonAnswer<TransfersDocum
 pub async fn accept_loss(
     State(worker): State<Arc<Worker>>,
     StrictJson(request): StrictJson<AcceptLossRequest>,
-) -> Result<JsonAnswer<TransfersDocument>, Problem> {
+) -> Result<JsonResponse<TransfersDocument>, Problem> {
     let refuse = |code, error: &dyn std::fmt::Display| Problem::new(code, error.to_string());
     request.check().map_err(|error| refuse(ErrorCode::Unprocessable, &error))?;
     worker
@@ -29,5 +29,5 @@ pub async fn accept_loss(
         .map_err(|error| refuse(ErrorCode::Conflict, &error))?;
     let partitions = request.partitions.len();
     tracing::warn!(target: "audit", partitions, "the loss of partitions was accepted");
-    Ok(JsonAnswer(worker.movement.document()))
+    Ok(JsonResponse(worker.movement.document()))
 }

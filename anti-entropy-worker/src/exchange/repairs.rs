@@ -96,7 +96,7 @@ impl Repairs {
         let me = runner.stores.caller().me();
         for (node, common) in partners(&view, me) {
             let scope = within(&view, &common, &repair.scope);
-            if let Err(error) = self.repair_with(rounds, runner, (&repair.id, node), &scope).await {
+            if let Err(error) = self.repair_with(rounds, runner, &repair.id, node, &scope).await {
                 failures.push(format!("{node}: {error}"));
             }
         }
@@ -108,7 +108,8 @@ impl Repairs {
         &self,
         rounds: &Arc<Rounds>,
         runner: &Runner,
-        (id, node): (&str, NodeId),
+        id: &str,
+        node: NodeId,
         scope: &BTreeSet<ClassPart>,
     ) -> Result<(), String> {
         if scope.is_empty() {

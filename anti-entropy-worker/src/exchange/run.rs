@@ -43,7 +43,7 @@ impl Runner {
                     return result;
                 }
                 let runner = self.clone();
-                performing.spawn(async move { runner.perform((near, far), effect).await });
+                performing.spawn(async move { runner.perform(near, far, effect).await });
             }
             let event = match performing.join_next().await {
                 Some(Ok(Some(event))) => event,
@@ -62,7 +62,8 @@ impl Runner {
     /// Performs one effect; `None` if it has no result.
     async fn perform(
         &self,
-        (near, far): (NodeId, NodeId),
+        near: NodeId,
+        far: NodeId,
         effect: ExchangeEffect,
     ) -> Option<ExchangeEvent> {
         let node = |side| match side {

@@ -8,7 +8,7 @@ use dynamo_core::id::{NodeId, PartitionId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::REPLICA_BATCH_MAX;
 use dynamo_core::params::Durability;
-use dynamo_core::repair::merkle::exchange::{ExchangeEnd, ExchangePlan, MergeAnswer};
+use dynamo_core::repair::merkle::exchange::{ExchangeEnd, ExchangePlan, MergeResponse};
 use dynamo_core::repair::messages::partition::{
     DropRequest, PartitionsDocument, PartitionsRequest,
 };
@@ -141,7 +141,7 @@ impl Steps {
             let is_last = records.peek().is_none();
             let durability = if is_last { Durability::Fsync } else { Durability::Buffered };
             let answers = stores.merge_with(durability, stores.caller().me(), batch, puts).await;
-            if answers.map_err(text)?.contains(&MergeAnswer::Refused) {
+            if answers.map_err(text)?.contains(&MergeResponse::Refused) {
                 return Err("the local store refused a record".to_owned());
             }
         }

@@ -27,11 +27,11 @@ use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use parking_lot::Mutex;
 use service_kit::http::error::{ErrorCode, Problem};
+use service_kit::peer::probes::Probes;
 use service_kit::peer::{NotSentReason, PeerClient, PeerError, PeerRequest, PeerResponse};
 use service_kit::rng::{OsEntropy, jittered};
 use service_kit::shutdown::Shutdown;
 use service_kit::time::Clock;
-use tokio::task::JoinSet;
 
 use super::reach::Reach;
 use super::region::Routers;
@@ -92,11 +92,6 @@ impl CallError {
         matches!(self, Self::TooLarge | Self::Call(PeerError::TooLarge { .. }))
             || self.code() == Some(ErrorCode::PayloadTooLarge)
     }
-
-    /// True if the call got no response from the node.
-    pub fn is_unreachable(&self) -> bool {
-        matches!(self, Self::NoAddress | Self::Call(_) | Self::Region(_))
-    }
 }
 
 impl From<FrameError> for CallError {
@@ -145,7 +140,8 @@ impl Caller {
     /// Makes calls as `me`. The local storage node is at `local`; `view` has the addresses of the
     /// others.
     pub fn new(
-        (me, local): (NodeId, &str),
+        me: NodeId,
+        local: &str,
         client: PeerClient,
         clock: Clock,
         view: Arc<ArcSwapOption<ClusterView>>,
@@ -260,18 +256,16 @@ impl Caller {
 
     /// Sends the due probes, until shutdown.
     pub async fn probe(self, shutdown: Shutdown) {
-        let mut probes = JoinSet::new();
-        while shutdown.unless_requested(tokio::time::sleep(PROBE_TICK)).await.is_some() {
-            // At most one probe per node is due at a time, so the set is as small as the ring.
+        let start_due = |probes: &mut Probes| {
             for node in self.reach.due_probes(self.clock.mono()) {
                 let caller = self.clone();
-                probes.spawn(async move {
+                probes.start(node, async move {
                     let ok = caller.ping(node).await;
                     caller.reach.on_probe(node, caller.clock.mono(), ok);
                 });
             }
-            while probes.try_join_next().is_some() {}
-        }
+        };
+        Probes::default().run(PROBE_TICK, &shutdown, start_due).await;
     }
 
     async fn ping(&self, node: NodeId) -> bool {

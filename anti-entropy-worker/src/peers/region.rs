@@ -21,7 +21,7 @@ use service_kit::tls::client_of_pem;
 
 use super::call::{Ask, CallError};
 use crate::config::check_urls;
-use crate::limits::{REGION_CONNECT_TIMEOUT, REGION_GREET_TIMEOUT, REGION_SILENCE_MAX};
+use crate::limits::{REGION_CONNECT_TIMEOUT, REGION_HANDSHAKE_TIMEOUT, REGION_SILENCE_MAX};
 
 /// The routers of one region. Calls stay with a router until it fails.
 #[derive(Debug)]
@@ -62,7 +62,7 @@ impl Routers {
         }
     }
 
-    /// A handshake request, with a timeout of [`REGION_GREET_TIMEOUT`] per router.
+    /// A handshake request, with a timeout of [`REGION_HANDSHAKE_TIMEOUT`] per router.
     pub async fn json<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -72,7 +72,7 @@ impl Routers {
         let body = serde_json::to_vec(body).map_err(CallError::bad)?.into();
         let (method, content_type) = (Method::POST, "application/json");
         let ask = Ask { work: None, method, path: path.to_owned(), content_type, body };
-        let response = self.call_within(Some(REGION_GREET_TIMEOUT), path, caller, &ask).await?;
+        let response = self.call_within(Some(REGION_HANDSHAKE_TIMEOUT), path, caller, &ask).await?;
         serde_json::from_slice(&response).map_err(|_| CallError::bad("it is not from a router"))
     }
 
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_greeting_passes_a_router_that_hangs() {
+    async fn a_handshake_passes_a_router_that_hangs() {
         let hanging = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let good = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let routers = [&hanging, &good].map(|at| format!("http://{}", at.local_addr().unwrap()));
@@ -202,8 +202,8 @@ mod tests {
         let (access, routers) =
             (Access { routers: routers.into(), ca: None, key: None }, Routers::new(0));
         routers.set(access).unwrap();
-        let greeting =
+        let handshake =
             tokio::time::timeout(REGION_SILENCE_MAX, routers.json::<String>("/hello", None, &()));
-        assert_eq!(greeting.await.unwrap().unwrap(), "hello");
+        assert_eq!(handshake.await.unwrap().unwrap(), "hello");
     }
 }

@@ -12,19 +12,19 @@ use dynamo_core::regions::sync::{
     LINK_SYNC_PATH, RECOVERY_PATH, StoreReport, SyncRequest, SyncState,
 };
 use dynamo_core::repair::admission::Kind;
-use dynamo_core::repair::merkle::exchange::{MergeAnswer, ReadAnswer, RecordRead};
+use dynamo_core::repair::merkle::exchange::{MergeResponse, ReadResponse, RecordRead};
 use dynamo_core::repair::merkle::{KeyEntry, Leaf, Prefix};
 use dynamo_core::repair::messages::partition::{
-    DropAnswer, DropRequest, PARTITIONS_DROP_PATH, PARTITIONS_HOLD_PATH, PARTITIONS_PATH,
+    DropRequest, DropResponse, PARTITIONS_DROP_PATH, PARTITIONS_HOLD_PATH, PARTITIONS_PATH,
     PARTITIONS_RELEASE_PATH, Page, PageRequest, PartitionsDocument, PartitionsRequest, decode_page,
     page_path,
 };
 use dynamo_core::repair::messages::reap::{
-    REAP_CHECK_PATH, REAP_PATH, ReapAnswer, ReapCheckAnswer, ReapCheckRequest, ReapItem,
-    ReapRequest, ReapResult,
+    REAP_CHECK_PATH, REAP_PATH, ReapCheckRequest, ReapCheckResponse, ReapItem, ReapRequest,
+    ReapResponse, ReapResult,
 };
 use dynamo_core::repair::messages::tree::{
-    DigestsAnswer, DigestsRequest, KeysAnswer, KeysRequest, TREE_DIGESTS_PATH, TREE_KEYS_PATH,
+    DigestsRequest, DigestsResponse, KeysRequest, KeysResponse, TREE_DIGESTS_PATH, TREE_KEYS_PATH,
 };
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::WallMs;
@@ -101,9 +101,9 @@ impl Stores {
         node: NodeId,
         class: Class,
         prefixes: &[Prefix],
-    ) -> Result<DigestsAnswer, CallError> {
+    ) -> Result<DigestsResponse, CallError> {
         let request = DigestsRequest::new(class, prefixes);
-        let answer: DigestsAnswer = self.post(node, TREE_DIGESTS_PATH, &request).await?;
+        let answer: DigestsResponse = self.post(node, TREE_DIGESTS_PATH, &request).await?;
         answer.check(prefixes.len()).map_err(CallError::bad)?;
         Ok(answer)
     }
@@ -117,7 +117,7 @@ impl Stores {
         after: Option<&ObjectKey>,
     ) -> Result<(Vec<KeyEntry>, Option<ObjectKey>), CallError> {
         let request = KeysRequest::new(class, leaves, after);
-        let answer: KeysAnswer = self.post(node, TREE_KEYS_PATH, &request).await?;
+        let answer: KeysResponse = self.post(node, TREE_KEYS_PATH, &request).await?;
         answer.parse().map_err(CallError::bad)
     }
 
@@ -126,7 +126,7 @@ impl Stores {
         &self,
         node: NodeId,
         reads: Vec<RecordRead>,
-    ) -> Result<Vec<ReadAnswer>, CallError> {
+    ) -> Result<Vec<ReadResponse>, CallError> {
         let op = |read: RecordRead| ReplicaOp::Read {
             object: read.object,
             unless: read.unless,
@@ -138,10 +138,10 @@ impl Stores {
             return Err(CallError::TooLarge);
         }
         let answer = |result| match result {
-            ReplicaResult::Record { record, .. } => ReadAnswer::Record(record),
-            ReplicaResult::Same => ReadAnswer::Same,
-            ReplicaResult::Absent { .. } => ReadAnswer::Absent,
-            ReplicaResult::Merged { .. } | ReplicaResult::Refused { .. } => ReadAnswer::Refused,
+            ReplicaResult::Record { record, .. } => ReadResponse::Record(record),
+            ReplicaResult::Same => ReadResponse::Same,
+            ReplicaResult::Absent { .. } => ReadResponse::Absent,
+            ReplicaResult::Merged { .. } | ReplicaResult::Refused { .. } => ReadResponse::Refused,
         };
         Ok(results.into_iter().map(answer).collect())
     }
@@ -152,7 +152,7 @@ impl Stores {
         node: NodeId,
         records: Vec<(ObjectKey, Record)>,
         puts: &PutsByKey,
-    ) -> Result<Vec<MergeAnswer>, CallError> {
+    ) -> Result<Vec<MergeResponse>, CallError> {
         self.merge_with(Durability::Fsync, node, records, puts).await
     }
 
@@ -163,12 +163,12 @@ impl Stores {
         node: NodeId,
         records: Vec<(ObjectKey, Record)>,
         puts: &PutsByKey,
-    ) -> Result<Vec<MergeAnswer>, CallError> {
+    ) -> Result<Vec<MergeResponse>, CallError> {
         let op = |(object, record)| ReplicaOp::copy_with(durability, object, record, puts);
         let results = self.batch(node, records.into_iter().map(op).collect()).await?;
         let answer = |result| match result {
-            ReplicaResult::Merged { .. } => MergeAnswer::Merged,
-            _ => MergeAnswer::Refused,
+            ReplicaResult::Merged { .. } => MergeResponse::Merged,
+            _ => MergeResponse::Refused,
         };
         Ok(results.into_iter().map(answer).collect())
     }
@@ -235,7 +235,7 @@ impl Stores {
         &self,
         node: NodeId,
         request: &DropRequest,
-    ) -> Result<DropAnswer, CallError> {
+    ) -> Result<DropResponse, CallError> {
         self.post(node, PARTITIONS_DROP_PATH, request).await
     }
 
@@ -245,9 +245,9 @@ impl Stores {
         node: NodeId,
         objects: &[ObjectKey],
         now: WallMs,
-    ) -> Result<ReapCheckAnswer, CallError> {
+    ) -> Result<ReapCheckResponse, CallError> {
         let request = ReapCheckRequest { now: Some(now), ..ReapCheckRequest::new(objects) };
-        let answer: ReapCheckAnswer = self.post(node, REAP_CHECK_PATH, &request).await?;
+        let answer: ReapCheckResponse = self.post(node, REAP_CHECK_PATH, &request).await?;
         answer.check(objects.len()).map_err(CallError::bad)?;
         Ok(answer)
     }
@@ -260,7 +260,7 @@ impl Stores {
         items: &[ReapItem],
     ) -> Result<Vec<ReapResult>, CallError> {
         let request = ReapRequest::new(ring, items);
-        let answer: ReapAnswer = self.post(node, REAP_PATH, &request).await?;
+        let answer: ReapResponse = self.post(node, REAP_PATH, &request).await?;
         answer.check(items.len()).map_err(CallError::bad)?;
         Ok(answer.results)
     }

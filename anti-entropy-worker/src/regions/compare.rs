@@ -5,7 +5,7 @@ use dynamo_core::id::ClusterId;
 use dynamo_core::limits::REGION_RETRY;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::compare::{
-    BacklogWait, Remainder, disruption, is_complete, occasion, plans, refused,
+    BacklogWait, Remainder, is_complete, occasion, plans, refused, topology_digest,
 };
 use dynamo_core::regions::mismatch;
 use dynamo_core::repair::merkle::exchange::ExchangeCounts;
@@ -19,7 +19,7 @@ use crate::limits::REGION_COMPARE_RETRY_MAX;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Premise {
     far: Far,
-    disruption: u64,
+    topology_digest: u64,
     requested: u64,
     /// See [`Outages::losses`](dynamo_core::regions::outages::Outages::losses).
     losses: u64,
@@ -55,9 +55,10 @@ impl Regions {
     fn premise(&self, view: &ClusterView, region: &Region) -> Option<Premise> {
         let reach = self.runner.stores.caller().reach();
         let requested = region.progress.lock().comparisons.requested;
-        let (far, disruption) = (region.far()?, disruption(view, |node| reach.reachable(node)));
+        let (far, topology_digest) =
+            (region.far()?, topology_digest(view, |node| reach.reachable(node)));
         let losses = self.outages.lock().losses(view, far.cluster);
-        Some(Premise { far, disruption, requested, losses })
+        Some(Premise { far, topology_digest, requested, losses })
     }
 
     pub(super) async fn compare(&self, region: &Region) {

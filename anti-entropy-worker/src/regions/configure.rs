@@ -12,7 +12,7 @@ use dynamo_core::regions::linking::{
     AgentLinks, AgentRequest, LINK_BUCKETS_PATH, LINK_CONFIG_PATH, LINKS_BUCKETS_PATH, LINKS_PATH,
     RegionConfig, Unsealed, VaultRequest,
 };
-use dynamo_core::regions::messages::{Caller, Hello};
+use dynamo_core::regions::messages::{Caller, HandshakeResponse};
 use dynamo_core::regions::mismatch;
 use http::Method;
 use serde::Serialize;
@@ -20,7 +20,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use super::{Region, Regions};
-use crate::limits::REGION_GREET_TIMEOUT;
+use crate::limits::REGION_HANDSHAKE_TIMEOUT;
 
 impl Regions {
     /// Chooses the credentials: those of `atoll region link`, else those in this host's settings,
@@ -63,7 +63,12 @@ impl Regions {
         }
     }
 
-    pub(super) async fn configure(&self, view: &ClusterView, region: &Region, hello: &Hello) {
+    pub(super) async fn configure(
+        &self,
+        view: &ClusterView,
+        region: &Region,
+        hello: &HandshakeResponse,
+    ) {
         let (shared, exchanged) = tokio::join!(
             self.share_settings(view, region, hello),
             self.exchange(view, region, hello)
@@ -91,7 +96,7 @@ impl Regions {
         &self,
         view: &ClusterView,
         region: &Region,
-        hello: &Hello,
+        hello: &HandshakeResponse,
     ) -> Result<(), String> {
         if let Some(access) = region.routers.access()
             && region.settings.is_some()
@@ -108,7 +113,7 @@ impl Regions {
         &self,
         view: &ClusterView,
         region: &Region,
-        hello: &Hello,
+        hello: &HandshakeResponse,
     ) -> Result<(), String> {
         // Both the time and the routes below came with 0.4.0.
         if hello.time_ms.is_none() {
@@ -124,7 +129,7 @@ impl Regions {
             progress.revoked_only_here = here.api_keys.still_valid_at(&there.api_keys);
             progress.revoked_only_there = there.api_keys.still_valid_at(&here.api_keys);
         }
-        let accepted = self.accept_contexts(view, (region, caller), &there).await;
+        let accepted = self.accept_contexts(view, region, caller, &there).await;
         let are_finalized =
             view.cluster_version().min(hello.cluster_version).allows(Format::ManagedLinks);
         let is_due = are_finalized && here.buckets != there.buckets;
@@ -137,7 +142,8 @@ impl Regions {
     async fn accept_contexts(
         &self,
         view: &ClusterView,
-        (region, caller): (&Region, Caller),
+        region: &Region,
+        caller: Caller,
         there: &RegionConfig,
     ) -> Result<(), String> {
         let signing = there.context_keys.first().ok_or("no storage node responds there")?;
@@ -171,8 +177,10 @@ impl Regions {
 
     async fn ask_vault(&self, request: VaultRequest) -> Result<Unsealed, String> {
         let stores = self.runner.stores.in_foreground();
-        let call =
-            timeout(REGION_GREET_TIMEOUT, stores.post(stores.caller().me(), LINKS_PATH, &request));
+        let call = timeout(
+            REGION_HANDSHAKE_TIMEOUT,
+            stores.post(stores.caller().me(), LINKS_PATH, &request),
+        );
         let response = call.await.map_err(|_| "the storage node of this host does not respond")?;
         response.map_err(|error| format!("the storage node of this host: {error}"))
     }
@@ -182,8 +190,7 @@ impl Regions {
         route: (Method, &str),
         body: &impl Serialize,
     ) -> Result<T, String> {
-        let (address, client) = &self.agent;
-        let response = client.json(address, route, body, REGION_GREET_TIMEOUT).await;
+        let response = self.client.json(&self.agent, route, body, REGION_HANDSHAKE_TIMEOUT).await;
         response.map_err(|problem| problem.detail().to_owned())
     }
 }

@@ -3,14 +3,14 @@
 //!
 //! | module | task |
 //! |---|---|
-//! | `greet`, `configure` | performs the handshake, links the cluster, and reports whether the link is up |
+//! | `handshake`, `configure` | performs the handshake, links the cluster, and reports whether the link is up |
 //! | `send` | sends the outbox: one task for fresh rows, one for refused ones |
 //! | `compare` | sends what the trees show to be missing |
 //! | `recovery` | one task for all regions: checks a store that may be from an old snapshot |
 
 mod compare;
 mod configure;
-mod greet;
+mod handshake;
 mod recovery;
 mod send;
 
@@ -25,7 +25,7 @@ use dynamo_core::id::{ClusterId, NodeId, PartitionId};
 use dynamo_core::limits::REGION_TROUBLE_MAX;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::linking::Access;
-use dynamo_core::regions::messages::{Hello, RegionStatus};
+use dynamo_core::regions::messages::{HandshakeResponse, RegionStatus};
 use dynamo_core::regions::mismatched_links::MismatchedLinks;
 use dynamo_core::regions::outages::Outages;
 use dynamo_core::regions::outbox::Lane;
@@ -71,7 +71,7 @@ struct Region {
     doubted: Notify,
     progress: Mutex<Progress>,
     /// Its last response to a handshake.
-    hello: ArcSwapOption<Hello>,
+    hello: ArcSwapOption<HandshakeResponse>,
 }
 
 #[derive(Debug, Default, Clone)]
@@ -112,7 +112,9 @@ pub struct Regions {
     runner: Runner,
     view: Arc<ArcSwapOption<ClusterView>>,
     /// The membership agent of this host, and a client for it.
-    agent: (String, PeerClient),
+    /// The address of this host's agent.
+    agent: String,
+    client: PeerClient,
     interval: Duration,
     outages: Mutex<Outages>,
     /// Tombstones that the reaper has left in each partition, as a region was unreachable.
@@ -135,7 +137,7 @@ impl Regions {
     pub fn new(
         runner: Runner,
         view: Arc<ArcSwapOption<ClusterView>>,
-        agent: (String, PeerClient),
+        client: PeerClient,
         config: &WorkerConfig,
         metrics: RegionMetrics,
     ) -> Self {
@@ -144,7 +146,8 @@ impl Regions {
             settings: config.regions.clone(),
             runner,
             view,
-            agent,
+            agent: config.membership.clone(),
+            client,
             interval: Duration::from_secs(config.region_interval_s),
             outages: Mutex::default(),
             dead_kept: Mutex::default(),
@@ -196,7 +199,7 @@ impl Regions {
 
     async fn serve(self: Arc<Self>, region: Arc<Region>) {
         tokio::join!(
-            self.greet(&region),
+            self.repeat_handshake(&region),
             self.send(&region, Lane::Fresh),
             self.send(&region, Lane::Refused),
             self.compare(&region),

@@ -15,7 +15,7 @@ use dynamo_core::regions::messages::{OutboxPage, OutboxRequest, Waiting};
 use dynamo_core::regions::mismatch;
 use dynamo_core::regions::outbox::{Lane, Row, messages};
 use dynamo_core::regions::sending::{Page, Sorted};
-use dynamo_core::repair::merkle::exchange::{MergeAnswer, ReadAnswer, RecordRead};
+use dynamo_core::repair::merkle::exchange::{MergeResponse, ReadResponse, RecordRead};
 use dynamo_core::versions::messages::replica::PutsByKey;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -93,7 +93,7 @@ impl Regions {
         let missed = if has_gap && !is_empty { self.missed(far, &omitted).await? } else { None };
         let stores = &stores.having_missed(missed);
         let began = self.runner.clock.mono();
-        let failure = self.deliver_all(stores, (region, far), wanted, puts, &mut report).await?;
+        let failure = self.deliver_all(stores, region, far, wanted, puts, &mut report).await?;
         let took = failure.is_none().then(|| self.runner.clock.mono().since(began));
         if request.lane == Lane::Fresh {
             region.progress.lock().failure = failure;
@@ -107,7 +107,8 @@ impl Regions {
     async fn deliver_all(
         &self,
         stores: &Stores,
-        (region, far): (&Region, Far),
+        region: &Region,
+        far: Far,
         rows: Vec<Waiting>,
         puts: Arc<PutsByKey>,
         report: &mut OutboxRequest,
@@ -134,7 +135,7 @@ impl Regions {
             let now = self.runner.clock.wall();
             for (index, answer) in answers {
                 let Some(row) = rows.get(index).cloned() else { continue };
-                if answer == MergeAnswer::Merged {
+                if answer == MergeResponse::Merged {
                     metrics.sent.inc();
                     metrics.delivery.observe(now.since(row.1.since).as_secs_f64());
                     report.sent.push(row);
@@ -187,13 +188,13 @@ async fn deliver(
     objects: &[ObjectKey],
     puts: &PutsByKey,
     all: Range<usize>,
-) -> (Vec<(usize, MergeAnswer)>, Option<CallError>) {
+) -> (Vec<(usize, MergeResponse)>, Option<CallError>) {
     let (mut answers, mut left) = (Vec::new(), vec![all]);
     while let Some(part) = left.pop() {
         match deliver_at_once(stores, far, &objects[part.clone()], puts).await {
             Ok(of_part) => answers.extend(part.zip(of_part)),
             Err(error) if !error.is_too_large() => return (answers, Some(error)),
-            Err(_) if part.len() == 1 => answers.push((part.start, MergeAnswer::Refused)),
+            Err(_) if part.len() == 1 => answers.push((part.start, MergeResponse::Refused)),
             Err(_) => {
                 let middle = part.start + part.len() / 2;
                 left.extend([middle..part.end, part.start..middle]);
@@ -208,15 +209,15 @@ async fn deliver_at_once(
     far: NodeId,
     objects: &[ObjectKey],
     puts: &PutsByKey,
-) -> Result<Vec<MergeAnswer>, CallError> {
+) -> Result<Vec<MergeResponse>, CallError> {
     let reads = objects.iter().map(|object| RecordRead { object: object.clone(), unless: None });
     let found = stores.read(stores.caller().me(), reads.collect()).await?;
     let (mut answers, mut places, mut records) = (Vec::new(), Vec::new(), Vec::new());
     for (place, (object, found)) in objects.iter().zip(found).enumerate() {
         // A record that is gone was removed in all regions, or has moved to a node that compares it.
-        let is_gone = found == ReadAnswer::Absent;
-        answers.push(if is_gone { MergeAnswer::Merged } else { MergeAnswer::Refused });
-        if let ReadAnswer::Record(record) = found {
+        let is_gone = found == ReadResponse::Absent;
+        answers.push(if is_gone { MergeResponse::Merged } else { MergeResponse::Refused });
+        if let ReadResponse::Record(record) = found {
             places.push(place);
             records.push((object.clone(), record));
         }

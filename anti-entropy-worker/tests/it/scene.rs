@@ -37,7 +37,7 @@ pub(crate) fn partitions() -> Partitions {
 }
 
 /// Longest wait for something that must happen.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A running worker.
 pub(crate) struct Running {
@@ -128,7 +128,7 @@ impl Scene {
         let address = address.await.unwrap();
         tokio::select! {
             ended = &mut ended => return Err(ended.unwrap().unwrap_err()),
-            ready = tokio::time::timeout(PATIENCE, readiness.ready()) => ready.unwrap(),
+            ready = tokio::time::timeout(TIMEOUT, readiness.ready()) => ready.unwrap(),
         }
         Ok(Running { address, registry, shutdown, ended })
     }
@@ -153,7 +153,7 @@ impl Scene {
             path,
             headers,
             body: Bytes::copy_from_slice(body.as_bytes()),
-            timeout: PATIENCE,
+            timeout: TIMEOUT,
             idempotent: true,
         };
         self.client.call(request).await.unwrap()
@@ -181,7 +181,7 @@ impl Running {
 
     /// Waits until it has ended by itself.
     pub(crate) async fn ended(self) -> Result<(), RunError> {
-        tokio::time::timeout(PATIENCE, self.ended).await.unwrap().unwrap()
+        tokio::time::timeout(TIMEOUT, self.ended).await.unwrap().unwrap()
     }
 
     /// The sum of a metric over its series with a label of value `label`; over all series if that
@@ -201,7 +201,7 @@ impl Running {
 
 /// Waits for a condition.
 pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     while !holds() {
         assert!(tokio::time::Instant::now() < deadline, "in vain: {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;

@@ -14,15 +14,15 @@ use dynamo_core::id::{NodeId, PartitionId, StoreId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::repair::merkle::{KeyEntry, Leaf, Tree};
 use dynamo_core::repair::messages::partition::{
-    DropAnswer, Page, PageRequest, PartitionInfo, PartitionsDocument, PartitionsRequest,
+    DropResponse, Page, PageRequest, PartitionInfo, PartitionsDocument, PartitionsRequest,
     encode_page,
 };
 use dynamo_core::repair::messages::reap::{
-    ReapAction, ReapAnswer, ReapCheckAnswer, ReapCheckRequest, ReapPresence, ReapRequest,
+    ReapAction, ReapCheckRequest, ReapCheckResponse, ReapPresence, ReapRequest, ReapResponse,
     ReapResult,
 };
 use dynamo_core::repair::messages::tree::{
-    DigestsAnswer, DigestsRequest, KeysAnswer, KeysRequest, TreeState,
+    DigestsRequest, DigestsResponse, KeysRequest, KeysResponse, TreeState,
 };
 use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::time::WallMs;
@@ -124,11 +124,11 @@ impl Store {
         tree
     }
 
-    fn digests(&self, request: &DigestsRequest) -> DigestsAnswer {
+    fn digests(&self, request: &DigestsRequest) -> DigestsResponse {
         let content = self.content();
         let tree = Self::tree(&content);
         let prefixes = request.prefixes().unwrap();
-        DigestsAnswer {
+        DigestsResponse {
             ring: self.agents.snapshot().version,
             store: content.id,
             state: TreeState::Built,
@@ -137,7 +137,7 @@ impl Store {
         }
     }
 
-    fn keys(&self, request: &KeysRequest) -> KeysAnswer {
+    fn keys(&self, request: &KeysRequest) -> KeysResponse {
         let (leaves, after) = request.parse().unwrap();
         let after = after.map(|object| object.storage_key()).unwrap_or_default();
         let content = self.content();
@@ -152,7 +152,7 @@ impl Store {
                 dead_since: dead_since(record, now),
             })
             .collect();
-        KeysAnswer::new(&entries, None)
+        KeysResponse::new(&entries, None)
     }
 
     fn batch(&self, message: Bytes) -> Bytes {
@@ -236,7 +236,7 @@ impl Store {
         }
     }
 
-    fn reap_check(&self, request: &ReapCheckRequest) -> ReapCheckAnswer {
+    fn reap_check(&self, request: &ReapCheckRequest) -> ReapCheckResponse {
         let content = self.content();
         let presence = |object: ObjectKey| ReapPresence {
             digest: content
@@ -246,7 +246,7 @@ impl Store {
             hint: content.hints.contains(&object),
             recent: false,
         };
-        ReapCheckAnswer {
+        ReapCheckResponse {
             actors: Vec::new(),
             ring: self.agents.snapshot().version,
             store: content.id,
@@ -255,7 +255,7 @@ impl Store {
         }
     }
 
-    fn reap(&self, request: ReapRequest) -> ReapAnswer {
+    fn reap(&self, request: ReapRequest) -> ReapResponse {
         let mut content = self.content();
         let mut results = Vec::new();
         for item in request.items().unwrap() {
@@ -271,7 +271,7 @@ impl Store {
                 }
             });
         }
-        ReapAnswer { results }
+        ReapResponse { results }
     }
 
     /// Counts the request, and returns a refusal if the switches demand one.
@@ -319,7 +319,7 @@ async fn serve(State(store): State<Store>, request: Request) -> Response {
             store.release(&read(&body));
             json(&())
         }
-        "/v1/partitions/drop" => json(&DropAnswer { done: true, dropped: 0, spared: false }),
+        "/v1/partitions/drop" => json(&DropResponse { done: true, dropped: 0, spared: false }),
         "/v1/reap/check" => json(&store.reap_check(&read(&body))),
         "/v1/reap" => json(&store.reap(read(&body))),
         _ => Problem::new(ErrorCode::NotFound, path).into_response(),

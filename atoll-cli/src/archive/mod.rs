@@ -31,7 +31,7 @@ use dynamo_core::versions::record::Record;
 
 use crate::exit;
 use crate::output::Failure;
-use crate::patience::patiently;
+use crate::retry::with_retries;
 
 /// Parts of a backup that are read or written at once.
 const CONCURRENCY_DEFAULT: u16 = 4;
@@ -66,7 +66,7 @@ fn is_old_router(error: &Error) -> bool {
 
 /// Without sums if the router is too old for them.
 async fn leaf_sums(cluster: &Cluster, range: SumsRequest) -> Result<LeafSums, Error> {
-    match patiently(|| cluster.leaf_sums(&range)).await {
+    match with_retries(|| cluster.leaf_sums(&range)).await {
         Err(error) if is_old_router(&error) => Ok(LeafSums::default()),
         sums => sums,
     }
@@ -79,7 +79,7 @@ async fn fetch_first(
 ) -> Result<(Vec<Option<Record>>, u64), Error> {
     let objects = &objects[..objects.len().min(REPLICA_BATCH_MAX)];
     let request = FetchRequest { objects: objects.iter().map(Into::into).collect() };
-    let page = patiently(|| cluster.fetch_records(&request)).await?;
+    let page = with_retries(|| cluster.fetch_records(&request)).await?;
     let last = objects.iter().position(|object| Some(object) == page.next.as_ref());
     let read = last.map_or(objects, |last| &objects[..=last]);
     let mut found: BTreeMap<_, _> = page.records.into_iter().collect();

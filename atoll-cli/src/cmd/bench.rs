@@ -2,9 +2,9 @@
 
 use clap::Args;
 
-use crate::args::{Global, Way};
 use crate::connection::{client, with_endpoints};
 use crate::exit;
+use crate::global::{Global, RoutingMode};
 use crate::output::{Done, Failure, Output};
 
 /// Measures a running cluster: throughput, latency to p99.9, errors, CPU per operation.
@@ -18,7 +18,7 @@ impl Bench {
     /// Runs on a runtime of its own: the load generator uses every core it can get.
     pub(crate) fn run(self, mut global: Global, output: Output) -> Done {
         let options = self.options;
-        let is_direct = global.mode != Way::Routed;
+        let is_direct = global.mode != RoutingMode::Routed;
         if is_direct && !(options.read_query.is_empty() && options.write_query.is_empty()) {
             let message = "--read-query and --write-query require --mode routed; set bucket properties instead";
             return Err(Failure::new(exit::USAGE, message));

@@ -1,9 +1,8 @@
 //! `atoll completions`.
 
-use clap::{Args, CommandFactory};
+use clap::{Args, Command};
 use clap_complete::Shell;
 
-use crate::args::Cli;
 use crate::exit;
 use crate::output::{Done, Output};
 
@@ -15,9 +14,9 @@ pub struct Completions {
 }
 
 impl Completions {
-    pub(crate) fn run(self, output: Output) -> Done {
+    pub(crate) fn run(self, mut atoll: Command, output: Output) -> Done {
         let mut script = Vec::new();
-        clap_complete::generate(self.shell, &mut Cli::command(), "atoll", &mut script);
+        clap_complete::generate(self.shell, &mut atoll, "atoll", &mut script);
         output.bytes(&script)?;
         Ok(exit::OK)
     }

@@ -11,7 +11,7 @@ use super::put::WriteArgs;
 use crate::exit;
 use crate::human::counted;
 use crate::output::{Done, Failure, Flow, Output};
-use crate::patience::{admitted_batch, next_key};
+use crate::retry::{admitted_batch, next_key};
 use crate::text::Key;
 
 /// Objects of one batch. They are deleted while the next keys are listed.

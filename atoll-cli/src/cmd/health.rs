@@ -5,9 +5,9 @@ use std::time::Duration;
 use atoll_client::{Client, HostProblem};
 use clap::Args;
 
-use crate::args::Global;
 use crate::cmd::ready::{self, Looks, MetricsTls};
 use crate::exit;
+use crate::global::Global;
 use crate::output::{Done, Output, table};
 
 /// Checks that every partition can be read and written. Exit code 0 while healthy or degraded, 75
@@ -33,7 +33,7 @@ impl Health {
     /// Checks single processes if --process or --local is given.
     pub(crate) async fn of_processes(&self, global: &Global, output: Output) -> Option<Done> {
         let looks = Looks {
-            patience: Duration::from_millis(global.timeout_ms),
+            timeout: Duration::from_millis(global.timeout_ms),
             tls_name: self.metrics.metrics_tls.then(|| self.metrics.cluster_name.clone()),
             ca_file: global.ca.clone(),
         };

@@ -13,7 +13,7 @@ use crate::exit;
 use crate::output::{Done, Failure, Output};
 
 /// Response timeout. The caller starts the command again if it fails.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reads a label of a Kubernetes node, with the rights of this pod's service account. Writes it
 /// into a file for the setting `zone_file` of the membership agent. The file is empty if the node
@@ -52,7 +52,7 @@ impl KubeZone {
 
     /// The node as Kubernetes describes it.
     async fn ask(&self) -> Result<Value, String> {
-        let api = Kubernetes::new(self.server.as_deref(), &self.account, PATIENCE)?;
+        let api = Kubernetes::new(self.server.as_deref(), &self.account, TIMEOUT)?;
         let path = format!("/api/v1/nodes/{}", self.node);
         api.get(&path).await?.ok_or_else(|| format!("{path}: 404 Not Found"))
     }

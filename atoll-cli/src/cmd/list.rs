@@ -11,7 +11,7 @@ use dynamo_core::limits::NAMES_LIVING_MAX;
 
 use crate::exit;
 use crate::output::{Done, Failure, Flow, Output};
-use crate::patience::next_key;
+use crate::retry::next_key;
 use crate::text::{Key, printable};
 
 /// Options of `atoll list`.

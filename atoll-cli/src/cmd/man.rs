@@ -2,9 +2,8 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, CommandFactory};
+use clap::{Args, Command};
 
-use crate::args::Cli;
 use crate::exit;
 use crate::output::{Done, Failure};
 
@@ -17,9 +16,9 @@ pub struct Man {
 }
 
 impl Man {
-    pub(crate) fn run(self) -> Done {
+    pub(crate) fn run(self, atoll: Command) -> Done {
         std::fs::create_dir_all(&self.dir)
-            .and_then(|()| clap_mangen::generate_to(Cli::command(), &self.dir))
+            .and_then(|()| clap_mangen::generate_to(atoll, &self.dir))
             .map_err(|error| {
                 Failure::new(exit::FAILURE, format!("{}: {error}", self.dir.display()))
             })?;

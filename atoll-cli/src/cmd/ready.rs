@@ -45,7 +45,7 @@ pub struct MetricsTls {
 #[derive(Debug)]
 pub(crate) struct Looks {
     /// Time for one check.
-    pub(crate) patience: Duration,
+    pub(crate) timeout: Duration,
     /// The name in the certificates, if TLS is used.
     pub(crate) tls_name: Option<String>,
     /// The CA that issued the certificates.
@@ -120,7 +120,7 @@ impl Looks {
     fn client(&self) -> Result<ClientBuilder, Failure> {
         let tls = plain_client(self.ca_file.as_deref()).map_err(|error| failed(&error))?;
         let builder = Client::builder().tls_backend_preconfigured(tls);
-        Ok(builder.no_proxy().timeout(self.patience))
+        Ok(builder.no_proxy().timeout(self.timeout))
     }
 }
 

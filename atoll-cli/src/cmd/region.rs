@@ -9,11 +9,11 @@ use serde_json::json;
 
 use super::confirm::{can_ask, is_agreed};
 use super::obstacles::Obstacles;
-use crate::args::Global;
 use crate::exit;
+use crate::global::Global;
 use crate::human::{rfc3339, time};
 use crate::output::{Done, Failure, Output, table};
-use crate::patience::patiently;
+use crate::retry::with_retries;
 
 /// Polling interval for a running sync.
 const SYNC_POLL: Duration = Duration::from_millis(500);
@@ -104,7 +104,7 @@ async fn sync(client: &Client, name: Option<String>, wait: bool, output: Output)
         return Err(Failure::new(exit::CONFLICT, "this cluster has no other region"));
     }
     for name in &names {
-        patiently(|| async { client.cluster().sync_region(name, true).await }).await?;
+        with_retries(|| async { client.cluster().sync_region(name, true).await }).await?;
     }
     for name in names.iter().filter(|_| wait) {
         wait_for_sync(client, name, output).await?;
@@ -132,7 +132,7 @@ pub(super) async fn wait_for_sync(
         bar.set_message(format!("to {name}: {}, from {name}: {}", state(sent), state(received)));
         tokio::time::sleep(SYNC_POLL).await;
         obstacles.report(&bar).await;
-        let progress = patiently(|| cluster.sync_region(name, false)).await?;
+        let progress = with_retries(|| cluster.sync_region(name, false)).await?;
         (sent, received) = (sent || progress.sent, received || progress.received);
         partial = progress.partial;
     }
@@ -140,7 +140,7 @@ pub(super) async fn wait_for_sync(
     let end = Instant::now() + REGION_TROUBLE_MAX;
     while partial && Instant::now() < end {
         tokio::time::sleep(SYNC_POLL).await;
-        partial = patiently(|| cluster.sync_region(name, false)).await?.partial;
+        partial = with_retries(|| cluster.sync_region(name, false)).await?.partial;
     }
     bar.finish_and_clear();
     let is_held_back =

@@ -17,9 +17,9 @@ use service_kit::tls::read_certificates;
 
 use super::confirm::{can_ask, is_agreed};
 use super::region::wait_for_sync;
-use crate::args::{Global, Way};
 use crate::connection::{client, key_of};
 use crate::exit;
+use crate::global::{Global, RoutingMode};
 use crate::human::time;
 use crate::output::{Done, Failure, Output};
 
@@ -27,13 +27,13 @@ use crate::output::{Done, Failure, Output};
 const STEP_TIMEOUT_MS: u64 = 30_000;
 
 /// How long a failed probe is retried, as a new key takes a moment to reach all routers.
-const PROBE_PATIENCE: Duration = Duration::from_secs(6);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Time for all hosts to bring the link up.
-const UP_PATIENCE: Duration = Duration::from_secs(60);
+const UP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long to retry the check for whether a cluster has objects.
-const COUNT_PATIENCE: Duration = Duration::from_secs(30);
+const COUNT_TIMEOUT: Duration = Duration::from_secs(30);
 
 const POLL: Duration = Duration::from_millis(500);
 
@@ -86,7 +86,7 @@ struct Side {
 impl Side {
     async fn open(name: &str, global: &Global, urls: &[String]) -> Result<Self, Failure> {
         let timeout_ms = global.timeout_ms.max(STEP_TIMEOUT_MS);
-        let client = client(&Global { timeout_ms, mode: Way::Routed, ..global.clone() })?;
+        let client = client(&Global { timeout_ms, mode: RoutingMode::Routed, ..global.clone() })?;
         let outdated =
             |advice| Failure::new(exit::CONFLICT, format!("{name} is not ready: {advice}"));
         let profile =
@@ -120,7 +120,7 @@ impl Side {
     /// Whether it has objects; `None` if its hosts cannot count them in time. A profile then
     /// assumes that it has.
     async fn holds_data(&self) -> Result<Option<bool>, Failure> {
-        let (cluster, end) = (self.client.cluster(), Instant::now() + COUNT_PATIENCE);
+        let (cluster, end) = (self.client.cluster(), Instant::now() + COUNT_TIMEOUT);
         while Instant::now() < end {
             if !cluster.region_profile().await?.holds_data {
                 return Ok(Some(false));
@@ -152,7 +152,7 @@ impl Side {
 
     /// `options` are those that say how `other` is reached.
     async fn probe(&self, other: &Self, options: &str) -> Result<(), Failure> {
-        let end = Instant::now() + PROBE_PATIENCE;
+        let end = Instant::now() + PROBE_TIMEOUT;
         while let Err(failure) = self.step(other, Step::Probe(other.access.clone())).await {
             if Instant::now() >= end || failure.exit == exit::USAGE {
                 let (name, why) = (&other.name, failure.message);
@@ -168,7 +168,7 @@ impl Side {
 
     /// Waits until the link to `other` is up, and its warnings have either cleared or persisted.
     async fn until_up(&self, other: &Self) -> Result<RegionStatus, Failure> {
-        let end = Instant::now() + UP_PATIENCE;
+        let end = Instant::now() + UP_TIMEOUT;
         loop {
             let all = self.client.cluster().regions().await.map_err(|e| failed(&self.name, e))?;
             let mut status = all.into_iter().find(|of| of.region == other.name).unwrap_or_default();

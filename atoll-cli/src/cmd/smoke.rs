@@ -72,7 +72,7 @@ impl Steps {
     }
 }
 
-async fn wait_until_serving(client: &Client, patience: Duration) -> Result<String, Failure> {
+async fn wait_until_serving(client: &Client, timeout: Duration) -> Result<String, Failure> {
     let started = Instant::now();
     loop {
         let why = match client.cluster().health().await {
@@ -86,8 +86,8 @@ async fn wait_until_serving(client: &Client, patience: Duration) -> Result<Strin
             }
             Err(error) => error.to_string(),
         };
-        if started.elapsed() >= patience {
-            let message = format!("not serving after {} s: {why}", patience.as_secs());
+        if started.elapsed() >= timeout {
+            let message = format!("not serving after {} s: {why}", timeout.as_secs());
             return Err(Failure::new(exit::UNAVAILABLE, message));
         }
         tokio::time::sleep(POLL).await;

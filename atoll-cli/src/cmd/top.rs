@@ -8,7 +8,7 @@ use clap::Args;
 use dynamo_core::operators::messages::top::{TOP_ROWS_DEFAULT, TOP_ROWS_MAX};
 use tokio::task::JoinSet;
 
-use crate::args::Global;
+use crate::global::Global;
 use crate::output::{Done, Failure, Flow, Output, table, trimmed};
 use crate::{connection, exit, human};
 

@@ -21,20 +21,20 @@ use crate::dev::ready::{POLL, http};
 use crate::dev::security::Access;
 
 /// Time for founding a fresh cluster.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Time for the link to the other region. It is short, as one of the two may be forgotten.
-const LINK_PATIENCE: Duration = Duration::from_secs(10);
+const LINK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Founds the cluster of the hosts in `places`. Waits until the router of each host sees every
 /// founder as a holder. Does nothing if the cluster was founded before: its members are then up to
 /// its operator.
 ///
 /// # Errors
-/// The missing step, if the founding is not done within `PATIENCE`.
+/// The missing step, if the founding is not done within `TIMEOUT`.
 pub(super) async fn found(places: &[Place], founders: u16, access: &Access) -> Result<(), String> {
     let http = http(access.api_key.as_deref(), access.ca_file.as_deref())?;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let names: Vec<String> = (1..=founders).map(node_name).collect();
     let of = |service: Service| {
         places
@@ -69,11 +69,11 @@ pub(super) async fn found(places: &[Place], founders: u16, access: &Access) -> R
 /// Waits until the other region takes the writes of the cluster of `router`.
 ///
 /// # Errors
-/// The problem of the link, if it is not up within `LINK_PATIENCE`.
+/// The problem of the link, if it is not up within `LINK_TIMEOUT`.
 pub(super) async fn wait_for_link(router: &Place, access: &Access) -> Result<(), String> {
     let http = http(access.api_key.as_deref(), access.ca_file.as_deref())?;
     let url = format!("{}://{}{REGIONS_PATH}", access.scheme(), router.listen);
-    let deadline = Instant::now() + LINK_PATIENCE;
+    let deadline = Instant::now() + LINK_TIMEOUT;
     loop {
         let problem = match get::<Vec<RegionStatus>>(&http, &url).await.map(|mut all| all.pop()) {
             Ok(Some(link)) if link.reachable => return Ok(()),

@@ -20,15 +20,15 @@ pub(super) const LOOK: Duration = Duration::from_secs(1);
 /// A storage node need not be a complete member: that may take a command, which needs the cluster.
 ///
 /// # Errors
-/// The process that is not ready, and the reason, when `patience` is over.
+/// The process that is not ready, and the reason, when `timeout` is over.
 pub(super) async fn wait_until_ready(
     places: &[Place],
     ca_file: Option<&Path>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), String> {
     let http = http(None, ca_file)?;
     let scheme = security::scheme(ca_file);
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + timeout;
     for place in places {
         loop {
             let Err(reason) = look(&http, scheme, place).await else { break };

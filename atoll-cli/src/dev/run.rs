@@ -21,11 +21,11 @@ use crate::exit;
 use crate::output::{Done, Failure, Output};
 
 /// Time that the processes of a new cluster have to become ready.
-const NEW_PATIENCE: Duration = Duration::from_secs(60);
+const NEW_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Time to wait for the processes of an older cluster. It is short, because one of them may be
 /// broken or may have left.
-const RESTART_PATIENCE: Duration = Duration::from_secs(15);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Maximum requests of other commands that may wait.
 const REQUESTS_MAX: usize = 16;
@@ -202,8 +202,8 @@ async fn found_and_wait(
     output: Output,
 ) -> Result<(), String> {
     found(places, founders, access).await?;
-    let patience = if is_new { NEW_PATIENCE } else { RESTART_PATIENCE };
-    let ready = wait_until_ready(places, access.ca_file.as_deref(), patience).await;
+    let timeout = if is_new { NEW_TIMEOUT } else { RESTART_TIMEOUT };
+    let ready = wait_until_ready(places, access.ca_file.as_deref(), timeout).await;
     match ready {
         Err(late) if !is_new => output.note(format!("not ready yet: {late}")),
         other => return other,

@@ -23,7 +23,7 @@ use crate::output::{Failure, Output};
 const PROCESSES_FILE: &str = "dev.json";
 
 /// Time that a started host has to become ready. After it, the response is sent anyway.
-const START_PATIENCE: Duration = Duration::from_secs(15);
+const START_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
 struct Process {
@@ -357,7 +357,7 @@ impl Supervisor {
                 let ca_file = self.dir.cluster.secure.then(|| security::ca_file(&self.dir.path));
                 tokio::spawn(async move {
                     let waiting =
-                        wait_until_ready(&places, ca_file.as_deref(), START_PATIENCE).await;
+                        wait_until_ready(&places, ca_file.as_deref(), START_TIMEOUT).await;
                     let message = match waiting {
                         Ok(()) => message,
                         Err(late) => format!("{message} (not ready yet: {late})"),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use atoll_client::{Client, Error, Outcome, Put, PutId, PutResult};
 use uuid::Uuid;
 
-use crate::patience::admitted_batch;
+use crate::retry::admitted_batch;
 
 /// Pauses before the further attempts of a put.
 const PAUSES_MS: [u64; 5] = [250, 500, 1000, 2000, 4000];

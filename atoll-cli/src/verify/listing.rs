@@ -11,7 +11,7 @@ use dynamo_core::repair::merkle::{KeyEntry, TreeDigest};
 use dynamo_core::repair::messages::tree::{ObjectDto, TreeState};
 use parking_lot::Mutex;
 
-use crate::patience::patiently;
+use crate::retry::with_retries;
 
 /// One range: leaves of one partition, for buckets with one replication factor.
 #[derive(Debug, Clone)]
@@ -83,7 +83,7 @@ impl Nodes {
         };
         let mut entries = Vec::new();
         loop {
-            let page = patiently(|| self.cluster.keys_at(stretch.partition, &request)).await?;
+            let page = with_retries(|| self.cluster.keys_at(stretch.partition, &request)).await?;
             let (keys, next) = page.parse().map_err(|error| Error::BadAnswer {
                 reason: error.to_string(),
                 outcome: atoll_client::Outcome::NotApplied,
@@ -109,7 +109,7 @@ impl Nodes {
         let mut roots = BTreeMap::new();
         for node in owners.iter().filter(|node| !self.is_silent(**node)) {
             let request = RootRequest { node: node.to_string(), n: class.number() };
-            let asked = patiently(|| self.cluster.digest_at(partition, &request)).await;
+            let asked = with_retries(|| self.cluster.digest_at(partition, &request)).await;
             if let Some(root) = self.note(*node, asked) {
                 let digest = root.digest.filter(|_| root.state == TreeState::Built);
                 roots.insert(*node, digest);

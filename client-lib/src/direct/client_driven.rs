@@ -121,7 +121,7 @@ impl ReadDriver {
         };
         let started = {
             let peers = self.peers.lock();
-            GetOp::start(&plan, state, |node| peers.patience(node), self.mono())
+            GetOp::start(&plan, state, |node| peers.hedge_delay(node), self.mono())
         };
         let (op, effects) = match started {
             Ok(started) => started,

@@ -178,38 +178,23 @@ pub(super) async fn poll(view: Weak<RingView>, wake: Arc<Notify>, interval: Dura
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+
     use std::sync::atomic::{AtomicU64, Ordering};
 
     use axum::routing::get;
     use axum::{Json, Router};
     use dynamo_core::id::ClusterId;
-    use dynamo_core::membership::messages::ring::RING_FORMAT;
-    use dynamo_core::params::BucketProps;
+
     use dynamo_core::ring::{Partitions, RingVersion};
 
     use super::*;
 
     fn ring(number: u64) -> RingSnapshot {
-        RingSnapshot {
-            format: RING_FORMAT,
-            cluster_version: Default::default(),
-            local_buckets: BTreeSet::new(),
-            local_by_default: false,
-            links_revision: None,
-            force_removed: [].into(),
-            links: Vec::new(),
-            cluster: ClusterId(1),
-            version: RingVersion { number, hash: number },
-            partitions: Partitions::new(8).unwrap(),
-            spacing: 3,
-            nodes: Vec::new(),
-            owners: vec![None; 8],
-            defaults: BucketProps::default(),
-            buckets: BTreeMap::new(),
-            buckets_changed: None,
-            delete_wins: Default::default(),
-        }
+        RingSnapshot::empty(
+            ClusterId(1),
+            RingVersion { number, hash: number },
+            Partitions::new(8).unwrap(),
+        )
     }
 
     #[tokio::test]

@@ -6,13 +6,13 @@ use reqwest::StatusCode;
 
 use crate::error::{Error, Outcome};
 use crate::limits::{
-    ANSWER_GRACE, HEDGE_DELAY_DIVISOR, HEDGE_DELAY_MIN, PATIENCE_DIVISOR, SLOW_ANSWER_GRACE,
+    ANSWER_GRACE, HEDGE_DELAY_DIVISOR, HEDGE_DELAY_MAX_DIVISOR, HEDGE_DELAY_MIN, SLOW_ANSWER_GRACE,
 };
 use crate::transport::exchange::{Answer, Kind, Pace, Request};
 
 /// The time after which a silent attempt is joined by another. `None` if it never is.
 pub(super) fn hedge_delay(request: &Request, timeout: Duration) -> Option<Duration> {
-    let longest = timeout / PATIENCE_DIVISOR;
+    let longest = timeout / HEDGE_DELAY_MAX_DIVISOR;
     match (request.pace, request.kind) {
         (Pace::Watch, _) | (_, Kind::Write) => None,
         (Pace::Batch, _) => Some(longest),

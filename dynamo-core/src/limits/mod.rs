@@ -366,15 +366,15 @@ pub const GETS_TO_ALL_ONE_IN: u64 = 16;
 
 /// Shortest time in milliseconds that a replica is given before the next fallback is asked as
 /// well: below it, ordinary jitter would double the traffic.
-pub const PATIENCE_MS_MIN: u64 = 30;
+pub const HEDGE_DELAY_MS_MIN: u64 = 30;
 
 /// Longest time in milliseconds that a replica is given before the next fallback is asked as well,
 /// unless the other peers are slow too.
-pub const PATIENCE_MS_MAX: u64 = 100;
+pub const HEDGE_DELAY_MS_MAX: u64 = 100;
 
 /// Longest time in milliseconds that a peer is given, however slow the others are. A second attempt
 /// still fits into the default deadline.
-pub const PATIENCE_LOADED_MS_MAX: u64 = 1_000;
+pub const HEDGE_DELAY_LOADED_MS_MAX: u64 = 1_000;
 
 /// Shortest time in milliseconds for which a put is replicated, even if its client has a shorter
 /// deadline. Otherwise impatient clients would turn a short queue into hints.
@@ -382,7 +382,7 @@ pub const REPLICATION_MS_MIN: u64 = TIMEOUT_MS_DEFAULT;
 
 /// Bytes of a value for which a write gets one more millisecond. With less, many clients with large
 /// values would make each write look late, and asking others as well would multiply the load.
-pub const PATIENCE_BYTES_PER_MS: u64 = 1_024;
+pub const HEDGE_DELAY_BYTES_PER_MS: u64 = 1_024;
 
 /// Failures in a row after which a peer counts as down.
 pub const PEER_FAILURES_MAX: u32 = 3;

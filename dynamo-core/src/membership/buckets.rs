@@ -78,7 +78,7 @@ pub fn set_with(
         return Ok(None);
     }
     check_room(view, bucket)?;
-    Ok(Some(write(view, bucket.as_str(), (props, regions, delete_wins), wall)))
+    Ok(Some(write(view, bucket.as_str(), props, regions, delete_wins, wall)))
 }
 
 /// Checks that properties fit together and fit this cluster.
@@ -107,7 +107,9 @@ pub(super) fn check_props(
 fn write(
     view: &Membership,
     name: &str,
-    (props, regions, delete_wins): (Option<BucketProps>, Regions, bool),
+    props: Option<BucketProps>,
+    regions: Regions,
+    delete_wins: bool,
     wall: WallMs,
 ) -> Delta {
     let stamp = view.stamp(wall);
@@ -149,7 +151,7 @@ pub fn set_regions(
     }
     check_room(view, bucket)?;
     let delete_wins = known.is_some_and(|entry| entry.delete_wins);
-    Ok(Some(write(view, bucket.as_str(), (props, regions, delete_wins), wall)))
+    Ok(Some(write(view, bucket.as_str(), props, regions, delete_wins, wall)))
 }
 
 /// Sets the regions of all buckets without properties. Returns `None` if nothing changes.
@@ -163,7 +165,7 @@ pub fn set_default_regions(
         return Err(LinkError::NotFinalized);
     }
     let is_change = view.registers().default_regions() != regions;
-    Ok(is_change.then(|| write(view, DEFAULTS, (None, regions, false), wall)))
+    Ok(is_change.then(|| write(view, DEFAULTS, None, regions, false, wall)))
 }
 
 fn check_room(view: &Membership, bucket: &Bucket) -> Result<(), BucketError> {

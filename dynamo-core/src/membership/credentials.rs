@@ -127,7 +127,7 @@ pub fn update(
     }
     let registers = view.registers();
     let known = |slot: Slot| registers.buckets.get(&slot.register(cluster));
-    let link = |name: &str| links::link(view, name, (cluster, ClusterVersion::V0_4), wall);
+    let link = |name: &str| links::link(view, name, cluster, ClusterVersion::V0_4, wall);
     let (mut buckets, mut stamp) = (BTreeMap::new(), view.stamp(wall));
     let (slot, credential) = match update {
         Update::Grant { name, digest, exclusive } => {

@@ -267,7 +267,7 @@ impl Gossip {
             return Vec::new();
         }
         let found = self.hosts.answered(&round.peer, message.from, now);
-        let mut effects = self.proceed(view, (id, round), message, now);
+        let mut effects = self.proceed(view, id, round, message, now);
         effects.extend(found.then_some(GossipEffect::HostFound));
         effects
     }
@@ -276,7 +276,8 @@ impl Gossip {
     fn proceed(
         &mut self,
         view: &Membership,
-        (id, round): (RoundId, Round),
+        id: RoundId,
+        round: Round,
         message: GossipMessage,
         now: Mono,
     ) -> Vec<GossipEffect> {

@@ -40,7 +40,7 @@ pub(super) struct HostAddresses {
     /// Addresses that messages came from. The node has not responded there yet.
     heard: BTreeMap<NodeId, At>,
     /// The member contacted last. Members are contacted in ID order.
-    greeted: Option<NodeId>,
+    announced_to: Option<NodeId>,
 }
 
 impl HostAddresses {
@@ -58,7 +58,7 @@ impl HostAddresses {
     /// The next host to probe at the source address of its message, or else to contact for the
     /// first time.
     pub(super) fn next(&mut self, view: &Membership, now: Mono) -> Option<Peer> {
-        self.ask(view, now).or_else(|| self.greet(view))
+        self.ask(view, now).or_else(|| self.announce(view))
     }
 
     fn ask(&mut self, view: &Membership, now: Mono) -> Option<Peer> {
@@ -68,14 +68,14 @@ impl HostAddresses {
         Some(Peer { address: SocketAddr::new(at.ip, port).to_string(), node: Some(*node) })
     }
 
-    fn greet(&mut self, view: &Membership) -> Option<Peer> {
+    fn announce(&mut self, view: &Membership) -> Option<Peer> {
         // If this node's address is an IP address, its peers look up no name: it need not contact
         // them.
         port_behind_name(view, view.me())?;
-        let after = self.greeted.map_or(Unbounded, Excluded);
+        let after = self.announced_to.map_or(Unbounded, Excluded);
         let mut members = view.fold()?.members.range((after, Unbounded));
         let (node, _) = members.find(|(node, _)| **node != view.me())?;
-        self.greeted = Some(*node);
+        self.announced_to = Some(*node);
         Some(Peer { address: view.agent_address(*node)?.to_owned(), node: Some(*node) })
     }
 

@@ -129,13 +129,15 @@ pub(super) fn links(registers: &Registers) -> Vec<Link> {
     let names = || registers.buckets.keys();
     let gone: BTreeSet<ClusterId> = names().filter_map(|name| forgotten(name)).collect();
     let stamp = |name: String| registers.buckets.get(&name).map(|entry| entry.stamp);
+    // Only a link between finalized clusters writes both facts at once, with one timestamp.
+    let is_linked_with_second_crdt = |cluster: ClusterId, name: &str| {
+        stamp(format!("{SECOND_CRDT}{cluster}")) == stamp(format!("{LINKED}{cluster}.{name}"))
+    };
     let link = |(cluster, name): (ClusterId, &str)| Link {
         name: name.to_owned(),
         cluster,
         forgotten: gone.contains(&cluster),
-        // Only then are both facts written at once.
-        made_finalized: stamp(format!("{SECOND_CRDT}{cluster}"))
-            == stamp(format!("{LINKED}{cluster}.{name}")),
+        made_finalized: is_linked_with_second_crdt(cluster, name),
         reads_second_crdt: registers.buckets.contains_key(&format!("{SECOND_CRDT}{cluster}")),
     };
     let mut links: Vec<Link> = names().filter_map(|name| linked(name)).map(link).collect();
@@ -163,7 +165,8 @@ pub fn notes_second_crdt(here: ClusterVersion, there: ClusterVersion) -> bool {
 pub fn link(
     view: &Membership,
     name: &str,
-    (cluster, version): (ClusterId, ClusterVersion),
+    cluster: ClusterId,
+    version: ClusterVersion,
     wall: WallMs,
 ) -> Result<Option<Delta>, LinkError> {
     check_name(name)?;

@@ -139,7 +139,7 @@ mod tests {
     use super::*;
     use crate::id::{ClusterId, Incarnation};
     use crate::membership::cluster_view::{Addresses, MemberStatus, NodeInfo, RingSnapshot};
-    use crate::membership::messages::ring::RING_FORMAT;
+
     use crate::params::BucketProps;
     use crate::ring::{PartitionSet, Partitions, RingVersion};
 
@@ -174,23 +174,12 @@ mod tests {
         let buckets: BTreeMap<String, BucketProps> =
             buckets.iter().map(|n| (format!("b{n}"), props(*n))).collect();
         ClusterView::from_snapshot(RingSnapshot {
-            format: RING_FORMAT,
-            cluster_version: Default::default(),
-            local_buckets: std::collections::BTreeSet::new(),
-            local_by_default: false,
-            links_revision: None,
-            force_removed: [].into(),
-            links: Vec::new(),
-            cluster: ClusterId(1),
-            version: RingVersion { number: 1, hash: 1 },
-            partitions,
             spacing: n,
             nodes: (1..=u128::from(count)).map(node).collect(),
             owners: (0..PARTITIONS).map(|partition| Some(partition % count)).collect(),
             defaults: props(n),
             buckets,
-            buckets_changed: None,
-            delete_wins: Default::default(),
+            ..RingSnapshot::empty(ClusterId(1), RingVersion { number: 1, hash: 1 }, partitions)
         })
         .unwrap()
     }

@@ -48,7 +48,7 @@ pub fn plans(
 /// A number that changes whenever an outbox of the cluster may have lost rows or stopped: a host has
 /// restarted, has lost its disk or is down, keys have moved, or a bucket has changed. The regions are
 /// not known to be equal until the next comparison.
-pub fn disruption(view: &ClusterView, is_reachable: impl Fn(NodeId) -> bool) -> u64 {
+pub fn topology_digest(view: &ClusterView, is_reachable: impl Fn(NodeId) -> bool) -> u64 {
     let nodes = view.nodes().filter(|node| node.status.may_hold());
     let nodes: Vec<_> = nodes
         .map(|node| (node.store_id, node.incarnation, &node.holds, is_reachable(node.id)))
@@ -56,11 +56,11 @@ pub fn disruption(view: &ClusterView, is_reachable: impl Fn(NodeId) -> bool) -> 
     hash(&(view.version(), view.classes_hash(), view.buckets_changed(), nodes))
 }
 
-/// A number that changes whenever a comparison is due: after a [`disruption`], and when an epoch
+/// A number that changes whenever a comparison is due: when the [`topology_digest`] does, and when an epoch
 /// ends. That may mean a lost record, but also happens whenever tombstones are removed.
 pub fn occasion(view: &ClusterView, is_reachable: impl Fn(NodeId) -> bool) -> u64 {
     let epochs: Vec<u64> = view.nodes().map(|node| node.epoch).collect();
-    hash(&(disruption(view, is_reachable), epochs))
+    hash(&(topology_digest(view, is_reachable), epochs))
 }
 
 fn hash(value: &impl Serialize) -> u64 {

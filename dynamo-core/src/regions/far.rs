@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::messages::{Caller, Hello, Rules};
+use super::messages::{Caller, HandshakeResponse, Rules};
 use crate::class::Class;
 use crate::id::{ClusterId, KeyHash, NodeId, StoreId};
 use crate::key::{Bucket, ObjectKey};
 use crate::limits::TREE_KEYS_MAX;
 use crate::membership::cluster_view::ClusterView;
 use crate::repair::merkle::{KeyEntry, Leaf, Prefix};
-use crate::repair::messages::reap::{ReapCheckAnswer, ReapItem, ReapPresence, ReapResult};
+use crate::repair::messages::reap::{ReapCheckResponse, ReapItem, ReapPresence, ReapResult};
 use crate::ring::ReplicaSets;
 use crate::versions::crdt::stored::is_crdt;
 use crate::versions::record::digest::RecordDigest;
@@ -64,9 +64,9 @@ pub fn admit(view: &ClusterView, caller: Caller, is_removal: bool) -> Result<(),
 }
 
 /// The response to a handshake from the cluster `from`.
-pub fn hello(view: &ClusterView, from: ClusterId) -> Hello {
+pub fn hello(view: &ClusterView, from: ClusterId) -> HandshakeResponse {
     let rules = |(bucket, _)| (format!("{bucket}"), bucket_rules(view, Some(bucket)));
-    Hello {
+    HandshakeResponse {
         cluster: view.cluster(),
         partitions: view.partitions(),
         defaults: bucket_rules(view, None),
@@ -118,7 +118,8 @@ pub enum RecordRefusal {
 /// Checks a record of another region. CRDTs are exempt from `value_bytes`: merges let them grow.
 pub fn check_record(
     view: &ClusterView,
-    (object, record): (&ObjectKey, &Record),
+    object: &ObjectKey,
+    record: &Record,
     value_bytes: usize,
 ) -> Result<(), RecordRefusal> {
     if view.class(object.bucket()).is_local() {
@@ -136,7 +137,7 @@ pub fn check_record(
 
 /// Why a read from another region fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum NoAnswer {
+pub enum Unservable {
     #[error("these buckets are region-local")]
     LocalBucket,
     #[error("a subtree is larger than a partition")]
@@ -146,12 +147,12 @@ pub enum NoAnswer {
 }
 
 /// Checks that the buckets of `class` take part.
-pub fn check_class(class: Class) -> Result<(), NoAnswer> {
-    if class.is_local() { Err(NoAnswer::LocalBucket) } else { Ok(()) }
+pub fn check_class(class: Class) -> Result<(), Unservable> {
+    if class.is_local() { Err(Unservable::LocalBucket) } else { Ok(()) }
 }
 
 /// Checks that another region may order these removals.
-pub fn check_removals(view: &ClusterView, items: &[ReapItem]) -> Result<(), NoAnswer> {
+pub fn check_removals(view: &ClusterView, items: &[ReapItem]) -> Result<(), Unservable> {
     items.iter().try_for_each(|item| check_class(view.class(item.object.bucket())))
 }
 
@@ -161,13 +162,13 @@ pub fn subtree_holder(
     class: Class,
     prefix: Prefix,
     is_up: impl Fn(NodeId) -> bool,
-) -> Result<NodeId, NoAnswer> {
+) -> Result<NodeId, Unservable> {
     check_class(class)?;
     let (first, last) = prefix.range();
     if view.partitions().of(first) != view.partitions().of(last) {
-        return Err(NoAnswer::WideSubtree);
+        return Err(Unservable::WideSubtree);
     }
-    holder(view, class.n(), first, is_up).ok_or(NoAnswer::NoHolder)
+    holder(view, class.n(), first, is_up).ok_or(Unservable::NoHolder)
 }
 
 /// The node that shows another region the record of `object`.
@@ -175,10 +176,10 @@ pub fn record_holder(
     view: &ClusterView,
     object: &ObjectKey,
     is_up: impl Fn(NodeId) -> bool,
-) -> Result<NodeId, NoAnswer> {
+) -> Result<NodeId, Unservable> {
     let class = view.class(object.bucket());
     check_class(class)?;
-    holder(view, class.n(), object.position(), is_up).ok_or(NoAnswer::NoHolder)
+    holder(view, class.n(), object.position(), is_up).ok_or(Unservable::NoHolder)
 }
 
 /// The node that responds for the keys with `n` copies at `position`: the first that holds them and is
@@ -233,9 +234,9 @@ pub fn join_keys(
 pub fn presence(
     view: &ClusterView,
     objects: &[ObjectKey],
-    answers: &BTreeMap<NodeId, ReapCheckAnswer>,
-) -> Option<ReapCheckAnswer> {
-    let fits = |answer: &ReapCheckAnswer| {
+    answers: &BTreeMap<NodeId, ReapCheckResponse>,
+) -> Option<ReapCheckResponse> {
+    let fits = |answer: &ReapCheckResponse| {
         answer.ring == view.version() && answer.check(objects.len()).is_ok()
     };
     let mut nodes = view.nodes().filter(|node| node.status.may_hold());
@@ -258,7 +259,7 @@ pub fn presence(
             recent: all().any(|found| found.recent),
         }
     };
-    Some(ReapCheckAnswer {
+    Some(ReapCheckResponse {
         ring: view.version(),
         store: StoreId(view.cluster().0),
         epoch: 0,

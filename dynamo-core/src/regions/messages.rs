@@ -30,7 +30,7 @@ use crate::versions::messages::replica::RecentPuts;
 /// or an agent, forgets that region. `PUT` of a [`LinkRequest`] there, at an agent, links it.
 pub const REGIONS_PATH: &str = "/v1/regions";
 
-/// `POST` of a [`Greeting`] to a router; returns a [`Hello`].
+/// `POST` of a [`HandshakeRequest`] to a router; returns a [`HandshakeResponse`].
 pub const LINK_HELLO_PATH: &str = "/v1/link/hello";
 /// As [`TREE_DIGESTS_PATH`]. No subtree may be larger than a partition.
 pub const LINK_DIGESTS_PATH: &str = "/v1/link/digests";
@@ -94,7 +94,7 @@ impl FromStr for Caller {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Greeting {
+pub struct HandshakeRequest {
     pub from: ClusterId,
 }
 
@@ -116,7 +116,7 @@ impl Rules {
 
 /// What a region must know of another before it sends anything.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Hello {
+pub struct HandshakeResponse {
     pub cluster: ClusterId,
     pub partitions: Partitions,
     /// Its clock. Releases before 0.4.0 do not state it.

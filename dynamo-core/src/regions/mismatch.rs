@@ -6,13 +6,17 @@ use std::collections::BTreeSet;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::far::{OTHER_BUCKETS, bucket_rules};
-use super::messages::{Hello, Rules};
+use super::messages::{HandshakeResponse, Rules};
 use crate::by_bucket::BucketSet;
 use crate::key::Bucket;
 use crate::membership::cluster_view::ClusterView;
 
 /// The buckets for which `matches` holds of the rules here and there.
-fn select(view: &ClusterView, there: &Hello, matches: impl Fn(Rules, Rules) -> bool) -> BucketSet {
+fn select(
+    view: &ClusterView,
+    there: &HandshakeResponse,
+    matches: impl Fn(Rules, Rules) -> bool,
+) -> BucketSet {
     let theirs: Vec<Bucket> = there.buckets.keys().filter_map(|name| name.parse().ok()).collect();
     BucketSet::from_fn(view.buckets().map(|(name, _)| name).chain(&theirs), |bucket| {
         let own = bucket.and_then(|bucket| there.buckets.get(bucket.as_str()));
@@ -26,7 +30,7 @@ fn select(view: &ClusterView, there: &Hello, matches: impl Fn(Rules, Rules) -> b
 /// The class decides which tree has a key, so it must always be equal. If properties are replicated,
 /// records also wait for their reconciliation rule, and on a new link for all rules: a bucket that
 /// has objects does not adopt properties from before the link.
-pub fn held_back(view: &ClusterView, there: &Hello) -> BucketSet {
+pub fn held_back(view: &ClusterView, there: &HandshakeResponse) -> BucketSet {
     let link = view.links().find(|link| link.cluster == there.cluster);
     select(view, there, |here, there| match link {
         Some(link) if link.made_finalized => here != there,
@@ -38,12 +42,12 @@ pub fn held_back(view: &ClusterView, there: &Hello) -> BucketSet {
 }
 
 /// The buckets that both regions replicate, but under different rules.
-pub fn unlike(view: &ClusterView, there: &Hello) -> BucketSet {
+pub fn unlike(view: &ClusterView, there: &HandshakeResponse) -> BucketSet {
     select(view, there, |here, there| here != there && !there.class.is_local())
 }
 
 /// The buckets that both regions replicate, but that cannot be compared now.
-pub fn omitted(view: &ClusterView, there: &Hello) -> BucketSet {
+pub fn omitted(view: &ClusterView, there: &HandshakeResponse) -> BucketSet {
     let lacking = &there.without_quorum;
     select(view, there, |_, there| !there.class.is_local() && lacking.contains(&there.class.n()))
         .union(&held_back(view, there).intersection(&unlike(view, there)))
@@ -56,7 +60,7 @@ pub fn names(selected: &BucketSet) -> BTreeSet<String> {
 }
 
 /// A number that changes whenever a bucket may no longer be held back or omitted.
-pub fn rules_digest(view: &ClusterView, there: &Hello) -> u64 {
+pub fn rules_digest(view: &ClusterView, there: &HandshakeResponse) -> u64 {
     let all =
         (there.defaults, &there.buckets, &there.without_quorum, names(&held_back(view, there)));
     xxh3_64(&serde_json::to_vec(&all).expect("rules are always JSON"))

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::messages::Hello;
+use super::messages::HandshakeResponse;
 use crate::limits::LINKS_MAX;
 use crate::membership::cluster_view::ClusterView;
 
@@ -28,7 +28,7 @@ pub struct MismatchedLinks {
 
 impl MismatchedLinks {
     /// Compares by cluster, as names are local. Empty if the other region does not state its links.
-    pub fn new(view: &ClusterView, there: &Hello) -> Self {
+    pub fn new(view: &ClusterView, there: &HandshakeResponse) -> Self {
         let mut all = Self::default();
         let Some(theirs) = &there.links else { return all };
         for link in view.links().filter(|link| link.cluster != there.cluster) {

@@ -101,7 +101,8 @@ impl Row {
     pub fn after_answer(
         self,
         lane: Lane,
-        (sent, is_refused): (Self, bool),
+        sent: Self,
+        is_refused: bool,
         read_at: WallMs,
     ) -> Option<(Lane, Self)> {
         if self.digest != sent.digest {
@@ -161,7 +162,7 @@ mod tests {
     #[test]
     fn a_row_stays_if_it_was_refused_or_a_write_came_after_it_was_read() {
         let left =
-            |row: Row, is_refused| row.after_answer(Lane::Fresh, (ROW, is_refused), WallMs(500));
+            |row: Row, is_refused| row.after_answer(Lane::Fresh, ROW, is_refused, WallMs(500));
         assert_eq!((left(ROW, false), left(ROW, true)), (None, Some((Lane::Refused, ROW))));
         let later = Row { since: WallMs(600), digest: RecordDigest(1), bytes: 0 }.after(Some(ROW));
         assert_eq!(later.since, ROW.since);

@@ -15,7 +15,7 @@ use super::recovery::{Gap, Recovery};
 use crate::id::NodeId;
 use crate::limits::RESTORED_MS;
 use crate::membership::cluster_view::ClusterView;
-use crate::repair::messages::reap::HorizonAnswer;
+use crate::repair::messages::reap::HorizonResponse;
 use crate::repair::reap::age::AgeCheck;
 use crate::time::{Mono, WallMs};
 
@@ -51,7 +51,7 @@ pub struct UseTimes {
 #[derive(Debug)]
 pub struct RestoreCheck {
     age: Option<AgeCheck>,
-    responses: Vec<HorizonAnswer>,
+    responses: Vec<HorizonResponse>,
     restored_until: Mono,
     grace_ms: Option<u64>,
 }
@@ -88,7 +88,7 @@ impl RestoreCheck {
     pub fn on_response(
         &mut self,
         peer: NodeId,
-        response: HorizonAnswer,
+        response: HorizonResponse,
         view: &ClusterView,
         now: WallMs,
     ) -> bool {

@@ -12,17 +12,17 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::links::Link;
 use dynamo_core::params::{BucketProps, Reconciliation, Regions};
-use dynamo_core::regions::far::{self, LinkRefusal, NoAnswer};
+use dynamo_core::regions::far::{self, LinkRefusal, Unservable};
 use dynamo_core::regions::messages::{
-    BucketRegions, CALLER_HEADER, Caller, Greeting, Hello, LINK_HELLO_PATH, LinkRequest,
-    OutboxPage, OutboxRequest, RegionStatus, Rules, Waiting, link_path,
+    BucketRegions, CALLER_HEADER, Caller, HandshakeRequest, HandshakeResponse, LINK_HELLO_PATH,
+    LinkRequest, OutboxPage, OutboxRequest, RegionStatus, Rules, Waiting, link_path,
 };
 use dynamo_core::regions::mismatch;
 use dynamo_core::regions::outbox::{Lane, Row};
 use dynamo_core::regions::sending::Sorted;
 use dynamo_core::repair::merkle::Prefix;
 use dynamo_core::repair::messages::reap::{
-    REAP_CHECK_PATH, REAP_PATH, ReapAction, ReapCheckAnswer, ReapItem, ReapPresence,
+    REAP_CHECK_PATH, REAP_PATH, ReapAction, ReapCheckResponse, ReapItem, ReapPresence,
 };
 use dynamo_core::repair::messages::tree::{ObjectDto, TREE_DIGESTS_PATH, TREE_KEYS_PATH};
 use dynamo_core::time::WallMs;
@@ -63,8 +63,8 @@ fn object(bucket: &str) -> ObjectKey {
 }
 
 /// The answer of the cluster, if all its nodes have the same record of the object.
-fn presence(view: &ClusterView, object: ObjectKey) -> ReapCheckAnswer {
-    let answer = ReapCheckAnswer {
+fn presence(view: &ClusterView, object: ObjectKey) -> ReapCheckResponse {
+    let answer = ReapCheckResponse {
         ring: view.version(),
         store: StoreId(1),
         epoch: 1,
@@ -111,8 +111,8 @@ fn region_messages_v1() {
     let text = [
         format!("routes {LINK_HELLO_PATH} {}\n", of_nodes.map(|p| link_path(p).unwrap()).join(" ")),
         format!("{CALLER_HEADER}: {caller}\n"),
-        line("greeting", &Greeting { from: LINKED }),
-        line("hello", &Hello { links: None, ..far::hello(&view, LINKED) }),
+        line("greeting", &HandshakeRequest { from: LINKED }),
+        line("hello", &HandshakeResponse { links: None, ..far::hello(&view, LINKED) }),
         line("check answer", &presence(&view, object("carts"))),
         line("link request", &LinkRequest { cluster: LINKED, cluster_version: Default::default() }),
         line("links of a ring", &links()),
@@ -138,7 +138,7 @@ fn region_messages_v1() {
 fn another_region_can_neither_read_nor_remove_what_stays_at_home() {
     let view = view();
     let root = Prefix::of_partition(view.partitions(), PartitionId(0));
-    for (bucket, refusal) in [("carts", None), ("drafts", Some(NoAnswer::LocalBucket))] {
+    for (bucket, refusal) in [("carts", None), ("drafts", Some(Unservable::LocalBucket))] {
         let object = object(bucket);
         let class = view.class(object.bucket());
         assert_eq!(far::subtree_holder(&view, class, root, |_| true).err(), refusal);
@@ -167,8 +167,8 @@ fn a_subtree_needs_one_holder_that_is_up() {
     let (view, all) = (view(), Prefix::new(0, 0).unwrap());
     let root = Prefix::of_partition(view.partitions(), PartitionId(0));
     let holder = |prefix, is_up| far::subtree_holder(&view, Class::of(3), prefix, |_| is_up);
-    assert_eq!(holder(all, true), Err(NoAnswer::WideSubtree));
-    assert_eq!(holder(root, false), Err(NoAnswer::NoHolder));
+    assert_eq!(holder(all, true), Err(Unservable::WideSubtree));
+    assert_eq!(holder(root, false), Err(Unservable::NoHolder));
 }
 
 #[test]

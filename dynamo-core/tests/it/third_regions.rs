@@ -9,7 +9,7 @@ use dynamo_core::limits::{REGION_FLAPS_MAX, REGION_OUTAGE_COMPARE_INTERVAL, REGI
 use dynamo_core::membership::cluster_view::{ClusterView, RingSnapshot};
 use dynamo_core::membership::links::Link;
 use dynamo_core::regions::far;
-use dynamo_core::regions::messages::{Hello, RegionStatus};
+use dynamo_core::regions::messages::{HandshakeResponse, RegionStatus};
 use dynamo_core::regions::mismatched_links::MismatchedLinks;
 use dynamo_core::regions::outages::Outages;
 use dynamo_core::regions::sync::{CatchUp, CatchUpProgress, SyncState};
@@ -40,7 +40,7 @@ fn view(cluster: ClusterId, thirds: &[Link]) -> ClusterView {
 }
 
 /// The link with `US` as a router of `EU` reports it. One of its two hosts has seen `hello`.
-fn status(here: &[Link], hello: &Hello) -> RegionStatus {
+fn status(here: &[Link], hello: &HandshakeResponse) -> RegionStatus {
     let unaware = RegionStatus { region: "us".to_owned(), ..RegionStatus::default() };
     let mismatched_links = MismatchedLinks::new(&view(EU, here), hello);
     let aware = RegionStatus { mismatched_links, ..unaware.clone() };
@@ -76,7 +76,7 @@ fn mismatched_links_are_reported_with_their_fix() {
 
 #[test]
 fn a_region_that_states_no_links_raises_no_warning() {
-    let hello = Hello { links: None, ..far::hello(&view(US, &[]), EU) };
+    let hello = HandshakeResponse { links: None, ..far::hello(&view(US, &[]), EU) };
     assert_eq!(status(&[linked("ap", AP)], &hello).warnings(), [""; 0]);
 }
 

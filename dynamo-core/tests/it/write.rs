@@ -361,7 +361,7 @@ fn a_condition_that_fails_for_siblings_is_checked_twice() {
 }
 
 #[test]
-fn a_node_that_gives_up_the_partition_begins_nothing() {
+fn a_node_that_drops_the_partition_starts_no_write() {
     let own = Own { is_dropping_partition: true, ..Own::default() };
     Run::start_at(write(Action::Delete), Siblings, 2, own).is("NotOwner");
 }

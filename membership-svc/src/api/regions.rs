@@ -26,7 +26,7 @@ pub async fn link(
     StrictJson(LinkRequest { cluster, cluster_version }): StrictJson<LinkRequest>,
 ) -> Result<StatusCode, Problem> {
     let wall = state.agent.clock.wall();
-    if change(&state, |view| links::link(view, &name, (cluster, cluster_version), wall)).await? {
+    if change(&state, |view| links::link(view, &name, cluster, cluster_version, wall)).await? {
         tracing::info!(target: "audit", region = name, %cluster, "a region is linked");
     }
     Ok(StatusCode::NO_CONTENT)

@@ -28,7 +28,7 @@ use service_kit::time::Clock;
 use tokio::task::JoinHandle;
 
 /// Time limit for a condition that must come true.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running agent.
 pub(crate) struct TestAgent {
@@ -275,7 +275,7 @@ pub(crate) async fn until(mut condition: impl AsyncFnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, waiting).await.expect("the condition comes true in time");
+    tokio::time::timeout(TIMEOUT, waiting).await.expect("the condition comes true in time");
 }
 
 /// Three agents with one seed, founded as one cluster.

@@ -17,9 +17,9 @@ use uuid::Uuid;
 
 use super::call::Call;
 use super::fresh_json;
-use crate::fan_out::{Question, reports};
+use crate::fan_out::{HostRequest, reports};
 use crate::limits::ADMIN_BODY_BYTES_MAX;
-use crate::node_answer::{NodeAnswer, NodeResponse};
+use crate::node_reply::{NodeReply, NodeResponse};
 use crate::request::query::Query;
 use crate::state::App;
 
@@ -39,7 +39,7 @@ async fn status(call: &Call<'_>) -> Result<ClusterAntiEntropy, Problem> {
     let query = Query::parse(call.query(), &["summary"])?;
     let summary = query.switch("summary")?.unwrap_or(false);
     let ring = call.app.ring()?;
-    let question = Question::workers(Method::GET, ANTI_ENTROPY_PATH);
+    let question = HostRequest::workers(Method::GET, ANTI_ENTROPY_PATH);
     let mut status = ClusterAntiEntropy::of(reports(call.app.ask_all(&ring, question).await));
     // For hundreds of nodes these lists take megabytes.
     for report in
@@ -84,7 +84,7 @@ async fn switch(call: &Call<'_>, body: Body, path: &str) -> Result<ClusterAntiEn
         return Err(Problem::new(ErrorCode::BadRequest, "send no body; name a node with ?node="));
     }
     let ring = call.app.ring()?;
-    let question = Question::workers(Method::POST, path);
+    let question = HostRequest::workers(Method::POST, path);
     let answers = match query.text("node")? {
         Some(name) => {
             let node = ring.view.node(super::resolve(&ring.view, name)?);
@@ -140,7 +140,7 @@ async fn start(call: &Call<'_>, body: Body) -> Result<Response, Problem> {
 }
 
 /// The refusal to pass on if no worker took a request; `None` if at least one did.
-fn none_took_it(answers: &[NodeAnswer]) -> Option<Problem> {
+fn none_took_it(answers: &[NodeReply]) -> Option<Problem> {
     if answers.iter().any(|answer| matches!(answer.said, NodeResponse::Ok(_))) {
         return None;
     }
@@ -183,8 +183,8 @@ async fn ask(
     method: Method,
     id: &str,
     body: Bytes,
-) -> Result<Vec<NodeAnswer>, Problem> {
+) -> Result<Vec<NodeReply>, Problem> {
     let ring = call.app.ring()?;
-    let question = Question::workers(method, format!("{REPAIR_PATH}/{id}")).with_body(body);
+    let question = HostRequest::workers(method, format!("{REPAIR_PATH}/{id}")).with_body(body);
     Ok(call.app.ask_all(&ring, question).await)
 }

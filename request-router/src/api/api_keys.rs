@@ -29,7 +29,7 @@ use service_kit::rng::OsEntropy;
 use super::call::Call;
 use super::fresh_json;
 use crate::agent::AgentRequest;
-use crate::fan_out::{Process, Question, reports};
+use crate::fan_out::{HostRequest, Process, reports};
 use crate::limits::KEY_FACTS_TIMEOUT;
 use crate::refused::Refused;
 use crate::request::query::Query;
@@ -143,10 +143,11 @@ async fn survey(call: &Call<'_>) -> Result<Survey, Problem> {
     let (mut hosts, removed): (Vec<NodeInfo>, Vec<NodeInfo>) =
         ring.view.nodes().cloned().partition(|node| ring.view.is_present(node.id));
     let path = format!("{API_KEYS_PATH}?local=true");
-    let question = Question { process: Process::Router, ..Question::storage(Method::GET, path) };
+    let question =
+        HostRequest { process: Process::Router, ..HostRequest::storage(Method::GET, path) };
     let routers = hosts.iter().filter(|it| app.can_ask_routers() && it.addresses.router.is_some());
     let routers: Vec<_> = routers.map(|node| (node, question.clone())).collect();
-    let (none, question) = (KeyFacts::default(), Question::storage(Method::GET, HOST_PATH));
+    let (none, question) = (KeyFacts::default(), HostRequest::storage(Method::GET, HOST_PATH));
     let stores: Vec<_> = removed.iter().map(|node| (node, question.clone())).collect();
     let (routers, agents, stores) = tokio::join!(
         app.ask_each_as(call.headers().get(AUTHORIZATION), routers.into_iter()),
@@ -209,7 +210,7 @@ async fn send_to_agents(
     hosts: &[NodeInfo],
     facts: &KeyFacts,
 ) -> Vec<NodeReport<KeyFacts>> {
-    let mut question = Question::storage(Method::POST, KEY_FACTS_PATH).with_body(json(facts));
+    let mut question = HostRequest::storage(Method::POST, KEY_FACTS_PATH).with_body(json(facts));
     question.process = Process::Membership;
     if !facts.is_empty() {
         question.timeout = KEY_FACTS_TIMEOUT;

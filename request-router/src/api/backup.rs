@@ -1,12 +1,12 @@
 //! `/v1/admin/backup/…`: what an incremental backup reads, joined from the replicas, and its report
 //! for the metrics. The reads are background work, like those of [`super::bulk`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::Response;
-use dynamo_core::id::{NodeId, PartitionId, StoreId};
+use dynamo_core::id::{PartitionId, StoreId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{PEER_MESSAGE_BYTES_MAX, REPLICA_BATCH_MAX, TRANSFER_PAGE_BYTES_MAX};
 use dynamo_core::operators::messages::backup::{
@@ -17,59 +17,26 @@ use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::merkle::{Leaf, Prefix};
 use dynamo_core::repair::messages::partition::Page;
 use dynamo_core::repair::messages::tree::{
-    DigestsAnswer, DigestsRequest, KeysAnswer, KeysRequest, ObjectDto, TREE_DIGESTS_PATH,
+    DigestsRequest, DigestsResponse, KeysRequest, KeysResponse, ObjectDto, TREE_DIGESTS_PATH,
     TREE_KEYS_PATH, TreeState,
 };
 use dynamo_core::repair::survey::changes::{agreed_sum, join_keys};
 use dynamo_core::repair::survey::sources::Sources;
-use dynamo_core::versions::messages::replica::{
-    REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response, encode_request,
-};
-use dynamo_core::wire::frame::FRAME_CONTENT_TYPE;
-use futures_util::{StreamExt, stream};
+use dynamo_core::versions::messages::replica::{ReplicaOp, ReplicaResult, encode_request};
+use futures_util::StreamExt;
 use http::Method;
 use serde_json::{Value, json};
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::{parse_strict, require_json};
 
-use super::bulk::{
-    ReplicaHeaders, needs_all, object, page_response, read_json, to_ask, too_few, unreadable,
-};
+use super::bulk::{ReplicaHeaders, needs_all, object, page_response, to_ask};
 use super::call::Call;
 use super::fresh_json;
-use crate::fan_out::{Question, reports};
-use crate::limits::{FAN_OUT_PARALLEL_MAX, FETCH_BODY_BYTES_MAX};
+use crate::fan_out::{HostRequest, reports};
+use crate::limits::FETCH_BODY_BYTES_MAX;
+use crate::replicas::{Responses, too_few, unreadable};
 use crate::request::path;
 use crate::state::App;
-
-/// The responses of the nodes that gave one, and the failure of another.
-struct Responses<T> {
-    of: BTreeMap<NodeId, T>,
-    problem: Option<Problem>,
-}
-
-impl<T> Responses<T> {
-    async fn gather<F>(nodes: BTreeSet<NodeId>, ask: impl Fn(NodeId) -> F) -> Self
-    where
-        F: Future<Output = Result<T, Problem>>,
-    {
-        let mut all = Self { of: BTreeMap::new(), problem: None };
-        let results = stream::iter(nodes.clone()).map(ask).buffered(FAN_OUT_PARALLEL_MAX);
-        let results: Vec<_> = results.collect().await;
-        for (node, result) in nodes.into_iter().zip(results) {
-            match result {
-                Ok(response) => drop(all.of.insert(node, response)),
-                Err(problem) => all.problem = Some(problem),
-            }
-        }
-        all
-    }
-
-    fn require(&self, sources: &Sources) -> Result<(), Problem> {
-        let short = sources.shortfall(&self.of.keys().copied().collect::<Vec<_>>());
-        short.map_or(Ok(()), |(has, needs)| Err(too_few(has, needs, self.problem.clone())))
-    }
-}
 
 fn unprocessable(why: impl ToString) -> Problem {
     Problem::new(ErrorCode::Unprocessable, why.to_string())
@@ -108,12 +75,12 @@ async fn leaf_sums(call: &Call<'_>, body: Body) -> Result<LeafSums, Problem> {
             .iter()
             .map(|at| Sources::of_class(view, *at, *class).needing_all(needs_all(call)))
             .collect();
-        let nodes = sources.iter().flat_map(|sources| to_ask(app, sources)).collect();
+        let nodes: Vec<_> = sources.iter().flat_map(|sources| to_ask(app, sources)).collect();
         let question = &DigestsRequest::new(*class, prefixes);
         let trees = Responses::gather(nodes, |node| async move {
-            let body = app.ask_bulk_json(ring, node, Kind::Backup, TREE_DIGESTS_PATH, question);
-            let tree: DigestsAnswer = read_json(node, &body.await?)?;
-            tree.check(prefixes.len()).map_err(|error| unreadable(node, &error))?;
+            let tree: DigestsResponse =
+                app.ask_bulk_for(ring, node, Kind::Backup, TREE_DIGESTS_PATH, question).await?;
+            tree.check(prefixes.len()).map_err(|error| unreadable(node, error))?;
             Ok(tree)
         })
         .await;
@@ -165,11 +132,11 @@ async fn leaf_keys(call: &Call<'_>, body: Body) -> Result<LeafKeys, Problem> {
         let question = &KeysRequest { n: *class, leaves: leaves.clone(), after: after.clone() };
         question.parse().map_err(unprocessable)?;
         let sources = Sources::of_class(&ring.view, partition, *class).needing_all(needs_all(call));
-        let nodes = to_ask(app, &sources).into_iter().collect();
+        let nodes = to_ask(app, &sources);
         let listed = Responses::gather(nodes, |node| async move {
-            let body = app.ask_bulk_json(ring, node, Kind::Backup, TREE_KEYS_PATH, question);
-            let page: KeysAnswer = read_json(node, &body.await?)?;
-            page.parse().map_err(|error| unreadable(node, &error))
+            let page: KeysResponse =
+                app.ask_bulk_for(ring, node, Kind::Backup, TREE_KEYS_PATH, question).await?;
+            page.parse().map_err(|error| unreadable(node, error))
         })
         .await;
         listed.require(&sources)?;
@@ -219,14 +186,13 @@ pub(super) async fn fetch(
         .map(|it| Sources::of_object(&ring.view, it).needing_all(needs_all))
         .collect();
     let asked: &Vec<_> = &sources.iter().map(|sources| to_ask(app, sources)).collect();
-    let nodes = asked.iter().flatten().copied().collect();
+    let nodes: Vec<_> = asked.iter().flatten().copied().collect();
     let mut found = Responses::gather(nodes, |node| async move {
         let places: Vec<_> = (0..objects.len()).filter(|at| asked[*at].contains(&node)).collect();
         let read = |object| ReplicaOp::Read { object, unless: None, token: false, put: None };
         let reads: Vec<_> = places.iter().map(|at| read(objects[*at].clone())).collect();
-        let body = (FRAME_CONTENT_TYPE, encode_request(&reads).map_err(unprocessable)?);
-        let body = app.ask_bulk(ring, node, Some(Kind::Backup), REPLICA_BATCH_PATH, body).await?;
-        let results = decode_response(body, reads.len()).map_err(|e| unreadable(node, &e))?;
+        let batch = encode_request(&reads).map_err(unprocessable)?;
+        let results = app.replica_batch(ring, node, Some(Kind::Backup), batch, reads.len()).await?;
         Ok(places.into_iter().zip(results).collect::<BTreeMap<_, _>>())
     })
     .await;
@@ -279,7 +245,7 @@ pub async fn report(State(app): State<App>, request: Request) -> Response {
     let result = async {
         call.no_parameters()?;
         let (_, body) = call.json::<BackupReport>(body).await?;
-        let question = Question::storage(Method::POST, BACKUP_REPORT_PATH).with_body(body);
+        let question = HostRequest::storage(Method::POST, BACKUP_REPORT_PATH).with_body(body);
         let nodes = reports::<Value>(app.ask_all(&app.ring()?, question).await);
         if nodes.iter().all(|node| node.report.is_none()) {
             return Err(Problem::new(ErrorCode::NotReady, "no storage node stored the report"));

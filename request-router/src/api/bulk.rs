@@ -22,7 +22,7 @@ use dynamo_core::repair::messages::partition::{
     Page, PageRequest, decode_page, encode_page, page_path,
 };
 use dynamo_core::repair::messages::tree::{
-    DigestsAnswer, DigestsRequest, KeysAnswer, KeysRequest, ObjectDto, TREE_DIGESTS_PATH,
+    DigestsRequest, DigestsResponse, KeysRequest, KeysResponse, ObjectDto, TREE_DIGESTS_PATH,
     TREE_KEYS_PATH, TreeMessageError,
 };
 use dynamo_core::repair::survey::page::{halve, join_pages};
@@ -35,10 +35,8 @@ use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, FrameError};
 use dynamo_core::wire::headers::{ACKS, ALL_REPLICAS};
 use futures_util::{StreamExt, stream};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
-use http::{HeaderName, HeaderValue, StatusCode};
+use http::{HeaderName, HeaderValue};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
-use std::sync::Arc;
-use tokio::task::JoinSet;
 use utoipa::IntoParams;
 
 use super::backup::fetch;
@@ -48,7 +46,7 @@ use crate::limits::MERGE_BODY_BYTES_MAX;
 use crate::limits::{BULK_TIMEOUT, RESTORE_READS_MAX};
 use crate::merge::merge_everywhere;
 use crate::operations::{Get, Origin};
-use crate::ring_view::RingView;
+use crate::replicas::{Responses, too_few, unreadable};
 use crate::state::App;
 
 /// Headers of the reads for a backup or restore.
@@ -92,8 +90,14 @@ async fn page(call: &Call<'_>, partition: &str, body: Body) -> Result<Response, 
     let asked = sources.nodes().len();
     // Held until the response is ready, because the pages of all holders may be in memory at once.
     let _room = call.app.budget.reserve(asked.saturating_mul(TRANSFER_PAGE_BYTES_MAX))?;
-    let (pages, problem) = pages(call.app, &ring, partition, holders, &request).await;
-    let (answered, pages): (Vec<NodeId>, Vec<Page>) = pages.into_iter().unzip();
+    let (app, ring, path) = (call.app, &ring, &page_path(partition));
+    let page_request = &PageRequest::from(&request);
+    let Responses { of, problem } = Responses::gather(holders, |node| async move {
+        let body = app.ask_bulk_json(ring, node, Kind::Backup, path, page_request).await?;
+        decode_page(body).map_err(|error| unreadable(node, error))
+    })
+    .await;
+    let (answered, pages): (Vec<NodeId>, Vec<Page>) = of.into_iter().unzip();
     let got = pages.len();
     let short = sources.shortfall(&answered).filter(|_| !request.partial);
     let joined = if short.is_some() { None } else { join_pages(pages) };
@@ -138,49 +142,6 @@ fn encoded(mut page: Page) -> Result<Bytes, Problem> {
             }
         };
     }
-}
-
-/// The pages of all holders that answer with one, and the refusal of a holder that does not.
-async fn pages(
-    app: &App,
-    ring: &Arc<RingView>,
-    partition: PartitionId,
-    holders: Vec<NodeId>,
-    request: &RecordsRequest,
-) -> (Vec<(NodeId, Page)>, Option<Problem>) {
-    let mut calls = JoinSet::new();
-    for node in holders {
-        let (app, ring) = (app.clone(), Arc::clone(ring));
-        let request = PageRequest::from(request);
-        calls.spawn(async move {
-            let path = page_path(partition);
-            let body = app.ask_bulk_json(&ring, node, Kind::Backup, &path, &request).await?;
-            decode_page(body).map(|page| (node, page)).map_err(|error| {
-                tracing::warn!(%node, %error, "a page of records cannot be read");
-                Problem::new(ErrorCode::Internal, "a storage node gave an unreadable page")
-            })
-        });
-    }
-    let (mut pages, mut problem) = (Vec::new(), None);
-    for answer in calls.join_all().await {
-        match answer {
-            Ok(page) => pages.push(page),
-            Err(refused) => problem = Some(refused),
-        }
-    }
-    (pages, problem)
-}
-
-/// The refusal if too few holders responded. If one of them was only overloaded, its own refusal is
-/// passed on, because it says when to try again.
-pub(super) fn too_few(got: usize, quorum: usize, problem: Option<Problem>) -> Problem {
-    if let Some(problem) = problem.filter(|problem| problem.code() == ErrorCode::Overloaded) {
-        return problem;
-    }
-    let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-    Problem::new(ErrorCode::QuorumUnavailable, "too few nodes that hold the partition respond")
-        .counts(count(quorum), count(got))
-        .outcome(Outcome::NotApplied)
 }
 
 /// Merge records into all their replicas
@@ -273,7 +234,7 @@ pub async fn keys(
     call.conclude(result)
 }
 
-async fn list(call: &Call<'_>, partition: &str, body: Body) -> Result<KeysAnswer, Problem> {
+async fn list(call: &Call<'_>, partition: &str, body: Body) -> Result<KeysResponse, Problem> {
     call.no_parameters()?;
     let (ring, partition) = (call.app.ring()?, partition_of(call, partition)?);
     let (request, _) = call.json::<ListRequest>(body).await?;
@@ -293,10 +254,9 @@ async fn list(call: &Call<'_>, partition: &str, body: Body) -> Result<KeysAnswer
     let after = request.after.as_ref().map(object).transpose()?;
     let question = KeysRequest::new(class(request.n)?, &leaves, after.as_ref());
     question.parse().map_err(|error| unprocessable(&error.to_string()))?;
-    let asked =
-        call.app.ask_bulk_json(&ring, node, Kind::Verify, TREE_KEYS_PATH, &question).await?;
-    let answer: KeysAnswer = read_json(node, &asked)?;
-    answer.clone().parse().map_err(|error| unreadable(node, &error))?;
+    let answer: KeysResponse =
+        call.app.ask_bulk_for(&ring, node, Kind::Verify, TREE_KEYS_PATH, &question).await?;
+    answer.clone().parse().map_err(|error| unreadable(node, error))?;
     Ok(answer)
 }
 
@@ -329,10 +289,9 @@ async fn root(call: &Call<'_>, partition: &str, body: Body) -> Result<RootDocume
     question
         .prefixes()
         .map_err(|error| Problem::new(ErrorCode::Unprocessable, error.to_string()))?;
-    let asked =
-        call.app.ask_bulk_json(&ring, node, Kind::Verify, TREE_DIGESTS_PATH, &question).await?;
-    let answer: DigestsAnswer = read_json(node, &asked)?;
-    answer.check(1).map_err(|error| unreadable(node, &error))?;
+    let answer: DigestsResponse =
+        call.app.ask_bulk_for(&ring, node, Kind::Verify, TREE_DIGESTS_PATH, &question).await?;
+    answer.check(1).map_err(|error| unreadable(node, error))?;
     let digest = answer.digests.first().copied();
     Ok(RootDocument { node, state: answer.state, digest })
 }
@@ -349,19 +308,6 @@ fn partition_of(call: &Call<'_>, text: &str) -> Result<PartitionId, Problem> {
 pub(super) fn object(dto: &ObjectDto) -> Result<ObjectKey, Problem> {
     ObjectKey::try_from(dto)
         .map_err(|error| Problem::new(ErrorCode::Unprocessable, error.to_string()))
-}
-
-pub(super) fn read_json<T: serde::de::DeserializeOwned>(
-    node: NodeId,
-    body: &Bytes,
-) -> Result<T, Problem> {
-    serde_json::from_slice(body).map_err(|error| unreadable(node, &error))
-}
-
-pub(super) fn unreadable(node: NodeId, error: &dyn std::error::Error) -> Problem {
-    tracing::warn!(%node, %error, "a response is not the expected document");
-    let status = StatusCode::INTERNAL_SERVER_ERROR;
-    Problem::new(ErrorCode::for_status(status), "a storage node sent an unreadable response")
 }
 
 /// The class with a number that a client sent.

@@ -103,7 +103,7 @@ impl<'a> Call<'a> {
             id: self.id(),
             trace: traceparent(self.headers()),
             is_retry: is_retry(self.headers()),
-            patience: None,
+            client_gone: None,
             api_key: self.principal().map(Principal::id),
             source: self.extension::<ConnectInfo<SocketAddr>>().map(|from| from.0.ip()),
         }

@@ -11,8 +11,8 @@ use service_kit::http::error::{ErrorCode, Outcome, Problem};
 
 use super::call::Call;
 use super::{fresh_json, resolve};
-use crate::fan_out::{Question, reports};
-use crate::node_answer::NodeResponse;
+use crate::fan_out::{HostRequest, reports};
+use crate::node_reply::NodeResponse;
 use crate::state::App;
 
 /// Sizes of the files, and their compaction
@@ -23,7 +23,7 @@ pub async fn status(State(app): State<App>, request: Request) -> Response {
     let (call, _) = Call::begin(&app, request);
     let result = async {
         call.no_parameters()?;
-        let question = Question::storage(Method::GET, COMPACTION_PATH);
+        let question = HostRequest::storage(Method::GET, COMPACTION_PATH);
         let answers = app.ask_all(&app.ring()?, question).await;
         Ok(fresh_json(ClusterCompaction { nodes: reports(answers) }))
     };
@@ -51,7 +51,7 @@ async fn start_one(call: &Call<'_>, body: Body) -> Result<ClusterCompaction, Pro
     let (request, _) = call.json::<CompactionRequest>(body).await?;
     let ring = call.app.ring()?;
     let node = ring.view.node(resolve(&ring.view, &request.node)?);
-    let asked = node.map(|node| (node, Question::storage(Method::POST, COMPACTION_PATH)));
+    let asked = node.map(|node| (node, HostRequest::storage(Method::POST, COMPACTION_PATH)));
     let answers = call.app.ask_each(asked.into_iter()).await;
     match answers.first().map(|answer| &answer.said) {
         Some(NodeResponse::Ok(_)) => Ok(ClusterCompaction { nodes: reports(answers) }),

@@ -14,8 +14,8 @@ use service_kit::rng::OsEntropy;
 
 use super::call::Call;
 use super::fresh_json;
-use crate::fan_out::Question;
-use crate::node_answer::{NodeAnswer, NodeResponse};
+use crate::fan_out::HostRequest;
+use crate::node_reply::{NodeReply, NodeResponse};
 use crate::state::App;
 
 /// The route of sync points, here and at storage nodes.
@@ -67,7 +67,7 @@ async fn all(call: &Call<'_>) -> Result<Hints, Problem> {
     Ok(summary(&call.app.ask_for_hints(&ring).await))
 }
 
-fn summary(answers: &[NodeAnswer]) -> Hints {
+fn summary(answers: &[NodeReply]) -> Hints {
     let sum = |field: &str| answers.iter().filter_map(|answer| answer.number(field)).sum();
     Hints {
         hints: sum("hints"),
@@ -77,7 +77,7 @@ fn summary(answers: &[NodeAnswer]) -> Hints {
     }
 }
 
-fn node_hints(answer: &NodeAnswer) -> NodeHints {
+fn node_hints(answer: &NodeReply) -> NodeHints {
     let (refused, report) = match &answer.said {
         NodeResponse::Ok(json) => (None, Some(json.clone())),
         NodeResponse::Error(problem) => (Some(problem.code().as_str()), None),
@@ -131,9 +131,9 @@ pub async fn set_sync_point(State(app): State<App>, request: Request) -> Respons
 }
 
 /// Sets the sync point at a node that does not have it yet.
-fn setting(id: &str) -> Question {
+fn setting(id: &str) -> HostRequest {
     let body = Bytes::from(format!("{{\"id\":\"{id}\"}}"));
-    Question::storage(Method::POST, SYNC_POINT).with_body(body)
+    HostRequest::storage(Method::POST, SYNC_POINT).with_body(body)
 }
 
 async fn set(call: &Call<'_>) -> Result<Response, Problem> {
@@ -174,9 +174,9 @@ async fn look(call: &Call<'_>, id: &str) -> Result<SyncPoint, Problem> {
     let unknown = || Problem::new(ErrorCode::NotFound, "there is no sync point with this id");
     let id: PutId = id.parse().map_err(|_| unknown())?;
     let ring = call.app.ring()?;
-    let question = Question::storage(Method::GET, format!("{SYNC_POINT}/{id}"));
+    let question = HostRequest::storage(Method::GET, format!("{SYNC_POINT}/{id}"));
     let mut answers = call.app.ask_all(&ring, question).await;
-    let lacks_point = |answer: &NodeAnswer| matches!(answer.said, NodeResponse::Error(_));
+    let lacks_point = |answer: &NodeReply| matches!(answer.said, NodeResponse::Error(_));
     if answers.iter().all(lacks_point) {
         return Err(unknown());
     }
@@ -188,7 +188,7 @@ async fn look(call: &Call<'_>, id: &str) -> Result<SyncPoint, Problem> {
     Ok(point(id.to_string(), &answers))
 }
 
-fn point(id: String, answers: &[NodeAnswer]) -> SyncPoint {
+fn point(id: String, answers: &[NodeReply]) -> SyncPoint {
     let nodes: Vec<NodePoint> = answers
         .iter()
         .map(|answer| {

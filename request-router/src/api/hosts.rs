@@ -13,9 +13,9 @@ use service_kit::http::error::Problem;
 
 use super::call::Call;
 use super::fresh_json;
-use crate::fan_out::{Question, reports};
+use crate::fan_out::{HostRequest, reports};
 use crate::limits::FAN_OUT_TIMEOUT;
-use crate::node_answer::{NodeAnswer, NodeResponse};
+use crate::node_reply::{NodeReply, NodeResponse};
 use crate::state::App;
 
 /// The hosts
@@ -45,20 +45,20 @@ pub(super) async fn survey(app: &App, view: &ClusterView) -> Vec<NodeReport<Host
     parse(app.hosts.join(&app.clock, ask(app, view)).await.to_vec())
 }
 
-async fn ask(app: &App, view: &ClusterView) -> Vec<NodeAnswer> {
-    let question = Question::storage(Method::GET, HOST_PATH);
+async fn ask(app: &App, view: &ClusterView) -> Vec<NodeReply> {
+    let question = HostRequest::storage(Method::GET, HOST_PATH);
     let present = view.nodes().filter(|node| node.status != MemberStatus::Removed);
     let mut answers = app.ask_each(present.map(|node| (node, question.clone()))).await;
     let first = parse(answers.clone());
     let removed: Vec<_> = Diagnosis::new(view, &first).removed_to_ask().collect();
     // Most of these are switched off, and must not delay the response much more.
-    let question = Question { timeout: FAN_OUT_TIMEOUT / 2, ..question };
+    let question = HostRequest { timeout: FAN_OUT_TIMEOUT / 2, ..question };
     answers.extend(app.ask_each(removed.into_iter().map(|node| (node, question.clone()))).await);
     answers
 }
 
 /// A node that rejects the protocol version of the cluster counts as unreachable.
-fn parse(mut answers: Vec<NodeAnswer>) -> Vec<NodeReport<HostDocument>> {
+fn parse(mut answers: Vec<NodeReply>) -> Vec<NodeReport<HostDocument>> {
     for answer in answers.iter_mut().filter(|answer| !answer.is_reachable()) {
         answer.said = NodeResponse::Unreachable;
     }

@@ -10,7 +10,7 @@ use service_kit::http::error::Problem;
 
 use super::call::Call;
 use super::fresh_json;
-use crate::fan_out::{Question, reports};
+use crate::fan_out::{HostRequest, reports};
 use crate::state::App;
 use crate::stats::Stats;
 
@@ -40,7 +40,7 @@ pub async fn load(State(app): State<App>, request: Request) -> Response {
 async fn compare(call: &Call<'_>) -> Result<ClusterLoad, Problem> {
     call.no_parameters()?;
     let ring = call.app.ring()?;
-    let answers = call.app.ask_all(&ring, Question::storage(Method::GET, LOAD_PATH)).await;
+    let answers = call.app.ask_all(&ring, HostRequest::storage(Method::GET, LOAD_PATH)).await;
     let weight =
         |node| ring.view.members().find(|info| info.id == node).map(|member| member.weight);
     Ok(ClusterLoad::of(&reports(answers), weight))
@@ -62,6 +62,6 @@ pub async fn peers(State(app): State<App>, request: Request) -> Response {
 async fn see(call: &Call<'_>) -> Result<ClusterPeers, Problem> {
     call.no_parameters()?;
     let ring = call.app.ring()?;
-    let answers = call.app.ask_all(&ring, Question::storage(Method::GET, PEERS_PATH)).await;
+    let answers = call.app.ask_all(&ring, HostRequest::storage(Method::GET, PEERS_PATH)).await;
     Ok(ClusterPeers::of(&reports(answers)))
 }

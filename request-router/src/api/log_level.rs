@@ -17,7 +17,7 @@ use service_kit::telemetry::level::log_level as own_level;
 
 use super::call::Call;
 use super::{fresh_json, resolve};
-use crate::fan_out::{Process, Question, reports};
+use crate::fan_out::{HostRequest, Process, reports};
 use crate::limits::FAN_OUT_TIMEOUT;
 use crate::state::App;
 
@@ -85,7 +85,7 @@ async fn ask(
     for (name, process) in others {
         let path = LOG_LEVEL_PATH.to_owned();
         let (method, body, timeout) = (method.clone(), body.clone(), FAN_OUT_TIMEOUT);
-        let question = Question { process, method, path, body, timeout };
+        let question = HostRequest { process, method, path, body, timeout };
         let chosen =
             |info: &&NodeInfo| info.status.may_hold() && node.is_none_or(|node| node == info.id);
         let asked = ring.view.nodes().filter(chosen).map(|info| (info, question.clone()));

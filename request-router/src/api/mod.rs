@@ -44,7 +44,7 @@ use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::ring::Partitions;
 use service_kit::http::error::{ErrorCode, Problem, escape_echo};
-use service_kit::http::json::JsonAnswer;
+use service_kit::http::json::JsonResponse;
 
 /// The node with this id or name.
 fn resolve(view: &ClusterView, name: &str) -> Result<NodeId, Problem> {
@@ -64,7 +64,7 @@ fn no_partition(asked: impl std::fmt::Display, partitions: Partitions) -> Proble
 
 /// A JSON response that caches must not store.
 fn fresh_json(value: impl serde::Serialize) -> Response {
-    let mut response = JsonAnswer(value).into_response();
+    let mut response = JsonResponse(value).into_response();
     let no_store = http::HeaderValue::from_static("no-store");
     response.headers_mut().insert(http::header::CACHE_CONTROL, no_store);
     response

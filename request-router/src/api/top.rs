@@ -18,7 +18,7 @@ use service_kit::http::error::{ErrorCode, Problem};
 
 use super::call::Call;
 use super::fresh_json;
-use crate::fan_out::{Process, Question, reports};
+use crate::fan_out::{HostRequest, Process, reports};
 use crate::request::query::Query;
 use crate::state::App;
 
@@ -63,7 +63,8 @@ async fn include_others(call: &Call<'_>, path: String, top: &mut Top) -> Result<
         return Ok(());
     }
     let ring = app.ring()?;
-    let question = Question { process: Process::Router, ..Question::workers(Method::GET, path) };
+    let question =
+        HostRequest { process: Process::Router, ..HostRequest::workers(Method::GET, path) };
     let hosts = ring.view.nodes().filter(|node| node.status.may_hold());
     let answers = app.ask_each_as(key, hosts.map(|node| (node, question.clone()))).await;
     let unknown = [ErrorCode::UnknownRoute, ErrorCode::NotFound].map(ErrorCode::as_str);

@@ -17,7 +17,7 @@ use service_kit::http::error::{ErrorCode, Problem};
 
 use super::call::Call;
 use super::fresh_json;
-use crate::fan_out::{Question, reports};
+use crate::fan_out::{HostRequest, reports};
 use crate::state::App;
 
 /// Transfers of partitions
@@ -35,7 +35,7 @@ pub async fn transfers(State(app): State<App>, request: Request) -> Response {
 async fn all(call: &Call<'_>) -> Result<Vec<NodeReport<TransfersDocument>>, Problem> {
     call.no_parameters()?;
     let ring = call.app.ring()?;
-    let question = Question::workers(Method::GET, TRANSFERS_PATH);
+    let question = HostRequest::workers(Method::GET, TRANSFERS_PATH);
     Ok(reports(call.app.ask_all(&ring, question).await))
 }
 
@@ -72,7 +72,7 @@ async fn accept(call: &Call<'_>, body: Body) -> Result<LossAccepted, Problem> {
         // Encoding numbers cannot fail. If it did, this node would be left out, and asked by the
         // next request.
         let body = serde_json::to_vec(&AcceptLossRequest { partitions }).ok()?;
-        let question = Question::workers(Method::POST, ACCEPT_LOSS_PATH);
+        let question = HostRequest::workers(Method::POST, ACCEPT_LOSS_PATH);
         Some((ring.view.node(node)?, question.with_body(Bytes::from(body))))
     });
     let nodes = reports(call.app.ask_each(questions).await);

@@ -14,8 +14,8 @@ use service_kit::http::error::{ErrorCode, Problem};
 use super::call::Call;
 use super::fresh_json;
 use crate::agent::AgentRequest;
-use crate::fan_out::{Process, Question};
-use crate::node_answer::{NodeAnswer, NodeResponse};
+use crate::fan_out::{HostRequest, Process};
+use crate::node_reply::{NodeReply, NodeResponse};
 use crate::refused::Refused;
 use crate::state::App;
 
@@ -80,8 +80,8 @@ async fn ask(
     view: &ClusterView,
     name: ProcessName,
     process: Process,
-) -> (ProcessName, Vec<NodeAnswer>) {
-    let question = Question { process, ..Question::storage(Method::GET, VERSION_PATH) };
+) -> (ProcessName, Vec<NodeReply>) {
+    let question = HostRequest { process, ..HostRequest::storage(Method::GET, VERSION_PATH) };
     let questions: Vec<_> =
         upgrade::to_ask(view, name).map(|node| (node, question.clone())).collect();
     (name, app.ask_each(questions.into_iter()).await)

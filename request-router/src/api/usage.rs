@@ -21,8 +21,8 @@ use super::call::Call;
 use super::fresh_json;
 use crate::agent::AgentRequest;
 use crate::answer::siblings::to_json;
-use crate::fan_out::{Question, reports};
-use crate::limits::{LIST_PATIENCE_DOWN, USAGE_TIMEOUT};
+use crate::fan_out::{HostRequest, reports};
+use crate::limits::{LIST_DOWN_NODE_TIMEOUT, USAGE_TIMEOUT};
 use crate::openapi::documents;
 use crate::refused::Refused;
 use crate::ring_view::RingView;
@@ -99,12 +99,12 @@ pub(super) async fn ask(
     let takes_part = |node: &&NodeInfo| node.status.may_hold() && !absent.contains(&node.id);
     let nodes: Vec<&NodeInfo> = ring.view.nodes().filter(takes_part).collect();
     let body = to_json(&UsageRequest { absent })?;
-    let question = Question::storage(Method::POST, USAGE_PATH).with_body(body.into());
+    let question = HostRequest::storage(Method::POST, USAGE_PATH).with_body(body.into());
     let mut questions = Vec::new();
     for node in nodes {
         let is_down = app.balance.state(node.id) == PeerState::Down;
-        let timeout = if is_down { LIST_PATIENCE_DOWN } else { USAGE_TIMEOUT };
-        questions.push((node, Question { timeout, ..question.clone() }));
+        let timeout = if is_down { LIST_DOWN_NODE_TIMEOUT } else { USAGE_TIMEOUT };
+        questions.push((node, HostRequest { timeout, ..question.clone() }));
     }
     Ok(reports(app.ask_each(questions.into_iter()).await))
 }

@@ -245,8 +245,8 @@ impl Coordinators for Balance {
         self.state(node)
     }
 
-    fn patience(&self, node: NodeId) -> Duration {
-        self.inner.lock().failures.patience(node)
+    fn hedge_delay(&self, node: NodeId) -> Duration {
+        self.inner.lock().failures.hedge_delay(node)
     }
 
     fn may_repeat(&self, now: Mono) -> bool {
@@ -317,8 +317,8 @@ mod tests {
         assert_ne!(send().node, burst[0].node);
     }
 
-    /// The patience with a node after messages of `operations` each. `None` is one that was late.
-    fn patience_after(messages: &[Option<u64>], operations: u64) -> Duration {
+    /// The hedge delay with a node after messages of `operations` each. `None` is one that was late.
+    fn hedge_delay_after(messages: &[Option<u64>], operations: u64) -> Duration {
         let (balance, node) = (Balance::default(), NodeId(1));
         for (second, latency_ms) in (1..).zip(messages) {
             balance.answered(NodeId(2), Mono(second * 1_000_000), Duration::from_millis(1));
@@ -329,16 +329,20 @@ mod tests {
                 }
             }
         }
-        balance.patience(node)
+        balance.hedge_delay(node)
     }
 
     #[test]
     fn the_operations_of_one_message_are_one_observation() {
         let always_late = [None; PEER_SLOW_STRIKES as usize];
         for messages in [&[Some(10), Some(40), Some(10)][..], &[Some(10), None], &[Some(500)]] {
-            assert_eq!(patience_after(messages, 32), patience_after(messages, 1), "{messages:?}");
+            assert_eq!(
+                hedge_delay_after(messages, 32),
+                hedge_delay_after(messages, 1),
+                "{messages:?}"
+            );
         }
-        assert_eq!(patience_after(&always_late, 32), Duration::ZERO);
+        assert_eq!(hedge_delay_after(&always_late, 32), Duration::ZERO);
     }
 
     #[test]
@@ -347,7 +351,7 @@ mod tests {
         for node in [1, 2, 3] {
             balance.answered(NodeId(node), Mono(0), latency);
         }
-        assert!(balance.patience(NodeId(1)) > latency);
+        assert!(balance.hedge_delay(NodeId(1)) > latency);
     }
 
     #[test]

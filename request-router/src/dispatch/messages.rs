@@ -14,8 +14,8 @@ use dynamo_core::limits::OPERATIONS_MAX;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::messages::coordinate::{GetResponse, PutResponse};
 use dynamo_core::versions::messages::operations::{
-    AnswerReader, COORDINATE_OPERATIONS_PATH, OPERATIONS_CONTENT_TYPE, OperationLine,
-    OperationResult, Refusal, encode_line,
+    COORDINATE_OPERATIONS_PATH, OPERATIONS_CONTENT_TYPE, OperationLine, OperationResult, Refusal,
+    ResponseReader, encode_line,
 };
 use dynamo_core::wire::frame::FrameError;
 use http::{HeaderValue, StatusCode};
@@ -201,7 +201,7 @@ struct Waiting {
     /// By the place of their operations; `None` once it has its reply.
     replies: Vec<Option<ReplySender>>,
     /// `None` before the first part.
-    reader: Option<AnswerReader>,
+    reader: Option<ResponseReader>,
     is_resent: bool,
 }
 

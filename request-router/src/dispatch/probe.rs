@@ -1,13 +1,11 @@
 //! Pings storage nodes that are down, were late or store no writes, beside the traffic. So no client request has to
 //! find out if a node is back.
 
-use std::collections::HashMap;
-
 use dynamo_core::id::NodeId;
 use dynamo_core::requests::failure_detector::FailureKind;
 use serde_json::Value;
+use service_kit::peer::probes::Probes;
 use service_kit::peer::{NotSentReason, PeerError, PeerRequest};
-use tokio::task::{self, JoinSet};
 
 use crate::limits::{PROBE_TICK, PROBE_TIMEOUT, PROBES_MAX};
 use crate::state::App;
@@ -26,56 +24,15 @@ enum Cause {
 
 /// Probes until the process stops.
 pub async fn run(app: App) {
-    let shutdown = app.shutdown.clone();
-    shutdown.unless_requested(probe_forever(app)).await;
-}
-
-async fn probe_forever(app: App) {
-    let mut probes = Probes::default();
-    let mut tick = tokio::time::interval(PROBE_TICK);
-    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            _ = tick.tick() => {}
-            Some(()) = probes.ended() => continue,
-        }
+    let start_due = |probes: &mut Probes| {
         let now = app.clock.mono();
         let down = app.balance.due_probes(now).into_iter().map(|node| (node, Cause::Down));
         let late = app.balance.doubted(now).into_iter().map(|node| (node, Cause::Doubt));
         for (node, cause) in down.chain(late) {
             probes.start(node, probe(app.clone(), node, cause));
         }
-    }
-}
-
-/// The running probes: at most one for each node.
-#[derive(Default)]
-struct Probes {
-    tasks: JoinSet<()>,
-    nodes: HashMap<task::Id, NodeId>,
-}
-
-impl Probes {
-    /// Starts a probe of `node`, unless one is running already or there are too many.
-    fn start(&mut self, node: NodeId, probe: impl Future<Output = ()> + Send + 'static) {
-        let is_busy = self.nodes.values().any(|busy| *busy == node);
-        if !is_busy && self.nodes.len() < PROBES_MAX {
-            self.nodes.insert(self.tasks.spawn(probe).id(), node);
-        }
-    }
-
-    /// Waits until a probe has ended. `None` if there is none.
-    async fn ended(&mut self) -> Option<()> {
-        let task = match self.tasks.join_next_with_id().await? {
-            Ok((task, ())) => task,
-            Err(error) => {
-                tracing::error!(%error, "a probe failed unexpectedly");
-                error.id()
-            }
-        };
-        self.nodes.remove(&task);
-        Some(())
-    }
+    };
+    Probes::at_most(PROBES_MAX).run(PROBE_TICK, &app.shutdown, start_due).await;
 }
 
 async fn probe(app: App, node: NodeId, cause: Cause) {
@@ -113,23 +70,4 @@ async fn ping(app: &App, node: NodeId) -> Result<bool, FailureKind> {
         }
         _ => FailureKind::ConnectionLost,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use std::future::{pending, ready};
-
-    use super::*;
-
-    #[tokio::test]
-    async fn node_is_probed_again_after_its_probe_panicked() {
-        let mut probes = Probes::default();
-        assert_eq!(probes.ended().await, None);
-        probes.start(NodeId(1), async { panic!("a bug") });
-        probes.start(NodeId(1), ready(()));
-        assert_eq!(probes.tasks.len(), 1, "one probe for each node");
-        assert_eq!(probes.ended().await, Some(()));
-        probes.start(NodeId(1), pending());
-        assert_eq!(probes.tasks.len(), 1);
-    }
 }

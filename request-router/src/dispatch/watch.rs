@@ -14,7 +14,7 @@ use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::requests::routing::{ChoiceReason, Purpose};
 use dynamo_core::time::Mono;
 use dynamo_core::versions::messages::watch::{
-    COORDINATE_WATCH_PATH, WATCH_ANSWER_MS, WatchAnswer, WatchMessage,
+    COORDINATE_WATCH_PATH, WATCH_ANSWER_MS, WatchMessage, WatchResponse,
 };
 use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, FrameError, decode_frame, encode_frame};
 use http::{HeaderValue, StatusCode};
@@ -189,7 +189,7 @@ impl Router {
 
 /// The news in the response to a watch.
 fn read(frame: Bytes) -> Result<Option<Answer>, FrameError> {
-    let (WatchAnswer { news, versions, evidence }, mut parts) = decode_frame(frame)?;
+    let (WatchResponse { news, versions, evidence }, mut parts) = decode_frame(frame)?;
     let carried = versions.siblings.iter().filter(|_| versions.values);
     let values = carried.map(|sibling| parts.take(sibling.len)).collect::<Result<_, _>>()?;
     parts.finish()?;

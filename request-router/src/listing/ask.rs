@@ -15,7 +15,7 @@ use service_kit::peer::{PeerRequest, PeerResponse};
 use service_kit::telemetry::trace::TRACEPARENT;
 use tokio::task::JoinSet;
 
-use crate::limits::{LIST_LINGER, LIST_PATIENCE_DOWN};
+use crate::limits::{LIST_DOWN_NODE_TIMEOUT, LIST_LINGER};
 use crate::operations::Origin;
 use crate::ring_view::RingView;
 use crate::state::App;
@@ -110,7 +110,7 @@ async fn ask(
 ) -> Answer {
     let left = app.clock.remaining(until);
     let is_down = app.balance.state(node) == PeerState::Down;
-    let timeout = if is_down { left.min(LIST_PATIENCE_DOWN) } else { left };
+    let timeout = if is_down { left.min(LIST_DOWN_NODE_TIMEOUT) } else { left };
     let request = PeerRequest::idempotent(Method::POST, address, NAMES_PAGE_PATH, timeout)
         .to(node)
         .with(headers, body);

@@ -95,7 +95,7 @@ impl Admission {
         origin: Origin<'_>,
     ) -> Result<Turn<'_>, Problem> {
         let lane = if kind == OperationKind::Get { &self.reads } else { &self.writes };
-        let (is_patient, end) = (origin.patience.is_some(), End::Failed);
+        let (prefers_waiting, end) = (origin.client_gone.is_some(), End::Failed);
         let turn = |running, deadline| Turn {
             admission: self,
             lane,
@@ -109,7 +109,7 @@ impl Admission {
             receiver = Some(turn);
             sender
         };
-        let arrival = Arrival { key, timeout: deadline.since(now), is_patient };
+        let arrival = Arrival { key, timeout: deadline.since(now), prefers_waiting };
         let decision = lane.lock().arrive(arrival, handle, now);
         let (place, until) = match (decision, receiver) {
             (Decision::Start(running), _) => return Ok(turn(running, deadline)),
@@ -131,7 +131,7 @@ impl Admission {
         let waited = self.clock.mono().since(now);
         self.wait_seconds.observe(waited.as_secs_f64());
         let running = running.ok_or_else(|| self.refusal())?;
-        Ok(turn(running, if is_patient { deadline.plus(waited) } else { deadline }))
+        Ok(turn(running, if prefers_waiting { deadline.plus(waited) } else { deadline }))
     }
 
     fn refusal(&self) -> Problem {

@@ -48,7 +48,7 @@ pub struct Origin<'a> {
     pub is_retry: bool,
     /// Set if its client would rather wait than be refused. Its timeout then begins after the wait.
     /// The signal ends the wait when the client has left, so that no forgotten write is applied late.
-    pub patience: Option<&'a Shutdown>,
+    pub client_gone: Option<&'a Shutdown>,
     /// The id of the client's API key, and its address.
     pub api_key: Option<&'a KeyId>,
     pub source: Option<IpAddr>,
@@ -61,12 +61,12 @@ impl<'a> Origin<'a> {
 
     /// The result of `wait`; `None` if it is not ready, and a patient client has left.
     async fn unless_abandoned<F: Future>(self, wait: F) -> Option<F::Output> {
-        let Some(patience) = self.patience else { return Some(wait.await) };
+        let Some(client_gone) = self.client_gone else { return Some(wait.await) };
         tokio::select! {
             biased;
             // Otherwise a task that has used up its time slice would find nothing ready.
             result = tokio::task::unconstrained(wait) => Some(result),
-            () = patience.requested() => None,
+            () = client_gone.requested() => None,
         }
     }
 
@@ -77,7 +77,7 @@ impl<'a> Origin<'a> {
             id: None,
             trace: None,
             is_retry: false,
-            patience: None,
+            client_gone: None,
             api_key: None,
             source: None,
         }
@@ -229,7 +229,7 @@ impl Router {
     ) -> Result<(Room, Mono), Problem> {
         // Half of the time is left for the operation itself.
         let left = self.clock.remaining(deadline);
-        let most = origin.patience.is_none().then_some(left / 2);
+        let most = origin.client_gone.is_none().then_some(left / 2);
         let room = origin.unless_abandoned(self.responses.wait(bytes, most)).await.flatten();
         let room = room.ok_or_else(|| {
             let detail = "too many response bytes are in flight (limits.body_bytes)";

@@ -61,7 +61,7 @@ impl Action {
     }
 }
 
-/// A value, and the facts that are stored with it.
+/// A value and its metadata.
 #[derive(Debug, Clone, Default)]
 pub struct Value {
     pub bytes: Bytes,

@@ -64,7 +64,7 @@ pub(super) async fn serve(
             break;
         }
         let is_open = *is_reading && !session.is_over;
-        let is_leaving = (!*is_reading || output.is_lost) && !session.patience.is_requested();
+        let is_leaving = (!*is_reading || output.is_lost) && !session.client_gone.is_requested();
         let wants_input = is_open && ((pipeline.has_room() && !is_blocked) || dropped.is_some());
         let reads_ahead = is_open && output.is_pending && !session.is_stranger();
         if wants_input && input.capacity() - input.len() < READ_BYTES / 2 {
@@ -86,7 +86,7 @@ pub(super) async fn serve(
                 connection.check();
                 check.as_mut().reset(Instant::now() + REDIS_CHECK_INTERVAL);
             }
-            () = &mut grace, if is_leaving => session.patience.request(),
+            () = &mut grace, if is_leaving => session.client_gone.request(),
             Some((arrival, task)) = session.event(), if pipeline.has_room() => {
                 pipeline.push(arrival, Ok(task));
             }

@@ -143,8 +143,8 @@ impl<'a> Run<'a> {
     /// The origin of an operation that begins now.
     pub(super) fn origin(&self) -> Origin<'a> {
         let (api_key, source) = (self.caller.map(Principal::id), Some(self.job.source));
-        let patience = Some(&self.job.patience);
-        Origin { api_key, source, patience, ..Origin::internal(self.app().clock.mono()) }
+        let client_gone = Some(&self.job.client_gone);
+        Origin { api_key, source, client_gone, ..Origin::internal(self.app().clock.mono()) }
     }
 
     /// Checks that the API key is valid now, and has `scopes`. `None` if this router asks for none.

@@ -43,7 +43,7 @@ pub(super) struct Job<'r> {
     pub(super) password: Option<Arc<str>>,
     /// Set if it stands for a transaction.
     pub(super) folded: Option<Folded>,
-    pub(super) patience: Shutdown,
+    pub(super) client_gone: Shutdown,
 }
 
 /// What a command leads to.
@@ -72,7 +72,7 @@ pub(super) struct Session<'r> {
     /// True if no further command is taken.
     pub(super) is_over: bool,
     /// Ends the waits of its commands for admission.
-    pub(super) patience: Shutdown,
+    pub(super) client_gone: Shutdown,
 }
 
 impl<'r> Session<'r> {
@@ -90,7 +90,7 @@ impl<'r> Session<'r> {
             watch: None,
             version: Version::Resp2,
             is_over: false,
-            patience: Shutdown::new(),
+            client_gone: Shutdown::new(),
         }
     }
 
@@ -217,8 +217,8 @@ impl<'r> Session<'r> {
             )));
         }
         let (database, source, password) = (self.database, self.source, self.password.clone());
-        let (connection, patience) = (self.id, self.patience.clone());
-        Ok(Task::Run(Job { command, database, source, connection, password, folded, patience }))
+        let (connection, client_gone) = (self.id, self.client_gone.clone());
+        Ok(Task::Run(Job { command, database, source, connection, password, folded, client_gone }))
     }
 
     fn answer(

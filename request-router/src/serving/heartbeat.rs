@@ -181,11 +181,18 @@ pub(super) async fn serves_region(peers: PeerClient, node: NodeId, address: Stri
     serves(&peers, node, &address, "region").await
 }
 
+/// The route at which one router asks another whether it can serve. The health port of another
+/// router is unknown, and this route of the client port needs no API key.
+const SERVING_PROBE_PATH: &str = "/console/";
+
 async fn serves(peers: &PeerClient, node: NodeId, address: &str, level: &'static str) -> bool {
     let headers = HeaderMap::from_iter([(REQUIRE_SERVING, HeaderValue::from_static(level))]);
-    // The health port of another router is unknown. This route needs no API key.
-    let request =
-        PeerRequest { method: Method::HEAD, path: "/console/", headers, ..request(node, address) };
+    let request = PeerRequest {
+        method: Method::HEAD,
+        path: SERVING_PROBE_PATH,
+        headers,
+        ..request(node, address)
+    };
     peers
         .call(request)
         .await

@@ -20,8 +20,8 @@ use tokio::time::{sleep, timeout};
 
 use super::heartbeat::serves_region;
 use crate::limits::{
-    CATCH_UP_INTERVAL, CATCH_UP_PATIENCE, CATCH_UP_TIMEOUT, CATCH_UP_VALIDITY_FACTOR,
-    CATCH_UP_VALIDITY_MAX, CATCH_UP_VALIDITY_MIN, FAN_OUT_PARALLEL_MAX, FORGOTTEN_CHECK_INTERVAL,
+    CATCH_UP_INTERVAL, CATCH_UP_TIMEOUT, CATCH_UP_VALIDITY_FACTOR, CATCH_UP_VALIDITY_MAX,
+    CATCH_UP_VALIDITY_MIN, CATCH_UP_WAIT_MAX, FAN_OUT_PARALLEL_MAX, FORGOTTEN_CHECK_INTERVAL,
 };
 use crate::ring_view::RingView;
 use crate::state::App;
@@ -97,7 +97,7 @@ async fn follow_outages(app: &App) {
 
 /// Waits until the region has caught up. Then it checks again whenever clients ask.
 async fn follow(app: &App) {
-    let mut catch_up = CatchUp::new(CATCH_UP_PATIENCE, app.clock.mono());
+    let mut catch_up = CatchUp::new(CATCH_UP_WAIT_MAX, app.clock.mono());
     while let Some(ring) = app.ring().ok().filter(|_| has_links(app)) {
         if has_current_router(app, &ring).await {
             break;

@@ -6,7 +6,7 @@ use dynamo_core::id::{ActorId, NodeId, PartitionId, PutId, StoreId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::repair::merkle::{Prefix, scan_order};
 use dynamo_core::repair::messages::partition::{Page, decode_page, encode_page};
-use dynamo_core::repair::messages::tree::{KeysAnswer, ObjectDto};
+use dynamo_core::repair::messages::tree::{KeysResponse, ObjectDto};
 use dynamo_core::ring::{Partitions, RingVersion};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::dot::Dot;
@@ -223,7 +223,7 @@ fn keys_and_digests_are_those_of_one_node() {
             }
             let reply = post(&cluster, path, &ask.to_string());
             assert_eq!(reply.status, 200, "{}", reply.text());
-            let answer: KeysAnswer = serde_json::from_slice(&reply.body).unwrap();
+            let answer: KeysResponse = serde_json::from_slice(&reply.body).unwrap();
             let (keys, next) = answer.parse().unwrap();
             found.extend(keys.into_iter().map(|entry| entry.object));
             match next {

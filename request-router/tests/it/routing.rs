@@ -222,8 +222,8 @@ fn at_most_three_coordinators_are_asked() {
 #[test]
 fn a_lost_answer_does_not_make_a_second_write() {
     let cluster = Cluster::start(3);
-    cluster.nodes[0].set(Mode::LoseAnswer);
-    cluster.nodes[1].set(Mode::LoseAnswer);
+    cluster.nodes[0].set(Mode::LoseResponse);
+    cluster.nodes[1].set(Mode::LoseResponse);
     for index in 0..20 {
         let path = format!("/v1/kv/b/{index}");
         assert_eq!(cluster.put(&path, &[], b"v").status, 204);
@@ -231,7 +231,7 @@ fn a_lost_answer_does_not_make_a_second_write() {
     }
     assert_eq!(cluster.shared.applied.load(Ordering::Relaxed), 20);
     assert!(cluster.coordinated() > 40);
-    cluster.nodes[2].set(Mode::LoseAnswer);
+    cluster.nodes[2].set(Mode::LoseResponse);
     let lost = cluster.put("/v1/kv/b/last?timeout_ms=1000", &[], b"v");
     assert_eq!((lost.status, lost.json()["outcome"].as_str()), (503, Some("unknown")));
 }

@@ -15,7 +15,7 @@ use dynamo_core::id::NodeId;
 use dynamo_core::params::Durability;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::messages::coordinate::{Evidence, SiblingView, VersionsView};
-use dynamo_core::versions::messages::watch::{COORDINATE_WATCH_PATH, WatchAnswer, WatchMessage};
+use dynamo_core::versions::messages::watch::{COORDINATE_WATCH_PATH, WatchMessage, WatchResponse};
 use dynamo_core::wire::frame::{decode_frame, encode_frame};
 use service_kit::http::error::{ErrorCode, Problem};
 use tokio::runtime::Runtime;
@@ -137,7 +137,7 @@ async fn coordinate_watch(State(node): State<Arc<Node>>, body: Bytes) -> Respons
         durability: Durability::Fsync,
     };
     let news = act != Act::Nothing;
-    encode_frame(&WatchAnswer { news, versions, evidence }, &values).unwrap().into_response()
+    encode_frame(&WatchResponse { news, versions, evidence }, &values).unwrap().into_response()
 }
 
 /// A router whose storage nodes can be watched.

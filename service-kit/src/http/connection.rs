@@ -23,18 +23,18 @@ use super::refusal::{full_refusal, is_bare_refusal};
 const DROPPED_AT_ONCE: usize = 16 * 1024;
 
 /// The body of a response. It notes when hyper has taken all of it.
-pub(super) struct AnswerBody {
+pub(super) struct ResponseBody {
     body: Body,
     activity: Arc<Activity>,
 }
 
-impl AnswerBody {
+impl ResponseBody {
     pub(super) fn new(body: Body, activity: Arc<Activity>) -> Self {
         Self { body, activity }
     }
 }
 
-impl hyper::body::Body for AnswerBody {
+impl hyper::body::Body for ResponseBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -54,7 +54,7 @@ impl hyper::body::Body for AnswerBody {
     }
 }
 
-impl Drop for AnswerBody {
+impl Drop for ResponseBody {
     fn drop(&mut self) {
         self.activity.answer_taken();
     }

@@ -120,9 +120,9 @@ fn refuse(code: ErrorCode, error: &serde_json::Error) -> Problem {
 
 /// A response with a JSON body.
 #[derive(Debug, Clone, Copy)]
-pub struct JsonAnswer<T>(pub T);
+pub struct JsonResponse<T>(pub T);
 
-impl<T: Serialize> IntoResponse for JsonAnswer<T> {
+impl<T: Serialize> IntoResponse for JsonResponse<T> {
     fn into_response(self) -> Response {
         match serde_json::to_vec(&self.0) {
             Ok(json) => ([(CONTENT_TYPE, HeaderValue::from_static("application/json"))], json)

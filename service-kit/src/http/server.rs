@@ -157,13 +157,13 @@ impl HttpServer {
                     let is_peer = peer.is_some();
                     tokio::select! {
                         biased;
-                        () = self.speak(stream, (client, peer), routes, stop) => {}
+                        () = self.speak(stream,client, peer, routes, stop) => {}
                         () = tls.unwrap_or_default().until_distrusted(chain), if is_peer => {
                             tracing::warn!(%client, "closed a connection whose certificate is no longer trusted");
                         }
                     }
                 }
-                Opened::Clear(stream) => self.speak(stream, (client, None), routes, stop).await,
+                Opened::Clear(stream) => self.speak(stream, client, None, routes, stop).await,
             }
         };
         Box::pin(acceptor.run(listener, Refusal::Http, speak, shutdown, drain))
@@ -173,7 +173,8 @@ impl HttpServer {
     async fn speak<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         &self,
         stream: S,
-        (client, peer): (SocketAddr, Option<PeerCertificate>),
+        client: SocketAddr,
+        peer: Option<PeerCertificate>,
         routes: Arc<Routes>,
         shutdown: Shutdown,
     ) {

@@ -26,7 +26,7 @@ use tracing::Span;
 
 use super::activity::Activity;
 use super::body::discard;
-use super::connection::AnswerBody;
+use super::connection::ResponseBody;
 use super::error::{ErrorCode, Problem, is_behind_retrying_proxy};
 use super::framing::Fault;
 use super::origins::Origins;
@@ -63,7 +63,7 @@ impl ConnectionContext {
     pub(super) async fn handle(
         &self,
         mut request: Request<Incoming>,
-    ) -> http::Response<AnswerBody> {
+    ) -> http::Response<ResponseBody> {
         let fault = self.activity.request_begins();
         let opened = self.pipe.as_ref().filter(|_| opens_pipe(&request)).map(|pipe| {
             let upgrade = hyper::upgrade::on(&mut request);
@@ -78,7 +78,7 @@ impl ConnectionContext {
                 let mut agreed = StatusCode::SWITCHING_PROTOCOLS.into_response();
                 pipe::announce(agreed.headers_mut());
                 self.activity.request_answered(false);
-                return agreed.map(|body| AnswerBody::new(body, Arc::clone(&self.activity)));
+                return agreed.map(|body| ResponseBody::new(body, Arc::clone(&self.activity)));
             }
             Ok(body) => match self.origins.admit(&parts) {
                 Ok(None) => self.way.route(parts, body, &id).await,
@@ -97,7 +97,7 @@ impl ConnectionContext {
         let refused_and_closed = response.headers().contains_key(CONNECTION)
             && (response.status().is_client_error() || response.status().is_server_error());
         self.activity.request_answered(refused_and_closed);
-        response.map(|body| AnswerBody::new(body, Arc::clone(&self.activity)))
+        response.map(|body| ResponseBody::new(body, Arc::clone(&self.activity)))
     }
 
     async fn prepare(

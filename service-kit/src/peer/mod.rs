@@ -6,6 +6,7 @@
 
 pub mod auth;
 pub mod gate;
+pub mod probes;
 
 mod answer;
 mod call;

@@ -32,7 +32,7 @@ impl Default for State {
     }
 }
 
-/// The way of a call.
+/// Which connection a request uses.
 pub(super) enum Choice {
     /// Through the pipe.
     Pipe(Arc<Pipe>),

@@ -16,7 +16,7 @@ use service_kit::http::server::ServerLimits;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use harness::{PATIENCE, TestServer, exchange, metric, read_one, read_to_end, routes, serve};
+use harness::{TIMEOUT, TestServer, exchange, metric, read_one, read_to_end, routes, serve};
 
 const HELLO: &[u8] = b"GET /hello HTTP/1.1\r\nHost: a\r\n\r\n";
 
@@ -125,7 +125,7 @@ async fn unfinished_large_heads_are_refused_within_bounded_memory() {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, places).await.unwrap();
+        tokio::time::timeout(TIMEOUT, places).await.unwrap();
     }
     assert!(answered > 0, "refusals arrive although the sender is still sending");
     let grown = peak - before;

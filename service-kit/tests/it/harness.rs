@@ -22,7 +22,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
 /// Longest time that a test waits for anything.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Largest body in bytes that the test routes accept.
 pub(crate) const BODY_MAX: usize = 1024 * 1024;
@@ -97,7 +97,7 @@ pub(crate) async fn read_to_end(stream: &mut TcpStream) -> String {
             answer.extend_from_slice(&buf[..received]);
         }
     };
-    let shown = tokio::time::timeout(PATIENCE, reading).await;
+    let shown = tokio::time::timeout(TIMEOUT, reading).await;
     let text = String::from_utf8_lossy(&answer).into_owned();
     assert!(shown.is_ok(), "the connection stays open after: {text}");
     text
@@ -125,7 +125,7 @@ pub(crate) async fn read_one(stream: &mut TcpStream) -> String {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, reading).await.expect("an answer in time");
+    tokio::time::timeout(TIMEOUT, reading).await.expect("an answer in time");
     String::from_utf8(answer).unwrap()
 }
 

@@ -14,7 +14,7 @@ use service_kit::shutdown::Shutdown;
 use service_kit::telemetry::TelemetryConfig;
 use service_kit::tls::config::{Callers, TlsConfig};
 
-use crate::harness::{PATIENCE, exchange};
+use crate::harness::{TIMEOUT, exchange};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -130,7 +130,7 @@ async fn ports(path: &PathBuf) -> Ports {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, written).await.unwrap()
+    tokio::time::timeout(TIMEOUT, written).await.unwrap()
 }
 
 #[tokio::test]
@@ -165,5 +165,5 @@ async fn a_service_reports_ports_and_health_and_stops() {
     let metrics = ask(ports.metrics_listen, "/metrics").await;
     assert!(metrics.contains("atoll_insecure 1"), "{metrics}");
     shutdown.request();
-    tokio::time::timeout(PATIENCE, task).await.unwrap().unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, task).await.unwrap().unwrap().unwrap();
 }

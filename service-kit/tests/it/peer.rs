@@ -28,7 +28,7 @@ use service_kit::tls::Tls;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::harness::{PATIENCE, entrance, metric, serve};
+use crate::harness::{TIMEOUT, entrance, metric, serve};
 
 fn identity(cluster: u128) -> PeerIdentity {
     PeerIdentity::new(NodeId(1), Incarnation(4), ProcessRole::Router, Some(ClusterId(cluster)))
@@ -52,7 +52,7 @@ pub(crate) fn request<'a>(address: &'a str, path: &'a str) -> PeerRequest<'a> {
         path,
         headers: HeaderMap::new(),
         body: Bytes::from_static(b"body"),
-        timeout: PATIENCE,
+        timeout: TIMEOUT,
         idempotent: true,
     }
 }

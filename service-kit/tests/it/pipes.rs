@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use crate::harness::{PATIENCE, metric, serve};
+use crate::harness::{TIMEOUT, metric, serve};
 use crate::peer::{OK, client_with, odd_peer, read_some, request, routes};
 
 fn piping() -> (PeerClient, Registry) {
@@ -35,7 +35,7 @@ async fn until_open(client: &PeerClient, registry: &Registry, address: &str) {
             client.call(request(address, "/echo")).await.unwrap();
         }
     };
-    tokio::time::timeout(PATIENCE, opening).await.expect("a pipe in time");
+    tokio::time::timeout(TIMEOUT, opening).await.expect("a pipe in time");
 }
 
 #[tokio::test]
@@ -201,7 +201,7 @@ async fn a_pipe_refuses_a_request_beyond_its_limit() {
     let server = serve(routes().route("/held", held), ServerLimits::peer());
     let address = server.address.to_string();
     // Else a pipe without any answer is left.
-    let pipe_silence_max = PATIENCE;
+    let pipe_silence_max = TIMEOUT;
     let connections_max = PIPE_REQUESTS_MAX + 1;
     let config =
         PeerConfig { pipes: true, pipe_silence_max, connections_max, ..PeerConfig::default() };
@@ -214,7 +214,7 @@ async fn a_pipe_refuses_a_request_beyond_its_limit() {
         })
         .collect();
     let all = u32::try_from(PIPE_REQUESTS_MAX).unwrap();
-    let all = tokio::time::timeout(PATIENCE, begun.acquire_many(all)).await;
+    let all = tokio::time::timeout(TIMEOUT, begun.acquire_many(all)).await;
     all.expect("as many as the limit are served").unwrap().forget();
     let refused = client.call(request(&address, "/echo")).await.unwrap();
     let problem = refused.into_success().unwrap_err();
@@ -223,7 +223,7 @@ async fn a_pipe_refuses_a_request_beyond_its_limit() {
     let has_room = async {
         while client.call(request(&address, "/echo")).await.unwrap().status != StatusCode::OK {}
     };
-    tokio::time::timeout(PATIENCE, has_room).await.expect("room again, as the others are gone");
+    tokio::time::timeout(TIMEOUT, has_room).await.expect("room again, as the others are gone");
 }
 
 /// The work for a caller who has given up ends.
@@ -250,7 +250,7 @@ async fn a_caller_who_is_gone_is_not_served() {
     until_open(&client, &registry, &address).await;
     let short = PeerRequest { timeout: Duration::from_millis(50), ..request(&address, "/held") };
     assert_eq!(client.call(short).await.unwrap_err(), PeerError::Deadline);
-    let ended = tokio::time::timeout(PATIENCE, ended.acquire()).await;
+    let ended = tokio::time::timeout(TIMEOUT, ended.acquire()).await;
     ended.expect("its work ends").unwrap().forget();
     assert!(client.call(request(&address, "/echo")).await.is_ok(), "the pipe stays");
 }

@@ -10,7 +10,7 @@ use service_kit::http::server::ServerLimits;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::harness::{BODY_MAX, PATIENCE, exchange, metric, read_one, read_to_end, routes, serve};
+use crate::harness::{BODY_MAX, TIMEOUT, exchange, metric, read_one, read_to_end, routes, serve};
 
 /// One exchange on a connection of its own, which the server has to close. `status` 0: closed
 /// without an answer. `code` empty: no problem expected.
@@ -395,7 +395,7 @@ async fn a_dripping_head_is_closed() {
     let mut answer = Vec::new();
     let reading = receiving.read_to_end(&mut answer);
     // The result is nothing or a reset, because bytes that nobody reads are still on their way.
-    drop(tokio::time::timeout(PATIENCE, reading).await.expect("the connection is closed"));
+    drop(tokio::time::timeout(TIMEOUT, reading).await.expect("the connection is closed"));
     assert_eq!(answer, b"");
     sender.await.unwrap();
     assert_eq!(metric(&server.registry, "atoll_http_connections_dropped_total"), "1");

@@ -21,7 +21,7 @@ use service_kit::shutdown::Shutdown;
 use service_kit::time::Clock;
 use tokio::sync::watch;
 
-use crate::harness::{PATIENCE, metric, serve};
+use crate::harness::{TIMEOUT, metric, serve};
 
 /// Publishes the text in the channel. It holds a poll until the text differs from the caller's.
 fn publisher(text: watch::Receiver<String>) -> Router {
@@ -73,7 +73,7 @@ fn watching_with(address: &str, cache: &Path, clock: Clock) -> Watching {
 async fn until(watching: &Watching, wanted: u64) {
     let mut latest = watching.watch.subscribe();
     let reached = latest.wait_for(|now| now.as_deref() == Some(&wanted));
-    tokio::time::timeout(PATIENCE, reached).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, reached).await.unwrap().unwrap();
 }
 
 async fn until_file(path: &Path, wanted: &str) {
@@ -82,7 +82,7 @@ async fn until_file(path: &Path, wanted: &str) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, written).await.unwrap();
+    tokio::time::timeout(TIMEOUT, written).await.unwrap();
 }
 
 #[tokio::test]
@@ -182,7 +182,7 @@ async fn a_late_answer_does_not_set_the_time_back_and_a_prompt_one_does() {
         (true, 20_000, 20_000, 0),
     ] {
         let (is_long, answer) =
-            tokio::time::timeout(PATIENCE, polled.recv()).await.unwrap().unwrap();
+            tokio::time::timeout(TIMEOUT, polled.recv()).await.unwrap().unwrap();
         assert_eq!((is_long, clock.wall()), (waits, WallMs(in_use)));
         hand.advance(Duration::from_secs(took_s));
         answer.send(stated).unwrap();

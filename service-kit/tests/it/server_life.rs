@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
 use crate::harness::{
-    PATIENCE, assert_is_over_limit, large_put, metric, read_one, read_to_end, routes, serve,
+    TIMEOUT, assert_is_over_limit, large_put, metric, read_one, read_to_end, routes, serve,
     serve_draining,
 };
 
@@ -40,7 +40,7 @@ async fn connections_beyond_the_cap_are_refused_and_freed() {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, again).await.unwrap();
+    tokio::time::timeout(TIMEOUT, again).await.unwrap();
 }
 
 #[tokio::test]
@@ -125,7 +125,7 @@ async fn a_drain_has_a_time_limit() {
     busy.write_all(HELLO).await.unwrap();
     drop(entered.acquire().await.unwrap());
     server.shutdown.request();
-    let report = tokio::time::timeout(PATIENCE, server.task).await.unwrap().unwrap();
+    let report = tokio::time::timeout(TIMEOUT, server.task).await.unwrap().unwrap();
     assert_eq!(report, DrainReport { aborted: 1 });
     assert_eq!(read_to_end(&mut busy).await, "");
 }

@@ -27,7 +27,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::harness::{PATIENCE, assert_is_over_limit, entrance, exchange, large_put};
+use crate::harness::{TIMEOUT, assert_is_over_limit, entrance, exchange, large_put};
 use crate::launch::{Brief, Settings};
 
 const DAY: Duration = Duration::DAY;
@@ -104,7 +104,7 @@ impl Served {
 
     async fn stop(self) {
         self.context.shutdown.request();
-        tokio::time::timeout(PATIENCE, self.task).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, self.task).await.unwrap().unwrap();
     }
 }
 
@@ -152,7 +152,7 @@ async fn send(
         stream.read_to_string(&mut answer).await?;
         Ok::<_, std::io::Error>(answer)
     };
-    let answer = tokio::time::timeout(PATIENCE, asking).await.expect("an end in time");
+    let answer = tokio::time::timeout(TIMEOUT, asking).await.expect("an end in time");
     answer.map_err(|error| error.to_string())
 }
 
@@ -161,7 +161,7 @@ async fn a_connection_beyond_the_limit_gets_its_problem_over_tls() {
     let ca = Authority::new("ours", DAY).unwrap();
     let files = Files::new(&ca, &ca.issue(&["atoll"], DAY).unwrap());
     let limits =
-        ServerLimits { connections_max: 1, header_read_timeout: PATIENCE, ..ServerLimits::peer() };
+        ServerLimits { connections_max: 1, header_read_timeout: TIMEOUT, ..ServerLimits::peer() };
     let served = Served::limited(files.config(), Callers::Clients, limits);
     let config = client(&ca, None, &rustls::version::TLS13);
     let stream = TcpStream::connect(served.address).await.unwrap();
@@ -332,7 +332,7 @@ async fn ask(caller: &PeerClient, address: SocketAddr) -> u16 {
         path: "/peer",
         headers: HeaderMap::new(),
         body: bytes::Bytes::new(),
-        timeout: PATIENCE,
+        timeout: TIMEOUT,
         idempotent: true,
     };
     caller.call(request).await.unwrap().status.as_u16()
@@ -432,7 +432,7 @@ async fn good_changed_files_are_used_and_bad_ones_are_ignored() {
                 tokio::time::sleep(std::time::Duration::from_millis(20)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, seen).await.expect("the change is seen");
+        tokio::time::timeout(TIMEOUT, seen).await.expect("the change is seen");
     };
     // A certificate without its key: nothing changes.
     let host = new.issue(&["atoll"], DAY * 3).unwrap();
@@ -452,7 +452,7 @@ async fn good_changed_files_are_used_and_bad_ones_are_ignored() {
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, shown).await.expect("the new certificate expires later");
+    tokio::time::timeout(TIMEOUT, shown).await.expect("the new certificate expires later");
     assert!(hello(served.address, client(&new, Some(&host), tls13)).await.is_ok());
     assert!(hello(served.address, client(&old, Some(&of_old), tls13)).await.is_err());
     served.stop().await;

@@ -11,7 +11,6 @@ use dynamo_core::membership::cluster_view::{
     Addresses, ClusterView, MemberStatus, NodeInfo, RingSnapshot,
 };
 use dynamo_core::membership::links::Link;
-use dynamo_core::membership::messages::ring::RING_FORMAT;
 use dynamo_core::params::{BucketProps, Reconciliation};
 use dynamo_core::regions::far;
 use dynamo_core::regions::restore::{DataStatus, RestoreCheck, UseTimes};
@@ -89,23 +88,17 @@ impl Region {
         };
         let lww = BucketProps { reconciliation: Reconciliation::Lww, ..BucketProps::default() };
         let mut snapshot = RingSnapshot {
-            format: RING_FORMAT,
-            cluster: cluster_id(index),
             cluster_version: ClusterVersion::LATEST,
-            version: RingVersion { number: 1, hash: index as u64 },
-            partitions,
-            spacing: 3,
             nodes: nodes.iter().map(info).collect(),
             owners: partitions.iter().map(|p| Some(p.0 % hosts as u32)).collect(),
-            defaults: BucketProps::default(),
             buckets: [LWW_BUCKET, LOGIN_BUCKET].map(|name| (name.to_owned(), lww)).into(),
             delete_wins: [LOGIN_BUCKET.to_owned()].into(),
-            local_buckets: [].into(),
-            local_by_default: false,
-            links_revision: None,
-            force_removed: [].into(),
             links: (0..count).filter(|other| *other != index).map(link).collect(),
-            buckets_changed: None,
+            ..RingSnapshot::empty(
+                cluster_id(index),
+                RingVersion { number: 1, hash: index as u64 },
+                partitions,
+            )
         };
         let empty = viewed(snapshot.clone());
         for node in &mut snapshot.nodes {

@@ -13,7 +13,7 @@ use dynamo_core::regions::recovery::{Horizon, Recovery, must_wait};
 use dynamo_core::regions::restore::{DataStatus, RestoreCheck};
 use dynamo_core::repair::merkle::{KeyEntry, Leaf, Prefix, TreeDigest, entry_digest, scan_order};
 use dynamo_core::repair::messages::reap::{
-    HorizonAnswer, ReapAction, ReapCheckAnswer, ReapItem, ReapPresence, ReapResult,
+    HorizonResponse, ReapAction, ReapCheckResponse, ReapItem, ReapPresence, ReapResult,
 };
 use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::repair::reap::must_end_epoch;
@@ -107,10 +107,10 @@ impl Node {
             || self.disk.recovery.gap.as_ref().is_some_and(|gap| gap.is_fenced)
     }
 
-    pub(super) fn horizon(&self) -> HorizonAnswer {
+    pub(super) fn horizon(&self) -> HorizonResponse {
         let (Disk { horizon, reaped_at, .. }, status) = (&self.disk, self.status);
         let is_complete = status == DataStatus::Verified;
-        HorizonAnswer {
+        HorizonResponse {
             horizon: *horizon,
             reaped_at: *reaped_at,
             is_complete,
@@ -309,7 +309,7 @@ impl Node {
         view: &ClusterView,
         objects: &[ObjectKey],
         now: WallMs,
-    ) -> Option<ReapCheckAnswer> {
+    ) -> Option<ReapCheckResponse> {
         let of = |object| {
             let stored = self.disk.records.get(object);
             ReapPresence {
@@ -319,7 +319,7 @@ impl Node {
             }
         };
         let allows = |object: &ObjectKey| self.disk.recovery.allows_removal(view, object.bucket());
-        objects.iter().all(allows).then(|| ReapCheckAnswer {
+        objects.iter().all(allows).then(|| ReapCheckResponse {
             ring: view.version(),
             store: StoreId(0),
             epoch: self.actor.id().epoch,

@@ -2,7 +2,7 @@
 
 use dynamo_core::key::ObjectKey;
 use dynamo_core::regions::recovery::{Horizon, RecoveryUpdate, horizon, without_removed};
-use dynamo_core::repair::merkle::exchange::MergeAnswer;
+use dynamo_core::repair::merkle::exchange::MergeResponse;
 use dynamo_core::versions::record::Record;
 
 use super::world::World;
@@ -20,7 +20,7 @@ impl World {
         at: (usize, usize),
         to: usize,
         records: impl Iterator<Item = (&'a ObjectKey, &'a Record)>,
-    ) -> Option<Vec<MergeAnswer>> {
+    ) -> Option<Vec<MergeResponse>> {
         let (horizon, home) = (self.horizon(to, at.0), &self.regions[at.0]);
         let peers = (0..home.nodes.len()).filter(|peer| home.reaches(at.1, *peer));
         let mut gaps = peers.filter_map(|peer| home.nodes[peer].disk.recovery.gap.as_ref());
@@ -38,7 +38,7 @@ impl World {
                 self.moved += 1;
                 self.regions[to].merge_at_quorum((object, &record), skipped, self.now)
             };
-            answers.push(if is_merged { MergeAnswer::Merged } else { MergeAnswer::Refused });
+            answers.push(if is_merged { MergeResponse::Merged } else { MergeResponse::Refused });
         }
         Some(answers)
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
-use dynamo_core::limits::{PATIENCE_MS_MIN, TIMEOUT_MS_DEFAULT};
+use dynamo_core::limits::{HEDGE_DELAY_MS_MIN, TIMEOUT_MS_DEFAULT};
 use dynamo_core::params::BucketProps;
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::requests::quorum::{
@@ -30,7 +30,7 @@ use dynamo_core::versions::record::Record;
 use super::cluster::Region;
 use super::node::mono;
 
-const PATIENCE: Duration = Duration::from_millis(PATIENCE_MS_MIN);
+const HEDGE_DELAY: Duration = Duration::from_millis(HEDGE_DELAY_MS_MIN);
 
 /// One request at its coordinator, with the quorums of its bucket.
 pub(crate) struct Request<'r> {
@@ -116,9 +116,7 @@ impl Request<'_> {
             bucket_w: w,
             format,
             delete_wins: self.region.view.delete_wins(self.object.bucket()),
-            quorums_overlap: quorums_overlap((self.me(), &self.sets), (w, w), |node| {
-                self.state(node)
-            }),
+            quorums_overlap: quorums_overlap(self.me(), &self.sets, w, w, |node| self.state(node)),
         };
         let now = Now { mono: mono(self.now), wall: self.region.nodes[self.at].wall(self.now) };
         let (mut op, mut effect) = WriteOp::start(write, plan, self, now);
@@ -189,7 +187,7 @@ impl Request<'_> {
             deadline: self.deadline(),
             wall: self.now,
         };
-        let (mut op, effects) = GetOp::start(&plan, |node| self.state(node), |_| PATIENCE, now)?;
+        let (mut op, effects) = GetOp::start(&plan, |node| self.state(node), |_| HEDGE_DELAY, now)?;
         let (mut effects, mut result) = (VecDeque::from(effects), None);
         while let Some(effect) = effects.pop_front() {
             match effect {
@@ -238,7 +236,7 @@ impl Request<'_> {
             replicas: &self.sets,
             deadline: self.deadline(),
         };
-        let (mut op, effects) = PutOp::start(&plan, |node| self.state(node), |_| PATIENCE, now)?;
+        let (mut op, effects) = PutOp::start(&plan, |node| self.state(node), |_| HEDGE_DELAY, now)?;
         let (mut effects, mut minted, mut result) = (VecDeque::from(effects), None, None);
         while let Some(effect) = effects.pop_front() {
             let events = match (effect, minted.clone()) {

@@ -10,9 +10,10 @@ use dynamo_core::regions::compare::{occasion, plans};
 use dynamo_core::regions::far;
 use dynamo_core::regions::outbox::{Lane, Row};
 use dynamo_core::repair::merkle::exchange::{
-    Exchange, ExchangeEffect, ExchangeEnd, ExchangeEvent, MergeAnswer, ReadAnswer, RecordRead, Side,
+    Exchange, ExchangeEffect, ExchangeEnd, ExchangeEvent, MergeResponse, ReadResponse, RecordRead,
+    Side,
 };
-use dynamo_core::repair::messages::reap::{ReapAction, ReapCheckAnswer, ReapItem, ReapResult};
+use dynamo_core::repair::messages::reap::{ReapAction, ReapCheckResponse, ReapItem, ReapResult};
 use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::repair::reap::{Candidate, ReapEffect, ReapEvent, ReapRound};
 use dynamo_core::time::WallMs;
@@ -198,7 +199,7 @@ impl World {
                 let objects = rows.iter().map(|(object, _)| object);
                 if self
                     .merge_far(at, to, objects.zip(&records))
-                    .is_some_and(|all| !all.contains(&MergeAnswer::Refused))
+                    .is_some_and(|all| !all.contains(&MergeResponse::Refused))
                 {
                     Page::Sent(rows)
                 } else {
@@ -210,8 +211,7 @@ impl World {
                 let outbox = &mut self.regions[at.0].nodes[at.1].disk.outbox;
                 for (object, sent) in rows {
                     let key = (cluster, object);
-                    let answered =
-                        |row: Row| row.after_answer(Lane::Fresh, (sent, false), self.now);
+                    let answered = |row: Row| row.after_answer(Lane::Fresh, sent, false, self.now);
                     let left = outbox.remove(&key).and_then(answered);
                     if let Some((_, left)) = left.filter(|_| !is_careless) {
                         self.covered.insert("write came after its row was read");
@@ -321,7 +321,7 @@ impl World {
             }
             ExchangeEffect::ReadRecords { side, reads } => {
                 let read = |RecordRead { object, .. }: &RecordRead| {
-                    Some(ReadAnswer::Record(node(side, object.position())?.record(object)))
+                    Some(ReadResponse::Record(node(side, object.position())?.record(object)))
                 };
                 ExchangeEvent::Records {
                     side,
@@ -378,7 +378,7 @@ impl World {
         at: (usize, usize),
         node: NodeId,
         objects: &[ObjectKey],
-    ) -> Option<ReapCheckAnswer> {
+    ) -> Option<ReapCheckResponse> {
         if let Some(peer) = self.peer_as(at, node) {
             return self.node((at.0, peer)).check(&self.regions[at.0].view, objects, self.now);
         }

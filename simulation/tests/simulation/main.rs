@@ -40,7 +40,7 @@ const SEEDS_MAX: u64 = 1_000;
 /// Seeds that notice a mutant which the first seeds miss. They are tried first. If a change of the
 /// core makes other runs of them, the test only takes longer.
 const NOTICED_AT: &[(Mutant, u64)] = &[
-    (Mutant::AnswerBeforeHint, 61),
+    (Mutant::ResponseBeforeHint, 61),
     (Mutant::DeleteReadsTooFew, 13),
     (Mutant::EmptyDeleteForgotten, 46),
     (Mutant::FallbackConfirmsDelete, 11),

@@ -27,7 +27,7 @@ struct Group {
     delay_ms: u64,
     /// The time at which they begin.
     from_ms: u64,
-    is_patient: bool,
+    prefers_waiting: bool,
 }
 
 const USUAL: Group = Group {
@@ -37,7 +37,7 @@ const USUAL: Group = Group {
     keys: 1 << 20,
     delay_ms: 1,
     from_ms: 0,
-    is_patient: false,
+    prefers_waiting: false,
 };
 
 #[derive(Debug, Default, Clone, Copy)]
@@ -90,11 +90,11 @@ impl World {
     }
 
     fn arrive(&mut self, group: usize) {
-        let Group { timeout_ms, keys, is_patient, .. } = self.groups[group];
+        let Group { timeout_ms, keys, prefers_waiting, .. } = self.groups[group];
         let router = self.rng.below(ROUTERS as u64) as usize;
         let (operation, now) = (Operation { group, router, arrived_ms: self.now_ms }, self.now());
         let timeout = Duration::from_millis(timeout_ms);
-        let arrival = Arrival { key: self.rng.below(keys), timeout, is_patient };
+        let arrival = Arrival { key: self.rng.below(keys), timeout, prefers_waiting };
         match self.lanes[router].arrive(arrival, || operation, now) {
             Decision::Start(running) => self.start(operation, running),
             Decision::Wait { ticket, until } => {
@@ -129,8 +129,9 @@ impl World {
             if *steps == 0 {
                 let ((operation, running, _), now) = (self.working.swap_remove(at), self.now());
                 self.lanes[operation.router].finish(running, End::Succeeded, now);
-                let Group { timeout_ms, is_patient, .. } = self.groups[operation.group];
-                let is_in_time = is_patient || self.now_ms - operation.arrived_ms <= timeout_ms;
+                let Group { timeout_ms, prefers_waiting, .. } = self.groups[operation.group];
+                let is_in_time =
+                    prefers_waiting || self.now_ms - operation.arrived_ms <= timeout_ms;
                 let counts = self.end(operation.group);
                 *(if is_in_time { &mut counts.in_time } else { &mut counts.late }) += 1;
             }
@@ -234,7 +235,7 @@ fn operations_that_wait_for_a_slow_host_get_no_others_refused() {
 
 #[test]
 fn patient_operations_are_never_refused_and_starve_nobody() {
-    let patient = Group { looping: 6_000, is_patient: true, ..USUAL };
+    let patient = Group { looping: 6_000, prefers_waiting: true, ..USUAL };
     simulate([patient, Group { per_s: 8_000, ..USUAL }], |[patient, timed]| {
         patient.unserved() == 0 && [patient, timed].iter().all(|all| all.share_of_capacity() > 0.4)
     });

@@ -4,7 +4,7 @@ use axum::Extension;
 use axum::extract::State;
 use dynamo_core::regions::linking::{Unsealed, VaultRequest};
 use service_kit::http::error::Problem;
-use service_kit::http::json::{JsonAnswer, StrictJson};
+use service_kit::http::json::{JsonResponse, StrictJson};
 use service_kit::peer::gate::PeerContext;
 
 use super::{Api, only_nodes};
@@ -14,11 +14,11 @@ pub async fn vault(
     State(Api { node, .. }): State<Api>,
     Extension(peer): Extension<PeerContext>,
     StrictJson(request): StrictJson<VaultRequest>,
-) -> Result<JsonAnswer<Unsealed>, Problem> {
+) -> Result<JsonResponse<Unsealed>, Problem> {
     only_nodes(&peer)?;
     let mut unsealed = node.vault.handle(request).await?;
     if peer.sender.is_none_or(|sender| sender.node != node.me) {
         unsealed.links.clear();
     }
-    Ok(JsonAnswer(unsealed))
+    Ok(JsonResponse(unsealed))
 }

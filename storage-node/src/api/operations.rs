@@ -18,8 +18,8 @@ use axum::response::Response;
 use bytes::Bytes;
 use dynamo_core::versions::apply::command::Attempt as WriteAttempt;
 use dynamo_core::versions::messages::operations::{
-    AnswerLine, Deadlines, OPERATIONS_CONTENT_TYPE, OperationLine, OperationMessage,
-    OperationResult, Refusal, decode_operations, encode_line,
+    Deadlines, OPERATIONS_CONTENT_TYPE, OperationLine, OperationMessage, OperationResult, Refusal,
+    ResponseLine, decode_operations, encode_line,
 };
 use dynamo_core::wire::frame::FrameError;
 use futures_util::stream::FuturesUnordered;
@@ -215,12 +215,12 @@ fn encode_answer(index: usize, ended: Ended, others: usize, out: &mut Vec<u8>) {
     let bytes = LINE_BYTES_USUAL + values.iter().map(Bytes::len).sum::<usize>();
     let all = if out.is_empty() { bytes * (others + 1) } else { 0 };
     out.reserve(bytes.max(all.min(PIPE_BODY_BYTES_MAX)));
-    if let Err(error) = encode_line(&AnswerLine { index, result }, &values, out) {
+    if let Err(error) = encode_line(&ResponseLine { index, result }, &values, out) {
         tracing::error!(%error, "failed to encode a response");
         let problem = Problem::new(ErrorCode::Internal, "failed to encode the response");
         let result = refused(&problem.outcome(Outcome::Unknown));
         // A problem is short. Without its line the router would count the response as lost.
-        encode_line(&AnswerLine { index, result }, [], out).ok();
+        encode_line(&ResponseLine { index, result }, [], out).ok();
     }
 }
 
@@ -266,7 +266,7 @@ impl HttpBody for Parts {
 #[cfg(test)]
 mod tests {
     use dynamo_core::limits::FRAME_HEADER_BYTES_MAX;
-    use dynamo_core::versions::messages::operations::AnswerReader;
+    use dynamo_core::versions::messages::operations::ResponseReader;
     use serde_json::{Value, json};
 
     use super::*;
@@ -284,10 +284,10 @@ mod tests {
         let lengths = [Some(1), None, Some(FRAME_HEADER_BYTES_MAX), Some(2)];
         let (sender, mut parts) = mpsc::unbounded_channel();
         answer_all(lengths.map(|length| contained(operation(length), "")), sender).await;
-        let (mut reader, mut seen) = (AnswerReader::default(), [const { Value::Null }; 4]);
+        let (mut reader, mut seen) = (ResponseReader::default(), [const { Value::Null }; 4]);
         while let Some(part) = parts.recv().await {
             reader.push(part.bytes);
-            while let Some((AnswerLine { index, result }, _)) = reader.take().unwrap() {
+            while let Some((ResponseLine { index, result }, _)) = reader.take().unwrap() {
                 let OperationResult::Refused(Refusal { problem, .. }) = result else { continue };
                 seen[index] = json!([problem["code"], problem["outcome"]]);
             }

@@ -15,7 +15,7 @@ use dynamo_core::regions::outbox::Lane;
 use dynamo_core::regions::sync::{Backlog, StoreReport};
 use http::HeaderMap;
 use service_kit::http::error::{ErrorCode, Problem};
-use service_kit::http::json::{JsonAnswer, parse_strict, require_json};
+use service_kit::http::json::{JsonResponse, parse_strict, require_json};
 use service_kit::peer::gate::PeerContext;
 
 use super::{Api, blocking, only_nodes};
@@ -29,7 +29,7 @@ pub async fn page(
     Extension(peer): Extension<PeerContext>,
     headers: HeaderMap,
     body: Body,
-) -> Result<JsonAnswer<OutboxPage>, Problem> {
+) -> Result<JsonResponse<OutboxPage>, Problem> {
     require_json(&headers)?;
     only_nodes(&peer)?;
     let held = api.bodies.read(&headers, body).await?;
@@ -59,9 +59,9 @@ pub async fn page(
     let page = read().await?;
     let is_idle = page.rows.is_empty() && lane == Lane::Fresh && after.is_none();
     if is_idle && tokio::time::timeout(OUTBOX_WAIT, written).await.is_ok() {
-        return read().await.map(JsonAnswer);
+        return read().await.map(JsonResponse);
     }
-    Ok(JsonAnswer(page))
+    Ok(JsonResponse(page))
 }
 
 /// `POST /v1/recovery`.
@@ -69,7 +69,7 @@ pub async fn recovery(
     State(api): State<Api>,
     headers: HeaderMap,
     body: Body,
-) -> Result<JsonAnswer<StoreReport>, Problem> {
+) -> Result<JsonResponse<StoreReport>, Problem> {
     require_json(&headers)?;
     let update = parse_strict(api.bodies.read(&headers, body).await?.bytes())?;
     // The gap is known only once there is a ring.
@@ -83,5 +83,5 @@ pub async fn recovery(
         };
         view.links().map(|link| backlog(link.cluster)).collect::<Result<BTreeMap<_, _>, _>>()
     });
-    Ok(JsonAnswer(StoreReport { recovery, outboxes: outboxes.await?.map_err(store_problem)? }))
+    Ok(JsonResponse(StoreReport { recovery, outboxes: outboxes.await?.map_err(store_problem)? }))
 }

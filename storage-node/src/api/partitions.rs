@@ -9,14 +9,14 @@ use axum::response::Response;
 use bytes::Bytes;
 use dynamo_core::id::PartitionId;
 use dynamo_core::repair::messages::partition::{
-    DropAnswer, DropRequest, Page, PageRequest, PartitionMessageError, PartitionsDocument,
+    DropRequest, DropResponse, Page, PageRequest, PartitionMessageError, PartitionsDocument,
     PartitionsRequest, encode_page,
 };
 use dynamo_core::versions::messages::replica::RecentPuts;
 use dynamo_core::wire::frame::FrameError;
 use http::HeaderMap;
 use service_kit::http::error::{ErrorCode, Problem};
-use service_kit::http::json::{JsonAnswer, parse_strict, require_json};
+use service_kit::http::json::{JsonResponse, parse_strict, require_json};
 use service_kit::peer::ProcessRole;
 use service_kit::peer::gate::{PeerContext, PeerSender};
 
@@ -26,8 +26,8 @@ use crate::node::{Node, store_problem};
 use crate::store::pages::{PageOf, PartitionPage};
 
 /// `GET /v1/partitions`.
-pub async fn list(State(api): State<Api>) -> Result<JsonAnswer<PartitionsDocument>, Problem> {
-    api.node.partitions().map(JsonAnswer)
+pub async fn list(State(api): State<Api>) -> Result<JsonResponse<PartitionsDocument>, Problem> {
+    api.node.partitions().map(JsonResponse)
 }
 
 /// `POST /v1/partitions/{partition}/page`.
@@ -99,10 +99,10 @@ pub async fn hold(
     Extension(peer): Extension<PeerContext>,
     headers: HeaderMap,
     body: Body,
-) -> Result<JsonAnswer<PartitionsDocument>, Problem> {
+) -> Result<JsonResponse<PartitionsDocument>, Problem> {
     let request = partitions_request(&api, &peer, &headers, body).await?;
     api.node.hold(&request).await?;
-    api.node.partitions().map(JsonAnswer)
+    api.node.partitions().map(JsonResponse)
 }
 
 /// `POST /v1/partitions/release`.
@@ -111,10 +111,10 @@ pub async fn release(
     Extension(peer): Extension<PeerContext>,
     headers: HeaderMap,
     body: Body,
-) -> Result<JsonAnswer<PartitionsDocument>, Problem> {
+) -> Result<JsonResponse<PartitionsDocument>, Problem> {
     let request = partitions_request(&api, &peer, &headers, body).await?;
     api.node.release(&request).await?;
-    api.node.partitions().map(JsonAnswer)
+    api.node.partitions().map(JsonResponse)
 }
 
 /// `POST /v1/partitions/drop`.
@@ -123,13 +123,13 @@ pub async fn drop_page(
     Extension(peer): Extension<PeerContext>,
     headers: HeaderMap,
     body: Body,
-) -> Result<JsonAnswer<DropAnswer>, Problem> {
+) -> Result<JsonResponse<DropResponse>, Problem> {
     require_json(&headers)?;
     own_worker(&api.node, &peer)?;
     let held = api.bodies.read(&headers, body).await?;
     let request: DropRequest = parse_strict(held.bytes())?;
     let _slice = api.node.slices.admit(&headers, peer.deadline).await?;
-    api.node.drop_page(request).await.map(JsonAnswer)
+    api.node.drop_page(request).await.map(JsonResponse)
 }
 
 async fn partitions_request(

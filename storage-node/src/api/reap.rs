@@ -10,13 +10,13 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::Durability;
 use dynamo_core::repair::messages::reap::{
-    HorizonAnswer, ReapAnswer, ReapCheckAnswer, ReapCheckRequest, ReapItem, ReapMessageError,
-    ReapPresence, ReapRequest, ReapResult,
+    HorizonResponse, ReapCheckRequest, ReapCheckResponse, ReapItem, ReapMessageError, ReapPresence,
+    ReapRequest, ReapResponse, ReapResult,
 };
 use dynamo_core::repair::reap::stray;
 use http::HeaderMap;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
-use service_kit::http::json::{JsonAnswer, parse_strict, require_json};
+use service_kit::http::json::{JsonResponse, parse_strict, require_json};
 use service_kit::peer::gate::PeerContext;
 
 use super::{Api, blocking, only_nodes};
@@ -30,7 +30,7 @@ pub async fn check(
     Extension(peer): Extension<PeerContext>,
     headers: HeaderMap,
     body: Body,
-) -> Result<JsonAnswer<ReapCheckAnswer>, Problem> {
+) -> Result<JsonResponse<ReapCheckResponse>, Problem> {
     require_json(&headers)?;
     let held = api.bodies.read(&headers, body).await?;
     let request: ReapCheckRequest = parse_strict(held.bytes())?;
@@ -58,7 +58,7 @@ pub async fn check(
     .map_err(store_problem)?;
     hand_over_strays(&api.node, &view, &objects, &presence).await;
     let (store, epoch) = (api.node.epochs.file().store_id, api.node.epochs.actor().epoch);
-    Ok(JsonAnswer(ReapCheckAnswer { ring, store, epoch, presence, actors: Vec::new() }))
+    Ok(JsonResponse(ReapCheckResponse { ring, store, epoch, presence, actors: Vec::new() }))
 }
 
 /// Stores hints for [`stray`] copies. If that fails, the next round tries again.
@@ -71,7 +71,7 @@ async fn hand_over_strays(
     let Some(inventory) = node.possession.inventory() else { return };
     let mut hints = Vec::new();
     for (object, presence) in objects.iter().zip(presence) {
-        for target in stray::hint_targets((node.me, view, &inventory), object, *presence) {
+        for target in stray::hint_targets(node.me, view, &inventory, object, *presence) {
             let (what, reconciliation) =
                 (KeepWhat::Reference, node.reconciliation(object.bucket()));
             hints.push(KeepRequest { object: object.clone(), target, what, reconciliation });
@@ -83,8 +83,8 @@ async fn hand_over_strays(
 }
 
 /// `GET /v1/reap/horizon`.
-pub async fn horizon(State(api): State<Api>) -> Result<JsonAnswer<HorizonAnswer>, Problem> {
-    api.node.horizon().map(JsonAnswer).map_err(store_problem)
+pub async fn horizon(State(api): State<Api>) -> Result<JsonResponse<HorizonResponse>, Problem> {
+    api.node.horizon().map(JsonResponse).map_err(store_problem)
 }
 
 /// `POST /v1/reap`.
@@ -95,7 +95,7 @@ pub async fn reap(
     Extension(peer): Extension<PeerContext>,
     headers: HeaderMap,
     body: Body,
-) -> Result<JsonAnswer<ReapAnswer>, Problem> {
+) -> Result<JsonResponse<ReapResponse>, Problem> {
     require_json(&headers)?;
     only_nodes(&peer)?;
     let held = api.bodies.read(&headers, body).await?;
@@ -113,7 +113,7 @@ pub async fn reap(
             *slot = result;
         }
     }
-    Ok(JsonAnswer(ReapAnswer { results }))
+    Ok(JsonResponse(ReapResponse { results }))
 }
 
 /// Returns the items to which no hint of this node refers, with their positions in the request.

@@ -6,11 +6,11 @@ use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use dynamo_core::repair::messages::tree::{
-    DigestsAnswer, DigestsRequest, KeysAnswer, KeysRequest, TreeMessageError, TreeState,
+    DigestsRequest, DigestsResponse, KeysRequest, KeysResponse, TreeMessageError, TreeState,
 };
 use http::HeaderMap;
 use service_kit::http::error::{ErrorCode, Problem};
-use service_kit::http::json::{JsonAnswer, parse_strict, require_json};
+use service_kit::http::json::{JsonResponse, parse_strict, require_json};
 use service_kit::peer::gate::PeerContext;
 
 use super::{Api, blocking};
@@ -22,7 +22,7 @@ pub async fn digests(
     Extension(peer): Extension<PeerContext>,
     headers: HeaderMap,
     body: Body,
-) -> Result<JsonAnswer<DigestsAnswer>, Problem> {
+) -> Result<JsonResponse<DigestsResponse>, Problem> {
     require_json(&headers)?;
     let held = api.bodies.read(&headers, body).await?;
     let request: DigestsRequest = parse_strict(held.bytes())?;
@@ -39,7 +39,7 @@ pub async fn digests(
     })
     .await?;
     let store = api.node.epochs.file().store_id;
-    Ok(JsonAnswer(DigestsAnswer { ring, classes, store, state, digests }))
+    Ok(JsonResponse(DigestsResponse { ring, classes, store, state, digests }))
 }
 
 /// `POST /v1/tree/keys`.
@@ -48,7 +48,7 @@ pub async fn keys(
     Extension(peer): Extension<PeerContext>,
     headers: HeaderMap,
     body: Body,
-) -> Result<JsonAnswer<KeysAnswer>, Problem> {
+) -> Result<JsonResponse<KeysResponse>, Problem> {
     require_json(&headers)?;
     let held = api.bodies.read(&headers, body).await?;
     let request: KeysRequest = parse_strict(held.bytes())?;
@@ -61,7 +61,7 @@ pub async fn keys(
     })
     .await?
     .map_err(store_problem)?;
-    Ok(JsonAnswer(KeysAnswer::new(&page.keys, page.next.as_ref())))
+    Ok(JsonResponse(KeysResponse::new(&page.keys, page.next.as_ref())))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "used as the function of map_err")]

@@ -8,7 +8,7 @@ use dynamo_core::id::NodeId;
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::restore::{DataStatus, RestoreCheck, UseTimes};
-use dynamo_core::repair::messages::reap::{HorizonAnswer, REAP_HORIZON_PATH};
+use dynamo_core::repair::messages::reap::{HorizonResponse, REAP_HORIZON_PATH};
 use dynamo_core::repair::reap::age::is_note_due;
 use dynamo_core::time::WallMs;
 use http::StatusCode;
@@ -45,8 +45,8 @@ impl Node {
     }
 
     /// The response to the age check of a peer.
-    pub(crate) fn horizon(&self) -> Result<HorizonAnswer, StoreError> {
-        Ok(HorizonAnswer {
+    pub(crate) fn horizon(&self) -> Result<HorizonResponse, StoreError> {
+        Ok(HorizonResponse {
             horizon: self.store.horizon()?,
             clock: Some(self.clock.own_wall()),
             reaped_at: self.store.reaped_at()?,
@@ -150,13 +150,13 @@ pub(crate) async fn horizon_of(
     client: PeerClient,
     peer: NodeId,
     address: Option<String>,
-) -> Option<(NodeId, HorizonAnswer)> {
+) -> Option<(NodeId, HorizonResponse)> {
     let request = PeerRequest::get(address.as_deref()?, REAP_HORIZON_PATH, PROBE_TIMEOUT).to(peer);
     let answer = client.call(request).await.ok()?;
     if answer.status == StatusCode::NOT_FOUND {
-        return Some((peer, HorizonAnswer::default()));
+        return Some((peer, HorizonResponse::default()));
     }
-    let answer: HorizonAnswer = serde_json::from_slice(&answer.into_success().ok()?.body).ok()?;
+    let answer: HorizonResponse = serde_json::from_slice(&answer.into_success().ok()?.body).ok()?;
     Some((peer, answer))
 }
 

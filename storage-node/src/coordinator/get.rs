@@ -131,7 +131,7 @@ pub async fn gather(
     let now = node.clock.mono();
     let (op, effects) = node
         .health
-        .with(|h| GetOp::start(&plan, |peer| h.state(peer), |peer| h.patience(peer), now))?;
+        .with(|h| GetOp::start(&plan, |peer| h.state(peer), |peer| h.hedge_delay(peer), now))?;
     let replied = all.then(|| Answers::of(request.props.n));
     let put = needs.lookup.map(|lookup| lookup.put);
     let get = Get { request: Arc::clone(request), op, put, begun: now, replied };

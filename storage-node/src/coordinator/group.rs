@@ -175,7 +175,7 @@ impl Remains {
             self.adopted.extend(pending.adopted.drain(..));
         };
         if next.is_some_and(|next| self.poll_timer(next, cx).is_ready()) {
-            self.ring_alarms();
+            self.fire_timers();
             // The timer has to be set again.
             cx.waker().wake_by_ref();
         }
@@ -192,7 +192,7 @@ impl Remains {
         self.timer.as_mut().map_or(Poll::Pending, |timer| timer.as_mut().poll(cx))
     }
 
-    fn ring_alarms(&mut self) {
+    fn fire_timers(&mut self) {
         let now = self.clock.mono();
         let mut pending = self.group.0.lock();
         let due: Vec<_> = pending.alarms.extract_if(.., |(at, _)| *at <= now).collect();

@@ -14,7 +14,7 @@ use service_kit::http::error::Problem;
 use super::get;
 use super::group::Group;
 use super::request::Request;
-use super::write::{Kind, write};
+use super::write::{ClientWrite, Kind, write};
 use crate::node::Node;
 
 /// What the sender says about one attempt of an operation.
@@ -46,7 +46,7 @@ pub async fn put(
     message: PutMessage,
     value: Bytes,
 ) -> Result<(PutResponse, Vec<Bytes>), Problem> {
-    coordinate(node, attempt, (Kind::PutOrDelete, message, value)).await
+    coordinate(node, attempt, ClientWrite { kind: Kind::PutOrDelete, message, body: value }).await
 }
 
 /// Coordinates a change or a touch. The sender has checked that all hosts read states.
@@ -59,15 +59,16 @@ pub async fn edit(
     let EditMessage { write, touch, has_idempotency_key, convert: converts } = message;
     let kind = if touch { Kind::Touch } else { Kind::Change { converts } };
     attempt.write.has_idempotency_key = has_idempotency_key;
-    coordinate(node, attempt, (kind, write, json)).await
+    coordinate(node, attempt, ClientWrite { kind, message: write, body: json }).await
 }
 
 async fn coordinate(
     node: &Arc<Node>,
     attempt: Attempt,
-    (kind, message, body): (Kind, PutMessage, Bytes),
+    incoming: ClientWrite,
 ) -> Result<(PutResponse, Vec<Bytes>), Problem> {
     let Attempt { group, deadline, ring, write: attempt } = attempt;
+    let message = &incoming.message;
     let request = Request::new(node, group, &message.bucket, message.key.clone(), deadline, ring)?;
-    write(node, &Arc::new(request), (kind, message, body), attempt).await
+    write(node, &Arc::new(request), incoming, attempt).await
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::operators::size::{NearLimit, near_limit};
 use dynamo_core::params::Durability;
-use dynamo_core::requests::failure_detector::patience_with_value;
+use dynamo_core::requests::failure_detector::hedge_delay_with_value;
 use dynamo_core::requests::quorum::{
     LocalFailure, PutEffect, PutEvent, PutFailure, PutOp, PutOutcome, PutPlan, ReplicaFailure,
 };
@@ -43,8 +43,8 @@ pub async fn write(
 ) -> Result<(PutOutcome, Arc<Minted>), PutFailure> {
     let (now, bytes) = (node.clock.mono(), command.action.length());
     let (op, effects) = node.health.with(|h| {
-        let patience = |peer| patience_with_value(h.patience(peer), bytes);
-        PutOp::start(plan, |peer| h.state(peer), patience, now)
+        let hedge_delay = |peer| hedge_delay_with_value(h.hedge_delay(peer), bytes);
+        PutOp::start(plan, |peer| h.state(peer), hedge_delay, now)
     })?;
     let put = Put {
         request: Arc::clone(request),

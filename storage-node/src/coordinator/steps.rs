@@ -28,9 +28,9 @@ pub(super) async fn run(
 ) -> Result<Written, WriteFailure> {
     let (props, w) = (&request.props, put_plan.w.count());
     let bucket_w = WriteGoal::resolve(props.w, props.n).map_or(w, WriteGoal::count);
-    let quorums_overlap = node.health.with(|h| {
-        quorums_overlap((node.me, &request.replicas), (w, bucket_w), |peer| h.state(peer))
-    });
+    let quorums_overlap = node
+        .health
+        .with(|h| quorums_overlap(node.me, &request.replicas, w, bucket_w, |peer| h.state(peer)));
     let plan = WritePlan {
         key: request.object.position(),
         reconciliation: props.reconciliation,

@@ -14,7 +14,7 @@ use dynamo_core::limits::TIMEOUT_MS_DEFAULT;
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::client_view::news::{KnownVersions, NextStep, next_expiry, next_step};
 use dynamo_core::versions::messages::coordinate::{Evidence, GetMessage, VersionsView};
-use dynamo_core::versions::messages::watch::{WATCH_ANSWER_MS, WatchAnswer, WatchMessage};
+use dynamo_core::versions::messages::watch::{WATCH_ANSWER_MS, WatchMessage, WatchResponse};
 use service_kit::http::error::{ErrorCode, Problem};
 use tokio::sync::futures::Notified;
 
@@ -33,7 +33,7 @@ const OWNER_CHECK: Duration = Duration::from_secs(5);
 const ASK_AGAIN: Duration = Duration::from_secs(5);
 
 /// The response with its values.
-type Answer = (WatchAnswer, Vec<Bytes>);
+type Answer = (WatchResponse, Vec<Bytes>);
 
 /// The result of a read.
 enum Read {
@@ -89,7 +89,7 @@ pub async fn watch(
         is_woken = wait(node, &get, changed, due, end).await?;
         if !is_woken {
             let versions = VersionsView::default();
-            return Ok((WatchAnswer { news: false, versions, evidence: at_end? }, Vec::new()));
+            return Ok((WatchResponse { news: false, versions, evidence: at_end? }, Vec::new()));
         }
     }
 }
@@ -151,7 +151,7 @@ async fn read(
     let (answer, mut values) = shown(node, &request, &found, get.values)?;
     let (mut versions, evidence) = (answer.versions, answer.evidence);
     get.fit(&mut versions, &mut values);
-    Ok(Read::News(Box::new((WatchAnswer { news: true, versions, evidence }, values))))
+    Ok(Read::News(Box::new((WatchResponse { news: true, versions, evidence }, values))))
 }
 
 /// The read under the ring in use. Refused if this node does not get all writes of the key.

@@ -30,16 +30,24 @@ pub(super) enum Kind {
     Touch,
 }
 
-/// Handles a client's write. `body` has the bytes of the value, or of the change.
+/// A client's write, as it arrives.
+pub(super) struct ClientWrite {
+    pub(super) kind: Kind,
+    pub(super) message: PutMessage,
+    /// The bytes of the value, or of the change.
+    pub(super) body: Bytes,
+}
+
+/// Handles a client's write.
 pub(super) async fn write(
     node: &Arc<Node>,
     request: &Arc<Request>,
-    (kind, message, body): (Kind, PutMessage, Bytes),
+    write: ClientWrite,
     attempt: Attempt,
 ) -> Result<(PutResponse, Vec<Bytes>), Problem> {
     let metrics = &node.metrics.coordinator;
-    let is_delete = matches!(message.content, ContentDto::Tombstone);
-    let result = answer(node, request, (kind, message, body), attempt).await;
+    let (kind, is_delete) = (write.kind, matches!(write.message.content, ContentDto::Tombstone));
+    let result = answer(node, request, write, attempt).await;
     let end = result.as_ref().map_or_else(RequestEnd::of, |_| RequestEnd::Ok);
     let seconds = node.clock.mono().since(request.started).as_secs_f64();
     if is_delete { &metrics.delete } else { &metrics.put }.of(end).observe(seconds);
@@ -54,7 +62,7 @@ pub(super) async fn write(
 async fn answer(
     node: &Arc<Node>,
     request: &Arc<Request>,
-    (kind, message, body): (Kind, PutMessage, Bytes),
+    ClientWrite { kind, message, body }: ClientWrite,
     attempt: Attempt,
 ) -> Result<(PutResponse, Vec<Bytes>), Problem> {
     let plan = plan(node, request, &message)?;

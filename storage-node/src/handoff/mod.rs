@@ -72,9 +72,9 @@ pub async fn run(node: Arc<Node>, shutdown: Shutdown) {
     deliveries.shutdown().await;
 }
 
-/// Waits until no reachable node has hints left here, for `patience` at most. Called before the
+/// Waits until no reachable node has hints left here, for `timeout` at most. Called before the
 /// node stops, while [`run`] still delivers.
-pub async fn hand_over(node: &Node, patience: Duration) {
+pub async fn hand_over(node: &Node, timeout: Duration) {
     let owed = || -> u64 {
         let totals = node.hints.totals();
         node.health.with(|health| {
@@ -88,7 +88,7 @@ pub async fn hand_over(node: &Node, patience: Duration) {
             tokio::time::sleep(HINT_TICK).await;
         }
     };
-    if !patience.is_zero() && tokio::time::timeout(patience, handed_over).await.is_err() {
+    if !timeout.is_zero() && tokio::time::timeout(timeout, handed_over).await.is_err() {
         let hints = owed();
         tracing::warn!(hints, "hints for other nodes remain undelivered until this node restarts");
     }

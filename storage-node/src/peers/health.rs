@@ -64,7 +64,7 @@ impl PeerHealth {
         self.view.lock().on_overdue(node, now);
     }
 
-    /// True if a fallback may be asked because `late` has exceeded its patience.
+    /// True if a fallback may be asked because `late` has exceeded its hedge delay.
     pub fn may_bypass(&self, late: NodeId, now: Mono) -> bool {
         self.view.lock().may_bypass(late, now)
     }

@@ -11,6 +11,7 @@ use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::ring::RingVersion;
 use serde::Deserialize;
+use service_kit::peer::probes::Probes;
 use service_kit::peer::{PeerClient, PeerRequest};
 use service_kit::shutdown::Shutdown;
 use service_kit::time::Clock;
@@ -45,15 +46,15 @@ impl Prober {
     /// Tells every node that takes part in requests that this node is up. Returns when all have
     /// responded, or after [`PROBE_TIMEOUT`]. A missing response has no effect: later requests to
     /// that node will find out.
-    pub async fn greet(&self) {
+    pub async fn announce(&self) {
         let Some(view) = self.view.load_full() else { return };
-        let mut greetings = JoinSet::new();
+        let mut pings = JoinSet::new();
         let peers = view.nodes().filter(|info| info.status.may_hold()).map(|info| info.id);
         for peer in peers.filter(|peer| *peer != self.me) {
             let prober = self.clone();
-            greetings.spawn(async move { (peer, prober.ping(peer).await) });
+            pings.spawn(async move { (peer, prober.ping(peer).await) });
         }
-        while let Some(Ok((peer, heard))) = greetings.join_next().await {
+        while let Some(Ok((peer, heard))) = pings.join_next().await {
             tracing::debug!(%peer, heard, "notified a peer that this node is up");
         }
     }
@@ -84,16 +85,13 @@ impl Prober {
 
     /// Probes the peers that are due, until the stop.
     pub async fn run(self, shutdown: Shutdown) {
-        let mut probes = JoinSet::new();
-        while shutdown.unless_requested(tokio::time::sleep(PROBE_TICK)).await.is_some() {
-            // At most one probe per peer is due at a time, so the set never has more entries than
-            // the ring has nodes.
+        let start_due = |probes: &mut Probes| {
             for node in self.health.due_probes(self.clock.mono()) {
                 let prober = self.clone();
-                probes.spawn(async move { prober.probe(node).await });
+                probes.start(node, async move { prober.probe(node).await });
             }
-            while probes.try_join_next().is_some() {}
-        }
+        };
+        Probes::default().run(PROBE_TICK, &shutdown, start_due).await;
     }
 
     async fn probe(&self, node: NodeId) {

@@ -82,7 +82,7 @@ impl Answered {
             let key = row_key(*region, *lane, &record_key);
             let Some(row) = tables.get(OUTBOX, &key)? else { continue };
             tables.remove(OUTBOX, &key)?;
-            let left = Row::decode(&row).after_answer(*lane, (*sent, *is_refused), *read_at);
+            let left = Row::decode(&row).after_answer(*lane, *sent, *is_refused, *read_at);
             if let Some((lane, row)) = left {
                 tables.put(OUTBOX, &row_key(*region, lane, &record_key), &row.encode())?;
             }
@@ -116,7 +116,8 @@ impl Store {
     fn outbox_rows(
         &self,
         from: Bound<Vec<u8>>,
-        (region, last): (ClusterId, Lane),
+        region: ClusterId,
+        last: Lane,
         most: usize,
     ) -> Result<Rows, StoreError> {
         let mut end = row_key(region, last, &[]);
@@ -137,8 +138,7 @@ impl Store {
     ) -> Result<OutboxPage, StoreError> {
         let (read_at, start) = (self.shared.clock.wall(), row_key(region, lane, &[]).len());
         let from = row_key(region, lane, &after.map(ObjectKey::storage_key).unwrap_or_default());
-        let found =
-            self.outbox_rows(Bound::Excluded(from), (region, lane), OUTBOX_PAGE_ROWS_MAX)?;
+        let found = self.outbox_rows(Bound::Excluded(from), region, lane, OUTBOX_PAGE_ROWS_MAX)?;
         let waiting = |(key, row): &(bytes::Bytes, bytes::Bytes)| {
             let object = ObjectKey::from_storage_key(key.get(start..)?).ok()?;
             Some(Waiting(ObjectDto::from(&object), Row::decode(row)))
@@ -168,7 +168,7 @@ impl Store {
             return Ok(all);
         }
         let from = Bound::Included(row_key(region, Lane::Fresh, &[]));
-        let counted = self.outbox_rows(from, (region, Lane::Refused), OUTBOX_COUNTED_MAX)?.len();
+        let counted = self.outbox_rows(from, region, Lane::Refused, OUTBOX_COUNTED_MAX)?.len();
         Ok(if counted == OUTBOX_COUNTED_MAX { all } else { counted as u64 })
     }
 }

@@ -33,7 +33,9 @@ pub struct Vault {
     contexts: ArcSwap<ContextKeys>,
     /// Held during a request, so that an older response of the agent never replaces a newer one.
     turn: Mutex<()>,
-    agent: (String, PeerClient),
+    /// The address of this host's agent.
+    agent: String,
+    client: PeerClient,
 }
 
 impl std::fmt::Debug for Vault {
@@ -43,12 +45,19 @@ impl std::fmt::Debug for Vault {
 }
 
 impl Vault {
-    /// `None` without a secret. `agent` is the agent of this host, and a client for it.
-    pub fn new(secrets: &[Secret], agent: (String, PeerClient)) -> Option<Self> {
+    /// `None` without a secret. `agent` is the address of this host's agent.
+    pub fn new(secrets: &[Secret], agent: String, client: PeerClient) -> Option<Self> {
         let secrets = secrets.iter().map(Secret::expose);
         let own_keys: Vec<_> = secrets.clone().map(ContextKey::derive).collect();
         let contexts = ArcSwap::from_pointee(ContextKeys::new(own_keys.clone())?);
-        Some(Self { sealer: Sealer::new(secrets), own_keys, contexts, turn: Mutex::new(()), agent })
+        Some(Self {
+            sealer: Sealer::new(secrets),
+            own_keys,
+            contexts,
+            turn: Mutex::new(()),
+            agent,
+            client,
+        })
     }
 
     /// The keys that sign contexts, and verify those of this region and of linked ones.
@@ -155,8 +164,8 @@ impl Vault {
     }
 
     async fn ask(&self, request: AgentRequest) -> Result<Vec<Stored>, Problem> {
-        let (address, client) = &self.agent;
-        let links = client.json(address, (Method::POST, LINKS_PATH), &request, VAULT_TIMEOUT);
+        let links =
+            self.client.json(&self.agent, (Method::POST, LINKS_PATH), &request, VAULT_TIMEOUT);
         links.await.map(|links: AgentLinks| links.stored)
     }
 }

@@ -371,7 +371,7 @@ impl Client {
 
     /// Waits until a node's own replica has exactly these values.
     pub(crate) async fn until_replica(&self, to: SocketAddr, key: &str, expected: &[&str]) {
-        let deadline = tokio::time::Instant::now() + crate::cluster::PATIENCE;
+        let deadline = tokio::time::Instant::now() + crate::cluster::TIMEOUT;
         loop {
             let found = self.replica(to, key).await;
             if found == expected {

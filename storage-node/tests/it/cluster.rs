@@ -29,7 +29,7 @@ pub(crate) const PARTITIONS: u32 = 16;
 pub(crate) const SECRET: &[u8] = b"the secret of this test";
 
 /// Longest wait for something that must happen.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// One running node.
 pub(crate) struct Running {
@@ -79,7 +79,7 @@ impl Cluster {
     pub(crate) async fn settle(&self) {
         until("every node holds its partitions", || self.agents.all_hold()).await;
         for running in self.nodes.iter().flatten() {
-            tokio::time::timeout(PATIENCE, running.readiness.ready()).await.unwrap();
+            tokio::time::timeout(TIMEOUT, running.readiness.ready()).await.unwrap();
         }
         // A ready node knows a ring. Requests need the ring in which all nodes hold their
         // partitions.
@@ -163,7 +163,7 @@ impl Cluster {
     pub(crate) async fn stop(&mut self, id: usize) -> Result<(), RunError> {
         let running = self.nodes[id - 1].take().expect("runs");
         running.shutdown.request();
-        let ended = tokio::time::timeout(PATIENCE, running.ended).await.unwrap().unwrap();
+        let ended = tokio::time::timeout(TIMEOUT, running.ended).await.unwrap().unwrap();
         running.runtime.shutdown_background();
         ended
     }
@@ -171,7 +171,7 @@ impl Cluster {
     /// Waits until node `id` has ended by itself.
     pub(crate) async fn ended(&mut self, id: usize) -> Result<(), RunError> {
         let running = self.nodes[id - 1].take().expect("runs");
-        let ended = tokio::time::timeout(PATIENCE, running.ended).await.unwrap().unwrap();
+        let ended = tokio::time::timeout(TIMEOUT, running.ended).await.unwrap().unwrap();
         running.runtime.shutdown_background();
         ended
     }
@@ -266,7 +266,7 @@ pub(crate) fn number(node: NodeId) -> usize {
 
 /// Waits for a condition.
 pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     while !holds() {
         assert!(tokio::time::Instant::now() < deadline, "in vain: {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;

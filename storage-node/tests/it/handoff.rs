@@ -9,7 +9,7 @@ use service_kit::http::error::ErrorCode;
 use storage_node::api::hints::SyncPointDocument;
 
 use crate::client::{Client, w};
-use crate::cluster::{Cluster, PATIENCE, node, number};
+use crate::cluster::{Cluster, TIMEOUT, node, number};
 
 async fn hints_of(client: &Client, cluster: &Cluster, id: usize) -> u64 {
     let document: HintsDocument = client.json(cluster.address(id), "/v1/hints").await.unwrap();
@@ -56,7 +56,7 @@ async fn hints_drain_and_sync_points_say_when() {
     for key in &keys {
         client.until_replica(cluster.address(dead), key, &["v"]).await;
     }
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     for holder in 1..=3 {
         loop {
             let path = format!("{path}/{id}");
@@ -110,7 +110,7 @@ async fn hints_for_a_removed_node_go_to_the_present_owners() {
     for owner in owners {
         client.until_replica(cluster.address(number(owner)), &key, &["v"]).await;
     }
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     for id in (1..=4).filter(|id| *id != dead) {
         while hints_of(&client, &cluster, id).await > 0 {
             assert!(tokio::time::Instant::now() < deadline, "hints stay");
@@ -141,7 +141,7 @@ async fn a_stopping_node_hands_its_hints_over_first() {
     }
     assert_eq!(hints_of(&client, &cluster, holder).await, keys.len() as u64);
     cluster.start_node(dead).await.unwrap();
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     while cluster.metric(holder, "atoll_hints_delivered_total") == 0.0 {
         assert!(tokio::time::Instant::now() < deadline, "nothing is delivered");
         tokio::time::sleep(Duration::from_millis(1)).await;

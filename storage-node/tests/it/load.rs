@@ -6,7 +6,7 @@ use dynamo_core::operators::messages::load::{LOAD_PATH, LoadDocument};
 use dynamo_core::operators::messages::peers::{PEERS_PATH, PeerMark, PeersDocument};
 
 use crate::client::{Client, r, w};
-use crate::cluster::{Cluster, PATIENCE, node};
+use crate::cluster::{Cluster, TIMEOUT, node};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_count_at_their_coordinator_and_at_the_other_replicas() {
@@ -14,7 +14,7 @@ async fn requests_count_at_their_coordinator_and_at_the_other_replicas() {
     let client = Client::new(31);
     let load =
         async |id| -> LoadDocument { client.json(cluster.address(id), LOAD_PATH).await.unwrap() };
-    let end = tokio::time::Instant::now() + PATIENCE;
+    let end = tokio::time::Instant::now() + TIMEOUT;
     let sees = async |id, coordinated, replica: RangeInclusive<u64>| {
         loop {
             let windows = load(id).await.windows;
@@ -59,7 +59,7 @@ async fn node_reports_the_response_times_of_its_peers() {
     // Writes until both peers satisfy `enough`.
     let write_until = async |cluster: &Cluster, enough: fn(PeerMark, u64, Option<u64>) -> bool| {
         // The first wait takes dozens of synced writes, on a disk that other tests keep busy.
-        let end = tokio::time::Instant::now() + 3 * PATIENCE;
+        let end = tokio::time::Instant::now() + 3 * TIMEOUT;
         for turn in 0_u64.. {
             // A refusal tells the node as much about its peers as an acknowledgement.
             drop(client.put(cluster.address(1), &format!("k{turn}"), "v", w(1)).await);

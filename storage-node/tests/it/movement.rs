@@ -7,15 +7,15 @@ use dynamo_core::class::Class;
 use dynamo_core::id::PartitionId;
 use dynamo_core::repair::merkle::Prefix;
 use dynamo_core::repair::messages::partition::{
-    DropAnswer, DropRequest, PARTITIONS_DROP_PATH, PARTITIONS_HOLD_PATH, PARTITIONS_PATH,
+    DropRequest, DropResponse, PARTITIONS_DROP_PATH, PARTITIONS_HOLD_PATH, PARTITIONS_PATH,
     PARTITIONS_RELEASE_PATH, PageRequest, PartitionInfo, PartitionsDocument, PartitionsRequest,
     decode_page, page_path,
 };
-use dynamo_core::repair::messages::tree::{DigestsAnswer, DigestsRequest, TREE_DIGESTS_PATH};
+use dynamo_core::repair::messages::tree::{DigestsRequest, DigestsResponse, TREE_DIGESTS_PATH};
 use service_kit::http::error::ErrorCode;
 
 use crate::client::{Ask, Client, w};
-use crate::cluster::{Cluster, PATIENCE, node, number};
+use crate::cluster::{Cluster, TIMEOUT, node, number};
 
 async fn partitions(client: &Client, cluster: &Cluster, id: usize) -> PartitionsDocument {
     let document: PartitionsDocument =
@@ -32,7 +32,7 @@ async fn put(client: &Client, cluster: &Cluster, key: &str) {
 
 /// Waits until node `id` uses the newest ring.
 async fn follows(client: &Client, cluster: &Cluster, id: usize) -> PartitionsDocument {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     loop {
         let document = partitions(client, cluster, id).await;
         if document.ring == cluster.agents.view().version() {
@@ -95,7 +95,7 @@ async fn a_partition_moves_from_a_node_that_left_to_the_one_that_owns_it_now() {
     assert!(copied > 0);
     let given: f64 = (1..=4).map(|id| cluster.metric(id, "atoll_page_records_total")).sum();
     assert!((given - copied as f64).abs() < 0.5);
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     let advertised = |(id, partition): &(usize, PartitionId)| {
         cluster.agents.view().replication().get(None).holds(node(*id), *partition)
     };
@@ -161,7 +161,8 @@ async fn released_partitions_are_dropped_completely_also_after_a_restart() {
     for partition in all {
         let request = DropRequest { ring: after.ring, partition, buckets: ByBucket::all(true) };
         loop {
-            let answer: DropAnswer = worker.ask(to, PARTITIONS_DROP_PATH, &request).await.unwrap();
+            let answer: DropResponse =
+                worker.ask(to, PARTITIONS_DROP_PATH, &request).await.unwrap();
             dropped += answer.dropped;
             if answer.done {
                 break;
@@ -174,7 +175,7 @@ async fn released_partitions_are_dropped_completely_also_after_a_restart() {
         client.json(to, "/v1/store").await.unwrap();
     assert_eq!((store.records, store.partitions_held), (Some(0), 0));
     let request = DigestsRequest::new(Class::of(3), &[Prefix::ALL]);
-    let digests: DigestsAnswer = client.ask(to, TREE_DIGESTS_PATH, &request).await.unwrap();
+    let digests: DigestsResponse = client.ask(to, TREE_DIGESTS_PATH, &request).await.unwrap();
     assert!(digests.digests[0].is_empty(), "records and sums go together");
     assert!((cluster.metric(4, "atoll_records_dropped_total") - dropped as f64).abs() < 0.5);
 }

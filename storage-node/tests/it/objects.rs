@@ -374,7 +374,7 @@ async fn a_bucket_may_let_its_values_expire() {
     cluster.agents.set_bucket("b", BucketProps { ttl_s: 1, ..BucketProps::default() });
     tokio::time::sleep(std::time::Duration::from_millis(300)).await;
     client.put(cluster.address(1), "k", "v", w(3)).await.unwrap();
-    let deadline = tokio::time::Instant::now() + crate::cluster::PATIENCE;
+    let deadline = tokio::time::Instant::now() + crate::cluster::TIMEOUT;
     while !client.get(cluster.address(2), "k", r(3)).await.unwrap().answer.versions.deleted {
         assert!(tokio::time::Instant::now() < deadline, "never expires");
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use dynamo_core::versions::messages::operations::{
-    AnswerReader, COORDINATE_OPERATIONS_PATH, OperationResult,
+    COORDINATE_OPERATIONS_PATH, OperationResult, ResponseReader,
 };
 use http::{HeaderMap, Method};
 use service_kit::http::error::{ErrorCode, Problem};
@@ -27,7 +27,7 @@ async fn send(to: SocketAddr, lines: &[String]) -> Result<Vec<(usize, String)>, 
     let (client, body) = (Client::new(1), lines.concat().into());
     let call =
         client.call(to, Method::POST, COORDINATE_OPERATIONS_PATH, HeaderMap::new(), body, 50_000);
-    let mut reader = AnswerReader::default();
+    let mut reader = ResponseReader::default();
     reader.push(call.await?.body);
     let answers = std::iter::from_fn(|| reader.take().unwrap());
     let told = answers.map(|(line, values)| match line.result {

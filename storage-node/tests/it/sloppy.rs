@@ -7,7 +7,7 @@ use dynamo_core::params::{Durability, Quorum, WriteQuorum};
 use service_kit::http::error::{ErrorCode, Outcome};
 
 use crate::client::{Ask, Client, r, w};
-use crate::cluster::{Cluster, PATIENCE, number, until};
+use crate::cluster::{Cluster, TIMEOUT, number, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fallback_stands_in_for_a_dead_primary() {
@@ -40,7 +40,7 @@ async fn one_of_three_is_enough_for_w_1_and_any_and_not_for_2() {
     client.put(at, "any", "v", any).await.unwrap();
     client.put(at, "one", "v", w(1)).await.unwrap();
     let patient = Ask { timeout_ms: Some(TIMEOUT_MS_MAX), ..w(2) };
-    let refusal = tokio::time::timeout(PATIENCE, client.put(at, "two", "v", patient));
+    let refusal = tokio::time::timeout(TIMEOUT, client.put(at, "two", "v", patient));
     let refused = refusal.await.expect("refused at once, not at the deadline").unwrap_err();
     assert_eq!(refused.code(), ErrorCode::QuorumUnavailable);
     assert_eq!(refused.known_outcome(), Outcome::NotApplied);

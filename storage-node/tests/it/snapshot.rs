@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use dynamo_core::key::ObjectKey;
 use dynamo_core::repair::messages::reap::{
-    HorizonAnswer, REAP_CHECK_PATH, REAP_HORIZON_PATH, REAP_PATH, ReapAction, ReapAnswer,
-    ReapCheckAnswer, ReapCheckRequest, ReapItem, ReapRequest, ReapResult,
+    HorizonResponse, REAP_CHECK_PATH, REAP_HORIZON_PATH, REAP_PATH, ReapAction, ReapCheckRequest,
+    ReapCheckResponse, ReapItem, ReapRequest, ReapResponse, ReapResult,
 };
 use redb::{ReadableTable, TableDefinition};
 use service_kit::time::Clock;
@@ -14,7 +14,7 @@ use storage_node::node_file::read_node_file;
 use storage_node::store::RECORDS_FILE;
 
 use crate::client::{Ask, Client, r, w, with};
-use crate::cluster::{Cluster, PATIENCE, until};
+use crate::cluster::{Cluster, TIMEOUT, until};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -38,7 +38,7 @@ fn copy_files(from: &Path, to: &Path) {
     }
 }
 
-async fn check(client: &Client, cluster: &Cluster, id: usize) -> ReapCheckAnswer {
+async fn check(client: &Client, cluster: &Cluster, id: usize) -> ReapCheckResponse {
     let request = ReapCheckRequest::new([&ObjectKey::parse("b", "k").unwrap()]);
     client.ask(cluster.address(id), REAP_CHECK_PATH, &request).await.unwrap()
 }
@@ -69,7 +69,7 @@ async fn delete_and_go_back(client: &Client, cluster: &mut Cluster) {
             answer.ring,
             &[ReapItem { object, digest, action: ReapAction::Remove }],
         );
-        let answer: ReapAnswer =
+        let answer: ReapResponse =
             client.ask(cluster.address(id), REAP_PATH, &request).await.unwrap();
         assert_eq!(answer.results, [ReapResult::Done]);
     }
@@ -104,7 +104,7 @@ async fn a_store_from_before_a_removed_delete_is_set_aside_before_it_serves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_starts_alone_is_checked_when_another_node_answers() {
+async fn a_store_that_starts_alone_is_checked_when_another_node_replys() {
     let client = Client::new(33);
     let mut cluster = cluster_with_an_old_store(&client).await;
     delete_and_go_back(&client, &mut cluster).await;
@@ -178,13 +178,17 @@ async fn is_complete(client: &Client, cluster: &Cluster, id: usize) -> bool {
     let checked = async {
         loop {
             match client.ask(cluster.address(id), REAP_CHECK_PATH, &request).await {
-                Ok(ReapCheckAnswer { .. }) => return,
+                Ok(ReapCheckResponse { .. }) => return,
                 Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
             }
         }
     };
-    tokio::time::timeout(PATIENCE, checked).await.unwrap();
-    client.json::<HorizonAnswer>(cluster.address(id), REAP_HORIZON_PATH).await.unwrap().is_complete
+    tokio::time::timeout(TIMEOUT, checked).await.unwrap();
+    client
+        .json::<HorizonResponse>(cluster.address(id), REAP_HORIZON_PATH)
+        .await
+        .unwrap()
+        .is_complete
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -215,7 +219,7 @@ async fn first_read(client: &Client, cluster: &Cluster) -> usize {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, reading).await.unwrap()
+    tokio::time::timeout(TIMEOUT, reading).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,11 +8,11 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::params::BucketProps;
 use dynamo_core::repair::merkle::{Leaf, Prefix, TreeDigest};
 use dynamo_core::repair::messages::reap::{
-    REAP_CHECK_PATH, REAP_PATH, ReapAction, ReapAnswer, ReapCheckAnswer, ReapCheckRequest,
-    ReapItem, ReapRequest, ReapResult,
+    REAP_CHECK_PATH, REAP_PATH, ReapAction, ReapCheckRequest, ReapCheckResponse, ReapItem,
+    ReapRequest, ReapResponse, ReapResult,
 };
 use dynamo_core::repair::messages::tree::{
-    DigestsAnswer, DigestsRequest, KeysAnswer, KeysRequest, TREE_DIGESTS_PATH, TREE_KEYS_PATH,
+    DigestsRequest, DigestsResponse, KeysRequest, KeysResponse, TREE_DIGESTS_PATH, TREE_KEYS_PATH,
     TreeState,
 };
 use dynamo_core::ring::Partitions;
@@ -26,13 +26,13 @@ use storage_node::api::status::StoreDocument;
 
 use crate::client::{Client, r, w, with};
 use crate::cluster::PARTITIONS;
-use crate::cluster::{Cluster, PATIENCE, node, number};
+use crate::cluster::{Cluster, TIMEOUT, node, number};
 
-async fn roots(client: &Client, cluster: &Cluster, id: usize, n: u8) -> DigestsAnswer {
+async fn roots(client: &Client, cluster: &Cluster, id: usize, n: u8) -> DigestsResponse {
     let size = Partitions::new(PARTITIONS).unwrap();
     let prefixes: Vec<Prefix> = size.iter().map(|p| Prefix::of_partition(size, p)).collect();
     let request = DigestsRequest::new(Class::of(n), &prefixes);
-    let answer: DigestsAnswer =
+    let answer: DigestsResponse =
         client.ask(cluster.address(id), TREE_DIGESTS_PATH, &request).await.unwrap();
     answer.check(prefixes.len()).unwrap();
     answer
@@ -40,7 +40,7 @@ async fn roots(client: &Client, cluster: &Cluster, id: usize, n: u8) -> DigestsA
 
 /// Waits until the trees of all three nodes are complete and equal.
 async fn equal(client: &Client, cluster: &Cluster, n: u8) -> Vec<TreeDigest> {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     loop {
         let mut all = Vec::new();
         for id in 1..=3 {
@@ -71,7 +71,7 @@ async fn replicas_that_are_equal_have_equal_digests_and_list_the_same_keys() {
     let request = KeysRequest::new(Class::of(3), &[Leaf::of(object.position())], None);
     let mut listed = Vec::new();
     for id in 1..=3 {
-        let answer: KeysAnswer =
+        let answer: KeysResponse =
             client.ask(cluster.address(id), TREE_KEYS_PATH, &request).await.unwrap();
         let (keys, next) = answer.parse().unwrap();
         assert!(next.is_none() && keys.iter().any(|entry| entry.object == object));
@@ -98,7 +98,7 @@ async fn a_bucket_with_another_n_has_a_tree_of_its_own() {
     }
     let before = equal(&client, &cluster, 3).await;
     cluster.agents.set_bucket("b", BucketProps { n: 2, ..BucketProps::default() });
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     while roots(&client, &cluster, 1, 3).await.digests.iter().any(|digest| !digest.is_empty())
         || roots(&client, &cluster, 1, 2).await.digests != before
     {
@@ -145,7 +145,7 @@ async fn scrub_completes_a_full_pass_within_its_interval() {
     let cluster = Cluster::start_with(1, |config| config.background.scrub_interval_s = 1).await;
     let client = Client::new(74);
     client.put(cluster.address(1), "k", "v", w(1)).await.unwrap();
-    let deadline = tokio::time::Instant::now() + 3 * PATIENCE;
+    let deadline = tokio::time::Instant::now() + 3 * TIMEOUT;
     loop {
         let store: StoreDocument = client.json(cluster.address(1), "/v1/store").await.unwrap();
         assert_eq!((store.tree.state, store.tree.leaves), (TreeState::Built, 65_536));
@@ -174,7 +174,7 @@ async fn dead_record_is_reaped_only_if_it_has_not_changed() {
     let check = ReapCheckRequest::new([&object, &live, &missing]);
     let mut digests = BTreeMap::new();
     for id in 1..=3 {
-        let answer: ReapCheckAnswer =
+        let answer: ReapCheckResponse =
             client.ask(cluster.address(id), REAP_CHECK_PATH, &check).await.unwrap();
         answer.check(3).unwrap();
         assert!(answer.presence.iter().all(|found| !found.hint));
@@ -207,18 +207,18 @@ async fn dead_record_is_reaped_only_if_it_has_not_changed() {
     ];
     for id in 1..=3 {
         let request = ReapRequest::new(ring, &items);
-        let answer: ReapAnswer =
+        let answer: ReapResponse =
             client.ask(cluster.address(id), REAP_PATH, &request).await.unwrap();
         assert_eq!(answer.results, expected, "node {id}");
     }
     let after = equal(&client, &cluster, 3).await;
     assert_ne!(before, after);
-    let answer: ReapCheckAnswer =
+    let answer: ReapCheckResponse =
         client.ask(cluster.address(2), REAP_CHECK_PATH, &check).await.unwrap();
     assert_eq!(answer.presence[0].digest, None);
     let other = dynamo_core::ring::RingVersion { number: ring.number + 1, ..ring };
     let request = ReapRequest::new(other, &items);
-    let refused = client.ask::<ReapAnswer>(cluster.address(1), REAP_PATH, &request).await;
+    let refused = client.ask::<ReapResponse>(cluster.address(1), REAP_PATH, &request).await;
     assert_eq!(refused.unwrap_err().code(), ErrorCode::Conflict);
     assert!(cluster.metric(1, "atoll_reap_orders_total") >= 1.0);
 }
@@ -235,12 +235,12 @@ async fn a_reap_check_hands_a_stray_copy_to_the_owners() {
     client.merge_record(cluster.address(outsider), &key, minted.record, None, newer).await;
     let check = ReapCheckRequest::new([&ObjectKey::parse("b", &key).unwrap()]);
     let digest_at = async |id| {
-        let answer: ReapCheckAnswer =
+        let answer: ReapCheckResponse =
             client.ask(cluster.address(id), REAP_CHECK_PATH, &check).await.unwrap();
         answer.presence[0].digest
     };
     let stray = digest_at(outsider).await.unwrap();
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     while digest_at(outsider).await.is_some() {
         assert!(tokio::time::Instant::now() < deadline, "the copy stays");
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
@@ -258,7 +258,7 @@ async fn with_force_removed_node(client: &Client) -> Cluster {
     let mut ring = cluster.agents.snapshot();
     ring.force_removed.insert(node(3));
     cluster.agents.publish(&ring);
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     while client.get(cluster.address(3), "k", r(2)).await.is_ok() {
         assert!(tokio::time::Instant::now() < deadline, "it still reaches a quorum");
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;

@@ -14,7 +14,7 @@ use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::messages::coordinate::GetMessage;
 use dynamo_core::versions::messages::replica::ReplicaResult;
 use dynamo_core::versions::messages::watch::{
-    COORDINATE_WATCH_PATH, WATCH_ANSWER_MS, WatchAnswer, WatchMessage,
+    COORDINATE_WATCH_PATH, WATCH_ANSWER_MS, WatchMessage, WatchResponse,
 };
 use dynamo_core::versions::record::{Content, Record, Value};
 use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, decode_frame, encode_frame};
@@ -30,12 +30,12 @@ use tokio::task::JoinHandle;
 
 use crate::agent::CLUSTER;
 use crate::client::{Client, w, with};
-use crate::cluster::{Cluster, PATIENCE, SECRET, number, until};
+use crate::cluster::{Cluster, SECRET, TIMEOUT, number, until};
 
 /// Time of a watch that is expected to be answered because of a change.
 const LONG_MS: u64 = 30_000;
 
-type Answer = Result<(WatchAnswer, Vec<String>), Problem>;
+type Answer = Result<(WatchResponse, Vec<String>), Problem>;
 
 /// A client for watches, which wait on tasks of their own.
 struct Watcher(PeerClient);
@@ -76,7 +76,7 @@ impl Watcher {
             idempotent: true,
         };
         let answer = self.0.call(request).await.unwrap().into_success()?;
-        let (answer, mut parts) = decode_frame::<WatchAnswer>(answer.body).unwrap();
+        let (answer, mut parts) = decode_frame::<WatchResponse>(answer.body).unwrap();
         let siblings = answer.versions.siblings.iter();
         let texts = siblings.map(|sibling| parts.take(sibling.len).unwrap());
         let texts = texts.map(|text| String::from_utf8(text.to_vec()).unwrap()).collect();
@@ -100,7 +100,7 @@ async fn begin(
 }
 
 async fn answer(watch: JoinHandle<Answer>) -> Answer {
-    tokio::time::timeout(PATIENCE, watch).await.expect("answered because of the change").unwrap()
+    tokio::time::timeout(TIMEOUT, watch).await.expect("answered because of the change").unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

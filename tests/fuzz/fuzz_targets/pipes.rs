@@ -7,7 +7,7 @@
 use bytes::{Bytes, BytesMut};
 use dynamo_core::limits::RECORD_MESSAGE_BYTES_MAX;
 use dynamo_core::versions::messages::operations::{
-    AnswerLine, AnswerReader, OperationResult, decode_operations, encode_line,
+    OperationResult, ResponseLine, ResponseReader, decode_operations, encode_line,
 };
 use fuzz::{however_split, in_proportion, within};
 
@@ -70,11 +70,11 @@ fn check_operations(data: &[u8]) {
     assert_eq!(decode_operations(written.into()).unwrap(), operations);
 }
 
-type Answer = (AnswerLine, Vec<Bytes>);
+type Answer = (ResponseLine, Vec<Bytes>);
 
 /// The answers of a stream, and the error that ends it.
 fn answers(pieces: &mut dyn Iterator<Item = &[u8]>) -> (Vec<Answer>, Option<String>) {
-    let (mut reader, mut answers) = (AnswerReader::default(), Vec::new());
+    let (mut reader, mut answers) = (ResponseReader::default(), Vec::new());
     for piece in pieces {
         reader.push(Bytes::copy_from_slice(piece));
         while let Some(answer) = reader.take().transpose() {

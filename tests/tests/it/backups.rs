@@ -12,7 +12,7 @@ use tests::harness::{Cluster, Service, eventually};
 
 use crate::scene::{ATOLL, scene};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Enough for some in most parts of a backup.
 const KEYS: usize = 150;
@@ -34,7 +34,7 @@ fn document(cluster: &Cluster, line: &str) -> Value {
 }
 
 fn await_service(cluster: &Cluster) {
-    eventually("the cluster serves", PATIENCE, || cluster.atoll(&["list", "s"]).status.success());
+    eventually("the cluster serves", TIMEOUT, || cluster.atoll(&["list", "s"]).status.success());
 }
 
 fn files(directory: &Path) -> impl Iterator<Item = PathBuf> {
@@ -62,7 +62,7 @@ fn journal_of_a_restore(cluster: &Cluster) -> (PathBuf, Vec<u8>) {
         fs::read(&path).ok().map(|bytes| (path, bytes))
     };
     let mut journal = None;
-    eventually("a restore writes a journal", PATIENCE, || {
+    eventually("a restore writes a journal", TIMEOUT, || {
         std::thread::scope(|scope| {
             let restore = scope.spawn(|| check(cluster, "restore b --concurrency 1", 0));
             while !restore.is_finished() {
@@ -147,7 +147,7 @@ fn a_rollback_succeeds_only_if_no_later_write_can_return() {
     check(cluster, "put s k good --w all", 0);
     check(cluster, "backup --out b", 0);
     [1, 2].into_iter().for_each(|host| cluster.kill(host, Service::Storage));
-    eventually("host 3 accepts a write alone", PATIENCE, || {
+    eventually("host 3 accepts a write alone", TIMEOUT, || {
         cluster.http.put(&cluster.object(3, "s/k?w=1"), "", b"bad").status == 204
     });
     cluster.kill(3, Service::Storage);

@@ -10,7 +10,7 @@ use tests::harness::{Cluster, Service, eventually};
 
 use super::scene::{scene, secure_scene};
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 fn get(cluster: &Cluster, target: &str) -> Value {
     cluster.http.get(&format!("{}{target}", cluster.router(1))).json()
@@ -25,7 +25,7 @@ fn write(cluster: &Cluster, method: &str, name: &str, body: &[u8]) {
 
 /// Waits until the list is complete and has these names, objects and bytes.
 fn await_list(cluster: &Cluster, what: &str, expected: &Value, silent: &[&str]) {
-    eventually(what, PATIENCE, || {
+    eventually(what, TIMEOUT, || {
         let answer = get(cluster, "/v1/buckets");
         let list = answer["list"].as_array().into_iter().flatten();
         let rows: Value = list.map(|b| json!([b["bucket"], b["objects"], b["bytes"]])).collect();
@@ -62,7 +62,7 @@ fn buckets_are_counted_while_hosts_go_crash_and_join() {
     let url = cluster.object(1, "pairs?details&timeout_ms=20000");
     let lines = cluster.http.call("GET", &url, &[("accept", "application/x-ndjson")], b"").text();
     assert_eq!(lines.lines().filter(|line| line.contains("expires_at")).count(), 10, "{lines}");
-    eventually("the hosts have all copies", PATIENCE, || {
+    eventually("the hosts have all copies", TIMEOUT, || {
         let hosts = get(cluster, "/v1/cluster/hosts");
         let hosts = hosts["nodes"].as_array().unwrap().iter();
         let objects: Option<u64> = hosts.map(|host| host["report"]["objects"].as_u64()).sum();
@@ -77,10 +77,10 @@ fn buckets_are_counted_while_hosts_go_crash_and_join() {
 
     let data = cluster.data().display().to_string();
     cluster.atoll_ok(&["dev", "add-host", "--data", &data]);
-    eventually("the candidate is staged", PATIENCE, || {
+    eventually("the candidate is staged", TIMEOUT, || {
         cluster.atoll(&["stage", "join", "host-4"]).status.success()
     });
-    eventually("the plan is committed", PATIENCE, || {
+    eventually("the plan is committed", TIMEOUT, || {
         let plan = get(cluster, "/v1/cluster/plan");
         plan["plan"].as_str().is_some_and(|plan| cluster.atoll(&["commit", plan]).status.success())
     });
@@ -104,7 +104,7 @@ fn a_key_sees_only_its_own_buckets() {
         assert_eq!((set.status, put.status), (200, 204), "{}", put.text());
     }
     for (target, name) in [("/v1/buckets", "used"), ("/v1/buckets", "set"), ("/v1/ring", "set")] {
-        eventually("each key sees its buckets", PATIENCE, || {
+        eventually("each key sees its buckets", TIMEOUT, || {
             call(&admin, "GET", target, "").text().contains(&format!("theirs-{name}"))
                 && call(&app, "GET", target, "").text().contains(&format!("mine-{name}"))
         });

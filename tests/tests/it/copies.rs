@@ -8,7 +8,7 @@ use tests::harness::{Cluster, eventually};
 use super::scene::{findings, scene};
 
 const KEYS: usize = 60;
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 fn keys() -> Vec<String> {
     (0..KEYS).map(|number| format!("k{number:02}")).collect()
@@ -24,7 +24,7 @@ fn switch_workers(cluster: &Cluster, word: &str) {
 /// Sets N, and waits until every host knows it.
 fn set_n(cluster: &Cluster, n: &str) {
     cluster.atoll_ok(&["bucket", "set", "b", "--n", n]);
-    eventually("every host knows the new n", PATIENCE, || {
+    eventually("every host knows the new n", TIMEOUT, || {
         (1..=cluster.hosts()).all(|host| {
             let ring = cluster.http.get(&format!("{}/v1/ring", cluster.router(host))).json();
             ring["buckets"]["b"]["n"].as_u64() == n.parse().ok()
@@ -64,7 +64,7 @@ fn a_bucket_gets_more_copies_and_fewer_while_it_is_read() {
 
     switch_workers(cluster, "pause");
     set_n(cluster, "3");
-    eventually("the copies to make show", PATIENCE, || pending_moves(cluster) == 2 * 64);
+    eventually("the copies to make show", TIMEOUT, || pending_moves(cluster) == 2 * 64);
     assert!(!cluster.atoll(&["health", "--strict"]).status.success());
     check_all_are_there(cluster);
     let impatient = cluster.atoll(&["bucket", "set", "b", "--wait", "--timeout-s", "1"]);
@@ -78,9 +78,9 @@ fn a_bucket_gets_more_copies_and_fewer_while_it_is_read() {
 
     switch_workers(cluster, "pause");
     set_n(cluster, "2");
-    eventually("the copies to give up show", PATIENCE, || pending_moves(cluster) == 64);
+    eventually("the copies to give up show", TIMEOUT, || pending_moves(cluster) == 64);
     check_all_are_there(cluster);
     switch_workers(cluster, "resume");
-    eventually("the move ends", PATIENCE, || pending_moves(cluster) == 0);
+    eventually("the move ends", TIMEOUT, || pending_moves(cluster) == 0);
     check_all_are_there(cluster);
 }

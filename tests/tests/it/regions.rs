@@ -17,7 +17,7 @@ use tests::harness::{Answer, Cluster, Http, Service, eventually};
 
 use super::scene::ATOLL;
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The first router of a region.
 struct Site {
@@ -58,7 +58,7 @@ impl Site {
         }
         headers.extend(context.map(|context| ("x-atoll-context", context)));
         let mut last = None;
-        eventually(&format!("{method} {path} is answered"), PATIENCE, || {
+        eventually(&format!("{method} {path} is answered"), TIMEOUT, || {
             let url = format!("{}/v1/{path}", self.url);
             let answer = self.http.send(method, &url, &headers, body.as_bytes());
             last = answer.ok().filter(|answer| answer.status < 500);
@@ -83,7 +83,7 @@ impl Site {
 
     /// Waits until the object has this value; `None` for no value.
     fn comes_to(&self, name: &str, value: Option<&str>) {
-        eventually(&format!("{name} is {value:?} at {}", self.url), PATIENCE, || {
+        eventually(&format!("{name} is {value:?} at {}", self.url), TIMEOUT, || {
             let answer = self.get(name);
             value.map_or(answer.status == 404, |value| answer.text() == value)
         });
@@ -91,7 +91,7 @@ impl Site {
 
     /// Waits until the status of the other region is as `wanted`.
     fn until(&self, what: &str, wanted: impl Fn(&Value) -> bool) {
-        eventually(&format!("{} says: {what}", self.url), PATIENCE, || {
+        eventually(&format!("{} says: {what}", self.url), TIMEOUT, || {
             wanted(&self.call("GET", "regions", None, "").json()[0])
         });
     }
@@ -113,7 +113,7 @@ fn link(cluster: &Cluster, verb: &str) {
 
 /// Both are linked and take a write at the first attempt, once `atoll dev` has said that it is ready.
 fn ready_is_said_of_both(cluster: &Cluster, sites: &[Site; 2]) {
-    eventually("it says so", PATIENCE, || cluster.log().contains("linked with region-2"));
+    eventually("it says so", TIMEOUT, || cluster.log().contains("linked with region-2"));
     for site in sites {
         let link = &site.call("GET", "regions", None, "").json()[0];
         assert!(link["cluster"].is_string() || cluster.log().contains("not up yet"), "{link}");
@@ -138,7 +138,7 @@ fn both_sites_take_writes_and_end_equal() {
     a_client_leaves_a_dead_region_and_returns(&cluster, &sites);
     a_lost_site_is_forgotten_and_fills_again(&mut cluster, &sites);
     link(&cluster, "add-host");
-    eventually("a host of this release can join", PATIENCE, || {
+    eventually("a host of this release can join", TIMEOUT, || {
         cluster.atoll(&["stage", "join", "host-4"]).status.success()
     });
 }
@@ -171,7 +171,7 @@ fn a_cut_link_loses_nothing(cluster: &Cluster, [one, two]: &[Site; 2]) {
         site.comes_to("carts/bob", Some(r#"{"pen":1}"#));
         site.comes_to("carts/eve", Some(r#"{"book":10}"#));
         site.comes_to("sessions/s", None);
-        eventually("both puts are siblings", PATIENCE, || site.get("notes/both").status == 300);
+        eventually("both puts are siblings", TIMEOUT, || site.get("notes/both").status == 300);
     }
 }
 
@@ -218,7 +218,7 @@ fn the_outbox_of_a_lost_disk_is_found(cluster: &Cluster, [one, two]: &[Site; 2])
 fn a_client_leaves_a_dead_region_and_returns(cluster: &Cluster, [one, two]: &[Site; 2]) {
     let (runtime, _) = cluster.http.parts();
     let builder = Client::builder().endpoints([&one.url]).fallback_endpoints([&two.url]);
-    let client = runtime.block_on(async { builder.timeout(PATIENCE / 2).build().unwrap() });
+    let client = runtime.block_on(async { builder.timeout(TIMEOUT / 2).build().unwrap() });
     let add = || {
         let book = Change::update([("book", Change::increment(1))]);
         runtime.block_on(async { client.bucket("carts").change("ann", book).await.unwrap() });
@@ -228,7 +228,7 @@ fn a_client_leaves_a_dead_region_and_returns(cluster: &Cluster, [one, two]: &[Si
     add();
     assert!(client.is_on_fallback());
     cluster.dev("start", 1, &[]);
-    eventually("the client is back", PATIENCE, || !client.is_on_fallback());
+    eventually("the client is back", TIMEOUT, || !client.is_on_fallback());
     add();
     [one, two].into_iter().for_each(|site| site.comes_to("carts/ann", Some(r#"{"book":3}"#)));
 }
@@ -261,7 +261,7 @@ fn a_bucket_without_a_quorum_blocks_no_other() {
     cluster.kill(2, Service::Storage);
     two.until("n=1 is left out", |region| region["without_quorum"] == json!([1]));
     one.write("POST", "regions/region-2/sync", "");
-    eventually("the other buckets are synced", 3 * PATIENCE, || {
+    eventually("the other buckets are synced", 3 * TIMEOUT, || {
         let progress = one.call("GET", "regions/region-2/sync", None, "").json();
         progress == json!({"sent": true, "received": true, "partial": true})
     });
@@ -297,7 +297,7 @@ fn a_link_is_refused_with_its_cause() {
     two.until("nothing is held back", |region| region["held_back"].is_null());
 
     one.write("DELETE", "regions/region-2", "");
-    eventually("the list says so", PATIENCE, || {
+    eventually("the list says so", TIMEOUT, || {
         let list = cluster.atoll_ok(&["region", "list", "--api-key", &cluster.admin_key()]);
         list.contains("region-2  forgotten")
     });
@@ -421,7 +421,7 @@ fn retries_without_a_value_spare_a_later_put([one, two]: &[Site; 2]) {
     let has_ttl = || !two.get("sessions/late").header("x-atoll-expires-at").is_empty();
     one.write("PUT", "kv/sessions/late", "old");
     attempt(one);
-    eventually("the touch arrives", PATIENCE, has_ttl);
+    eventually("the touch arrives", TIMEOUT, has_ttl);
     for name in ["notes/late", "sessions/late"] {
         one.write("PUT", &format!("kv/{name}"), "new");
         two.comes_to(name, Some("new"));

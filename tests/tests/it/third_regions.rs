@@ -12,7 +12,7 @@ use super::regions::proxy;
 use super::scene::scene;
 
 /// Far less than the hour between regular comparisons.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 struct Region {
     name: &'static str,
@@ -43,13 +43,13 @@ impl Region {
             let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
             (output.status.success(), printed.contains(text))
         };
-        eventually(&format!("{} warns: {text}", self.name), PATIENCE, || {
+        eventually(&format!("{} warns: {text}", self.name), TIMEOUT, || {
             run(&["health", "--strict"]) == (false, true) && run(&["region", "list"]).1
         });
     }
 
     fn becomes_healthy(&self) {
-        eventually(&format!("{} has no warning", self.name), PATIENCE, || {
+        eventually(&format!("{} has no warning", self.name), TIMEOUT, || {
             let health = self.cluster.http.get(&format!("{}/v1/cluster/health", self.url())).json();
             health["status"] == "healthy" && health["region_warnings"].is_null()
         });
@@ -58,7 +58,7 @@ impl Region {
     /// Waits until the page `path` on the port with this offset has `text`.
     fn shows(&self, offset: u16, path: &str, text: &str) {
         let url = format!("{}{path}", self.cluster.url(1, offset));
-        eventually(&format!("{url} has {text}"), PATIENCE, || {
+        eventually(&format!("{url} has {text}"), TIMEOUT, || {
             self.cluster.http.get(&url).text().contains(text)
         });
     }
@@ -121,7 +121,7 @@ fn survivors_share_the_writes_of_a_lost_region() {
 
     let before = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
     ap.forget("eu");
-    eventually("forgetting starts a comparison", PATIENCE, || {
+    eventually("forgetting starts a comparison", TIMEOUT, || {
         let links = ap.cluster.http.get(&format!("{}/v1/regions", ap.url())).json();
         links[0]["region"] == "us" && links[0]["last_equal_ms"].as_u64() >= Some(before)
     });

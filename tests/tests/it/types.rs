@@ -11,7 +11,7 @@ use tests::harness::{Answer, Cluster, Service, eventually};
 use super::commands::{attempt, run};
 use super::scene::scene;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A request that is repeated under one name until it has an answer below 500.
 fn call(
@@ -26,7 +26,7 @@ fn call(
     let headers = [("idempotency-key", id.as_str()), ("x-atoll-context", context)];
     let headers = &headers[..if context.is_empty() { 1 } else { 2 }];
     let mut last = None;
-    eventually(&format!("{method} {name} is answered"), PATIENCE, || {
+    eventually(&format!("{method} {name} is answered"), TIMEOUT, || {
         let answer =
             cluster.http.send(method, &cluster.object(host, name), headers, body.as_bytes());
         last = answer.ok().filter(|answer| answer.status < 500);
@@ -50,7 +50,7 @@ fn add(item: &str) -> Value {
 
 fn set_lww(cluster: &Cluster, bucket: &str) {
     cluster.atoll_ok(&["bucket", "set", bucket, "--reconciliation", "lww"]);
-    eventually("all hosts know the bucket", PATIENCE, || {
+    eventually("all hosts know the bucket", TIMEOUT, || {
         (1..=3).all(|k| cluster.http.get(&(cluster.router(k) + "/v1/ring")).text().contains("lww"))
     });
 }
@@ -125,7 +125,7 @@ fn the_carts_of_two_tabs_are_right_with_the_client() {
     let cluster = &scene(3);
     let row = async |row: usize, (tab, item, expected): &(Tab, &str, Value)| {
         let [first, second, third] = [1, 2, 3].map(|host| {
-            let builder = Client::builder().endpoints([cluster.router(host)]).timeout(PATIENCE);
+            let builder = Client::builder().endpoints([cluster.router(host)]).timeout(TIMEOUT);
             builder.build().unwrap().bucket("carts")
         });
         let add = |item: &str| Change::update([(item, Change::increment(1))]);
@@ -214,7 +214,7 @@ fn a_touch_sets_the_expiry_and_nothing_else() {
 
     cluster.atoll_ok(&["change", "tags", "a", r#"{"add":["x"]}"#]);
     assert_eq!(touch("tags/a?ttl_s=1").status, 204);
-    eventually("the set has expired", PATIENCE, || read(cluster, 1, "tags/a").status == 404);
+    eventually("the set has expired", TIMEOUT, || read(cluster, 1, "tags/a").status == 404);
     change(cluster, 3, "tags/a", "", &json!({"add": ["y"]}));
     assert_eq!(read(cluster, 1, "tags/a").json(), json!(["y"]));
 }
@@ -263,7 +263,7 @@ fn a_host_that_has_missed_a_value_does_not_give_it_another_type() {
     // The hints of host 1 wait while it is away.
     cluster.dev("stop", 1, &[]);
     cluster.dev("start", 3, &[]);
-    eventually("host 3 hears host 2", PATIENCE, || {
+    eventually("host 3 hears host 2", TIMEOUT, || {
         let probe = cluster.http.send("GET", &cluster.object(3, "b/none"), &[], b"");
         probe.is_ok_and(|answer| answer.status == 404)
     });
@@ -279,7 +279,7 @@ fn the_client_changes_and_touches_singly_and_in_batches() {
     let cluster = &scene(3);
     cluster.http.parts().0.block_on(async {
         let client =
-            Client::builder().endpoints([cluster.router(1)]).timeout(PATIENCE).build().unwrap();
+            Client::builder().endpoints([cluster.router(1)]).timeout(TIMEOUT).build().unwrap();
         let carts = client.bucket("carts");
         let book = || Change::update([("book", Change::increment(1))]);
         carts.change("a", book()).await.unwrap();
@@ -376,7 +376,7 @@ fn a_change_continues_without_a_frozen_replica_and_its_retry_counts_the_timeout(
         metrics.lines().filter_map(|line| line.strip_prefix(name)).any(|count| count != "0")
     };
     // A replica that is already known to be down is not queried, so one round may not be enough.
-    eventually("a timeout is counted", PATIENCE, || {
+    eventually("a timeout is counted", TIMEOUT, || {
         cluster.dev("pause", 3, &[]);
         let url = cluster.object(1, "carts/slow?timeout_ms=30000");
         let retry = [("x-atoll-repeated", "true")];

@@ -8,7 +8,7 @@ use tokio::task::JoinHandle;
 use super::scene::scene;
 
 /// Time for a change to reach everybody who waits for it.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Clients that poll a key until they see its last value.
 struct Watchers {
@@ -61,7 +61,7 @@ impl Watchers {
             }
             answers
         };
-        let all = runtime.block_on(async { tokio::time::timeout(PATIENCE, all).await });
+        let all = runtime.block_on(async { tokio::time::timeout(TIMEOUT, all).await });
         all.expect("every watcher sees the last value")
     }
 }
@@ -87,11 +87,11 @@ fn a_thousand_watchers_of_one_key_see_a_change_through_another_host() {
     let cluster = scene(3);
     let first = put(&cluster, 1, "config/app", "", "v1");
     let watchers = Watchers::start(&cluster, "config/app", &[1, 2, 3], 1_000, "v2");
-    eventually("all wait", PATIENCE, || waiting(&cluster, &[1, 2, 3]) == 1_000);
+    eventually("all wait", TIMEOUT, || waiting(&cluster, &[1, 2, 3]) == 1_000);
     put(&cluster, 2, "config/app", &first.context(), "v2");
     let answers = watchers.finish();
     assert!(answers.iter().all(|count| *count == 2), "one answer for each state");
-    eventually("nobody waits any more", PATIENCE, || waiting(&cluster, &[1, 2, 3]) == 0);
+    eventually("nobody waits any more", TIMEOUT, || waiting(&cluster, &[1, 2, 3]) == 0);
 }
 
 #[test]
@@ -99,10 +99,10 @@ fn a_killed_and_a_stopping_host_lose_no_last_state() {
     let cluster = scene(3);
     let mut last = put(&cluster, 1, "config/app", "", "v1");
     let watchers = Watchers::start(&cluster, "config/app", &[1, 2, 3], 30, "the end");
-    eventually("all wait", PATIENCE, || waiting(&cluster, &[1, 2, 3]) == 30);
+    eventually("all wait", TIMEOUT, || waiting(&cluster, &[1, 2, 3]) == 30);
     // Its watches go on at other nodes.
     cluster.kill(3, Service::Storage);
-    eventually("all wait elsewhere", PATIENCE, || waiting(&cluster, &[1, 2]) == 30);
+    eventually("all wait elsewhere", TIMEOUT, || waiting(&cluster, &[1, 2]) == 30);
     last = put(&cluster, 1, "config/app", &last.context(), "v2");
     cluster.revive(3, Service::Storage);
     // Its router and its storage node stop in order, while changes go on.
@@ -128,7 +128,7 @@ fn a_change_that_arrives_later_wakes_too() {
 }
 
 #[test]
-fn an_expiry_is_told_once() {
+fn watch_reports_expiry_once() {
     let cluster = scene(3);
     let object = cluster.object(1, "services/billing");
     let written = cluster.http.put(&format!("{object}?ttl_s=2"), "", b"up");

@@ -29,7 +29,7 @@ use tokio::task::JoinHandle;
 use crate::Proof;
 
 /// Longest wait for an expected event.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) const DAY: time::Duration = time::Duration::DAY;
 
@@ -151,7 +151,7 @@ impl Host {
         let worker = start_worker(files, proof, addresses, &shutdown).await;
         let host = Self { shutdown, storage, membership, worker };
         for running in [&host.membership, &host.storage, &host.worker] {
-            let ready = tokio::time::timeout(PATIENCE, running.readiness.ready()).await;
+            let ready = tokio::time::timeout(TIMEOUT, running.readiness.ready()).await;
             ready.unwrap_or_else(|_| panic!("{:?}", running.readiness));
         }
         host
@@ -181,7 +181,7 @@ impl Host {
     pub(crate) async fn stop(self) {
         self.shutdown.request();
         for running in [self.worker, self.storage, self.membership] {
-            tokio::time::timeout(PATIENCE, running.ended).await.unwrap().unwrap().unwrap();
+            tokio::time::timeout(TIMEOUT, running.ended).await.unwrap().unwrap().unwrap();
         }
     }
 }

@@ -31,7 +31,7 @@ use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use crate::Proof;
-use crate::host::{CLUSTER_NAME, DAY, Files, PATIENCE};
+use crate::host::{CLUSTER_NAME, DAY, Files, TIMEOUT};
 
 /// The certificate shown in the handshake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -266,7 +266,7 @@ impl Principal {
             path: &path,
             headers,
             body,
-            timeout: PATIENCE,
+            timeout: TIMEOUT,
             idempotent: false,
         };
         self.client.call(request).await

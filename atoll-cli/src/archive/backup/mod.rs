@@ -27,7 +27,7 @@ use super::{
 use crate::exit;
 use crate::human::{self, rfc3339};
 use crate::output::{Done, Failure, Output, complain, table};
-use crate::patience::patiently;
+use crate::retry::with_retries;
 
 /// Backups within which each file is renewed. Each then uploads a twelfth of the data.
 const RENEW_WITHIN_DEFAULT: u16 = 12;
@@ -183,7 +183,10 @@ impl Backup {
             id: format!("{time}-{:08x}", getrandom::u32().map_err(failed)?),
             cluster: job.id,
             // The upgrade may have been finalized meanwhile.
-            cluster_version: patiently(|| job.cluster.ring()).await?.cluster_version.of_records(),
+            cluster_version: with_retries(|| job.cluster.ring())
+                .await?
+                .cluster_version
+                .of_records(),
             began_at,
             ended_at: rfc3339(ended),
             written_by: env!("CARGO_PKG_VERSION").to_owned(),

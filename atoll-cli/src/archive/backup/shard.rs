@@ -24,7 +24,7 @@ use crate::archive::repository::layer::{Layer, LayerWriter, ShardReader, Total, 
 use crate::archive::repository::{Repository, is_damage};
 use crate::archive::{failed, fetch_first, is_old_router, leaf_sums};
 use crate::output::{Failure, Output};
-use crate::patience::patiently;
+use crate::retry::with_retries;
 
 /// Shards of a backup. More would make more small files; fewer would make an interrupted backup
 /// repeat more work, and the restore of one key read more.
@@ -254,7 +254,7 @@ impl Job<'_> {
             self.counts.partial.set(true);
         }
         request.partial = self.options.partial;
-        patiently(|| async {
+        with_retries(|| async {
             match self.cluster.records(partition, &request).await {
                 Err(error) if request.partial && error.code() == Some("quorum_unavailable") => {
                     self.counts.unreachable.update(|count| count + 1);
@@ -331,7 +331,7 @@ impl<'a> Diff<'a> {
     async fn list(&mut self, partition: PartitionId, leaves: &[u16]) -> Result<(), Stop> {
         let mut request = LeafKeysRequest { partition, leaves: leaves.to_vec(), after: None };
         loop {
-            let page = patiently(|| self.job.cluster.leaf_keys(&request)).await?;
+            let page = with_retries(|| self.job.cluster.leaf_keys(&request)).await?;
             for (name, digest) in page.keys {
                 let object = ObjectKey::try_from(&name).map_err(failed)?;
                 // A listing also leaves out unreadable records. The fetch counts them.

@@ -16,7 +16,7 @@ use dynamo_core::versions::record::digest::RecordDigest;
 
 use crate::archive::{failed, leaf_sums};
 use crate::output::Failure;
-use crate::patience::patiently;
+use crate::retry::with_retries;
 
 /// What is known of an object in the cluster.
 pub(super) enum Present {
@@ -124,7 +124,7 @@ impl<'a> Changes<'a> {
         let after = self.after.take();
         if leaves.is_empty() {
             let request = RecordsRequest { after, partial: false };
-            let page = patiently(|| self.cluster.records(partition, &request)).await?;
+            let page = with_retries(|| self.cluster.records(partition, &request)).await?;
             let is_wanted =
                 |(it, _): &(ObjectKey, _)| self.leaves.contains(&Leaf::of(it.position()).0);
             let records = page.records.into_iter().filter(is_wanted);
@@ -132,7 +132,7 @@ impl<'a> Changes<'a> {
             self.after = page.next.as_ref().map(Into::into);
         } else {
             let request = LeafKeysRequest { partition, leaves, after };
-            let page = patiently(|| self.cluster.leaf_keys(&request)).await?;
+            let page = with_retries(|| self.cluster.leaf_keys(&request)).await?;
             for (name, digest) in page.keys {
                 let object = ObjectKey::try_from(&name).map_err(failed)?;
                 self.found.push_back((object, Found::Digest(digest)));

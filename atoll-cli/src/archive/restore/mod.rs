@@ -37,7 +37,7 @@ use super::{CONCURRENCY_DEFAULT, CONCURRENCY_MAX, failed};
 use crate::cmd::confirm;
 use crate::exit;
 use crate::output::{Done, Failure, Output, complain};
-use crate::patience::next_key;
+use crate::retry::next_key;
 use crate::text::Key;
 
 /// Restores a backup into the running cluster. May be interrupted and run again.

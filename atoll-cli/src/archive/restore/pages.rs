@@ -12,7 +12,7 @@ use dynamo_core::versions::record::Record;
 
 use crate::exit;
 use crate::output::Failure;
-use crate::patience::patiently;
+use crate::retry::with_retries;
 
 /// Maximum attempts to bring one page to a majority of its replicas.
 const SHORT_ATTEMPTS_MAX: u32 = 8;
@@ -80,7 +80,7 @@ async fn send_page(cluster: &Cluster, records: Vec<(ObjectKey, Record)>) -> Resu
     let (ring, store, mut attempt) = (RingVersion::default(), StoreId(0), 1);
     let page = Page { ring, store, records, puts: [].into(), unreadable: 0, next: None };
     loop {
-        let merged = patiently(|| cluster.merge(&page)).await?;
+        let merged = with_retries(|| cluster.merge(&page)).await?;
         if merged.short == 0 {
             return Ok(merged.quorum);
         }

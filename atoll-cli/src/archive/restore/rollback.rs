@@ -30,7 +30,7 @@ use super::settled::settled_hosts;
 use crate::archive::{failed, fetch_first, is_old_router};
 use crate::exit;
 use crate::output::{Done, Failure, complain};
-use crate::patience::patiently;
+use crate::retry::with_retries;
 use crate::text::Key;
 
 /// Attempts for an object that applications change at the same time.
@@ -84,7 +84,7 @@ pub(super) async fn run(job: &Job<'_>, from: &Bucket, view: &ClusterView) -> Don
     let is_settled = hosts.is_some();
     let cluster = job.client.cluster();
     if !options.dry_run {
-        match patiently(|| cluster.audit_rollback(into.as_str())).await {
+        match with_retries(|| cluster.audit_rollback(into.as_str())).await {
             Err(error) if !is_old_router(&error) => return Err(error.into()),
             _ => {}
         }
@@ -163,7 +163,7 @@ impl Run<'_> {
             keys = keys.prefix(prefix);
         }
         let keys = &Mutex::new(keys);
-        while let Some(key) = patiently(|| async { keys.lock().await.next().await }).await? {
+        while let Some(key) = with_retries(|| async { keys.lock().await.next().await }).await? {
             let object = ObjectKey::new(from.clone(), key).map_err(failed)?;
             let is_unknown =
                 job.checked.damage.get(&job.source.part_of(&object)) == Some(&Damage::All);

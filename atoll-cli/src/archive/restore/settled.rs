@@ -7,7 +7,7 @@ use dynamo_core::membership::cluster_view::ClusterView;
 
 use super::Job;
 use crate::archive::{HINTS_WAIT_S, POLL, undelivered_hints};
-use crate::patience::patiently;
+use crate::retry::with_retries;
 
 /// Time to wait for rebalancing, and for each region. Restoring the `n` of a deleted bucket starts a
 /// short rebalancing.
@@ -20,19 +20,19 @@ pub(super) async fn settled_hosts(
     bucket: &str,
 ) -> Option<usize> {
     let (cluster, began) = (job.client.cluster(), Instant::now());
-    let mut health = patiently(|| cluster.health()).await.ok()?;
+    let mut health = with_retries(|| cluster.health()).await.ok()?;
     if health.pending_moves > 0 {
         job.output.note("waiting for rebalancing");
     }
     while health.pending_moves > 0 && began.elapsed() < WAIT {
         tokio::time::sleep(POLL).await;
-        health = patiently(|| cluster.health()).await.ok()?;
+        health = with_retries(|| cluster.health()).await.ok()?;
     }
     for link in view.links().filter(|_| !job.target.is_local(bucket)) {
         receive_writes(&cluster, &link.name).await?;
     }
     undelivered_hints(&cluster, HINTS_WAIT_S).await.filter(|hints| *hints == 0)?;
-    health = patiently(|| cluster.health()).await.ok()?;
+    health = with_retries(|| cluster.health()).await.ok()?;
     // A cluster with fewer hosts than replicas is never healthy.
     let is_settled = health.status == "healthy"
         || (health.nodes_reachable == health.nodes

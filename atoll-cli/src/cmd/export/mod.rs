@@ -20,8 +20,8 @@ use crate::exit;
 use crate::human::counted;
 use crate::load::exported;
 use crate::output::{Done, Failure, Flow, Output};
-use crate::patience::{next_key, patiently};
 use crate::reading::{BatchReader, GETS_MAX};
+use crate::retry::{next_key, with_retries};
 
 /// Runs of keys that are read at the same time. They are written in order. Each holds the responses
 /// to at most two batches.
@@ -50,7 +50,7 @@ impl Export {
         }
         // A refusal comes before a file is made.
         let first = next_key(&mut keys).await?;
-        let ring = patiently(|| async { client.cluster().ring().await }).await?;
+        let ring = with_retries(|| async { client.cluster().ring().await }).await?;
         let own = ring.buckets.get(self.bucket.as_str());
         if first.is_none()
             && own.is_none()
@@ -222,7 +222,7 @@ fn is_plain(read: &GetResult) -> bool {
 /// tombstone, the key counts as absent only if all replicas agree.
 async fn read_strictly(bucket: &Bucket, key: &[u8]) -> Result<GetResult, Error> {
     let get = || bucket.get(key).as_change().notfound_ok(false);
-    patiently(|| async {
+    with_retries(|| async {
         let read = get().await?;
         if read.deleted || !read.versions.is_empty() {
             return Ok(read);

@@ -6,9 +6,9 @@ use atoll_client::{Client, Error, NewApiKey};
 use service_kit::time::Clock;
 
 use super::{Keys, New, Revoke, print_list, print_new, print_revoked};
-use crate::args::Global;
 use crate::connection::{client, with_endpoints};
 use crate::exit;
+use crate::global::Global;
 use crate::output::{Done, Failure, Output, complain};
 
 /// The least timeout. A router waits some seconds for hosts that are down.

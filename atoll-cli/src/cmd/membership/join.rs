@@ -36,9 +36,9 @@ pub struct Join {
 impl Join {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
         let started = Instant::now();
-        let patience = self.apply.timeout();
+        let timeout = self.apply.timeout();
         let node = loop {
-            let (node, status) = self.look(client, started, patience, output).await?;
+            let (node, status) = self.look(client, started, timeout, output).await?;
             if status == MemberStatus::Member {
                 break node;
             }
@@ -47,9 +47,9 @@ impl Join {
                 break node;
             };
             // The commit of another node that joins may have included this one.
-            let (_, status) = self.look(client, started, patience, output).await?;
+            let (_, status) = self.look(client, started, timeout, output).await?;
             if status != MemberStatus::Member
-                && (!matches!(not, NotCommitted::Foreign) || started.elapsed() >= patience)
+                && (!matches!(not, NotCommitted::Foreign) || started.elapsed() >= timeout)
             {
                 return Err(not.into());
             }
@@ -57,7 +57,7 @@ impl Join {
         };
         if self.apply.wait {
             let goal = Goal { complete: BTreeSet::from([node]), ..Goal::default() };
-            let left = patience.saturating_sub(started.elapsed());
+            let left = timeout.saturating_sub(started.elapsed());
             wait_for(client, &goal, left, output).await?;
         }
         if output.is_json() {
@@ -88,7 +88,7 @@ impl Join {
         &self,
         client: &Client,
         started: Instant,
-        patience: Duration,
+        timeout: Duration,
         output: Output,
     ) -> Result<(NodeId, MemberStatus), Failure> {
         let (mut said, mut unknown_since) = (None, None);
@@ -114,7 +114,7 @@ impl Join {
                     }
                 },
             };
-            if started.elapsed() >= patience {
+            if started.elapsed() >= timeout {
                 return Err(missing);
             }
             // Print the reason at once: the name may be mistyped, and the wait may take an hour.

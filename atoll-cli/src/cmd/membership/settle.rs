@@ -66,11 +66,11 @@ fn views(answers: Vec<Result<ClusterDocument, Error>>) -> Result<Vec<ClusterDocu
 /// any of them. Requests that fail for a while are repeated: the router that was asked may belong
 /// to a node that leaves.
 ///
-/// Exit 75 when `patience` elapses.
+/// Exit 75 when `timeout` elapses.
 pub(crate) async fn wait_for(
     client: &Client,
     goal: &Goal,
-    patience: Duration,
+    timeout: Duration,
     output: Output,
 ) -> Result<(), Failure> {
     let cluster = client.cluster();
@@ -86,14 +86,14 @@ pub(crate) async fn wait_for(
             progress.finish_and_clear();
             return Ok(());
         }
-        if started.elapsed() >= patience {
+        if started.elapsed() >= timeout {
             progress.finish_and_clear();
             let what = match (left, seen) {
                 (Some(left), _) => format!("{left} partitions have not moved"),
                 (None, Err(error)) => error.to_string(),
                 (None, Ok(_)) => "the state of the cluster is unknown".to_owned(),
             };
-            let message = format!("not done after {} s: {what}", patience.as_secs());
+            let message = format!("not done after {} s: {what}", timeout.as_secs());
             return Err(obstacles.timed_out(message).await);
         }
         if let Some(left) = left {

@@ -22,8 +22,8 @@ use crate::load::args::Options;
 use crate::load::object::Object;
 use crate::load::repeat::put_all;
 use crate::output::Failure;
-use crate::patience::{next_key, patiently};
 use crate::reading::BatchReader;
+use crate::retry::{next_key, with_retries};
 
 /// Says that an import has handled a key.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -120,7 +120,7 @@ impl<'a> Target<'a> {
         }
         let setup = DatabaseSetup::new(ring.defaults, ring.cluster_version);
         let first_key = || async { self.bucket.keys().page_size(1).next().await };
-        if own.is_some() || patiently(first_key).await?.is_some() {
+        if own.is_some() || with_retries(first_key).await?.is_some() {
             let message = format!(
                 "the bucket '{name}' is in use and keeps siblings; choose another, or run: atoll \
                  bucket set {name} {}",
@@ -152,7 +152,9 @@ impl<'a> Target<'a> {
             for result in self.reader.read_first(&keys[all.len()..], get).await {
                 let key = &keys[all.len()];
                 all.push(pick(match result {
-                    Err(error) if error.retryable() => patiently(|| get(key).into_future()).await?,
+                    Err(error) if error.retryable() => {
+                        with_retries(|| get(key).into_future()).await?
+                    }
                     result => result?,
                 }));
             }
@@ -170,7 +172,7 @@ impl<'a> Target<'a> {
         let put = |item: &T| self.with_options(put(item));
         for (item, result) in items.iter().zip(put_all(self.client, items, put).await) {
             match result {
-                Err(error) if error.retryable() => patiently(|| put(item).into_future()).await?,
+                Err(error) if error.retryable() => with_retries(|| put(item).into_future()).await?,
                 result => result?,
             };
         }
@@ -229,7 +231,7 @@ impl<'a> Target<'a> {
         for (object, result) in objects.into_iter().zip(results) {
             let fate = match fate_of(result) {
                 Err(error) if error.retryable() && failure.is_none() => {
-                    patiently(|| self.create_again(&object)).await
+                    with_retries(|| self.create_again(&object)).await
                 }
                 fate => fate,
             };

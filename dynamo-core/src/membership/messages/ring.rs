@@ -141,6 +141,29 @@ pub struct RingSnapshot {
 }
 
 impl RingSnapshot {
+    /// A ring without nodes and owners, and with the default bucket properties.
+    pub fn empty(cluster: ClusterId, version: RingVersion, partitions: Partitions) -> Self {
+        Self {
+            format: RING_FORMAT,
+            cluster,
+            cluster_version: ClusterVersion::default(),
+            version,
+            partitions,
+            spacing: BucketProps::default().n,
+            nodes: Vec::new(),
+            owners: partitions.iter().map(|_| None).collect(),
+            defaults: BucketProps::default(),
+            buckets: BTreeMap::new(),
+            local_buckets: BTreeSet::new(),
+            local_by_default: false,
+            links_revision: None,
+            delete_wins: BTreeSet::new(),
+            force_removed: BTreeSet::new(),
+            links: Vec::new(),
+            buckets_changed: None,
+        }
+    }
+
     /// A tag that changes whenever anything in the snapshot does: ring version and content hash.
     pub fn etag(&self, encoded: &[u8]) -> String {
         format!("\"{}-{:016x}\"", self.version, xxh3_64(encoded))

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::id::NodeId;
-use crate::limits::{PATIENCE_MS_MAX, PEER_SIGHT_MESSAGES_MIN, PEER_SLOW_FACTOR};
+use crate::limits::{HEDGE_DELAY_MS_MAX, PEER_SIGHT_MESSAGES_MIN, PEER_SLOW_FACTOR};
 use crate::operators::messages::operations::NodeReport;
 use crate::requests::failure_detector::{FailureDetector, PeerState};
 
@@ -154,7 +154,7 @@ impl NodeSight {
     }
 }
 
-/// True if the figure at `index` exceeds the longest patience and is far above the median of the
+/// True if the figure at `index` exceeds the longest hedge delay and is far above the median of the
 /// others. As in [`FailureDetector`], no node stands out if all are slow.
 fn stands_out(known: &[Option<u64>], index: usize) -> bool {
     let Some(figure) = known.get(index).copied().flatten() else { return false };
@@ -163,7 +163,7 @@ fn stands_out(known: &[Option<u64>], index: usize) -> bool {
     others.sort_unstable();
     let median = others.get(others.len().saturating_sub(1) / 2);
     let beyond = |median: &u64| figure > median.saturating_mul(u64::from(PEER_SLOW_FACTOR));
-    figure > PATIENCE_MS_MAX * 1000 && median.is_some_and(beyond)
+    figure > HEDGE_DELAY_MS_MAX * 1000 && median.is_some_and(beyond)
 }
 
 #[cfg(test)]

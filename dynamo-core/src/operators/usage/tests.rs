@@ -1,6 +1,6 @@
 //! Clusters of tallies: the estimate counts each object once.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::estimate::{Estimate, absent};
 use super::tally::{Amount, BucketTally, Footprint, SLICES};
@@ -9,7 +9,6 @@ use crate::by_bucket::ByBucket;
 use crate::id::{ActorId, ClusterId, KeyHash, NodeId, PutId};
 use crate::key::{Bucket, ObjectKey};
 use crate::membership::cluster_view::{ClusterView, NodeInfo, RingSnapshot};
-use crate::membership::messages::ring::RING_FORMAT;
 use crate::operators::messages::operations::NodeReport;
 use crate::operators::messages::usage::UsageDocument;
 use crate::operators::visibility::restricted_ring;
@@ -63,23 +62,15 @@ fn view(partitions: u32, before: u32, owners: u32) -> ClusterView {
             .unwrap()
         };
         ClusterView::from_snapshot(RingSnapshot {
-            format: RING_FORMAT,
-            cluster_version: Default::default(),
-            cluster: ClusterId(1),
-            version: RingVersion { number: 1, hash: 1 },
-            partitions: Partitions::new(partitions).unwrap(),
-            spacing: 3,
             nodes: (1..=6).map(node).collect(),
             owners: (0..partitions).map(|partition| Some(partition % owners)).collect(),
             defaults: props(3),
             buckets: BUCKETS[1..].iter().map(|(name, n)| ((*name).into(), props(*n))).collect(),
-            local_buckets: BTreeSet::new(),
-            local_by_default: false,
-            links_revision: None,
-            force_removed: [].into(),
-            links: Vec::new(),
-            buckets_changed: None,
-            delete_wins: Default::default(),
+            ..RingSnapshot::empty(
+                ClusterId(1),
+                RingVersion { number: 1, hash: 1 },
+                Partitions::new(partitions).unwrap(),
+            )
         })
         .unwrap()
     };

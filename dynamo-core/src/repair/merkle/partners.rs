@@ -65,7 +65,7 @@ mod tests {
     use super::*;
     use crate::id::{ClusterId, Incarnation, PartitionId};
     use crate::membership::cluster_view::{Addresses, MemberStatus, NodeInfo, RingSnapshot};
-    use crate::membership::messages::ring::RING_FORMAT;
+
     use crate::params::BucketProps;
     use crate::ring::{PartitionSet, Partitions, RingVersion};
 
@@ -89,23 +89,10 @@ mod tests {
         };
         let two = BucketProps { n: 2, ..BucketProps::default() };
         let snapshot = RingSnapshot {
-            format: RING_FORMAT,
-            cluster_version: Default::default(),
-            local_buckets: BTreeSet::new(),
-            local_by_default: false,
-            links_revision: None,
-            force_removed: [].into(),
-            links: Vec::new(),
-            cluster: ClusterId(1),
-            version: RingVersion { number: 1, hash: 1 },
-            partitions,
-            spacing: 3,
             nodes: (0..4).map(node).collect(),
             owners: (0..4).map(Some).collect(),
-            defaults: BucketProps::default(),
             buckets: BTreeMap::from([("two".to_owned(), two)]),
-            buckets_changed: None,
-            delete_wins: Default::default(),
+            ..RingSnapshot::empty(ClusterId(1), RingVersion { number: 1, hash: 1 }, partitions)
         };
         ClusterView::from_snapshot(snapshot).unwrap()
     }

@@ -38,7 +38,7 @@ pub const PARTITIONS_HOLD_PATH: &str = "/v1/partitions/hold";
 /// also if the node still needs the whole partition.
 pub const PARTITIONS_RELEASE_PATH: &str = "/v1/partitions/release";
 
-/// `POST` of a [`DropRequest`]; returns a [`DropAnswer`]: deletes a page of the records that are
+/// `POST` of a [`DropRequest`]; returns a [`DropResponse`]: deletes a page of the records that are
 /// left over of a partition, neither needed nor held. 409 if nothing is left over, or the ring
 /// differs.
 pub const PARTITIONS_DROP_PATH: &str = "/v1/partitions/drop";
@@ -170,7 +170,7 @@ pub struct DropRequest {
 
 /// Result of deleting a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DropAnswer {
+pub struct DropResponse {
     /// True if nothing is left over any more, and that is noted.
     pub done: bool,
     /// Records deleted by this request.

@@ -13,18 +13,18 @@ use crate::ring::RingVersion;
 use crate::time::WallMs;
 use crate::versions::record::digest::RecordDigest;
 
-/// `POST` of a [`ReapCheckRequest`]; returns a [`ReapCheckAnswer`].
+/// `POST` of a [`ReapCheckRequest`]; returns a [`ReapCheckResponse`].
 pub const REAP_CHECK_PATH: &str = "/v1/reap/check";
 
-/// `POST` of a [`ReapRequest`]; returns a [`ReapAnswer`].
+/// `POST` of a [`ReapRequest`]; returns a [`ReapResponse`].
 pub const REAP_PATH: &str = "/v1/reap";
 
-/// `GET`; returns a [`HorizonAnswer`], also before the node knows a ring.
+/// `GET`; returns a [`HorizonResponse`], also before the node knows a ring.
 pub const REAP_HORIZON_PATH: &str = "/v1/reap/horizon";
 
 /// See [`crate::repair::reap::age`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HorizonAnswer {
+pub struct HorizonResponse {
     /// The latest deletion or expiry time among the records that the node has reaped.
     pub horizon: Option<WallMs>,
     /// The time on the clock of its host, not that of the cluster
@@ -105,7 +105,7 @@ pub struct ReapPresence {
 
 /// The state of the objects at a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReapCheckAnswer {
+pub struct ReapCheckResponse {
     /// The ring that the node works with.
     pub ring: RingVersion,
     pub store: StoreId,
@@ -118,7 +118,7 @@ pub struct ReapCheckAnswer {
     pub actors: Vec<(NodeId, u64)>,
 }
 
-impl ReapCheckAnswer {
+impl ReapCheckResponse {
     /// Checks that there is one response for each of `expected` objects.
     pub fn check(&self, expected: usize) -> Result<(), ReapMessageError> {
         one_each(self.presence.len(), expected)
@@ -220,12 +220,12 @@ pub enum ReapResult {
 
 /// The results of all items.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReapAnswer {
+pub struct ReapResponse {
     /// One per item, in the order of the request.
     pub results: Vec<ReapResult>,
 }
 
-impl ReapAnswer {
+impl ReapResponse {
     /// Checks that there is one result for each of `expected` items.
     pub fn check(&self, expected: usize) -> Result<(), ReapMessageError> {
         one_each(self.results.len(), expected)

@@ -14,10 +14,10 @@ use crate::ring::RingVersion;
 use crate::time::WallMs;
 use crate::versions::record::digest::RecordDigest;
 
-/// `POST` of a [`DigestsRequest`]; returns a [`DigestsAnswer`].
+/// `POST` of a [`DigestsRequest`]; returns a [`DigestsResponse`].
 pub const TREE_DIGESTS_PATH: &str = "/v1/tree/digests";
 
-/// `POST` of a [`KeysRequest`]; returns a [`KeysAnswer`].
+/// `POST` of a [`KeysRequest`]; returns a [`KeysResponse`].
 pub const TREE_KEYS_PATH: &str = "/v1/tree/keys";
 
 /// A message that breaks a limit or does not fit its request.
@@ -95,7 +95,7 @@ pub enum TreeState {
 
 /// The digests that were asked for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DigestsAnswer {
+pub struct DigestsResponse {
     /// The ring that the responding node works with.
     pub ring: RingVersion,
     /// The classes of the buckets in its tree ([`Class::hash_of`]). Absent from older nodes.
@@ -107,7 +107,7 @@ pub struct DigestsAnswer {
     pub digests: Vec<TreeDigest>,
 }
 
-impl DigestsAnswer {
+impl DigestsResponse {
     /// Checks that there is one digest for each of `expected` subtrees, or the tree is not built.
     pub fn check(&self, expected: usize) -> Result<(), TreeMessageError> {
         let got = self.digests.len();
@@ -189,7 +189,7 @@ pub struct KeyEntryDto {
 
 /// One page of keys in scan order ([`crate::repair::merkle::scan_order`]).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeysAnswer {
+pub struct KeysResponse {
     /// At most [`TREE_KEYS_MAX`] keys.
     pub keys: Vec<KeyEntryDto>,
     /// The end of this page, if there may be more; absent at the end of the list.
@@ -197,7 +197,7 @@ pub struct KeysAnswer {
     pub next: Option<ObjectDto>,
 }
 
-impl KeysAnswer {
+impl KeysResponse {
     /// The message for a page.
     pub fn new<'a>(keys: impl IntoIterator<Item = &'a KeyEntry>, next: Option<&ObjectKey>) -> Self {
         let dto = |entry: &KeyEntry| KeyEntryDto {

@@ -24,7 +24,7 @@ use crate::limits::{
     TOMBSTONE_GRACE_MS_MIN,
 };
 use crate::membership::cluster_view::ClusterView;
-use crate::repair::messages::reap::HorizonAnswer;
+use crate::repair::messages::reap::HorizonResponse;
 use crate::time::WallMs;
 
 /// The peer queries made by a store that has not been in use for a while.
@@ -79,14 +79,14 @@ impl AgeCheck {
     /// Takes the horizon of `node`. Returns true if it proves the store too old. A horizon in the
     /// future comes from a wrong clock, and proves nothing.
     #[must_use]
-    pub fn on_horizon(&mut self, node: NodeId, response: HorizonAnswer, now: WallMs) -> bool {
+    pub fn on_horizon(&mut self, node: NodeId, response: HorizonResponse, now: WallMs) -> bool {
         self.answered.insert(node);
         self.has_witness |= !response.is_empty;
         response.horizon.is_some_and(|horizon| self.in_use < horizon && horizon <= now)
     }
 
     /// True if a peer has reaped without this store, which is therefore a snapshot.
-    pub fn has_missed_round(&self, responses: &[HorizonAnswer], now: WallMs) -> bool {
+    pub fn has_missed_round(&self, responses: &[HorizonResponse], now: WallMs) -> bool {
         let missed = self.in_use.plus(Duration::from_millis(REAP_ROUND_MS_MAX))..=now;
         responses.iter().filter_map(|peer| peer.reaped_at).any(|at| missed.contains(&at))
     }
@@ -96,7 +96,7 @@ impl AgeCheck {
     pub fn should_rebuild(
         &self,
         view: &ClusterView,
-        responses: &[HorizonAnswer],
+        responses: &[HorizonResponse],
         now: WallMs,
     ) -> bool {
         let nodes = view.nodes().filter(|node| node.status.may_hold()).count();
@@ -123,7 +123,7 @@ mod tests {
         let (in_use, now) = (WallMs(10 * DAY), WallMs(40 * DAY));
         let is_too_old = |horizon: Option<u64>| {
             let mut check = AgeCheck::start(NodeId(1), in_use, now).unwrap();
-            let response = HorizonAnswer { horizon: horizon.map(WallMs), ..Default::default() };
+            let response = HorizonResponse { horizon: horizon.map(WallMs), ..Default::default() };
             check.on_horizon(NodeId(2), response, now)
         };
         assert!(is_too_old(Some(10 * DAY + 1)));

@@ -17,7 +17,7 @@ use crate::key::ObjectKey;
 use crate::limits::REAP_KEYS_MAX;
 use crate::membership::cluster_view::ClusterView;
 use crate::membership::links::Link;
-use crate::repair::messages::reap::{ReapCheckAnswer, ReapItem, ReapResult};
+use crate::repair::messages::reap::{ReapCheckResponse, ReapItem, ReapResult};
 use crate::ring::RingVersion;
 use crate::time::WallMs;
 
@@ -68,7 +68,7 @@ pub enum ReapEffect {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReapEvent {
     /// The state of the objects at a node; `None` if it did not respond.
-    Checked { node: NodeId, answer: Option<ReapCheckAnswer> },
+    Checked { node: NodeId, answer: Option<ReapCheckResponse> },
     /// The results of a node, one per item; `None` if it did not respond, or refused.
     Reaped { node: NodeId, results: Option<Vec<ReapResult>> },
 }
@@ -100,7 +100,7 @@ pub struct ReapRound {
     partition: PartitionId,
     now: WallMs,
     candidates: Vec<Candidate>,
-    answers: BTreeMap<NodeId, ReapCheckAnswer>,
+    answers: BTreeMap<NodeId, ReapCheckResponse>,
     items: Vec<ReapItem>,
     /// For each item, the nodes that have the record.
     having: Vec<BTreeSet<NodeId>>,

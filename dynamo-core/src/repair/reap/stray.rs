@@ -14,7 +14,9 @@ use crate::repair::transfer::Inventory;
 /// The nodes for which `me` must store a hint that refers to its record of `object`. Empty unless
 /// that record is a stray copy, which no hint or partition transfer will hand over.
 pub fn hint_targets(
-    (me, view, inventory): (NodeId, &ClusterView, &Inventory),
+    me: NodeId,
+    view: &ClusterView,
+    inventory: &Inventory,
     object: &ObjectKey,
     presence: ReapPresence,
 ) -> Vec<NodeId> {

@@ -8,7 +8,7 @@
 //! Invariants:
 //! - An operation is refused only if the cluster is saturated, and it would not finish in time.
 //! - The target exceeds the latency without load, so a slow disk is not taken for a queue.
-//! - An operation that `is_patient` is never refused.
+//! - An operation that `prefers_waiting` is never refused.
 //! - Short timeouts, long timeouts, patient operations and hot keys have queues that take turns, so
 //!   none can shut the others out. The shortest recent timeout sets the target for all.
 //! - Operations that hang hold up others only briefly, and those of one key never.
@@ -80,7 +80,7 @@ pub struct Arrival {
     /// The time that it has left.
     pub timeout: Duration,
     /// True if it waits however long that takes. Its timeout begins when it starts.
-    pub is_patient: bool,
+    pub prefers_waiting: bool,
 }
 
 impl Arrival {
@@ -187,7 +187,7 @@ impl<T> Lane<T> {
             return Decision::Start(self.start(&arrival, now));
         }
         let (queue, timeout) = (self.queue_of(&arrival), arrival.timeout);
-        if !arrival.is_patient && self.is_too_late(&arrival, queue, now) {
+        if !arrival.prefers_waiting && self.is_too_late(&arrival, queue, now) {
             let is_prompt = self.prompt_refusals.spend(now);
             let after = if is_prompt { Duration::ZERO } else { REFUSAL_DELAY_MAX.min(timeout / 2) };
             return Decision::Refuse { after };
@@ -200,7 +200,7 @@ impl<T> Lane<T> {
         if let Some(queue) = self.queues.get_mut(queue) {
             queue.insert(ticket, Waiter { arrival, since: now, handle: handle() });
         }
-        Decision::Wait { ticket, until: (!arrival.is_patient).then_some(until) }
+        Decision::Wait { ticket, until: (!arrival.prefers_waiting).then_some(until) }
     }
 
     /// Starts the next waiting operation, if there is room. Call it until it returns `None`, after
@@ -267,7 +267,7 @@ impl<T> Lane<T> {
     }
 
     fn queue_of(&self, arrival: &Arrival) -> usize {
-        match arrival.is_patient {
+        match arrival.prefers_waiting {
             true => PATIENT_QUEUE,
             false if self.is_hot(arrival) => HOT_QUEUE,
             false => {

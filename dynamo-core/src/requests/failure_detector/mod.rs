@@ -14,11 +14,11 @@
 //!   peer refused or broke connections instead, its process had ended. When it answers again it was
 //!   restarted, and is up at once.
 //! - *Slow* is not down. A peer that responds much later than the others stays reachable, and its
-//!   responses count. But it gets no patience, so no request waits for it, and it is not chosen
+//!   responses count. But it gets no hedge delay, so no request waits for it, and it is not chosen
 //!   to coordinate. Slowness ends with prompt responses, or [`PEER_SLOW_FORGET_MS`] after the
 //!   last slow one, as a peer that is avoided cannot show that it is better.
 //!
-//! Invariant: load creates no extra work. Patience and slowness are relative to the other peers, so
+//! Invariant: load creates no extra work. The hedge delay and slowness are relative to the other peers, so
 //! a queue that all of them share makes none of them late. Bypassing a late peer that is not known to
 //! be slow takes a unit of a small budget.
 //!
@@ -32,10 +32,10 @@ use std::time::Duration;
 use crate::entropy::Entropy;
 use crate::id::NodeId;
 use crate::limits::{
-    BURST_US_MAX, PATIENCE_BYTES_PER_MS, PATIENCE_LOADED_MS_MAX, PATIENCE_MS_MAX, PATIENCE_MS_MIN,
-    PEER_FAILURES_MAX, PEER_RECOVERY_GAP_MS, PEER_SLOW_FACTOR, PEER_SLOW_FORGET_MS,
-    PEER_SLOW_STRIKES, PEER_TIMEOUT_EVIDENCE_MS, PROBE_BACKOFF_MS_MAX, PROBE_BACKOFF_MS_MIN,
-    PROBE_TIMEOUT_MS, PROBES_TO_RECOVER,
+    BURST_US_MAX, HEDGE_DELAY_BYTES_PER_MS, HEDGE_DELAY_LOADED_MS_MAX, HEDGE_DELAY_MS_MAX,
+    HEDGE_DELAY_MS_MIN, PEER_FAILURES_MAX, PEER_RECOVERY_GAP_MS, PEER_SLOW_FACTOR,
+    PEER_SLOW_FORGET_MS, PEER_SLOW_STRIKES, PEER_TIMEOUT_EVIDENCE_MS, PROBE_BACKOFF_MS_MAX,
+    PROBE_BACKOFF_MS_MIN, PROBE_TIMEOUT_MS, PROBES_TO_RECOVER,
 };
 use crate::requests::budget::{Allowance, Budget};
 use crate::requests::failure_detector::latency::Latency;
@@ -48,10 +48,10 @@ const EARLY_FALLBACKS: Allowance = Allowance { burst: 32, requests_per_unit: 1_0
 /// Time between two computations of the typical latency, which take a pass over all peers.
 const TYPICAL_LATENCY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The patience with a write of a value of `bytes`, if it is `usual` with a small one. A large
+/// The hedge delay with a write of a value of `bytes`, if it is `usual` with a small one. A large
 /// value takes longer in flight and on the disk. A slow peer gets none for it either.
-pub fn patience_with_value(usual: Duration, bytes: usize) -> Duration {
-    let more = Duration::from_millis(bytes as u64 / PATIENCE_BYTES_PER_MS);
+pub fn hedge_delay_with_value(usual: Duration, bytes: usize) -> Duration {
+    let more = Duration::from_millis(bytes as u64 / HEDGE_DELAY_BYTES_PER_MS);
     if usual.is_zero() { usual } else { usual.saturating_add(more) }
 }
 
@@ -172,20 +172,20 @@ impl FailureDetector {
 
     /// Time to wait for `node` before another one is asked as well. It is rarely exceeded while the
     /// node behaves as usual, and is zero while the node is slow. It lies within
-    /// [`PATIENCE_MS_MIN`] and [`PATIENCE_MS_MAX`], unless a typical peer is nearly as slow.
-    pub fn patience(&self, node: NodeId) -> Duration {
-        let most = Duration::from_millis(PATIENCE_MS_MAX);
+    /// [`HEDGE_DELAY_MS_MIN`] and [`HEDGE_DELAY_MS_MAX`], unless a typical peer is nearly as slow.
+    pub fn hedge_delay(&self, node: NodeId) -> Duration {
+        let most = Duration::from_millis(HEDGE_DELAY_MS_MAX);
         let peer = self.peers.get(&node);
         if peer.is_some_and(|peer| peer.slow.is_some()) {
             return Duration::ZERO;
         }
         let usual = peer.and_then(|peer| peer.latency.usual()).unwrap_or(most);
         let loaded = self.slow_from().unwrap_or_default();
-        let loaded = loaded.min(Duration::from_millis(PATIENCE_LOADED_MS_MAX));
-        usual.clamp(Duration::from_millis(PATIENCE_MS_MIN), most).max(loaded)
+        let loaded = loaded.min(Duration::from_millis(HEDGE_DELAY_LOADED_MS_MAX));
+        usual.clamp(Duration::from_millis(HEDGE_DELAY_MS_MIN), most).max(loaded)
     }
 
-    /// True if a fallback may be asked because `late` has exceeded its patience.
+    /// True if a fallback may be asked because `late` has exceeded its hedge delay.
     pub fn may_bypass(&mut self, late: NodeId, now: Mono) -> bool {
         !self.routable(late) || self.early_fallbacks.spend(now)
     }
@@ -252,10 +252,10 @@ impl FailureDetector {
         Some(PeerChange { node, up: false })
     }
 
-    /// A request to `node` exceeded its patience. Its response, if it comes, is reported as well.
+    /// A request to `node` exceeded its hedge delay. Its response, if it comes, is reported as well.
     pub fn on_overdue(&mut self, node: NodeId, now: Mono) {
         // If no other peer has responded meanwhile, this process may have stalled itself.
-        let since = |at: Mono| now.since(at) <= Duration::from_millis(2 * PATIENCE_MS_MAX);
+        let since = |at: Mono| now.since(at) <= Duration::from_millis(2 * HEDGE_DELAY_MS_MAX);
         let has_witness =
             self.peers.iter().any(|(id, peer)| *id != node && since(peer.answered_at));
         let peer = self.peers.entry(node).or_default();
@@ -357,10 +357,10 @@ impl FailureDetector {
         self.typical = median.filter(|_| latencies.len() > 1).map(|latency| (*latency, now));
     }
 
-    /// True if `latency` exceeds the longest patience and is far above the median of the other
+    /// True if `latency` exceeds the longest hedge delay and is far above the median of the other
     /// peers.
     fn is_slow(&self, node: NodeId, latency: Duration) -> bool {
-        if latency <= Duration::from_millis(PATIENCE_MS_MAX) {
+        if latency <= Duration::from_millis(HEDGE_DELAY_MS_MAX) {
             return false;
         }
         let mut others: Vec<Duration> = self

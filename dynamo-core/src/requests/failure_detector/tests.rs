@@ -1,10 +1,10 @@
 use std::time::Duration;
 
-use super::{FailureDetector, FailureKind, PeerChange, PeerState, patience_with_value};
+use super::{FailureDetector, FailureKind, PeerChange, PeerState, hedge_delay_with_value};
 use crate::entropy::SplitMix;
 use crate::id::NodeId;
 use crate::limits::{
-    PATIENCE_LOADED_MS_MAX, PATIENCE_MS_MAX, PATIENCE_MS_MIN, PEER_RECOVERY_GAP_MS,
+    HEDGE_DELAY_LOADED_MS_MAX, HEDGE_DELAY_MS_MAX, HEDGE_DELAY_MS_MIN, PEER_RECOVERY_GAP_MS,
     PEER_SLOW_FORGET_MS, PEER_SLOW_STRIKES, PROBE_BACKOFF_MS_MAX,
 };
 use crate::time::Mono;
@@ -60,10 +60,10 @@ fn check(script: &str, changes: &[bool], state: PeerState) {
 #[test]
 fn unknown_peers_are_reachable() {
     check("", &[], PeerState::Up);
-    assert_eq!(FailureDetector::new().patience(A), ms(PATIENCE_MS_MAX));
-    assert_eq!(patience_with_value(ms(40), 0), ms(40));
-    assert_eq!(patience_with_value(ms(40), 1_000_000), ms(1_016));
-    assert_eq!(patience_with_value(ms(0), 1_000_000), ms(0), "a slow peer gets none");
+    assert_eq!(FailureDetector::new().hedge_delay(A), ms(HEDGE_DELAY_MS_MAX));
+    assert_eq!(hedge_delay_with_value(ms(40), 0), ms(40));
+    assert_eq!(hedge_delay_with_value(ms(40), 1_000_000), ms(1_016));
+    assert_eq!(hedge_delay_with_value(ms(0), 1_000_000), ms(0), "a slow peer gets none");
 }
 
 #[test]
@@ -243,19 +243,19 @@ fn with_prompt_peers() -> FailureDetector {
 }
 
 #[test]
-fn a_slow_peer_gets_no_patience_and_is_not_preferred_but_stays_reachable() {
+fn a_slow_peer_gets_no_hedge_delay_and_is_not_preferred_but_stays_reachable() {
     let mut view = with_prompt_peers();
     for strike in 0..PEER_SLOW_STRIKES {
         assert!(view.routable(C), "after {strike} strikes");
         view.on_success(C, at(1), ms(400));
     }
     assert!(view.reachable(C) && !view.routable(C));
-    assert_eq!(view.patience(C), Duration::ZERO);
+    assert_eq!(view.hedge_delay(C), Duration::ZERO);
     for _ in 0..PEER_SLOW_STRIKES {
         assert!(!view.routable(C));
         view.on_success(C, at(2), ms(1));
     }
-    assert!(view.routable(C) && view.patience(C) > Duration::ZERO);
+    assert!(view.routable(C) && view.hedge_delay(C) > Duration::ZERO);
 }
 
 #[test]
@@ -297,15 +297,15 @@ fn no_peer_counts_as_slow_if_all_are() {
 }
 
 #[test]
-fn patience_follows_the_latency_within_its_bounds() {
+fn hedge_delay_follows_the_latency_within_its_bounds() {
     let mut view = FailureDetector::new();
     for _ in 0..50 {
         view.on_success(A, at(0), ms(1));
         view.on_success(B, at(0), ms(60));
         view.on_success(C, at(0), ms(5000));
     }
-    assert_eq!(view.patience(A), ms(PATIENCE_MS_MIN));
-    assert!((ms(60)..ms(70)).contains(&view.patience(B)), "{:?}", view.patience(B));
+    assert_eq!(view.hedge_delay(A), ms(HEDGE_DELAY_MS_MIN));
+    assert!((ms(60)..ms(70)).contains(&view.hedge_delay(B)), "{:?}", view.hedge_delay(B));
     assert_eq!(view.latency(A), Some(ms(1)));
     assert!(view.latency(NodeId(9)).is_none());
 }
@@ -313,17 +313,17 @@ fn patience_follows_the_latency_within_its_bounds() {
 #[test]
 fn a_peer_is_late_only_in_comparison_with_the_others() {
     for (latencies, expected) in [
-        ([1, 1, 250], PATIENCE_MS_MIN),
+        ([1, 1, 250], HEDGE_DELAY_MS_MIN),
         ([90, 1, 1], 90),
         ([60, 50, 40], 200),
-        ([900, 900, 900], PATIENCE_LOADED_MS_MAX),
+        ([900, 900, 900], HEDGE_DELAY_LOADED_MS_MAX),
         ([900, 1, 1], 0),
     ] {
         let mut view = FailureDetector::new();
         for (now, (node, latency)) in (0..300).zip([A, B, C].into_iter().zip(latencies).cycle()) {
             view.on_success(node, at(now), ms(latency));
         }
-        assert_eq!(view.patience(A).as_millis(), u128::from(expected), "{latencies:?}");
+        assert_eq!(view.hedge_delay(A).as_millis(), u128::from(expected), "{latencies:?}");
     }
 }
 

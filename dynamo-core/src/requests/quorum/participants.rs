@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::id::NodeId;
-use crate::limits::PATIENCE_MS_MIN;
+use crate::limits::HEDGE_DELAY_MS_MIN;
 use crate::requests::failure_detector::PeerState;
 use crate::requests::quorum::report::{ReplicaFailure, ReplicaReport, Reported};
 use crate::requests::quorum::tally::Open;
@@ -46,7 +46,7 @@ enum Progress<T> {
 struct Ask<T> {
     node: NodeId,
     place: NodeId,
-    patience: Duration,
+    hedge_delay: Duration,
     /// The time at which it counts as late, or at which a late one is looked at again.
     overdue_at: Option<Mono>,
     is_late: bool,
@@ -77,7 +77,7 @@ pub(super) struct Participants<T> {
     unreachable: Vec<NodeId>,
 }
 
-/// A participant that has exceeded its patience.
+/// A participant that has exceeded its hedge delay.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Overdue {
     pub(super) node: NodeId,
@@ -93,15 +93,15 @@ impl<T> Participants<T> {
     pub(super) fn new(
         plan: ParticipantsPlan<'_>,
         state: impl Fn(NodeId) -> PeerState,
-        patience: impl Fn(NodeId) -> Duration,
+        hedge_delay: impl Fn(NodeId) -> Duration,
     ) -> Self {
         let up = |node: &NodeId| *node == plan.me || state(*node) == PeerState::Up;
         let suspect = |node: &NodeId| *node != plan.me && state(*node) == PeerState::Suspect;
-        let with_patience = |node: NodeId| (node, patience(node));
+        let with_hedge_delay = |node: NodeId| (node, hedge_delay(node));
         let spare = || plan.fallbacks.iter().copied().filter(|node| !plan.places.contains(node));
         let suspects = plan.places.iter().copied().chain(spare()).filter(suspect);
-        let suspects = suspects.map(with_patience).collect();
-        let spare = spare().filter(up).map(with_patience).collect();
+        let suspects = suspects.map(with_hedge_delay).collect();
+        let spare = spare().filter(up).map(with_hedge_delay).collect();
         let mut participants = Self {
             asks: Vec::with_capacity(plan.places.len()),
             places: Vec::new(),
@@ -112,7 +112,7 @@ impl<T> Participants<T> {
         };
         for &place in &plan.places {
             if up(&place) {
-                participants.plan(place, place, patience(place));
+                participants.plan(place, place, hedge_delay(place));
             } else {
                 participants.unreachable.push(place);
             }
@@ -145,14 +145,14 @@ impl<T> Participants<T> {
         if !self.is_backed(place) {
             return None;
         }
-        let Some((node, patience)) = self.spare.pop_front() else {
+        let Some((node, hedge_delay)) = self.spare.pop_front() else {
             return self.recall(place).or_else(|| {
                 let is_fallback = |node: &NodeId| !self.places.contains(node);
                 let next = self.suspects.iter().map(|(node, _)| *node).find(is_fallback)?;
                 self.ask_suspect(next, place)
             });
         };
-        self.plan(node, place, patience);
+        self.plan(node, place, hedge_delay);
         Some(node)
     }
 
@@ -178,8 +178,8 @@ impl<T> Participants<T> {
 
     fn ask_suspect(&mut self, node: NodeId, place: NodeId) -> Option<NodeId> {
         let index = self.suspects.iter().position(|(other, _)| *other == node)?;
-        let (node, patience) = self.suspects.remove(index);
-        self.plan(node, place, patience);
+        let (node, hedge_delay) = self.suspects.remove(index);
+        self.plan(node, place, hedge_delay);
         Some(node)
     }
 
@@ -221,7 +221,7 @@ impl<T> Participants<T> {
 
     /// True if `node` is known to be slow: it is given no time.
     pub(super) fn is_slow(&self, node: NodeId) -> bool {
-        self.asks.iter().any(|ask| ask.node == node && ask.patience.is_zero())
+        self.asks.iter().any(|ask| ask.node == node && ask.hedge_delay.is_zero())
     }
 
     /// The circular distance, in places, from `from` to `to`.
@@ -238,7 +238,7 @@ impl<T> Participants<T> {
     pub(super) fn begin(&mut self, node: NodeId, now: Mono) {
         if let Some(ask) = self.ask_mut(node) {
             (ask.progress, ask.is_late) = (Progress::Waiting, false);
-            ask.overdue_at = Some(now.plus(ask.patience));
+            ask.overdue_at = Some(now.plus(ask.hedge_delay));
         }
     }
 
@@ -275,7 +275,7 @@ impl<T> Participants<T> {
         Some(ask.place)
     }
 
-    /// The participants that exceeded their patience since the last call.
+    /// The participants that exceeded their hedge delay since the last call.
     pub(super) fn take_overdue(&mut self, now: Mono) -> Vec<Overdue> {
         let mut overdue = Vec::new();
         for ask in &mut self.asks {
@@ -284,7 +284,7 @@ impl<T> Participants<T> {
                 overdue.push(Overdue {
                     node: ask.node,
                     place: ask.place,
-                    was_given_time: !ask.patience.is_zero(),
+                    was_given_time: !ask.hedge_delay.is_zero(),
                     is_new: !std::mem::replace(&mut ask.is_late, true),
                 });
             }
@@ -309,7 +309,7 @@ impl<T> Participants<T> {
             return self.stand_in(late.place).is_some();
         }
         if let Some(ask) = self.ask_mut(late.node) {
-            ask.overdue_at = Some(now.plus(Duration::from_millis(PATIENCE_MS_MIN)));
+            ask.overdue_at = Some(now.plus(Duration::from_millis(HEDGE_DELAY_MS_MIN)));
         }
         true
     }
@@ -323,7 +323,7 @@ impl<T> Participants<T> {
         Open { itself: has(true), stand_in: has(false) }
     }
 
-    /// The time at which the next participant exceeds its patience.
+    /// The time at which the next participant exceeds its hedge delay.
     pub(super) fn next_overdue(&self) -> Option<Mono> {
         self.asks.iter().filter_map(|ask| ask.overdue_at).min()
     }
@@ -333,7 +333,7 @@ impl<T> Participants<T> {
         self.asks.iter().any(Ask::is_open)
     }
 
-    /// True if any participant has not responded yet and is still within its patience.
+    /// True if any participant has not responded yet and is still within its hedge delay.
     pub(super) fn is_waiting_patiently(&self) -> bool {
         self.asks.iter().any(Ask::is_prompt)
     }
@@ -392,10 +392,17 @@ impl<T> Participants<T> {
         asked.chain(unreachable).collect()
     }
 
-    fn plan(&mut self, node: NodeId, place: NodeId, patience: Duration) {
+    fn plan(&mut self, node: NodeId, place: NodeId, hedge_delay: Duration) {
         debug_assert!(self.place_of(node).is_none(), "a node is asked for one place");
         let progress = Progress::Planned;
-        self.asks.push(Ask { node, place, patience, overdue_at: None, is_late: false, progress });
+        self.asks.push(Ask {
+            node,
+            place,
+            hedge_delay,
+            overdue_at: None,
+            is_late: false,
+            progress,
+        });
     }
 
     fn ask_mut(&mut self, node: NodeId) -> Option<&mut Ask<T>> {

@@ -81,8 +81,10 @@ pub struct WritePlan {
 /// True if the `w` replicas that respond to the node `me` can be expected to include one of the
 /// `bucket_w` that have acknowledged an earlier write.
 pub fn quorums_overlap(
-    (me, replicas): (NodeId, &ReplicaSets),
-    (w, bucket_w): (u8, u8),
+    me: NodeId,
+    replicas: &ReplicaSets,
+    w: u8,
+    bucket_w: u8,
     state: impl Fn(NodeId) -> PeerState,
 ) -> bool {
     let ReplicaSets { owners, fallbacks, .. } = replicas;

@@ -110,7 +110,7 @@ pub fn coordinate_put_in(
     now: WallMs,
 ) -> Result<Minted, PutRefusal> {
     let request = command.action.fingerprint();
-    if let Some(minted) = replayed(local, (command, request), puts, now)? {
+    if let Some(minted) = replayed(local, command, request, puts, now)? {
         return Ok(minted);
     }
     delete_wins::check(local, command, now)?;
@@ -262,7 +262,8 @@ fn stamp_floor(local: &Record, command: &PutCommand) -> Hlc {
 /// The response to a retry of a put that is known here, with the dot that it got the first time.
 fn replayed(
     local: &Record,
-    (command, request): (&PutCommand, Fingerprint),
+    command: &PutCommand,
+    request: Fingerprint,
     puts: PutsOf<'_>,
     now: WallMs,
 ) -> Result<Option<Minted>, PutRefusal> {

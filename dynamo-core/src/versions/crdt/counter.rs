@@ -264,7 +264,8 @@ impl Counter {
 
     pub(super) fn increment(
         &mut self,
-        (base, amount): (i64, i64),
+        base: i64,
+        amount: i64,
         event: Event<'_>,
     ) -> Result<(), EditRefusal> {
         let before = self.total(base);

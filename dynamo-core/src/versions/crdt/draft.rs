@@ -248,7 +248,7 @@ impl<'a> Draft<'a> {
         let attempt = Attempt::new(self.command.put_id, request, self.now);
         let mut bytes_max = usize::MAX;
         if !self.state.life.receipts.has(attempt) {
-            self.apply((dot, run), stamp, attempt, shown.as_ref())?;
+            self.apply(dot, run, stamp, attempt, shown.as_ref())?;
             if let Some(shown) = shown {
                 self.remove_later(dot, shown)?;
             }
@@ -275,7 +275,8 @@ impl<'a> Draft<'a> {
     /// Applies the command to the current life.
     fn apply(
         &mut self,
-        (dot, run): (Dot, Dot),
+        dot: Dot,
+        run: Dot,
         stamp: Hlc,
         attempt: Attempt,
         shown: Option<&SeenDots>,

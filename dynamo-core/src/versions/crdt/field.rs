@@ -155,7 +155,7 @@ impl Field {
             Change::Counter(amount) => {
                 let base = self.base().filter(|_| is_other_number || self.is_number());
                 let (base, start) = base.map(|(mark, start)| (mark.clone(), start)).unzip();
-                self.counter.increment((start.unwrap_or(0), *amount), event)?;
+                self.counter.increment(start.unwrap_or(0), *amount, event)?;
                 let shape = if has_numbers { Shape::Number } else { Shape::Counter };
                 base.into_iter().chain([mark(shape)]).collect()
             }
@@ -176,7 +176,7 @@ impl Field {
                 vec![mark(Shape::Set)]
             }
             Change::Map { update, drop } => {
-                self.apply_to_fields((update.as_ref(), drop), event, replaced)?;
+                self.apply_to_fields(update.as_ref(), drop, event, replaced)?;
                 vec![mark(Shape::Map)]
             }
         };
@@ -232,7 +232,8 @@ impl Field {
 
     fn apply_to_fields(
         &mut self,
-        (update, drop): (Option<&BTreeMap<Bytes, Change>>, &BTreeSet<Bytes>),
+        update: Option<&BTreeMap<Bytes, Change>>,
+        drop: &BTreeSet<Bytes>,
         event: Event<'_>,
         replaced: &mut BTreeSet<Dot>,
     ) -> Result<(), EditRefusal> {

@@ -203,7 +203,7 @@ impl Counter {
             return vec![Shape::Number, Shape::Register(amount.to_string().into())];
         }
         // The result is `value`, so it cannot overflow.
-        self.increment((0, amount), event).ok();
+        self.increment(0, amount, event).ok();
         vec![Shape::Counter]
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! message: ( [`OperationLine`] as JSON │ line feed │ bytes of its value )*
-//! answer:  ( [`AnswerLine`] as JSON    │ line feed │ bytes of its values )*
+//! answer:  ( [`ResponseLine`] as JSON    │ line feed │ bytes of its values )*
 //! ```
 //! Each line states the length of the bytes behind it. The responses come in the order in which
 //! they are ready, so a slow operation holds up no other. The path has the version of this form.
@@ -124,7 +124,7 @@ fn timeout(ms: u64) -> Duration {
 
 /// The response to one operation.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct AnswerLine {
+pub struct ResponseLine {
     /// The place of the operation in its message, from 0.
     pub index: usize,
     pub result: OperationResult,
@@ -224,16 +224,16 @@ fn parse_line<T: DeserializeOwned>(line: &[u8]) -> Result<T, FrameError> {
 
 /// Reads the responses out of a body that arrives in parts.
 #[derive(Debug, Default)]
-pub struct AnswerReader {
+pub struct ResponseReader {
     /// The part that is being read.
     part: Bytes,
     /// The start of a line, or of the values of `line`, from earlier parts.
     begun: BytesMut,
     /// A line whose values have not all arrived, and their bytes.
-    line: Option<(AnswerLine, usize)>,
+    line: Option<(ResponseLine, usize)>,
 }
 
-impl AnswerReader {
+impl ResponseReader {
     /// Adds the next part. Call it once [`Self::take`] has returned `None`.
     pub fn push(&mut self, part: Bytes) {
         debug_assert!(self.part.is_empty(), "the last part is read");
@@ -243,7 +243,7 @@ impl AnswerReader {
     /// The next whole response with its values; `None` if it needs another part.
     ///
     /// Fails if the body is malformed or a response exceeds a limit. The rest is then unreadable.
-    pub fn take(&mut self) -> Result<Option<(AnswerLine, Vec<Bytes>)>, FrameError> {
+    pub fn take(&mut self) -> Result<Option<(ResponseLine, Vec<Bytes>)>, FrameError> {
         if self.line.is_none() {
             let end = memchr::memchr(b'\n', &self.part);
             let length = self.begun.len() + end.unwrap_or(self.part.len()) + 1;
@@ -251,7 +251,7 @@ impl AnswerReader {
                 return Err(FrameError::HeaderTooLong);
             }
             let Some(json) = self.bytes(length) else { return Ok(None) };
-            let line: AnswerLine = parse_line(&json)?;
+            let line: ResponseLine = parse_line(&json)?;
             let bytes = line.result.value_lens().fold(0, usize::saturating_add);
             if bytes > RECORD_MESSAGE_BYTES_MAX {
                 return Err(FrameError::Body);

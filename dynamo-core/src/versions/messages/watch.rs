@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::coordinate::{Evidence, GetMessage, VersionsView};
 
-/// `POST` of a [`WatchMessage`] frame (no body bytes); returns a [`WatchAnswer`] frame. Hosts of
+/// `POST` of a [`WatchMessage`] frame (no body bytes); returns a [`WatchResponse`] frame. Hosts of
 /// earlier releases return 404.
 pub const COORDINATE_WATCH_PATH: &str = "/v1/coordinate/watch";
 
@@ -28,7 +28,7 @@ pub struct WatchMessage {
 
 /// The response to a [`WatchMessage`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct WatchAnswer {
+pub struct WatchResponse {
     /// True if there is something new. Otherwise the time is over, and `versions` is empty.
     pub news: bool,
     pub versions: VersionsView,
@@ -87,7 +87,7 @@ mod tests {
             coordinator: NodeId(1),
             durability: Durability::Fsync,
         };
-        let answer = WatchAnswer { news: false, versions: VersionsView::default(), evidence };
+        let answer = WatchResponse { news: false, versions: VersionsView::default(), evidence };
         check(
             &answer,
             r#"{"news":false,"versions":{"deleted":false,"values":false,"siblings":[],"sibling_count":0},"evidence":{"acks":2,"asked":2,"primaries":2,"n":3,"hinted":0,"coordinator":"00000000000000000000000000000001","durability":"fsync"}}"#,

@@ -112,7 +112,7 @@ pub(crate) fn trial(
 impl Trial<'_> {
     fn run(&mut self, replicas: &ReplicaSets, r: u8, w: u8) {
         let deadline = Mono(0).plus(Duration::from_secs(60));
-        let patience = |_| Duration::from_secs(60);
+        let hedge_delay = |_| Duration::from_secs(60);
         let plan = PutPlan {
             me: self.writer,
             n: N,
@@ -123,8 +123,8 @@ impl Trial<'_> {
             replicas,
             deadline,
         };
-        let (mut put, effects) =
-            PutOp::start(&plan, |_| PeerState::Up, patience, self.now).expect("all are reachable");
+        let (mut put, effects) = PutOp::start(&plan, |_| PeerState::Up, hedge_delay, self.now)
+            .expect("all are reachable");
         self.perform_put(effects);
         let mut get = None;
         while let Some(((now, _), event)) = self.queue.pop_first() {
@@ -155,7 +155,7 @@ impl Trial<'_> {
                         replicas,
                         deadline,
                     };
-                    let (op, effects) = GetOp::start(&plan, |_| PeerState::Up, patience, now)
+                    let (op, effects) = GetOp::start(&plan, |_| PeerState::Up, hedge_delay, now)
                         .expect("all are reachable");
                     get = Some(op);
                     self.perform_get(effects);

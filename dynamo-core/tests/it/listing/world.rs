@@ -1,6 +1,6 @@
 //! A cluster whose nodes have arbitrary names, and answer for them as storage nodes do.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use dynamo_core::id::{ClusterId, Incarnation, NodeId, PartitionId};
@@ -8,8 +8,6 @@ use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::membership::cluster_view::{
     Addresses, ClusterView, MemberStatus, NodeInfo, RingSnapshot,
 };
-use dynamo_core::membership::messages::ring::RING_FORMAT;
-use dynamo_core::params::BucketProps;
 use dynamo_core::requests::listing::message::{Name, NamesPage, NamesRequest};
 use dynamo_core::ring::{PartitionSet, Partitions, ReplicaSets, RingVersion};
 use simulation::values::node;
@@ -70,23 +68,9 @@ fn view(held: &[u8], members: usize) -> ClusterView {
         reads_states: true,
     };
     let snapshot = RingSnapshot {
-        format: RING_FORMAT,
-        cluster_version: Default::default(),
-        local_buckets: BTreeSet::new(),
-        local_by_default: false,
-        links_revision: None,
-        force_removed: [].into(),
-        links: Vec::new(),
-        cluster: ClusterId(7),
-        version: RingVersion { number: 1, hash: 1 },
-        partitions: partitions(),
-        spacing: 3,
         owners: (0..PARTITIONS).map(|partition| Some(partition % members as u32)).collect(),
         nodes: held.iter().enumerate().map(info).collect(),
-        defaults: BucketProps::default(),
-        buckets: BTreeMap::new(),
-        buckets_changed: None,
-        delete_wins: Default::default(),
+        ..RingSnapshot::empty(ClusterId(7), RingVersion { number: 1, hash: 1 }, partitions())
     };
     ClusterView::from_snapshot(snapshot).expect("a legal snapshot")
 }

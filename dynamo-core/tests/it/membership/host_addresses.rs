@@ -55,15 +55,15 @@ fn known(sim: &Sim, index: usize) -> BTreeMap<String, IpAddr> {
 }
 
 #[test]
-fn a_started_agent_greets_each_member_once() {
+fn a_started_agent_contacts_each_member_once() {
     let mut sim = cluster(9, 9, 31);
     sim.agents[0].gossip = Gossip::new();
-    let mut greeted = BTreeMap::new();
+    let mut announced_to = BTreeMap::new();
     for _ in 0..3 {
-        greeted.append(&mut tick(&mut sim, 0));
+        announced_to.append(&mut tick(&mut sim, 0));
         sim.now = sim.now.plus(Duration::from_secs(20));
     }
-    assert_eq!(greeted.len(), 8, "{greeted:?}");
+    assert_eq!(announced_to.len(), 8, "{announced_to:?}");
     assert_eq!(tick(&mut sim, 0).len(), 1, "an ordinary round");
 }
 

@@ -39,7 +39,7 @@ fn link(
     cluster: ClusterId,
     wall: WallMs,
 ) -> Result<Option<Delta>, LinkError> {
-    links::link(view, name, (cluster, ClusterVersion::FIRST), wall)
+    links::link(view, name, cluster, ClusterVersion::FIRST, wall)
 }
 
 fn linked(view: &mut Membership, name: &str, cluster: ClusterId, wall: WallMs) -> Delta {
@@ -86,16 +86,16 @@ fn links_are_refused_with_their_reason() {
 #[test]
 fn the_second_format_of_crdts_waits_for_all_regions() {
     let allows = |view: &Membership| view.cluster_view().unwrap().allows_second_crdt();
-    let greet = |view: &Membership| links::link(view, "us", (US, ClusterVersion::LATEST), WALL);
+    let handshake = |view: &Membership| links::link(view, "us", US, ClusterVersion::LATEST, WALL);
     let mut view = agent(true);
     linked(&mut view, "us", US, WALL);
-    assert_eq!(greet(&view), Ok(None), "earlier releases would refuse the fact");
+    assert_eq!(handshake(&view), Ok(None), "earlier releases would refuse the fact");
 
     let cluster_version = Some(ClusterVersion::LATEST);
     view.apply(Delta { cluster_version, ..Delta::default() }, NOW).unwrap();
     assert_eq!(link(&view, "us", US, WALL), Ok(None));
     assert!(!allows(&view));
-    view.apply(greet(&view).unwrap().unwrap(), NOW).unwrap();
+    view.apply(handshake(&view).unwrap().unwrap(), NOW).unwrap();
     assert!(allows(&view));
     assert_eq!(link(&view, "eu", ClusterId(8), WALL), Err(LinkError::RegionNotFinalized));
 }

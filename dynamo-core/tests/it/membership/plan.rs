@@ -230,7 +230,7 @@ fn an_earlier_release_cannot_join_a_cluster_with_regions() {
     commit(&mut view).unwrap();
     assert!(stage::stage(&view, join(1), WALL).is_ok());
     let link =
-        links::link(&view, "us", (ClusterId(2), view.cluster_version()), WALL).unwrap().unwrap();
+        links::link(&view, "us", ClusterId(2), view.cluster_version(), WALL).unwrap().unwrap();
     view.apply(link, NOW).unwrap();
     assert_eq!(stage::stage(&view, join(1), WALL).unwrap_err(), StageError::NotUpgraded(node(1)));
     assert!(stage::stage(&view, join(2), WALL).is_ok());

@@ -64,7 +64,7 @@ fn outcome(steps: &str) -> String {
                 "save" => saved[at] = site.clone(),
                 "restore" => *site = saved[at].clone(),
                 "link" => change(site, |v| {
-                    links::link(v, "x", (theirs.from, v.cluster_version()), wall).unwrap()
+                    links::link(v, "x", theirs.from, v.cluster_version(), wall).unwrap()
                 }),
                 "sync" => change(site, |v| {
                     let (delta, adoption) = adopt(v, &theirs, Some(&in_use)).unwrap();

@@ -17,7 +17,7 @@ use dynamo_core::operators::messages::log_level::ProcessName;
 use dynamo_core::operators::messages::upgrade::ProcessVersion;
 use dynamo_core::operators::upgrade::{Reply, status};
 use dynamo_core::regions::far::hello;
-use dynamo_core::regions::messages::Hello;
+use dynamo_core::regions::messages::HandshakeResponse;
 use dynamo_core::ring::{PartitionSet, RingVersion};
 
 use crate::membership::gossip::{cluster, unfinalized_cluster};
@@ -115,7 +115,7 @@ fn a_linked_region_is_told_the_version() {
         let view = sim.agents[0].view.cluster_view().unwrap();
         let json = serde_json::to_value(hello(&view, ClusterId(1))).unwrap();
         assert_eq!(json["cluster_version"].as_u64(), stated);
-        let read: Hello = serde_json::from_value(json).unwrap();
+        let read: HandshakeResponse = serde_json::from_value(json).unwrap();
         assert_eq!(read.cluster_version, view.cluster_version());
     }
 }

@@ -7,7 +7,7 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{EXCHANGE_REQUESTS_MAX, TREE_KEYS_MAX};
 use dynamo_core::repair::merkle::exchange::{
     Exchange, ExchangeEffect, ExchangeEnd, ExchangeEvent, ExchangeFailure, ExchangeMode,
-    ExchangePlan, MergeAnswer, ReadAnswer, Side,
+    ExchangePlan, MergeResponse, ReadResponse, Side,
 };
 use dynamo_core::repair::merkle::{KeyEntry, TreeDigest, scan_order};
 use dynamo_core::repair::messages::tree::TreeState;
@@ -270,7 +270,7 @@ fn pages_that_begin_again_are_malformed() {
 fn answers_about_records_that_do_not_fit_are_malformed() {
     let other_number = |event| match event {
         ExchangeEvent::Records { side, mut answers } => {
-            answers.push(ReadAnswer::Absent);
+            answers.push(ReadResponse::Absent);
             Some(ExchangeEvent::Records { side, answers })
         }
         ExchangeEvent::Merged { side, mut answers } => {
@@ -285,7 +285,7 @@ fn answers_about_records_that_do_not_fit_are_malformed() {
             Some(ExchangeEvent::Records { side, answers: vec![] })
         }
         ExchangeEvent::Merged { side, mut answers } => {
-            answers.push(MergeAnswer::Merged);
+            answers.push(MergeResponse::Merged);
             Some(ExchangeEvent::Merged { side, answers })
         }
         _ => None,
@@ -294,7 +294,7 @@ fn answers_about_records_that_do_not_fit_are_malformed() {
     // Some records were asked for without a digest that they could equal.
     let same = |event| match event {
         ExchangeEvent::Records { side: Side::Near, answers } => {
-            let answers = vec![ReadAnswer::Same; answers.len()];
+            let answers = vec![ReadResponse::Same; answers.len()];
             Some(ExchangeEvent::Records { side: Side::Near, answers })
         }
         _ => None,
@@ -315,7 +315,7 @@ fn digests_and_keys_are_never_too_large() {
 
 /// A partner with endless lists costs a bounded number of requests.
 #[test]
-fn endless_lists_are_given_up() {
+fn exchange_stops_at_request_limit() {
     // The cursors advance, with no key in between.
     let most = usize::try_from(EXCHANGE_REQUESTS_MAX).unwrap() + 10;
     let mut cursors: Vec<_> = (0..most).map(|i| crate::merkle::support::object("n1", i)).collect();
@@ -370,11 +370,11 @@ fn junk() -> impl Strategy<Value = ExchangeEvent> {
             }
             2 => ExchangeEvent::Timer,
             3 => {
-                let answer = if more { ReadAnswer::Absent } else { ReadAnswer::Same };
+                let answer = if more { ReadResponse::Absent } else { ReadResponse::Same };
                 ExchangeEvent::Records { side, answers: vec![answer; objects.len()] }
             }
             4 => {
-                let answers = vec![MergeAnswer::Merged; objects.len()];
+                let answers = vec![MergeResponse::Merged; objects.len()];
                 ExchangeEvent::Merged { side, answers }
             }
             _ => ExchangeEvent::TooLarge { side },

@@ -9,7 +9,7 @@ use dynamo_core::limits::{
 };
 use dynamo_core::repair::merkle::{KeyEntry, Leaf, Prefix, PrefixError, TreeDigest};
 use dynamo_core::repair::messages::tree::{
-    DigestsAnswer, DigestsRequest, KeyEntryDto, KeysAnswer, KeysRequest, ObjectDto, PrefixDto,
+    DigestsRequest, DigestsResponse, KeyEntryDto, KeysRequest, KeysResponse, ObjectDto, PrefixDto,
     TreeMessageError, TreeState,
 };
 use dynamo_core::ring::RingVersion;
@@ -54,7 +54,7 @@ proptest! {
         let leaves: Vec<Leaf> = leaves.into_iter().map(Leaf).collect();
         let request = KeysRequest::new(Class::of(n), &leaves, after.as_ref());
         prop_assert_eq!(through_json(&request).parse(), Ok((leaves, after.clone())));
-        let answer = KeysAnswer::new(&entries, after.as_ref());
+        let answer = KeysResponse::new(&entries, after.as_ref());
         prop_assert_eq!(through_json(&answer).parse(), Ok((entries, after)));
     }
 }
@@ -98,11 +98,11 @@ fn answers_beyond_their_limits_are_refused() {
         digest: RecordDigest(1),
         dead_since_ms: None,
     };
-    let answer = KeysAnswer { keys: vec![dto.clone()], next: None };
+    let answer = KeysResponse { keys: vec![dto.clone()], next: None };
     assert_eq!(answer.parse(), Err(TreeMessageError::Name(NameError::EmptyKey)));
-    let answer = KeysAnswer { keys: vec![dto; TREE_KEYS_MAX + 1], next: None };
+    let answer = KeysResponse { keys: vec![dto; TREE_KEYS_MAX + 1], next: None };
     assert_eq!(answer.parse(), Err(TreeMessageError::TooMany("keys")));
-    let digests = |state, count| DigestsAnswer {
+    let digests = |state, count| DigestsResponse {
         ring: RingVersion::default(),
         store: StoreId(1),
         state,
@@ -126,7 +126,7 @@ fn the_largest_messages_fit() {
         dead_since: Some(WallMs(u64::MAX)),
     };
     let keys: Vec<KeyEntry> = (0..TREE_KEYS_MAX).map(entry).collect();
-    let page = serde_json::to_vec(&KeysAnswer::new(&keys, Some(&longest(0)))).unwrap();
+    let page = serde_json::to_vec(&KeysResponse::new(&keys, Some(&longest(0)))).unwrap();
     assert!(page.len() < PEER_MESSAGE_BYTES_MAX, "{} bytes", page.len());
     let prefixes = vec![Prefix::from(Leaf(u16::MAX)); TREE_PREFIXES_MAX];
     let request = serde_json::to_vec(&DigestsRequest::new(Class::of(7), &prefixes)).unwrap();
@@ -140,16 +140,17 @@ fn tree_messages_v1() {
     let prefixes = [Prefix::new(10, 1023).unwrap(), Prefix::ALL];
     let entry =
         |dead_since| KeyEntry { object: object.clone(), digest: RecordDigest(7), dead_since };
-    let digests = DigestsAnswer {
+    let digests = DigestsResponse {
         ring: RingVersion { number: 12, hash: 0xfeed },
         store: StoreId(9),
         state: TreeState::Built,
         digests: vec![TreeDigest(1 << 100), TreeDigest::EMPTY],
         classes: None,
     };
-    let building = DigestsAnswer { state: TreeState::Building, digests: vec![], ..digests.clone() };
+    let building =
+        DigestsResponse { state: TreeState::Building, digests: vec![], ..digests.clone() };
     let request = KeysRequest::new(Class::of(3), &[Leaf(1), Leaf(65_535)], Some(&object));
-    let answer = KeysAnswer::new(&[entry(None), entry(Some(WallMs(5)))], Some(&object));
+    let answer = KeysResponse::new(&[entry(None), entry(Some(WallMs(5)))], Some(&object));
     let lines = [
         serde_json::to_string(&DigestsRequest::new(Class::of(3), &prefixes)),
         serde_json::to_string(&digests),

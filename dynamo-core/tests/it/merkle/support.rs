@@ -12,7 +12,7 @@ use dynamo_core::limits::{
 };
 use dynamo_core::repair::merkle::exchange::{
     ClassPart, Exchange, ExchangeEffect, ExchangeEvent, ExchangeMode, ExchangePlan, ExchangeResult,
-    MergeAnswer, ReadAnswer, RecordRead, Side,
+    MergeResponse, ReadResponse, RecordRead, Side,
 };
 use dynamo_core::repair::merkle::{KeyEntry, Leaf, Tree, scan_order};
 use dynamo_core::repair::messages::tree::TreeState;
@@ -337,13 +337,13 @@ impl World {
         for RecordRead { object, unless } in reads {
             let record = self.side(side).records.get(object).cloned();
             answers.push(match record {
-                _ if side == Side::Far && self.refused.contains(object) => ReadAnswer::Refused,
-                None => ReadAnswer::Absent,
-                Some(record) if *unless == Some(RecordDigest::of(&record)) => ReadAnswer::Same,
+                _ if side == Side::Far && self.refused.contains(object) => ReadResponse::Refused,
+                None => ReadResponse::Absent,
+                Some(record) if *unless == Some(RecordDigest::of(&record)) => ReadResponse::Same,
                 Some(record) => {
                     bytes += record.payload_bytes();
                     sent.push(object.clone());
-                    ReadAnswer::Record(record)
+                    ReadResponse::Record(record)
                 }
             });
         }
@@ -366,11 +366,11 @@ impl World {
         let mut answers = Vec::new();
         for (object, record) in records {
             if side == Side::Far && self.refused.contains(&object) {
-                answers.push(MergeAnswer::Refused);
+                answers.push(MergeResponse::Refused);
                 continue;
             }
             self.side(side).merge(&object, &record);
-            answers.push(MergeAnswer::Merged);
+            answers.push(MergeResponse::Merged);
             match side {
                 Side::Near => self.traffic.near_got.push(object),
                 Side::Far => self.traffic.far_got.push(object),

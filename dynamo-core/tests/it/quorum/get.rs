@@ -62,7 +62,7 @@ impl Operation for GetOp {
             replicas: &replicas,
             deadline: plan.deadline(),
         };
-        match Self::start(&get, plan.state(), plan.patience(), now) {
+        match Self::start(&get, plan.state(), plan.hedge_delay(), now) {
             Ok((op, effects)) => (Some(op), effects.iter().map(effect_text).collect()),
             Err(failure) => (None, vec![format!("refused: {}", failure_text(&failure))]),
         }

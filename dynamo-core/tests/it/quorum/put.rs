@@ -48,7 +48,7 @@ impl Operation for PutOp {
             replicas: &replicas,
             deadline: at_ms(plan.number("deadline", REPLICATION_MS_MIN)),
         };
-        match Self::start(&put, plan.state(), plan.patience(), now) {
+        match Self::start(&put, plan.state(), plan.hedge_delay(), now) {
             Ok((op, effects)) => {
                 let text = |effect| effect_text(effect, buffered);
                 (Some(op), effects.iter().map(text).collect())

@@ -73,10 +73,10 @@ impl Plan {
         }
     }
 
-    pub(crate) fn patience(&self) -> impl Fn(NodeId) -> Duration {
+    pub(crate) fn hedge_delay(&self) -> impl Fn(NodeId) -> Duration {
         let slow = self.nodes("slow").unwrap_or_default();
-        let patience = Duration::from_millis(self.number("patience", 50));
-        move |node| if slow.contains(&node) { Duration::ZERO } else { patience }
+        let hedge_delay = Duration::from_millis(self.number("hedge_delay", 50));
+        move |node| if slow.contains(&node) { Duration::ZERO } else { hedge_delay }
     }
 }
 

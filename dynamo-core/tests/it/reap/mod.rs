@@ -5,7 +5,7 @@
 
 mod age;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,10 +15,11 @@ use dynamo_core::limits::{CLOCK_TRUNCATE_AGE_MS, TOMBSTONE_GRACE_MS_DEFAULT};
 use dynamo_core::membership::cluster_view::{
     Addresses, ClusterView, MemberStatus, NodeInfo, RingSnapshot,
 };
-use dynamo_core::membership::messages::ring::RING_FORMAT;
 use dynamo_core::params::{BucketProps, Reconciliation};
 use dynamo_core::repair::merkle::KeyEntry;
-use dynamo_core::repair::messages::reap::{ReapAction, ReapCheckAnswer, ReapPresence, ReapResult};
+use dynamo_core::repair::messages::reap::{
+    ReapAction, ReapCheckResponse, ReapPresence, ReapResult,
+};
 use dynamo_core::repair::reap::{
     Candidate, NotNow, ReapEffect, ReapEvent, ReapRound, must_end_epoch,
 };
@@ -66,23 +67,9 @@ pub(crate) fn view(holders: &[u128]) -> Arc<ClusterView> {
         reads_states: true,
     };
     let snapshot = RingSnapshot {
-        format: RING_FORMAT,
-        cluster_version: Default::default(),
-        local_buckets: BTreeSet::new(),
-        local_by_default: false,
-        links_revision: None,
-        force_removed: [].into(),
-        links: Vec::new(),
-        cluster: ClusterId(1),
-        version: RING,
-        partitions,
-        spacing: 3,
         nodes: (0..5).map(info).collect(),
         owners: vec![Some(0), Some(1), Some(2), Some(3)],
-        defaults: BucketProps::default(),
-        buckets: BTreeMap::new(),
-        buckets_changed: None,
-        delete_wins: Default::default(),
+        ..RingSnapshot::empty(ClusterId(1), RING, partitions)
     };
     Arc::new(ClusterView::from_snapshot(snapshot).unwrap())
 }
@@ -108,15 +95,15 @@ fn candidate(record: &Record) -> Candidate {
     Candidate::of_record(&here(), record, now(), GRACE).unwrap()
 }
 
-fn answer(digest: Option<RecordDigest>, hint: bool) -> ReapCheckAnswer {
+fn answer(digest: Option<RecordDigest>, hint: bool) -> ReapCheckResponse {
     let presence = vec![ReapPresence { digest, hint, recent: false }];
-    ReapCheckAnswer { ring: RING, store: StoreId(1), epoch: 1, presence, actors: Vec::new() }
+    ReapCheckResponse { ring: RING, store: StoreId(1), epoch: 1, presence, actors: Vec::new() }
 }
 
 /// Starts a round for `record` and answers for every node. Returns the resulting effects.
 fn decide(
     record: &Record,
-    answers: &BTreeMap<u128, Option<ReapCheckAnswer>>,
+    answers: &BTreeMap<u128, Option<ReapCheckResponse>>,
 ) -> (ReapRound, Vec<ReapEffect>) {
     let view = view(&[0, 1, 2, 3]);
     let (mut round, asked) =
@@ -136,7 +123,7 @@ fn decide(
     (round, last)
 }
 
-fn all_agree(record: &Record) -> BTreeMap<u128, Option<ReapCheckAnswer>> {
+fn all_agree(record: &Record) -> BTreeMap<u128, Option<ReapCheckResponse>> {
     let digest = Some(RecordDigest::of(record));
     let of = |number: u128| (number, Some(answer(digest.filter(|_| number < 3), false)));
     (0..4).map(of).collect()
@@ -165,11 +152,11 @@ fn a_tombstone_stays_unless_all_agree() {
     let same = Some(RecordDigest::of(&record));
     let other_ring = |digest| {
         let ring = RingVersion { number: 4, hash: 4 };
-        Some(ReapCheckAnswer { ring, ..answer(digest, false) })
+        Some(ReapCheckResponse { ring, ..answer(digest, false) })
     };
     let recent = |digest| {
         let presence = vec![ReapPresence { digest, hint: false, recent: true }];
-        Some(ReapCheckAnswer { presence, ..answer(digest, false) })
+        Some(ReapCheckResponse { presence, ..answer(digest, false) })
     };
     let allowed = NotNow::NothingAllowed;
     let cases = [
@@ -190,7 +177,7 @@ fn a_tombstone_stays_unless_all_agree() {
         assert_eq!(effects, [ReapEffect::Over(Err(expected))], "{what}");
     }
     let mut short = all_agree(&record);
-    short.insert(3, Some(ReapCheckAnswer { presence: Vec::new(), ..answer(None, false) }));
+    short.insert(3, Some(ReapCheckResponse { presence: Vec::new(), ..answer(None, false) }));
     let (_, effects) = decide(&record, &short);
     assert_eq!(effects, [ReapEffect::Over(Err(NotNow::Unanswered(node(3))))]);
 }
@@ -334,7 +321,7 @@ fn a_context_from_before_a_truncation_ends_no_epoch() {
 /// The keys that are postponed if the nodes give these responses to the checks, and to the orders.
 fn postponed(
     record: &Record,
-    mut answers: BTreeMap<u128, Option<ReapCheckAnswer>>,
+    mut answers: BTreeMap<u128, Option<ReapCheckResponse>>,
     result: Option<ReapResult>,
 ) -> Vec<ObjectKey> {
     answers.values_mut().flatten().for_each(|answer| answer.epoch = 7);

@@ -9,7 +9,7 @@ use dynamo_core::repair::messages::partition::{
     decode_page, encode_page, page_path,
 };
 use dynamo_core::repair::messages::reap::{
-    ReapAction, ReapAnswer, ReapCheckRequest, ReapItem, ReapMessageError, ReapRequest, ReapResult,
+    ReapAction, ReapCheckRequest, ReapItem, ReapMessageError, ReapRequest, ReapResponse, ReapResult,
 };
 use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::repair::messages::worker::{AcceptLossRequest, RepairRequest, TransferState};
@@ -135,7 +135,7 @@ fn reap_orders_round_trip_and_are_bounded() {
     let key = object("a");
     let many = ReapCheckRequest::new(std::iter::repeat_n(&key, REAP_KEYS_MAX + 1));
     assert_eq!(many.objects(), Err(ReapMessageError::TooMany("objects")));
-    let answer = ReapAnswer { results: vec![ReapResult::Done] };
+    let answer = ReapResponse { results: vec![ReapResult::Done] };
     assert_eq!(answer.check(2), Err(ReapMessageError::Count { expected: 2, got: 1 }));
 }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use dynamo_core::limits::{FRAME_HEADER_BYTES_MAX, OPERATIONS_MAX, TIMEOUT_MS_MAX};
 use dynamo_core::time::Mono;
 use dynamo_core::versions::messages::operations::{
-    AnswerLine, AnswerReader, Deadlines, decode_operations, encode_line,
+    Deadlines, ResponseLine, ResponseReader, decode_operations, encode_line,
 };
 use dynamo_core::wire::frame::FrameError;
 use proptest::prelude::*;
@@ -15,8 +15,8 @@ const GET: &str = r#"{"op":{"get":{"bucket":"b","key":"k","values":true}}}"#;
 
 fn read<'a>(
     parts: impl IntoIterator<Item = &'a [u8]>,
-) -> Result<Vec<(AnswerLine, Vec<Bytes>)>, FrameError> {
-    let (mut reader, mut answers) = (AnswerReader::default(), Vec::new());
+) -> Result<Vec<(ResponseLine, Vec<Bytes>)>, FrameError> {
+    let (mut reader, mut answers) = (ResponseReader::default(), Vec::new());
     for part in parts {
         reader.push(Bytes::copy_from_slice(part));
         while let Some(answer) = reader.take()? {

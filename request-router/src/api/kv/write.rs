@@ -36,7 +36,7 @@ pub(super) async fn put(call: &Call<'_>, body: Body) -> Result<Response, Refused
     if write.return_body && !accept.takes(offered) {
         return Err(not_acceptable(offered).into());
     }
-    let found = read_and_put(call, (&write, &params), value, body).await?;
+    let found = read_and_put(call, &write, &params, value, body).await?;
     if write.return_body {
         return Ok(holding(answer::write::with_versions(&found, &accept)?, &found));
     }
@@ -50,7 +50,7 @@ pub(super) async fn post(call: &Call<'_>, body: Body) -> Result<Response, Refuse
     let (write, params) = head(call, path::named(bucket.as_str(), key)?, &POST_PARAMETERS)?;
     let location = location(&write.object)?;
     let value = described_value(call.headers())?;
-    let found = read_and_put(call, (&write, &params), value, body).await?;
+    let found = read_and_put(call, &write, &params, value, body).await?;
     Ok(answer::write::created(&found, location))
 }
 
@@ -101,7 +101,8 @@ pub(super) fn with_params(
 
 async fn read_and_put(
     call: &Call<'_>,
-    (write, params): (&Write, &PutParams),
+    write: &Write,
+    params: &PutParams,
     value: Value,
     body: Body,
 ) -> Result<Coordinated, Refused> {

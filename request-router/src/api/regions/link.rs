@@ -10,7 +10,7 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use dynamo_core::regions::far::{self, LinkRefusal};
-use dynamo_core::regions::messages::{CALLER_HEADER, Caller, Greeting, Hello};
+use dynamo_core::regions::messages::{CALLER_HEADER, Caller, HandshakeRequest, HandshakeResponse};
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::time::WallMs;
@@ -31,7 +31,7 @@ use crate::request::query::Query;
 use crate::request::{bad_header, bad_parameter};
 use crate::state::App;
 
-/// Greet this region
+/// Handshake with this region
 ///
 /// For the workers of other regions, as are all routes below /v1/link.
 #[utoipa::path(post, operation_id = "link_hello", path = "/v1/link/hello", tag = "regions",
@@ -41,9 +41,9 @@ use crate::state::App;
 pub async fn hello(State(app): State<App>, request: Request) -> Response {
     let (call, body) = Call::begin(&app, request);
     let result = async {
-        let (Greeting { from }, ring) = (json(&call, body).await?, app.ring()?);
+        let (HandshakeRequest { from }, ring) = (json(&call, body).await?, app.ring()?);
         far::check_remembered(&ring.view, from).map_err(unwelcome)?;
-        Ok::<_, Problem>(fresh_json(Hello {
+        Ok::<_, Problem>(fresh_json(HandshakeResponse {
             time_ms: Some(app.clock.wall()),
             without_quorum: far::without_quorum(&ring.view, |node| {
                 app.balance.state(node) != PeerState::Down

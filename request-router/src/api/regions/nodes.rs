@@ -7,27 +7,25 @@ use dynamo_core::id::{ClusterId, NodeId, StoreId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::operators::health::{HealthStatus, PartitionHealth};
 use dynamo_core::operators::hosts::Availability;
-use dynamo_core::regions::far::{self, NoAnswer, RecordRefusal};
+use dynamo_core::regions::far::{self, RecordRefusal, Unservable};
 use dynamo_core::regions::recovery::{horizon, overall_horizon, without_removed};
 use dynamo_core::regions::sync::{SyncRequest, SyncState};
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::merkle::{Prefix, TreeDigest};
 use dynamo_core::repair::messages::reap::{
-    REAP_CHECK_PATH, REAP_PATH, ReapAnswer, ReapCheckAnswer, ReapCheckRequest, ReapRequest,
+    REAP_CHECK_PATH, REAP_PATH, ReapCheckRequest, ReapCheckResponse, ReapRequest, ReapResponse,
 };
 use dynamo_core::repair::messages::tree::{
-    DigestsAnswer, DigestsRequest, KeysAnswer, KeysRequest, TREE_DIGESTS_PATH, TREE_KEYS_PATH,
+    DigestsRequest, DigestsResponse, KeysRequest, KeysResponse, TREE_DIGESTS_PATH, TREE_KEYS_PATH,
     TreeState,
 };
 use dynamo_core::repair::survey::spread::Spread;
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::messages::replica::{
-    PutsByKey, REPLICA_BATCH_PATH, RecentPuts, ReplicaOp, ReplicaResult, decode_response,
-    encode_request,
+    PutsByKey, RecentPuts, ReplicaOp, ReplicaResult, encode_request,
 };
 use dynamo_core::versions::record::Record;
-use dynamo_core::wire::frame::FRAME_CONTENT_TYPE;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -35,6 +33,7 @@ use service_kit::http::error::{ErrorCode, Problem};
 
 use crate::limits::{FAN_OUT_PARALLEL_MAX, WORKER_TIMEOUT};
 use crate::merge::merge_at_quorum;
+use crate::replicas::unreadable;
 use crate::ring_view::RingView;
 use crate::state::App;
 
@@ -50,15 +49,10 @@ fn bad(error: impl ToString) -> Problem {
     Problem::new(ErrorCode::BadRequest, error.to_string())
 }
 
-fn unreadable(node: NodeId, error: impl std::fmt::Display) -> Problem {
-    tracing::warn!(%node, %error, "invalid response from a storage node to a request of another region");
-    Problem::new(ErrorCode::Internal, "a storage node sent an invalid response")
-}
-
-fn no_answer(why: NoAnswer) -> Problem {
+fn unservable(why: Unservable) -> Problem {
     match why {
-        NoAnswer::NoHolder => Problem::new(ErrorCode::NotReady, why.to_string()),
-        NoAnswer::LocalBucket | NoAnswer::WideSubtree => bad(why),
+        Unservable::NoHolder => Problem::new(ErrorCode::NotReady, why.to_string()),
+        Unservable::LocalBucket | Unservable::WideSubtree => bad(why),
     }
 }
 
@@ -75,16 +69,6 @@ impl Nodes<'_> {
         |node| self.app.balance.state(node) != PeerState::Down
     }
 
-    async fn ask<T: DeserializeOwned>(
-        &self,
-        node: NodeId,
-        (kind, path): (Kind, &str),
-        question: &impl Serialize,
-    ) -> Result<T, Problem> {
-        let answer = self.app.ask_bulk_json(&self.ring, node, kind, path, question).await?;
-        serde_json::from_slice(&answer).map_err(|error| unreadable(node, error))
-    }
-
     /// Asks every node that may hold anything, and needs all answers.
     async fn ask_all<T: DeserializeOwned>(
         &self,
@@ -93,17 +77,21 @@ impl Nodes<'_> {
     ) -> Result<Vec<(NodeId, T)>, Problem> {
         let nodes = self.ring.view.nodes().filter(|node| node.status.may_hold());
         let nodes: Vec<NodeId> = nodes.map(|node| node.id).collect();
-        let ask =
-            |node| async move { Ok((node, self.ask(node, (Kind::Reap, path), question).await?)) };
+        let ask = |node| async move {
+            Ok((node, self.app.ask_bulk_for(&self.ring, node, Kind::Reap, path, question).await?))
+        };
         stream::iter(nodes).map(ask).buffered(FAN_OUT_PARALLEL_MAX).try_collect().await
     }
 
-    pub(super) async fn digests(&self, request: &DigestsRequest) -> Result<DigestsAnswer, Problem> {
+    pub(super) async fn digests(
+        &self,
+        request: &DigestsRequest,
+    ) -> Result<DigestsResponse, Problem> {
         let (view, prefixes) = (&self.ring.view, request.prefixes().map_err(bad)?);
         let mut of_node: BTreeMap<NodeId, (Vec<usize>, Vec<Prefix>)> = BTreeMap::new();
         for (place, prefix) in prefixes.iter().enumerate() {
             let node =
-                far::subtree_holder(view, request.n, *prefix, self.is_up()).map_err(no_answer)?;
+                far::subtree_holder(view, request.n, *prefix, self.is_up()).map_err(unservable)?;
             let (places, prefixes) = of_node.entry(node).or_default();
             places.push(place);
             prefixes.push(*prefix);
@@ -111,8 +99,10 @@ impl Nodes<'_> {
         let (mut digests, mut state) = (vec![TreeDigest::EMPTY; prefixes.len()], TreeState::Built);
         for (node, (places, prefixes)) in of_node {
             let question = DigestsRequest::new(request.n, &prefixes);
-            let answer: DigestsAnswer =
-                self.ask(node, (Kind::Exchange, TREE_DIGESTS_PATH), &question).await?;
+            let answer: DigestsResponse = self
+                .app
+                .ask_bulk_for(&self.ring, node, Kind::Exchange, TREE_DIGESTS_PATH, &question)
+                .await?;
             answer.check(places.len()).map_err(|error| unreadable(node, error))?;
             if answer.state == TreeState::Building {
                 (digests, state) = (Vec::new(), answer.state);
@@ -121,25 +111,27 @@ impl Nodes<'_> {
             places.into_iter().zip(answer.digests).for_each(|(place, sum)| digests[place] = sum);
         }
         let store = StoreId(view.cluster().0);
-        Ok(DigestsAnswer { ring: view.version(), classes: None, store, state, digests })
+        Ok(DigestsResponse { ring: view.version(), classes: None, store, state, digests })
     }
 
-    pub(super) async fn keys(&self, request: &KeysRequest) -> Result<KeysAnswer, Problem> {
+    pub(super) async fn keys(&self, request: &KeysRequest) -> Result<KeysResponse, Problem> {
         let (leaves, mut after) = request.parse().map_err(bad)?;
-        far::check_class(request.n).map_err(no_answer)?;
+        far::check_class(request.n).map_err(unservable)?;
         let holder = |at| far::holder(&self.ring.view, request.n.n(), at, self.is_up());
         let runs = far::runs(&leaves, after.as_ref(), holder);
         let mut keys = Vec::new();
-        for (node, leaves) in runs.ok_or_else(|| no_answer(NoAnswer::NoHolder))? {
+        for (node, leaves) in runs.ok_or_else(|| unservable(Unservable::NoHolder))? {
             let question = KeysRequest::new(request.n, &leaves, after.take().as_ref());
-            let answer: KeysAnswer =
-                self.ask(node, (Kind::Exchange, TREE_KEYS_PATH), &question).await?;
+            let answer: KeysResponse = self
+                .app
+                .ask_bulk_for(&self.ring, node, Kind::Exchange, TREE_KEYS_PATH, &question)
+                .await?;
             let page = answer.parse().map_err(|error| unreadable(node, error))?;
             if let Some(next) = far::join_keys(&mut keys, page) {
-                return Ok(KeysAnswer::new(&keys, Some(&next)));
+                return Ok(KeysResponse::new(&keys, Some(&next)));
             }
         }
-        Ok(KeysAnswer::new(&keys, None))
+        Ok(KeysResponse::new(&keys, None))
     }
 
     /// Reads each record at one holder, and merges each at a quorum. `missed` is the horizon of
@@ -158,15 +150,15 @@ impl Nodes<'_> {
             match operation {
                 ReplicaOp::Read { object, unless, .. } => {
                     let node = match far::record_holder(view, &object, self.is_up()) {
-                        Err(NoAnswer::LocalBucket) => continue,
-                        node => node.map_err(no_answer)?,
+                        Err(Unservable::LocalBucket) => continue,
+                        node => node.map_err(unservable)?,
                     };
                     let (places, reads) = reads.entry(node).or_default();
                     places.push(place);
                     reads.push(ReplicaOp::Read { object, unless, token: false, put: None });
                 }
                 ReplicaOp::Merge { object, record, puts, .. } => {
-                    match far::check_record(view, (&object, &record), value_bytes) {
+                    match far::check_record(view, &object, &record, value_bytes) {
                         Err(RecordRefusal::LocalBucket) => {}
                         Err(RecordRefusal::TooLarge) => {
                             results[place] = refused(ErrorCode::Unprocessable)
@@ -204,10 +196,8 @@ impl Nodes<'_> {
     }
 
     async fn read(&self, node: NodeId, reads: &[ReplicaOp]) -> Result<Vec<ReplicaResult>, Problem> {
-        let (body, work) =
-            ((FRAME_CONTENT_TYPE, encode_request(reads).map_err(bad)?), Some(Kind::Exchange));
-        let answer = self.app.ask_bulk(&self.ring, node, work, REPLICA_BATCH_PATH, body).await?;
-        decode_response(answer, reads.len()).map_err(|error| unreadable(node, error))
+        let batch = encode_request(reads).map_err(bad)?;
+        self.app.replica_batch(&self.ring, node, Some(Kind::Exchange), batch, reads.len()).await
     }
 
     /// For the key of each record, the join of all replicas that are up. These must be a quorum.
@@ -290,22 +280,22 @@ impl Nodes<'_> {
     pub(super) async fn check(
         &self,
         request: &ReapCheckRequest,
-    ) -> Result<ReapCheckAnswer, Problem> {
+    ) -> Result<ReapCheckResponse, Problem> {
         let objects = request.objects().map_err(bad)?;
         let answers = self.ask_all(REAP_CHECK_PATH, request).await?.into_iter().collect();
         far::presence(&self.ring.view, &objects, &answers)
             .ok_or_else(|| Problem::new(ErrorCode::NotReady, "the ring is changing"))
     }
 
-    pub(super) async fn reap(&self, request: ReapRequest) -> Result<ReapAnswer, Problem> {
+    pub(super) async fn reap(&self, request: ReapRequest) -> Result<ReapResponse, Problem> {
         let items = request.items().map_err(bad)?;
-        far::check_removals(&self.ring.view, &items).map_err(no_answer)?;
+        far::check_removals(&self.ring.view, &items).map_err(unservable)?;
         let order = ReapRequest::new(self.ring.view.version(), &items);
         let mut results = Vec::new();
-        for (node, answer) in self.ask_all::<ReapAnswer>(REAP_PATH, &order).await? {
+        for (node, answer) in self.ask_all::<ReapResponse>(REAP_PATH, &order).await? {
             answer.check(items.len()).map_err(|error| unreadable(node, error))?;
             results.push(answer.results);
         }
-        Ok(ReapAnswer { results: far::reaped(items.len(), &results) })
+        Ok(ReapResponse { results: far::reaped(items.len(), &results) })
     }
 }

@@ -30,9 +30,9 @@ use super::link::{admitted, json};
 use crate::answer::siblings::to_json;
 use crate::api::call::Call;
 use crate::api::{fresh_json, usage};
-use crate::fan_out::{Question, reports};
+use crate::fan_out::{HostRequest, reports};
 use crate::limits::{AGENT_TIMEOUT, LINK_CONFIG_TIMEOUT, LINK_STEP_TIMEOUT, VAULTS_ASKED_MAX};
-use crate::node_answer::NodeResponse;
+use crate::node_reply::NodeResponse;
 use crate::state::App;
 
 /// This region
@@ -123,8 +123,8 @@ fn checked(access: Access) -> Result<Access, Problem> {
 
 /// Succeeds if all workers that respond reach the region.
 async fn probe(app: &App, probe: &Probe) -> Result<(), Problem> {
-    let question = Question::workers(Method::POST, LINKS_PATH).with_body(to_json(probe)?.into());
-    let question = Question { timeout: LINK_STEP_TIMEOUT, ..question };
+    let question = HostRequest::workers(Method::POST, LINKS_PATH).with_body(to_json(probe)?.into());
+    let question = HostRequest { timeout: LINK_STEP_TIMEOUT, ..question };
     let hosts = reports::<ProbeResult>(app.ask_all(&app.ring()?, question).await);
     if hosts.iter().all(|host| host.report.is_none()) {
         return Err(Problem::new(ErrorCode::NotReady, "no worker responds"));
@@ -217,8 +217,9 @@ async fn vault(
     request: &VaultRequest,
     timeout: Duration,
 ) -> Result<Unsealed, Problem> {
-    let question = Question::storage(Method::POST, LINKS_PATH).with_body(to_json(request)?.into());
-    let (question, ring) = (Question { timeout, ..question }, app.ring()?);
+    let question =
+        HostRequest::storage(Method::POST, LINKS_PATH).with_body(to_json(request)?.into());
+    let (question, ring) = (HostRequest { timeout, ..question }, app.ring()?);
     let mut nodes: Vec<_> = ring.view.members().collect();
     nodes.sort_by_key(|node| (app.balance.state(node.id) == PeerState::Down, node.id != own));
     nodes.truncate(VAULTS_ASKED_MAX);

@@ -137,7 +137,7 @@ fn line_ends_of_all_kinds_are_taken() {
 }
 
 #[test]
-fn heads_are_checked() {
+fn batch_validates_headers() {
     let cluster = Cluster::start(1);
     let body = format!("{}\n", get("k"));
     for kind in [

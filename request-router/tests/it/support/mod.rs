@@ -66,23 +66,10 @@ pub(crate) fn snapshot(number: u64, nodes: &[(NodeId, SocketAddr)]) -> RingSnaps
     nodes.sort_unstable();
     let count = u32::try_from(nodes.len()).unwrap();
     RingSnapshot {
-        format: RING_FORMAT,
-        cluster_version: Default::default(),
-        local_buckets: std::collections::BTreeSet::new(),
-        local_by_default: false,
-        links_revision: None,
-        force_removed: [].into(),
-        links: Vec::new(),
-        cluster: ClusterId(7),
-        version: RingVersion { number, hash: number },
-        partitions,
-        spacing: 3,
         owners: (0..8u32).map(|partition| partition.checked_rem(count)).collect(),
         nodes: nodes.iter().map(|(id, address)| info(*id, *address, partitions)).collect(),
-        defaults: BucketProps::default(),
         buckets: [("pairs".to_owned(), BucketProps { n: 2, ..BucketProps::default() })].into(),
-        buckets_changed: None,
-        delete_wins: Default::default(),
+        ..RingSnapshot::empty(ClusterId(7), RingVersion { number, hash: number }, partitions)
     }
 }
 

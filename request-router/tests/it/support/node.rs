@@ -59,7 +59,7 @@ pub(crate) enum Mode {
     /// It answers with something that is no frame.
     Garbage,
     /// It does its work and loses the answer.
-    LoseAnswer,
+    LoseResponse,
     /// It does its work once another node has refused.
     AfterRefusal,
     /// It is dead, and a proxy answers in its place.
@@ -181,7 +181,7 @@ impl Node {
         match mode {
             Mode::Work
             | Mode::RefusePings(_)
-            | Mode::LoseAnswer
+            | Mode::LoseResponse
             | Mode::EarlierRelease
             | Mode::HangUpThenRefuse => None,
             Mode::DeadBehindProxy => Some(().into_response()),
@@ -324,7 +324,7 @@ pub(super) async fn coordinate(
         return answer;
     }
     let result = put(&node, body, Clock::system().wall());
-    if matches!(*node.mode.lock().unwrap(), Mode::LoseAnswer) {
+    if matches!(*node.mode.lock().unwrap(), Mode::LoseResponse) {
         // The connection breaks before the answer is whole.
         return ([("content-length", "10")], axum::body::Body::new(Broken)).into_response();
     }

@@ -9,7 +9,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use dynamo_core::versions::messages::operations::{
-    AnswerLine, OperationMessage, OperationResult, Refusal, decode_operations, encode_line,
+    OperationMessage, OperationResult, Refusal, ResponseLine, decode_operations, encode_line,
 };
 use dynamo_core::wire::frame::{decode_frame, encode_frame};
 use http::HeaderMap;
@@ -79,7 +79,7 @@ async fn answer(index: usize, response: Response) -> Part {
         (OperationResult::Refused(refusal), Bytes::new())
     };
     let mut out = Vec::new();
-    encode_line(&AnswerLine { index, result }, [&values], &mut out).unwrap();
+    encode_line(&ResponseLine { index, result }, [&values], &mut out).unwrap();
     Ok(out.into())
 }
 

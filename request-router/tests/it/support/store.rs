@@ -14,7 +14,7 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::repair::merkle::{KeyEntry, Leaf, Tree, scan_order};
 use dynamo_core::repair::messages::partition::{Page, PageRequest, encode_page};
 use dynamo_core::repair::messages::tree::{
-    DigestsAnswer, DigestsRequest, KeysAnswer, KeysRequest, TreeState,
+    DigestsRequest, DigestsResponse, KeysRequest, KeysResponse, TreeState,
 };
 use dynamo_core::requests::listing::message::{NAMES_PAGE_PATH, Name, NamesPage, NamesRequest};
 use dynamo_core::ring::{PartitionSet, Partitions, RingVersion};
@@ -152,7 +152,7 @@ async fn keys(
     };
     let entries: Vec<KeyEntry> = found.iter().take(PAGE).map(entry).collect();
     let next = if found.len() > PAGE { entries.last().map(|entry| &entry.object) } else { None };
-    Json(KeysAnswer::new(&entries, next)).into_response()
+    Json(KeysResponse::new(&entries, next)).into_response()
 }
 
 async fn digests(
@@ -168,7 +168,7 @@ async fn digests(
         tree.change(request.n, &object, None, Some(RecordDigest::of(&record)));
     }
     let digest = |prefix| tree.digest(request.n, prefix);
-    Json(DigestsAnswer {
+    Json(DigestsResponse {
         ring: RingVersion::default(),
         store: StoreId(node.id.0),
         state: TreeState::Built,

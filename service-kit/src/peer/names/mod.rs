@@ -27,7 +27,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use self::file::NamesFile;
-use crate::limits::{PEER_ADDRESSES_MAX, PEER_LOOKUP_PATIENCE};
+use crate::limits::{PEER_ADDRESSES_MAX, PEER_LOOKUP_WAIT};
 use crate::metrics::PeerMetrics;
 
 /// Looks up the addresses of a host; blocks.
@@ -82,11 +82,11 @@ struct Name {
 
 impl Name {
     /// Time to wait for a response before the last addresses are used.
-    fn patience(&self) -> Duration {
+    fn lookup_wait(&self) -> Duration {
         match (self.addresses.is_empty(), self.late) {
             (true, _) => Duration::MAX,
             (false, true) => Duration::ZERO,
-            (false, false) => PEER_LOOKUP_PATIENCE,
+            (false, false) => PEER_LOOKUP_WAIT,
         }
     }
 
@@ -191,9 +191,10 @@ impl Names {
         let port = port.parse().map_err(|_| invalid())?;
         let name = self.name(host);
         self.look_up(host, &name);
-        let patience = name.borrow().patience();
+        let lookup_wait = name.borrow().lookup_wait();
         let mut answered = name.subscribe();
-        if tokio::time::timeout(patience, answered.wait_for(|name| !name.asking)).await.is_err() {
+        if tokio::time::timeout(lookup_wait, answered.wait_for(|name| !name.asking)).await.is_err()
+        {
             name.send_if_modified(|name| {
                 name.late |= name.asking;
                 false

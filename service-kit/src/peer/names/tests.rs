@@ -22,20 +22,20 @@ fn the_last_answer_is_used_until_the_next() {
     let (unbounded, at_once) = (Duration::MAX, Duration::ZERO);
     let cases = [
         ("never answered", Err(SILENCE), None, unbounded),
-        ("found", Ok(1), Some(1), PEER_LOOKUP_PATIENCE),
-        ("moved", Ok(2), Some(2), PEER_LOOKUP_PATIENCE),
+        ("found", Ok(1), Some(1), PEER_LOOKUP_WAIT),
+        ("moved", Ok(2), Some(2), PEER_LOOKUP_WAIT),
         ("silence", Err(SILENCE), Some(2), at_once),
         ("still", Err(SILENCE), Some(2), at_once),
-        ("answered again", Ok(3), Some(3), PEER_LOOKUP_PATIENCE),
+        ("answered again", Ok(3), Some(3), PEER_LOOKUP_WAIT),
         ("gone", Err(NO_SUCH_NAME), None, unbounded),
         ("silence after that", Err(SILENCE), None, unbounded),
-        ("back", Ok(4), Some(4), PEER_LOOKUP_PATIENCE),
+        ("back", Ok(4), Some(4), PEER_LOOKUP_WAIT),
     ];
     let mut name = Name::default();
-    for (case, answer, leads, patience) in cases {
+    for (case, answer, leads, lookup_wait) in cases {
         name.learn("h2", answer.map(|last| vec![ip(last)]).map_err(LookupError::new));
         assert_eq!(name.addresses, Vec::from_iter(leads.map(ip)), "{case}");
-        assert_eq!(name.patience(), patience, "{case}");
+        assert_eq!(name.lookup_wait(), lookup_wait, "{case}");
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tests::harness::{Cluster, Service, eventually};
 
-use super::client::{Client, PATIENCE};
+use super::client::{Client, TIMEOUT};
 use crate::scene::secure_scene;
 
 /// The documented time for a revocation.
@@ -30,7 +30,7 @@ fn a_revocation_reaches_every_host_and_connection() {
     let cluster = &secure_scene(3);
     let file = cluster.data().join("keys.json");
     let of_file = keys(cluster, &format!("new app --scope read --file {}", file.display())).1;
-    eventually("the file is loaded", PATIENCE, || status(cluster, 1, &of_file) == 404);
+    eventually("the file is loaded", TIMEOUT, || status(cluster, 1, &of_file) == 404);
     let of_cluster = keys(cluster, "new app").1;
     let kept = keys(cluster, "new other --scope read --expires 1h").1;
     for host in 1..=3 {
@@ -51,16 +51,16 @@ fn a_revocation_reaches_every_host_and_connection() {
     assert!(redis.call("GET k").starts_with("-NOAUTH"));
 
     SERVICES.into_iter().rev().for_each(|service| cluster.revive(3, service));
-    eventually("the third refuses it", PATIENCE, || is_refused(3));
+    eventually("the third refuses it", TIMEOUT, || is_refused(3));
     let confirmed = (Some(0), "key 'app': revoked versions: 1, 2".to_owned());
-    eventually("all confirm it", PATIENCE, || keys(cluster, "revoke app") == confirmed);
+    eventually("all confirm it", TIMEOUT, || keys(cluster, "revoke app") == confirmed);
 
     // A router that starts without its agent has the keys of its cached ring.
     cluster.kill(2, Service::Router);
     assert_eq!(keys(cluster, "revoke app").0, Some(75), "its file may have another version");
     cluster.kill(2, Service::Membership);
     cluster.revive(2, Service::Router);
-    eventually("it serves", PATIENCE, || status(cluster, 2, &kept) == 404);
+    eventually("it serves", TIMEOUT, || status(cluster, 2, &kept) == 404);
     assert!(is_refused(2));
 
     let (code, message) = keys(cluster, "revoke dev");

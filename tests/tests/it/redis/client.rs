@@ -11,7 +11,7 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) trait Stream: Read + Write {}
 
@@ -39,8 +39,8 @@ fn is_passing(reply: &str) -> bool {
 
 pub(super) fn connect(cluster: &Cluster, host: u16) -> TcpStream {
     let stream = TcpStream::connect(cluster.url(host, 2).split_once("//").unwrap().1).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    stream.set_write_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    stream.set_write_timeout(Some(TIMEOUT)).unwrap();
     stream
 }
 
@@ -103,7 +103,7 @@ impl Client {
     /// Repeats the pipeline until the cluster has done all of it.
     pub(super) fn sure_pipeline(&mut self, commands: &[String]) -> Vec<String> {
         let mut replies = Vec::new();
-        eventually("the pipeline is done", PATIENCE, || {
+        eventually("the pipeline is done", TIMEOUT, || {
             replies = self.pipeline(commands);
             !replies.iter().any(|reply| is_passing(reply))
         });
@@ -113,7 +113,7 @@ impl Client {
     /// Repeats a command until the cluster has done it. Also tells if an attempt may have been applied.
     fn repeat(&mut self, words: &[&[u8]]) -> (String, bool) {
         let (mut reply, mut is_in_doubt) = (String::new(), false);
-        eventually(&format!("{} is done", words[0].escape_ascii()), PATIENCE, || {
+        eventually(&format!("{} is done", words[0].escape_ascii()), TIMEOUT, || {
             self.stream().write_all(&encoded(words)).unwrap();
             reply = self.reply().expect("the connection stays");
             is_in_doubt |= is_passing(&reply) && reply.starts_with("-ERR");

@@ -2,13 +2,13 @@
 
 use tests::harness::{Cluster, Service, eventually};
 
-use super::client::{Client, PATIENCE};
+use super::client::{Client, TIMEOUT};
 use crate::scene::scene;
 
 const DISCOVER: &str = "SENTINEL get-master-addr-by-name atoll";
 
 fn reports(cluster: &Cluster, status: u16, text: &str) {
-    eventually(&format!("/servingz says {text}"), PATIENCE, || {
+    eventually(&format!("/servingz says {text}"), TIMEOUT, || {
         let response = cluster.http.get(&(cluster.url(1, 1) + "/servingz"));
         response.status == status && response.text().contains(text)
     });
@@ -68,7 +68,7 @@ fn clients_leave_a_router_without_quorums() {
     }
     let put = |headers| cluster.http.call("PUT", &cluster.object(1, "b/k?w=1"), headers, b"v");
     assert_eq!(put(&[("x-atoll-require-serving", "true")]).status, 503);
-    eventually("a write with w=1 succeeds", PATIENCE, || put(&[]).status == 204);
+    eventually("a write with w=1 succeeds", TIMEOUT, || put(&[]).status == 204);
 
     cluster.revive(2, Service::Storage);
     reports(cluster, 200, "ok");

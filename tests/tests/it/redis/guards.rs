@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use tests::harness::{Cluster, eventually};
 
-use super::client::{Client, PATIENCE};
+use super::client::{Client, TIMEOUT};
 use crate::operators::{await_audit, top};
 use crate::scene::secure_scene;
 use crate::security::{RELOAD, keys};
@@ -48,7 +48,7 @@ fn the_port_is_guarded_as_http_is() {
 
     login(cluster, &cluster.admin_key()).check(&[("FLUSHDB", "+OK")]);
     await_audit(cluster, "dev", "redis-0", "began: FLUSHDB");
-    eventually("Redis commands are counted with their API key", PATIENCE, || {
+    eventually("Redis commands are counted with their API key", TIMEOUT, || {
         client.call("GET k");
         let top = top(cluster, &[]);
         top["keys"][0]["name"] == "redis-0/k" && top["api_keys"][0]["name"] == "app"
@@ -71,7 +71,7 @@ fn the_port_is_guarded_as_http_is() {
 
 fn strangers_get_nothing(cluster: &Cluster) {
     let mut plain = TcpStream::connect(cluster.url(1, 2).split_once("//").unwrap().1).unwrap();
-    plain.set_read_timeout(Some(PATIENCE)).unwrap();
+    plain.set_read_timeout(Some(TIMEOUT)).unwrap();
     plain.write_all(b"*1\r\n$4\r\nPING\r\n").unwrap();
     let mut answer = Vec::new();
     plain.read_to_end(&mut answer).ok();

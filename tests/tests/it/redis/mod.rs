@@ -14,14 +14,14 @@ mod traffic;
 
 use tests::harness::{Cluster, Service, eventually};
 
-use self::client::{Client, PATIENCE, encoded};
+use self::client::{Client, TIMEOUT, encoded};
 use super::scene::scene;
 
 #[test]
 fn commands_mean_what_the_page_says() {
     let cluster = &scene(3);
     let url = cluster.url(1, 2).replace("http", "redis");
-    eventually("`atoll dev` prints the URL", PATIENCE, || cluster.log().contains(&url));
+    eventually("`atoll dev` prints the URL", TIMEOUT, || cluster.log().contains(&url));
     let redis = &mut Client::new(cluster, 1);
     both_protocols_see_the_same(cluster, redis);
     only_an_unused_bucket_becomes_a_database(cluster, redis);
@@ -58,7 +58,7 @@ fn with_bucket_ttl() -> (Cluster, Client) {
     let cluster = scene(1);
     cluster.atoll_ok(&["bucket", "set", "redis-0", "--delete-wins", "--ttl-s", "1000"]);
     let mut redis = Client::new(&cluster, 1);
-    eventually("the TTL applies", PATIENCE, || {
+    eventually("the TTL applies", TIMEOUT, || {
         redis.sure("SET probe v") == "+OK" && redis.sure("TTL probe") != ":-1"
     });
     (cluster, redis)
@@ -72,7 +72,7 @@ fn a_bucket_ttl_shortens_no_expiry_and_a_reset_stops_no_write() {
         redis.check(&[(change, ":1"), ("EXPIRETIME h", ":4000000000")]);
     }
     cluster.atoll_ok(&["bucket", "reset", "redis-0"]);
-    eventually("the TTL is gone", PATIENCE, || {
+    eventually("the TTL is gone", TIMEOUT, || {
         redis.check(&[("SET probe v", "+OK")]);
         redis.sure("TTL probe") == ":-1"
     });
@@ -81,7 +81,7 @@ fn a_bucket_ttl_shortens_no_expiry_and_a_reset_stops_no_write() {
 
 fn over_http(cluster: &Cluster, method: &str, name: &str, body: &str) -> String {
     let mut text = String::new();
-    eventually(&format!("{method} {name} succeeds"), PATIENCE, || {
+    eventually(&format!("{method} {name} succeeds"), TIMEOUT, || {
         let answer = cluster.http.call(method, &cluster.object(2, name), &[], body.as_bytes());
         text = answer.text();
         answer.status < 300
@@ -124,7 +124,7 @@ fn only_an_unused_bucket_becomes_a_database(cluster: &Cluster, redis: &mut Clien
     cluster.atoll_ok(&["bucket", "set", "redis-2", "--w", "1"]);
     let knows = |word: &str| {
         let ring = || cluster.http.get(&(cluster.router(1) + "/v1/ring")).text();
-        eventually("the router knows the bucket", PATIENCE, || ring().contains(word));
+        eventually("the router knows the bucket", TIMEOUT, || ring().contains(word));
     };
     knows("redis-2");
     let refusal = |n| format!("-ERR this database is the bucket 'redis-{n}', which keeps siblings");

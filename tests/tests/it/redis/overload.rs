@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tests::harness::{Cluster, Http, Service, eventually};
 
-use super::client::{Client, PATIENCE, connect};
+use super::client::{Client, TIMEOUT, connect};
 use crate::scene::{ATOLL, scene};
 
 const VALUE_BYTES: usize = 300_000;
@@ -26,7 +26,7 @@ fn with_setting(setting: &str) -> (Cluster, Child) {
         .spawn()
         .unwrap();
     let is_serving = || cluster.http.send("GET", &(cluster.url(1, 1) + "/servingz"), &[], b"");
-    eventually("the router serves", PATIENCE, || is_serving().is_ok_and(|got| got.status == 200));
+    eventually("the router serves", TIMEOUT, || is_serving().is_ok_and(|got| got.status == 200));
     Client::new(&cluster, 1).check(&[("SET session bob", "+OK")]);
     (cluster, router)
 }
@@ -42,7 +42,7 @@ fn stalled_upload(cluster: &Cluster, bytes: usize) -> TcpStream {
     let head = "PUT /v1/kv/b/k?timeout_ms=60000 HTTP/1.1\r\nHost: a\r\nContent-Length:";
     write!(upload, "{head} {bytes}\r\n\r\n{}", "v".repeat(bytes - 1)).unwrap();
     let slots = || metric(cluster, r#"atoll_admission_in_flight{pool="objects"}"#);
-    eventually("the upload has begun", PATIENCE, || slots() == 1);
+    eventually("the upload has begun", TIMEOUT, || slots() == 1);
     upload
 }
 

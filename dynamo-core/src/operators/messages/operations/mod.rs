@@ -24,7 +24,7 @@ pub use behind::{PartitionBehind, ReplicaApart};
 /// ([`crate::repair::messages::partition::encode_page`]); [`records_path`] fills it in.
 pub const PARTITION_RECORDS_PATH: &str = "/v1/admin/partitions/{partition}/records";
 
-/// `POST` of a [`ListRequest`]; returns a [`crate::repair::messages::tree::KeysAnswer`];
+/// `POST` of a [`ListRequest`]; returns a [`crate::repair::messages::tree::KeysResponse`];
 /// [`partition_keys_path`] fills it in.
 pub const PARTITION_KEYS_PATH: &str = "/v1/admin/partitions/{partition}/keys";
 

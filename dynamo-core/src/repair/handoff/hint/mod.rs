@@ -17,8 +17,7 @@ use std::time::Duration;
 use crate::entropy::Entropy;
 use crate::id::NodeId;
 use crate::limits::{
-    HINT_AGE_MS_MAX, HINT_BACKOFF_MS_MAX, HINT_BACKOFF_MS_MIN, HINT_BATCH_BYTES_MAX,
-    HINT_BATCH_MAX, HINT_BYTES_MAX, HINTS_MAX,
+    HINT_AGE_MS_MAX, HINT_BACKOFF_MS_MAX, HINT_BACKOFF_MS_MIN, HINT_BATCH_BYTES_MAX, HINT_BATCH_MAX,
 };
 use crate::time::{Mono, WallMs};
 use crate::versions::record::digest::RecordDigest;
@@ -201,23 +200,6 @@ impl HintBatchBudget {
 /// record that the hint file has now.
 pub fn may_delete(sent: RecordDigest, stored: Option<RecordDigest>) -> bool {
     stored == Some(sent)
-}
-
-/// Contents of the hint file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct HintUsage {
-    /// Number of hints.
-    pub hints: u64,
-    /// Bytes of their records.
-    pub bytes: u64,
-}
-
-impl HintUsage {
-    /// True if another hint of `bytes` fits. If not, it is dropped and counted. The write goes on,
-    /// and anti-entropy brings the replica.
-    pub fn admits(self, bytes: u64) -> bool {
-        self.hints < HINTS_MAX && self.bytes.saturating_add(bytes) <= HINT_BYTES_MAX
-    }
 }
 
 /// True if a hint stored at `stored_at` is too old to be delivered. A clock that stepped back does

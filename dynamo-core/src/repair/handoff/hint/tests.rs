@@ -1,11 +1,10 @@
 use std::time::Duration;
 
-use super::{BatchEnd, HintBatchBudget, HintSchedule, HintUsage, HintWork, is_expired, may_delete};
+use super::{BatchEnd, HintBatchBudget, HintSchedule, HintWork, is_expired, may_delete};
 use crate::entropy::SplitMix;
 use crate::id::NodeId;
 use crate::limits::{
-    HINT_AGE_MS_MAX, HINT_BACKOFF_MS_MAX, HINT_BACKOFF_MS_MIN, HINT_BATCH_BYTES_MAX,
-    HINT_BATCH_MAX, HINT_BYTES_MAX, HINTS_MAX,
+    HINT_AGE_MS_MAX, HINT_BACKOFF_MS_MAX, HINT_BACKOFF_MS_MIN, HINT_BATCH_BYTES_MAX, HINT_BATCH_MAX,
 };
 use crate::time::{Mono, WallMs};
 use crate::versions::record::digest::RecordDigest;
@@ -122,14 +121,6 @@ fn a_hint_is_deleted_only_if_it_is_the_one_sent() {
     assert!(may_delete(sent, Some(sent)));
     assert!(!may_delete(sent, Some(newer)));
     assert!(!may_delete(sent, None));
-}
-
-#[test]
-fn the_hint_file_has_its_caps() {
-    let full = HintUsage { hints: HINTS_MAX, bytes: 0 };
-    assert!(!full.admits(0));
-    let almost = HintUsage { hints: HINTS_MAX - 1, bytes: HINT_BYTES_MAX - 10 };
-    assert!(almost.admits(10) && !almost.admits(11) && !almost.admits(u64::MAX));
 }
 
 #[test]

@@ -14,7 +14,7 @@ use crate::ring::Partitions;
 
 /// Subtrees of one class, to be compared on both sides.
 #[derive(Debug)]
-pub(super) struct Question {
+pub(super) struct DigestQuery {
     pub(super) class: Class,
     pub(super) prefixes: Vec<Prefix>,
     pub(super) are_roots: bool,
@@ -23,7 +23,7 @@ pub(super) struct Question {
     pub(super) answers: Sides<Option<Vec<TreeDigest>>>,
 }
 
-impl Question {
+impl DigestQuery {
     /// Asks for any one root, and ignores its digests.
     pub(super) fn confirmation(partitions: Partitions, (class, partition): ClassPart) -> Self {
         let prefixes = vec![Prefix::of_partition(partitions, partition)];
@@ -47,7 +47,7 @@ impl Descent {
     }
 
     /// The next subtrees to compare; `None` if leaves come first, or nothing is left.
-    pub(super) fn next_question(&mut self) -> Option<Question> {
+    pub(super) fn next_question(&mut self) -> Option<DigestQuery> {
         let are_roots = !self.roots.is_empty();
         let (class, prefixes) = if are_roots {
             take_class(&mut self.roots, TREE_PREFIXES_MAX, |_| true)?
@@ -56,7 +56,7 @@ impl Descent {
             let (class, parents) = take_class(&mut self.differing, EXCHANGE_PREFIXES_MAX, inner)?;
             (class, parents.into_iter().flat_map(Prefix::children).collect())
         };
-        Some(Question {
+        Some(DigestQuery {
             class,
             prefixes,
             are_roots,

@@ -30,13 +30,13 @@ impl Side {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordRead {
     pub object: ObjectKey,
-    /// If the replica's record has this digest, the response may be [`ReadAnswer::Same`].
+    /// If the replica's record has this digest, the response may be [`ReadResponse::Same`].
     pub unless: Option<RecordDigest>,
 }
 
 /// Result of one read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ReadAnswer {
+pub enum ReadResponse {
     /// The replica's record.
     Record(Record),
     /// Its record has the digest that `unless` named.
@@ -49,7 +49,7 @@ pub enum ReadAnswer {
 
 /// Result of one merge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MergeAnswer {
+pub enum MergeResponse {
     /// Merged durably.
     Merged,
     /// This merge was refused.
@@ -88,14 +88,14 @@ pub enum ExchangeEvent {
         /// The side that responded.
         side: Side,
         /// One per read, in their order.
-        answers: Vec<ReadAnswer>,
+        answers: Vec<ReadResponse>,
     },
     /// The result of [`ExchangeEffect::Merge`].
     Merged {
         /// The side that responded.
         side: Side,
         /// One per record, in their order.
-        answers: Vec<MergeAnswer>,
+        answers: Vec<MergeResponse>,
     },
     /// The result of [`ExchangeEffect::ReadRecords`] and [`ExchangeEffect::Merge`] if the request
     /// or the response would be larger than a message may be. The next request asks for fewer

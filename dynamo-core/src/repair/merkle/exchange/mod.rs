@@ -37,7 +37,7 @@ use crate::limits::{
     EXCHANGE_REQUESTS_MAX, TREE_LEAVES_MAX,
 };
 use crate::repair::merkle::digest::TreeDigest;
-use crate::repair::merkle::exchange::descent::{Descent, Question};
+use crate::repair::merkle::exchange::descent::{Descent, DigestQuery};
 use crate::repair::merkle::exchange::event::Sides;
 use crate::repair::merkle::exchange::listing::{Compared, Listing};
 use crate::repair::merkle::exchange::repair::{Ledger, Repairs, Suspect};
@@ -46,7 +46,7 @@ use crate::repair::messages::tree::TreeState;
 use crate::ring::{Partitions, RingVersion};
 use crate::time::Mono;
 
-pub use event::{ExchangeEffect, ExchangeEvent, MergeAnswer, ReadAnswer, RecordRead, Side};
+pub use event::{ExchangeEffect, ExchangeEvent, MergeResponse, ReadResponse, RecordRead, Side};
 pub use outcome::{
     ClassPart, ExchangeCounts, ExchangeEnd, ExchangeFailure, ExchangeMode, ExchangePlan,
     ExchangeResult, ExchangeWitness,
@@ -58,7 +58,7 @@ enum ExchangePhase {
     /// None: the next step must be chosen.
     Choose,
     /// The digests of both sides.
-    Digests(Question),
+    Digests(DigestQuery),
     /// Pages of keys.
     Keys,
     /// The pause before the second look.
@@ -96,7 +96,7 @@ pub struct Exchange {
     /// A request that is due before agreement, because keys were listed after the last digests.
     /// Pages of keys name no ring, classes or store, so only later digests show that these stayed
     /// the same.
-    unconfirmed: Option<Question>,
+    unconfirmed: Option<DigestQuery>,
     step: ExchangePhase,
 }
 
@@ -157,7 +157,7 @@ impl Exchange {
     ) -> Result<(), SideFailure> {
         match event {
             ExchangeEvent::Digests { side, ring, classes, store, state, digests } => {
-                self.on_digests(side, (ring, classes, store, state), digests)
+                self.on_digests(side, ring, classes, store, state, digests)
             }
             ExchangeEvent::Keys { side, keys, next } => match &mut self.listing {
                 Some(listing) if listing.expects(side) => {
@@ -193,20 +193,23 @@ impl Exchange {
     fn on_digests(
         &mut self,
         side: Side,
-        (ring, classes, store, state): (RingVersion, Option<u64>, StoreId, TreeState),
+        ring: RingVersion,
+        classes: Option<u64>,
+        store: StoreId,
+        state: TreeState,
         digests: Vec<TreeDigest>,
     ) -> Result<(), SideFailure> {
-        let ExchangePhase::Digests(question) = &mut self.step else { return Ok(()) };
-        if question.answers.get(side).is_some() {
+        let ExchangePhase::Digests(query) = &mut self.step else { return Ok(()) };
+        if query.answers.get(side).is_some() {
             return Ok(());
         }
         if state == TreeState::Building {
             return Err((side, ExchangeFailure::Building));
         }
-        if digests.len() != question.prefixes.len() {
+        if digests.len() != query.prefixes.len() {
             return Err((side, ExchangeFailure::Malformed("wrong number of digests")));
         }
-        *question.answers.get_mut(side) = Some(digests);
+        *query.answers.get_mut(side) = Some(digests);
         if *self.stores.get_mut(side).get_or_insert(store) != store {
             return Err((side, ExchangeFailure::StoreReplaced));
         }
@@ -218,7 +221,7 @@ impl Exchange {
     fn on_records(
         &mut self,
         side: Side,
-        answers: Vec<ReadAnswer>,
+        answers: Vec<ReadResponse>,
         effects: &mut Vec<ExchangeEffect>,
     ) -> Result<(), SideFailure> {
         match (&self.step, side) {
@@ -290,15 +293,15 @@ impl Exchange {
             return self.compare_keys(effects);
         }
         if has_room && self.turn_leaves < EXCHANGE_LEAVES_MAX {
-            if let Some(question) = self.descent.next_question() {
-                return self.ask_digests(question, effects);
+            if let Some(query) = self.descent.next_question() {
+                return self.ask_digests(query, effects);
             }
             let room = TREE_LEAVES_MAX.min(EXCHANGE_LEAVES_MAX - self.turn_leaves);
             if let Some((class, leaves)) = self.descent.next_leaves(room) {
                 self.turn_leaves += leaves.len();
                 self.ledger.counts.leaves += u64::try_from(leaves.len()).unwrap_or(u64::MAX);
                 self.unconfirmed =
-                    self.open.first().map(|part| Question::confirmation(self.partitions, *part));
+                    self.open.first().map(|part| DigestQuery::confirmation(self.partitions, *part));
                 self.listing = Some(Listing::new(class, leaves));
                 return;
             }
@@ -313,24 +316,24 @@ impl Exchange {
         }
     }
 
-    fn ask_digests(&mut self, question: Question, effects: &mut Vec<ExchangeEffect>) {
+    fn ask_digests(&mut self, query: DigestQuery, effects: &mut Vec<ExchangeEffect>) {
         self.unconfirmed = None;
         for side in Side::BOTH {
-            let (class, prefixes) = (question.class, question.prefixes.clone());
+            let (class, prefixes) = (query.class, query.prefixes.clone());
             self.ask(ExchangeEffect::AskDigests { side, class, prefixes }, effects);
         }
-        self.step = ExchangePhase::Digests(question);
+        self.step = ExchangePhase::Digests(query);
     }
 
     fn conclude_digests(&mut self) {
-        let ExchangePhase::Digests(question) = &mut self.step else { return };
-        let Sides { near, far } = &mut question.answers;
+        let ExchangePhase::Digests(query) = &mut self.step else { return };
+        let Sides { near, far } = &mut query.answers;
         if near.is_none() || far.is_none() {
             return;
         }
         let (near, far) = (near.take().unwrap_or_default(), far.take().unwrap_or_default());
-        let Question { class, are_roots, is_confirmation, .. } = *question;
-        let prefixes = std::mem::take(&mut question.prefixes);
+        let DigestQuery { class, are_roots, is_confirmation, .. } = *query;
+        let prefixes = std::mem::take(&mut query.prefixes);
         self.ledger.counts.prefixes += u64::try_from(prefixes.len()).unwrap_or(u64::MAX);
         self.step = ExchangePhase::Choose;
         if is_confirmation {
@@ -409,8 +412,8 @@ impl Exchange {
     }
 
     fn end_pass(&mut self, effects: &mut Vec<ExchangeEffect>) {
-        if let Some(question) = self.unconfirmed.take_if(|_| self.ledger.again.is_empty()) {
-            return self.ask_digests(question, effects);
+        if let Some(query) = self.unconfirmed.take_if(|_| self.ledger.again.is_empty()) {
+            return self.ask_digests(query, effects);
         }
         let again = std::mem::take(&mut self.ledger.again);
         let repaired = std::mem::take(&mut self.ledger.repaired);

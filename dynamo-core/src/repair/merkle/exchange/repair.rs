@@ -9,7 +9,9 @@ use std::collections::{BTreeSet, VecDeque};
 
 use crate::key::ObjectKey;
 use crate::limits::{EXCHANGE_BATCH_BYTES, EXCHANGE_READS_FIRST, REPLICA_BATCH_MAX};
-use crate::repair::merkle::exchange::event::{MergeAnswer, ReadAnswer, RecordRead, Side, Sides};
+use crate::repair::merkle::exchange::event::{
+    MergeResponse, ReadResponse, RecordRead, Side, Sides,
+};
 use crate::repair::merkle::exchange::outcome::{
     ClassPart, ExchangeCounts, ExchangeFailure, ExchangeMode,
 };
@@ -109,7 +111,7 @@ impl Repairs {
     /// Fails if the responses do not match the requests.
     pub(super) fn read_far(
         &mut self,
-        answers: Vec<ReadAnswer>,
+        answers: Vec<ReadResponse>,
         ledger: &mut Ledger,
     ) -> Result<Vec<RecordRead>, ExchangeFailure> {
         self.check_count(answers.len())?;
@@ -141,7 +143,7 @@ impl Repairs {
     /// Fails if the responses do not match the requests.
     pub(super) fn judge(
         &mut self,
-        answers: Vec<ReadAnswer>,
+        answers: Vec<ReadResponse>,
         ledger: &mut Ledger,
     ) -> Result<(), ExchangeFailure> {
         self.check_count(answers.len())?;
@@ -203,7 +205,7 @@ impl Repairs {
     pub(super) fn merged(
         &mut self,
         side: Side,
-        answers: &[MergeAnswer],
+        answers: &[MergeResponse],
         ledger: &mut Ledger,
     ) -> Result<(), ExchangeFailure> {
         let sent = std::mem::take(self.sent.get_mut(side));
@@ -211,7 +213,7 @@ impl Repairs {
             return Err(ExchangeFailure::Malformed("wrong number of merges"));
         }
         for (part, answer) in sent.into_iter().zip(answers) {
-            if *answer == MergeAnswer::Refused {
+            if *answer == MergeResponse::Refused {
                 ledger.refuse(part);
                 continue;
             }
@@ -298,18 +300,18 @@ enum RemoteRecord {
 /// Reads a response to a read. A record equal to the one named counts as the same, even if the side
 /// did not compare the digests itself.
 fn as_found(
-    answer: ReadAnswer,
+    answer: ReadResponse,
     asked: Option<RecordDigest>,
 ) -> Result<RemoteRecord, ExchangeFailure> {
     match answer {
-        ReadAnswer::Refused => Ok(RemoteRecord::Refused),
-        ReadAnswer::Same if asked.is_none() => Err(ExchangeFailure::Malformed(
+        ReadResponse::Refused => Ok(RemoteRecord::Refused),
+        ReadResponse::Same if asked.is_none() => Err(ExchangeFailure::Malformed(
             "reported as equal to a record that was not in the request",
         )),
-        ReadAnswer::Same => Ok(RemoteRecord::Same),
-        ReadAnswer::Absent => Ok(RemoteRecord::Absent),
-        ReadAnswer::Record(record) if record.is_empty() => Ok(RemoteRecord::Absent),
-        ReadAnswer::Record(record) => {
+        ReadResponse::Same => Ok(RemoteRecord::Same),
+        ReadResponse::Absent => Ok(RemoteRecord::Absent),
+        ReadResponse::Record(record) if record.is_empty() => Ok(RemoteRecord::Absent),
+        ReadResponse::Record(record) => {
             let digest = RecordDigest::of(&record);
             Ok(if asked == Some(digest) {
                 RemoteRecord::Same

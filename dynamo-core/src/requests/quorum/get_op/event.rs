@@ -65,7 +65,7 @@ pub enum GetEffect {
         /// The record to merge.
         record: Record,
     },
-    /// Tell the failure detector that `node` exceeded its patience.
+    /// Tell the failure detector that `node` exceeded its hedge delay.
     Overdue {
         /// The slow node.
         node: NodeId,

@@ -23,7 +23,7 @@
 //! they have. They never confirm absence and never count as primaries. Other owners and holders are
 //! queried too, and their records are merged. Enough of all these nodes must respond
 //! ([`ReplicaSets::is_heard`]). A get that found a record waits for them until their adaptive
-//! timeouts (*patience*) expire. An absent key or a strict read waits until the deadline.
+//! timeouts (*hedge delay*) expire. An absent key or a strict read waits until the deadline.
 //!
 //! The read of a write ([`PutLookup`]) ends with its response. The put that follows is its repair.
 //!
@@ -132,7 +132,7 @@ impl GetOp {
     pub fn start(
         plan: &GetPlan<'_>,
         state: impl Fn(NodeId) -> PeerState,
-        patience: impl Fn(NodeId) -> Duration,
+        hedge_delay: impl Fn(NodeId) -> Duration,
         now: Mono,
     ) -> Result<(Self, Vec<GetEffect>), GetFailure> {
         let places = plan.replicas.read_targets();
@@ -140,7 +140,7 @@ impl GetOp {
         let backed = plan.replicas.owners.len();
         let fallbacks = &plan.replicas.fallbacks;
         let participants_plan = ParticipantsPlan { me: plan.me, places, backed, fallbacks };
-        let mut participants = Participants::new(participants_plan, state, patience);
+        let mut participants = Participants::new(participants_plan, state, hedge_delay);
         participants.replace_unreachable();
         let at_rest = plan.replicas.is_at_rest() && !participants.lacks_any();
         let lookup_until = plan.lookup.filter(|lookup| lookup.waits_for_all).map(|_| {

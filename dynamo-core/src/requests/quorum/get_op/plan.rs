@@ -24,7 +24,7 @@ pub struct GetPlan<'a> {
     pub reconciliation: Reconciliation,
     /// True if all replicas are asked from the start, see [`asks_all`].
     pub all: bool,
-    /// True if the response waits for every replica within its patience, to report the record of
+    /// True if the response waits for every replica within its hedge delay, to report the record of
     /// each.
     pub explain: bool,
     /// Set if the get is the read of a write.

@@ -83,7 +83,7 @@ pub enum PutEffect {
     Answer(PutOutcome),
     /// Refuse the put.
     Fail(PutFailure),
-    /// Tell the failure detector that `node` exceeded its patience.
+    /// Tell the failure detector that `node` exceeded its hedge delay.
     Overdue {
         /// The slow node.
         node: NodeId,

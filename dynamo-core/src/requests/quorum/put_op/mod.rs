@@ -6,7 +6,7 @@
 //! fsync never happens and the node restarts, its epoch ends, so the dot is not reused.)
 //!
 //! If a node fails, the next fallback takes its place within the request and keeps the replica with
-//! a hint. A node that exceeds its patience is replaced only if the quorum needs it, and counts again
+//! a hint. A node that exceeds its hedge delay is replaced only if the quorum needs it, and counts again
 //! if it responds late. If no fallback is left, one is asked again whose place was filled by its
 //! own node after all. If there is none either, the coordinator owes a hint *by reference*: key and
 //! dot, delivered from its own copy. Replication may outlast the client's deadline. When its time is
@@ -81,7 +81,7 @@ impl PutOp {
     pub fn start(
         plan: &PutPlan<'_>,
         state: impl Fn(NodeId) -> PeerState,
-        patience: impl Fn(NodeId) -> Duration,
+        hedge_delay: impl Fn(NodeId) -> Duration,
         now: Mono,
     ) -> Result<(Self, Vec<PutEffect>), PutFailure> {
         let places = plan.replicas.write_targets();
@@ -90,7 +90,7 @@ impl PutOp {
         let fallbacks = &plan.replicas.fallbacks;
         let is_fallback = fallbacks.contains(&plan.me);
         let participants_plan = ParticipantsPlan { me: plan.me, places, backed, fallbacks };
-        let mut participants = Participants::new(participants_plan, state, patience);
+        let mut participants = Participants::new(participants_plan, state, hedge_delay);
         let is_place = participants.places().contains(&plan.me);
         let is_active = is_place || (is_fallback && participants.lacks_any()) || plan.stand_in;
         if !is_place {

@@ -10,12 +10,12 @@
 use std::time::Duration;
 
 use crate::id::NodeId;
-use crate::limits::{ATTEMPTS_MAX, DEADLINE_HOP_MS, PATIENCE_MS_MAX};
-use crate::requests::failure_detector::{PeerState, patience_with_value};
+use crate::limits::{ATTEMPTS_MAX, DEADLINE_HOP_MS, HEDGE_DELAY_MS_MAX};
+use crate::requests::failure_detector::{PeerState, hedge_delay_with_value};
 use crate::requests::quorum::Outcome;
 use crate::time::Mono;
 
-const PATIENCE_MAX: Duration = Duration::from_millis(PATIENCE_MS_MAX);
+const HEDGE_DELAY_MAX: Duration = Duration::from_millis(HEDGE_DELAY_MS_MAX);
 
 /// What a router knows of the coordinators.
 pub trait Coordinators {
@@ -23,11 +23,11 @@ pub trait Coordinators {
 
     /// The usual time of `node` for a response, with room to spare. It is zero while the node is
     /// slow.
-    fn patience(&self, node: NodeId) -> Duration;
+    fn hedge_delay(&self, node: NodeId) -> Duration;
 
     /// True if `node` is known to be much slower than the others.
     fn is_slow(&self, node: NodeId) -> bool {
-        self.patience(node).is_zero()
+        self.hedge_delay(node).is_zero()
     }
 
     /// Takes one extra attempt out of the budget: a hedge, or a retry after the refusal of a live
@@ -244,7 +244,7 @@ impl<R> Race<R> {
             return effects;
         };
         let (late, was_given_time) = (last.node, last.was_given_time);
-        last.due = now.plus(PATIENCE_MAX);
+        last.due = now.plus(HEDGE_DELAY_MAX);
         if !std::mem::replace(&mut last.is_late, true) {
             effects.push(RaceEffect::Overdue(late));
         }
@@ -341,15 +341,15 @@ impl<R> Race<R> {
         now: Mono,
     ) -> Option<RaceEffect<R>> {
         let node = self.next_at(now)?;
-        let usual = nodes.patience(node);
-        let patience = match self.kind {
+        let usual = nodes.hedge_delay(node);
+        let hedge_delay = match self.kind {
             // The slowest part of a write is a disk, and a second coordinator makes a second version.
             RaceKind::Write(bytes) | RaceKind::Edit(bytes) if !usual.is_zero() => {
-                patience_with_value(usual.max(PATIENCE_MAX), bytes)
+                hedge_delay_with_value(usual.max(HEDGE_DELAY_MAX), bytes)
             }
             _ => usual,
         };
-        let (due, was_given_time) = (now.plus(patience), !patience.is_zero());
+        let (due, was_given_time) = (now.plus(hedge_delay), !hedge_delay.is_zero());
         self.running.push(Attempt { node, cause, due, is_late: false, was_given_time });
         self.next += 1;
         self.sent += 1;

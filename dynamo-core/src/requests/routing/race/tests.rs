@@ -7,7 +7,7 @@ use super::RaceEffect::{HedgeDenied, RefreshRing};
 use super::RaceEvent::Timer;
 use super::*;
 use crate::entropy::{Entropy, SplitMix};
-use crate::limits::PATIENCE_BYTES_PER_MS;
+use crate::limits::HEDGE_DELAY_BYTES_PER_MS;
 use crate::requests::quorum::Outcome::{NotApplied, Unknown};
 
 type End = AttemptEnd<&'static str>;
@@ -16,7 +16,7 @@ type Effect = RaceEffect<&'static str>;
 
 /// Milliseconds after which a read is late, and a write.
 const USUAL: u64 = 30;
-const MOST: u64 = PATIENCE_MS_MAX;
+const MOST: u64 = HEDGE_DELAY_MS_MAX;
 
 const DEADLINE: u64 = 1_000;
 const END: u64 = DEADLINE + DEADLINE_HOP_MS;
@@ -56,7 +56,7 @@ impl Coordinators for Known {
         if self.setting.down.contains(&node.0) { PeerState::Down } else { PeerState::Up }
     }
 
-    fn patience(&self, node: NodeId) -> Duration {
+    fn hedge_delay(&self, node: NodeId) -> Duration {
         let Setting { slow, usual_ms, .. } = self.setting;
         Duration::from_millis(if slow.contains(&node.0) { 0 } else { usual_ms })
     }
@@ -144,7 +144,7 @@ fn a_late_coordinator_is_hedged_and_the_first_answer_wins() {
 #[test]
 fn a_write_gets_more_time_unless_its_node_is_slow() {
     let hedged = [overdue(1), again(2, Hedge)];
-    let large = RaceKind::Write(7 * usize::try_from(PATIENCE_BYTES_PER_MS).unwrap());
+    let large = RaceKind::Write(7 * usize::try_from(HEDGE_DELAY_BYTES_PER_MS).unwrap());
     check(WRITE, &[(MOST, Timer, &hedged)]);
     check(Setting { usual_ms: 3 * MOST, ..WRITE }, &[(3 * MOST, Timer, &hedged)]);
     check(Setting { kind: large, ..WRITE }, &[(MOST + 7, Timer, &hedged)]);

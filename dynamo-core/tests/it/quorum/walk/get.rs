@@ -34,7 +34,7 @@ pub(super) fn walk(seed: u64) {
         deadline: at_ms(DEADLINE_MS),
     };
     let mut log = GetLog { plan: plan.clone(), concluded: false, done: false, asked: Vec::new() };
-    let mut op = match GetOp::start(&plan, world.state(), world.patience(), world.now) {
+    let mut op = match GetOp::start(&plan, world.state(), world.hedge_delay(), world.now) {
         Ok((op, effects)) => {
             log.note(&world, &effects);
             op

@@ -112,7 +112,7 @@ impl World {
         }
     }
 
-    fn patience(&self) -> impl Fn(NodeId) -> Duration + use<'_> {
+    fn hedge_delay(&self) -> impl Fn(NodeId) -> Duration + use<'_> {
         |node| Duration::from_millis(if self.slow.contains(&node) { 0 } else { 50 })
     }
 

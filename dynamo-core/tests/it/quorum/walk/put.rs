@@ -31,7 +31,7 @@ pub(super) fn walk(seed: u64) {
         replicas: &replicas,
         deadline: at_ms(DEADLINE_MS),
     };
-    let started = PutOp::start(&plan, world.state(), world.patience(), world.now);
+    let started = PutOp::start(&plan, world.state(), world.hedge_delay(), world.now);
     let mut log = PutLog::new(plan);
     let mut op = match started {
         Ok((op, effects)) => {

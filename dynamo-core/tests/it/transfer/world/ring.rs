@@ -7,7 +7,6 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::{
     Addresses, ClusterView, MemberStatus, NodeInfo, RingSnapshot,
 };
-use dynamo_core::membership::messages::ring::RING_FORMAT;
 use dynamo_core::params::BucketProps;
 use dynamo_core::ring::{Partitions, RingVersion};
 
@@ -50,23 +49,11 @@ pub(super) fn view_of(
     };
     let index = |owner: &usize| Some(u32::try_from(*owner).unwrap());
     ClusterView::from_snapshot(RingSnapshot {
-        format: RING_FORMAT,
-        cluster_version: Default::default(),
-        local_buckets: std::collections::BTreeSet::new(),
-        local_by_default: false,
-        links_revision: None,
-        force_removed: [].into(),
-        links: Vec::new(),
-        cluster: ClusterId(1),
-        version: RingVersion { number, hash: number },
-        partitions: partitions(),
-        spacing: 3,
         nodes: hosts.iter().enumerate().map(info).collect(),
         owners: owners.iter().map(index).collect(),
         defaults: props(3),
         buckets: buckets.clone(),
-        buckets_changed: None,
-        delete_wins: Default::default(),
+        ..RingSnapshot::empty(ClusterId(1), RingVersion { number, hash: number }, partitions())
     })
     .unwrap()
 }

@@ -28,7 +28,7 @@ const PAUSE_REPORTED: Duration = Duration::from_secs(4);
 static HAS_REPORTED: AtomicBool = AtomicBool::new(false);
 
 /// Repeats a call until it succeeds, fails permanently, or all attempts are made.
-pub(crate) async fn patiently<T, F>(mut call: impl FnMut() -> F) -> Result<T, Error>
+pub(crate) async fn with_retries<T, F>(mut call: impl FnMut() -> F) -> Result<T, Error>
 where
     F: Future<Output = Result<T, Error>>,
 {

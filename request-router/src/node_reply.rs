@@ -9,7 +9,7 @@ use service_kit::time::Clock;
 use tokio::sync::Mutex;
 
 #[derive(Debug, Clone)]
-pub struct NodeAnswer {
+pub struct NodeReply {
     pub node: NodeId,
     pub name: String,
     pub said: NodeResponse,
@@ -25,7 +25,7 @@ pub enum NodeResponse {
     Unreachable,
 }
 
-impl NodeAnswer {
+impl NodeReply {
     /// True if the process of the node answered, and can take part in the cluster. A release that
     /// does not support the cluster version refuses every message.
     pub fn is_reachable(&self) -> bool {
@@ -46,7 +46,7 @@ impl NodeAnswer {
 }
 
 /// The responses of all nodes to one question, as of a moment.
-pub type Answers = Arc<Vec<NodeAnswer>>;
+pub type Answers = Arc<Vec<NodeReply>>;
 
 /// The last round of one question to all nodes, and the time at which it began.
 #[derive(Debug, Default)]
@@ -58,7 +58,7 @@ impl SharedRound {
     /// The responses of one round, which `ask` gets. Simultaneous callers share a round, so a crowd
     /// costs no more than one. A round that began before this call is not reused, so that the
     /// responses are never outdated.
-    pub async fn join(&self, clock: &Clock, ask: impl Future<Output = Vec<NodeAnswer>>) -> Answers {
+    pub async fn join(&self, clock: &Clock, ask: impl Future<Output = Vec<NodeReply>>) -> Answers {
         let asked_at = clock.mono();
         let mut last = self.last.lock().await;
         if let Some((began_at, answers)) = &*last

@@ -12,7 +12,7 @@ use dynamo_core::operators::usage::estimate::buckets_in_use;
 use dynamo_core::regions::far::{LinkRefusal, mesh};
 use dynamo_core::regions::linking::{LINK_PROFILE_PATH, Probe, Profile, clock_skew_ms};
 use dynamo_core::regions::messages::{
-    Caller, Greeting, Hello, LINK_HELLO_PATH, LinkRequest, REGIONS_PATH,
+    Caller, HandshakeRequest, HandshakeResponse, LINK_HELLO_PATH, LinkRequest, REGIONS_PATH,
 };
 use dynamo_core::regions::mismatch;
 use http::{Method, StatusCode};
@@ -21,13 +21,13 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::{Far, Region, Regions};
-use crate::limits::{REGION_GREET_INTERVAL, REGION_GREET_TIMEOUT, REGION_RING_POLL};
+use crate::limits::{REGION_HANDSHAKE_INTERVAL, REGION_HANDSHAKE_TIMEOUT, REGION_RING_POLL};
 use crate::peers::call::CallError;
 use crate::peers::region::Routers;
 use crate::peers::stores::is_of_earlier_release;
 
 impl Regions {
-    pub(super) async fn greet(&self, region: &Region) {
+    pub(super) async fn repeat_handshake(&self, region: &Region) {
         loop {
             let was_unlike = !region.progress.lock().unlike.is_empty();
             let link = self.look_at(region).await;
@@ -49,7 +49,7 @@ impl Regions {
             if is_up {
                 // A new mismatch usually ends as soon as the region has applied the properties.
                 let is_new = !was_unlike && !region.progress.lock().unlike.is_empty();
-                let pause = if is_new { REGION_RING_POLL } else { REGION_GREET_INTERVAL };
+                let pause = if is_new { REGION_RING_POLL } else { REGION_HANDSHAKE_INTERVAL };
                 timeout(pause, region.doubted.notified()).await.ok();
             } else {
                 region.routers.reconnect();
@@ -99,7 +99,7 @@ impl Regions {
         if !hello.is_linked {
             return Err(format!("it refuses: {}", LinkRefusal::Unlinked(view.cluster())));
         }
-        let Hello { cluster, partitions, cluster_version, .. } = hello;
+        let HandshakeResponse { cluster, partitions, cluster_version, .. } = hello;
         let hello = Arc::new(hello);
         region.hello.store(Some(Arc::clone(&hello)));
         self.configure(&view, region, &hello).await;
@@ -124,7 +124,7 @@ impl Regions {
         for node in view.nodes().filter(|node| node.status.may_hold()) {
             let (stores, node) = (self.runner.stores.in_foreground(), node.id);
             let call = async move { stores.post(node, USAGE_PATH, &UsageRequest::default()).await };
-            calls.spawn(timeout(REGION_GREET_TIMEOUT, call));
+            calls.spawn(timeout(REGION_HANDSHAKE_TIMEOUT, call));
         }
         let reports: Vec<_> = calls.join_all().await.into_iter().flatten().flatten().collect();
         let in_use = buckets_in_use(view, &reports);
@@ -168,9 +168,9 @@ async fn handshake(
     routers: &Routers,
     view: &ClusterView,
     linked: Option<ClusterId>,
-) -> Result<Hello, CallError> {
+) -> Result<HandshakeResponse, CallError> {
     let caller = linked.map(|to| Caller { from: view.cluster(), to, mesh: mesh(view) });
-    routers.json(LINK_HELLO_PATH, caller, &Greeting { from: view.cluster() }).await
+    routers.json(LINK_HELLO_PATH, caller, &HandshakeRequest { from: view.cluster() }).await
 }
 
 /// A router has no other reason for a `conflict` in a handshake. An error of a proxy has no known outcome.
