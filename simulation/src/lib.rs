@@ -20,23 +20,11 @@
 //! | module | what |
 //! |---|---|
 //! | [`config`], [`mutant`] | the settings of a seed; the bugs that the checks must catch |
-//! | `network`, `store`, `node`, `client`, `router` | the simulated parts |
-//! | `world`, `event`, `faults`, `changes` | the event loop, the faults, the membership changes |
-//! | `agent`, `founding` | the membership agent beside each storage node |
-//! | `serve`, `peers`, `hints`, `coordinate`, `writing` | the driver around the core |
-//! | `volumes` | hosts that lose their volume and replace themselves |
-//! | `listing`, `watching` | clients that list keys; clients that wait for changes |
-//! | `retrying`, `sizes` | writes that are sent again, deletes without a context, and large records |
-//! | `editing`, `cart`, [`edit_check`] | changes and touches, and their checks |
-//! | `shedding` | expired values that release their space |
-//! | `clocks` | wrong clocks, and the time that a node uses |
-//! | `worker`, `compare`, `reaping`, `work` | the background worker of each storage node |
+//! | `cluster` | the simulated hosts, network and faults |
+//! | `workloads` | what the clients do |
+//! | [`checks`] | what a run must satisfy |
 //! | [`regions`] | several clusters with their links, in a simulation of their own |
 //! | [`aged`] | years of a shop on such clusters, in accelerated time |
-//! | [`audit`], [`ring_audit`] | the rules that must hold after every step |
-//! | `ending` | the quiet period, and the comparison of all replicas |
-//! | [`history`], [`check`] | the operations as clients saw them, and their checks |
-//! | [`known`] | the violations that are expected until they are fixed |
 //! | [`values`], [`strategy`], [`model`] | small values, random values and a naive model, for all tests |
 //!
 //! Every node uses the ring that its own agent computes from the history. So nodes and routers see
@@ -60,7 +48,7 @@
 //!
 //! Lost acknowledged data, a false success or refusal, an undone delete or removal, and a double count
 //! are violations, whatever the manual says. A violation fails the run, unless the run has recorded
-//! the cause of a [`known::KnownIssue`] for it. It is then reported in [`SimReport::findings`].
+//! the cause of a [`checks::known::KnownIssue`] for it. It is then reported in [`SimReport::findings`].
 //!
 //! The simulation counts stale reads, including those that miss the reader's own write or report a
 //! key as absent. It demands fresh reads where they are promised:
@@ -75,62 +63,27 @@
 #![allow(clippy::indexing_slicing, reason = "indexes of simulated nodes come from the same world")]
 
 pub mod aged;
-mod agent;
-pub mod audit;
-mod cart;
-mod changes;
-pub mod check;
-mod client;
-mod clocks;
-mod compare;
+pub mod checks;
+mod cluster;
 pub mod config;
-mod coordinate;
-mod copies;
-pub mod edit_check;
-mod editing;
-mod ending;
-mod event;
-mod faults;
-mod founding;
-mod hints;
-pub mod history;
-pub mod known;
-mod listing;
 pub mod model;
 pub mod mutant;
-mod network;
-mod node;
-mod peers;
-mod reaping;
 pub mod regions;
-mod repeats;
-mod retrying;
-pub mod ring_audit;
-mod router;
-mod serve;
-mod shedding;
-mod sizes;
-mod store;
 pub mod strategy;
 pub mod values;
-mod volumes;
-mod watching;
-mod work;
-mod worker;
-mod world;
-mod writing;
+mod workloads;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-pub use self::volumes::REPLACING_MUST_COVER;
+pub use checks::history::History;
+pub use cluster::volumes::REPLACING_MUST_COVER;
 pub use config::{SimConfig, Workload};
-pub use copies::COPIES_MUST_COVER;
-pub use editing::EDITING_MUST_COVER;
-pub use history::History;
 pub use mutant::Mutant;
-pub use retrying::RETRYING_MUST_COVER;
-pub use sizes::LARGE_MUST_COVER;
+pub use workloads::copies::COPIES_MUST_COVER;
+pub use workloads::editing::EDITING_MUST_COVER;
+pub use workloads::retrying::RETRYING_MUST_COVER;
+pub use workloads::sizes::LARGE_MUST_COVER;
 
 /// The result of one run.
 #[derive(Debug)]
@@ -138,7 +91,7 @@ pub struct SimReport {
     /// The first broken invariant, with details; `None` for a good run.
     pub violation: Option<String>,
     /// The violations that known issues explain.
-    pub findings: known::Findings,
+    pub findings: checks::known::Findings,
     /// Number of times that each required behaviour was reached.
     pub coverage: BTreeMap<&'static str, u64>,
     /// Hash over every event in order.
@@ -257,5 +210,5 @@ pub const WATCHING_MUST_COVER: &[&str] =
 /// Runs one seed to its end.
 #[must_use]
 pub fn run(config: &SimConfig) -> SimReport {
-    world::World::new(config.clone()).run()
+    cluster::world::World::new(config.clone()).run()
 }

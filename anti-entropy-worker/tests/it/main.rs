@@ -4,8 +4,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails where its setup does")]
 
-#[path = "../../../tests/support/agent.rs"]
-mod agent;
 mod comparing;
 mod control;
 mod moving;

@@ -24,10 +24,10 @@ use service_kit::peer::{
 use service_kit::shutdown::Shutdown;
 use service_kit::time::Clock;
 use tempfile::TempDir;
+use test_support::agent::{self, Agents};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use crate::agent::{self, Agents};
 use crate::store::Store;
 
 pub(crate) const PARTITIONS: u32 = 8;

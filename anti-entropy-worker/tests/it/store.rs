@@ -34,8 +34,8 @@ use dynamo_core::versions::record::digest::RecordDigest;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use service_kit::http::error::{ErrorCode, Problem};
+use test_support::agent::Agents;
 
-use crate::agent::Agents;
 use crate::scene::partitions;
 
 /// N of every bucket of these tests.

@@ -1,6 +1,6 @@
 //! Versions of an object, and the work of one replica with them (paper section 4.4).
 //!
-//! Each layer imports only from those above it in this table; `tests/tests/architecture` checks that.
+//! Each layer imports only from those above it in this table; `tests/architecture` checks that.
 //!
 //! | layer | subject |
 //! |---|---|

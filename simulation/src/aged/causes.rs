@@ -8,7 +8,7 @@ use dynamo_core::versions::record::Record;
 
 use super::reference::{Operation, Removal, Response, Violation};
 use super::shop::Kind;
-use crate::known::KnownIssue;
+use crate::checks::known::KnownIssue;
 
 /// The items of one object that a known issue may have harmed.
 #[derive(Debug, Default)]

@@ -30,7 +30,7 @@ use dynamo_core::versions::record::codec::encode_record;
 use self::faults::Faults;
 use self::reference::{Shown, Violation};
 use self::shop::{Kind, Object};
-use crate::known::{Findings, KnownIssue};
+use crate::checks::known::{Findings, KnownIssue};
 use crate::regions::cluster::Region;
 use crate::regions::world::World;
 

@@ -30,7 +30,7 @@ use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
 use dynamo_core::versions::record::truncate::{may_truncate, superseded_at, truncate};
 
-use crate::store::Hint;
+use crate::cluster::store::Hint;
 
 /// Time after its last change in which a record is not removed. A record that a worker has read is
 /// delivered sooner, or never.

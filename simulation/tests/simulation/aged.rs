@@ -8,7 +8,7 @@ use simulation::aged::reference::{
     Items, Operation, Reference, Removal, Response, Shown, Violation,
 };
 use simulation::aged::{AgedConfig, MUST_COVER, run};
-use simulation::known::{Findings, KnownIssue};
+use simulation::checks::known::{Findings, KnownIssue};
 
 use super::setting;
 

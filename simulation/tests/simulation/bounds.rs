@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use dynamo_core::limits::SIBLINGS_MAX;
-use simulation::history::{History, PutEnd};
+use simulation::checks::history::{History, PutEnd};
 use simulation::{SimConfig, SimReport, Workload, run};
 
 fn calm_run(seed: u64, workload: Workload, clients: usize, requests: usize) -> SimReport {

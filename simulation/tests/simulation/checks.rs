@@ -10,10 +10,10 @@ use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::record::Record;
-use simulation::audit::Audit;
-use simulation::check::{self, Promises};
-use simulation::history::{GetEntry, History, PutEnd, PutEntry};
-use simulation::known::{Findings, KnownIssue};
+use simulation::checks::audit::Audit;
+use simulation::checks::history::{GetEntry, History, PutEnd, PutEntry};
+use simulation::checks::invariants::{self, Promises};
+use simulation::checks::known::{Findings, KnownIssue};
 use simulation::values::{context_of, node, put};
 
 /// All promises that a run with siblings can make.
@@ -116,12 +116,12 @@ fn bad() -> [(&'static str, &'static str, Spoil); 14] {
 /// Every check notices the history that breaks its rule, and none complains of a good one.
 #[test]
 fn the_checks_notice_bad_histories() {
-    assert_eq!(check::check(&good(), ALL), Ok(Findings::new()));
+    assert_eq!(invariants::check(&good(), ALL), Ok(Findings::new()));
     let version = |id: u128, body: &str| (PutId(id), Some(body.to_owned()));
     for (name, expected, spoil) in bad() {
         let mut history = good();
         spoil(&mut history);
-        let found = check::check(&history, ALL).expect_err(name);
+        let found = invariants::check(&history, ALL).expect_err(name);
         assert!(found.contains(expected), "{name}: {found}");
     }
     // A put that may have been applied supersedes others. A put that certainly was not applied does
@@ -140,7 +140,7 @@ fn the_checks_notice_bad_histories() {
         one.retain(|v| v.0 != PutId(3));
         one.push(version(5, "five"));
     });
-    assert_eq!(check::check(&history, ALL), Ok(Findings::new()));
+    assert_eq!(invariants::check(&history, ALL), Ok(Findings::new()));
 }
 
 /// The last write is found by the order of acknowledgements, not by stamps.
@@ -149,15 +149,15 @@ fn last_write_that_lost_against_an_earlier_one_is_noticed() {
     let mut history = good();
     let first = vec![(PutId(1), Some("one".to_owned()))];
     history.last = BTreeMap::from([(0, vec![first])]);
-    check::check_last_write_is_last(&history).expect("they were made at the same time");
+    invariants::check_last_write_is_last(&history).expect("they were made at the same time");
     history.puts.get_mut(&PutId(2)).expect("put").began = Mono(11);
-    let found = check::check_last_write_is_last(&history).expect_err("a lost write");
+    let found = invariants::check_last_write_is_last(&history).expect_err("a lost write");
     assert!(found.contains("an earlier one"), "{found}");
     history.puts.get_mut(&PutId(2)).expect("put").is_loss_hidden = true;
-    let findings = check::check_last_write_is_last(&history).expect("a known issue");
+    let findings = invariants::check_last_write_is_last(&history).expect("a known issue");
     assert!(findings.into_keys().eq([KnownIssue::RetriedWriteLoses]));
     history.puts.get_mut(&PutId(2)).expect("put").end = Some(PutEnd::Info);
-    let findings = check::check_last_write_is_last(&history);
+    let findings = invariants::check_last_write_is_last(&history);
     assert_eq!(findings, Ok(Findings::new()), "nobody was told that it was taken");
 }
 

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use dynamo_core::id::PutId;
 use dynamo_core::time::Mono;
-use simulation::check::Promises;
-use simulation::edit_check::{Edit, Effect, check_edits};
-use simulation::history::PutEnd::{Fail, Info, Ok as Acked};
-use simulation::history::{History, PutEnd, PutEntry};
-use simulation::known::Findings;
+use simulation::checks::edits::{Edit, Effect, check_edits};
+use simulation::checks::history::PutEnd::{Fail, Info, Ok as Acked};
+use simulation::checks::history::{History, PutEnd, PutEntry};
+use simulation::checks::invariants::Promises;
+use simulation::checks::known::Findings;
 
 const COUNTER: usize = 0;
 const SET: usize = 1;

@@ -19,7 +19,7 @@ mod regions;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use simulation::history::{History, PutEnd};
+use simulation::checks::history::{History, PutEnd};
 use simulation::{
     COPIES_MUST_COVER, EDITING_MUST_COVER, LARGE_MUST_COVER, LISTING_MUST_COVER, MUST_COVER,
     Mutant, REAPING_MUST_COVER, REPLACING_MUST_COVER, RETRYING_MUST_COVER, SimConfig, SimReport,

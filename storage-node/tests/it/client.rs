@@ -29,8 +29,7 @@ use service_kit::peer::{
     PeerClient, PeerConfig, PeerIdentity, PeerMetrics, PeerRequest, PeerResponse, ProcessRole,
 };
 use service_kit::time::Clock;
-
-use crate::agent::CLUSTER;
+use test_support::agent::CLUSTER;
 
 /// The result of a get.
 #[derive(Debug)]

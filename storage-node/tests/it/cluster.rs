@@ -16,12 +16,11 @@ use service_kit::shutdown::Shutdown;
 use storage_node::config::StorageConfig;
 use storage_node::standing::MEMBER_READY;
 use tempfile::TempDir;
+use test_support::agent::Agents;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-
-use crate::agent::Agents;
 
 pub(crate) const PARTITIONS: u32 = 16;
 

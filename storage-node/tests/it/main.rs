@@ -3,8 +3,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails where its setup does")]
 
-#[path = "../../../tests/support/agent.rs"]
-mod agent;
 mod client;
 mod cluster;
 mod expired;

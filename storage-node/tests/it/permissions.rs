@@ -43,12 +43,12 @@ use service_kit::tls::authority::Authority;
 use service_kit::tls::plain_client;
 use storage_node::api::routes::{self, Need};
 use storage_node::config::StorageConfig;
+use test_support::agent::CLUSTER;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use crate::agent::CLUSTER;
 use crate::cluster::{Cluster, node};
 
 /// The need of each route. Written by hand, so that a change of the node's table is noticed.

@@ -26,9 +26,9 @@ use service_kit::peer::{
     PeerClient, PeerConfig, PeerIdentity, PeerMetrics, PeerRequest, ProcessRole,
 };
 use service_kit::time::Clock;
+use test_support::agent::CLUSTER;
 use tokio::task::JoinHandle;
 
-use crate::agent::CLUSTER;
 use crate::client::{Client, w, with};
 use crate::cluster::{Cluster, SECRET, TIMEOUT, number, until};
 

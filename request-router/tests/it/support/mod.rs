@@ -1,7 +1,5 @@
 //! A small ring for tests: one agent, some storage nodes, one router, all on free ports.
 
-#[path = "../../../../tests/support/agent.rs"]
-mod agent;
 mod node;
 mod operations;
 mod store;
@@ -27,9 +25,9 @@ use service_kit::shutdown::Shutdown;
 use tokio::runtime::Runtime;
 
 pub(crate) use crate::bad_input::http::{Reply, request};
-pub(crate) use agent::Agents;
 pub(crate) use node::{Mode, Node};
 pub(crate) use operations::SLOW_KEY;
+pub(crate) use test_support::agent::Agents;
 
 /// The records that all storage nodes of a test share, because the router does not replicate.
 pub(crate) struct SharedRecords {
@@ -119,7 +117,7 @@ impl Cluster {
             .collect();
         let members: Vec<_> = nodes.iter().map(|node| (node.id, node.address)).collect();
         let agent = Agents::of(snapshot(1, &members));
-        let membership = runtime.block_on(agent::serve(agent.recording_routes()));
+        let membership = runtime.block_on(test_support::agent::serve(agent.recording_routes()));
         let data = tempfile::tempdir().unwrap();
         let ports = data.path().join("ports.json");
         let mut config = RouterConfig {

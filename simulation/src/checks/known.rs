@@ -1,0 +1,84 @@
+//! The known issues: faults of Atoll that are not fixed yet. Each has a section under its name in
+//! `docs/known-issues.md`, or in `docs/upgrade.md` if an upgrade ends it. The limits that cannot be
+//! fixed are treated alike, and have an anchor in `docs/reliability.md`.
+//!
+//! A check that finds a violation with the cause of a known issue records it in [`Findings`], and
+//! the run continues. Any other violation fails the run. Each issue has a test that reproduces it,
+//! and that fails once the issue is fixed. The fix then deletes the variant and its section.
+
+use std::collections::BTreeMap;
+
+macro_rules! known_issues {
+    ($($(#[$doc:meta])* $variant:ident = $name:literal,)*) => {
+        /// A fault of Atoll that is not fixed yet.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum KnownIssue {
+            $($(#[$doc])* $variant,)*
+        }
+
+        impl KnownIssue {
+            /// All of them.
+            pub const ALL: &[Self] = &[$(Self::$variant,)*];
+
+            /// Its heading or anchor in the manual.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)*
+                }
+            }
+        }
+    };
+}
+
+known_issues! {
+    /// A CRDT grows with every epoch in which it is changed.
+    CountersGrowDaily = "counters-grow-daily",
+    /// A host that has missed an extension takes a CRDT for expired, and removes its content.
+    MinorityEmptiesCart = "minority-empties-cart",
+    /// A removal is acknowledged by hosts that have not received what it removes.
+    RemoveAfterFailover = "remove-after-failover",
+    /// A removal with a truncated context leaves old items.
+    RemoveFromOldList = "remove-from-old-list",
+    /// A last-write-wins write is acknowledged, and an earlier write stays.
+    RetriedWriteLoses = "retried-write-loses",
+    /// A second attempt of a write replaces or deletes a later write.
+    RetryAppliedTwice = "retry-applied-twice",
+    /// The second version of a retried put outlives the write that replaced the put.
+    ReplacedValueReturns = "replaced-value-returns",
+    /// An increment that two coordinators took counts twice.
+    IncrementCountsTwice = "increment-counts-twice",
+    /// The second attempt of a change outlives the removal that saw the change.
+    RemovedChangeReturns = "removed-change-returns",
+    /// A delete or drop leaves increments that it has seen.
+    ResetOfBusyCounter = "reset-of-busy-counter",
+    /// A delete at a coordinator without the CRDT leaves all of its content.
+    CheckoutLeavesCart = "checkout-leaves-cart",
+    /// In a last-write-wins bucket, such a delete removes changes that it has not seen.
+    LwwCheckoutTakesUnseen = "lww-checkout-takes-unseen",
+    /// A put without a context saves a session that was read just before its logout arrived.
+    SaveInFlightUndoesLogout = "save-in-flight-undoes-logout",
+    /// The clock of a key that is written without a pause is never truncated.
+    HotKeyKeepsGrowing = "hot-key-keeps-growing",
+    /// A conversion to a CRDT keeps a plain value that was deleted concurrently.
+    ConversionUndoesDelete = "conversion-undoes-delete",
+    /// A Redis change replaces a shorter expiry, or none, with the bucket's TTL.
+    BucketTtlReplacesExpire = "bucket-ttl-replaces-expire",
+    /// A host uses its wrong clock until it has compared enough clocks.
+    WrongExpiryAfterStart = "wrong-expiry-after-start",
+    /// An old snapshot passes its check at a peer that knows of no removed tombstones.
+    SnapshotServesDeletedValues = "snapshot-serves-deleted-values",
+    /// A force-removed node that still coordinates acknowledges writes that the cluster refuses.
+    RemovedHostAcknowledgesWrites = "removed-host-acknowledges-writes",
+    /// A force-removed node that does not know it yet sends deleted values to another region.
+    RemovedHostUndoesDelete = "removed-host-undoes-delete",
+    /// A partitioned host changes a CRDT that has expired by a TTL which it has not received.
+    ChangeMissesExpiry = "change-misses-expiry",
+    /// A proxy's retry is rejected as `not_applied`, although its first attempt was applied.
+    ProxyHidesEarlierAttempt = "proxy-hides-earlier-attempt",
+    /// Concurrent writes each count the initial value of a counter.
+    InitialValueCountsTwice = "initial-value-counts-twice",
+}
+
+/// The known issues that a run has shown, each with the details of its first violation.
+pub type Findings = BTreeMap<KnownIssue, String>;

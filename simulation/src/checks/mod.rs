@@ -1,0 +1,16 @@
+//! What a run must satisfy.
+//!
+//! | module | what |
+//! |---|---|
+//! | [`audit`], [`ring_audit`] | the rules that must hold after every step |
+//! | `ending` | the quiet period, and the comparison of all replicas |
+//! | [`history`], [`invariants`], [`edits`] | the operations as clients saw them, and their checks |
+//! | [`known`] | the violations that are expected until they are fixed |
+
+pub mod audit;
+pub mod edits;
+pub(crate) mod ending;
+pub mod history;
+pub mod invariants;
+pub mod known;
+pub mod ring_audit;

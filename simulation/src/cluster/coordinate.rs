@@ -1,0 +1,467 @@
+//! The coordinator of a simulated node: it performs the effects of gets and puts.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use crate::checks::audit::puts_among_siblings;
+use crate::cluster::founding::object;
+use crate::cluster::network::{Answer, Merge, Request};
+use crate::cluster::node::{AfterCommit, GetRun, Purpose, PutRun, Requester};
+use crate::cluster::serve::shown;
+use crate::cluster::store::{Key, Ticket};
+use crate::cluster::world::{Event, World};
+use crate::cluster::writing::Terms;
+use crate::mutant::Mutant;
+use crate::workloads::sizes::weightless;
+use dynamo_core::id::{NodeId, PutId};
+use dynamo_core::params::Durability;
+use dynamo_core::requests::quorum::{
+    GetEffect, GetEvent, GetFailure, GetFailureKind, GetOp, GetOutcome, GetPlan, LocalFailure,
+    Outcome, PutEffect, PutEvent, PutOp, PutPlan, ReplicaFailure, WriteGoal,
+};
+use dynamo_core::requests::write::{ReadNeeds, WriteEvent};
+use dynamo_core::time::Mono;
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::minting::{Epochs, apply_put};
+use dynamo_core::versions::apply::put::{Minted, PutRefusal};
+use dynamo_core::versions::client_view::version_set_etag;
+use dynamo_core::versions::clock::actor::Actor;
+use dynamo_core::versions::crdt::visible::read_context;
+use dynamo_core::versions::idempotency::cache::AppliedPut;
+use dynamo_core::versions::record::Record;
+
+/// Gets.
+impl World {
+    pub(crate) fn start_get(
+        &mut self,
+        at: usize,
+        asker: Requester,
+        key: Key,
+        deadline: Mono,
+        write: Option<(u64, ReadNeeds)>,
+    ) {
+        let is_promised = self.is_promised(at, key);
+        let is_everywhere = is_promised || self.is_everywhere(key);
+        let living = if self.is_everywhere(key) { self.living(key) } else { Vec::new() };
+        let (n, r, _) = self.quorums(self.nodes[at].agent.view.as_deref(), key);
+        let replicas = self.read_sets(at, key);
+        if is_promised {
+            self.covered("read of a key that must not be absent");
+        }
+        if replicas.readers_needed(r) < r {
+            self.covered("read with fewer holders than its quorum");
+        }
+        let node = &self.nodes[at];
+        let (pr, notfound_ok) =
+            (if self.config.strict { r } else { 0 }, self.trusts_own_tombstone(at, key));
+        let of_client = ReadNeeds { r, pr, notfound_ok, explain: false, lookup: None };
+        let needs = write.map_or(of_client, |(_, needs)| needs);
+        let plan = GetPlan {
+            me: node.id,
+            n,
+            r: needs.r,
+            pr: needs.pr,
+            notfound_ok: needs.notfound_ok,
+            reconciliation: self.config.reconciliation,
+            // All gets of a quarter of the runs ask all replicas.
+            all: needs.lookup.is_none() && self.config.seed.is_multiple_of(4),
+            lookup: needs.lookup,
+            explain: needs.explain,
+            replicas: &replicas,
+            deadline,
+            wall: self.wall(at),
+        };
+        let (state, hedge_delay) =
+            (|peer| node.view.state(peer), |peer| node.view.hedge_delay(peer));
+        match GetOp::start(&plan, state, hedge_delay, self.now) {
+            Err(failure) => self.get_failed(at, asker, write, failure),
+            Ok((op, effects)) => {
+                if !self.sets(at, key).pending.is_empty() {
+                    self.covered("read with a pending owner");
+                }
+                let (id, began) = (self.number(), self.now);
+                let run =
+                    GetRun { op, key, asker, timer: None, began, is_everywhere, living, write };
+                self.drive_get(at, id, run, effects);
+            }
+        }
+    }
+
+    pub(crate) fn get_event(&mut self, at: usize, id: u64, event: GetEvent) {
+        let Some(mut run) = self.nodes[at].gets.remove(&id) else { return };
+        let now = self.now;
+        let effects = run.op.on_event(event, self.nodes[at].may_bypass(now), now);
+        self.drive_get(at, id, run, effects);
+    }
+
+    pub(crate) fn get_timer(&mut self, at: usize, id: u64, due: Mono) {
+        if self.nodes[at].gets.get(&id).is_some_and(|run| run.timer == Some(due)) {
+            self.get_event(at, id, GetEvent::Timer);
+        }
+    }
+
+    pub(crate) fn drive_get(
+        &mut self,
+        at: usize,
+        id: u64,
+        mut run: GetRun,
+        effects: Vec<GetEffect>,
+    ) {
+        let (me, now, key) = (self.nodes[at].id, self.now, run.key);
+        let mut effects = VecDeque::from(effects);
+        while let Some(effect) = effects.pop_front() {
+            match effect {
+                GetEffect::Read { node, .. } if node == me => {
+                    let event = match self.read(at, key) {
+                        Ok(reply) => GetEvent::Reply { from: me, reply },
+                        Err(()) => {
+                            let failure = ReplicaFailure::Refused("corrupt".to_owned());
+                            GetEvent::Failed { from: me, failure }
+                        }
+                    };
+                    effects.extend(run.op.on_event(event, self.nodes[at].may_bypass(now), now));
+                }
+                GetEffect::Read { node, unless } => {
+                    let put = run.write.and_then(|(_, needs)| Some(needs.lookup?.put));
+                    self.call(at, node, Request::Read { key, unless, put }, Purpose::Get(id));
+                }
+                GetEffect::Answer(outcome) => {
+                    let puts = self.nodes[at].memory.of(object(key).position());
+                    let notfound_ok = run.write.is_some_and(|(_, needs)| needs.notfound_ok);
+                    let rules = (self.config.reconciliation, notfound_ok);
+                    let outcome = match outcome.settled(rules, puts, self.wall(at)) {
+                        Ok(outcome) => outcome,
+                        Err(failure) => {
+                            effects.push_front(GetEffect::Fail(failure));
+                            continue;
+                        }
+                    };
+                    if !outcome.applied.contains(&AppliedPut::nothing_to_delete()) {
+                        self.demand_present(at, &run, &outcome.record);
+                    }
+                    self.demand(self.audit.record(key, &outcome.record));
+                    if self.waits_on(at, run.asker, &outcome.record) {
+                        continue;
+                    }
+                    if let Some((write, _)) = run.write {
+                        self.write_event(at, write, WriteEvent::Read(Ok(outcome)));
+                        continue;
+                    }
+                    self.show(at, &run, &outcome);
+                }
+                GetEffect::Fail(failure) => {
+                    if failure.kind == GetFailureKind::AbsenceUnconfirmed {
+                        self.covered("absence unconfirmed");
+                    }
+                    self.get_failed(at, run.asker, run.write, failure);
+                }
+                GetEffect::Repair { node, record } => {
+                    self.covered("read repair");
+                    self.demand(self.audit.record(key, &record));
+                    if node == me {
+                        self.merge(at, key, &record, Durability::Fsync);
+                    } else {
+                        let merge = self.merge_request(at, key, record, None, Durability::Fsync);
+                        self.call(at, node, Request::Merge(merge), Purpose::Repair);
+                    }
+                }
+                GetEffect::Overdue { node } => self.nodes[at].view.on_overdue(node, now),
+                GetEffect::SetTimer(due) => {
+                    run.timer = Some(due);
+                    let generation = self.nodes[at].generation;
+                    self.at(due, Event::GetTimer { node: at, generation, op: id, at: due });
+                }
+                GetEffect::Done => return,
+            }
+        }
+        self.nodes[at].gets.insert(id, run);
+    }
+
+    fn get_failed(
+        &mut self,
+        at: usize,
+        asker: Requester,
+        write: Option<(u64, ReadNeeds)>,
+        failure: GetFailure,
+    ) {
+        match (write, failure.kind) {
+            (Some((write, _)), _) => self.write_event(at, write, WriteEvent::Read(Err(failure))),
+            (None, GetFailureKind::Deadline) => {
+                self.answer(at, asker, Answer::Refused(Outcome::NotApplied))
+            }
+            (None, _) => self.answer(at, asker, Answer::Unable(Outcome::NotApplied)),
+        }
+    }
+
+    /// Checks that a get does not call a living key absent or deleted.
+    fn demand_present(&mut self, at: usize, run: &GetRun, record: &Record) {
+        // A condition is checked against the versions that the quorum knows. It needs no confirmed
+        // absence.
+        if run.write.is_some_and(|(_, needs)| needs.notfound_ok) {
+            return;
+        }
+        let key = run.key;
+        let is_stale =
+            !run.living.is_empty() && !run.living.iter().any(|dot| record.clock().covers(dot));
+        if record.is_empty() && run.is_everywhere {
+            self.violate(format!(
+                "replica completeness: node {at} answers that key {key} is absent, and everyone \
+                 had it or its write was acknowledged"
+            ));
+        } else if is_stale && record.is_deleted(self.wall(at)) {
+            let what = format!(
+                "replica completeness: node {at} answers that key {key} is deleted, and everyone \
+                 had a value that the delete has not seen"
+            );
+            self.violate(what);
+        }
+    }
+
+    /// The bug of [`Mutant::FallbackConfirmsDelete`].
+    fn trusts_own_tombstone(&self, at: usize, key: Key) -> bool {
+        self.config.is(Mutant::FallbackConfirmsDelete)
+            && self.nodes[at].store.copies(key).any(|copy| copy.is_deleted(self.wall(at)))
+    }
+
+    /// Gives a client the response to its get.
+    fn show(&mut self, at: usize, run: &GetRun, outcome: &GetOutcome) {
+        let versions = if self.config.edits() {
+            // A join is the version of no put.
+            vec![(PutId(0), self.value_at(at, run.key, &outcome.record))]
+        } else {
+            self.versions_written(&outcome.record)
+        };
+        let answer = Answer::Got {
+            versions,
+            etag: version_set_etag(&outcome.record, self.wall(at)),
+            context: read_context(&outcome.record, outcome.fastest),
+            primaries: outcome.primaries,
+            began: run.began,
+        };
+        self.answer(at, run.asker, answer);
+    }
+}
+
+struct EpochsOf<'w> {
+    world: &'w mut World,
+    at: usize,
+}
+
+impl Epochs for EpochsOf<'_> {
+    type Error = PutRefusal;
+
+    fn with_actor<T>(&mut self, mint: impl FnOnce(&mut Actor) -> T) -> Result<T, PutRefusal> {
+        Ok(mint(&mut self.world.nodes[self.at].actor))
+    }
+
+    fn on_loss(&mut self, seen: u64) {
+        self.world.end_epoch(self.at, seen, "epoch ended: a context shows a lost dot");
+    }
+}
+
+/// Puts.
+impl World {
+    pub(crate) fn start_put(&mut self, at: usize, write: u64, terms: Terms, command: PutCommand) {
+        let (node, Terms { key, stand_in, deadline, .. }) = (&self.nodes[at], terms);
+        let (n, _, w) = self.quorums(node.agent.view.as_deref(), key);
+        let plan = PutPlan {
+            me: node.id,
+            n,
+            w: if w == 0 { WriteGoal::Any } else { WriteGoal::Count(w) },
+            pw: if self.config.strict { w } else { 0 },
+            durability: self.config.durability,
+            stand_in,
+            replicas: self.sets(at, key),
+            deadline,
+        };
+        let (state, hedge_delay) =
+            (|peer| node.view.state(peer), |peer| node.view.hedge_delay(peer));
+        match PutOp::start(&plan, state, hedge_delay, self.now) {
+            Err(failure) => self.write_event(at, write, WriteEvent::Put(Err(failure))),
+            Ok((op, effects)) => {
+                let sets = self.sets(at, key);
+                if sets.fallbacks.contains(&node.id) {
+                    self.covered("fallback coordinates");
+                } else if !sets.pending.is_empty() {
+                    self.covered("two active sets");
+                }
+                let id = self.number();
+                let run = PutRun { op, key, command, write, timer: None, minted: None };
+                self.drive_put(at, id, run, effects);
+            }
+        }
+    }
+
+    pub(crate) fn put_event(&mut self, at: usize, id: u64, event: PutEvent) {
+        let Some(mut run) = self.nodes[at].puts.remove(&id) else { return };
+        let effects = self.advance_put(at, &mut run, event);
+        self.drive_put(at, id, run, effects);
+    }
+
+    fn advance_put(&mut self, at: usize, run: &mut PutRun, event: PutEvent) -> Vec<PutEffect> {
+        run.op.on_event(event, self.nodes[at].may_bypass(self.now), self.now)
+    }
+
+    pub(crate) fn put_timer(&mut self, at: usize, id: u64, due: Mono) {
+        if self.nodes[at].puts.get(&id).is_some_and(|run| run.timer == Some(due)) {
+            self.put_event(at, id, PutEvent::Timer);
+        }
+    }
+
+    pub(crate) fn drive_put(
+        &mut self,
+        at: usize,
+        id: u64,
+        mut run: PutRun,
+        effects: Vec<PutEffect>,
+    ) {
+        let (me, now, key) = (self.nodes[at].id, self.now, run.key);
+        let mut effects = VecDeque::from(effects);
+        while let Some(effect) = effects.pop_front() {
+            match effect {
+                PutEffect::WriteLocal => match self.coordinate(at, key, &run.command) {
+                    Ok((minted, ticket)) => {
+                        run.minted = Some(Arc::new(minted));
+                        effects.extend(self.advance_put(at, &mut run, PutEvent::Minted));
+                        let early = self.config.is(Mutant::AckBeforeStore)
+                            || self.config.durability == Durability::Buffered;
+                        if early || ticket <= self.nodes[at].durable {
+                            effects.extend(self.advance_put(at, &mut run, PutEvent::LocalDone));
+                        } else {
+                            self.nodes[at].waiting.push((ticket, AfterCommit::LocalDone(id)));
+                        }
+                    }
+                    Err(failure) => {
+                        effects.extend(self.advance_put(
+                            at,
+                            &mut run,
+                            PutEvent::LocalFailed(failure),
+                        ));
+                    }
+                },
+                PutEffect::Send { node, hint_for, durability } => {
+                    let Some(minted) = &run.minted else {
+                        self.violate("a put is sent before it was minted".to_owned());
+                        return;
+                    };
+                    let record = minted.delta.clone();
+                    let mut merge = self.merge_request(at, key, record, hint_for, durability);
+                    if !self.config.is(Mutant::EmptyDeleteForgotten) {
+                        merge.puts = minted.forwarded_ids(run.command.put_id);
+                    }
+                    self.call(at, node, Request::Merge(merge), Purpose::Put(id));
+                }
+                PutEffect::KeepHint { .. }
+                    if run.minted.as_ref().is_some_and(|m| m.delta.is_empty()) => {}
+                PutEffect::KeepHint { for_node } => {
+                    let ticket = self.keep_reference(at, for_node, key);
+                    if let Some(write) = self.nodes[at].writes.get_mut(&run.write) {
+                        write.hint_ticket = ticket;
+                    }
+                }
+                PutEffect::Answer(outcome) => {
+                    let Some(minted) = run.minted.clone() else {
+                        return self
+                            .violate("a put is acknowledged before it was minted".to_owned());
+                    };
+                    self.write_event(at, run.write, WriteEvent::Put(Ok((outcome, minted))));
+                }
+                PutEffect::Fail(failure) => {
+                    self.write_event(at, run.write, WriteEvent::Put(Err(failure)))
+                }
+                PutEffect::Overdue { node } => self.nodes[at].view.on_overdue(node, now),
+                PutEffect::SetTimer(due) => {
+                    run.timer = Some(due);
+                    let generation = self.nodes[at].generation;
+                    self.at(due, Event::PutTimer { node: at, generation, op: id, at: due });
+                }
+                PutEffect::Done => return,
+            }
+        }
+        debug_assert_eq!(me, self.nodes[at].id);
+        self.nodes[at].puts.insert(id, run);
+    }
+
+    /// Applies a put to the local store. Ends the epoch first if that is necessary.
+    pub(crate) fn coordinate(
+        &mut self,
+        at: usize,
+        key: Key,
+        command: &PutCommand,
+    ) -> Result<(Minted, Ticket), LocalFailure> {
+        let unreadable = |()| LocalFailure::Store { code: "corrupt".to_owned() };
+        let local = self.load(at, key).map_err(unreadable)?;
+        let now = (self.now, self.wall(at));
+        let restamped = self.restamped(at, &local, command);
+        let command = restamped.as_ref().unwrap_or(command);
+        let light = self.config.is(Mutant::RecordBytesUnbounded).then(|| weightless(&local));
+        let seen = (object(key).position(), light.as_ref().unwrap_or(&local));
+        let mut cache = std::mem::take(self.cache(at));
+        let outcome = apply_put(seen, command, &mut EpochsOf { world: self, at }, &mut cache, now);
+        if !self.config.is(Mutant::PutsForgotten) {
+            self.nodes[at].memory = cache;
+        }
+        let mut minted = outcome.map_err(|refusal| {
+            if let PutRefusal::TooManySiblings { .. } = refusal {
+                self.covered("too many siblings");
+            }
+            LocalFailure::Refused(refusal)
+        })?;
+        if light.is_some() {
+            minted.record = local.sync(&minted.delta);
+        }
+        if minted.replayed {
+            self.covered("put replayed");
+            if !minted.is_current() {
+                self.note_hidden_loss(command.put_id);
+            }
+            return Ok((minted, self.nodes[at].store.last_ticket()));
+        }
+        self.demand_once(key, command.put_id, minted.dot);
+        self.demand_size(key, &local, &minted.record);
+        self.note_minted(command, &minted);
+        if self.config.edits() {
+            self.note_version(key, command, &local, &minted);
+        }
+        if local.is_empty() && self.reaped.contains(&key) {
+            self.covered("put made anew after the reap");
+        }
+        let (siblings, context) = (puts_among_siblings(&local), command.context.as_ref());
+        let noted = self.audit.minted(key, command.put_id, &minted, siblings, context);
+        self.demand(noted);
+        self.demand(self.audit.record(key, &minted.record));
+        self.note(|| format!("node {at} key {key}: put makes {}", shown(&minted.record)));
+        self.demand_bound(key, &minted.record);
+        let ticket = self.nodes[at].store.put(key, minted.record.clone());
+        self.flush_soon(at, ticket, self.config.durability);
+        self.wake_later(at, key, ticket, false);
+        Ok((minted, ticket))
+    }
+
+    fn note_minted(&mut self, command: &PutCommand, minted: &Minted) {
+        let stamp = minted.delta.sibling(&minted.dot).map(|sibling| sibling.stamp);
+        let Some(entry) = self.history.puts.get_mut(&command.put_id) else { return };
+        entry.minted += 1;
+        entry.last_minted = self.now;
+        if let Some(stamp) = stamp {
+            entry.stamps = (entry.stamps.0.min(stamp), entry.stamps.1.max(stamp));
+        }
+        if entry.minted > 1 {
+            self.covered("retry made a second version");
+        }
+    }
+
+    /// The request that sends a record to another replica.
+    pub(crate) fn merge_request(
+        &self,
+        at: usize,
+        key: Key,
+        record: Record,
+        hint_for: Option<NodeId>,
+        durability: Durability,
+    ) -> Merge {
+        let (puts, ring) = (Vec::new(), self.nodes[at].agent.version());
+        let buckets_changed = self.nodes[at].agent.view.as_ref().and_then(|v| v.buckets_changed());
+        Merge { key, record, hint_for, durability, puts, ring, buckets_changed }
+    }
+}

@@ -1,0 +1,36 @@
+//! The simulated cluster: its parts, its faults, and the drivers around the core.
+//!
+//! | module | what |
+//! |---|---|
+//! | `world`, `event`, `faults`, `changes` | the event loop, the faults, the membership changes |
+//! | `network`, `store`, `node`, `router` | the simulated parts |
+//! | `agent`, `founding` | the membership agent beside each storage node |
+//! | `serve`, `peers`, `hints`, `coordinate`, `writing`, `repeats` | the driver of a storage node |
+//! | `worker`, `compare`, `reaping`, `work` | the background worker of each storage node |
+//! | `volumes` | hosts that lose their volume and replace themselves |
+//! | `shedding` | expired values that release their space |
+//! | `clocks` | wrong clocks, and the time that a node uses |
+
+pub(crate) mod agent;
+pub(crate) mod changes;
+pub(crate) mod clocks;
+pub(crate) mod compare;
+pub(crate) mod coordinate;
+pub(crate) mod event;
+pub(crate) mod faults;
+pub(crate) mod founding;
+pub(crate) mod hints;
+pub(crate) mod network;
+pub(crate) mod node;
+pub(crate) mod peers;
+pub(crate) mod reaping;
+pub(crate) mod repeats;
+pub(crate) mod router;
+pub(crate) mod serve;
+pub(crate) mod shedding;
+pub(crate) mod store;
+pub(crate) mod volumes;
+pub(crate) mod work;
+pub(crate) mod worker;
+pub(crate) mod world;
+pub(crate) mod writing;

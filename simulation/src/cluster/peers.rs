@@ -1,0 +1,160 @@
+//! Calls of a simulated node to its peers, their outcomes, and probes.
+
+use std::time::Duration;
+
+use crate::cluster::network::{Answer, Body, Endpoint, Reply, Request};
+use crate::cluster::node::{Call, Purpose, Requester};
+use crate::cluster::work::WorkResponse;
+use crate::cluster::world::{Event, World, id_of, index_of};
+use crate::mutant::Mutant;
+use dynamo_core::entropy::Entropy;
+use dynamo_core::id::NodeId;
+use dynamo_core::requests::failure_detector::{FailureKind, PeerChange};
+use dynamo_core::requests::quorum::{GetEvent, PutEvent, ReplicaFailure};
+
+/// Time that a node waits for a peer's response.
+const CALL_TIMEOUT: Duration = Duration::from_millis(600);
+
+/// Calls to peers.
+impl World {
+    pub(crate) fn tick(&mut self, at: usize) {
+        let (now, rng) = (self.now, &mut self.rng);
+        for peer in self.nodes[at].view.due_probes(now, rng) {
+            self.call(at, peer, Request::Ping, Purpose::Probe);
+        }
+        self.write_journal(at);
+        self.deliver_due(at);
+        self.report(at);
+        self.work_on(at);
+        self.note_given_up(at);
+    }
+
+    pub(crate) fn call(&mut self, at: usize, to: NodeId, request: Request, purpose: Purpose) {
+        let call = self.number();
+        let to = index_of(to);
+        let sent = self.now;
+        self.nodes[at].calls.insert(call, Call { to, sent, purpose });
+        let generation = self.nodes[at].generation;
+        let is_for_replica = matches!(request, Request::Read { .. } | Request::Merge(_));
+        if is_for_replica && let Some(pause) = self.connection_breaks() {
+            let request = Box::new(request.clone());
+            self.after(pause, Event::CallBroken { node: at, generation, call, request });
+        }
+        self.send(at, to, Body::Request { call, request });
+        self.after(CALL_TIMEOUT, Event::CallTimeout { node: at, generation, call });
+    }
+
+    /// The time after which the connection of a new request breaks, if it does.
+    pub(crate) fn connection_breaks(&mut self) -> Option<Duration> {
+        let breaks = !self.healed && self.rng.chance(self.config.breaks, 1_000);
+        let round_trip = 2 * self.config.delay_us + self.config.flush_us;
+        breaks.then(|| Duration::from_micros(self.rng.below(round_trip)))
+    }
+
+    /// Sends a call once more, as the peer client does if its connection breaks. The first copy may
+    /// still arrive, but its reply is lost.
+    pub(crate) fn resend_call(&mut self, at: usize, first: u64, request: Request) {
+        let Some(open) = self.nodes[at].calls.remove(&first) else { return };
+        self.covered("request to a replica resent");
+        let (call, generation) = (self.number(), self.nodes[at].generation);
+        self.send(at, open.to, Body::Request { call, request });
+        self.at(open.sent.plus(CALL_TIMEOUT), Event::CallTimeout { node: at, generation, call });
+        self.nodes[at].calls.insert(call, open);
+    }
+
+    pub(crate) fn reply(&mut self, at: usize, to: Endpoint, call: u64, reply: Reply) {
+        self.send(at, to, Body::Reply { call, reply });
+    }
+
+    pub(crate) fn answer(&mut self, at: usize, asker: Requester, answer: Answer) {
+        self.nodes[at].watches.remove(&asker);
+        self.send(at, asker.client, Body::Answer { request: asker.request, answer });
+    }
+
+    pub(crate) fn peer_replied(&mut self, at: usize, call: u64, reply: Reply) {
+        let Some(Call { to, sent, purpose }) = self.nodes[at].calls.remove(&call) else { return };
+        let (from, took) = (id_of(to), self.now.since(sent));
+        let change = self.nodes[at].view.on_success(from, self.now, took);
+        self.peer_changed(at, change);
+        match (purpose, reply) {
+            (Purpose::Get(op), Reply::Read(reply)) => {
+                self.get_event(at, op, GetEvent::Reply { from, reply });
+            }
+            (Purpose::Put(op), Reply::Merged { later }) => {
+                self.put_event(at, op, PutEvent::Acked { from, later });
+            }
+            (Purpose::Hint { owed, key }, Reply::Merged { .. }) => {
+                self.hint_answered(at, owed, key, true)
+            }
+            (Purpose::Work(job), Reply::Work(answer)) => self.worked(at, job, answer),
+            (Purpose::Probe, _) => {
+                let (now, rng) = (self.now, &mut self.rng);
+                let change = self.nodes[at].view.on_probe(from, now, true, rng);
+                self.peer_changed(at, change);
+            }
+            (Purpose::Announcement, _) => {}
+            (purpose, _) => {
+                self.call_failed(at, from, purpose, &ReplicaFailure::Refused("corrupt".to_owned()));
+            }
+        }
+    }
+
+    pub(crate) fn peer_refused(&mut self, at: usize, call: u64) {
+        let Some(Call { to, purpose, .. }) = self.nodes[at].calls.remove(&call) else { return };
+        if !matches!(purpose, Purpose::Announcement) {
+            self.peer_failed(at, id_of(to), FailureKind::Refused);
+        }
+        self.call_failed(at, id_of(to), purpose, &ReplicaFailure::Unreachable);
+    }
+
+    pub(crate) fn call_timed_out(&mut self, at: usize, call: u64) {
+        let Some(Call { to, purpose, .. }) = self.nodes[at].calls.remove(&call) else { return };
+        if !matches!(purpose, Purpose::Announcement) {
+            self.peer_failed(at, id_of(to), FailureKind::Timeout { waited: CALL_TIMEOUT });
+        }
+        self.call_failed(at, id_of(to), purpose, &ReplicaFailure::Timeout);
+    }
+
+    pub(crate) fn peer_failed(&mut self, at: usize, peer: NodeId, kind: FailureKind) {
+        let (now, rng) = (self.now, &mut self.rng);
+        let change = self.nodes[at].view.on_failure(peer, now, kind, rng);
+        self.peer_changed(at, change);
+    }
+
+    pub(crate) fn peer_changed(&mut self, at: usize, change: Option<PeerChange>) {
+        match change {
+            Some(PeerChange { node, up: true }) => {
+                self.nodes[at].schedule.on_recovered(node, self.now);
+            }
+            Some(PeerChange { node, up: false }) => {
+                self.covered("peer down");
+                if self.config.is(Mutant::DeadIsRemoved) {
+                    self.remove_dead(at, node);
+                }
+            }
+            None => {}
+        }
+    }
+
+    pub(crate) fn call_failed(
+        &mut self,
+        at: usize,
+        from: NodeId,
+        purpose: Purpose,
+        failure: &ReplicaFailure,
+    ) {
+        let failure = failure.clone();
+        match purpose {
+            Purpose::Get(op) => self.get_event(at, op, GetEvent::Failed { from, failure }),
+            Purpose::Put(op) => self.put_event(at, op, PutEvent::Failed { from, failure }),
+            Purpose::Repair | Purpose::Announcement => {}
+            Purpose::Work(job) => self.worked(at, job, WorkResponse::Refused),
+            Purpose::Hint { owed, key } => self.hint_answered(at, owed, key, false),
+            Purpose::Probe => {
+                let (now, rng) = (self.now, &mut self.rng);
+                let change = self.nodes[at].view.on_probe(from, now, false, rng);
+                self.peer_changed(at, change);
+            }
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! The deduplication cache of a simulated node, and its journal.
+
+use crate::cluster::founding::object;
+use crate::cluster::store::Key;
+use crate::cluster::world::World;
+use crate::mutant::Mutant;
+use dynamo_core::id::{KeyHash, PutId};
+use dynamo_core::requests::quorum::ReplicaReply;
+use dynamo_core::time::Mono;
+use dynamo_core::versions::crdt::stored::fingerprint;
+use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache};
+use dynamo_core::versions::record::{Record, Sibling};
+use std::collections::BTreeSet;
+
+impl World {
+    /// The deduplication cache of a node, without the puts that are too old.
+    pub(crate) fn cache(&mut self, at: usize) -> &mut DedupCache {
+        self.nodes[at].memory.expire(self.now);
+        &mut self.nodes[at].memory
+    }
+
+    /// Adds to the `reply` of a node what it remembers of `put`.
+    pub(crate) fn look_up(
+        &mut self,
+        at: usize,
+        key: Key,
+        put: Option<PutId>,
+        reply: ReplicaReply,
+    ) -> ReplicaReply {
+        let Some(put) = put else { return reply };
+        let record = match &reply {
+            ReplicaReply::Record(record) => record.clone(),
+            _ => Record::default(),
+        };
+        let Some(applied) = self.cache(at).of(object(key).position()).get(put, record.clock())
+        else {
+            return reply;
+        };
+        self.covered("put found elsewhere");
+        ReplicaReply::Applied(record, applied)
+    }
+
+    pub(crate) fn write_journal(&mut self, at: usize) {
+        let (node, now) = (&mut self.nodes[at], self.now);
+        node.journal.extend(node.memory.take_journal().into_iter().map(|entry| (now, entry)));
+    }
+
+    /// Notes that a process has ended. The next one remembers the puts in the journal.
+    pub(crate) fn forget_puts(&mut self, at: usize) {
+        let node = &mut self.nodes[at];
+        let before = std::mem::take(&mut node.memory);
+        for (written, entry) in &node.journal {
+            node.memory.restore(*entry, self.now.since(*written), self.now);
+        }
+        node.memory.take_journal();
+        let kept: BTreeSet<PutId> = node.memory.puts().collect();
+        for put in before.puts() {
+            if let Some(entry) = self.history.puts.get_mut(&put) {
+                entry.forgotten |= !kept.contains(&put);
+                entry.is_loss_hidden |= entry.end.is_none();
+            }
+        }
+    }
+
+    /// Notes the running puts of which a merge tells a replica only that they are superseded.
+    pub(crate) fn note_hidden_losses(&mut self, key: Key, local: &Record, incoming: &Record) {
+        if !self.config.orders_its_writes() {
+            return;
+        }
+        for put in self.audit.puts_superseded_unseen(key, local, incoming) {
+            self.note_hidden_loss(put);
+        }
+    }
+
+    pub(crate) fn note_hidden_loss(&mut self, put: PutId) {
+        if let Some(entry) = self.history.puts.get_mut(&put) {
+            entry.is_loss_hidden |= entry.end.is_none();
+        }
+    }
+
+    /// Remembers the puts in a record that another replica sent, and the puts that it told of.
+    pub(crate) fn remember(
+        &mut self,
+        at: usize,
+        key: Key,
+        incoming: &Record,
+        told: &[(PutId, AppliedPut)],
+    ) {
+        let (now, wall, key) = (self.now, self.wall(at), object(key).position());
+        let (mutant, memory) = (self.config.mutant, self.cache(at));
+        match mutant {
+            Some(Mutant::PutsForgotten) => {}
+            Some(Mutant::FirstVersionRemembered) => learn_first(memory, key, incoming, told, now),
+            _ => memory.learn_at(key, incoming, told, now, wall),
+        }
+    }
+}
+
+/// Like [`DedupCache::learn`], with the bug that a second version of a put is not remembered.
+fn learn_first(
+    memory: &mut DedupCache,
+    key: KeyHash,
+    incoming: &Record,
+    told: &[(PutId, AppliedPut)],
+    now: Mono,
+) {
+    let shown = |sibling: &Sibling| {
+        let (dot, content) = (sibling.dot, fingerprint(&sibling.content));
+        (sibling.put_id, AppliedPut { dot, content })
+    };
+    for (put, applied) in told.iter().copied().chain(incoming.siblings().map(shown)) {
+        if memory.of(key).versions(put).next().is_none() {
+            memory.insert(put, key, applied, now);
+        }
+    }
+}

@@ -1,0 +1,493 @@
+//! The driver of a simulated storage node. It performs the effects of the core's operations and
+//! serves peers, as thinly as the real one.
+
+use std::time::Duration;
+
+use crate::checks::history::PutEnd;
+use crate::cluster::founding::object;
+use crate::cluster::network::{Answer, Body, ClientOp, Endpoint, Merge, Message, Reply, Request};
+use crate::cluster::node::{AfterCommit, Node, ProcessState, Purpose, Requester};
+use crate::cluster::store::{Flushed, Hint, Key, Ticket};
+use crate::cluster::work::Work;
+use crate::cluster::world::{Event, World, id_of};
+use crate::cluster::writing::{Terms, write_of};
+use crate::config::Workload;
+use crate::mutant::Mutant;
+use crate::values::text_of;
+use crate::workloads::editing::{greater_sum, joined_under_old_dot};
+use dynamo_core::entropy::Entropy;
+use dynamo_core::id::{NodeId, PutId};
+use dynamo_core::limits::TIMEOUT_MS_DEFAULT;
+use dynamo_core::membership::member::MemberStatus;
+use dynamo_core::params::{Durability, Reconciliation};
+use dynamo_core::requests::quorum::{Outcome, PutEvent, ReplicaReply};
+use dynamo_core::versions::apply::merge::{merge_in, reconciled};
+use dynamo_core::versions::clock::dot::Dot;
+use dynamo_core::versions::clock::hlc::Hlc;
+use dynamo_core::versions::messages::operations::Deadlines;
+use dynamo_core::versions::record::digest::RecordDigest;
+use dynamo_core::versions::record::{Content, Record, Sibling};
+
+/// Longest time that a buffered write stays in memory.
+const BUFFER_AGE_MAX: Duration = Duration::from_millis(50);
+
+/// The versions of a record by put, with the text of each (`None` for a tombstone).
+pub(crate) fn versions_of(record: &Record) -> Vec<(PutId, Option<String>)> {
+    record.siblings().map(|sibling| (sibling.put_id, text_of(&sibling.content))).collect()
+}
+
+/// Requests.
+fn stays(sibling: &Sibling) -> bool {
+    matches!(&sibling.content, Content::Value(value) if value.expires_at.is_none())
+}
+
+impl World {
+    pub(crate) fn node_receives(&mut self, at: usize, message: Message) {
+        let Message { from, body } = message;
+        if self.nodes[at].life == ProcessState::Down {
+            match body {
+                Body::Request { call, .. } => self.send(at, from, Body::Refused { call }),
+                Body::ClientOp { request, .. } => {
+                    self.send(at, from, Body::Answer { request, answer: Answer::Unreachable });
+                }
+                Body::Gossip { round, .. } => {
+                    let clock = self.host_clock(at);
+                    self.send(at, from, Body::GossipResponse { round, message: None, clock });
+                }
+                _ => {}
+            }
+            return;
+        }
+        match body {
+            Body::ClientOp { request, ask } => {
+                self.serve_ask(at, Requester { client: from, request }, *ask)
+            }
+            Body::Request { call, request } => self.serve_peer(at, from, call, request),
+            Body::Reply { call, reply } => self.peer_replied(at, call, reply),
+            Body::Refused { call } => self.peer_refused(at, call),
+            Body::Answer { .. } => {}
+            Body::Gossip { round, message } => self.gossip_asked(at, from, round, *message),
+            Body::GossipResponse { round, message, clock } => {
+                self.gossip_answered(at, round, message, clock);
+            }
+        }
+    }
+
+    pub(crate) fn serve_peer(&mut self, at: usize, from: Endpoint, call: u64, request: Request) {
+        let view = self.nodes[at].agent.view.as_ref();
+        let is_removed = view.is_some_and(|view| view.is_force_removed(id_of(from)));
+        let merge = match request {
+            Request::Read { .. }
+            | Request::Merge(_)
+            | Request::Work(Work::Records(_) | Work::Merge { .. })
+                if is_removed =>
+            {
+                self.covered("force-removed node refused");
+                return self.reply(at, from, call, Reply::Failed);
+            }
+            Request::Ping => {
+                self.nodes[at].view.on_heard(id_of(from), self.now);
+                return self.reply(at, from, call, Reply::Pong);
+            }
+            Request::Read { key, unless, put } => {
+                let read = self.read(at, key);
+                let reply = match read.map(|reply| self.look_up(at, key, put, reply)) {
+                    Err(()) => Reply::Failed,
+                    Ok(ReplicaReply::Record(record))
+                        if unless == Some(RecordDigest::of(&record)) =>
+                    {
+                        Reply::Read(ReplicaReply::Same)
+                    }
+                    Ok(reply) => Reply::Read(reply),
+                };
+                return self.reply(at, from, call, reply);
+            }
+            Request::Names(request) => {
+                let reply = self.names(at, &request);
+                return self.reply(at, from, call, reply);
+            }
+            Request::Work(work) => return self.serve_work(at, from, call, work),
+            Request::Merge(merge) => merge,
+        };
+        if self.refuses(at, &merge) {
+            return self.reply(at, from, call, Reply::Failed);
+        }
+        let Merge { key, record, hint_for, durability, puts, .. } = merge;
+        self.remember(at, key, &record, &puts);
+        if record.is_empty() {
+            return self.reply(at, from, call, Reply::Merged { later: None });
+        }
+        let others = hint_for.filter(|target| *target != self.nodes[at].id);
+        if others.is_some_and(|target| self.is_full_of_hints(at, target, key)) {
+            self.covered("hint refused at the cap");
+            return self.reply(at, from, call, Reply::Failed);
+        }
+        let (ticket, later) = match hint_for.filter(|target| *target != self.nodes[at].id) {
+            None => self.merge(at, key, &record, durability),
+            Some(target) => (self.keep_copy(at, target, key, &record, durability), None),
+        };
+        let is_hint = matches!(
+            self.nodes.get(from).and_then(|node| node.calls.get(&call)),
+            Some(call) if matches!(call.purpose, Purpose::Hint { .. })
+        );
+        if is_hint && self.config.crashes && !self.healed && self.rng.chance(1, 30) {
+            self.covered("target killed between apply and acknowledgement");
+            return self.crash(at);
+        }
+        if self.config.is(Mutant::AckBeforeStore) || durability == Durability::Buffered {
+            return self.reply(at, from, call, Reply::Merged { later });
+        }
+        self.when_durable(at, ticket, AfterCommit::Acknowledge { to: from, call, later });
+    }
+
+    /// True if this node must refuse a merge: the record belongs elsewhere, or its target was
+    /// removed.
+    fn refuses(&mut self, at: usize, merge: &Merge) -> bool {
+        let node = &self.nodes[at];
+        let Some(view) = &node.agent.view else { return false };
+        if let Some(target) = merge.hint_for.filter(|target| *target != node.id) {
+            let gone = view.node(target).is_none_or(|info| info.status == MemberStatus::Removed);
+            if gone {
+                self.covered("hint for a removed node refused");
+            }
+            return gone;
+        }
+        let refused = !self.takes(at, merge.key, merge.ring, merge.buckets_changed);
+        if refused {
+            self.covered("merge that belongs elsewhere refused");
+        }
+        refused
+    }
+
+    pub(crate) fn serve_ask(&mut self, at: usize, asker: Requester, ask: ClientOp) {
+        let deadline = self.now.plus(Duration::from_millis(TIMEOUT_MS_DEFAULT));
+        let ring = self.nodes[at].agent.version();
+        if self.nodes[at].agent.view.is_none() {
+            return self.answer(at, asker, Answer::Unable(Outcome::NotApplied));
+        }
+        if self.nodes.iter().any(|other| other.agent.version() != ring) {
+            self.covered("request while views differ");
+        }
+        match ask {
+            ClientOp::Get { key } => self.start_get(at, asker, key, deadline, None),
+            ClientOp::Watch { key, seen } => self.begin_watch(at, asker, key, seen),
+            ClientOp::Put {
+                key,
+                command,
+                condition,
+                ring: theirs,
+                attempt,
+                timeout_ms,
+                left_ms,
+            } => {
+                if theirs != ring {
+                    self.covered("router and coordinator see different rings");
+                }
+                let of_message = self.now.plus(Duration::from_millis(left_ms));
+                let deadlines = Deadlines::new([timeout_ms], self.now, Some(of_message));
+                let deadline = deadlines.of(Some(timeout_ms)).unwrap_or(deadline);
+                let terms = Terms { key, asker, stand_in: theirs == ring, deadline };
+                self.start_write(at, terms, write_of(command, condition, attempt));
+            }
+        }
+    }
+
+    /// The record of a key as this node knows it, hints for others included.
+    pub(crate) fn read(&mut self, at: usize, key: Key) -> Result<ReplicaReply, ()> {
+        let mut record = self.load(at, key)?;
+        for copy in self.nodes[at].store.copies(key) {
+            record = record.sync(copy);
+        }
+        record = reconciled(record, self.config.reconciliation);
+        if !record.is_empty() {
+            return Ok(ReplicaReply::Record(record));
+        }
+        let node = &self.nodes[at];
+        Ok(ReplicaReply::Absent { holds: node.confirms(key) && !node.store.is_missing(key) })
+    }
+
+    /// Loads a record. A record found unreadable ends the epoch at once.
+    pub(crate) fn load(&mut self, at: usize, key: Key) -> Result<Record, ()> {
+        let loaded = self.nodes[at].store.load(key);
+        if loaded.is_err() {
+            self.covered("unreadable record");
+            self.end_epoch(at, 0, "epoch ended: a record is unreadable");
+        }
+        loaded
+    }
+
+    pub(crate) fn end_epoch(&mut self, at: usize, seen: u64, rule: &'static str) {
+        if self.config.is(Mutant::NoNewEpoch) {
+            return;
+        }
+        let node = &mut self.nodes[at];
+        if node.actor.on_loss(seen) {
+            // The new epoch is persisted and flushed before anything is minted under it.
+            node.epoch = node.actor.id().epoch;
+            self.covered(rule);
+        }
+    }
+
+    /// Merges a record into the main store; the ticket says when it is durable.
+    pub(crate) fn merge(
+        &mut self,
+        at: usize,
+        key: Key,
+        incoming: &Record,
+        durability: Durability,
+    ) -> (Ticket, Option<Hlc>) {
+        let local = self.load(at, key).unwrap_or_default();
+        let (node, wall) = (&self.nodes[at], self.wall(at));
+        let puts = node.memory.of(object(key).position());
+        let rule = self.config.reconciliation;
+        let merged = merge_in(&local, incoming, node.actor.id(), rule, puts);
+        let (position, now) = (object(key).position(), self.now);
+        let reported = self.nodes[at].lost_writes.report(position, &local, incoming, &merged, now);
+        let later = if self.config.is(Mutant::LossReportedOnce) { merged.later } else { reported };
+        self.note_hidden_losses(key, &local, incoming);
+        self.remember(at, key, incoming, &[]);
+        if let Some(seen) = merged.lost_epoch {
+            self.end_epoch(at, seen, "epoch ended: a merge shows a lost dot");
+        }
+        let takes_out = merged.record.sibling_count() < local.sibling_count();
+        if local.contains(incoming) && merged.changed && !takes_out {
+            self.violate(format!(
+                "merge not idempotent: node {at} merged what it had of key {key}, and it changed"
+            ));
+        }
+        let record = match self.config.mutant {
+            Some(Mutant::BiggerClockWins) if size(incoming) > size(&local) => incoming.clone(),
+            Some(Mutant::BiggerClockWins) => local.clone(),
+            Some(Mutant::LastArrivalWins) => last_arrival(&local, incoming, merged.record),
+            Some(Mutant::GreaterSumWins) => greater_sum(merged.record, wall),
+            Some(Mutant::JoinUnderOldDot) => joined_under_old_dot(merged.record, wall),
+            _ => merged.record,
+        };
+        if record == local && !local.is_empty() {
+            return (self.nodes[at].store.last_ticket(), later);
+        }
+        if record.sibling_count() > local.sibling_count().max(incoming.sibling_count()) {
+            self.covered("siblings merged");
+        }
+        let merged_fewer = record.sibling_count() < local.sync(incoming).sibling_count();
+        if merged_fewer {
+            self.covered(match rule {
+                Reconciliation::Lww => "last write chosen",
+                Reconciliation::Siblings => "duplicate taken out",
+            });
+        }
+        self.demand(self.audit.record(key, &record));
+        self.demand_bound(key, &record);
+        self.note(|| format!("node {at} key {key}: merged to {}", shown(&record)));
+        let ticket = self.nodes[at].store.put(key, record);
+        self.flush_soon(at, ticket, durability);
+        self.wake_later(at, key, ticket, true);
+        (ticket, later)
+    }
+
+    /// Checks the number of siblings if clients always present their last response. Each client may
+    /// leave one sibling. Another one is allowed for each put whose response never arrived, or that
+    /// a retry made twice. For those who watch, each owner writes at the end, too.
+    pub(crate) fn demand_bound(&mut self, key: Key, record: &Record) {
+        if self.config.workload != Workload::Interleaved {
+            return;
+        }
+        let of_key = self.history.puts.values().filter(|put| put.key == key);
+        let loose = of_key.map(|put| {
+            let unanswered = usize::from(put.end == Some(PutEnd::Info));
+            unanswered + (put.minted as usize).saturating_sub(1)
+        });
+        let owners = if self.watchers.is_empty() { 0 } else { usize::from(self.config.n) };
+        let most = self.config.clients + owners + loose.sum::<usize>();
+        if record.sibling_count() > most {
+            let count = record.sibling_count();
+            self.violate(format!(
+                "too many siblings: key {key} has {count} siblings, at most {most} are due"
+            ));
+        }
+    }
+
+    /// True if every node whose "absent" counts has some version of the key on its disk. A read
+    /// that begins now must not say that the key is absent, whatever R is. A node that comes to
+    /// hold the partition meanwhile has agreed with one of them, but for a founder that starts late:
+    /// it holds its partitions from the beginning, with nothing in them.
+    pub(crate) fn is_everywhere(&self, key: Key) -> bool {
+        if self.config.late.is_some_and(|late| self.nodes[late].inventory.is_none()) {
+            return false;
+        }
+        let mut holders = self.nodes.iter().filter(|node| node.confirms(key)).peekable();
+        let has = |node: &Node| {
+            let record = node.store.on_disk(key);
+            // Deleted and expired records may be removed at any time.
+            let is_there = !record.is_empty() && !node.store.is_missing(key);
+            is_there && (self.config.reap.is_none() || record.siblings().any(stays))
+        };
+        holders.peek().is_some() && holders.all(has)
+    }
+
+    /// For each node whose "absent" counts, a value of the key on its disk that does not expire.
+    /// Empty if one of them has none. A read that begins now must know of one of these before it
+    /// says that the key is deleted.
+    pub(crate) fn living(&self, key: Key) -> Vec<Dot> {
+        let holders = self.nodes.iter().filter(|node| node.confirms(key));
+        let value = |node: &Node| Some(node.store.on_disk(key).siblings().find(|s| stays(s))?.dot);
+        holders.map(value).collect::<Option<_>>().unwrap_or_default()
+    }
+
+    /// True if a node is at its cap and so keeps no further hint. The write goes on without one.
+    fn is_full_of_hints(&self, at: usize, target: NodeId, key: Key) -> bool {
+        let store = &self.nodes[at].store;
+        let full = self.config.hints_max.is_some_and(|most| store.hints().count() >= most);
+        full && store.hint(target, key).is_none()
+    }
+
+    pub(crate) fn keep_copy(
+        &mut self,
+        at: usize,
+        target: NodeId,
+        key: Key,
+        record: &Record,
+        durability: Durability,
+    ) -> Ticket {
+        self.covered("hint kept");
+        self.note(|| format!("node {at} key {key}: hint for {target}: {}", shown(record)));
+        let rule = self.config.reconciliation;
+        let copy = match self.nodes[at].store.hint(target, key) {
+            Some(Hint::Copy(known)) => known.sync(record),
+            // The copy replaces the reference, so it includes the record that the reference stood
+            // for.
+            Some(Hint::Reference) => self.nodes[at].store.peek(key).sync(record),
+            None => record.clone(),
+        };
+        let copy = Hint::Copy(reconciled(copy, rule));
+        let ticket = self.nodes[at].store.put_hint(target, key, copy);
+        self.nodes[at].schedule.noted(target, self.now);
+        self.flush_soon(at, ticket, durability);
+        ticket
+    }
+
+    pub(crate) fn keep_reference(&mut self, at: usize, target: NodeId, key: Key) -> Ticket {
+        self.covered("hint kept by reference");
+        self.note(|| format!("node {at} key {key}: hint by reference for {target}"));
+        // A copy that none of its owners has is always tracked.
+        if self.is_full_of_hints(at, target, key) && self.nodes[at].accepts(key) {
+            self.covered("hint refused at the cap");
+            return self.nodes[at].store.last_ticket();
+        }
+        let rule = self.config.reconciliation;
+        let node = &mut self.nodes[at];
+        let ticket = match node.store.hint(target, key) {
+            Some(Hint::Copy(known)) => {
+                let copy = reconciled(known.sync(&node.store.peek(key)), rule);
+                node.store.put_hint(target, key, Hint::Copy(copy))
+            }
+            _ => node.store.put_hint(target, key, Hint::Reference),
+        };
+        node.schedule.noted(target, self.now);
+        self.flush_soon(at, ticket, Durability::Fsync);
+        ticket
+    }
+}
+
+/// Durability.
+impl World {
+    /// Flushes durable writes one after the other. Buffered writes are flushed with the next
+    /// durable write, or when they are old enough.
+    pub(crate) fn flush_soon(&mut self, at: usize, ticket: Ticket, durability: Durability) {
+        if durability == Durability::Buffered && !self.healed {
+            let age = u64::try_from(BUFFER_AGE_MAX.as_micros()).unwrap_or(u64::MAX);
+            let when = self.now.plus(Duration::from_micros(self.rng.below(age)));
+            let generation = self.nodes[at].generation;
+            return self.at(when, Event::Flushed { node: at, generation, ticket });
+        }
+        let most = if self.healed { 300 } else { self.config.flush_us };
+        let takes = Duration::from_micros(100 + self.rng.below(most));
+        let node = &mut self.nodes[at];
+        node.flush_at = node.flush_at.max(self.now.plus(takes));
+        let (when, generation) = (node.flush_at, node.generation);
+        self.at(when, Event::Flushed { node: at, generation, ticket });
+    }
+
+    /// Notes the records that have reached a disk that never loses data. A hint is dropped after its
+    /// delivery, so it is only as safe as the disk of its target.
+    pub(crate) fn note_durable(&mut self, at: usize, stored: &[Flushed]) {
+        if self.config.durability == Durability::Buffered && self.config.amnesiac != Some(at) {
+            for (key, record, target) in stored {
+                if target.is_none() || *target != self.config.amnesiac.map(id_of) {
+                    self.audit.stored(*key, record);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn when_durable(&mut self, at: usize, ticket: Ticket, then: AfterCommit) {
+        if ticket <= self.nodes[at].durable {
+            self.then(at, then);
+        } else {
+            self.nodes[at].waiting.push((ticket, then));
+        }
+    }
+
+    pub(crate) fn flushed(&mut self, at: usize, ticket: Ticket) {
+        if !self.healed && self.rng.chance(self.config.sync_fails, 1_000) {
+            self.covered("failed sync");
+            if self.config.is(Mutant::CacheTrustedAfterFailedSync) {
+                self.nodes[at].store.forget_unflushed();
+            } else {
+                // The store reads the file as it is on disk, and writes everything in its log once
+                // more.
+                return self.flush_soon(at, ticket, Durability::Fsync);
+            }
+        }
+        let stored = self.nodes[at].store.flush(ticket);
+        self.note_durable(at, &stored);
+        let node = &mut self.nodes[at];
+        node.durable = node.durable.max(ticket);
+        let durable = node.durable;
+        let (due, rest) = std::mem::take(&mut node.waiting)
+            .into_iter()
+            .partition::<Vec<_>, _>(|(number, _)| *number <= durable);
+        node.waiting = rest;
+        for (_, then) in due {
+            self.then(at, then);
+        }
+    }
+
+    pub(crate) fn then(&mut self, at: usize, then: AfterCommit) {
+        match then {
+            AfterCommit::Wake(key) => self.wake(at, key),
+            AfterCommit::LocalDone(op) => self.put_event(at, op, PutEvent::LocalDone),
+            AfterCommit::Acknowledge { to, call, later } => {
+                self.reply(at, to, call, Reply::Merged { later });
+            }
+            AfterCommit::Answer { asker, answer } => self.answer(at, asker, answer),
+            AfterCommit::Reply { to, call, answer } => {
+                self.reply(at, to, call, Reply::Work(answer))
+            }
+            AfterCommit::Worked { job, answer } => self.worked(at, job, answer),
+        }
+    }
+}
+
+/// A record in a line: its versions and its clock.
+pub(crate) fn shown(record: &Record) -> String {
+    let puts: Vec<String> = record.siblings().map(|s| format!("{:x}", s.put_id.0)).collect();
+    format!("{puts:?} {:?}", record.clock())
+}
+
+/// The result of a last-write-wins merge that prefers the record that arrived last.
+fn last_arrival(local: &Record, incoming: &Record, joined: Record) -> Record {
+    if local.contains(incoming) || incoming.sibling_count() == 0 {
+        return joined;
+    }
+    Record::new(joined.clock().clone(), incoming.siblings().cloned())
+}
+
+/// The size by which a naive replica would compare two records.
+fn size(record: &Record) -> u64 {
+    let vector: u64 = record.clock().vector().map(|(_, entry)| entry.counter).sum();
+    let tombstones = record.siblings().filter(|s| s.content == Content::Tombstone).count();
+    vector
+        + record.clock().loose().map(|run| run.last - run.first + 1).sum::<u64>()
+        + u64::from(tombstones > 0)
+}

@@ -1,0 +1,241 @@
+//! The writes of a simulated coordinator: it performs the effects of the core's [`WriteOp`], and
+//! watches them for the checks.
+
+use crate::cluster::founding::object;
+use crate::cluster::network::Answer;
+use crate::cluster::node::{AfterCommit, Requester};
+use crate::cluster::store::{Key, Ticket};
+use crate::cluster::world::World;
+use crate::mutant::Mutant;
+use dynamo_core::id::NodeId;
+use dynamo_core::id::PutId;
+use dynamo_core::params::{Durability, Reconciliation};
+use dynamo_core::requests::write::{
+    Now, OwnReplica, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan, Written,
+    quorums_overlap,
+};
+use dynamo_core::time::Mono;
+use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::command::{Action, Attempt};
+use dynamo_core::versions::client_view::{version_set_etag, write_context};
+use dynamo_core::versions::crdt::Format;
+use dynamo_core::versions::idempotency::cache::DedupCache;
+use dynamo_core::versions::messages::coordinate::Condition;
+use dynamo_core::versions::record::Record;
+
+/// The request that a write belongs to.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Terms {
+    pub(crate) key: Key,
+    pub(crate) asker: Requester,
+    /// True if the sender has used the coordinator's ring.
+    pub(crate) stand_in: bool,
+    pub(crate) deadline: Mono,
+}
+
+#[derive(Debug)]
+pub(crate) struct WriteRun {
+    op: WriteOp,
+    terms: Terms,
+    put: PutId,
+    has_condition: bool,
+    is_blind_delete: bool,
+    was_refused: bool,
+    /// The result of the last read, until the put begins.
+    seen: Option<Record>,
+    /// The last hint kept by reference. The response depends on it.
+    pub(crate) hint_ticket: Ticket,
+}
+
+/// The write that a client has stated as `command`.
+pub(crate) fn write_of(
+    command: PutCommand,
+    condition: Option<Condition>,
+    attempt: Attempt,
+) -> Write {
+    Write {
+        id: command.put_id,
+        action: command.action,
+        context: command.context,
+        condition,
+        attempt,
+        session: Default::default(),
+    }
+}
+
+struct Own<'w> {
+    world: &'w mut World,
+    at: usize,
+    key: Key,
+}
+
+impl OwnReplica for Own<'_> {
+    fn is_in_region(&self, _: NodeId) -> bool {
+        true
+    }
+
+    fn is_dropping_partition(&self) -> bool {
+        self.world.nodes[self.at].is_dropping_partition(self.key)
+    }
+
+    fn record(&mut self) -> Record {
+        self.world.load(self.at, self.key).unwrap_or_default()
+    }
+
+    fn with_cache<T>(&mut self, work: impl FnOnce(&mut DedupCache) -> T) -> T {
+        if self.world.config.is(Mutant::PutsForgotten) {
+            return work(&mut DedupCache::default());
+        }
+        work(self.world.cache(self.at))
+    }
+}
+
+impl World {
+    pub(crate) fn start_write(&mut self, at: usize, terms: Terms, write: Write) {
+        let key = terms.key;
+        let (_, r, w) = self.quorums(self.nodes[at].agent.view.as_deref(), key);
+        let node = &self.nodes[at];
+        let plan = WritePlan {
+            key: object(key).position(),
+            reconciliation: self.config.reconciliation,
+            r,
+            pr: if self.config.strict { r } else { 0 },
+            w: w.max(1),
+            pw: if self.config.strict { w } else { 0 },
+            bucket_w: w.max(1),
+            format: self.format(),
+            delete_wins: self.config.delete_wins(key) && self.format() == Format::Second,
+            quorums_overlap: quorums_overlap(
+                node.id,
+                self.sets(at, key),
+                w.max(1),
+                w.max(1),
+                |peer| node.view.state(peer),
+            ),
+        };
+        let (put, has_condition) = (write.id, write.condition.is_some());
+        if let Some(entry) = self.history.puts.get_mut(&put) {
+            entry.attempts += 1;
+        }
+        let is_blind_delete = write.action == Action::Delete && write.context.is_none();
+        let (id, now) = (self.number(), self.now_at(at));
+        let (op, effect) = WriteOp::start(write, plan, &mut Own { world: self, at, key }, now);
+        let run = WriteRun {
+            op,
+            terms,
+            put,
+            has_condition,
+            is_blind_delete,
+            was_refused: false,
+            seen: None,
+            hint_ticket: 0,
+        };
+        self.perform_write(at, id, run, effect);
+    }
+
+    pub(crate) fn write_event(&mut self, at: usize, id: u64, mut event: WriteEvent) {
+        let Some(mut run) = self.nodes[at].writes.remove(&id) else { return };
+        match &mut event {
+            WriteEvent::Read(Ok(read)) => run.seen = Some(read.record.clone()),
+            WriteEvent::Put(Err(_)) => run.was_refused = true,
+            WriteEvent::Put(Ok((outcome, _)))
+                if self.config.is(Mutant::LostLastWriteAcknowledged) =>
+            {
+                outcome.later = None;
+            }
+            _ => {}
+        }
+        let (key, now) = (run.terms.key, self.now_at(at));
+        let effect = run.op.on_event(event, &mut Own { world: self, at, key }, now);
+        self.perform_write(at, id, run, effect);
+    }
+
+    /// Of seven runs, one is finalized while its clients write, and one never.
+    fn format(&self) -> Format {
+        let finalized_at = [0, 0, 0, 0, 0, 2_000_000, u64::MAX][(self.config.seed % 7) as usize];
+        Format::allowed(self.now.0 >= finalized_at)
+    }
+
+    fn now_at(&self, at: usize) -> Now {
+        Now { mono: self.now, wall: self.wall(at) }
+    }
+
+    fn perform_write(&mut self, at: usize, id: u64, mut run: WriteRun, effect: WriteEffect) {
+        self.watch_write(at, &mut run, &effect);
+        let (terms, hint_ticket) = (run.terms, run.hint_ticket);
+        let Terms { key, asker, deadline, .. } = terms;
+        let reads_too_few = run.is_blind_delete && self.config.is(Mutant::DeleteReadsTooFew);
+        if !matches!(effect, WriteEffect::Respond(_)) {
+            self.nodes[at].writes.insert(id, run);
+        }
+        match effect {
+            WriteEffect::Read(mut needs) => {
+                if reads_too_few {
+                    (needs.r, needs.notfound_ok, needs.explain) = (self.config.w, true, false);
+                }
+                self.start_get(at, asker, key, deadline, Some((id, needs)));
+            }
+            WriteEffect::Merge { record, .. } => {
+                self.merge(at, key, &record, Durability::Buffered);
+                self.write_event(at, id, WriteEvent::Merge(Ok(())));
+            }
+            WriteEffect::Put(command) => self.start_put(at, id, terms, command),
+            WriteEffect::Respond(Ok(written)) => self.acknowledge(at, asker, &written, hint_ticket),
+            WriteEffect::Respond(Err(failure)) => {
+                let answer = if failure.is_not_owner() {
+                    Answer::NotOwner(self.nodes[at].agent.version())
+                } else if failure.may_differ_elsewhere() {
+                    Answer::Unable(failure.outcome())
+                } else {
+                    Answer::Refused(failure.outcome())
+                };
+                self.answer(at, asker, answer);
+            }
+        }
+    }
+
+    /// Records the behaviours that a write has reached, and checks the read of a delete.
+    fn watch_write(&mut self, at: usize, run: &mut WriteRun, effect: &WriteEffect) {
+        match effect {
+            WriteEffect::Read(_) if run.was_refused => {
+                self.covered("change asked the other replicas")
+            }
+            WriteEffect::Put(command) if command.after.is_some() => {
+                self.covered("last write made again")
+            }
+            WriteEffect::Put(command) => {
+                let Some(seen) = run.seen.take() else { return };
+                if run.has_condition {
+                    self.covered("condition held");
+                }
+                if command.action.is_edit() {
+                    self.covered("edit read first");
+                }
+                if run.is_blind_delete {
+                    let has_tombstone =
+                        command.context.is_some() || command.reconciliation == Reconciliation::Lww;
+                    self.note_delete(at, run.terms.key, run.put, &seen, has_tombstone);
+                }
+            }
+            WriteEffect::Respond(Err(WriteFailure::Condition { .. })) => {
+                self.covered("condition failed")
+            }
+            WriteEffect::Respond(Err(WriteFailure::NotOwner)) => {
+                self.covered("put refused where the partition is given up");
+            }
+            _ => {}
+        }
+    }
+
+    /// Answers once the hints by reference behind the response are durable too. Otherwise the copy
+    /// of a coordinator that is no primary might never be delivered.
+    fn acknowledge(&mut self, at: usize, asker: Requester, written: &Written, hint: Ticket) {
+        let context = write_context(written.context.as_ref(), &written.minted, self.nodes[at].id);
+        let etag = version_set_etag(&written.minted.record, self.wall(at));
+        let answer = Answer::Stored { context, etag };
+        if self.config.is(Mutant::ResponseBeforeHint) || self.config.is(Mutant::AckBeforeStore) {
+            return self.answer(at, asker, answer);
+        }
+        self.when_durable(at, hint, AfterCommit::Answer { asker, answer });
+    }
+}

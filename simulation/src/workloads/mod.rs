@@ -1,0 +1,18 @@
+//! What the simulated clients do.
+//!
+//! | module | what |
+//! |---|---|
+//! | `client` | reads, writes and deletes |
+//! | `editing`, `cart` | changes and touches |
+//! | `listing`, `watching` | listings, and waiting for changes |
+//! | `retrying` | writes that are sent again, and deletes without a context |
+//! | `sizes`, `copies` | large records, and buckets with different N |
+
+pub(crate) mod cart;
+pub(crate) mod client;
+pub(crate) mod copies;
+pub(crate) mod editing;
+pub(crate) mod listing;
+pub(crate) mod retrying;
+pub(crate) mod sizes;
+pub(crate) mod watching;
