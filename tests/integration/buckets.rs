@@ -59,6 +59,7 @@ fn buckets_are_counted_while_hosts_go_crash_and_join() {
     let first = &page["details"][0];
     assert_eq!(json!([first["key"], first["siblings"], first["bytes"]]), json!(["0", 2, 12]));
     assert!(first["last_modified"].is_string() && first["expires_at"].is_null(), "{page}");
+    assert_eq!(first["stored_bytes"], 12, "{page}");
     let url = cluster.object(1, "pairs?details&timeout_ms=20000");
     let lines = cluster.http.call("GET", &url, &[("accept", "application/x-ndjson")], b"").text();
     assert_eq!(lines.lines().filter(|line| line.contains("expires_at")).count(), 10, "{lines}");

@@ -23,6 +23,17 @@ def test_a_listing_goes_through_all_pages(client, bucket):
     assert list(bucket.list("c")) == []
 
 
+def test_a_listing_has_the_details_of_its_keys(bucket):
+    bucket.put("a b", "one", ttl=600)
+    bucket.change("map", {"update": {"book": {"increment": 1}}})
+    plain, crdt = bucket.list_details(page_size=1)
+    assert (plain.key, plain.siblings, plain.bytes, plain.stored_bytes, plain.type) == ("a b", 1, 3, 3, None)
+    assert plain.last_modified < plain.expires_at
+    assert (crdt.type, crdt.bytes, crdt.expires_at) == ("map", len('{"book":1}'), None)
+    assert crdt.stored_bytes > crdt.bytes
+    assert list(bucket.list_details("c")) == []
+
+
 def test_a_batch_has_the_results_of_single_calls(client, bucket, name):
     assert client.batch([]) == []
     client.batch([Put(name, "one", {"a": 1}, ttl=3600, meta={"m": "x"}), Put(name, "two", b"\xff"), Put(name, "gone", "v")], w="all")

@@ -24,7 +24,10 @@ const view = { order: new Order(COLUMNS), all: false };
 
 const quorums = ({ r, w, pr, pw, notfound_ok: unconfirmed }) =>
   [r, w, pr && `pr ${pr}`, pw && `pw ${pw}`, unconfirmed && 'notfound_ok'].filter(Boolean).join(', ');
-const reconciliation = (props) => (props.reconciliation === 'lww' ? 'last write wins' : 'siblings');
+function reconciliation(props) {
+  if (props.reconciliation !== 'lww') return 'siblings';
+  return props.delete_wins ? 'last write wins, deletes win' : 'last write wins';
+}
 const deleteWins = (bucket) => sources.ring.data?.delete_wins?.includes(bucket) ?? false;
 const life = (props) => (props.ttl_s > 0 ? duration(props.ttl_s * 1000) : 'unlimited');
 
@@ -76,7 +79,8 @@ export function bucketTable(filter, rerender) {
 }
 
 // Properties that differ from the defaults stand out.
-function row({ bucket, objects, bytes: size, props }) {
+function row({ bucket, objects, bytes: size, props: own }) {
+  const props = { ...own, delete_wins: deleteWins(bucket) };
   const { defaults, complete } = sources.buckets.data;
   const known = complete || objects > 0;
   const property = (words) => (words(props) === words(defaults) ? h('span.quiet', {}, words(props)) : h('b', {}, words(props)));

@@ -152,7 +152,7 @@ function detailCells(details) {
   if (!details?.siblings) return [details && quiet(details.siblings === 0 ? 'just deleted' : 'not read'), null, null, null, null];
   const type = details.type ?? details.content_type ?? '–';
   return [
-    h('span.quiet.media', { title: type }, type), bytes(details.bytes), ago(Date.parse(details.last_modified)),
+    h('span.quiet.media', { title: type }, type), bytes(details.stored_bytes ?? details.bytes), ago(Date.parse(details.last_modified)),
     details.expires_at ? expiry(details.expires_at) : quiet('never'),
     details.siblings > 1 ? h('span.count', {}, number(details.siblings)) : quiet('none'),
   ];

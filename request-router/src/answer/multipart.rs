@@ -92,6 +92,7 @@ mod tests {
             ],
             expires_at: None,
             kind: None,
+            stored_len: None,
         };
         Coordinated {
             memory: None,

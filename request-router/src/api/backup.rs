@@ -23,7 +23,6 @@ use dynamo_core::repair::messages::tree::{
 use dynamo_core::repair::survey::changes::{agreed_sum, join_keys};
 use dynamo_core::repair::survey::sources::Sources;
 use dynamo_core::versions::messages::replica::{ReplicaOp, ReplicaResult, encode_request};
-use futures_util::StreamExt;
 use http::Method;
 use serde_json::{Value, json};
 use service_kit::http::error::{ErrorCode, Problem};

@@ -113,6 +113,7 @@ async fn coordinate_watch(State(node): State<Arc<Node>>, body: Bytes) -> Respons
                 meta: Vec::new(),
                 expires_at: None,
                 kind: None,
+                stored_len: None,
             };
             versions = VersionsView {
                 context: Some("Ag".into()),

@@ -82,6 +82,7 @@ class AsyncBucket(BaseBucket):
     touch = _method(_changes.touch)
     touch_and_get = _method(_changes.touch_and_get)
     list = _iterator(_streams.list_keys)
+    list_details = _iterator(_streams.list_details)
     watch = _iterator(_streams.watch)
 
 

@@ -1,4 +1,4 @@
-"""The budget for retries and hedges, as docs/retries.md defines it."""
+"""The budget for retries and hedges, as clients/README.md defines it."""
 
 import math
 import time

@@ -1,4 +1,4 @@
-"""One call, as docs/retries.md defines it: attempts at the endpoints, until one succeeds or the time is over.
+"""One call, as clients/README.md defines it: attempts at the endpoints, until one succeeds or the time is over.
 
 This is a plan, and does no I/O: see `_steps`.
 """

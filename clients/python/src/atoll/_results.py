@@ -8,7 +8,7 @@ from datetime import datetime
 from email.utils import parsedate_to_datetime
 from typing import Any, Literal
 
-from ._encoding import without_content
+from ._encoding import decode_key, without_content
 from ._errors import NotFoundError, SiblingsError
 from ._steps import Response
 
@@ -144,6 +144,33 @@ def _check_context(response: Response) -> None:
     """The page of a proxy or a captive portal must not count as a value or an acknowledgement."""
     if response.status not in (204, 304, 404) and CONTEXT not in response.headers:
         raise ValueError("no context")
+
+
+@dataclass(frozen=True)
+class KeyDetails:
+    """A key of a listing. The other attributes are `None` if the key could not be read in time.
+
+    Attributes:
+        siblings: The number of versions; 0 if the key has since been deleted.
+        bytes: The size of all versions, as a get returns them.
+        stored_bytes: Their stored size. For a CRDT it includes metadata, which counts toward the size limit.
+        content_type: Set if all versions have the same, like `type`.
+    """
+
+    key: str
+    siblings: int | None
+    bytes: int | None
+    stored_bytes: int | None
+    content_type: str | None
+    type: Literal["counter", "set", "register", "map"] | None
+    last_modified: datetime | None
+    expires_at: datetime | None
+
+
+def parse_details(document: Mapping[str, Any]) -> KeyDetails:
+    get = document.get
+    sizes = get("siblings"), get("bytes"), get("stored_bytes")
+    return KeyDetails(decode_key(document["key"]), *sizes, get("content_type"), get("type"), _time(get("last_modified")), _time(get("expires_at")))
 
 
 def parse_version(document: Mapping[str, Any]) -> Version:

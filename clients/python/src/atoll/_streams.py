@@ -2,7 +2,8 @@
 
 import itertools
 from collections import deque
-from typing import Protocol, TypeVar
+from collections.abc import Callable, Iterable
+from typing import Any, Generic, Protocol, TypeVar
 
 from . import _limits as limits
 from ._attempt import Call
@@ -10,9 +11,10 @@ from ._call import backoff, jittered, sleep
 from ._encoding import Key, Quorum, decode_key, key_bytes
 from ._errors import AtollError
 from ._objects import BaseBucket, get
-from ._results import CONTEXT, GetResult, parse_get
+from ._results import CONTEXT, GetResult, KeyDetails, parse_details, parse_get
 from ._steps import Lane, Plan, Response
 
+T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 
 
@@ -35,8 +37,26 @@ def list_keys(
 
     Pages are fetched as they are needed, each within `timeout`. Bytes that are not UTF-8 appear as in `os.listdir`, and all calls accept such keys.
     """
-    bounds = {name: key_bytes(key) for name, key in {"prefix": prefix, "start": start, "end": end}.items() if key is not None}
-    return _Listing(bucket, {**bounds, "limit": page_size, "r": r}, timeout)
+    return _Listing(bucket, {**_bounds(prefix, start, end), "limit": page_size, "r": r}, timeout, lambda page: map(decode_key, page["keys"]))
+
+
+def list_details(
+    bucket: BaseBucket,
+    prefix: Key | None = None,
+    *,
+    start: Key | None = None,
+    end: Key | None = None,
+    page_size: int | None = None,
+    r: Quorum | None = None,
+    timeout: float | None = None,
+) -> Stream[KeyDetails]:
+    """Like `list`, with the size, type, siblings and times of each key. It costs the cluster one read per key, and needs the `read` scope too."""
+    query = {**_bounds(prefix, start, end), "limit": page_size, "r": r, "details": True}
+    return _Listing(bucket, query, timeout, lambda page: map(parse_details, page["details"]))
+
+
+def _bounds(prefix: Key | None, start: Key | None, end: Key | None) -> dict[str, bytes]:
+    return {name: key_bytes(key) for name, key in {"prefix": prefix, "start": start, "end": end}.items() if key is not None}
 
 
 def watch(bucket: BaseBucket, key: Key, *, context: str | None = None, r: Quorum | None = None) -> Stream[GetResult]:
@@ -47,25 +67,26 @@ def watch(bucket: BaseBucket, key: Key, *, context: str | None = None, r: Quorum
     return _Watch(bucket, key, context, r)
 
 
-class _Listing:
-    def __init__(self, bucket: BaseBucket, query: dict[str, object], timeout: float | None) -> None:
+class _Listing(Generic[T]):
+    def __init__(self, bucket: BaseBucket, query: dict[str, object], timeout: float | None, entries: Callable[[Any], Iterable[T]]) -> None:
         self._bucket = bucket
         self._query = query
         self._timeout = timeout
-        self._keys: deque[str] = deque()
+        self._entries = entries
+        self._keys: deque[T] = deque()
         self._cursor: str | None = ""
 
-    def advance(self) -> Plan[str | None]:
+    def advance(self) -> Plan[T | None]:
         # A page may be empty and still have a cursor.
         while not self._keys and self._cursor is not None:
             self._keys, self._cursor = yield from self._fetch_page()
         return self._keys.popleft() if self._keys else None
 
-    def _fetch_page(self) -> Plan[tuple[deque[str], str | None]]:
+    def _fetch_page(self) -> Plan[tuple[deque[T], str | None]]:
         caller, failures = self._bucket._caller, 0
         while True:
             try:
-                return (yield from caller.call(Call("GET", self._bucket._path, _parse_page, {**self._query, "cursor": self._cursor}), self._timeout))
+                return (yield from caller.call(Call("GET", self._bucket._path, self._parse_page, {**self._query, "cursor": self._cursor}), self._timeout))
             except AtollError as error:
                 pause = backoff(failures, error.retry_after)
                 failures += 1
@@ -73,10 +94,9 @@ class _Listing:
                     raise
             yield sleep(pause)
 
-
-def _parse_page(response: Response) -> tuple[deque[str], str | None]:
-    page = response.json()
-    return deque(map(decode_key, page["keys"])), page.get("cursor")
+    def _parse_page(self, response: Response) -> tuple[deque[T], str | None]:
+        page = response.json()
+        return deque(self._entries(page)), page.get("cursor")
 
 
 class _Watch:

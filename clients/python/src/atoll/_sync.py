@@ -69,6 +69,7 @@ class Bucket(BaseBucket):
     touch = _method(_changes.touch)
     touch_and_get = _method(_changes.touch_and_get)
     list = _iterator(_streams.list_keys)
+    list_details = _iterator(_streams.list_details)
     watch = _iterator(_streams.watch)
 
 

@@ -223,7 +223,11 @@ fn view(record: &Record, now: WallMs, shown: Shown) -> (VersionsView, Vec<Bytes>
             (Some(etag), 1) => etag.clone(),
             _ => Etag::of([sibling.dot]).to_string(),
         };
-        let Some((view, bytes)) = sibling_view(sibling, tag, record) else { continue };
+        let Some((mut view, bytes)) = sibling_view(sibling, tag, record) else { continue };
+        if view.kind.is_some() && !shown.values {
+            let states = record.siblings().filter(|other| is_crdt(other));
+            view.stored_len = states.map(|state| state.content.length()).max();
+        }
         siblings.push(view);
         if shown.values {
             values.push(bytes);
@@ -252,6 +256,7 @@ fn sibling_view(sibling: &Sibling, etag: String, record: &Record) -> Option<(Sib
         meta: value.meta.clone(),
         expires_at: value.expires_at,
         kind: None,
+        stored_len: None,
     };
     let Some(state) = is_crdt(sibling).then(|| joined(record)).flatten() else {
         return Some((view, value.bytes.clone()));

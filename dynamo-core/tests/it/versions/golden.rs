@@ -306,6 +306,7 @@ fn coordinate_messages_v1() {
             meta: vec![],
             expires_at: None,
             kind: None,
+            stored_len: None,
         }],
         sibling_count: 1,
     };

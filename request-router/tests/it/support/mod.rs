@@ -13,7 +13,6 @@ use std::sync::{Arc, Mutex};
 use dynamo_core::id::{ClusterId, Incarnation, NodeId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::{Addresses, MemberStatus, NodeInfo, RingSnapshot};
-use dynamo_core::membership::messages::ring::RING_FORMAT;
 use dynamo_core::params::BucketProps;
 use dynamo_core::ring::{PartitionSet, Partitions, RingVersion};
 use dynamo_core::versions::clock::context::ContextKeys;

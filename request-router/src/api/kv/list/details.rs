@@ -3,7 +3,7 @@
 use dynamo_core::key::ObjectKey;
 use dynamo_core::requests::listing::page::Draft;
 use dynamo_core::versions::crdt::change::Kind;
-use dynamo_core::versions::messages::coordinate::VersionsView;
+use dynamo_core::versions::messages::coordinate::{SiblingView, VersionsView};
 use serde::Serialize;
 use service_kit::time::rfc3339;
 use utoipa::ToSchema;
@@ -22,9 +22,13 @@ pub(crate) struct ListedKey {
     /// Number of its versions; 0 if it was deleted meanwhile.
     #[serde(skip_serializing_if = "Option::is_none")]
     siblings: Option<usize>,
-    /// Bytes of all versions.
+    /// Bytes of all versions, as a get returns them.
     #[serde(skip_serializing_if = "Option::is_none")]
     bytes: Option<usize>,
+    /// Their stored bytes, to which the size limit applies. It exceeds `bytes` for a counter, set,
+    /// register or map.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stored_bytes: Option<usize>,
     /// The content type, if all versions have the same.
     #[serde(skip_serializing_if = "Option::is_none")]
     content_type: Option<String>,
@@ -49,12 +53,18 @@ impl ListedKey {
             key,
             siblings: Some(versions.sibling_count),
             bytes: Some(siblings().map(|sibling| sibling.len).sum()),
+            stored_bytes: siblings().map(stored_len).sum(),
             content_type: common(siblings().map(content_type)).map(str::to_owned),
             r#type: common(siblings().map(|sibling| sibling.kind)).flatten().map(Kind::as_str),
             last_modified: siblings().map(|sibling| sibling.last_modified).max().map(rfc3339),
             expires_at: expiries.and_then(|all| all.into_iter().max()).map(rfc3339),
         }
     }
+}
+
+/// `None` for a CRDT from a coordinator of an earlier release.
+fn stored_len(sibling: &SiblingView) -> Option<usize> {
+    if sibling.kind.is_some() { sibling.stored_len } else { Some(sibling.len) }
 }
 
 /// The value that all items have.
