@@ -11,6 +11,10 @@
 //!
 //! A restore recomputes the placement of every key: the cluster may have different members and a
 //! different partition count.
+//!
+//! A backup compares the Merkle leaves with those of the previous backup, then the key digests of the
+//! leaves that differ, and stores the changes as a new layer. Above about ten million objects, a 1%
+//! change touches most leaves: nodes then scan most of their data, but still send only the changes.
 
 pub(crate) mod backup;
 pub mod format;

@@ -50,10 +50,11 @@ fn row(entry: &BucketEntry, is_complete: bool, is_at_home: bool) -> [String; 4] 
     let known = |text: String| if is_known { text } else { "-".to_owned() };
     let reconciliation = cell(&json!(props.reconciliation));
     let regions = if is_at_home { " regions=none" } else { "" };
+    let ttl = if props.ttl_s > 0 { format!(" ttl_s={}", props.ttl_s) } else { String::new() };
     let (n, r, w, durability) = (props.n, props.r, props.w, props.durability);
     [
         bucket.clone(),
-        format!("n={n} r={r} w={w} {reconciliation} {durability}{regions}"),
+        format!("n={n} r={r} w={w} {reconciliation} {durability}{ttl}{regions}"),
         known(objects.to_string()),
         known(human::bytes(*bytes)),
     ]
@@ -98,6 +99,13 @@ mod tests {
             [sizes(0, true), sizes(0, false), sizes(7, false)],
             ["0, 0 B", "-, -", "7, 7 B"]
         );
+    }
+
+    #[test]
+    fn a_ttl_is_shown() {
+        let props = BucketProps { ttl_s: 60, ..BucketProps::default() };
+        let entry = BucketEntry { bucket: "b".to_owned(), own: true, props, objects: 0, bytes: 0 };
+        assert!(row(&entry, true, false)[1].ends_with("fsync ttl_s=60"));
     }
 
     #[test]

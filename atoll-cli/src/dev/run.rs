@@ -239,12 +239,13 @@ fn announce(
     ))?;
     let router = first.routers().next();
     let endpoint = router.as_ref().map_or("", |place| place.listen.as_str());
+    let console = format!("{}://{endpoint}", access.scheme());
     let (endpoint, how) = match &access.ca_file {
         Some(ca) => {
             let (ca, key) = (ca.display(), admin_key_file(root));
             let key = key.display();
             let how = format!(" --cacert {ca} -H \"Authorization: Bearer $(cat {key})\"");
-            (format!("{}://{endpoint}", access.scheme()), how)
+            (console.clone(), how)
         }
         None => (endpoint.to_owned(), String::new()),
     };
@@ -255,6 +256,7 @@ fn announce(
     let variables = first.variables();
     output
         .line(format!("  atoll status\n  export {variables}   # for `atoll` in another folder"))?;
+    output.line(format!("web console: {console}/console"))?;
     let redis = router.as_ref().and_then(|place| place.redis.as_deref()).unwrap_or_default();
     output.line(match &access.ca_file {
         Some(ca) => format!(

@@ -172,6 +172,16 @@ impl Counts {
                  failed: {error}; set TMPDIR to a directory with free space"
             )),
         }
+        // The versions of an exported object are meant to become siblings.
+        if let Ok(KeyCounts { concurrent: count @ 1.., .. }) = keys
+            && self.effect_of_repeats.is_some()
+        {
+            warnings.push(format!(
+                "gets of at least {} now return siblings (concurrent versions); to keep only the \
+                 values of this file, run the command again with --replace",
+                counted(count, "key")
+            ));
+        }
         (keys.ok(), warnings)
     }
 
@@ -359,6 +369,19 @@ mod tests {
         (2..10).for_each(|number| counts.add_warning(number, Warning::TotalStored));
         let expected = format!("lines 2, 3, 4, 5, 6 and 3 more: {}", Warning::TotalStored);
         assert_eq!(counts.sum_up().1, [expected]);
+    }
+
+    #[test]
+    fn new_siblings_are_a_warning_unless_an_export_has_them() {
+        for (effect_of_repeats, has_siblings, warnings) in
+            [(Some("kept"), true, 1), (Some("kept"), false, 0), (None, true, 0)]
+        {
+            let mut counts = Counts { effect_of_repeats, ..Counts::default() };
+            counts.keys.add(Default::default(), 1, has_siblings);
+            let found = counts.sum_up().1;
+            assert_eq!(found.len(), warnings, "{found:?}");
+            assert!(found.iter().all(|it| it.contains("1 key") && it.contains("--replace")));
+        }
     }
 
     #[test]

@@ -2,6 +2,13 @@
 //!
 //! Types are not inferred: `007` and `1,5` remain strings. An ambiguous row is either rejected, or
 //! produces a warning with the option that selects the other interpretation.
+//!
+//! A row is a second header, which stops the load, if all of these hold:
+//! 1. It shares at least two names with the first header, and more than half of the shorter one's.
+//! 2. It uses another delimiter, or has the key's column and no cell that starts with a digit.
+//! 3. If it is a complete row, it is a reordering of the header, or follows keys without letters.
+//!
+//! Rows that look like a total or a title are stored with a warning.
 
 #[cfg(test)]
 mod tests;
