@@ -25,12 +25,13 @@ added: 2 books, 0 pens
 added: 2 books, 3 pens
 added in another tab: 2 books, 4 pens
 removed: 2 books, 1 pens
+listed: true
 logged in: [ff0022]
 renewed: [ff0022]
 logged out: []
 renewed: []
 """
-CALLS = 12
+CALLS = 13
 
 # What a proxy sends in place of a response. It gets the number of the request, counted over all proxies.
 Fault = Callable[[int, bytes], bytes]

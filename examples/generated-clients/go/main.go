@@ -10,6 +10,7 @@ import (
 	"io"
 	"log"
 	"os"
+	"slices"
 	"strings"
 	"time"
 )
@@ -40,6 +41,7 @@ func main() {
 	show("added in another tab", must(shop.Add(ctx, rand.Text(), key, "pen", 1)))
 	check(shop.Remove(ctx, rand.Text(), key, "pen", shown))
 	show("removed", must(shop.Cart(ctx, key)))
+	fmt.Printf("listed: %t\n", slices.Contains(must(shop.Users(ctx, key)), key))
 
 	check(shop.Login(ctx, rand.Text(), key, []byte{0xff, 0, '"'}))
 	fmt.Printf("logged in: [%x]\n", must(shop.Session(ctx, key)))

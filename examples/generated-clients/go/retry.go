@@ -7,6 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,7 +19,7 @@ import (
 
 const (
 	attempts = 3
-	// Before 0.4.0, a router accepts 256 connections per address.
+	// A bounded pool cannot overload a struggling router.
 	connectionsPerRouter = 128
 	// The router's own error arrives a moment after its deadline.
 	grace = 250 * time.Millisecond
@@ -123,6 +124,18 @@ func (r *Routers) call(ctx context.Context, isWrite bool, send request) (Reply, 
 	}
 }
 
+var objectPath = regexp.MustCompile(`/v1/kv/[^/]+/.`)
+
+// isFromRouter tells a router's success from that of a proxy, such as a login page.
+func isFromRouter(response *http.Response) bool {
+	if response.StatusCode == 204 || response.Header.Get("X-Atoll-Context") != "" {
+		return true
+	}
+	// Listings and batches have no context.
+	isObject := objectPath.MatchString(response.Request.URL.EscapedPath())
+	return !isObject && strings.Contains(response.Header.Get("Content-Type"), "json")
+}
+
 // run makes one attempt, and looks up its result in the first table of docs/retries.md.
 func (a Attempt) run(ctx context.Context, isWrite bool, send request) (Reply, *Failure) {
 	var body []byte
@@ -140,7 +153,7 @@ func (a Attempt) run(ctx context.Context, isWrite bool, send request) (Reply, *F
 	}
 	status, header := response.StatusCode, response.Header
 	if status < 300 {
-		if status != 204 && header.Get("X-Atoll-Context") == "" {
+		if !isFromRouter(response) {
 			return Reply{}, &Failure{Code: "bad_answer", Detail: "no router has sent this", Unknown: true}
 		}
 		return Reply{header, body}, nil

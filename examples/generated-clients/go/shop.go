@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"net/url"
 
 	"shop/atoll"
 )
@@ -96,6 +97,32 @@ func (s Shop) Logout(ctx context.Context, id, session string) error {
 		})
 	})
 	return err
+}
+
+// Users lists the users who have a cart, and whose name starts with prefix.
+func (s Shop) Users(ctx context.Context, prefix string) ([]string, error) {
+	var users []string
+	for cursor := new(""); cursor != nil; {
+		reply, err := s.read(ctx, func(ctx context.Context, a Attempt) (*http.Response, error) {
+			return a.ListKeys(ctx, "carts", &atoll.ListKeysParams{Prefix: &prefix, Cursor: cursor, XAtollTimeoutMs: &a.TimeoutMs})
+		})
+		var page atoll.KeysPage
+		if err == nil {
+			err = json.Unmarshal(reply.Body, &page)
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, key := range page.Keys {
+			user, err := url.PathUnescape(key)
+			if err != nil {
+				return nil, err
+			}
+			users = append(users, user)
+		}
+		cursor = page.Cursor
+	}
+	return users, nil
 }
 
 func (s Shop) get(ctx context.Context, bucket, key string) (Reply, error) {

@@ -24,6 +24,7 @@ public final class Main {
     show("added in another tab", shop.add(id(), key, "pen", 1));
     shop.remove(id(), key, "pen", shown);
     show("removed", shop.cart(key));
+    System.out.println("listed: " + shop.users(key).contains(key));
 
     shop.login(id(), key, new byte[] {(byte) 0xff, 0, '"'});
     show("logged in", shop.session(key));

@@ -21,6 +21,7 @@ import org.openapitools.client.ApiException;
 import org.openapitools.client.ApiResponse;
 import org.openapitools.client.JSON;
 import org.openapitools.client.api.ObjectsApi;
+import org.openapitools.client.model.KeysPage;
 
 /** Sends calls to one router until it fails, and retries them as docs/retries.md describes. */
 final class Routers {
@@ -85,7 +86,9 @@ final class Routers {
       Result result = new Result("bad_answer", "no router has sent this", true, false, false);
       try {
         ApiResponse<T> response = request.send(new Attempt(api, attempt > 0, (int) waitMs));
-        if (response.getStatusCode() == 204 || !header(response.getHeaders(), "x-atoll-context").isEmpty()) {
+        // A listing has no context.
+        boolean isListing = response.getData() instanceof KeysPage;
+        if (isListing || response.getStatusCode() == 204 || !header(response.getHeaders(), "x-atoll-context").isEmpty()) {
           return response;
         }
       } catch (ApiException error) {

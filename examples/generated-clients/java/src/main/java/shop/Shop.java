@@ -2,7 +2,10 @@ package shop;
 
 import com.google.gson.Gson;
 import com.google.gson.reflect.TypeToken;
+import java.net.URLDecoder;
 import java.nio.charset.StandardCharsets;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Map;
 import org.openapitools.client.ApiResponse;
 import org.openapitools.client.model.Change;
@@ -76,6 +79,19 @@ record Shop(Routers routers) {
     routers.write(a -> a.api().deleteObject("sessions", session)
         .idempotencyKey(id).xAtollRepeated(a.repeated()).xAtollTimeoutMs(a.timeoutMs())
         .executeWithHttpInfo());
+  }
+
+  /** Lists the users who have a cart, and whose name starts with a prefix. */
+  List<String> users(String prefix) throws Failure {
+    var users = new ArrayList<String>();
+    for (String next = ""; next != null; ) {
+      String cursor = next;
+      var page = routers.read(a -> a.api().listKeys("carts").prefix(prefix).cursor(cursor).xAtollTimeoutMs(a.timeoutMs()).executeWithHttpInfo()).getData();
+      // Keys are encoded as in a path, where a plus is not a space.
+      page.getKeys().forEach(key -> users.add(URLDecoder.decode(key.replace("+", "%2B"), StandardCharsets.UTF_8)));
+      next = page.getCursor();
+    }
+    return users;
   }
 
   private ApiResponse<byte[]> get(String bucket, String key) throws Failure {
