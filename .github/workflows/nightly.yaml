@@ -9,6 +9,17 @@ permissions:
   contents: read
 
 jobs:
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+      - run: just advisories
+
   list:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
@@ -45,9 +56,19 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/setup
+      # With cgroup v2, a group can pass its controllers on only if it has no processes. Nested containers need them for their limits.
+      - name: Delegate cgroup controllers
+        if: matrix.suite == 'compose' || matrix.suite == 'pods' || matrix.suite == 'dockerfile'
+        shell: bash
+        run: |
+          cd /sys/fs/cgroup
+          mkdir -p job
+          mapfile -t pids <cgroup.procs
+          for pid in "${pids[@]}"; do echo "$pid" >job/cgroup.procs || true; done
+          echo "+cpu +memory +pids" >cgroup.subtree_control
       - run: just "nightly-$SUITE"
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: ${{ matrix.suite }}
           if-no-files-found: ignore

@@ -14,9 +14,23 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
+  # Together, these jobs run all of `just check`, and the slow Rust tests that it leaves to the nightly run.
   check:
+    name: ${{ matrix.name }}
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - name: lint
+            command: just workflows lint site
+          - name: rust
+            command: just test-rust && just nightly-cluster
+          - name: system
+            command: just test -m ci --timeout=600
+          - name: clients
+            command: cargo build --locked && just test-clients "$PWD/target/debug/atoll"
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 60
     # The tests need Debian, namespaces and mounts, and a /tmp that is not on overlayfs.
     container:
       image: rust:1.95-bookworm
@@ -28,11 +42,15 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/setup
-      - run: just workflows
-      - run: just check
-      - if: failure()
-        uses: actions/upload-artifact@v4
+      - uses: Swatinem/rust-cache@v2
         with:
-          name: console-screenshots
+          key: ${{ matrix.name }}
+          cache-directories: ~/.cache/atoll-tests
+          save-if: ${{ github.ref == 'refs/heads/main' }}
+      - run: ${{ matrix.command }}
+      - if: failure()
+        uses: actions/upload-artifact@v6
+        with:
+          name: console-screenshots-${{ matrix.name }}
           if-no-files-found: ignore
           path: target/console-screenshots

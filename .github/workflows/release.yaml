@@ -34,7 +34,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/setup
       - run: .ci/release packages
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: release-${{ matrix.runner }}
           path: target/packages
@@ -50,7 +50,7 @@ jobs:
       - run: .ci/release crates
       - run: .ci/release chart "$REGISTRY"
       - run: just site
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: release-clients-chart
           path: target/packages
@@ -85,7 +85,7 @@ jobs:
       packages: write
     steps:
       - uses: actions/checkout@v5
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v7
         with:
           pattern: release-*
           merge-multiple: true
