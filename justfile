@@ -26,6 +26,13 @@ test-rust *ARGS:
 test +ARGS:
     @.ci/venv pytest "$@"
 
+# Tests the Python and JavaScript clients and the examples against BINARY.
+test-clients BINARY:
+    ATOLL_BINARY="$1" clients/python/check
+    ATOLL_BINARY="$1" clients/javascript/check
+    ATOLL_BINARY="$1" examples/shop/check
+    ATOLL_BINARY="$1" examples/generated-clients/check -k "schemas or page"
+
 # Runs formatting, lints and unit tests for the crates changed since COMMIT.
 quick *COMMIT:
     .ci/quick "$@"
@@ -42,15 +49,19 @@ fuzz SECONDS="600" *TARGETS: (_suite "fuzz" "--set" "seconds=" + SECONDS "-k" re
 
 # Runs a benchmark, for example `just cost ATOLL --beside OTHER --peers etcd,cassandra,valkey`. Without arguments, lists the others.
 cost *ARGS:
-    @python3 -m tests.cost "$@"
+    @python3 -m bench.cost "$@"
 
-# Regenerates `dashboards`, the chart's `readme`, or the `metrics` or `settings` page.
+# Regenerates `dashboards`, the chart's `readme`, or the `commands`, `metrics` or `settings` page.
 generate +ARGS:
-    @.ci/venv python -m tests.generate "$@"
+    @.ci/venv python -m tools.generate "$@"
 
 # Builds the documentation site in target/site, and checks its links.
 site:
     site/build.py
+
+# Checks the dependencies against the RustSec advisories, which it downloads.
+advisories:
+    .ci/venv cargo deny --locked check advisories
 
 # Lints the GitHub workflows.
 workflows:
@@ -90,7 +101,7 @@ suites:
 
 nightly-sim: (sim "20000")
 
-nightly-cluster: (test-rust "--test" "it" "--" "--ignored" "--test-threads=2")
+nightly-cluster: (test-rust "--test" "integration" "--" "--ignored" "--test-threads=2")
 
 nightly-properties:
     CASES_FACTOR=20 PROPTEST_CASES=5000 cargo test --release --locked --workspace

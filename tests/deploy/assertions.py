@@ -5,9 +5,10 @@ import re
 
 import yaml
 
-from tests.deploy.panels import runbook_base
 from tests.deploy.rendered import Rendered, all_containers, matches, selectors
+from tests.deploy.services import configuration
 from tests.deploy.sources import SERVICES, Sources
+from tools.panels import runbook_base
 
 ORDER = (["membership-svc", "storage-node"], ["request-router", "anti-entropy-worker"])
 
@@ -62,9 +63,7 @@ def settings_files(r: Rendered, sources: Sources) -> None:
         assert int(settings["metrics_listen"].rsplit(":", 1)[1]) == metrics, name
         mount = next(m for m in container["volumeMounts"] if m["name"] == "data")
         assert settings["data_dir"] == mount["mountPath"], name
-        known = sources.settings(crate)
-        for key in keys(settings):
-            assert key in known, f"{file}: no setting {key} in {crate}"
+        configuration(sources.atoll, crate, r.one("ConfigMap", "-config")["data"][file])
         if "membership" in settings:
             agent = r.containers()["membership-svc"]["ports"][0]["containerPort"]
             assert settings["membership"] == f"127.0.0.1:{agent}", name
@@ -89,20 +88,13 @@ def settings_files(r: Rendered, sources: Sources) -> None:
     assert files["anti-entropy.toml"]["storage"] == f"127.0.0.1:{storage['ports'][0]['containerPort']}"
 
 
-def keys(table: dict) -> list[str]:
-    """All keys of a table, at any depth."""
-    return [k for key, value in table.items() for k in [key, *(keys(value) if isinstance(value, dict) else [])]]
-
-
 def environment(r: Rendered, sources: Sources) -> None:
     """Our variables are settings of the process that gets them; others would stop it with 78."""
     plain = {"ATOLL_LOG", "ATOLL_CONFIG"}
     for name, (crate, _) in SERVICES.items():
-        known = sources.settings(crate)
-        for variable in r.containers()[name].get("env", []):
-            if variable["name"].startswith("ATOLL_") and variable["name"] not in plain:
-                for part in variable["name"].removeprefix("ATOLL_").lower().split("__"):
-                    assert part in known, f"{name}: {variable['name']} is no setting of {crate}"
+        given = {variable["name"]: variable.get("value", "pod-0") for variable in r.containers()[name].get("env", [])}
+        ours = {variable: value.replace("$(ATOLL_NAME)", "pod-0") for variable, value in given.items() if variable.startswith("ATOLL_") and variable not in plain}
+        configuration(sources.atoll, crate, **ours)
     env = {e["name"]: e for e in r.containers()["membership-svc"]["env"]}
     peers = r.one("Service", "-peers")
     for process, container in [

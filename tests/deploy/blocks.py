@@ -7,7 +7,7 @@ import re
 import shlex
 from typing import NamedTuple
 
-PAGES = ["README.md", "docs/**/*.md", "client-lib/*.md", "docker/*.md", "helm/atoll/*.md"]
+PAGES = ["README.md", "docs/**/*.md", "bench/*.md", "client-lib/*.md", "docker/*.md", "helm/atoll/*.md"]
 FENCE = re.compile(r"^( *)```(\w*)\n(.*?)^\1```$|^## (.+?)$", re.MULTILINE | re.DOTALL)
 # Blocks that another test reads from their page: by page, and by the language and the first words.
 READ = {
@@ -15,8 +15,7 @@ READ = {
     ("client-lib/README.md", "rust"): "crates",
     ("docs/api.md", "python import json"): "clients",
     ("docs/api.md", "python import time"): "clients",
-    ("docs/api.md", "js const BIDS"): "clients",
-    ("docs/console.md", "rate("): "monitoring",
+    ("docs/monitoring.md", "rate("): "monitoring",
     ("docs/install.md", "sudo apt install"): "package",
     ("docs/install.md", "atoll prepare host-1"): "bundles",
     ("docs/install.md", "ssh root@host-1 tar"): "bundles",
@@ -29,20 +28,19 @@ READ = {
     ("docs/install.md", "export ATOLL_API_KEY"): "package",
     ("docs/install.md", "curl"): "package",
     ("docs/install.md", "ROUTER_OPTIONS="): "package",
-    ("docs/install.md", "export ATOLL_ENDPOINT"): "package",
+    ("docs/upgrade.md", "export ATOLL_ENDPOINT"): "package",
     ("docs/install.md", "sudo tar"): "package",
     ("docs/install.md", "cargo install"): "crates",
     ("docs/monitoring.md", "helm upgrade"): "kubernetes",
     ("docs/operations.md", "atoll safe-to-stop"): "package",
-    ("docs/performance.md", "cargo build"): "performance",
-    ("docs/performance.md", "just cost target"): "performance",
-    ("docs/performance.md", "just cost tail"): "performance",
-    ("docs/performance.md", "perf record"): "performance",
+    ("bench/README.md", "cargo build"): "performance",
+    ("bench/README.md", "just cost target"): "performance",
+    ("bench/README.md", "just cost tail"): "performance",
+    ("bench/README.md", "perf record"): "performance",
     ("docs/proxies.md", "nginx"): "proxies",
     ("docs/proxies.md", "haproxy"): "proxies",
     ("docs/redis.md", "python def remember"): "migration",
     ("docs/redis.md", "python from redis"): "failover",
-    ("docs/reliability.md", "just nightly-reliability"): "reliability",
     ("helm/atoll/README.md", "yaml networkPolicy"): "chart",
     ("helm/atoll/README.md", "atoll keys new"): "gitops",
     ("helm/atoll/README.md", "yaml replicaCount"): "gitops",

@@ -3,13 +3,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.deploy import lab, tools
+from tests.deploy import chart_tools, lab
 
 
 @pytest.fixture(scope="session")
 def cache() -> Path:
     """The directory with both versions of Helm, and the Node modules."""
-    return tools.installed()
+    return chart_tools.installed()
 
 
 @pytest.fixture

@@ -4,8 +4,9 @@
 import pathlib
 import re
 
-from tests.deploy import dashboards, reference
 from tests.deploy.sources import FOREIGN_METRICS, Sources, metrics_of
+from tools import dashboards
+from tools import metrics as reference
 
 HEADINGS = ["What it means", "What users notice", "What to look at", "What to do", "When it is over"]
 NAMED = re.compile(r"\b(?:atoll|process)_[a-z0-9_]+\b")

@@ -6,10 +6,10 @@ import socket
 import time
 from collections.abc import Iterator
 
-from tests.deploy import reference
 from tests.deploy.devcluster import CONTAINERS, DevCluster, Prometheus, Traffic
 from tests.support.harness import until
 from tests.support.tools import ROOT
+from tools import metrics as reference
 
 JOINED = 4
 STORAGE, WORKER = "storage-node", "anti-entropy-worker"
@@ -30,6 +30,7 @@ def happen(lab: Lab) -> str:
     with Traffic(cluster) as load:
         load.progress("all is well")
         provoke(cluster)
+        cluster.command("keys", "new", "expiring", "--scope", "read", "--expires", "90d")
         cluster.command("dev", "stop", "3", "--kill")
         load.progress("host 3 is dead", 60)
         for container, series in [(WORKER, "atoll_anti_entropy_partition_behind_seconds{"), (STORAGE, "atoll_peer_p99_seconds{")]:

@@ -60,8 +60,8 @@ def values(root: pathlib.Path) -> Iterator[str]:
 
 
 def metrics(root: pathlib.Path) -> Iterator[str]:
-    """Metrics in the queries of the console's page that docs/metrics.md does not list."""
+    """Metrics in the queries of the page on monitoring that docs/metrics.md does not list."""
     listed = (root / "docs/metrics.md").read_text()
-    for name in re.findall(r"rate\((\w+)", (root / "docs/console.md").read_text()):
+    for name in re.findall(r"rate\((\w+)", (root / "docs/monitoring.md").read_text()):
         if name.removesuffix("_count") not in listed:
-            yield f"docs/console.md: no such metric: {name}"
+            yield f"docs/monitoring.md: no such metric: {name}"

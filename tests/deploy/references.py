@@ -1,4 +1,4 @@
-"""The pages of reference are whole and agree with `atoll --help`, and links between pages lead somewhere."""
+"""The page of bucket properties agrees with `atoll --help`, and links between pages lead somewhere."""
 
 import pathlib
 import re
@@ -20,26 +20,9 @@ def options(text: str) -> set[str]:
     return set(re.findall(r"^ {2,6}(?:-\w, )?--([a-z-]+)", text, re.MULTILINE))
 
 
-def subcommands(atoll: pathlib.Path, *command: str) -> Iterator[str]:
-    """All commands below this one, at any depth."""
-    listed = re.search(r"^Commands:\n(.*?)\n\n", help_of(atoll, *command), re.MULTILINE | re.DOTALL)
-    for name in re.findall(r"^  (\S+)", listed[1] if listed else "", re.MULTILINE):
-        if name != "help":
-            yield " ".join([*command, name])
-            yield from subcommands(atoll, *command, name)
-
-
 def differences(page: str, listed: set[str], real: set[str]) -> Iterator[str]:
     yield from (f"{page}: lacks {name}" for name in sorted(real - listed))
     yield from (f"{page}: `atoll --help` does not know {name}" for name in sorted(listed - real))
-
-
-def commands(root: pathlib.Path, atoll: pathlib.Path) -> Iterator[str]:
-    """Commands, common options and exit codes that only the page or only the program has."""
-    page, said = "docs/commands.md", help_of(atoll)
-    listed = re.findall(r"^\| `?(atoll [a-z -]+|--[a-z-]+|\d+)`? \|", (root / page).read_text(), re.MULTILINE)
-    real = {f"atoll {name}" for name in subcommands(atoll)} | {f"--{name}" for name in options(said) - {"help", "version"}}
-    return differences(page, set(listed), real | set(re.findall(r"^ +(\d+)  ", said, re.MULTILINE)))
 
 
 def properties(root: pathlib.Path, atoll: pathlib.Path) -> Iterator[str]:

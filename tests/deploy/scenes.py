@@ -15,15 +15,15 @@ class Scene(NamedTuple):
 SCENES = [
     # A host that leaves answers for a minute what others still ask it.
     Scene(["docs/operations.md#Remove a host"], "atoll dev --hosts 4"),
-    Scene(["docs/sizing.md", "docs/monitoring.md", "docs/operations.md"]),
+    Scene(["bench/README.md", "docs/monitoring.md", "docs/operations.md"]),
     Scene(["docs/tour.md"]),
     Scene(["docs/security.md"], "atoll dev --secure"),
-    Scene(["docs/api.md"]),
-    Scene(["docs/carts.md", "docs/types.md"]),
+    Scene(["docs/api.md", "docs/loading.md"]),
+    Scene(["docs/carts.md", "docs/types.md", "docs/modelling.md"]),
     Scene(["docs/backups.md"], "atoll dev --hosts 1"),
     Scene(["README.md", "docs/buckets.md"]),
     # Starts that are refused have no cluster beside them.
-    Scene(["docs/security.md#Startup errors"], None),
+    Scene(["docs/runbooks/questions.md"], None),
 ]
 
 # For the commands below.
@@ -43,6 +43,7 @@ BEFORE = {
     "atoll replace host-1 --lost": "atoll dev stop 1 --kill && rm -r .atoll-dev/host-1 && atoll dev start 1",
     # A reader takes longer to type than the hosts take to hear of the bucket.
     "curl -X PUT 'localhost:7700/v1/kv/sessions": "for p in 77 78 79; do until curl -s localhost:${p}00/v1/ring | grep -q lww; do sleep 0.2; done; done; sleep 1",
+    "atoll audit verify": "atoll bucket set carts --n 3",
     "openssl rand": "mkdir -p /etc/atoll/auth /etc/atoll/tls",
 }
 
@@ -58,13 +59,6 @@ INSTEAD = {
     "PID,PID,...": "$(pids)",
     "range(300000)": "range(300)",
     "--clients 32 --warmup 3 --duration 15 --keys 20000": "--clients 2 --warmup 1 --duration 2 --keys 5",
-}
-
-# Where lines come from that a page shows without a command. `atoll dev` names folders in full, pages do not.
-PRINTED = {
-    "HOST ": 'sed "s|$PWD/||g" log',
-    "ready in": 'sed "s|$PWD/||g" log',
-    '{"seq"': "atoll bucket set carts --n 3 && cat .atoll-dev/host-1/audit.log",
 }
 
 # With all settings that a page shows, a further router of the same cluster answers who has a key.

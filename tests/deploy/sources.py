@@ -1,4 +1,4 @@
-"""What the Rust sources say: ports, settings, health routes, names of metrics. The chart is held to it."""
+"""What the Rust sources say: health routes and names of metrics. The chart is held to it."""
 
 import pathlib
 import re
@@ -22,35 +22,10 @@ HISTOGRAM_ENDS = ("_bucket", "_count", "_sum")
 
 
 class Sources:
-    """The workspace at `root`."""
+    """The workspace at `root`, and a binary that was built from it."""
 
-    def __init__(self, root: pathlib.Path):
-        self.root = root
-
-    def config(self, crate: str) -> str:
-        """Everything in which a crate may declare settings."""
-        folder = self.root / crate / "src"
-        texts = [path.read_text() for path in sorted(folder.glob("config*.rs"))]
-        texts += [path.read_text() for path in sorted((folder / "config").glob("**/*.rs"))]
-        assert texts, f"{crate} declares no settings"
-        return "\n".join(texts)
-
-    def ports(self, crate: str) -> tuple[int, int]:
-        """Default ports of the API and of metrics."""
-        text = self.config(crate)
-
-        def port(key: str) -> int:
-            found = re.search(rf'\b{key}: "127\.0\.0\.1:(\d+)"', text)
-            assert found, f"{crate}: no default for {key}"
-            return int(found[1])
-
-        return port("listen"), port("metrics_listen")
-
-    def settings(self, crate: str) -> set[str]:
-        """Names of fields that settings may have, at any depth."""
-        shared = ["launch/listeners.rs", "telemetry/mod.rs", "auth/config.rs", "peer/auth/mod.rs", "tls/config.rs"]
-        text = self.config(crate) + "".join((self.root / "service-kit/src" / path).read_text() for path in shared)
-        return set(re.findall(r"^\s+pub (\w+):", text, re.MULTILINE))
+    def __init__(self, root: pathlib.Path, atoll: pathlib.Path | None = None):
+        self.root, self.atoll = root, atoll
 
     def health_routes(self) -> set[str]:
         """Routes of the metrics listener."""

@@ -13,11 +13,14 @@ import kubernetes_validate
 import pytest
 import yaml
 
-from tests.deploy import assertions, blocks, dashboards, instep, reference, running
+from tests.deploy import assertions, blocks, instep, running
 from tests.deploy.apiserver import ApiServer
 from tests.deploy.rendered import Rendered, matches, selectors, spread_selectors
+from tests.deploy.services import default_ports
 from tests.deploy.sources import FOREIGN_METRICS, SERVICES, Sources, metrics_of
 from tests.support.tools import ROOT
+from tools import dashboards
+from tools import metrics as reference
 
 pytestmark = [pytest.mark.ci, pytest.mark.needs("promtool")]
 
@@ -72,9 +75,9 @@ def test_lint(chart: Chart) -> None:
     print(f"{len(HELMS) * len(chart.values())} lints")
 
 
-def test_matrix(chart: Chart) -> None:
+def test_matrix(chart: Chart, binary: pathlib.Path) -> None:
     """Both Helms render the same, for each version of Kubernetes; it validates, and every assertion holds."""
-    sources = Sources(chart.root)
+    sources = Sources(chart.root, binary)
     objects, custom, seen = 0, [], set()
     for values in chart.values():
         args = ["-f", values, "--api-versions", MONITORING]
@@ -123,13 +126,13 @@ def test_refused(chart: Chart) -> None:
     print(f"{len(cases)} cases")
 
 
-def test_defaults(chart: Chart) -> None:
+def test_defaults(chart: Chart, binary: pathlib.Path) -> None:
     """The defaults are those of the services: ports, version. Monitoring needs its API."""
     sources, r = Sources(chart.root), chart.render()
     for name, (crate, _) in SERVICES.items():
         ports = tuple(p["containerPort"] for p in r.containers()[name]["ports"])
-        if ports != sources.ports(crate):
-            raise AssertionError(f"{name}: ports {ports}, the service has {sources.ports(crate)}")
+        if ports != default_ports(binary, crate):
+            raise AssertionError(f"{name}: ports {ports}, the service has {default_ports(binary, crate)}")
     meta = yaml.safe_load((chart.path / "Chart.yaml").read_text())
     if meta["appVersion"] != sources.version():
         raise AssertionError(f"appVersion {meta['appVersion']}, the workspace has {sources.version()}")

@@ -12,11 +12,12 @@ from collections.abc import Callable
 import pytest
 import yaml
 
-from tests.deploy import reference, settings
 from tests.deploy.devcluster import CONTAINERS
 from tests.deploy.monitoring import JOINED, Lab, exercised, metrics_page
 from tests.deploy.sources import selectors_of
 from tests.support.tools import ROOT
+from tools import commands, settings
+from tools import metrics as reference
 
 pytestmark = [pytest.mark.monitoring, pytest.mark.needs("promtool")]
 
@@ -45,11 +46,11 @@ def test_panels(lab: Lab) -> None:
                 found = lab.prometheus.samples(query)
                 if not any(math.isfinite(value) for _, values in found for value in values):
                     dead.append(f"{path.name}, {panel['title']}: {query}: {len(found)} series, none with a number")
-    page = (lab.root / "docs/console.md").read_text()
+    page = (lab.root / "docs/monitoring.md").read_text()
     for query in re.findall(r"^(rate\(.*?\)) +#", page, re.MULTILINE):
         count += 1
         if not lab.prometheus.samples(query):
-            dead.append(f"docs/console.md: {query}: no series")
+            dead.append(f"docs/monitoring.md: {query}: no series")
     assert not dead, "\n".join(dead)
     print(f"{count} queries, all alive")
 
@@ -100,6 +101,12 @@ def test_settings_page(binary) -> None:
     text, file = settings.page(ROOT, binary), ROOT / settings.PAGE
     assert file.exists() and file.read_text() == text, f"{settings.PAGE} is out of date (just generate settings)"
     print(f"{text.count(chr(10) + '| `')} settings")
+
+
+@pytest.mark.ci
+def test_commands_page(binary) -> None:
+    """docs/commands.md has every command, global option and exit code."""
+    assert (ROOT / commands.PAGE).read_text() == commands.page(binary), f"{commands.PAGE} is out of date (just generate commands)"
 
 
 def fresh(ask: Callable, wait_ms: int) -> float:

@@ -86,13 +86,12 @@ def programs(url: str, language: str) -> list[str]:
 def test_page(tools, folder, url):
     """Changing a cart."""
     (folder / "page.py").write_text(programs(url, "python")[0])
-    (folder / "page.mjs").write_text(programs(url, "js")[0])
-    for command in ([tools / "python", "page.py"], ["node", "page.mjs"]):
-        # Two writers at a time lose nothing of each other; the next one merges what they have left.
-        writers = [subprocess.Popen(list(map(str, command)), cwd=folder, stdout=subprocess.DEVNULL) for _ in range(2)]
-        assert [writer.wait() for writer in writers] == [0, 0], command
-        said = run(*command, cwd=folder)
-        assert "book" in said and "pen" in said and "2" in said, said
+    command = [tools / "python", "page.py"]
+    # Two writers at a time lose nothing of each other; the next one merges what they have left.
+    writers = [subprocess.Popen(command, cwd=folder, stdout=subprocess.DEVNULL) for _ in range(2)]
+    assert [writer.wait() for writer in writers] == [0, 0], command
+    said = run(*command, cwd=folder)
+    assert "book" in said and "pen" in said and "2" in said, said
 
 
 def test_watch(tools, folder, url):

@@ -23,7 +23,7 @@ SERVICES = ("membership", "storage-node", "router", "anti-entropy-worker")
 UNITS = "usr/lib/systemd/system"
 # This host listens on the address of its network only.
 ONE_NETWORK = "host-3"
-INSTALL, OPERATIONS = "docs/install.md", "docs/operations.md"
+INSTALL, OPERATIONS, UPGRADE = "docs/install.md", "docs/operations.md", "docs/upgrade.md"
 
 
 class Lab:
@@ -177,7 +177,7 @@ def upgrade(lab: Lab) -> str:
             lab.may_stop(machine)
             before = processes(machine)
             put(lab.newer, machine)
-            lab.follow(machine, "export ATOLL_ENDPOINT", of=machine.name)
+            lab.follow(machine, "export ATOLL_ENDPOINT", UPGRADE, of=machine.name)
             assert restarted(machine, before) is True, restarted(machine, before)
             load.progress(f"{machine.name} is back")
     assert not load.refused, f"{len(load.refused)} refused: {load.refused[:3]}"
@@ -279,7 +279,7 @@ def packages(root: pathlib.Path, folder: pathlib.Path, binary: list[str]) -> Non
     for drop_ins in list((folder / "prefix/tree" / UNITS).glob("*.service.d")):
         shutil.copytree(drop_ins, drop_ins.with_name("atoll-.service.d"), dirs_exist_ok=True)
         shutil.rmtree(drop_ins)
-    newer = re.search(r"_([\d.]+)_", Reader(root, "package").text(INSTALL, "export ATOLL_ENDPOINT"))[1]
+    newer = re.search(r"_([\d.]+)_", Reader(root, "package").text(UPGRADE, "export ATOLL_ENDPOINT"))[1]
     control.write_text(re.sub(r"^Version: .*$", f"Version: {newer}", control.read_text(), flags=re.MULTILINE))
     for name in ("new", "prefix"):
         run("dpkg-deb", "--root-owner-group", "-Znone", "--build", folder / name / "tree", folder / name)

@@ -17,7 +17,7 @@ from typing import Self
 import pytest
 
 from tests.deploy import blocks, names, references
-from tests.deploy.scenes import BEFORE, FUNCTIONS, INSTEAD, PRINTED, REPEATED, SCENES, SETTINGS, Scene
+from tests.deploy.scenes import BEFORE, FUNCTIONS, INSTEAD, REPEATED, SCENES, SETTINGS, Scene
 from tests.support.harness import until
 from tests.support.isolation import run_isolated
 from tests.support.tools import ROOT
@@ -28,7 +28,7 @@ pytestmark = pytest.mark.ci
 STALL_S = 1.0
 # Runs of a scene, if the machine stalls in each.
 ATTEMPTS = 4
-# openssl makes no expired certificate. `cargo test -p tests --test it tls` has one.
+# openssl makes no expired certificate. `cargo test -p tests --test integration tls` has one.
 OTHERWISE = ["old.crt"]
 END = "the command has ended with"
 # Parts that differ from run to run: ids, contexts, times, numbers, and the width of columns that have them.
@@ -146,19 +146,12 @@ def step(shell: Shell, command: str, expected: str, is_session: bool) -> Iterato
 
 
 def block(shell: Shell, text: str, dev: str | None) -> Iterator[str]:
-    """Runs the commands of a block, or looks for its lines where they come from."""
-    printed = told(PRINTED, text)
-    if printed and "\n$ " not in text:
-        yield from step(shell, printed, text, True)
-        # What is printed to be tried is tried.
-        for command in re.findall(r"^  (curl .*)", text, re.MULTILINE):
-            yield from step(shell, f"{command} --fail --retry 9", "", False)
-        return
+    """Runs the commands of a block."""
     is_session = re.search(r"^\$ ", text, re.MULTILINE) is not None
     for command, expected in blocks.steps(text):
         # The scene has begun with it.
         if command != dev and not any(word in command for word in OTHERWISE):
-            yield from step(shell, command or told(PRINTED, expected), expected, is_session)
+            yield from step(shell, command, expected, is_session)
 
 
 def questions(shell: Shell, page: str) -> Iterator[str]:
@@ -275,5 +268,5 @@ def test_every_block_is_run():
 
 def test_names_and_links_exist(binary):
     wrong = [*names.commands(ROOT, binary), *names.values(ROOT), *names.metrics(ROOT)]
-    wrong += [*references.commands(ROOT, binary), *references.properties(ROOT, binary), *references.links(ROOT)]
+    wrong += [*references.properties(ROOT, binary), *references.links(ROOT)]
     assert not wrong, "\n".join(wrong)

@@ -1,4 +1,4 @@
-"""Runs the commands of docs/performance.md as they are printed."""
+"""Runs the commands of bench/README.md as they are printed."""
 
 import pathlib
 import re
@@ -10,8 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.cost.atoll import Atoll
-from tests.cost.system import Row
+from bench.cost.atoll import Atoll
+from bench.cost.system import Row
 from tests.deploy.blocks import blocks
 from tests.support.tools import ROOT
 
@@ -22,7 +22,7 @@ BUILT = ROOT / "target/dist/atoll"
 
 def run(start: str, expected: list[str], folder: pathlib.Path = ROOT, **placeholders: object) -> None:
     """Runs the block that begins with these words. Its output must match each expected pattern."""
-    block = next(block.text for block in blocks(ROOT, "docs/performance.md") if block.text.startswith(start))
+    block = next(block.text for block in blocks(ROOT, "bench/README.md") if block.text.startswith(start))
     for name, value in placeholders.items():
         block = block.replace(name, shlex.quote(str(value)))
     print(block, flush=True)

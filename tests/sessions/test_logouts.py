@@ -1,4 +1,4 @@
-"""A Flask logout beside three parallel requests of the same browser, on Atoll and on Valkey. docs/redis.md has the rates that this prints."""
+"""A Flask logout beside three parallel requests of the same browser, on Atoll and on Valkey. bench/README.md has the rates that this prints."""
 
 import pytest
 

@@ -40,8 +40,8 @@ def require(*names: str) -> None:
                 subprocess.run(["apt-get", "-qq", *words], env=os.environ | {"DEBIAN_FRONTEND": "noninteractive"}, stdout=subprocess.DEVNULL, check=True)
 
 
-def cached(name: str, script: str, source: str | None = None) -> Path:
-    """A cache directory in which `script` has run on a copy of `source`, a file or directory under tests/. It is rebuilt when either changes."""
+def cached(name: str, script: str, source: str | Path | None = None) -> Path:
+    """A cache directory in which `script` has run on a copy of `source`, a file or directory relative to tests/. It is rebuilt when either changes."""
     folder, files = CACHE / name, {}
     if source:
         path = ROOT / "tests" / source
@@ -68,7 +68,7 @@ def node_modules(name: str, source: str) -> Path:
 def conda(package: str) -> Path:
     """The directory with the programs of a conda-forge package."""
     script = f'micromamba create --quiet --yes --prefix "$PWD/env" --override-channels --channel conda-forge {package}'
-    return cached(package.partition("=")[0], script) / "env/bin"
+    return cached(package.replace("=", "-"), script) / "env/bin"
 
 
 def valkey_programs() -> Path:

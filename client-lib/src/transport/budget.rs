@@ -1,4 +1,4 @@
-//! The budget for retries and hedges, as Atoll's `docs/retries.md` defines it.
+//! The budget for retries and hedges, as Atoll's `clients/README.md` defines it.
 
 use std::time::Instant;
 

@@ -1,5 +1,5 @@
 //! One call: attempts at several endpoints, until one succeeds or the deadline passes. The rules
-//! are in Atoll's `docs/retries.md`.
+//! are in Atoll's `clients/README.md`.
 //!
 //! The client's operations on the cluster add one rule: a write without an idempotency key is
 //! never hedged, and is retried only if it was certainly not applied.

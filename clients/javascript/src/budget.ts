@@ -1,6 +1,6 @@
 import { BUDGET, PROMPT_MEMORY_MS, PROMPT_MS } from './limits.js';
 
-/** The budget for retries and hedges, as docs/retries.md defines it. */
+/** The budget for retries and hedges, as clients/README.md defines it. */
 export class RetryBudget {
   #left = BUDGET.burst;
   #refilledAt = performance.now();

@@ -1,4 +1,4 @@
-// One call: attempts at several endpoints, until one succeeds or the time is over. docs/retries.md has the rules.
+// One call: attempts at several endpoints, until one succeeds or the time is over. clients/README.md has the rules.
 //
 // An attempt begins when it has a connection slot. Until then nothing is sent, and the endpoint cannot fail.
 

@@ -15,6 +15,15 @@
 //! | [`name_state`] | if a key is listed: alive, expiring or deleted |
 //!
 //! Not here: the number of replicas that have to respond ([`crate::requests`]).
+//!
+//! Invariants:
+//! - A dot identifies one value forever. Expiry replaces its bytes without changing any digest.
+//! - A start uses the time in milliseconds as its epoch, which exceeds all earlier epochs even after
+//!   a lost disk or a restored snapshot.
+//! - A clock entry is truncated only a grace period after its last version was superseded.
+//! - A join of CRDTs is never stored under an old dot. A deleted CRDT is an expired state that
+//!   records what the delete observed.
+//! - A put also supersedes equal values. Only merges can grow a record beyond the sibling limits.
 
 pub mod apply;
 pub mod client_view;

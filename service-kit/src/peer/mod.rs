@@ -3,6 +3,12 @@
 //! outcome.
 //!
 //! Bodies are opaque bytes here; `dynamo_core::wire` defines their format.
+//!
+//! Invariants:
+//! - A message for a specific node carries its ID, and other nodes reject it, because addresses get
+//!   reassigned.
+//! - An error without a `problem+json` body comes from a proxy, and counts as a connection failure.
+//! - A running cluster does not need DNS. Names are resolved only when an address stops working.
 
 pub mod auth;
 pub mod gate;

@@ -1,15 +1,17 @@
 //! The known issues, and their page in the manual.
 
-use simulation::known::KnownIssue;
+use simulation::checks::known::KnownIssue;
 use simulation::{SimConfig, run};
 
 const PAGE: &str = include_str!("../../../docs/known-issues.md");
+const UPGRADE: &str = include_str!("../../../docs/upgrade.md");
 const LIMITS: &str = include_str!("../../../docs/reliability.md");
 
 #[test]
 fn the_page_has_one_section_with_a_test_for_each_known_issue() {
     let mut headings = Vec::new();
-    for section in PAGE.split("\n## ").skip(1) {
+    let (_, earlier) = UPGRADE.split_once("\n## Known issues").unwrap();
+    for section in PAGE.split("\n## ").skip(1).chain(earlier.split("\n### ").skip(1)) {
         let (heading, text) = section.split_once('\n').unwrap();
         let line = text.lines().find(|line| line.starts_with("Test: ")).unwrap_or_default();
         let [_, test, _, file, _] = line.split('`').collect::<Vec<_>>()[..] else {

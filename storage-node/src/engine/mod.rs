@@ -14,6 +14,13 @@
 //! | `aside` | damaged files, kept under another name |
 //!
 //! No other module names redb. Not here: the content of the tables ([`crate::store`]).
+//!
+//! Invariants:
+//! - Space for a value is preallocated in the `reserve` file before the value is accepted.
+//! - The log keeps every change until a durable checkpoint contains it.
+//! - A page is hole-punched only if it is durably free and unwritten since. Compaction syncs its copy
+//!   before the rename, and the rename before the next commit.
+//! - The engine parses redb's file format to find free pages and check files, but never writes it.
 
 pub mod compaction;
 pub mod error;

@@ -6,6 +6,14 @@
 //! ```
 //! Each line states the length of the bytes behind it. The responses come in the order in which
 //! they are ready, so a slow operation holds up no other. The path has the version of this form.
+//!
+//! Without peer authentication, as in `atoll dev`, curl can send a message:
+//!
+//! ```sh
+//! curl localhost:7710/v1/coordinate/operations --data-binary \
+//!     '{"op":{"get":{"bucket":"carts","key":"bob","values":true}}}
+//! '
+//! ```
 
 use std::borrow::Cow;
 use std::time::Duration;

@@ -4,15 +4,16 @@ import argparse
 import subprocess
 from pathlib import Path
 
-from tests.deploy import dashboards, monitoring, settings, tools
+from tests.deploy import chart_tools, monitoring
 from tests.support.tools import ROOT, build, require
+from tools import commands, dashboards, settings
 
 CHART = ROOT / "helm/atoll"
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="just generate", description=__doc__)
-    parser.add_argument("what", choices=["dashboards", "readme", "metrics", "settings"], help="readme is the chart's table of values")
+    parser.add_argument("what", choices=["dashboards", "readme", "commands", "metrics", "settings"], help="readme is the chart's table of values")
     parser.add_argument("--bin", type=Path, metavar="DIR", help="use the `atoll` in DIR instead of building it")
     args = parser.parse_args()
 
@@ -24,8 +25,10 @@ def main() -> None:
             for name, text in dashboards.files(ROOT).items():
                 (CHART / "dashboards" / name).write_text(text)
         case "readme":
-            generator = tools.installed() / "node/node_modules/.bin/readme-generator"
+            generator = chart_tools.installed() / "node/node_modules/.bin/readme-generator"
             subprocess.run([generator, "-v", CHART / "values.yaml", "-r", CHART / "README.md"], check=True)
+        case "commands":
+            (ROOT / commands.PAGE).write_text(commands.page(binary()))
         case "metrics":
             require("promtool")
             with monitoring.exercised(binary()) as lab:

@@ -3,7 +3,7 @@
 import base64
 import pathlib
 
-from tests.cost.system import KEYS, VALUE_BYTES, Row, Seen, System, wrk
+from bench.cost.system import KEYS, VALUE_BYTES, Row, Seen, System, wrk
 from tests.support.harness import eventually, free_ports
 from tests.support.http import fetch
 

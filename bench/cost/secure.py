@@ -10,7 +10,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.cost.turns import Cluster, cpu_in_turns
+from bench.cost.turns import Cluster, cpu_in_turns
 
 KINDS = {"in clear": False, "protected": True}
 

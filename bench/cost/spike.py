@@ -8,7 +8,7 @@ import pathlib
 import subprocess
 import tempfile
 
-from tests.cost.atoll import Atoll, executable
+from bench.cost.atoll import Atoll, executable
 
 HOSTS, TIMEOUT_MS = 6, 300
 CLIENTS_PER_HOST, SPIKE_CLIENTS = 32, 2_000

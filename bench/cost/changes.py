@@ -9,8 +9,8 @@ import pathlib
 import statistics
 import tempfile
 
-from tests.cost.atoll import Atoll, executable
-from tests.cost.system import Row, wrk
+from bench.cost.atoll import Atoll, executable
+from bench.cost.system import Row, wrk
 from tests.support.http import Client
 
 KEYS, CLIENTS, PLAIN_BYTES = 1_000, 64, 100

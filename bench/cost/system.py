@@ -16,6 +16,8 @@ import time
 from typing import Self
 
 SECTOR_BYTES = 512
+# The Go and Maven projects that fetch etcd and Cassandra.
+PEERS = pathlib.Path(__file__).with_name("peers")
 KEYS, VALUE_BYTES = 10_000, 1024
 
 REPORT = """

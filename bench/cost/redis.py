@@ -7,9 +7,9 @@ import re
 import subprocess
 import tempfile
 
-from tests.cost.atoll import Atoll, executable
-from tests.cost.changes import show
-from tests.cost.system import KEYS, VALUE_BYTES, Row, wrk
+from bench.cost.atoll import Atoll, executable
+from bench.cost.changes import show
+from bench.cost.system import KEYS, VALUE_BYTES, Row, wrk
 from tests.support.http import fetch
 from tests.support.tools import valkey_programs
 

@@ -10,7 +10,7 @@ import pathlib
 import re
 import subprocess
 
-from tests.cost.system import VALUE_BYTES, Row, Seen, System, ticks, wrk
+from bench.cost.system import VALUE_BYTES, Row, Seen, System, ticks, wrk
 from tests.support.harness import PORTS_PER_HOST, PORTS_PER_REGION, Dev, eventually, free_base
 from tests.support.http import fetch
 

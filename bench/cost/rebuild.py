@@ -9,8 +9,8 @@ import tempfile
 import time
 from collections.abc import Callable
 
-from tests.cost.atoll import SETTLE_S, Atoll, executable
-from tests.cost.system import VALUE_BYTES
+from bench.cost.atoll import SETTLE_S, Atoll, executable
+from bench.cost.system import VALUE_BYTES
 from tests.support.harness import eventually
 
 OBJECTS, PATIENCE_S = 200_000, 3600

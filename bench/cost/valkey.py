@@ -6,7 +6,7 @@ import pathlib
 import re
 import subprocess
 
-from tests.cost.system import KEYS, VALUE_BYTES, Row, Seen, System
+from bench.cost.system import KEYS, VALUE_BYTES, Row, Seen, System
 from tests.support.harness import eventually, free_ports
 
 REPLICAS = (1, 2)

@@ -17,9 +17,9 @@ import uuid
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
-from tests.cost.atoll import Atoll, executable
-from tests.cost.changes import send, show
-from tests.cost.system import cpu_s
+from bench.cost.atoll import Atoll, executable
+from bench.cost.changes import send, show
+from bench.cost.system import cpu_s
 from tests.support.harness import PORTS_PER_REGION, eventually
 from tests.support.http import Client, fetch
 

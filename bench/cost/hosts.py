@@ -11,7 +11,7 @@ import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from tests.cost.atoll import SETTLE_S, Atoll, executable
+from bench.cost.atoll import SETTLE_S, Atoll, executable
 
 COUNTS, ROUNDS, TURN_S = (6, 12), 3, 4
 SMALL, CLIENTS_PER_HOST, KEYS_PER_HOST = 3, 32, 1_000

@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
-from tests.cost.atoll import SETTLE_S, Atoll, executable
+from bench.cost.atoll import SETTLE_S, Atoll, executable
 
 OBJECTS, ROUNDS = 300_000, 3
 MEMORY, SLOW, REAL = DISKS = ("in memory", "slow disk", "real disk")

@@ -8,7 +8,7 @@ import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from tests.cost.atoll import SETTLE_S, Atoll, executable
+from bench.cost.atoll import SETTLE_S, Atoll, executable
 from tests.support.http import fetch
 
 OBJECTS, BUCKETS, LISTS = 1_000_000, 1_000, 31

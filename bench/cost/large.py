@@ -12,7 +12,7 @@ import tempfile
 import time
 from collections.abc import Sequence
 
-from tests.cost.atoll import FILL_S_MAX, SETTLE_S, Atoll, executable
+from bench.cost.atoll import FILL_S_MAX, SETTLE_S, Atoll, executable
 
 GIB = 1 << 30
 SIZES_GIB, OBJECTS = (1, 1024), 30_000

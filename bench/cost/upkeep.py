@@ -7,7 +7,7 @@ Usage: just cost upkeep BINARY [ROUNDS]     (5 by default; take the release buil
 import statistics
 import sys
 
-from tests.cost.turns import cpu_in_turns
+from bench.cost.turns import cpu_in_turns
 from tests.support.hosts import Hosts
 
 # For both together.

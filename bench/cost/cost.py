@@ -9,19 +9,23 @@ import json
 import pathlib
 import statistics
 import tempfile
+import time
 from collections.abc import Sequence
 
-from tests.cost import chart, cold, hosts, rebuild, spike
-from tests.cost.atoll import Atoll, executable
-from tests.cost.cassandra import Cassandra
-from tests.cost.etcd import Etcd
-from tests.cost.system import Row, Seen, System
-from tests.cost.valkey import Valkey
+from bench.cost import chart, cold, hosts, rebuild, spike
+from bench.cost.atoll import Atoll, executable
+from bench.cost.cassandra import Cassandra
+from bench.cost.etcd import Etcd
+from bench.cost.system import PEERS, Row, Seen, System
+from bench.cost.valkey import Valkey
 from tests.support.tools import cached, valkey_programs
 
 SECONDS = 3
 # All keys are there before the first get.
 FILL_S = 10
+# Idle servers use less CPU time than this, together.
+IDLE_CORES = 0.2
+SETTLE_CHECK_S, SETTLE_CHECKS_MAX = 0.3, 30
 
 ROWS = {
     "bare answer": Row("bare", 64),
@@ -42,6 +46,15 @@ ROWS = {
 
 # Seen of one load, and the microseconds of CPU time that a request took.
 Measured = tuple[Seen, float]
+
+
+def settle(systems: Sequence[System]) -> None:
+    """Waits until no system is still busy with an earlier load, which would slow down the next system."""
+    for _ in range(SETTLE_CHECKS_MAX):
+        before = sum(system.cpu_s() for system in systems)
+        time.sleep(SETTLE_CHECK_S)
+        if sum(system.cpu_s() for system in systems) - before < IDLE_CORES * SETTLE_CHECK_S:
+            return
 
 
 def measure(system: System, row: Row) -> Measured:
@@ -73,6 +86,7 @@ def compare(systems: Sequence[System], rows: dict[str, Row], rounds: int) -> dic
         for name, row in rows.items():
             for system in systems:
                 if isinstance(system, Atoll) or not (row.query or row.batch or row.operation == "bare"):
+                    settle(systems)
                     turns[system.name].setdefault(name, []).append(measure(system, row))
     first = turns[systems[0].name]
     tables = {of: {name: table(first[name], seen) for name, seen in loads.items()} for of, loads in turns.items()}
@@ -109,7 +123,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="atoll-cost-") as name, contextlib.ExitStack() as running:
         folder = pathlib.Path(name)
         known = {
-            "etcd": lambda: Etcd(cached("etcd", "go build -o ./ go.etcd.io/etcd/server/v3", "cost/peers") / "server", folder / "etcd"),
+            "etcd": lambda: Etcd(cached("etcd", "go build -o ./ go.etcd.io/etcd/server/v3", PEERS) / "server", folder / "etcd"),
             "cassandra": lambda: Cassandra(folder / "cassandra"),
             "valkey": lambda: Valkey(valkey_programs(), folder / "valkey"),
         }

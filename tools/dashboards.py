@@ -3,7 +3,7 @@ the chart holds the files to this description."""
 
 import pathlib
 
-from tests.deploy.panels import Panel, dashboard, quantiles, runbook_base, stat, text
+from tools.panels import Panel, dashboard, quantiles, runbook_base, stat, text
 
 KV = 'route=~"/v1/kv/.*",@'
 OURS = 'container=~"request-router|storage-node|membership-svc|anti-entropy-worker",@'

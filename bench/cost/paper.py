@@ -13,11 +13,12 @@ import subprocess
 import tempfile
 from unittest import mock
 
-from tests.cost.atoll import Atoll, executable
+from bench.cost.atoll import Atoll, executable
 from tests.support.harness import PORTS_PER_HOST
 from tests.support.http import fetch
 
 RATE, KEYS, ROUNDS = 500, 2_000, 3
+BALANCE_HOSTS = 12
 LABELS = {"read": "get", "update": "put"}
 FIELDS = ("p50_ms", "p99_ms", "p999_ms")
 
@@ -64,6 +65,19 @@ def versions(cluster: Atoll, seconds: int) -> None:
         print(f"  {distribution}: {one / found:.2%} of {found:,}", flush=True)
 
 
+def imbalance(binary: pathlib.Path, folder: pathlib.Path, seconds: int) -> None:
+    """Each distribution has a new cluster, because the report covers the last minutes."""
+    print(f"section 6.2: of {BALANCE_HOSTS} hosts, those whose load deviates from the mean by 15% or more")
+    for distribution in ("uniform", "zipfian"):
+        with Atoll(binary, folder / distribution, BALANCE_HOSTS) as cluster:
+            targets = ",".join(url.removeprefix("http://") for url in cluster.urls())
+            command = [binary, "bench", f"--target={targets}", f"--rate={RATE}", f"--keys={KEYS}", f"--distribution={distribution}", f"--duration={4 * seconds}"]
+            subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+            window = json.loads(fetch("GET", f"{cluster.url()}/v1/cluster/load").text)["windows"][0]
+        largest = max(abs(node["deviation_milli"]) for node in window["nodes"])
+        print(f"  {distribution}: {window['imbalance_milli'] / 1000:.0%}; the largest deviation is {largest / 1000:.0%}", flush=True)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("atoll", type=executable, help="a release build with shared libraries")
@@ -74,6 +88,7 @@ def main() -> None:
         with Atoll(binary, folder / "fast") as cluster:
             compare(cluster, "section 2.2 and table 2: coordination", args.seconds, {mode: f"--mode={mode}" for mode in ("routed", "client-driven")})
             versions(cluster, args.seconds)
+        imbalance(binary, folder, args.seconds)
         library = folder / "slow_sync.so"
         subprocess.run(["cc", "-shared", "-fPIC", "-Wall", "-Werror", "-o", library, pathlib.Path(__file__).with_name("slow_sync.c")], check=True)
         with mock.patch.dict(os.environ, LD_PRELOAD=str(library)), Atoll(binary, folder / "slow") as cluster:

@@ -10,8 +10,8 @@ import tempfile
 import threading
 import time
 
-from tests.cost.atoll import SETTLE_S, Atoll, executable
-from tests.cost.system import Row
+from bench.cost.atoll import SETTLE_S, Atoll, executable
+from bench.cost.system import Row
 
 RATE = 500
 LARGE_BYTES = 1_000_000

@@ -19,4 +19,4 @@ name = sys.argv.pop(1) if sys.argv[1] in BENCHMARKS else "cost"
 if not {"-h", "--help"} & set(sys.argv):
     require("wrk", "gcc", *BENCHMARKS.get(name, ()))
 sys.argv[0] = f"just cost {name}" if name in BENCHMARKS else "just cost"
-runpy.run_module(f"tests.cost.{name}", run_name="__main__")
+runpy.run_module(f"bench.cost.{name}", run_name="__main__")

@@ -14,9 +14,9 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from tests.cost.atoll import SETTLE_S, Atoll, executable
-from tests.cost.callgrind import Profile, Traced
-from tests.cost.system import VALUE_BYTES
+from bench.cost.atoll import SETTLE_S, Atoll, executable
+from bench.cost.callgrind import Profile, Traced
+from bench.cost.system import VALUE_BYTES
 from tests.support.http import Client
 
 KEYS, IDLE_S, ROUNDS = 100, 2, 4

@@ -4,7 +4,7 @@ import json
 import pathlib
 import subprocess
 
-from tests.cost.system import KEYS, VALUE_BYTES, Row, Seen, System
+from bench.cost.system import KEYS, PEERS, VALUE_BYTES, Row, Seen, System
 from tests.support.harness import eventually, free_ports
 from tests.support.tools import cached, require
 
@@ -31,7 +31,7 @@ class Cassandra(System):
     def __init__(self, folder: pathlib.Path):
         super().__init__("cassandra", folder)
         require("javac", "mvn")
-        cache = cached("cassandra", "go build -o load .; mvn --quiet --batch-mode dependency:copy-dependencies -DoutputDirectory=cassandra", "cost/peers")
+        cache = cached("cassandra", "go build -o load .; mvn --quiet --batch-mode dependency:copy-dependencies -DoutputDirectory=cassandra", PEERS)
         self.jars, self.client = cache / "cassandra", cache / "load"
 
     def start(self) -> None:
