@@ -24,12 +24,13 @@ class Document:
     def check(self, response: httpx.Response) -> None:
         """Fails if the response or its request has a status, a header or JSON that is not described."""
         request = response.request
-        operation = self.paths["/v1/batch" if request.url.path == "/v1/batch" else "/v1/kv/{bucket}/{key}"][request.method.lower()]
+        route = {2: "/v1/batch", 3: "/v1/kv/{bucket}"}.get(request.url.path.count("/"), "/v1/kv/{bucket}/{key}")
+        operation = self.paths[route][request.method.lower()]
         unknown = {*request.headers, *request.url.params} - IMPLIED - {parameter["name"].lower() for parameter in operation["parameters"]}
         assert not unknown, f"the request has the parameters {unknown}"
         self.check_body(operation.get("requestBody", {}), request)
         described = operation["responses"][str(response.status_code)]
-        unknown = set(response.headers) - IMPLIED - set(described["headers"])
+        unknown = set(response.headers) - IMPLIED - set(described.get("headers", {}))
         assert not unknown, f"the response has the headers {unknown}"
         self.check_body(described, response)
         if kind := response.headers.get("x-atoll-type"):
