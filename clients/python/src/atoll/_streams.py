@@ -51,7 +51,7 @@ def list_details(
     timeout: float | None = None,
 ) -> Stream[KeyDetails]:
     """Like `list`, with the size, type, siblings and times of each key. It costs the cluster one read per key, and needs the `read` scope too."""
-    query = {**_bounds(prefix, start, end), "limit": page_size, "r": r, "details": True}
+    query: dict[str, object] = {**_bounds(prefix, start, end), "limit": page_size, "r": r, "details": True}
     return _Listing(bucket, query, timeout, lambda page: map(parse_details, page["details"]))
 
 
