@@ -53,7 +53,7 @@ class Rendered:
         """The text without what is drawn anew at each rendering."""
         lines = (line for line in self.text.splitlines() if not line.startswith(tuple(f"  {name}: " for name in GENERATED)))
         # Helm 4.2 keeps the blank lines at the end of a document.
-        return "\n---\n".join(document.rstrip("\n") for document in "\n".join(lines).split("\n---\n"))
+        return "\n---\n".join(document.rstrip() for document in "\n".join(lines).split("\n---\n"))
 
     def custom(self) -> list[str]:
         """Custom resources, as JSON lines."""

@@ -44,7 +44,7 @@ STABLE = re.compile(r'HTTP/|x-atoll-siblings|"?\{\\?"(book|pen|type)')
 # Lines that show a moment: how far a transfer is, what a load has met.
 MOMENTS = re.compile(r"^(to copy|host-\d +\d+ |0 partitions to move|hints +0|server-timing|x-atoll-(acks|primaries|coordinator))")
 # Rows of commands with what is good of their answers.
-QUESTIONS = re.compile(r"^\| question \| command \| good \|\n\|[-|]+\|\n((?:\|.*\n)+)", re.MULTILINE)
+QUESTIONS = re.compile(r"^\| check \| command \| expected \|\n\|[-|]+\|\n((?:\|.*\n)+)", re.MULTILINE)
 
 
 def shown(text: str) -> list[str]:
