@@ -211,11 +211,19 @@ def walk(root: pathlib.Path, atoll: pathlib.Path, scene: Scene) -> None:
             command = [atoll, *shlex.split(scene.dev)[1:]]
             cluster = stack.enter_context(subprocess.Popen(command, cwd=folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
             stack.callback(cluster.terminate)
-            until("the cluster is ready", 60, lambda: "ready in" in (folder / "log").read_text())
+            until("the cluster is ready", 60, lambda: "Redis protocol" in (folder / "log").read_text())
+            printed = (folder / "log").read_text()
+            assert re.search(r"^web console: https?://127\.0\.0\.1:7700/console$", printed, re.MULTILINE), printed
         else:
             files(folder)
         shell = stack.enter_context(Shell(folder, atoll))
         wrong = list(pages(root, shell, scene))
+        if scene.dev and "--secure" in scene.dev:
+            # The commands that `atoll dev` prints must work with its CA and key.
+            commands = re.findall(r"^  (curl .*)", printed, re.MULTILINE)
+            assert commands, printed
+            for command in commands:
+                wrong += step(shell, f"{command} --fail --retry 9", "", False)
     assert not wrong, "\n".join(wrong)
 
 

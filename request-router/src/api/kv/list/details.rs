@@ -25,8 +25,8 @@ pub(crate) struct ListedKey {
     /// Bytes of all versions, as a get returns them.
     #[serde(skip_serializing_if = "Option::is_none")]
     bytes: Option<usize>,
-    /// Their stored bytes, to which the size limit applies. It exceeds `bytes` for a counter, set,
-    /// register or map.
+    /// Their stored bytes. For a counter, set, register or map this includes metadata, which counts
+    /// toward the size limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     stored_bytes: Option<usize>,
     /// The content type, if all versions have the same.
