@@ -45,9 +45,9 @@ pub(crate) fn complaint(cluster: &Cluster, args: &[&str], input: &str) -> (i32, 
     (status.code().expect("no signal"), String::from_utf8(stderr).expect("text"))
 }
 
-/// Sets properties of a bucket, and waits until all hosts have them.
+/// Sets properties of a bucket, and waits until all hosts have them and its replicas have moved.
 pub(crate) fn set_bucket(cluster: &Cluster, bucket: &str, options: &[&str]) {
-    cluster.atoll_ok(&[&["bucket", "set", bucket], options].concat());
+    cluster.atoll_ok(&[&["bucket", "set", bucket, "--wait"], options].concat());
     for host in 1..=cluster.hosts() {
         let ring = format!("{}/v1/ring", cluster.router(host));
         eventually("the properties are known", Duration::from_secs(60), || {

@@ -4,22 +4,11 @@ use std::time::Duration;
 
 use tests::harness::{Cluster, eventually};
 
+use super::commands::set_bucket;
 use super::scene::{hints_drain, scene};
 
 /// Keys of each case: so many that every host coordinates some.
 const KEYS: usize = 24;
-
-/// Sets one property of a bucket, and waits until every host knows it.
-fn set_property(cluster: &Cluster, bucket: &str, name: &str, value: &serde_json::Value) {
-    let url = |host| format!("{}/v1/buckets/{bucket}", cluster.router(host));
-    let body = serde_json::json!({ name: value }).to_string();
-    let json = [("content-type", "application/json")];
-    let set = cluster.http.call("PUT", &url(1), &json, body.as_bytes());
-    assert!(set.status < 300, "{}", set.text());
-    eventually("every host knows the property", Duration::from_secs(60), || {
-        (1..=3).all(|host| cluster.http.get(&url(host)).json()["props"][name] == *value)
-    });
-}
 
 /// Sends a request until it is not refused for a host that has just started.
 fn send(cluster: &Cluster, method: &str, name: &str, headers: &[(&str, &str)], body: &str) {
@@ -34,7 +23,7 @@ fn send(cluster: &Cluster, method: &str, name: &str, headers: &[(&str, &str)], b
 #[test]
 fn a_retry_after_a_rolling_restart_spares_later_writes() {
     let cluster = &scene(3);
-    set_property(cluster, "last", "reconciliation", &"lww".into());
+    set_bucket(cluster, "last", &["--reconciliation", "lww"]);
     let cases = [
         ("DELETE", "carts/present", None),
         ("DELETE", "carts/absent", None),
@@ -79,7 +68,7 @@ fn a_retry_after_a_rolling_restart_spares_later_writes() {
 fn a_delete_without_a_context_deletes_or_is_refused() {
     let cluster = &scene(3);
     let http = &cluster.http;
-    set_property(cluster, "single", "n", &1.into());
+    set_bucket(cluster, "single", &["--n", "1"]);
     let names: Vec<_> = (0..KEYS).map(|index| format!("single/{index}")).collect();
     for name in &names {
         send(cluster, "PUT", name, &[], "x");
