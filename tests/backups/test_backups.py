@@ -3,6 +3,7 @@
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import subprocess
@@ -12,7 +13,7 @@ import pytest
 
 from tests.backups.lab import BUCKETS, Cluster, cluster, minio, names
 from tests.support.harness import PORTS_PER_HOST, PORTS_PER_REGION, eventually
-from tests.support.http import request
+from tests.support.http import get_json, request
 from tests.support.tools import require
 
 pytestmark = pytest.mark.backups
@@ -240,6 +241,27 @@ def test_hosts(binary):
             same_as_full(live, out)
             live.run("restore", out, "--bucket", "plain", "--into", f"copy-{turn}", "--no-buckets")
             live.expect(f"copy-{turn}", state)
+
+
+def test_n_is_not_raised_while_a_host_is_down(binary):
+    """The new replicas could not be filled, so reads of the restored bucket would fail."""
+    with cluster(binary, 6) as live:
+        out = live.folder / "backups"
+        live.run("bucket", "set", "five", "--n", 5, "--r", 3, "--w", 3, "--wait")
+        live.write("put", "five", names("key", 100), value="saved")
+        state = live.state("five")
+        live.run("backup", "--out", out)
+        live.dev("stop", 5)
+        eventually("the host is down", lambda: get_json(f"{live.url}/v1/cluster/health")["nodes_reachable"] == 5)
+        with live.start("restore", out, "--bucket", "five", "--into", "copy") as restore:
+            _, complaints = restore.communicate()
+        command = re.search("atoll (bucket set copy .*)", complaints)
+        assert restore.returncode == 0 and command, complaints
+        live.expect("copy", state)
+        live.dev("start", 5)
+        live.run(*command[1].split(), "--wait")
+        assert live.json("bucket", "get", "copy")["props"] == live.json("bucket", "get", "five")["props"]
+        live.expect("copy", state)
 
 
 def test_reaped(binary):

@@ -9,6 +9,7 @@ use serde_json::json;
 use super::Job;
 use crate::exit;
 use crate::output::{Failure, complain};
+use crate::retry::with_retries;
 
 /// The options of `atoll bucket set` that turn `present` into `saved`.
 fn differences(present: (BucketProps, bool), saved: (BucketProps, bool)) -> Vec<String> {
@@ -109,6 +110,12 @@ impl Job<'_> {
         Ok(())
     }
 
+    async fn is_a_host_down(&self) -> Result<bool, Failure> {
+        let cluster = self.client.cluster();
+        let health = with_retries(|| cluster.health()).await?;
+        Ok(health.nodes_reachable < health.nodes)
+    }
+
     async fn restore_missing(&mut self, hosts: usize) -> Result<(), Failure> {
         let Self { options, output, .. } = *self;
         let (cluster, saved) = (self.client.cluster(), &self.source.buckets);
@@ -117,12 +124,19 @@ impl Job<'_> {
             if self.target.own.contains_key(bucket) {
                 continue;
             }
-            let (props, wins) = (fitted(*original, hosts), saved.delete_wins.contains(from));
-            if props.n < original.n {
-                let (n, was) = (props.n, original.n);
-                output.note(format!("bucket {bucket} gets n={n} instead of {was}: too few hosts"));
+            let (mut props, wins) = (fitted(*original, hosts), saved.delete_wins.contains(from));
+            let BucketProps { n, r, w, pr, pw, .. } = self.target.props(bucket);
+            let mut why = "too few hosts";
+            // New replicas cannot be filled while a host is down, and until then some reads fail.
+            if props.n > n && self.is_a_host_down().await? {
+                props = BucketProps { n, r, w, pr, pw, ..props };
+                why = "a host is down";
             }
             output.note(format!("bucket {bucket} gets the properties in the backup"));
+            if props.n < original.n {
+                let (n, was) = (props.n, original.n);
+                output.note(format!("bucket {bucket} gets n={n} instead of {was}: {why}"));
+            }
             if !options.dry_run {
                 cluster.set_bucket(bucket, &props, wins.then_some(true)).await?;
             }
