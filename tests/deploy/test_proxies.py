@@ -26,6 +26,8 @@ HOSTS = 3
 BATCH_BYTES, BATCH_LINES, WAIT_MS = 16 * 2**20, 1000, 60_000
 # Longer than any request may take.
 PATIENCE_S = 100
+# How long nginx ejects a host.
+EJECTION_S = 10
 
 
 class Proxied(NamedTuple):
@@ -171,6 +173,8 @@ def test_failover(proxied: Proxied) -> None:
 
 def test_frozen_host(proxied: Proxied) -> None:
     """While one request waits for a frozen host, later requests go to the other hosts."""
+    # Earlier tests have hosts ejected. nginx then uses the backup entries, whose connections it counts separately.
+    time.sleep(EJECTION_S + 1)
     requests = []
     with concurrent.futures.ThreadPoolExecutor(4 * HOSTS) as pool:
         proxied.dev("pause", "3")
