@@ -15,8 +15,8 @@ use dynamo_core::requests::write::{
     Now, OwnReplica, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan,
 };
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::apply::command::{Action, Attempt};
-use dynamo_core::versions::apply::delete_wins::SessionHints;
+use dynamo_core::versions::apply::command::{Action, Attempt, PutCommand};
+use dynamo_core::versions::apply::delete_wins::{DeleteRule, SessionHints};
 use dynamo_core::versions::apply::merge::merge;
 use dynamo_core::versions::apply::put::{Minted, PutRefusal, coordinate_put, coordinate_put_in};
 use dynamo_core::versions::client_view::version_set_etag;
@@ -31,6 +31,9 @@ use simulation::values::{context_of, node, put};
 
 const WALL: WallMs = WallMs(1_800_000_000_000);
 
+/// A node of another region.
+const REMOTE_NODE: u128 = 77;
+
 #[derive(Default)]
 struct Own {
     record: Record,
@@ -40,8 +43,8 @@ struct Own {
 }
 
 impl OwnReplica for Own {
-    fn is_in_region(&self, _: NodeId) -> bool {
-        true
+    fn is_in_region(&self, author: NodeId) -> bool {
+        author != node(REMOTE_NODE)
     }
 
     fn is_dropping_partition(&self) -> bool {
@@ -429,18 +432,29 @@ fn a_change_learns_the_expiry_from_its_quorum() {
 
 #[test]
 fn a_read_may_overlap_only_a_delete_of_this_region() {
-    for (is_local, alive_at) in [(true, 3_000), (false, 5_000)] {
-        let mut hints = SessionHints {
-            alive_at: Some(WallMs(5_000)),
-            overlap_ms: Some(2_000),
-            ..Default::default()
-        };
-        hints.allow_overlap(&minted(2).record, |author| is_local && author == node(2));
-        assert_eq!(hints.alive_at, Some(WallMs(alive_at)));
-    }
-    let session = SessionHints { alive_at: Some(WALL), overlap_ms: Some(7), ..Default::default() };
-    let own = Own { record: minted(2).record, ..Own::default() };
-    let run = Run::start_at(Write { session, ..write(value()) }, Reconciliation::Siblings, 2, own);
-    let WriteEffect::Put(command) = run.effect else { panic!("{:?}", run.effect) };
-    assert_eq!(command.deletes.hints.alive_at, Some(WallMs(WALL.0 - 7)));
+    let deleted = |record: &Record, author, ago: u64| {
+        let deletes = DeleteRule { wins: true, ..DeleteRule::default() };
+        let command =
+            PutCommand { deletes, ..PutCommand::new(PutId(u128::from(ago)), Action::Delete) };
+        let (mut actor, at) = (Actor::restarted(node(author), 1), WallMs(WALL.0 - ago));
+        coordinate_put(record, &command, &mut actor, at).expect("a delete").record
+    };
+    // The coordinator decides on one record, and its store applies the put to another.
+    let is_accepted = |seen: &Record, stored: &Record| {
+        let (alive_at, overlap_ms) = (Some(WALL), Some(2_000));
+        let session = SessionHints { alive_at, overlap_ms, ..Default::default() };
+        let own = Own { record: seen.clone(), delete_wins: true, ..Own::default() };
+        let run = Run::start_at(Write { session, ..write(value()) }, Lww, 2, own);
+        let WriteEffect::Put(command) = run.effect else { panic!("{:?}", run.effect) };
+        match coordinate_put(stored, &command, &mut Actor::restarted(node(1), 0), WALL) {
+            Err(PutRefusal::Edit(EditRefusal::Deleted)) => false,
+            result => result.map(|_| true).expect("no other refusal"),
+        }
+    };
+    let alive = minted(2).record;
+    let (local, remote) = (deleted(&alive, 2, 500), deleted(&alive, REMOTE_NODE, 500));
+    assert!(is_accepted(&local, &local));
+    assert!(!is_accepted(&remote, &remote));
+    assert!(!is_accepted(&alive, &remote));
+    assert!(!is_accepted(&local, &deleted(&local, REMOTE_NODE, 100)));
 }

@@ -16,7 +16,7 @@ use crate::requests::quorum::{
 use crate::time::WallMs;
 use crate::versions::apply::blind_delete::{context_to_delete, replies_needed};
 use crate::versions::apply::command::{Action, PutCommand};
-use crate::versions::apply::delete_wins::{DeleteRule, follows_deletes};
+use crate::versions::apply::delete_wins::{DeleteRule, follows_deletes, local_delete};
 use crate::versions::apply::edit::{is_out_of_reach, to_touch};
 use crate::versions::apply::put::{Minted, PutRefusal};
 use crate::versions::clock::context::CausalContext;
@@ -335,7 +335,7 @@ impl WriteOp {
         }
         if command.deletes.hints.overlap_ms.is_some() {
             let local = own.record();
-            command.deletes.hints.allow_overlap(&local, |node| own.is_in_region(node));
+            command.deletes.local_delete = local_delete(&local, |node| own.is_in_region(node));
         }
         WriteEffect::Put(command)
     }

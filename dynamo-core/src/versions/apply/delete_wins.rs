@@ -60,15 +60,6 @@ impl SessionHints {
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
-
-    /// Applies [`Self::overlap_ms`] if the latest version of `local` was made at a node that `is_local`.
-    pub fn allow_overlap(&mut self, local: &Record, is_local: impl Fn(NodeId) -> bool) {
-        let latest = local.siblings().max_by_key(|sibling| sibling.stamp);
-        if latest.is_some_and(|sibling| is_local(sibling.dot.actor.node)) {
-            let overlap = self.overlap_ms.map_or(0, u64::from);
-            self.alive_at = self.alive_at.map(|at| WallMs(at.0.saturating_sub(overlap)));
-        }
-    }
 }
 
 /// The facts that decide the generation of a write.
@@ -79,6 +70,15 @@ pub struct DeleteRule {
     pub hints: SessionHints,
     /// For a put that is made again: the generation of the version that lost.
     pub lost_in: Generation,
+    /// The only delete to which [`SessionHints::overlap_ms`] applies. The coordinator names it before
+    /// the put is queued, and a delete from another region may arrive in between.
+    pub local_delete: Generation,
+}
+
+/// The generation of `record`, if a delete at a node that `is_local` began it. Otherwise the first.
+pub(crate) fn local_delete(record: &Record, is_local: impl Fn(NodeId) -> bool) -> Generation {
+    let delete = record.siblings().find(|version| version.stamp == record.generation().0);
+    delete.filter(|it| is_local(it.dot.actor.node)).map(|it| it.generation).unwrap_or_default()
 }
 
 /// True if `command` is a delete that begins a generation.
@@ -118,7 +118,9 @@ pub(crate) fn check(local: &Record, command: &PutCommand, now: WallMs) -> Result
         None if rule.hints.unless_deleted => !stored.is_first(),
         None => {
             let is_still_deleted = !stored.is_first() && local.latest_stamp() == stored.0;
-            is_still_deleted && rule.hints.alive_at.is_some_and(|at| at > deleted_at)
+            let overlap = rule.hints.overlap_ms.filter(|_| stored == rule.local_delete);
+            let stale_after = deleted_at.0.saturating_add(overlap.map_or(0, u64::from));
+            is_still_deleted && rule.hints.alive_at.is_some_and(|at| at.0 > stale_after)
         }
     };
     // An attempt may wait at a frozen host, while another is acknowledged and then deleted.
