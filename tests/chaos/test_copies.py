@@ -115,7 +115,6 @@ class Scenario:
         self.hosts.kill(self.wiped)
         shutil.rmtree(self.hosts.data_dir(self.wiped, "storage-node"))
         self.hosts.start(self.wiped)
-        self.hosts.ready(self.wiped)
 
         def orphans() -> set[int]:
             reports = [node["report"] for node in self.ask("transfers")["nodes"] if node.get("report")]
@@ -127,7 +126,7 @@ class Scenario:
             return self.succeeds("health", "--strict")
 
         try:
-            eventually("partitions have no holder", orphans, 30, 1)
+            eventually("partitions have no holder", orphans, 60, 1)
         except AssertionError as failure:
             self.load.note("all", "loss not reported", "", str(failure))
         for bucket in BUCKETS:
@@ -135,6 +134,8 @@ class Scenario:
         for name in lost:
             self.load.histories[name].lost_at = time.monotonic()
         eventually("the host is refilled", accept, MOVE_S, 1)
+        # Not earlier: an emptied host is unready until it holds all of its partitions.
+        self.hosts.ready(self.wiped)
         self.settle()
 
     def change_n(self) -> None:

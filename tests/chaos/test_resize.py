@@ -121,9 +121,10 @@ def test_join_under_overload(binary, objects=20_000):
     """The new host gets all of its data while the routers refuse requests."""
     with Hosts(binary, 4, founders=3) as hosts:
         hosts.load("cold", objects)
-        queries = [f"--{kind}-query=timeout_ms=300" for kind in ("read", "write")]
+        # A preload would end the benchmark at its first missed deadline.
+        options = ["--clients=1500", "--no-preload", *(f"--{kind}-query=timeout_ms=300" for kind in ("read", "write"))]
         refused = lambda: hosts.metric(1, "router", "atoll_http_overloaded_total")
-        with subprocess.Popen(hosts.bench_command(900, "--clients=1500", *queries, bucket="foreground", keys=2000), stdout=subprocess.DEVNULL) as load:
+        with subprocess.Popen(hosts.bench_command(900, *options, bucket="foreground", keys=2000), stdout=subprocess.DEVNULL) as load:
             try:
                 before = eventually("requests are refused", refused)
                 hosts.atoll("join", "host-4", "--yes")
