@@ -4,6 +4,7 @@ import collections
 import itertools
 import json
 import random
+import time
 import uuid
 
 from tests.chaos.workloads import OK, REFUSED, UNKNOWN, Door, Verdict, Workload
@@ -11,16 +12,22 @@ from tests.chaos.workloads import OK, REFUSED, UNKNOWN, Door, Verdict, Workload
 ATTEMPTS = 3
 # So many acknowledged requests are repeated too, as if the response had been lost.
 LOST_RESPONSES = 0.1
+# A change that takes this long has waited for a coordinator that is down, and may have been applied there before its router asked another.
+ROUTER_RETRY_S = 1.5
 
 History = list[tuple]
 Stored = dict[str, list[str]]
 
 
 def attempts(door: Door, method: str, path: str, change: dict | None = None, context: str | None = None) -> list[str]:
-    """The outcomes of all attempts at one named write, each through a random router."""
+    """The outcomes of all attempts at one named write, each through a random router, including the attempts of those routers."""
     name, outcomes = {"Idempotency-Key": str(uuid.uuid4())} | ({"X-Atoll-Context": context} if context else {}), list[str]()
     while len(outcomes) < ATTEMPTS and (OK not in outcomes or random.random() < LOST_RESPONSES):
-        outcomes.append(door.write(method, path, change and json.dumps(change), name)[0])
+        began = time.monotonic()
+        outcome, _ = door.write(method, path, change and json.dumps(change), name)
+        if change and outcome == OK and time.monotonic() - began > ROUTER_RETRY_S:
+            outcomes.append(UNKNOWN)
+        outcomes.append(outcome)
     return outcomes
 
 
