@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::{ActorId, ClusterId, StoreId};
 use dynamo_core::versions::clock::actor::Actor;
+use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::record::Record;
 use parking_lot::Mutex;
 
@@ -102,6 +103,16 @@ impl EpochKeeper {
         if let Some((before, epoch)) = self.next(seen) {
             self.metrics.losses.inc();
             tracing::warn!(before, epoch, why, "the actor epoch ended");
+        }
+    }
+
+    /// As [`Self::end`], because the clock `shown` has a dot that the local record lacks. No loss is
+    /// reported if a reaped record may have had it.
+    pub fn end_for_missing_dot(&self, seen: u64, shown: Option<&Dvv>, why: &str) {
+        if shown.is_some_and(|shown| self.inner.lock().actor.may_have_reaped(seen, shown)) {
+            self.end_in_order("a write refers to a record whose tombstone was removed");
+        } else {
+            self.end(seen, why);
         }
     }
 

@@ -24,7 +24,7 @@ ROUTER, STORAGE, MEMBERSHIP, WORKER = 7700, 7710, 7720, 7730
 SERVICES = {"membership": MEMBERSHIP, "storage-node": STORAGE, "router": ROUTER, "anti-entropy-worker": WORKER}
 EXCHANGE_INTERVAL_S = 2
 # The warnings of a storage node that takes a record or a context as proof that it has lost data.
-LOST_WRITE = re.compile(r"^.*(?:a write of this node that it lost|a lost write of this node).*$", re.MULTILINE)
+LOST_WRITE = re.compile(r"^.*(?:a write that this node created and lost|a lost write of this node).*$", re.MULTILINE)
 
 
 def sh(*args):

@@ -26,6 +26,7 @@ use dynamo_core::versions::apply::minting::{Epochs, apply_put};
 use dynamo_core::versions::apply::put::{Minted, PutRefusal};
 use dynamo_core::versions::client_view::version_set_etag;
 use dynamo_core::versions::clock::actor::Actor;
+use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::idempotency::cache::AppliedPut;
 use dynamo_core::versions::record::Record;
@@ -254,7 +255,7 @@ impl Epochs for EpochsOf<'_> {
         Ok(mint(&mut self.world.nodes[self.at].actor))
     }
 
-    fn on_loss(&mut self, seen: u64) {
+    fn on_loss(&mut self, seen: u64, _: Option<&Dvv>) {
         self.world.end_epoch(self.at, seen, "epoch ended: a context shows a lost dot");
     }
 }

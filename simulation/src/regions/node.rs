@@ -24,6 +24,7 @@ use dynamo_core::versions::apply::merge::{joined, merge_in, reconciled};
 use dynamo_core::versions::apply::minting::{Epochs, apply_put};
 use dynamo_core::versions::apply::put::{Minted, PutRefusal};
 use dynamo_core::versions::clock::actor::Actor;
+use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache};
 use dynamo_core::versions::record::Record;
@@ -168,7 +169,7 @@ impl Epochs for Node {
         Ok(mint(&mut self.actor))
     }
 
-    fn on_loss(&mut self, seen: u64) {
+    fn on_loss(&mut self, seen: u64, _: Option<&Dvv>) {
         self.end_epoch(seen);
     }
 }

@@ -109,7 +109,8 @@ impl MergeJob {
         memory.learn_at(position, &request.record, &[], now, shared.clock.wall());
         drop(memory);
         if let Some(seen) = merged.lost_epoch {
-            shared.epochs.end(seen, "another replica has a write that this node created and lost");
+            let why = "another replica has a write that this node created and lost";
+            shared.epochs.end_for_missing_dot(seen, Some(request.record.clock()), why);
         }
         if may_have_vanished(me.node, request.custody, request.record.clock(), local.clock()) {
             shared.tree.suspect(leaf_of(&key), Suspicion::Sum);

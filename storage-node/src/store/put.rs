@@ -12,6 +12,7 @@ use dynamo_core::versions::apply::minting::{Epochs, apply_put};
 use dynamo_core::versions::apply::put::{Minted, PutRefusal};
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::dot::Dot;
+use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::codec::encode_record;
 
@@ -116,8 +117,8 @@ impl Epochs for &StoreShared {
         self.epochs.mint(mint).map_err(|_| StoreError::Unavailable.into())
     }
 
-    fn on_loss(&mut self, seen: u64) {
-        self.epochs.end(seen, "a context shows a lost write of this node");
+    fn on_loss(&mut self, seen: u64, shown: Option<&Dvv>) {
+        self.epochs.end_for_missing_dot(seen, shown, "a context shows a lost write of this node");
     }
 }
 

@@ -8,6 +8,7 @@ use crate::time::{Mono, WallMs};
 use crate::versions::apply::command::PutCommand;
 use crate::versions::apply::put::{Minted, PutRefusal, coordinate_put_in};
 use crate::versions::clock::actor::Actor;
+use crate::versions::clock::dvv::Dvv;
 use crate::versions::idempotency::cache::{AppliedPut, DedupCache};
 use crate::versions::record::Record;
 
@@ -18,8 +19,8 @@ pub trait Epochs {
     /// Lends the actor to `mint`. Fails if its epoch is not on disk.
     fn with_actor<T>(&mut self, mint: impl FnOnce(&mut Actor) -> T) -> Result<T, Self::Error>;
 
-    /// Calls [`Actor::on_loss`], and persists the new epoch.
-    fn on_loss(&mut self, seen: u64);
+    /// Calls [`Actor::on_loss`], and persists the new epoch. `shown` is the clock of the context.
+    fn on_loss(&mut self, seen: u64, shown: Option<&Dvv>);
 }
 
 /// Applies `command` to `local`, the record of `key`, and remembers the new version in `cache`.
@@ -37,7 +38,7 @@ pub fn apply_put<E: Epochs>(
     let mint = |actor: &mut Actor| coordinate_put_in(local, command, actor, cache.of(key), wall);
     let minted = match epochs.with_actor(mint)? {
         Err(PutRefusal::LostCounter { seen }) => {
-            epochs.on_loss(seen);
+            epochs.on_loss(seen, command.context.as_ref().map(|context| &context.clock));
             epochs.with_actor(mint)??
         }
         first => first?,

@@ -72,6 +72,12 @@ impl Actor {
         self.reaped = self.reaped.max(clock.highest(self.id()));
     }
 
+    /// True if the dots of epoch `seen` in `shown` may be those of a reaped record, as in the context
+    /// of a page that was open for days. The epoch still ends (rule c), but no loss is proven.
+    pub fn may_have_reaped(&self, seen: u64, shown: &Dvv) -> bool {
+        seen == self.epoch && (1..=self.reaped).contains(&shown.highest(self.id()))
+    }
+
     /// The counter below the next dot of a key with this clock.
     pub(crate) fn last_counter(&self, clock: &Dvv) -> u64 {
         Some(clock.highest(self.id())).filter(|last| *last > 0).unwrap_or(self.reaped)

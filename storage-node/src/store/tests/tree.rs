@@ -164,7 +164,7 @@ fn drop_quarter(store: &Store, quarter: u32, below: Option<u8>) {
 }
 
 /// Deletes a key and reaps its tombstone.
-fn reap(store: &Store, name: &str, id: u128) {
+pub(super) fn reap(store: &Store, name: &str, id: u128) {
     let known = store.read(&object(name)).unwrap();
     let alive = known.as_ref().map(RecordDigest::of);
     let delete = PutCommand {

@@ -4,9 +4,13 @@
 use std::sync::Arc;
 
 use dynamo_core::class::Class;
+use dynamo_core::id::NodeId;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::repair::merkle::Leaf;
+use dynamo_core::time::WallMs;
+use dynamo_core::versions::apply::put::coordinate_put;
 use dynamo_core::versions::clock::actor::{Actor, Completeness};
+use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
 
 use super::super::Store;
@@ -14,8 +18,8 @@ use super::super::merge::MergeRequest;
 use super::super::names::tests::build as build_names;
 use super::super::scrub::ScrubStep;
 use super::super::tables::RECORDS;
-use super::tree::{check as check_tree, scrub_all, truth};
-use super::{ME, block_on, command, object, put, store};
+use super::tree::{check as check_tree, reap, scrub_all, truth};
+use super::{ME, block_on, command, context, object, put, store};
 use crate::engine::memory::MemoryEngine;
 use crate::engine::writer::StoreState;
 use crate::engine::{Commit, Engine};
@@ -204,4 +208,33 @@ fn pages_of_keys_follow_each_other_without_gap() {
     let rest = store.tree_keys(Class::of(3), &leaves, Some(&expected[99])).unwrap();
     assert_eq!(names(&rest), expected[100..]);
     assert!(store.tree_keys(Class::of(3), &[], None).unwrap().keys.is_empty());
+}
+
+/// The context reaches the node in a put, or in the record of another coordinator.
+#[test]
+fn a_context_of_a_reaped_record_is_no_loss() {
+    for (is_reaped, is_put) in [(true, true), (true, false), (false, true), (false, false)] {
+        let dir = tempfile::tempdir().unwrap();
+        let (engine, store, metrics) = filled(dir.path());
+        let name = object("k7");
+        let stale = command(KEYS, "v", store.read(&name).unwrap().as_ref().map(context));
+        if is_reaped {
+            reap(&store, "k7", KEYS + 1);
+        } else {
+            let key = name.storage_key();
+            engine.transact(Commit::Durable, &mut |tables| tables.remove(RECORDS, &key)).unwrap();
+        }
+        if is_put {
+            put(&store, "k7", stale, Durability::Fsync).unwrap();
+        } else {
+            let mut other = Actor::restarted(NodeId(ME.0 + 1), 0);
+            let minted = coordinate_put(&Record::default(), &stale, &mut other, WallMs(1));
+            let (reconciliation, custody) = (Reconciliation::Siblings, Completeness::Held);
+            let record = minted.unwrap().record;
+            let merge = MergeRequest { object: name, record, reconciliation, custody };
+            block_on(store.merge(vec![merge], Durability::Fsync, None)).unwrap();
+        }
+        let epochs = (metrics.epochs.ended.get(), metrics.epochs.losses.get());
+        assert_eq!(epochs, (1, u64::from(!is_reaped)), "reaped: {is_reaped}, put: {is_put}");
+    }
 }
