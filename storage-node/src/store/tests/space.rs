@@ -341,19 +341,25 @@ fn an_exhausted_disk_refuses_writes_without_ending_epochs_and_still_reads() {
         delete(&store, &format!("none{id}"), 1_000 + id).ok();
         std::thread::sleep(Duration::from_millis(5));
     }
-    // After the last failure the file is opened once more, for reads.
-    while !can_read(&store, values) {
-        assert!(Instant::now() < deadline, "what is there cannot be read");
+    // The level is set before the writer has handled its failure. It then reopens the file, once or
+    // twice, and meanwhile the store is unavailable.
+    let is_steady = || {
+        let ended = metrics.epochs.ended.get();
+        let refuses_and_reads = |id: u128| {
+            let refused = delete(&store, &format!("never{id}"), 5_000 + id).unwrap_err();
+            let kept = store.read(&object("k")).map(|record| texts(&record.unwrap()));
+            refused == PutError::Store(StoreError::Full) && kept.is_ok_and(|it| it == ["kept"])
+        };
+        can_read(&store, values)
+            && (0..200).all(refuses_and_reads)
+            && metrics.epochs.ended.get() == ended
+    };
+    while !is_steady() {
+        assert!(Instant::now() < deadline, "the store does not keep refusing and reading");
         std::thread::sleep(Duration::from_millis(5));
     }
     let ended = metrics.epochs.ended.get();
     assert!(ended <= 3, "{ended}");
-    for id in 0..200 {
-        let refused = delete(&store, &format!("never{id}"), 5_000 + id).unwrap_err();
-        assert_eq!(refused, PutError::Store(StoreError::Full));
-        assert_eq!(texts(&store.read(&object("k")).unwrap().unwrap()), ["kept"]);
-    }
-    assert_eq!(metrics.epochs.ended.get(), ended);
     disk.set_capacity(64 * MIB, 0);
     wait_for(&store, StoreState::Healthy);
     put(&store, "k", command(9_999, "more", None), Durability::Fsync).unwrap();
