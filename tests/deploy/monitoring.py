@@ -25,7 +25,7 @@ class Lab:
 
 
 def happen(lab: Lab) -> str:
-    """Reads, writes, siblings, refusals, a host that dies and returns, hints, a join, a repair."""
+    """Reads, writes, siblings, refusals, a host that dies and returns, hints, a join, a repair, a spike."""
     cluster = lab.cluster
     with Traffic(cluster) as load:
         load.progress("all is well")
@@ -48,6 +48,8 @@ def happen(lab: Lab) -> str:
         cluster.command("repair", "--wait")
         load.progress("replicas are compared", 60)
         turns = load.done
+    spike = [f"--{kind}-query=timeout_ms=300" for kind in ("read", "write")]
+    cluster.command("bench", "--clients=600", "--duration=4", "--warmup=0", "--no-preload", *spike)
     until("everything is scraped", 30, lambda: lab.prometheus.up() == JOINED * len(CONTAINERS) or lab.prometheus.up())
     # Two scrapes more, so that what has just happened is in.
     time.sleep(3)
