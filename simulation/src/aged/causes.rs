@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use dynamo_core::time::WallMs;
 use dynamo_core::versions::crdt::stored::is_crdt;
 use dynamo_core::versions::record::Record;
 
-use super::reference::{Operation, Removal, Response, Violation};
+use super::reference::{Items, Operation, Removal, Response, Violation};
 use super::shop::Kind;
 use crate::checks::known::KnownIssue;
 
@@ -15,6 +16,8 @@ use crate::checks::known::KnownIssue;
 pub(super) struct Causes {
     lost: BTreeMap<String, KnownIssue>,
     back: BTreeMap<String, KnownIssue>,
+    /// The latest acknowledged expiry, and the items that it was set for and that were not removed.
+    renewed: Option<(WallMs, Items)>,
 }
 
 /// The circumstances of a write.
@@ -40,12 +43,17 @@ impl Causes {
             return;
         }
         let had = kind.shown(before, operation.at).items;
+        let mut received = had.clone();
         for expired in
             before.siblings().filter(|s| is_first && is_crdt(s) && !s.is_live(operation.at))
         {
             let alone = Record::new(before.clock().clone(), [expired.clone()]);
-            let items = kind.shown(&alone, expired.stamp.wall()).items.into_iter();
-            self.lost.extend(items.map(|item| (item, KnownIssue::MinorityEmptiesCart)));
+            let items = kind.shown(&alone, expired.stamp.wall()).items;
+            received.extend(items.iter().cloned());
+            self.lost.extend(items.into_iter().map(|item| (item, KnownIssue::MinorityEmptiesCart)));
+        }
+        if is_first && kind == Kind::Cart {
+            self.observe_renewal(operation, &received);
         }
         if let Removal::Seen(seen) = &operation.removes
             && is_first
@@ -58,6 +66,22 @@ impl Causes {
                     self.back.insert(item.clone(), KnownIssue::RemoveFromOldList);
                 }
             }
+        }
+    }
+
+    /// Looks for a renewal after the expiry, at a coordinator that has not `received` all that expired.
+    fn observe_renewal(&mut self, operation: &Operation, received: &Items) {
+        if let Some((expired_at, items)) = &mut self.renewed {
+            if let Removal::Seen(seen) = &operation.removes {
+                items.retain(|item| !seen.contains(item));
+            }
+            if *expired_at <= operation.at && operation.expires_at.is_some() {
+                let missed = items.difference(received).cloned();
+                self.back.extend(missed.map(|item| (item, KnownIssue::MissedItemsOutliveExpiry)));
+            }
+        }
+        if let (Response::Acknowledged, Some(at)) = (operation.response, operation.expires_at) {
+            self.renewed = Some((at, operation.returned.clone()));
         }
     }
 

@@ -36,6 +36,8 @@ known_issues! {
     CountersGrowDaily = "counters-grow-daily",
     /// A host that has missed an extension takes a CRDT for expired, and removes its content.
     MinorityEmptiesCart = "minority-empties-cart",
+    /// A change after the expiry restores the expired content that its host has never received.
+    MissedItemsOutliveExpiry = "missed-items-outlive-expiry",
     /// A removal is acknowledged by hosts that have not received what it removes.
     RemoveAfterFailover = "remove-after-failover",
     /// A removal with a truncated context leaves old items.

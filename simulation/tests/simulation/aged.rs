@@ -77,6 +77,14 @@ fn aged_runs_find_the_faults_of_the_first_format_until_the_upgrade() {
     assert!(missed.is_empty(), "no longer found: {missed:?}");
 }
 
+#[test]
+fn the_first_format_restores_expired_items_that_a_coordinator_has_missed() {
+    let (seed, counters) = (199_812_163, COUNTERS as usize);
+    let report = run(AgedConfig { seed, days: 60, finalized_on: 93, counters });
+    let findings = report.unwrap_or_else(|broken| panic!("{broken}")).findings;
+    assert!(findings.contains_key(&KnownIssue::MissedItemsOutliveExpiry), "{findings:?}");
+}
+
 fn items(names: &[&str]) -> Items {
     names.iter().map(|name| (*name).to_owned()).collect()
 }
