@@ -78,6 +78,8 @@ struct World {
     delayed: BTreeMap<u64, Vec<(Operation, Running)>>,
     /// Operations that compete for the capacity, with the steps of work that they still need.
     working: Vec<(Operation, Running, u32)>,
+    /// The cost of messages and commits: with so many working operations it is half of the capacity.
+    overhead: u64,
     now_ms: u64,
 }
 
@@ -122,7 +124,11 @@ impl World {
         let ready = self.delayed.remove(&self.now_ms).unwrap_or_default();
         self.working
             .extend(ready.into_iter().map(|(operation, running)| (operation, running, STEPS)));
+        let sharing = self.working.len().max(1) as u64;
         for _ in 0..CAPACITY * u64::from(STEPS) {
+            if self.overhead > 0 && self.rng.below(sharing + self.overhead) >= sharing {
+                continue;
+            }
             let at = self.rng.below(self.working.len().max(1) as u64) as usize;
             let Some((_, _, steps)) = self.working.get_mut(at) else { return };
             *steps -= 1;
@@ -172,8 +178,16 @@ impl World {
     }
 }
 
-/// Runs the groups with a few seeds, and checks the counts of each run.
 fn simulate<const N: usize>(groups: [Group; N], holds: impl Fn([Counts; N]) -> bool) {
+    simulate_with_overhead(0, groups, holds);
+}
+
+/// Runs the groups with a few seeds, and checks the counts of each run.
+fn simulate_with_overhead<const N: usize>(
+    overhead: u64,
+    groups: [Group; N],
+    holds: impl Fn([Counts; N]) -> bool,
+) {
     for seed in 0..3 {
         let mut world = World {
             rng: SplitMix::new(seed),
@@ -185,6 +199,7 @@ fn simulate<const N: usize>(groups: [Group; N], holds: impl Fn([Counts; N]) -> b
             refusals: BTreeMap::new(),
             delayed: BTreeMap::new(),
             working: Vec::new(),
+            overhead,
             now_ms: 0,
         };
         (0..DURATION_MS).for_each(|_| world.tick());
@@ -203,6 +218,14 @@ fn overload_keeps_the_goodput_and_refuses_the_rest_at_once() {
 }
 
 #[test]
+fn overload_does_not_shrink_the_batches() {
+    // 200 clients that wait for their responses get half of the capacity.
+    for group in [Group { looping: 200, ..USUAL }, Group { per_s: 4_000, ..USUAL }] {
+        simulate_with_overhead(200, [group], |[all]| all.share_of_capacity() > 0.48);
+    }
+}
+
+#[test]
 fn clients_that_can_be_served_in_time_get_no_error() {
     let queued = Group { looping: 3_000, timeout_ms: 2_000, ..USUAL };
     let slow_disks = Group { looping: 600, timeout_ms: 2_000, delay_ms: 200, ..USUAL };
@@ -213,6 +236,15 @@ fn clients_that_can_be_served_in_time_get_no_error() {
             all.unserved() == all.late
                 && 10_000 * all.late < all.in_time
                 && all.share_of_capacity() > 0.4
+        });
+    }
+}
+
+#[test]
+fn a_short_timeout_leaves_room_for_a_backlog() {
+    for keys in [1, USUAL.keys] {
+        simulate([Group { looping: 320, keys, ..USUAL }], |[all]| {
+            100 * all.unserved() < all.in_time
         });
     }
 }

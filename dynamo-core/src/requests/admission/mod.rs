@@ -1,13 +1,15 @@
 //! Admission at a router: an operation starts, waits its turn, or is refused.
 //!
 //! A [`Lane`] measures the rate at which the cluster finishes its operations. It runs as many at once
-//! as can finish within a *target* latency, which is a small part of their timeouts. The others wait
+//! as can finish within a *target* latency, which is a part of their timeouts. The others wait
 //! here, where a refusal wastes no work. Latency includes every queue on the way, also this process's
 //! own sockets and tasks.
 //!
 //! Invariants:
 //! - An operation is refused only if the cluster is saturated, and it would not finish in time.
 //! - The target exceeds the latency without load, so a slow disk is not taken for a queue.
+//! - A short timeout is spent in the cluster rather than in the queue. Only running operations share
+//!   messages and commits, so running too few lowers the rate, and with it the limit again.
 //! - An operation that `prefers_waiting` is never refused.
 //! - Short timeouts, long timeouts, patient operations and hot keys have queues that take turns, so
 //!   none can shut the others out. The shortest recent timeout sets the target for all.
@@ -39,6 +41,13 @@ const TARGET_MIN: Duration = Duration::from_millis(25);
 
 /// A longer target gains no throughput, and takes memory in the storage nodes.
 const TARGET_MAX: Duration = Duration::from_millis(250);
+
+/// The operations of all keys together may take this part of a timeout, up to [`TARGET_MAX`]: they
+/// are spread over the messages between all hosts. Those of one key keep to the target.
+const BATCHING_DIVISOR: u32 = 3;
+
+/// So many operations may always wait in a queue, so that it gets its turns.
+const QUEUE_MIN: usize = 4;
 
 /// Without a queue, operations average less than this many times the fastest: a write may wait for
 /// the sync before its own. The target is at least that, up to half of a timeout and the bound below.
@@ -83,10 +92,8 @@ pub struct Arrival {
     pub prefers_waiting: bool,
 }
 
-impl Arrival {
-    fn target(&self) -> Duration {
-        (self.timeout / TARGET_DIVISOR).clamp(TARGET_MIN, TARGET_MAX)
-    }
+fn target_of(timeout: Duration) -> Duration {
+    (timeout / TARGET_DIVISOR).clamp(TARGET_MIN, TARGET_MAX)
 }
 
 /// The response to an [`Arrival`].
@@ -145,7 +152,7 @@ struct OfKey {
 #[derive(Debug)]
 pub struct Lane<T> {
     estimate: Estimate,
-    shortest_target: RecentMin,
+    shortest_timeout: RecentMin,
     fastest_success: RecentMin,
     queues: [BTreeMap<Ticket, Waiter<T>>; PATIENT_QUEUE + 1],
     /// The queue whose turn it is.
@@ -165,7 +172,7 @@ impl<T> Lane<T> {
     pub fn new(ceiling: usize) -> Self {
         Self {
             estimate: Estimate::default(),
-            shortest_target: RecentMin::default(),
+            shortest_timeout: RecentMin::default(),
             fastest_success: RecentMin::default(),
             queues: Default::default(),
             turn: 0,
@@ -181,9 +188,9 @@ impl<T> Lane<T> {
     /// Decides on an operation. `handle` is called only if it has to wait.
     pub fn arrive(&mut self, arrival: Arrival, handle: impl FnOnce() -> T, now: Mono) -> Decision {
         self.estimate.expire(now);
-        self.shortest_target.observe(arrival.target(), now);
-        let limit = self.limit(&arrival, Duration::ZERO);
-        if self.queues.iter().all(BTreeMap::is_empty) && self.fits(&arrival, limit) {
+        self.shortest_timeout.observe(arrival.timeout, now);
+        let target = self.target(&arrival, Duration::ZERO);
+        if self.queues.iter().all(BTreeMap::is_empty) && self.fits(&arrival, target) {
             return Decision::Start(self.start(&arrival, now));
         }
         let (queue, timeout) = (self.queue_of(&arrival), arrival.timeout);
@@ -192,7 +199,7 @@ impl<T> Lane<T> {
             let after = if is_prompt { Duration::ZERO } else { REFUSAL_DELAY_MAX.min(timeout / 2) };
             return Decision::Refuse { after };
         }
-        let to_run = self.estimate.latency().mul_f64(SLOW_FACTOR).max(arrival.target());
+        let to_run = self.estimate.latency().mul_f64(SLOW_FACTOR).max(target_of(timeout));
         let until = now.plus(timeout.saturating_sub(to_run).max(timeout / 2));
         self.count(arrival.key, |of_key| of_key.waiting += 1);
         self.last_id += 1;
@@ -209,12 +216,12 @@ impl<T> Lane<T> {
         self.estimate.expire(now);
         let order = (0..self.queues.len()).map(|step| (self.turn + step) % self.queues.len());
         let mut firsts = order.filter_map(|at| Some((at, self.queues.get(at)?.first_key_value()?)));
-        // One limit for all. Otherwise the queue with the highest would get every turn.
-        let limits =
-            firsts.clone().map(|(_, (_, next))| self.limit(&next.arrival, now.since(next.since)));
-        let limit = limits.reduce(f64::max)?;
+        // One target for all. Otherwise the queue with the highest would get every turn.
+        let targets =
+            firsts.clone().map(|(_, (_, next))| self.target(&next.arrival, now.since(next.since)));
+        let target = targets.max()?;
         let (at, (&ticket, next)) =
-            firsts.find(|(_, (_, next))| self.fits(&next.arrival, limit))?;
+            firsts.find(|(_, (_, next))| self.fits(&next.arrival, target))?;
         let arrival = next.arrival;
         self.turn = at + 1;
         Some((self.withdraw(ticket)?, self.start(&arrival, now)))
@@ -282,21 +289,26 @@ impl<T> Lane<T> {
         let timeout = arrival.timeout;
         let growth = if waited < timeout { waited.div_duration_f64(timeout) } else { 1.0 };
         let unloaded = self.fastest_success.get().mul_f64(UNLOADED_FACTOR);
-        self.shortest_target
-            .get()
+        target_of(self.shortest_timeout.get())
             .mul_f64(1.0 + growth)
             .max(unloaded.min(timeout / 2).min(UNLOADED_MAX))
     }
 
+    /// The latency that the operations of all keys together may reach.
+    fn with_batching(&self, target: Duration) -> Duration {
+        target.max((self.shortest_timeout.get() / BATCHING_DIVISOR).min(TARGET_MAX))
+    }
+
     /// The number of operations that may run.
-    fn limit(&self, arrival: &Arrival, waited: Duration) -> f64 {
-        let at_rate = |rate| rate * self.target(arrival, waited).as_secs_f64() + EXTRA_RUNNING;
+    fn limit(&self, latency: Duration) -> f64 {
+        let at_rate = |rate| rate * latency.as_secs_f64() + EXTRA_RUNNING;
         self.estimate.rate().map_or(f64::INFINITY, at_rate)
     }
 
-    fn fits(&self, arrival: &Arrival, limit: f64) -> bool {
-        let is_within_limit = (self.estimate.running() as f64) < limit
-            && (self.of_key(arrival).running as f64) < limit - EXTRA_RUNNING / 2.0;
+    fn fits(&self, arrival: &Arrival, target: Duration) -> bool {
+        let is_within_limit = (self.estimate.running() as f64)
+            < self.limit(self.with_batching(target))
+            && (self.of_key(arrival).running as f64) < self.limit(target) - EXTRA_RUNNING / 2.0;
         is_within_limit || ((self.running_not_hot as f64) < EXTRA_RUNNING && !self.is_hot(arrival))
     }
 
@@ -315,9 +327,11 @@ impl<T> Lane<T> {
         let ahead = self.queues.iter().map(|queue| queue.len().min(own + 1)).sum::<usize>() as f64;
         let exceeds = |rate: f64| {
             let wait = Duration::from_secs_f64(ahead / rate);
-            let run = self.target(arrival, wait) + Duration::from_secs_f64(EXTRA_RUNNING / rate);
+            let target = self.target(arrival, wait);
+            let latency = self.estimate.latency().clamp(target, self.with_batching(target));
+            let run = latency + Duration::from_secs_f64(EXTRA_RUNNING / rate);
             let unseen = UNSEEN.min(arrival.timeout / 4);
-            ahead > EXTRA_RUNNING && wait + run.mul_f64(SLOW_FACTOR) + unseen > arrival.timeout
+            own >= QUEUE_MIN && wait + run.mul_f64(SLOW_FACTOR) + unseen > arrival.timeout
         };
         self.of_key(arrival).waiting >= self.per_key_max
             || (is_saturated && self.estimate.rate().is_some_and(exceeds))
