@@ -18,9 +18,9 @@ from tests.support.http import get_json
 pytestmark = pytest.mark.isolated
 
 
-def sizes(folder: Path) -> tuple[int, int]:
+def sizes(folder: Path, without: tuple[str, ...] = ("reserve", "idempotency-")) -> tuple[int, int]:
     """Bytes of the data files and the log: on the disk, and by their lengths."""
-    files = [path.stat() for path in folder.iterdir() if path.name != "reserve"]
+    files = [path.stat() for path in folder.iterdir() if not path.name.startswith(without)]
     return sum(file.st_blocks * 512 for file in files), sum(file.st_size for file in files)
 
 
@@ -73,3 +73,5 @@ def test_space_is_returned(binary, tmp_path, megabytes, value_bytes):
         eventually("the host serves", lambda: objects.batch("get", objects.live[:1])[0]["status"] == 200, 60)
         objects.check(objects.live)
         print(f"after a kill all {len(objects.live)} objects are there")
+        # Idempotency keys must outlive the compaction. Their files are deleted after eleven minutes.
+        eventually("the whole directory shrinks", lambda: all(now <= before / 4 for now, before in zip(sizes(data, ("reserve",)), full, strict=True)), 12 * 60)
