@@ -170,10 +170,22 @@ impl World {
         })
     }
 
-    fn hand_over_stray(&mut self, at: usize, key: Key, presence: ReapPresence) {
+    fn stray_targets(&self, at: usize, key: Key, presence: ReapPresence) -> Vec<NodeId> {
         let node = &self.nodes[at];
-        let (Some(view), Some(inventory)) = (&node.agent.view, &node.inventory) else { return };
-        for target in stray::hint_targets(node.id, view, inventory, object(key), presence) {
+        let (Some(view), Some(inventory)) = (&node.agent.view, &node.inventory) else {
+            return Vec::new();
+        };
+        stray::hint_targets(node.id, view, inventory, object(key), presence)
+    }
+
+    /// True if `record` is a [stray copy](stray) on this node.
+    pub(crate) fn is_stray(&self, at: usize, key: Key, record: &Record) -> bool {
+        let (digest, hint) = (Some(RecordDigest::of(record)), self.owes(at, key));
+        !self.stray_targets(at, key, ReapPresence { digest, hint, recent: false }).is_empty()
+    }
+
+    fn hand_over_stray(&mut self, at: usize, key: Key, presence: ReapPresence) {
+        for target in self.stray_targets(at, key, presence) {
             self.covered("stray copy handed over");
             self.keep_reference(at, target, key);
         }

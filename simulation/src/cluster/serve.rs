@@ -409,11 +409,16 @@ impl World {
     }
 
     /// Notes the records that have reached a disk that never loses data. A hint is dropped after its
-    /// delivery, so it is only as safe as the disk of its target.
+    /// delivery, so it is only as safe as the disk of its target. A stray copy is no replica: nothing
+    /// reads it, and it counts only once a hint refers to it.
     pub(crate) fn note_durable(&mut self, at: usize, stored: &[Flushed]) {
         if self.config.durability == Durability::Buffered && self.config.amnesiac != Some(at) {
             for (key, record, target) in stored {
-                if target.is_none() || *target != self.config.amnesiac.map(id_of) {
+                let is_safe = match target {
+                    None => !self.is_stray(at, *key, record),
+                    Some(_) => *target != self.config.amnesiac.map(id_of),
+                };
+                if is_safe {
                     self.audit.stored(*key, record);
                 }
             }

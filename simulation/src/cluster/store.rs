@@ -238,7 +238,11 @@ impl Store {
                 Change::Hint(target, key, Some(Hint::Copy(record))) => {
                     stored.push((*key, record.clone(), Some(*target)));
                 }
-                Change::Record(_, None) | Change::Unheard(_) | Change::Hint(..) => {}
+                Change::Hint(target, key, Some(Hint::Reference)) => {
+                    let record = self.disk.records.get(key).cloned();
+                    stored.extend(record.map(|record| (*key, record, Some(*target))));
+                }
+                Change::Record(_, None) | Change::Unheard(_) | Change::Hint(.., None) => {}
             }
             self.disk.apply(change);
         }

@@ -63,6 +63,7 @@ const ALSO_RUN: &[(&str, u64)] = &[
     ("moving", 971),
     ("reaping", 10_169),
     ("buffered", 12_562),
+    ("buffered", 303_308_786),
     ("editing", 10_092),
     ("editing", 11_258),
     ("editing", 11_546),
