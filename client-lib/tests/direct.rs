@@ -118,6 +118,7 @@ async fn answer(
                     ReplicaResult::Absent { holds: true }
                 }
                 ReplicaOp::Read { .. } => ReplicaResult::Record {
+                    holds: true,
                     record: state.record.clone(),
                     token: Some(format!("token-{}", id.0)),
                     applied: None,

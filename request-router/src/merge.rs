@@ -159,7 +159,7 @@ async fn merge_at(
                             taken.error.get_or_insert(code);
                         }
                         ReplicaResult::Record { .. }
-                        | ReplicaResult::Same
+                        | ReplicaResult::Same { .. }
                         | ReplicaResult::Absent { .. } => taken.failed += 1,
                     }
                 }

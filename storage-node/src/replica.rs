@@ -265,13 +265,12 @@ impl Node {
         } else {
             self.read_replica(object, self.reconciliation(object.bucket()))
         };
+        // Checked after the read, see [`Node::holds`].
+        let holds = self.holds(view, object);
         let remembered = |record: &Record| self.store.applied_put(wanted.put?, object, record);
         let record = match found {
             Ok(None) if remembered(&Record::default()).is_some() => Record::default(),
-            Ok(None) => {
-                // Checked after the read, see [`Node::holds`].
-                return ReplicaResult::Absent { holds: self.holds(view, object) };
-            }
+            Ok(None) => return ReplicaResult::Absent { holds },
             Ok(Some(record)) => record,
             // Background work replaces an unreadable record with the other node's copy.
             Err(StoreError::Corrupt) if terms.stored_only => {
@@ -284,10 +283,10 @@ impl Node {
             && wanted.unless.is_some_and(|digest| digest == RecordDigest::of(&record))
         {
             self.metrics.replica.reads_same.inc();
-            return ReplicaResult::Same;
+            return ReplicaResult::Same { holds };
         }
         if !wanted.token {
-            return ReplicaResult::Record { record, token: None, applied };
+            return ReplicaResult::Record { record, token: None, applied, holds };
         }
         let context = read_context(&record, Some(self.me)).unwrap_or_default();
         let (token, record) = if !terms.reads_second_crdt && record.needs_finalized_upgrade() {
@@ -296,7 +295,7 @@ impl Node {
             (self.token(object, &context), record)
         };
         match token {
-            Ok(token) => ReplicaResult::Record { record, token: Some(token), applied },
+            Ok(token) => ReplicaResult::Record { record, token: Some(token), applied, holds },
             Err(error) => {
                 tracing::warn!(%error, "failed to create a context token");
                 refused(ErrorCode::Internal)

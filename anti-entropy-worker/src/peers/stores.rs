@@ -139,7 +139,7 @@ impl Stores {
         }
         let answer = |result| match result {
             ReplicaResult::Record { record, .. } => ReadResponse::Record(record),
-            ReplicaResult::Same => ReadResponse::Same,
+            ReplicaResult::Same { .. } => ReadResponse::Same,
             ReplicaResult::Absent { .. } => ReadResponse::Absent,
             ReplicaResult::Merged { .. } | ReplicaResult::Refused { .. } => ReadResponse::Refused,
         };

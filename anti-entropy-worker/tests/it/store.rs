@@ -168,9 +168,10 @@ impl Store {
                     match content.records.get(&object.storage_key()) {
                         None => ReplicaResult::Absent { holds: true },
                         Some((_, own)) if unless == Some(RecordDigest::of(own)) => {
-                            ReplicaResult::Same
+                            ReplicaResult::Same { holds: true }
                         }
                         Some((_, own)) => ReplicaResult::Record {
+                            holds: true,
                             record: own.clone(),
                             token: None,
                             applied: None,

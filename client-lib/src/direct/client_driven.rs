@@ -218,7 +218,7 @@ impl Drive {
             Ok((reply, token)) => {
                 // The endpoints record reachability. Only the response time is recorded here.
                 self.peers.lock().on_success(from, mono(self.origin), took);
-                if let (ReplicaReply::Record(record), Some(token)) = (&reply, token) {
+                if let (ReplicaReply::Record { record, .. }, Some(token)) = (&reply, token) {
                     let digest = RecordDigest::of(record);
                     if self.tokens.iter().all(|(known, _)| *known != digest) {
                         self.tokens.push((digest, token));

@@ -47,10 +47,10 @@ impl Replicas {
             ReplicaResult::Record { token: None, .. } => {
                 Err(ReplicaFailure::Refused("no_context".to_owned()))
             }
-            ReplicaResult::Record { record, token, .. } => {
-                Ok((ReplicaReply::Record(record), token))
+            ReplicaResult::Record { record, token, holds, .. } => {
+                Ok((ReplicaReply::Record { record, holds }, token))
             }
-            ReplicaResult::Same => Ok((ReplicaReply::Same, None)),
+            ReplicaResult::Same { holds } => Ok((ReplicaReply::Same { holds }, None)),
             ReplicaResult::Absent { holds } => Ok((ReplicaReply::Absent { holds }, None)),
             ReplicaResult::Refused { code } => Err(refused(code)),
             ReplicaResult::Merged { .. } => Err(ReplicaFailure::Refused("bad_frame".to_owned())),

@@ -28,16 +28,16 @@ impl World {
         reply: ReplicaReply,
     ) -> ReplicaReply {
         let Some(put) = put else { return reply };
-        let record = match &reply {
-            ReplicaReply::Record(record) => record.clone(),
-            _ => Record::default(),
+        let (record, holds) = match &reply {
+            ReplicaReply::Record { record, holds } => (record.clone(), *holds),
+            _ => (Record::default(), false),
         };
         let Some(applied) = self.cache(at).of(object(key).position()).get(put, record.clock())
         else {
             return reply;
         };
         self.covered("put found elsewhere");
-        ReplicaReply::Applied(record, applied)
+        ReplicaReply::Applied { record, put: applied, holds }
     }
 
     pub(crate) fn write_journal(&mut self, at: usize) {

@@ -93,10 +93,10 @@ impl World {
                 let read = self.read(at, key);
                 let reply = match read.map(|reply| self.look_up(at, key, put, reply)) {
                     Err(()) => Reply::Failed,
-                    Ok(ReplicaReply::Record(record))
+                    Ok(ReplicaReply::Record { record, holds })
                         if unless == Some(RecordDigest::of(&record)) =>
                     {
-                        Reply::Read(ReplicaReply::Same)
+                        Reply::Read(ReplicaReply::Same { holds })
                     }
                     Ok(reply) => Reply::Read(reply),
                 };
@@ -199,11 +199,12 @@ impl World {
             record = record.sync(copy);
         }
         record = reconciled(record, self.config.reconciliation);
-        if !record.is_empty() {
-            return Ok(ReplicaReply::Record(record));
-        }
         let node = &self.nodes[at];
-        Ok(ReplicaReply::Absent { holds: node.confirms(key) && !node.store.is_missing(key) })
+        let holds = node.confirms(key);
+        if !record.is_empty() {
+            return Ok(ReplicaReply::Record { record, holds });
+        }
+        Ok(ReplicaReply::Absent { holds: holds && !node.store.is_missing(key) })
     }
 
     /// Loads a record. A record found unreadable ends the epoch at once.

@@ -214,12 +214,11 @@ impl Request<'_> {
         let record = self.record_at(from);
         let puts =
             self.region.nodes[Region::index(from)].cache(self.now).of(self.object.position());
+        let holds = self.sets.owners.contains(&from);
         let reply = match lookup.and_then(|lookup| puts.get(lookup.put, record.clock())) {
-            Some(applied) => ReplicaReply::Applied(record, applied),
-            None if record.is_empty() => {
-                ReplicaReply::Absent { holds: self.sets.owners.contains(&from) }
-            }
-            None => ReplicaReply::Record(record),
+            Some(put) => ReplicaReply::Applied { record, put, holds },
+            None if record.is_empty() => ReplicaReply::Absent { holds },
+            None => ReplicaReply::Record { record, holds },
         };
         GetEvent::Reply { from, reply }
     }

@@ -247,9 +247,11 @@ impl Get {
 
 fn own_reply(node: &Node, request: &Request) -> GetEvent {
     let (from, object) = (node.me, &request.object);
-    let reply = match node.read_replica(object, request.props.reconciliation) {
-        Ok(Some(record)) => ReplicaReply::Record(record),
-        Ok(None) => ReplicaReply::Absent { holds: node.holds(&request.view, object) },
+    let found = node.read_replica(object, request.props.reconciliation);
+    let holds = node.holds(&request.view, object);
+    let reply = match found {
+        Ok(Some(record)) => ReplicaReply::Record { record, holds },
+        Ok(None) => ReplicaReply::Absent { holds },
         Err(error) => {
             let code = store_code(error).as_str().to_owned();
             return GetEvent::Failed { from, failure: ReplicaFailure::Refused(code) };
@@ -261,13 +263,15 @@ fn own_reply(node: &Node, request: &Request) -> GetEvent {
 fn event_of(from: NodeId, result: Result<ReplicaResult, ReplicaFailure>) -> GetEvent {
     let failed = |failure| GetEvent::Failed { from, failure };
     match result {
-        Ok(ReplicaResult::Record { record, applied: Some(put), .. }) => {
-            GetEvent::Reply { from, reply: ReplicaReply::Applied(record, put) }
+        Ok(ReplicaResult::Record { record, applied: Some(put), holds, .. }) => {
+            GetEvent::Reply { from, reply: ReplicaReply::Applied { record, put, holds } }
         }
-        Ok(ReplicaResult::Record { record, .. }) => {
-            GetEvent::Reply { from, reply: ReplicaReply::Record(record) }
+        Ok(ReplicaResult::Record { record, holds, .. }) => {
+            GetEvent::Reply { from, reply: ReplicaReply::Record { record, holds } }
         }
-        Ok(ReplicaResult::Same) => GetEvent::Reply { from, reply: ReplicaReply::Same },
+        Ok(ReplicaResult::Same { holds }) => {
+            GetEvent::Reply { from, reply: ReplicaReply::Same { holds } }
+        }
         Ok(ReplicaResult::Absent { holds }) => {
             GetEvent::Reply { from, reply: ReplicaReply::Absent { holds } }
         }

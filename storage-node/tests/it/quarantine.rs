@@ -65,6 +65,11 @@ async fn node_with_a_damaged_file_continues_with_an_empty_one() {
     })
     .await
     .unwrap();
+    // With a record, too, it says that it lacks the rest of the partition.
+    for (at, is_complete) in [(1, true), (2, false)] {
+        let read = client.read_replica(cluster.address(at), "new", None).await;
+        assert!(matches!(read, ReplicaResult::Record { holds, .. } if holds == is_complete));
+    }
     let aside = std::fs::read_dir(cluster.data_dir(2)).unwrap();
     let aside = aside.filter(|entry| {
         entry.as_ref().unwrap().file_name().to_string_lossy().contains(".damaged-")

@@ -88,9 +88,14 @@ pub enum ReplicaResult {
         token: Option<String>,
         /// The version that the replica remembers of the put that was asked for.
         applied: Option<AppliedPut>,
+        /// As in [`Self::Absent`].
+        holds: bool,
     },
     /// The replica's record equals the one named in the request.
-    Same,
+    Same {
+        /// As in [`Self::Absent`].
+        holds: bool,
+    },
     /// Nothing is stored under the key.
     Absent {
         /// True if the node holds the key's partition completely, so that this confirms absence.
@@ -154,6 +159,7 @@ struct ResultDto {
     /// The canonical fingerprint of `applied`, if it differs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     alias: Option<RecordDigest>,
+    /// With "record" and "same" it is sent only if false. Releases before 0.5.0 omit and ignore it there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     holds: Option<bool>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -305,14 +311,24 @@ pub fn encode_response<'a>(
             ReplicaResult::Merged { later } => {
                 ResultDto { later: *later, ..ResultDto::of(ResultName::Merged) }
             }
-            ReplicaResult::Record { record, token, applied } => {
+            ReplicaResult::Record { record, token, applied, holds } => {
                 let (record, values) = record_to_wire(record);
                 parts.extend(values);
                 let (record, token) = (Some(record), token.clone());
                 let (applied, alias) = (applied.map(AppliedDto::from), applied.and_then(alias_of));
-                ResultDto { record, token, applied, alias, ..ResultDto::of(ResultName::Record) }
+                let holds = (!holds).then_some(false);
+                ResultDto {
+                    record,
+                    token,
+                    applied,
+                    alias,
+                    holds,
+                    ..ResultDto::of(ResultName::Record)
+                }
             }
-            ReplicaResult::Same => ResultDto::of(ResultName::Same),
+            ReplicaResult::Same { holds } => {
+                ResultDto { holds: (!holds).then_some(false), ..ResultDto::of(ResultName::Same) }
+            }
             ReplicaResult::Absent { holds } => {
                 ResultDto { holds: Some(*holds), ..ResultDto::of(ResultName::Absent) }
             }
@@ -332,15 +348,16 @@ pub fn decode_response(message: Bytes, expected: usize) -> Result<Vec<ReplicaRes
     }
     let mut decoded = Vec::with_capacity(results.len());
     for result in results {
+        let holds = result.holds.unwrap_or(true);
         decoded.push(match result.result {
             ResultName::Merged => ReplicaResult::Merged { later: result.later },
             ResultName::Record => {
                 let record = result.record.ok_or(FrameError::Body)?;
                 let record = record_from_wire(record, &mut parts)?;
                 let applied = result.applied.map(|put| put.read(result.alias)).transpose()?;
-                ReplicaResult::Record { record, token: result.token, applied }
+                ReplicaResult::Record { record, token: result.token, applied, holds }
             }
-            ResultName::Same => ReplicaResult::Same,
+            ResultName::Same => ReplicaResult::Same { holds },
             ResultName::Absent => {
                 ReplicaResult::Absent { holds: result.holds.ok_or(FrameError::Body)? }
             }

@@ -225,7 +225,11 @@ impl Trial<'_> {
     fn read(&mut self, from: NodeId, unless: Option<RecordDigest>) {
         let here = record(self.stored.get(&from).is_some_and(|at| *at <= self.now));
         let same = unless.is_some_and(|digest| digest == RecordDigest::of(&here));
-        let reply = if same { ReplicaReply::Same } else { ReplicaReply::Record(here) };
+        let reply = if same {
+            ReplicaReply::Same { holds: true }
+        } else {
+            ReplicaReply::Record { record: here, holds: true }
+        };
         let way =
             if from == self.reader { Duration::ZERO } else { self.network.back.draw(self.entropy) };
         self.at(self.now.plus(way), Event::Get(GetEvent::Reply { from, reply }));

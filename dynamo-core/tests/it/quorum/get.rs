@@ -1,5 +1,6 @@
 //! Scripts of gets. Replies: `2=ab` is a record, `2=same` the same record. `2=none` is absence at a
 //! node that holds the partition, `2=empty` absence at one that does not.
+//! `2=~ab` and `2=~same` also come from a node that does not hold it.
 //! `2=deleted_nothing` remembers the put of a lookup.
 
 use dynamo_core::id::PutId;
@@ -81,14 +82,17 @@ fn event_of(text: &str) -> GetEvent {
         return GetEvent::Failed { from, failure };
     }
     let (from, reply) = text.split_once('=').expect("a reply");
-    let reply = match reply {
-        "same" => ReplicaReply::Same,
+    let holds = !reply.starts_with('~');
+    let reply = match reply.trim_start_matches('~') {
+        "same" => ReplicaReply::Same { holds },
         "none" => ReplicaReply::Absent { holds: true },
         "empty" => ReplicaReply::Absent { holds: false },
-        "deleted_nothing" => {
-            ReplicaReply::Applied(Default::default(), AppliedPut::nothing_to_delete())
-        }
-        record => ReplicaReply::Record(record_text::parse(record)),
+        "deleted_nothing" => ReplicaReply::Applied {
+            record: Default::default(),
+            put: AppliedPut::nothing_to_delete(),
+            holds,
+        },
+        record => ReplicaReply::Record { record: record_text::parse(record), holds },
     };
     GetEvent::Reply { from: node(from), reply }
 }

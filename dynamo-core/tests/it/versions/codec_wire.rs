@@ -83,16 +83,17 @@ fn replica_ops() -> impl Strategy<Value = ReplicaOp> {
 fn replica_results() -> impl Strategy<Value = ReplicaResult> {
     prop_oneof![
         any::<Option<u64>>().prop_map(|later| ReplicaResult::Merged { later: later.map(Hlc) }),
-        Just(ReplicaResult::Same),
+        any::<bool>().prop_map(|holds| ReplicaResult::Same { holds }),
         any::<bool>().prop_map(|holds| ReplicaResult::Absent { holds }),
         "[a-z_]{1,20}".prop_map(|code| ReplicaResult::Refused { code }),
         (
             strategy::records(),
             proptest::option::of("[a-zA-Z0-9_-]{1,40}"),
-            proptest::option::of(applied_puts())
+            proptest::option::of(applied_puts()),
+            any::<bool>()
         )
-            .prop_map(|(record, token, applied)| {
-                ReplicaResult::Record { record, token, applied }
+            .prop_map(|(record, token, applied, holds)| {
+                ReplicaResult::Record { record, token, applied, holds }
             }),
     ]
 }

@@ -178,15 +178,36 @@ fn replica_messages_v1() {
     assert_eq!(decode_request(stored("replica_request_v1.hex")).expect("a request"), ops);
     let results = vec![
         ReplicaResult::Merged { later: None },
-        ReplicaResult::Record { record: record(), token: Some("token".into()), applied: None },
-        ReplicaResult::Record { record: Record::default(), token: None, applied: None },
-        ReplicaResult::Same,
+        ReplicaResult::Record {
+            record: record(),
+            token: Some("token".into()),
+            applied: None,
+            holds: true,
+        },
+        ReplicaResult::Record {
+            record: Record::default(),
+            token: None,
+            applied: None,
+            holds: true,
+        },
+        ReplicaResult::Same { holds: true },
         ReplicaResult::Absent { holds: true },
         ReplicaResult::Refused { code: "overloaded".into() },
     ];
     check_bytes("replica_response_v1.hex", &encode_response(&results).expect("short"));
     let read = decode_response(stored("replica_response_v1.hex"), results.len());
     assert_eq!(read.expect("a response"), results);
+}
+
+#[test]
+fn replies_of_an_incomplete_replica_v1() {
+    let (name, holds) = ("replica_incomplete_response_v1.hex", false);
+    let results = vec![
+        ReplicaResult::Record { record: record(), token: None, applied: None, holds },
+        ReplicaResult::Same { holds },
+    ];
+    check_bytes(name, &encode_response(&results).expect("short"));
+    assert_eq!(decode_response(stored(name), results.len()).expect("a response"), results);
 }
 
 #[test]
@@ -214,7 +235,8 @@ fn check_questions(name: &str, content: Fingerprint) {
     check_bytes(&request, &encode_request(&ops).expect("short"));
     assert_eq!(decode_request(stored(&request)).expect("a request"), ops);
     let applied = Some(told);
-    let results = vec![ReplicaResult::Record { record: record(), token: None, applied }];
+    let results =
+        vec![ReplicaResult::Record { record: record(), token: None, applied, holds: true }];
     check_bytes(&response, &encode_response(&results).expect("short"));
     let read = decode_response(stored(&response), results.len());
     assert_eq!(read.expect("a response"), results);

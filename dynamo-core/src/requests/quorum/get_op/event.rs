@@ -8,17 +8,26 @@ use crate::versions::idempotency::cache::AppliedPut;
 use crate::versions::record::Record;
 use crate::versions::record::digest::RecordDigest;
 
-/// The response of a replica to a read.
+/// The response of a replica to a read. `holds` is true if, by its own account, it holds the key's
+/// partition completely.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReplicaReply {
-    Record(Record),
+    Record {
+        record: Record,
+        holds: bool,
+    },
     /// Its record, which may be empty, and the version that it remembers of the put of the lookup.
-    Applied(Record, AppliedPut),
+    Applied {
+        record: Record,
+        put: AppliedPut,
+        holds: bool,
+    },
     /// Its record equals the one named by `unless`.
-    Same,
+    Same {
+        holds: bool,
+    },
     /// It has nothing under the key.
     Absent {
-        /// True if it holds the key's partition completely.
         holds: bool,
     },
 }

@@ -7,12 +7,12 @@
 //! replica is down, slow or failing, if two replicas differ, or while the partition moves.
 //!
 //! Replies count as follows:
-//! - A record fills the place for which its node was asked.
-//! - "Absent" from a holder of the partition fills its place, if the node itself says that it holds
-//!   the partition.
+//! - A node is a primary only if both the coordinator's view and its own reply say that it holds the
+//!   partition. It may have lost its disk since it last gossiped.
+//! - A record fills the place for which its node was asked. "Absent" from a primary does too.
 //! - "Absent" from a fallback proves nothing. It is a reply of the sloppy quorum if another node
 //!   found a value, and no confirmation if none did.
-//! - A deleted or expired record from a fallback is no confirmation either. It may be an old hint, or
+//! - A deleted or expired record is a confirmation only from a primary. Elsewhere it may be an old hint, or
 //!   the copy of a former holder, and the key may have been written again since.
 //! - "Absent" from a node that is still copying the partition never counts.
 //!
@@ -222,29 +222,33 @@ impl GetOp {
 
     fn on_reply(&mut self, from: NodeId, reply: ReplicaReply) {
         let (record, holds) = match reply {
-            ReplicaReply::Record(record) => (record, false),
-            ReplicaReply::Applied(record, put) => {
+            ReplicaReply::Record { record, .. } if record.is_empty() => (record, false),
+            ReplicaReply::Record { record, holds } => (record, holds),
+            ReplicaReply::Applied { record, put, holds } => {
                 self.applied.push(put);
                 // A delete that found nothing has had the absence confirmed.
-                (record, put == AppliedPut::nothing_to_delete())
+                let holds =
+                    if record.is_empty() { put == AppliedPut::nothing_to_delete() } else { holds };
+                (record, holds)
             }
             ReplicaReply::Absent { holds } => (Record::default(), holds),
-            ReplicaReply::Same if self.asked_unless.contains(&from) => {
-                return self.on_answer(from, Answer::Same);
+            ReplicaReply::Same { holds } if self.asked_unless.contains(&from) => {
+                return self.on_answer(from, Answer::Same, holds);
             }
-            ReplicaReply::Same => {
+            ReplicaReply::Same { .. } => {
                 // "Same" from a node that was given no record to compare with: a broken peer.
                 let failure = ReplicaFailure::Refused("bad_reply".to_owned());
                 return self.on_failure(from, failure);
             }
         };
-        let absent = Answer::Absent { holds };
-        self.on_answer(from, if record.is_empty() { absent } else { Answer::Record(record) });
+        let answer =
+            if record.is_empty() { Answer::Absent { holds } } else { Answer::Record(record) };
+        self.on_answer(from, answer, holds);
     }
 
-    fn on_answer(&mut self, from: NodeId, answer: Answer) {
+    fn on_answer(&mut self, from: NodeId, answer: Answer, holds: bool) {
         let Some(place) = self.participants.expects(from) else { return };
-        if !self.agrees(&answer) {
+        if !holds || !self.agrees(&answer) {
             self.enough = None;
         }
         if let Answer::Record(record) = &answer {
@@ -259,10 +263,10 @@ impl GetOp {
             }
         }
         let absent = matches!(answer, Answer::Absent { .. });
-        let full_member = from == place && self.replicas.confirmable(from);
-        let counts = !absent || (full_member && matches!(answer, Answer::Absent { holds: true }));
+        let is_primary = holds && from == place && self.replicas.confirmable(from);
+        let counts = !absent || is_primary;
         self.participants.answer(from, answer);
-        let filler = if full_member && counts { FilledBy::Itself } else { FilledBy::StandIn };
+        let filler = if is_primary { FilledBy::Itself } else { FilledBy::StandIn };
         self.replied.fill(place, filler);
         if counts || from != place {
             self.found.fill(place, filler);
@@ -270,7 +274,7 @@ impl GetOp {
         if counts {
             self.tally.fill(place, filler);
         }
-        if full_member && counts {
+        if is_primary {
             self.confirmed.fill(place, filler);
             self.fastest.get_or_insert(from);
         } else if from == place && !counts {
@@ -297,13 +301,13 @@ impl GetOp {
         !self.merged.is_deleted(self.wall)
     }
 
-    /// True if `answer` says the same as those before it, and all of them count.
+    /// True if `answer` says the same as those before it.
     fn agrees(&self, answer: &Answer) -> bool {
         let is_first = self.participants.answers().next().is_none();
         match answer {
             Answer::Same => true,
             Answer::Record(record) => is_first || self.merged == *record,
-            Answer::Absent { holds } => *holds && self.merged.is_empty(),
+            Answer::Absent { .. } => self.merged.is_empty(),
         }
     }
 

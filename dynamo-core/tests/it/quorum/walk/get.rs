@@ -64,8 +64,11 @@ fn get_event(world: &mut World) -> GetEvent {
         1 => GetEvent::Failed { from, failure: world.failure() },
         2 => GetEvent::Reply { from, reply: ReplicaReply::Absent { holds: false } },
         3 | 4 => GetEvent::Reply { from, reply: ReplicaReply::Absent { holds: true } },
-        5 => GetEvent::Reply { from, reply: ReplicaReply::Same },
-        _ => GetEvent::Reply { from, reply: ReplicaReply::Record(record_text::parse(record)) },
+        5 => GetEvent::Reply { from, reply: ReplicaReply::Same { holds: true } },
+        _ => GetEvent::Reply {
+            from,
+            reply: ReplicaReply::Record { record: record_text::parse(record), holds: true },
+        },
     }
 }
 
